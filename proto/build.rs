@@ -4,7 +4,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 // Paths from the folder of this package: the generator tells cargo to watch them, and cargo builds everything again, at each
 // call, for one that is not there.
-const FILES: [&str; 12] = [
+const FILES: [&str; 16] = [
     "proto/grpc/health/v1/health.proto",
     "proto/quorate/v1/records.proto",
     "proto/quorate/v1/members.proto",
@@ -12,6 +12,10 @@ const FILES: [&str; 12] = [
     "proto/quorate/v1/timestamps.proto",
     "proto/quorate/v1/refusal.proto",
     "proto/quorate/v1/collections.proto",
+    "proto/quorate/v1/configuration.proto",
+    "proto/quorate/v1/feeds.proto",
+    "proto/quorate/v1/participants.proto",
+    "proto/quorate/v1/tenants.proto",
     "proto/quorate/v1/api.proto",
     "proto/quorate/v1/envelope.proto",
     "proto/quorate/v1/executor.proto",

@@ -267,6 +267,26 @@ impl LocalCluster {
         Err(Failure::refused(format!("the cluster was not ready within {READY_WITHIN:?}: {missing}{log}")))
     }
 
+    /// Waits until a new cluster has come to the feature level of its programs, which is when all masters have spoken.
+    ///
+    /// # Errors
+    /// A process has ended, or it takes too long.
+    pub(crate) async fn at_newest_level(&mut self, cluster: &Client) -> Result<(), Failure> {
+        let deadline = Instant::now() + READY_WITHIN;
+        for endpoint in self.endpoints.clone() {
+            while !cluster.status(&endpoint).await.is_ok_and(|it| it.feature_level == it.program_level) {
+                self.check()?;
+                if Instant::now() > deadline {
+                    return Err(Failure::refused(format!(
+                        "the feature level did not rise within {READY_WITHIN:?}"
+                    )));
+                }
+                sleep(POLL).await;
+            }
+        }
+        Ok(())
+    }
+
     /// Stops all processes, executors before masters. Kills those that take too long.
     pub(crate) async fn stop(&mut self) {
         for group in [&mut self.agents, &mut self.masters] {

@@ -2,19 +2,21 @@
 
 use crate::{
     config::LeaseTimes,
-    level::{FIRST_LEVEL, OPERATED_LEVEL, TIMESTAMPS_LEVEL},
+    level::{FIRST_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL},
     types::{
         AttemptId, ClusterTime, ExecutorId, Incarnation, JobId, LeaseId, NodeId, SessionId, StorageId,
         Timestamp,
     },
 };
 use bytes::Bytes;
-use pb::client_request::Body;
+use pb::{client_request::Body, define_request::Definition};
 use quorate_proto::v1 as pb;
 
 mod alarms;
 mod catalog;
+pub mod configuration;
 mod members;
+mod participants;
 mod specification;
 mod validate;
 
@@ -170,8 +172,8 @@ pub enum Command {
     RaiseTimestampBound {
         until_ms: u64,
     },
-    /// A request that changes collections or segments, as it was asked, with the time by which the leader gives timestamps. From
-    /// feature level 3 on.
+    /// A request that changes what is kept for a vector database, as it was asked, with the time by which the leader gives
+    /// timestamps. From feature level 3 or 4 on, by the request.
     Catalog {
         request: Box<pb::ClientRequest>,
         at: Timestamp,
@@ -242,7 +244,8 @@ impl Command {
     pub const fn level(&self) -> u32 {
         match self {
             Self::DrainExecutor { .. } | Self::ForgetJobs { .. } | Self::ClearAlarm { .. } => OPERATED_LEVEL,
-            Self::RaiseTimestampBound { .. } | Self::Catalog { .. } | Self::CleanCatalog => TIMESTAMPS_LEVEL,
+            Self::RaiseTimestampBound { .. } | Self::CleanCatalog => TIMESTAMPS_LEVEL,
+            Self::Catalog { request, .. } => level_of(request),
             _ => FIRST_LEVEL,
         }
     }
@@ -252,9 +255,16 @@ impl Command {
     pub fn takes_room(&self) -> bool {
         match self {
             Self::SubmitJob { .. } | Self::Put { .. } | Self::CompareAndSet { .. } => true,
-            Self::Catalog { request, .. } => {
-                matches!(request.body, Some(Body::CreateCollection(_) | Body::CreatePartition(_)))
-            }
+            Self::Catalog { request, .. } => match &request.body {
+                Some(Body::CreateCollection(_) | Body::CreatePartition(_) | Body::CreateTenant(_)) => true,
+                Some(Body::Configure(request)) => !request.set.is_empty(),
+                Some(Body::ReportStatistics(request)) => !request.indexes.is_empty(),
+                Some(Body::Define(request)) => matches!(
+                    request.definition,
+                    Some(Definition::CreateCollection(_) | Definition::CreatePartition(_))
+                ),
+                _ => false,
+            },
             _ => false,
         }
     }
@@ -269,6 +279,23 @@ impl Command {
                 | Self::KnowMember { .. }
                 | Self::LeaveJoint
         )
+    }
+}
+
+/// The feature level that the request of a [`Command::Catalog`] came with.
+pub(crate) const fn level_of(request: &pb::ClientRequest) -> u32 {
+    match request.body {
+        Some(
+            Body::Define(_)
+            | Body::RegisterParticipant(_)
+            | Body::RemoveParticipant(_)
+            | Body::Tick(_)
+            | Body::ReportStatistics(_)
+            | Body::CreateTenant(_)
+            | Body::DropTenant(_)
+            | Body::Configure(_),
+        ) => TICKS_LEVEL,
+        _ => TIMESTAMPS_LEVEL,
     }
 }
 

@@ -214,7 +214,7 @@ pub enum Output {
         /// What to ask.
         call: Box<pb::ExecutorCall>,
     },
-    /// These jobs have changed: whoever watches one should read it again.
+    /// These jobs have changed: whoever watches one should read it again. Without jobs: a feed has new messages.
     Changed {
         /// The state in which they have changed.
         index: Index,

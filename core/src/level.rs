@@ -18,11 +18,14 @@ pub const FIRST_LEVEL: u32 = 1;
 /// deleted automatically; and a master that lacks disk space stops writes only if too few others have enough.
 pub const OPERATED_LEVEL: u32 = 2;
 
-/// From this level on, clients get timestamps.
+/// From this level on, clients get timestamps and ids, and there are collections with their segments.
 pub const TIMESTAMPS_LEVEL: u32 = 3;
 
+/// From this level on, there are participants with their ticks and statistics, feeds, tenants, and a shared configuration.
+pub const TICKS_LEVEL: u32 = 4;
+
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = TIMESTAMPS_LEVEL;
+pub const SHIPPED_LEVEL: u32 = TICKS_LEVEL;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

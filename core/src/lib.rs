@@ -70,8 +70,8 @@
 //! [`raft`] is consensus over opaque bytes and knows no command. [`state`] is the replicated state machine; only
 //! [`state::State::apply`] changes it. [`lead`] is what only a leader does, and forgets when it is deposed. [`identity`] keeps
 //! a data directory that has lost data from voting. [`node`] puts these together: it decides who answers a request, when a
-//! snapshot is written, and how much of the log is kept. [`agent`] is the executor's side. [`tape`] records the inputs of a
-//! node, and replays them.
+//! snapshot is written, and how much of the log is kept. [`agent`] is the executor's side, [`ticker`] that of a
+//! vector database's processes. [`tape`] records the inputs of a node, and replays them.
 
 pub mod agent;
 pub mod codec;
@@ -93,6 +93,7 @@ mod refuse;
 pub mod state;
 pub mod survivor;
 pub mod tape;
+pub mod ticker;
 pub mod trace;
 pub mod types;
 

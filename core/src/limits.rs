@@ -295,6 +295,33 @@ pub const IDS: u32 = 1_000_000;
 /// Records of dropped collections that one entry deletes.
 pub const CLEANED_RECORDS: usize = 1_000;
 
+/// Tenants of the cluster.
+pub const TENANTS: usize = 10_000;
+/// Proxies, writers and query nodes together.
+pub const PARTICIPANTS: usize = 4_096;
+/// A participant's time to live, in milliseconds: the minimum, the maximum, and what 0 stands for.
+pub const PARTICIPANT_TTL_MS: (u64, u64, u64) = (1_000, 60_000, 5_000);
+/// A leader waits for one of so many parts of that time more, because its clock may run faster than the participant's.
+pub const PARTICIPANT_GRACE_SHARE: u64 = 4;
+/// Channels on which one participant wants the results of searches.
+pub const RESULT_CHANNELS: usize = 16;
+/// The least step of the proxies' tick, in milliseconds.
+pub const TICK_INTERVAL_MS: u64 = 500;
+/// Ticks that are remembered of a writer which is ahead of others: more than there are during the longest lease.
+pub const TICKS_AHEAD: usize = 256;
+/// Indexes of one query node, and in one reply.
+pub const INDEXES: usize = 1_000;
+/// Messages that a feed keeps...
+pub const FEED_MESSAGES: usize = 10_000;
+/// ... and their bytes.
+pub const FEED_BYTES: usize = 16 * 1024 * 1024;
+/// Settings of the shared configuration...
+pub const SETTINGS: usize = 10_000;
+/// ... and the bytes of all their keys and values. A change that replaces all of them must fit into one record of a snapshot.
+pub const CONFIGURATION_BYTES: usize = 768 * 1024;
+/// Prefixes in one request about the configuration.
+pub const SETTING_PREFIXES: usize = 16;
+
 /// Timestamps in one request.
 pub const TIMESTAMPS: u32 = 1 << 18;
 /// How far ahead of the clock a leader may give out timestamps before it writes a higher bound, in milliseconds.

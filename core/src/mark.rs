@@ -346,6 +346,11 @@ marks! {
     TimestampsWait = "node: a request for timestamps waits for a higher bound",
     SegmentShared = "state: rows get room in a segment that others write to",
     SegmentWaits = "state: a sealed segment waits for rows that may still come",
+    SegmentOutgrown = "state: a segment is sealed by the memory that it takes at a query node",
+    TickGoesBack = "state: a tick is below the last one of its sender",
+    TickBehindExpiry = "node: a tick is applied while the end of its sender's lease is in the log",
+    BarrierJumps = "state: the slowest writer is gone, and several ticks pass the barrier",
+    DefinitionLate = "state: a definition comes behind a later one, or behind the proxies' tick",
 }
 
 /// How often each mark was hit, in the order of [`Mark::ALL`].

@@ -41,3 +41,10 @@ pub(crate) const fn session_expired(message: String) -> pb::Refusal {
 pub(crate) const fn stale(message: String) -> pb::Refusal {
     refusal(RefusalCode::Stale, message)
 }
+
+/// The request needs a higher feature level than the cluster has.
+pub(crate) fn lacks_level(level: u32, needed: u32) -> pb::Refusal {
+    invalid(format!(
+        "the cluster is at feature level {level}, and this needs {needed}: upgrade all masters, or run `quorate level release`"
+    ))
+}

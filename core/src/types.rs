@@ -110,6 +110,16 @@ number!(
     SegmentId
 );
 number!(
+    /// One run of a proxy, a writer or a query node. Assigned by the cluster, and never reused.
+    ParticipantId
+);
+
+number!(
+    /// The place of a message in the feeds.
+    Position
+);
+
+number!(
     /// A timestamp for clients: Unix milliseconds in the upper 46 bits, and a counter in the lower 18.
     Timestamp
 );

@@ -82,6 +82,10 @@ pub const HEARTBEATS_PER_STREAM: usize = 8;
 pub const WATCH_PERIOD: Duration = Duration::from_millis(50);
 /// How often a watch asks the leader even if nothing changed, so that it does not hang on a node that is cut off.
 pub const WATCH_REFRESH: Duration = Duration::from_secs(5);
+/// How often the watch of a feed replies even if nothing is new.
+pub const FEED_REFRESH: Duration = Duration::from_secs(1);
+/// How often a participant sends its tick.
+pub const TICK_PERIOD: Duration = Duration::from_millis(200);
 /// How many changes a slow watch may miss before it reads its job in any case.
 pub const WATCH_BEHIND: usize = 1024;
 /// Messages of one watch that its client has not received yet.

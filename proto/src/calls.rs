@@ -83,6 +83,12 @@ calls! {
         DropCollection(DropCollectionRequest) => DropCollection(DropCollectionReply),
         CreatePartition(CreatePartitionRequest) => Partition(Partition),
         DropPartition(DropPartitionRequest) => DropPartition(DropPartitionReply),
+        Define(DefineRequest) => Define(FeedMessage),
+        RegisterParticipant(RegisterParticipantRequest) => Participant(Participant),
+        RemoveParticipant(RemoveParticipantRequest) => RemoveParticipant(RemoveParticipantReply),
+        CreateTenant(CreateTenantRequest) => Tenant(Tenant),
+        DropTenant(DropTenantRequest) => Tenant(Tenant),
+        Configure(ConfigureRequest) => Configure(ConfigureReply),
     }
     // Reads, and changes that may be applied twice.
     others {
@@ -111,6 +117,16 @@ calls! {
         ListPartitions(ListPartitionsRequest) => ListPartitions(ListPartitionsReply),
         SealSegments(SealSegmentsRequest) => SealSegments(SealSegmentsReply),
         AllocateIds(AllocateIdsRequest) => AllocateIds(AllocateIdsReply),
+        GetPartition(GetPartitionRequest) => Partition(Partition),
+        ReadFeed(ReadFeedRequest) => ReadFeed(ReadFeedReply),
+        GetParticipant(GetParticipantRequest) => Participant(Participant),
+        ListParticipants(ListParticipantsRequest) => ListParticipants(ListParticipantsReply),
+        Tick(TickRequest) => Tick(TickReply),
+        ReportStatistics(ReportStatisticsRequest) => ReportStatistics(ReportStatisticsReply),
+        GetStatistics(GetStatisticsRequest) => GetStatistics(GetStatisticsReply),
+        GetTenant(GetTenantRequest) => Tenant(Tenant),
+        ListTenants(ListTenantsRequest) => ListTenants(ListTenantsReply),
+        GetConfiguration(GetConfigurationRequest) => GetConfiguration(GetConfigurationReply),
     }
 }
 

@@ -283,6 +283,11 @@ impl Client {
         }
     }
 
+    /// It sends a request for the first time.
+    pub fn sends(&self, ledger: &mut Ledger, request: &pb::ClientRequest) {
+        self.request_builder.sends(ledger, request);
+    }
+
     /// It got an answer about rows or timestamps.
     pub fn answered(&self, ledger: &mut Ledger, answer: &Body) {
         self.request_builder.answered(ledger, answer);

@@ -90,6 +90,7 @@ impl RequestBuilder {
             Operation::AllocateIds { count } => pb::AllocateIdsRequest { count: *count }.into(),
             Operation::AssignRows { rows } => self.rows.lock().assign(*rows)?,
             Operation::ReportRows {} => self.rows.lock().report()?,
+            Operation::Participate { step } => self.rows.participants().request(&self.name, *step)?,
             Operation::ListSegments {} => {
                 pb::ListSegmentsRequest { limit: 1_000, ..Default::default() }.into()
             }
@@ -117,9 +118,19 @@ impl RequestBuilder {
         self.rows.lock().asks(&self.name, ask);
     }
 
+    /// The client sends it for the first time.
+    pub fn sends(&self, ledger: &mut Ledger, request: &pb::ClientRequest) {
+        request.body.iter().for_each(|ask| self.rows.participants().sends(ledger, &self.name, ask));
+    }
+
     /// The client got an answer about rows or timestamps: it writes what it may.
     pub fn answered(&self, ledger: &mut Ledger, answer: &Body) {
-        self.rows.lock().answered(ledger, &self.name, answer);
+        let mut participants = self.rows.participants();
+        if participants.has_asked(&self.name) {
+            participants.answered(ledger, &self.name, answer);
+        } else {
+            self.rows.lock().answered(ledger, &self.name, answer);
+        }
     }
 
     /// Remembers what a reply says about a key.

@@ -361,6 +361,18 @@ impl Cluster {
         self.leader_among(&self.ids())
     }
 
+    /// Waits until the cluster is at the feature level of its programs, which is when all masters have said what they support.
+    pub fn wait_level(&self) {
+        wait_until(Duration::from_secs(30), "the newest feature level", || {
+            let shown = self.cli().try_json(&["level", "show"])?;
+            if shown["level"] == shown["masters"][0]["program_level"] {
+                Ok(())
+            } else {
+                Err(shown.to_string())
+            }
+        });
+    }
+
     /// Waits until a master has applied everything that the others have committed.
     pub fn wait_caught_up(&self, id: u64) {
         let goal = self.others(id).into_iter().filter_map(|other| self.status(other).ok());

@@ -1,44 +1,62 @@
-//! `quorate collection` and `quorate segment`: what their page says.
+//! The commands for a vector database: what their pages say.
 
-use quorate_tests::{Cluster, Options, sources, wait_until};
-use std::{fs, time::Duration};
+use quorate_tests::{Cluster, Options, binary, sources};
+use std::{fs, process::Command};
 
-const SOON: Duration = Duration::from_secs(30);
-
-#[test]
-fn the_commands_of_the_page_work_as_they_stand_there() {
-    let page = fs::read_to_string(sources().join("docs/collections.md")).expect("the page is there");
-    let tour = page.split("## Try it").nth(1).and_then(|rest| rest.split("```").nth(1)).expect("a block");
-    let commands: Vec<Vec<&str>> = tour
-        .lines()
-        .filter_map(|line| line.split(" #").next()?.trim_end().strip_prefix("quorate "))
-        .map(|line| line.split(' ').collect())
-        .collect();
-    assert!(commands.len() >= 9, "{tour}");
+/// Runs the first block under "Try it" of a page in a shell, and looks for words in what it prints.
+fn tour(page: &str, says: &[&str]) {
+    let page = fs::read_to_string(sources().join(page)).expect("the page is there");
+    let tour = page.split("## Try it").nth(1).and_then(|rest| rest.split("```").nth(1)?.strip_prefix("sh"));
     let cluster = Cluster::start(Options::default());
-    let cli = cluster.cli();
-    // The cluster comes to its feature level when all masters have said what they support.
-    wait_until(SOON, "the feature level of collections", || {
-        let said = cli.run(&["collection", "create", "first", "--field", "id:int64:key"]);
-        if said.code == 0 { Ok(()) } else { Err(said.stderr) }
-    });
-    let mut shown = String::new();
-    for command in &commands {
-        shown += &cli.run(command).ok();
-    }
-    for says in [
-        "photos is created",
-        "id:int64:key",
-        "title:string:200",
-        "float_vector:128",
-        "photos is dropped",
-        "_default",
-        "summer is dropped",
-    ] {
+    cluster.wait_level();
+    let script = format!("quorate() {{ timeout 60 \"$0\" \"$@\"; }}{}", tour.expect("a block of commands"));
+    let done = Command::new("sh")
+        .args(["-ec", &script])
+        .arg(binary())
+        .env("QUORATE_ENDPOINTS", cluster.endpoints().join(","))
+        .env_remove("QUORATE_OUTPUT")
+        .current_dir(cluster.directory().path())
+        .output()
+        .expect("there is a shell");
+    assert!(done.status.success(), "{done:?}");
+    let shown = String::from_utf8_lossy(&done.stdout);
+    for says in says {
         assert!(shown.contains(says), "{says:?} is missing in: {shown}");
     }
-    let left = cli.json(&["collection", "list"]);
-    assert_eq!(left["collections"].as_array().map(Vec::len), Some(1), "{left:#}");
+}
+
+#[test]
+fn the_commands_of_the_page_of_collections_work_as_they_stand_there() {
+    tour(
+        "docs/collections.md",
+        &[
+            "photos is created",
+            "id:int64:key",
+            "title:string:200",
+            "float_vector:128",
+            "photos is dropped",
+            "_default",
+            "summer is dropped",
+            "partition summer of collection",
+            "rows-0,rows-1",
+            "acme is dropped",
+        ],
+    );
+}
+
+#[test]
+fn the_commands_of_the_page_of_configuration_work_as_they_stand_there() {
+    tour(
+        "docs/configuration.md",
+        &[
+            "3 changed",
+            "/proxy/timeout keeps the value",
+            "\n5s\n",
+            "[a b]",
+            "/proxy/timeout = 5s",
+            "3 deleted",
+        ],
+    );
 }
 
 #[test]
@@ -46,10 +64,8 @@ fn wrong_collections_are_refused_by_what_is_wrong() {
     let cluster = Cluster::start(Options::default());
     let cli = cluster.cli();
     let key = ["--field", "id:int64:key"];
-    wait_until(SOON, "the feature level of collections", || {
-        let said = cli.run(&["collection", "create", "there", key[0], key[1]]);
-        if said.code == 0 { Ok(()) } else { Err(said.stderr) }
-    });
+    cluster.wait_level();
+    cli.run(&["collection", "create", "there", key[0], key[1]]).ok();
     cli.run(&["collection", "create", "there", key[0], key[1]]).refused(1, &["there", "choose another"]);
     cli.run(&["collection", "create", "a-b", key[0], key[1]]).refused(1, &["name", "a-b"]);
     cli.run(&["collection", "create", "c", "--field", "v:float_vector:4"])

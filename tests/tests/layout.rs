@@ -84,7 +84,7 @@ fn crates_depend_only_on_lower_ones() {
 }
 
 /// The modules of the core. Each may use only those before it.
-const MODULES: [&str; 22] = [
+const MODULES: [&str; 23] = [
     "types",
     "limits",
     "random",
@@ -103,6 +103,7 @@ const MODULES: [&str; 22] = [
     "identity",
     "lead",
     "agent",
+    "ticker",
     "contract",
     "survivor",
     "node",

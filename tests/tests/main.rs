@@ -20,6 +20,7 @@ mod recover;
 mod refusals;
 mod storage;
 mod tapes;
+mod ticks;
 mod timestamps;
 mod upgrade;
 mod volumes;

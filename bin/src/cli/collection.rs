@@ -1,6 +1,11 @@
 //! `quorate collection`: the collections of a vector database.
 
-use super::Shared;
+use super::{
+    Shared,
+    feed::WatchArgs,
+    pages::{self, PAGE},
+    partition,
+};
 use crate::{
     cluster::Client,
     failure::Failure,
@@ -15,8 +20,6 @@ use quorate_core::types::Timestamp;
 use quorate_proto::v1::{self as pb, FieldType};
 use serde_json::{Value, json};
 
-/// Items per request.
-const PAGE: u32 = 1_000;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   Create a collection with a key, a text and a vector:
@@ -54,6 +57,9 @@ pub(super) enum CollectionCommand {
         /// Its name
         name: String,
     },
+    /// Print each collection and partition that is created or dropped, as it comes
+    #[command(after_help = EXAMPLES)]
+    Watch(WatchArgs),
 }
 
 /// A new collection.
@@ -111,6 +117,7 @@ impl CollectionCommand {
                 ))
             }
             Self::List => list(&cluster, shared.output).await,
+            Self::Watch(watch) => watch.run(&cluster, pb::Feed::Definitions, shared.output, definition).await,
             Self::Show { name } => {
                 let collection = cluster.call(pb::GetCollectionRequest { name, id: 0 }).await?;
                 if json { output::json(&catalog::collection(&collection)) } else { show(&collection) }
@@ -145,16 +152,11 @@ impl CreateArgs {
 
 /// All collections, page by page.
 pub(super) async fn all(cluster: &Client) -> Result<Vec<pb::Collection>, Failure> {
-    let mut all: Vec<pb::Collection> = Vec::new();
-    loop {
-        let after = all.last().map_or(0, |last| last.id);
-        let reply = cluster.call(pb::ListCollectionsRequest { after, limit: PAGE }).await?;
-        let more = reply.more && !reply.collections.is_empty();
-        all.extend(reply.collections);
-        if !more {
-            return Ok(all);
-        }
-    }
+    let request = |last: Option<&pb::Collection>| pb::ListCollectionsRequest {
+        after: last.map_or(0, |last| last.id),
+        limit: PAGE,
+    };
+    pages::all(cluster, request, |reply| (reply.collections, reply.more)).await
 }
 
 async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
@@ -174,6 +176,22 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
         ]);
     }
     table.print()
+}
+
+fn definition(message: &pb::FeedMessage) -> Vec<(String, Value)> {
+    let (what, dropped, mut json) = match &message.body {
+        Some(pb::feed_message::Body::Collection(it)) => {
+            let json = json!({ "collection": catalog::collection(it) });
+            (format!("collection {} ({})", it.name, it.id), it.dropped, json)
+        }
+        Some(pb::feed_message::Body::Partition(it)) => {
+            let json = json!({ "partition": partition::to_json(it) });
+            (format!("partition {} of collection {}", it.name, it.collection), it.dropped, json)
+        }
+        _ => return Vec::new(),
+    };
+    json["dropped"] = dropped.into();
+    vec![(format!("{what} is {}", if dropped { "dropped" } else { "created" }), json)]
 }
 
 fn show(collection: &pb::Collection) -> Result<(), Failure> {

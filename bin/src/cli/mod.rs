@@ -5,12 +5,16 @@ mod alarm;
 mod arguments;
 mod bench;
 mod collection;
+mod configuration;
 mod executor;
+mod feed;
 mod job;
 mod job_watch;
 mod kv;
 mod level;
 mod member;
+mod pages;
+mod participant;
 mod partition;
 mod recover;
 mod segment;
@@ -18,6 +22,7 @@ mod server;
 mod snapshot;
 mod snapshot_file;
 mod status;
+mod tenant;
 mod tso;
 mod wal;
 
@@ -153,6 +158,18 @@ enum Command {
     /// See how full the segments of collections are, and seal them
     #[command(subcommand)]
     Segment(segment::SegmentCommand),
+    /// List and remove the proxies, writers and query nodes of a vector database
+    #[command(subcommand)]
+    Participant(participant::ParticipantCommand),
+    /// See up to which timestamp rows are written and read
+    #[command(subcommand)]
+    Tick(participant::TickCommand),
+    /// Create, list and drop tenants of a vector database
+    #[command(subcommand)]
+    Tenant(tenant::TenantCommand),
+    /// Load, read, change and watch the settings that your programs share
+    #[command(subcommand)]
+    Config(configuration::ConfigCommand),
     /// Get ids that are given only once
     #[command(subcommand)]
     Id(partition::IdCommand),
@@ -225,6 +242,10 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Partition(command) => block(shared.closing(command.run(&shared)), false),
         Command::Id(command) => block(shared.closing(command.run(&shared)), false),
         Command::Segment(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Participant(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Tick(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Tenant(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Config(command) => block(shared.closing(command.run(&shared)), false),
         Command::Tso(command) => block(shared.closing(command.run(&shared)), false),
         Command::Member(command) => block(shared.closing(command.run(&shared)), false),
         Command::Alarm(command) => block(shared.closing(command.run(&shared)), false),

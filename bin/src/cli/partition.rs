@@ -1,6 +1,10 @@
 //! `quorate partition` and `quorate id`.
 
-use super::{Shared, collection::EXAMPLES};
+use super::{
+    Shared,
+    collection::EXAMPLES,
+    pages::{self, PAGE},
+};
 use crate::{
     failure::Failure,
     output::{self, Format, Table, time},
@@ -9,9 +13,6 @@ use clap::Subcommand;
 use quorate_core::{limits::IDS, types::Timestamp};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
-
-/// Partitions per request.
-const PAGE: u32 = 1_000;
 
 /// What can be done with partitions.
 #[derive(Debug, Subcommand)]
@@ -30,6 +31,14 @@ pub(super) enum PartitionCommand {
     List {
         /// Name of the collection
         collection: String,
+    },
+    /// Show one partition
+    #[command(after_help = EXAMPLES)]
+    Show {
+        /// The name of the collection
+        collection: String,
+        /// Its name
+        name: String,
     },
     /// Drop a partition, with all its segments
     #[command(after_help = EXAMPLES)]
@@ -55,26 +64,21 @@ impl PartitionCommand {
                 output::line(&format!("partition {} of {} is created", created.name, request.collection))
             }
             Self::List { collection } => {
-                let mut all: Vec<pb::Partition> = Vec::new();
-                loop {
-                    let (collection, after) = (collection.clone(), all.last().map_or(0, |last| last.id));
-                    let request = pb::ListPartitionsRequest { collection, after, limit: PAGE };
-                    let reply = cluster.call(request).await?;
-                    all.extend(reply.partitions);
-                    if !reply.more {
-                        break;
-                    }
-                }
+                let request = |last: Option<&pb::Partition>| pb::ListPartitionsRequest {
+                    collection: collection.clone(),
+                    after: last.map_or(0, |last| last.id),
+                    limit: PAGE,
+                };
+                let all = pages::all(&cluster, request, |reply| (reply.partitions, reply.more)).await?;
                 if json {
                     let partitions: Vec<Value> = all.iter().map(to_json).collect();
                     return output::json(&json!({ "partitions": partitions }));
                 }
-                let mut table = Table::new(["NAME", "ID", "CREATED"]);
-                for partition in all {
-                    let created = time::utc(Timestamp(partition.created).unix_ms());
-                    table.row([partition.name, partition.id.to_string(), created]);
-                }
-                table.print()
+                print(all)
+            }
+            Self::Show { collection, name } => {
+                let one = cluster.call(pb::GetPartitionRequest { collection, name }).await?;
+                if json { output::json(&to_json(&one)) } else { print(vec![one]) }
             }
             Self::Drop { collection, name } => {
                 let request = pb::DropPartitionRequest { request_id: None, collection, name: name.clone() };
@@ -88,10 +92,20 @@ impl PartitionCommand {
     }
 }
 
-fn to_json(partition: &pb::Partition) -> Value {
+fn print(partitions: Vec<pb::Partition>) -> Result<(), Failure> {
+    let mut table = Table::new(["NAME", "ID", "CREATED"]);
+    for partition in partitions {
+        let created = time::utc(Timestamp(partition.created).unix_ms());
+        table.row([partition.name, partition.id.to_string(), created]);
+    }
+    table.print()
+}
+
+pub(super) fn to_json(partition: &pb::Partition) -> Value {
     let created_at = time::utc(Timestamp(partition.created).unix_ms());
     json!({
         "id": partition.id,
+        "collection": partition.collection,
         "name": partition.name,
         "created": partition.created,
         "created_at": created_at,

@@ -3,6 +3,7 @@
 use super::{
     Shared,
     collection::{self, EXAMPLES},
+    pages::{self, PAGE},
 };
 use crate::{
     cluster::Client,
@@ -15,9 +16,6 @@ use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Items per request.
-const PAGE: u32 = 1_000;
-
 /// What can be asked about segments.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
@@ -27,6 +25,12 @@ pub(super) enum SegmentCommand {
     List {
         /// Only those of this collection
         collection: Option<String>,
+    },
+    /// Show what query nodes say of a collection's open segments, and of its indexes
+    #[command(after_help = EXAMPLES)]
+    Statistics {
+        /// Its name
+        collection: String,
     },
     /// Give a collection's segments no more room, so that they are flushed soon
     #[command(after_help = EXAMPLES)]
@@ -44,6 +48,7 @@ impl SegmentCommand {
         let cluster = shared.cluster()?;
         match self {
             Self::List { collection } => list(&cluster, collection, shared.output).await,
+            Self::Statistics { collection } => statistics(&cluster, collection, shared.output).await,
             Self::Seal { collection, partition } => {
                 seal(&cluster, collection, partition, shared.output).await
             }
@@ -57,16 +62,12 @@ async fn list(cluster: &Client, collection: Option<String>, format: Format) -> R
         None => collection::all(cluster).await?,
     };
     let one = if let [collection] = found.as_slice() { collection.id } else { 0 };
-    let mut segments: Vec<pb::Segment> = Vec::new();
-    loop {
-        let after = segments.last().map_or(0, |last| last.id);
-        let reply = cluster.call(pb::ListSegmentsRequest { collection: one, after, limit: PAGE }).await?;
-        let more = reply.more && !reply.segments.is_empty();
-        segments.extend(reply.segments);
-        if !more {
-            break;
-        }
-    }
+    let request = |last: Option<&pb::Segment>| pb::ListSegmentsRequest {
+        collection: one,
+        after: last.map_or(0, |last| last.id),
+        limit: PAGE,
+    };
+    let segments = pages::all(cluster, request, |reply| (reply.segments, reply.more)).await?;
     if format == Format::Json {
         let segments: Vec<Value> = segments.iter().map(catalog::segment).collect();
         return output::json(&json!({ "segments": segments }));
@@ -94,6 +95,35 @@ async fn list(cluster: &Client, collection: Option<String>, format: Format) -> R
         ]);
     }
     table.print()
+}
+
+async fn statistics(cluster: &Client, name: String, format: Format) -> Result<(), Failure> {
+    let collection = cluster.call(pb::GetCollectionRequest { name, id: 0 }).await?.id;
+    let request = |last: Option<&pb::SegmentStatistics>| pb::GetStatisticsRequest {
+        collection,
+        after: last.map_or(0, |last| last.segment),
+        limit: PAGE,
+    };
+    let mut indexes = Vec::new();
+    let page = |reply: pb::GetStatisticsReply| {
+        indexes = reply.indexes;
+        (reply.segments, reply.more)
+    };
+    let segments = pages::all(cluster, request, page).await?;
+    if format == Format::Json {
+        let segments: Value = segments.iter().map(catalog::statistics).collect();
+        let indexes: Value = indexes.iter().map(catalog::index).collect();
+        return output::json(&json!({ "segments": segments, "indexes": indexes }));
+    }
+    let mut table = Table::new(["SEGMENT", "ROWS", "BYTES IN MEMORY", "QUERY NODE"]);
+    for it in segments {
+        table.row([it.segment, it.rows, it.memory_bytes, it.participant].map(|number| number.to_string()));
+    }
+    table.print()?;
+    indexes.iter().try_for_each(|index| {
+        let parameters = output::word(index.parameters.as_bytes());
+        output::line(&format!("index {parameters} of {}: {} segments", index.field, index.segments))
+    })
 }
 
 async fn seal(

@@ -41,6 +41,7 @@ pub(crate) fn segment_state(segment: &pb::Segment) -> &'static str {
         pb::SegmentState::Sealed => "sealed",
         pb::SegmentState::Flushing => "flushing",
         pb::SegmentState::Flushed => "flushed",
+        pb::SegmentState::Dropped => "dropped",
     }
 }
 
@@ -86,6 +87,16 @@ pub(crate) fn segment(segment: &pb::Segment) -> Value {
         "opened": segment.opened,
         "opened_at": time::utc(Timestamp(segment.opened).unix_ms()),
     })
+}
+
+/// What a query node says of a segment.
+pub(crate) fn statistics(of: &pb::SegmentStatistics) -> Value {
+    json!({ "segment": of.segment, "rows": of.rows, "memory_bytes": of.memory_bytes, "participant": of.participant })
+}
+
+/// What query nodes say of an index.
+pub(crate) fn index(index: &pb::IndexStatistics) -> Value {
+    json!({ "field": index.field, "parameters": index.parameters, "segments": index.segments })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::{
     Command,
-    validate::{Checked, above_zero, number},
+    validate::{Checked, above_zero, at_most, number},
 };
 use crate::{
     limits::{
@@ -12,16 +12,18 @@ use crate::{
     refuse::invalid,
     types::Timestamp,
 };
-use pb::{FieldType, client_request::Body};
+use pb::{FieldType, client_request::Body, define_request::Definition};
 use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
-/// The leader sets the timestamp.
-fn command(body: Body) -> Command {
+/// A request as it goes into the log. Its id is in the entry's header, and the leader sets the timestamp.
+pub(super) fn command(request: impl Into<Body>) -> Command {
+    let mut body = request.into();
+    body.id_field_mut().map(Option::take);
     Command::Catalog { request: Box::new(pb::ClientRequest { body: Some(body) }), at: Timestamp(0) }
 }
 
-pub(super) fn create(request: &pb::CreateCollectionRequest) -> Checked<Command> {
+pub(super) fn create(request: &pb::CreateCollectionRequest) -> Checked<pb::CreateCollectionRequest> {
     name("name", &request.name)?;
     let size = request.description.len();
     if size > DESCRIPTION_BYTES {
@@ -38,26 +40,39 @@ pub(super) fn create(request: &pb::CreateCollectionRequest) -> Checked<Command> 
             "segment_bytes is {segment_bytes}: a row of these fields can take {row}, and must fit into a segment"
         )));
     }
-    let request =
-        pb::CreateCollectionRequest { request_id: None, channels, segment_bytes, ..request.clone() };
-    Ok(command(request.into()))
+    Ok(pb::CreateCollectionRequest { channels, segment_bytes, ..request.clone() })
 }
 
-pub(super) fn drop_collection(request: &pb::DropCollectionRequest) -> Checked<Command> {
+pub(super) fn drop_collection(request: &pb::DropCollectionRequest) -> Checked<pb::DropCollectionRequest> {
     name("name", &request.name)?;
-    Ok(command(pb::DropCollectionRequest { request_id: None, name: request.name.clone() }.into()))
+    Ok(request.clone())
 }
 
-pub(super) fn create_partition(request: &pb::CreatePartitionRequest) -> Checked<Command> {
+pub(super) fn create_partition(request: &pb::CreatePartitionRequest) -> Checked<pb::CreatePartitionRequest> {
     name("collection", &request.collection)?;
     name("name", &request.name)?;
-    Ok(command(pb::CreatePartitionRequest { request_id: None, ..request.clone() }.into()))
+    Ok(request.clone())
 }
 
-pub(super) fn drop_partition(request: &pb::DropPartitionRequest) -> Checked<Command> {
+pub(super) fn drop_partition(request: &pb::DropPartitionRequest) -> Checked<pb::DropPartitionRequest> {
     name("collection", &request.collection)?;
     name("name", &request.name)?;
-    Ok(command(pb::DropPartitionRequest { request_id: None, ..request.clone() }.into()))
+    Ok(request.clone())
+}
+
+pub(super) fn define(request: &pb::DefineRequest) -> Checked<Command> {
+    let timestamp = above_zero("timestamp", request.timestamp)?;
+    let definition = match &request.definition {
+        Some(Definition::CreateCollection(it)) => Definition::CreateCollection(create(it)?),
+        Some(Definition::DropCollection(it)) => Definition::DropCollection(drop_collection(it)?),
+        Some(Definition::CreatePartition(it)) => Definition::CreatePartition(create_partition(it)?),
+        Some(Definition::DropPartition(it)) => Definition::DropPartition(drop_partition(it)?),
+        None => {
+            let message = "definition is missing: it must create or drop a collection or a partition";
+            return Err(invalid(message.to_owned()));
+        }
+    };
+    Ok(command(pb::DefineRequest { request_id: None, timestamp, definition: Some(definition) }))
 }
 
 pub(super) fn seal(request: &pb::SealSegmentsRequest) -> Checked<Command> {
@@ -65,14 +80,14 @@ pub(super) fn seal(request: &pb::SealSegmentsRequest) -> Checked<Command> {
     if !request.partition.is_empty() {
         name("partition", &request.partition)?;
     }
-    Ok(command(request.clone().into()))
+    Ok(command(request.clone()))
 }
 
 pub(super) fn ids(request: &pb::AllocateIdsRequest) -> Checked<Command> {
     if !(1..=IDS).contains(&request.count) {
         return Err(invalid(format!("count is {}: it must be 1 to {IDS}", request.count)));
     }
-    Ok(command((*request).into()))
+    Ok(command(*request))
 }
 
 pub(super) fn assign(request: &pb::AssignSegmentsRequest) -> Checked<Command> {
@@ -80,21 +95,18 @@ pub(super) fn assign(request: &pb::AssignSegmentsRequest) -> Checked<Command> {
     if !(1..=DEMANDS).contains(&count) {
         return Err(invalid(format!("demands has {count} items: it must have 1 to {DEMANDS}")));
     }
-    Ok(command(request.clone().into()))
+    Ok(command(request.clone()))
 }
 
 pub(super) fn report(request: &pb::ReportRowsRequest) -> Checked<Command> {
     above_zero("collection", request.collection)?;
-    for (field, count) in [("segments", request.segments.len()), ("flushed", request.flushed.len())] {
-        if count > REPORTED_SEGMENTS {
-            return Err(invalid(format!("{field} has {count} items: {REPORTED_SEGMENTS} is the limit")));
-        }
-    }
-    Ok(command(request.clone().into()))
+    at_most("segments", &request.segments, REPORTED_SEGMENTS)?;
+    at_most("flushed", &request.flushed, REPORTED_SEGMENTS)?;
+    Ok(command(request.clone()))
 }
 
 /// A name that needs no quotes anywhere, and is not a number.
-fn name(field: &str, name: &str) -> Checked<()> {
+pub(super) fn name(field: &str, name: &str) -> Checked<()> {
     let characters = name.chars().count();
     let word = name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
     let good = word && (1..=CATALOG_NAME_CHARACTERS).contains(&characters);

@@ -1,6 +1,8 @@
 //! Turns requests into commands, after checking each of their fields.
 
-use super::{Command, Expected, RequestId, alarms, catalog, members, specification};
+use super::{
+    Command, Expected, RequestId, alarms, catalog, configuration, members, participants, specification,
+};
 use crate::{
     config::LeaseTimes,
     level::{FEATURE_LEVEL, FIRST_LEVEL},
@@ -75,14 +77,22 @@ pub(super) fn request(
             }
             return Ok(None);
         }
-        Body::CreateCollection(it) => catalog::create(it)?,
-        Body::DropCollection(it) => catalog::drop_collection(it)?,
-        Body::CreatePartition(it) => catalog::create_partition(it)?,
-        Body::DropPartition(it) => catalog::drop_partition(it)?,
+        Body::CreateCollection(it) => catalog::command(catalog::create(it)?),
+        Body::DropCollection(it) => catalog::command(catalog::drop_collection(it)?),
+        Body::CreatePartition(it) => catalog::command(catalog::create_partition(it)?),
+        Body::DropPartition(it) => catalog::command(catalog::drop_partition(it)?),
         Body::SealSegments(it) => catalog::seal(it)?,
         Body::AllocateIds(it) => catalog::ids(it)?,
         Body::AssignSegments(it) => catalog::assign(it)?,
         Body::ReportRows(it) => catalog::report(it)?,
+        Body::Define(it) => catalog::define(it)?,
+        Body::RegisterParticipant(it) => participants::register(it)?,
+        Body::RemoveParticipant(it) => catalog::command(*it),
+        Body::Tick(it) => catalog::command(*it),
+        Body::ReportStatistics(it) => participants::statistics(it)?,
+        Body::CreateTenant(it) => participants::create_tenant(it)?,
+        Body::DropTenant(it) => participants::drop_tenant(it)?,
+        Body::Configure(it) => configuration::configure(it)?,
         Body::KeepSession(_)
         | Body::Get(_)
         | Body::List(_)
@@ -98,6 +108,14 @@ pub(super) fn request(
         | Body::ListCollections(_)
         | Body::ListPartitions(_)
         | Body::ListSegments(_)
+        | Body::GetPartition(_)
+        | Body::ReadFeed(_)
+        | Body::GetParticipant(_)
+        | Body::ListParticipants(_)
+        | Body::GetStatistics(_)
+        | Body::GetTenant(_)
+        | Body::ListTenants(_)
+        | Body::GetConfiguration(_)
         | Body::TransferLeader(_) => return Ok(None),
     };
     let id = body.id_field().map(|id| request_id(id.as_ref())).transpose()?;
@@ -241,6 +259,13 @@ pub(super) fn number<T: Copy + Display + Ord + Default>(
         return Err(invalid(format!("{field} is {value}: it must be {least} to {most}, or 0 for {default}")));
     }
     Ok(value)
+}
+
+pub(super) fn at_most<T>(field: &str, items: &[T], most: usize) -> Checked<()> {
+    if items.len() > most {
+        return Err(invalid(format!("{field} has {} items: {most} is the limit", items.len())));
+    }
+    Ok(())
 }
 
 pub(super) fn above_zero(field: &str, value: u64) -> Checked<u64> {

@@ -2,9 +2,15 @@
 //!
 //! A leader gives them out from memory, below a bound that the state holds. It raises the bound ahead of need, so that a request
 //! hardly ever waits for the log. The next leader does not know which timestamps were given, and begins with the bound. The wall
-//! clock only pulls timestamps forward: if it goes back, they go on by counting.
+//! clock only pulls timestamps forward: while it is behind them, they go on at half the speed of the monotonic clock. So ticks
+//! and expiries never stand still, and the wall clock catches up.
 
-use crate::{fingerprint::Fingerprint, limits::TIMESTAMP_WINDOW_MS, types::Timestamp};
+use crate::{
+    fingerprint::Fingerprint,
+    limits::TIMESTAMP_WINDOW_MS,
+    types::{Time, Timestamp},
+};
+use core::time::Duration;
 
 /// What a leader knows of the timestamps that were given.
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,13 +19,25 @@ pub struct Timestamps {
     next: Timestamp,
     /// Whether any were asked for since the bound was last raised. If not, it is not raised again.
     wanted: bool,
+    /// Up to when the monotonic clock has moved `next`.
+    passed: Option<Time>,
 }
 
 impl Timestamps {
     /// A new leader's: earlier leaders may have given all below the bound.
     #[must_use]
     pub const fn after(bound: Timestamp) -> Self {
-        Self { next: bound, wanted: false }
+        Self { next: bound, wanted: false, passed: None }
+    }
+
+    /// Time has passed by the monotonic clock.
+    pub fn pass(&mut self, now: Time) {
+        let passed = self.passed.unwrap_or(now);
+        let half_ms = now.since(passed).as_millis() as u64 / 2;
+        self.passed = Some(passed + Duration::from_millis(2 * half_ms));
+        if half_ms > 0 && self.next > Timestamp(0) {
+            self.next = self.next.max(Timestamp::at_ms(self.next.unix_ms() + half_ms));
+        }
     }
 
     /// The present time of the timestamps: at least all that were given, and at most all that will be.
@@ -71,6 +89,17 @@ mod tests {
         // The clock goes back by an hour.
         let next = given.allocate(WALL - 3_600_000, bound, 1).unwrap();
         assert_eq!((next.unix_ms(), next.counter()), (WALL + 2, 1));
+    }
+
+    #[test]
+    fn timestamps_go_on_at_half_speed_until_a_clock_that_went_back_has_caught_up() {
+        let mut given = Timestamps::after(Timestamp::at_ms(WALL));
+        let mut after = |ms| {
+            given.pass(Time(0) + Duration::from_millis(ms));
+            given.now(WALL - 1_000 + ms).unix_ms() - WALL
+        };
+        let all: Vec<u64> = (0..=3_000).map(&mut after).collect();
+        assert_eq!([all[0], all[1_000], all[2_000], all[3_000]], [0, 500, 1_000, 2_000]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Applies committed entries.
 
-use super::{Divergence, Node};
+use super::{Divergence, Node, ticks};
 use crate::{
     codec,
     contract::{Entry, Output, StopReason},
@@ -13,10 +13,17 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
+/// What entries have changed that somebody may watch.
+#[derive(Default)]
+struct Changed {
+    jobs: BTreeSet<JobId>,
+    feeds: bool,
+}
+
 impl Node {
     /// Applies committed entries, up to the limit of one step.
     pub(super) fn apply_committed(&mut self) {
-        let mut changed = BTreeSet::new();
+        let mut changed = Changed::default();
         let several = self.raft.commit() > self.state.index().next();
         let one = several && self.raft.points.fires(Point::ApplyOne);
         for _ in 0..if one { 1 } else { limits::APPLY_ENTRIES } {
@@ -29,15 +36,18 @@ impl Node {
             self.apply(&entry, &mut changed);
         }
         mark::hit_if(self.state.index() < self.raft.commit() && !self.stopped, Mark::ApplyGoesOn);
-        if !changed.is_empty() {
-            let jobs = changed.into_iter().collect();
+        if changed.feeds {
+            self.outputs.push_back(Output::Changed { index: self.state.index(), jobs: Vec::new() });
+        }
+        if !changed.jobs.is_empty() {
+            let jobs = changed.jobs.into_iter().collect();
             self.outputs.push_back(Output::Changed { index: self.state.index(), jobs });
         }
         self.save_if_due();
         self.leave_higher_level();
     }
 
-    fn apply(&mut self, entry: &Entry, changed: &mut BTreeSet<JobId>) {
+    fn apply(&mut self, entry: &Entry, changed: &mut Changed) {
         let index = entry.index;
         self.unsaved_bytes += entry_bytes(entry);
         if entry.data.is_empty() {
@@ -57,16 +67,18 @@ impl Node {
             return;
         }
         let session = proposal.request.map(|request| request.session);
+        let ticked = ticks::sender(&proposal.command);
         let diverged = self.diverged_members();
-        let applied = self.state.apply(&ApplyContext { index }, proposal);
+        let mut applied = self.state.apply(&ApplyContext { index }, proposal);
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());
         for event in applied.trace {
             self.trace(event);
         }
         for key in &applied.touched {
             match key {
-                RecordKey::Job(job) => _ = changed.insert(job.clone()),
-                RecordKey::Task(task) => _ = changed.insert(task.job.clone()),
+                RecordKey::Job(job) => _ = changed.jobs.insert(job.clone()),
+                RecordKey::Task(task) => _ = changed.jobs.insert(task.job.clone()),
+                RecordKey::Message(_) => changed.feeds = true,
                 _ => {}
             }
         }
@@ -79,6 +91,9 @@ impl Node {
             && let Some(lead) = &mut self.lead
         {
             lead.renew(lease, self.now.time);
+        }
+        if let Some(participant) = ticked {
+            applied.reply = self.renew_participant(participant, applied.reply);
         }
         self.entry_applied(index, entry.term, Some(applied.reply));
     }

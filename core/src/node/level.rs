@@ -7,7 +7,7 @@ use crate::{
     contract::StopReason,
     level::FIRST_LEVEL,
     mark::{self, Mark},
-    refuse::invalid,
+    refuse,
     types::Index,
 };
 use quorate_proto::v1 as pb;
@@ -51,10 +51,7 @@ impl Node {
         if !self.lead.as_ref().is_some_and(crate::lead::Lead::is_active) {
             return Some(self.unavailable("this node has just been elected"));
         }
-        let level = self.state.write_level();
-        Some(invalid(format!(
-            "the cluster is at feature level {level}, and this needs {needed}: upgrade all masters, or run `quorate level release`"
-        )))
+        Some(refuse::lacks_level(self.state.write_level(), needed))
     }
 
     /// Stops the node if its program does not support a state of this level.

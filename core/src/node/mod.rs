@@ -19,6 +19,7 @@ mod sessions;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+mod ticks;
 mod timestamps;
 mod transfers;
 
@@ -189,6 +190,9 @@ impl Node {
         let late = now.time.since(self.next_deadline().map_or(Time::FAR, |(at, _)| at.max(self.now.time)));
         self.now = Now { time: now.time.max(self.now.time), wall_ms: now.wall_ms };
         self.raft.begin_step(self.now.time);
+        if let Some(lead) = &mut self.lead {
+            lead.timestamps.pass(self.now.time);
+        }
         if late > self.config.timing.heartbeat
             && let Some(lead) = &mut self.lead
         {

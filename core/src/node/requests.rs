@@ -182,7 +182,7 @@ pub(super) fn refusal(code: pb::RefusalCode, message: impl Into<String>) -> pb::
     pb::Refusal { code: code.into(), message: message.into(), leader: 0 }
 }
 
-fn refused(refusal: pb::Refusal) -> pb::ClientReply {
+pub(super) fn refused(refusal: pb::Refusal) -> pb::ClientReply {
     pb::ClientReply { index: 0, body: Some(client_reply::Body::Refusal(refusal)) }
 }
 

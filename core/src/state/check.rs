@@ -5,7 +5,7 @@ use super::{
     jobs::{is_ended, is_held, is_terminal},
     records::Tables,
 };
-use crate::types::{ExecutorId, JobId, LeaseId, SessionId, TaskKey};
+use crate::types::{ExecutorId, JobId, LeaseId, ParticipantId, SessionId, TaskKey};
 use pb::{JobState, TaskState, lease::Holder};
 use quorate_proto::v1 as pb;
 
@@ -88,6 +88,9 @@ impl State {
                 self.executor(ExecutorId(executor)).is_some_and(|it| it.lease == id.0)
             }
             Some(Holder::Session(session)) => self.requests.lease(SessionId(session)) == Some(id),
+            Some(Holder::Participant(holder)) => {
+                self.participant(ParticipantId(holder)).is_some_and(|it| it.lease == id.0)
+            }
             None => false,
         };
         if kept { Ok(()) } else { Err(format!("lease {id}: its holder {:?} does not know it", lease.holder)) }

@@ -10,24 +10,27 @@
 //! * No task runs before the longest lease of an executor would have expired, so that whatever the old cluster placed has
 //!   ended.
 //! * No segment gets more rows, because the old cluster may have filled it.
+//! * Proxies, writers and query nodes are refused, and register again. Each holds its barrier for one more lease, because it
+//!   may still write.
+//! * Readers of feeds begin again, because they may have seen what is lost.
 //! * The old members are forgotten.
 
 use super::{
-    Members, RecordKey, State, Turn, catalog, fleet,
+    Members, RecordKey, State, Turn, catalog, feeds, fleet,
     hash::{Kind, digest},
-    ids,
+    ids, participants,
 };
 use crate::{
     codec,
     command::Command,
     config::LeaseTimes,
     entry::Entry,
-    level::FEATURE_LEVEL,
+    level::{FEATURE_LEVEL, TICKS_LEVEL},
     limits::{INHERITED_IDS, INHERITED_INDEXES},
     raft::membership::Part,
     types::{
-        ClusterId, ClusterTime, ExecutorId, Index, JobId, LeaseId, NodeId, Revision, SessionId, StorageId,
-        TaskKey,
+        ClusterId, ClusterTime, ExecutorId, Index, JobId, LeaseId, NodeId, ParticipantId, Revision,
+        SessionId, StorageId, TaskKey,
     },
 };
 use pb::{TaskState, lease::Holder};
@@ -181,6 +184,10 @@ impl State {
                 Some(Holder::Session(_)) if what.sessions => continue,
                 Some(Holder::Session(session)) => self.requests.close(SessionId(session)),
                 Some(Holder::Executor(executor)) => fleet::gone(&mut turn, ExecutorId(executor), true),
+                Some(Holder::Participant(id)) => {
+                    participants::dismiss(&mut turn, ParticipantId(id));
+                    continue;
+                }
                 None => {}
             }
             turn.delete(&RecordKey::Lease(lease));
@@ -188,6 +195,9 @@ impl State {
         put_off(&mut turn, hold);
         catalog::seal_all(&mut turn);
         ids::skip(&mut turn);
+        if *turn.level >= TICKS_LEVEL {
+            feeds::begin(&mut turn);
+        }
         let alarms: Vec<_> = turn.records.tables().alarms.iter().map(|alarm| NodeId(alarm.node)).collect();
         alarms.into_iter().for_each(|node| turn.delete(&RecordKey::Alarm(node)));
         turn.delete(&RecordKey::Membership);

@@ -1,14 +1,14 @@
-//! The leases of executors and sessions. Which leases exist is replicated; only the leader knows when each was last renewed.
+//! The leases of executors, sessions and participants. Which leases exist is replicated; only the leader knows when each was last renewed.
 
 use super::{
-    Turn, fleet,
+    Turn, fleet, participants,
     records::{Record, RecordKey, Tables, names_itself},
     requests::Requests,
 };
 use crate::{
     limits::EXPIRIES,
     mark::{self, Mark},
-    types::{ExecutorId, LeaseId, SessionId},
+    types::{ExecutorId, LeaseId, ParticipantId, SessionId},
 };
 use imbl::OrdMap;
 use pb::lease::Holder;
@@ -76,8 +76,10 @@ pub(crate) fn expire(turn: &mut Turn<'_>, requests: &mut Requests, leases: &[Lea
                 mark::hit(Mark::SessionExpired);
                 requests.close(SessionId(session));
             }
+            Some(Holder::Participant(id)) => turn.delete(&RecordKey::Participant(ParticipantId(id))),
             None => {}
         }
         turn.delete(&RecordKey::Lease(id));
     }
+    participants::advance(turn, None);
 }

@@ -3,14 +3,14 @@
 #[cfg(feature = "next-format")]
 use super::Counters;
 use super::{
-    Outcome, Turn, fleet, ids,
+    Outcome, Turn, catalog, feeds, fleet, ids,
     records::{Record, Tables},
     timestamps,
 };
 #[cfg(feature = "next-format")]
 use crate::level::FEATURE_LEVEL;
 use crate::{
-    level::{OPERATED_LEVEL, TIMESTAMPS_LEVEL},
+    level::{OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL},
     mark::{self, Mark},
     refuse::precondition,
 };
@@ -40,6 +40,18 @@ pub(crate) fn hold(turn: &mut Turn<'_>, most: u32) -> Outcome {
             "{collections} collections need feature level {TIMESTAMPS_LEVEL}, and would be lost at level {most}: drop them first"
         )));
     }
+    let tables = turn.records.tables();
+    for (count, what, remedy) in [
+        (tables.participants.len(), "participants", "stop"),
+        (tables.tenants.len(), "tenants", "drop"),
+        (tables.configuration.len(), "settings", "delete"),
+    ] {
+        if count > 0 && is_below(most, TICKS_LEVEL) {
+            return Err(precondition(format!(
+                "{count} {what} need feature level {TICKS_LEVEL}, and would be lost at level {most}: {remedy} them first"
+            )));
+        }
+    }
     let record = turn.records.tables().level;
     if record.most != most {
         turn.put(&(), pb::FeatureLevel { most, ..record });
@@ -57,6 +69,9 @@ pub(crate) fn set(turn: &mut Turn<'_>, level: u32) {
     if level > old {
         mark::hit(Mark::LevelRaised);
         turn.put(&(), record);
+        if old < TICKS_LEVEL && level >= TICKS_LEVEL {
+            feeds::begin(turn);
+        }
     } else {
         mark::hit(Mark::LevelLowered);
         // Some log may still hold entries from before an earlier lowering.
@@ -64,6 +79,10 @@ pub(crate) fn set(turn: &mut Turn<'_>, level: u32) {
         turn.put(&(), pb::FeatureLevel { lowered_at: turn.index.0, lowered_from, ..record });
         if level < OPERATED_LEVEL {
             fleet::forget_operators(turn);
+        }
+        if level < TICKS_LEVEL && old >= TICKS_LEVEL {
+            feeds::forget(turn);
+            catalog::forget_statistics(turn);
         }
         if level < TIMESTAMPS_LEVEL {
             timestamps::forget(turn);

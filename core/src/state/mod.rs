@@ -3,7 +3,9 @@
 mod alarms;
 mod catalog;
 mod check;
+mod configuration;
 mod due;
+mod feeds;
 mod fleet;
 mod hash;
 mod ids;
@@ -12,17 +14,20 @@ mod jobs;
 mod lease;
 mod level;
 mod members;
+mod participants;
 mod query;
 mod records;
 mod requests;
 mod snapshot;
 mod store;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod timestamps;
 
 pub use inherit::{InheritError, Inheritance, Unfit};
 pub use members::Members;
+pub(crate) use participants::removed as participant_removed;
 pub use records::RecordKey;
 
 // Kept under their former paths.

@@ -45,11 +45,25 @@ impl Page {
         self.empty = false;
         true
     }
+
+    /// The first items that fit, and whether there are more.
+    pub(super) fn fill<'a, M: Message + Clone + 'a>(
+        mut self,
+        items: impl Iterator<Item = &'a M>,
+    ) -> (Vec<M>, bool) {
+        let mut taken = Vec::new();
+        for item in items {
+            if !self.takes(item) {
+                return (taken, true);
+            }
+            taken.push(item.clone());
+        }
+        (taken, false)
+    }
 }
 
 impl State {
-    /// Answers a request that only reads: get, list, list_executors, get_executor, get_job, list_jobs. `index` of the
-    /// reply is the applied index.
+    /// Answers a request that only reads. `index` of the reply is the applied index.
     #[must_use]
     pub fn query(&self, request: &pb::ClientRequest) -> pb::ClientReply {
         self.query_at(request, self.time)
@@ -69,6 +83,14 @@ impl State {
             Some(Request::ListCollections(request)) => self.list_collections(request),
             Some(Request::ListPartitions(request)) => self.list_partitions(request),
             Some(Request::ListSegments(request)) => self.list_segments(request),
+            Some(Request::GetPartition(request)) => self.get_partition(request),
+            Some(Request::ReadFeed(request)) => self.read_feed(request),
+            Some(Request::GetParticipant(request)) => self.get_participant(request),
+            Some(Request::ListParticipants(request)) => self.list_participants(request),
+            Some(Request::GetStatistics(request)) => self.get_statistics(request),
+            Some(Request::GetTenant(request)) => self.get_tenant(request),
+            Some(Request::ListTenants(request)) => self.list_tenants(request),
+            Some(Request::GetConfiguration(request)) => self.get_configuration(request),
             _ => Err(invalid("body is of no request that only reads".to_owned())),
         };
         self.reply(outcome)

@@ -3,12 +3,16 @@
 //! A new kind of record is a line in `kinds!` and an implementation of [`Record`] beside its feature.
 
 use super::{
-    Turn, alarms, catalog, fleet, jobs, lease, members,
+    Turn, alarms, catalog, configuration, feeds, fleet, jobs, lease, members, participants,
     store::{Item, Space, Store},
+    tenants,
 };
 use crate::{
     codec::CodecError,
-    types::{CollectionId, ExecutorId, JobId, LeaseId, NodeId, PartitionId, Revision, SegmentId, TaskKey},
+    types::{
+        CollectionId, ExecutorId, JobId, LeaseId, NodeId, ParticipantId, PartitionId, Position, Revision,
+        SegmentId, TaskKey,
+    },
 };
 use bytes::Bytes;
 use core::fmt::{self, Write as _};
@@ -75,7 +79,35 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(NodeId, ExecutorId, LeaseId, CollectionId, PartitionId, SegmentId);
+numbers!(NodeId, ExecutorId, LeaseId, CollectionId, PartitionId, SegmentId, ParticipantId, Position);
+
+impl Name for String {
+    fn length(&self) -> usize {
+        self.len()
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        key.write_str(self)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        Some(text.to_owned())
+    }
+}
+
+impl Name for pb::Feed {
+    fn length(&self) -> usize {
+        1
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        write!(key, "{}", *self as i32)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        Self::try_from(text.parse::<i32>().ok()?).ok()
+    }
+}
 
 impl Name for JobId {
     fn length(&self) -> usize {
@@ -211,20 +243,32 @@ kinds! {
         Alarm(NodeId) = "alarms": Alarm;
         /// `collections/<id>`
         Collection(CollectionId) = "collections": Collection;
+        /// `configuration/<path>`
+        Setting(String) = "configuration": Setting;
         /// `drained/<executor>`
         Drained(ExecutorId) = "drained": DrainedExecutor;
         /// `executors/<id>`
         Executor(ExecutorId) = "executors": Executor;
+        /// `feeds/<number>`
+        Feed(pb::Feed) = "feeds": FeedHead;
         /// `jobs/<id>`
         Job(JobId) = "jobs": Job;
         /// `leases/<id>`
         Lease(LeaseId) = "leases": Lease;
+        /// `messages/<position>`
+        Message(Position) = "messages": FeedMessage;
+        /// `participants/<id>`
+        Participant(ParticipantId) = "participants": Participant;
         /// `partitions/<id>`
         Partition(PartitionId) = "partitions": Partition;
         /// `segments/<id>`
         Segment(SegmentId) = "segments": Segment;
+        /// `statistics/<segment>`
+        Statistics(SegmentId) = "statistics": SegmentStatistics;
         /// `tasks/<job>/<number>`
         Task(TaskKey) = "tasks": Task;
+        /// `tenants/<name>`
+        Tenant(String) = "tenants": Tenant;
     }
     one {
         /// `ids`
@@ -270,6 +314,14 @@ pub(crate) struct Tables {
     pub(crate) level: pb::FeatureLevel,
     /// Collections and their segments.
     pub(crate) catalog: catalog::Table,
+    /// Proxies, writers and query nodes.
+    pub(crate) participants: participants::Table,
+    /// Tenants by name.
+    pub(crate) tenants: tenants::Table,
+    /// The shared settings.
+    pub(crate) configuration: configuration::Table,
+    /// The messages that feeds keep.
+    pub(crate) feeds: feeds::Table,
     /// The next id for clients.
     pub(crate) ids: pb::IdBound,
     /// The bound of the timestamps that were given out.

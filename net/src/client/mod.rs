@@ -7,8 +7,11 @@ mod call;
 mod connect;
 mod endpoints;
 mod error;
+mod feeds;
 mod heartbeats;
 mod methods;
+#[cfg(not(madsim))]
+mod participant;
 mod request_stream;
 mod retry;
 mod session;
@@ -17,6 +20,8 @@ mod timestamps;
 
 pub use error::ClientError;
 pub use methods::Expected;
+#[cfg(not(madsim))]
+pub use participant::Participant;
 pub use streams::ClientStream;
 
 use crate::{

@@ -18,7 +18,7 @@ use tonic::{Status, Streaming};
 pub type ClientStream<T> = Pin<Box<dyn Stream<Item = Result<T, ClientError>> + Send + 'static>>;
 
 /// A watch is opened again if the master sends nothing for this many refresh periods.
-const SILENT_REFRESHES: u32 = 3;
+pub(super) const SILENT_REFRESHES: u32 = 3;
 
 impl Client {
     /// A job's status now, and again whenever it changes; ends after the job's final state. If the master fails, the

@@ -26,7 +26,7 @@ use std::{
 pub struct Change {
     /// The index of the state with the change.
     pub index: Index,
-    /// Each job once.
+    /// Each job once. Empty: a feed has new messages.
     pub jobs: Arc<[JobId]>,
 }
 

@@ -227,7 +227,7 @@ fn exhausted(name: &str, limit: usize) -> pb::Refusal {
 fn request_lane(request: &pb::ClientRequest) -> InputLane {
     use client_request::Body;
     match &request.body {
-        Some(Body::Heartbeat(_) | Body::KeepSession(_)) => InputLane::KeepAlive,
+        Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_)) => InputLane::KeepAlive,
         _ => InputLane::Request,
     }
 }
@@ -241,7 +241,7 @@ fn peer_lane(envelope: &pb::Envelope) -> InputLane {
         Some(Body::ForwardReply(forward)) => {
             use client_reply::Body as Reply;
             match forward.reply.as_ref().and_then(|reply| reply.body.as_ref()) {
-                Some(Reply::Heartbeat(_) | Reply::KeepSession(_)) => InputLane::KeepAlive,
+                Some(Reply::Heartbeat(_) | Reply::KeepSession(_) | Reply::Tick(_)) => InputLane::KeepAlive,
                 _ => InputLane::Request,
             }
         }

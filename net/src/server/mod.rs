@@ -46,9 +46,11 @@ use quorate_core::{
 #[cfg(not(madsim))]
 use quorate_proto::health::health_server::HealthServer;
 use quorate_proto::v1::{
-    cluster_server::ClusterServer, collections_server::CollectionsServer, fleet_server::FleetServer,
-    jobs_server::JobsServer, key_value_store_server::KeyValueStoreServer, peer_server::PeerServer,
-    requests_server::RequestsServer, segments_server::SegmentsServer, sessions_server::SessionsServer,
+    cluster_server::ClusterServer, collections_server::CollectionsServer,
+    configuration_server::ConfigurationServer, feeds_server::FeedsServer, fleet_server::FleetServer,
+    jobs_server::JobsServer, key_value_store_server::KeyValueStoreServer,
+    participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
+    segments_server::SegmentsServer, sessions_server::SessionsServer, tenants_server::TenantsServer,
     timestamps_server::TimestampsServer,
 };
 use std::{
@@ -307,6 +309,10 @@ async fn serve_clients(listener: Listener, api: Api, node: NodeHandle) {
         .add_service(readable(TimestampsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(readable(ParticipantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(readable(FeedsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(readable(TenantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(readable(ConfigurationServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(ClusterServer::new(api).max_decoding_message_size(DECODE_BYTES)));
     #[cfg(not(madsim))]
     let router = router.add_service(HealthServer::new(HealthService::new(node.clone())));

@@ -10,6 +10,7 @@ impl Collections for Api {
     unary!(list, pb::ListCollectionsRequest);
     unary!(drop, pb::DropCollectionRequest);
     unary!(create_partition, pb::CreatePartitionRequest);
+    unary!(get_partition, pb::GetPartitionRequest);
     unary!(list_partitions, pb::ListPartitionsRequest);
     unary!(drop_partition, pb::DropPartitionRequest);
     unary!(allocate_ids, pb::AllocateIdsRequest);

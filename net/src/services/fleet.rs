@@ -34,7 +34,7 @@ impl Fleet for Api {
 }
 
 /// Ends a stream after its first error.
-fn up_to_first_error<T: Send + 'static>(
+pub(super) fn up_to_first_error<T: Send + 'static>(
     replies: impl futures::Stream<Item = Result<T, Status>> + Send + 'static,
 ) -> impl futures::Stream<Item = Result<T, Status>> + Send + 'static {
     replies.scan(false, |ended, reply| {

@@ -13,14 +13,15 @@ use quorate_proto::{
     },
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_server,
-        collections_server, fleet_server, jobs_server, key_value_store_server, requests_server,
-        segments_server, sessions_server, timestamps_server,
+        collections_server, configuration_server, feeds_server, fleet_server, jobs_server,
+        key_value_store_server, participants_server, requests_server, segments_server, sessions_server,
+        tenants_server, timestamps_server,
     },
 };
 use tonic::{Request, Response, Status};
 
 /// The names that can be asked for: the whole server, and each service of the client port.
-const SERVICES: [&str; 10] = [
+const SERVICES: [&str; 14] = [
     "",
     cluster_server::SERVICE_NAME,
     collections_server::SERVICE_NAME,
@@ -31,6 +32,10 @@ const SERVICES: [&str; 10] = [
     segments_server::SERVICE_NAME,
     sessions_server::SERVICE_NAME,
     timestamps_server::SERVICE_NAME,
+    participants_server::SERVICE_NAME,
+    feeds_server::SERVICE_NAME,
+    tenants_server::SERVICE_NAME,
+    configuration_server::SERVICE_NAME,
 ];
 
 /// Whether a master knows a leader and takes part in the cluster, and so can answer any request.

@@ -3,12 +3,14 @@
 mod backup;
 mod cluster;
 mod collections;
+mod feeds;
 mod fleet;
 #[cfg(not(madsim))]
 mod health;
 mod jobs;
 mod kv;
 mod logs;
+mod participants;
 mod peer;
 #[cfg(not(madsim))]
 mod released;

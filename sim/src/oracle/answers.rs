@@ -1,6 +1,7 @@
 //! Checks the answers to clients and executors against the committed log, in one pass without a search.
 
 use super::{Consensus, Ledger, Reference, Rule, fleet::Fleet, pages, reference::refusal};
+use crate::rows::UNREACHED;
 use bytes::Bytes;
 use quorate_core::{
     limits,
@@ -54,6 +55,14 @@ pub fn confirmed(request: &pb::ClientRequest) -> bool {
             | Ask::GetCollection(_)
             | Ask::ListCollections(_)
             | Ask::ListPartitions(_)
+            | Ask::GetPartition(_)
+            | Ask::ReadFeed(_)
+            | Ask::GetParticipant(_)
+            | Ask::ListParticipants(_)
+            | Ask::GetStatistics(_)
+            | Ask::GetTenant(_)
+            | Ask::ListTenants(_)
+            | Ask::GetConfiguration(_)
             | Ask::ListSegments(_),
         ) => true,
         _ => false,
@@ -81,6 +90,7 @@ fn well_named(request: &pb::ClientRequest) -> bool {
         Some(Ask::Delete(ask)) => key(&ask.key),
         Some(Ask::CompareAndSet(ask)) => key(&ask.key),
         Some(Ask::Get(ask)) => key(&ask.key),
+        Some(Ask::Tick(ask)) => ask.tick != UNREACHED,
         _ => true,
     }
 }
@@ -102,11 +112,23 @@ pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::Clien
                 | Ask::AllocateIds(_)
                 | Ask::AssignSegments(_)
                 | Ask::ReportRows(_)
+                | Ask::Define(_)
+                | Ask::ReadFeed(_)
+                | Ask::RegisterParticipant(_)
+                | Ask::RemoveParticipant(_)
+                | Ask::Tick(_)
+                | Ask::ReportStatistics(_)
+                | Ask::CreateTenant(_)
+                | Ask::DropTenant(_)
+                | Ask::Configure(_)
         )
     );
     let of_level = |refusal: &&pb::Refusal| is_new && refusal.message.contains("is at feature level");
     let invalid = refusal(reply).filter(|refusal| refusal.code() == pb::RefusalCode::Invalid);
     let invalid = invalid.filter(|refusal| !of_level(refusal));
+    // A recovered cluster may not have come to a timestamp that the lost one gave.
+    let lost = matches!(request.body, Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
+    let invalid = invalid.filter(|_| !lost);
     ledger.hold(Rule::ValidTaken, invalid.is_none() || !well_named(request), || {
         format!("{} is refused as invalid: {invalid:?}", brief(request))
     });

@@ -11,7 +11,9 @@ use quorate_core::{
     state::State,
     types::{Index, NodeId, StorageId},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
+use quorate_proto::v1::{
+    self as pb, client_reply::Body, client_request::Body as Ask, define_request::Definition,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A part of the message of such a refusal.
@@ -183,9 +185,17 @@ fn is_member(state: &State, node: NodeId) -> bool {
 fn takes_room(command: &Command) -> bool {
     match command {
         Command::Put { .. } | Command::CompareAndSet { .. } | Command::SubmitJob { .. } => true,
-        Command::Catalog { request, .. } => {
-            matches!(request.body, Some(Ask::CreateCollection(_) | Ask::CreatePartition(_)))
-        }
+        Command::Catalog { request, .. } => match &request.body {
+            Some(Ask::Define(ask)) => {
+                !matches!(ask.definition, Some(Definition::DropCollection(_) | Definition::DropPartition(_)))
+            }
+            Some(Ask::Configure(ask)) => !ask.set.is_empty(),
+            Some(Ask::ReportStatistics(ask)) => !ask.indexes.is_empty(),
+            other => matches!(
+                other,
+                Some(Ask::CreateCollection(_) | Ask::CreatePartition(_) | Ask::CreateTenant(_))
+            ),
+        },
         _ => false,
     }
 }

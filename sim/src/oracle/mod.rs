@@ -5,11 +5,13 @@
 
 pub mod agent_rules;
 pub mod answers;
+mod barriers;
 pub mod contact;
 mod delays;
 pub(crate) mod directories;
 pub mod disk_space;
 pub mod duties;
+pub mod feeds;
 mod fleet;
 mod flow;
 mod job_retention;
@@ -25,6 +27,7 @@ pub mod raft;
 pub mod reference;
 pub mod register;
 pub mod retained_log;
+mod segments;
 pub mod timestamps;
 
 pub use agent_rules::AgentRules;
@@ -204,6 +207,15 @@ rules! {
     IdOnce = "T8 no id is given twice",
     SegmentFull = "S1 a segment gets no more rows than fit into it",
     SegmentClosed = "S3 no row comes to a segment that is being flushed",
+    SegmentOrder = "S5 the state of a segment only goes forward",
+    StatisticsSeal = "S8 statistics seal the growing segments that are too large, and no others",
+    TickTrue = "K2 the proxies' tick passes no proxy that holds its lease, and no row comes behind it",
+    TickDue = "K3 each barrier puts out exactly the ticks that are due, and they only grow",
+    TickTaken = "K4 a tick is refused if it goes back, is ahead of time or has no sender, and nobody is admitted behind a barrier",
+    DefinitionTold = "D2 a definition and its message are one entry",
+    DefinitionOrder = "D3 no definition comes behind a later one, or behind the proxies' tick",
+    FeedWhole = "D2 a reader gets each message of a feed once, in order",
+    Configured = "F2 reads and watches of the configuration show what was asked for",
     Tables = "D1 rebuild(records) == tables",
     Liveness = "EL every accepted job ends and all replicas agree once faults stop",
     ChunkWanted = "R14 what is sent of a snapshot is what its follower wants",

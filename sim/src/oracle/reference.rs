@@ -1,7 +1,9 @@
 //! Applies the committed log once more, beside the nodes. This gives the correct state and answer for each index, and,
 //! independently of the state's own code, the content of the keys.
 
-use super::{Jobs, Ledger, Rule, disk_space::Alarms, limit_refusals, members::Roster};
+use super::{
+    Jobs, Ledger, Rule, disk_space::Alarms, feeds::Feeds, limit_refusals, members::Roster, segments::Segments,
+};
 use crate::master::Master;
 use bytes::Bytes;
 use prost::Message;
@@ -81,6 +83,9 @@ pub struct Reference {
     pub news: Vec<TraceEvent>,
     /// The rules for members without disk space.
     pub alarms: Alarms,
+    /// The rules for ticks, definitions and the configuration.
+    pub feeds: Feeds,
+    segments: Segments,
     members: Roster,
     /// Proposals of the newest leader in a row that changed nothing, by what they are for.
     idle: BTreeMap<&'static str, (Term, u32)>,
@@ -108,6 +113,8 @@ impl Default for Reference {
             jobs,
             news,
             alarms,
+            feeds: Feeds::default(),
+            segments: Segments::default(),
             members,
             idle,
             sessions,
@@ -139,6 +146,15 @@ pub const fn refusal(reply: &pb::ClientReply) -> Option<&pb::Refusal> {
     if let Some(Body::Refusal(refusal)) = &reply.body { Some(refusal) } else { None }
 }
 
+/// A record as it is stored, and not as a table has it.
+pub(super) fn record<M: Message + Default>(state: &State, key: &RecordKey) -> Option<M> {
+    let get = pb::GetRequest { key: key.public_key(), stale: true };
+    let Body::Get(got) = state.query(&pb::ClientRequest { body: Some(get.into()) }).body? else {
+        return None;
+    };
+    M::decode(got.item?.value).ok()
+}
+
 /// The revision in the answer to a change.
 const fn revision_of(reply: &pb::ClientReply) -> Option<u64> {
     match &reply.body {
@@ -166,6 +182,8 @@ impl Reference {
             self.sessions.clear();
         }
         self.jobs.inherit(&state);
+        self.feeds.inherit();
+        self.segments.inherit();
         self.members = Roster::of(&state);
         (self.alarms, self.base, self.hashes) =
             (Alarms::inherited(&state), state.index().0, vec![state.hash()]);
@@ -207,6 +225,8 @@ impl Reference {
         self.session(ledger, entry.index, &proposal, &applied);
         if self.is_asked_anew(&proposal, &applied.reply) {
             self.alarms.applied(ledger, &self.state, &proposal.command, &applied.reply);
+            self.feeds.applied(ledger, &self.state, &proposal.command, &applied);
+            self.segments.applied(ledger, &self.state, &proposal.command, &applied);
         }
         let first = self.request(ledger, entry.index, &proposal, &applied.reply);
         if first {

@@ -8,6 +8,7 @@ mod links;
 mod log;
 mod operation;
 pub mod places;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -21,6 +22,7 @@ pub use operation::{
     Behaviour, Expectation, InvalidRequest, JobPlan, Look, MemberAction, MemberStep, Operation,
     PlannedOperation, SeldomPlan,
 };
+pub use steps::Step;
 pub use validate::PlanError;
 
 use quorate_core::{

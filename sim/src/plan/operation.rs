@@ -1,5 +1,6 @@
 //! The operations of clients. A new one needs a variant here, a line in the generator and an arm in `RequestBuilder::request`.
 
+use super::Step;
 use crate::draw::{again, chance, within};
 use quorate_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
@@ -194,6 +195,11 @@ pub enum Operation {
     },
     /// Report as a writer which rows were read.
     ReportRows {},
+    /// Act as a registered proxy, writer or query node.
+    Participate {
+        /// What it does.
+        step: Step,
+    },
     /// List the segments of all collections.
     ListSegments {},
     /// Allocate timestamps.

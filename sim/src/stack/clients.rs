@@ -137,6 +137,7 @@ impl SimulatedClient {
             let mut world = self.simulation.world();
             let asked = world.history.asks(world.time(), ask.clone());
             world.event(&name, "asks", || brief(&asked.request));
+            self.request_builder.sends(&mut world.ledger, &asked.request);
             asked
         };
         self.request_builder.asks(&ask);
@@ -159,6 +160,10 @@ impl SimulatedClient {
         });
         if let Ok(answer) = &ended {
             self.request_builder.answered(&mut world.ledger, answer);
+            world.commits.reference.feeds.answered(&mut world.ledger, &asked.request, answer);
+        } else if let Err(quorate_net::ClientError::Refused { code, .. }) = &ended {
+            let refusal = pb::Refusal { code: (*code).into(), ..Default::default() };
+            self.request_builder.answered(&mut world.ledger, &Body::Refusal(refusal));
         }
         world.history.ended(&mut world.ledger, &world.commits, asked, &ended);
         ended

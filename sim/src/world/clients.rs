@@ -33,6 +33,7 @@ impl World {
         let client = &mut self.clients[usize::from(place)];
         match client.take(now_ms) {
             Ok(request) => {
+                client.sends(&mut self.ledger, &request);
                 let until = self.time + client.plan.give_up_ms * MILLISECOND;
                 client.busy =
                     Some(Busy { request: Box::new(request), floor, call: self.time, until, attempts: 0 });
@@ -204,6 +205,7 @@ impl World {
             );
             if let Some(body) = &reply.body {
                 oracles.timestamps.answered(&mut self.ledger, &oracles.reference.state, busy.call, body);
+                oracles.reference.feeds.answered(&mut self.ledger, &busy.request, body);
             }
         }
         if let Some(body) = &reply.body {

@@ -137,14 +137,17 @@ impl World {
         skips
     }
 
-    /// A leader that leaves records of dropped collections.
+    /// A leader that leaves records of dropped collections, or of participants, which are all silent in the end.
     pub(super) fn uncleaned(&self) -> Option<String> {
         let leader = self.masters[usize::from(self.leader()?)].node.as_ref()?;
         // Not asked of the state: that may be wrong about it.
         let state = leader.state();
         let dropped = state.collections().filter(|it| it.dropped).count()
             + state.partitions().filter(|it| it.dropped).count();
-        (dropped > 0).then(|| format!("{dropped} dropped collections and partitions are left"))
+        let silent = state.participants().count();
+        (dropped + silent > 0).then(|| {
+            format!("{dropped} dropped collections and partitions and {silent} participants are left")
+        })
     }
 
     /// What is wrong with the feature level at present.

@@ -196,6 +196,8 @@ impl World {
         self.reported_hashes.clear();
         self.promised.clear();
         self.rows.lock().forget();
+        // The operator has stopped them.
+        *self.rows.participants() = Default::default();
         let executors = match &self.plan.core {
             Some(core) => core.executors.clone(),
             None => (0..self.executors.len() as u8).collect(),

@@ -65,6 +65,9 @@ pub(in crate::cli) struct FailoverArgs {
     /// How the leader goes
     #[arg(long, value_enum, default_value_t = How::Kill)]
     how: How,
+    /// Ask for timestamps instead of writing keys
+    #[arg(long)]
+    timestamps: bool,
     /// How often
     #[arg(long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
@@ -78,11 +81,15 @@ pub(in crate::cli) struct FailoverArgs {
 struct Writes(Mutex<Vec<Instant>>);
 
 impl Writes {
-    /// Writes one key after the other until a write fails. The client has then already retried for a long time.
-    async fn go_on(&self, cluster: &Client) -> Failure {
+    /// Writes one key after the other, or gets timestamps, until that fails. The client has then already retried for a long time.
+    async fn go_on(&self, cluster: &Client, timestamps: bool) -> Failure {
         let value = Bytes::from(vec![b'x'; 256]);
         loop {
-            if let Err(error) = cluster.put("bench/failover", value.clone()).await {
+            let failed = match timestamps {
+                true => cluster.timestamp().await.err(),
+                false => cluster.put("bench/failover", value.clone()).await.err(),
+            };
+            if let Some(error) = failed {
                 return error.into();
             }
             self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Instant::now());
@@ -112,9 +119,12 @@ impl FailoverArgs {
     async fn measure(&self, local: &mut LocalCluster) -> Result<Vec<Duration>, Failure> {
         let cluster = cluster::client(&local.endpoints, PATIENCE)?;
         local.ready(&cluster).await?;
+        if self.timestamps {
+            local.at_newest_level(&cluster).await?;
+        }
         let writes = Writes::default();
         tokio::select! {
-            failure = writes.go_on(&cluster) => Err(failure),
+            failure = writes.go_on(&cluster, self.timestamps) => Err(failure),
             pauses = self.rounds(local, &cluster, &writes) => pauses,
         }
     }
@@ -188,8 +198,9 @@ impl FailoverArgs {
             }));
         }
         output::line(&format!(
-            "{}: no write was acknowledged for {median:.0} ms (median of {}), {least:.0} ms at least and {worst:.0} ms at most",
+            "{}: no {} for {median:.0} ms (median of {}), {least:.0} ms at least and {worst:.0} ms at most",
             self.how.name(),
+            if self.timestamps { "timestamp was given" } else { "write was acknowledged" },
             pauses.len()
         ))
     }

@@ -67,6 +67,15 @@ pub(super) fn summary(facts: &Facts, log: &Log, seconds: f64) -> Summary {
             ),
         ),
         check(
+            "nothing_behind_a_tick",
+            log.behind.is_empty() && log.ticks > 0,
+            format!(
+                "{} ticks came in order, and no row behind one{}",
+                log.ticks,
+                more(log.behind.join("; "), log.behind.is_empty())
+            ),
+        ),
+        check(
             "flushed",
             flushed.len() >= FLUSHED_MIN && wrong.is_empty(),
             format!(

@@ -14,14 +14,16 @@ struct Batch {
     rows: u64,
 }
 
-/// What was written, and what will still be.
+/// What was written, and what was read.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     batches: Vec<Batch>,
-    /// For each proxy that waits for a timestamp: one that is not above the one that it will get.
-    waits: BTreeMap<usize, u64>,
-    /// Above all timestamps that were given.
-    above: u64,
+    /// The newest tick of the proxies, up to which the writer has read.
+    pub(super) tick: u64,
+    /// How many ticks there were.
+    pub(super) ticks: u64,
+    /// Rows and ticks that came behind a higher tick.
+    pub(super) behind: Vec<String>,
     /// Segments whose writer was told to flush them.
     flushed: BTreeSet<u64>,
     /// Rows that came to a segment after that.
@@ -33,35 +35,28 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// A proxy is about to ask for a timestamp.
-    pub(super) fn asks(&mut self, proxy: usize) {
-        self.waits.insert(proxy, self.above);
-    }
-
-    /// A timestamp was given. `None` to a proxy: its request failed.
-    pub(super) fn given(&mut self, proxy: Option<usize>, timestamp: Option<u64>) {
-        if let Some(proxy) = proxy {
-            self.waits.remove(&proxy);
+    /// The proxies' tick has come here.
+    pub(super) fn ticked(&mut self, tick: u64) {
+        if tick <= self.tick {
+            self.behind.push(format!("tick {tick} behind {}", self.tick));
         }
-        self.above = self.above.max(timestamp.map_or(0, |timestamp| timestamp + 1));
+        (self.tick, self.ticks) = (tick, self.ticks + 1);
     }
 
-    /// A proxy that had begun at this time got a timestamp, or none: it writes its rows if their room may still be used.
-    pub(super) fn answered(
+    /// A proxy that had begun at this time got a timestamp: it writes its rows if their room may still be used.
+    pub(super) fn append(
         &mut self,
         proxy: usize,
         began: Instant,
-        timestamp: Option<u64>,
+        timestamp: u64,
         assigned: &pb::AssignSegmentsReply,
     ) {
-        self.given(Some(proxy), timestamp);
-        let rooms = || assigned.assignments.iter().flat_map(|assignment| &assignment.rooms);
-        match timestamp.filter(|timestamp| *timestamp < assigned.expires) {
-            Some(timestamp) => {
-                rooms().for_each(|room| self.write(timestamp, room.segment, room.rows));
-                self.writes.push((proxy, began, Instant::now()));
-            }
-            None => self.unused += rooms().map(|room| room.rows).sum::<u64>(),
+        let rooms = assigned.assignments.iter().flat_map(|assignment| &assignment.rooms);
+        if timestamp < assigned.expires {
+            rooms.for_each(|room| self.write(timestamp, room.segment, room.rows));
+            self.writes.push((proxy, began, Instant::now()));
+        } else {
+            self.unused += rooms.map(|room| room.rows).sum::<u64>();
         }
     }
 
@@ -70,12 +65,10 @@ impl Log {
         if self.flushed.contains(&segment) {
             self.late.push(format!("{rows} rows of segment {segment} at {timestamp}"));
         }
+        if timestamp < self.tick {
+            self.behind.push(format!("{rows} rows at {timestamp} behind {}", self.tick));
+        }
         self.batches.push(Batch { timestamp, segment, rows });
-    }
-
-    /// A timestamp below which no more rows can come.
-    pub(super) fn read_below(&self) -> u64 {
-        self.waits.values().copied().fold(self.above, u64::min)
     }
 
     /// The rows of each segment below a timestamp.
@@ -103,16 +96,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_read_only_when_none_can_come_below_them() {
+    fn rows_and_ticks_behind_a_tick_are_noticed() {
         let mut log = Log::default();
-        log.given(None, Some(10));
-        log.asks(1);
-        log.given(Some(2), Some(20));
-        log.write(20, 7, 3);
-        assert_eq!(log.read_below(), 11, "proxy 1 may get 11");
-        log.given(Some(1), Some(15));
-        log.write(15, 7, 2);
-        assert_eq!((log.read_below(), log.rows(21)), (21, BTreeMap::from([(7, 5)])));
+        log.ticked(10);
+        log.write(10, 7, 3);
+        assert!(log.behind.is_empty());
+        log.write(9, 7, 2);
+        log.ticked(10);
+        assert_eq!(log.behind.len(), 2);
     }
 
     #[test]

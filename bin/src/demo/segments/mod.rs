@@ -6,10 +6,15 @@ mod log;
 use super::{screen::Screen, summary::Summary};
 use crate::{cluster::Client, failure::Failure, local::LocalCluster, output::catalog};
 use checks::Facts;
+use futures::TryStreamExt as _;
 use log::Log;
-use quorate_proto::v1::{self as pb, FieldType};
+use quorate_net::client::Participant;
+use quorate_proto::v1::{self as pb, FieldType, ParticipantRole};
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 use tokio::time::sleep;
@@ -22,8 +27,8 @@ const SEGMENT_ROWS: u64 = 1_000;
 const ROW_BYTES: u64 = 128;
 /// Rows that a proxy writes at once.
 const BATCHES: [u64; 4] = [5, 40, 17, 90];
-/// The pause of a proxy between two batches.
-const PAUSE: Duration = Duration::from_millis(40);
+/// How long a batch takes to reach the log. No tick may pass it meanwhile.
+const APPEND: Duration = Duration::from_millis(40);
 /// How often the writer reports what it has read.
 const REPORT: Duration = Duration::from_millis(100);
 /// How long the proxies write before the leader is killed, and after they have gone on.
@@ -45,25 +50,32 @@ pub(super) async fn play(
     cluster: &Client,
     screen: &Arc<Screen>,
 ) -> Result<Summary, Failure> {
+    local.at_newest_level(cluster).await?;
     let collection = cluster.call(collection()).await?;
     let (name, rows) = (&collection.name, collection.segment_rows);
     screen.say(&format!("collection {name} is there: a segment has room for {rows} rows"));
     let log = Arc::new(Mutex::new(Log::default()));
-    let mut proxies = tokio::task::JoinSet::new();
+    let (mut proxies, stop) = (tokio::task::JoinSet::new(), Arc::new(AtomicBool::new(false)));
     for proxy in 0..PROXIES {
-        proxies.spawn(write(cluster.clone(), collection.id, proxy, Arc::clone(&log)));
+        proxies.spawn(write(cluster.clone(), collection.id, proxy, Arc::clone(&log), Arc::clone(&stop)));
     }
     screen.say(&format!("{PROXIES} proxies write rows, and a writer reads them"));
-    let mut story = Story { local, cluster, log: &log, collection: collection.id, screen };
-    story.read_for(WHILE).await?;
-    let (leader, killed) = story.kill_leader().await?;
-    story.until_all_wrote_since(killed).await?;
-    story.read_for(WHILE).await?;
-    // The rows that they were about to write do not come any more.
-    proxies.shutdown().await;
-    (0..PROXIES).for_each(|proxy| lock(&log).given(Some(proxy), None));
-    screen.say("the proxies stop; full segments are flushed when no row can come any more");
-    let segments = story.until_flushed().await?;
+    let writer = register(cluster, ParticipantRole::Writer, "writer".to_owned()).await?;
+    let mut story = Story { local, cluster, log: &log, writer: &writer, collection: collection.id, screen };
+    let steps = async {
+        story.read_for(WHILE).await?;
+        let (leader, killed) = story.kill_leader().await?;
+        story.until_all_wrote_since(killed).await?;
+        story.read_for(WHILE).await?;
+        stop.store(true, Ordering::Relaxed);
+        proxies.join_all().await.into_iter().collect::<Result<(), Failure>>()?;
+        screen.say("the proxies leave; full segments are flushed when the tick has passed all their room");
+        Ok((leader, killed, story.until_flushed().await?))
+    };
+    let (leader, killed, segments) = tokio::select! {
+        Err(failure) = follow_ticks(cluster, &log) => Err(failure),
+        ended = steps => ended,
+    }?;
     let facts = Facts { collection, segments, leader, killed, proxies: PROXIES };
     Ok(checks::summary(&facts, &lock(&log), screen.seconds()))
 }
@@ -84,18 +96,44 @@ fn collection() -> pb::CreateCollectionRequest {
     }
 }
 
+async fn register(cluster: &Client, role: ParticipantRole, name: String) -> Result<Participant, Failure> {
+    let request = pb::RegisterParticipantRequest { role: role.into(), name, ..Default::default() };
+    Ok(cluster.participate(request).await?)
+}
+
 /// A proxy: gets room, then a timestamp, and writes if the room may still be used.
-async fn write(cluster: Client, collection: u64, proxy: usize, log: Arc<Mutex<Log>>) {
+async fn write(
+    cluster: Client,
+    collection: u64,
+    number: usize,
+    log: Arc<Mutex<Log>>,
+    stop: Arc<AtomicBool>,
+) -> Result<(), Failure> {
+    let proxy = register(&cluster, ParticipantRole::Proxy, format!("proxy-{}", number + 1)).await?;
     for rows in BATCHES.into_iter().cycle() {
+        if stop.load(Ordering::Relaxed) {
+            break;
+        }
         let began = Instant::now();
         let demands = vec![pb::SegmentDemand { collection, rows, ..Default::default() }];
-        // Without an answer the room stays unused, and is free again when it has expired.
-        let Ok(assigned) = cluster.call(pb::AssignSegmentsRequest { demands }).await else { continue };
-        lock(&log).asks(proxy);
-        let given = cluster.timestamp().await;
-        lock(&log).answered(proxy, began, given.ok(), &assigned);
-        sleep(PAUSE).await;
+        let (assigned, log) = (cluster.call(pb::AssignSegmentsRequest { demands }).await?, &log);
+        let append = |timestamp| async move {
+            sleep(APPEND).await;
+            lock(log).append(number, began, timestamp, &assigned);
+        };
+        proxy.write(append).await?;
     }
+    Ok(proxy.leave().await?)
+}
+
+/// Tells the log how far it may be read.
+async fn follow_ticks(cluster: &Client, log: &Mutex<Log>) -> Result<(), Failure> {
+    let request = pb::ReadFeedRequest { feed: pb::Feed::ProxyTicks.into(), ..Default::default() };
+    let mut replies = cluster.watch_feed(request);
+    while let Some(reply) = replies.try_next().await? {
+        reply.messages.iter().for_each(|tick| lock(log).ticked(tick.timestamp));
+    }
+    Ok(())
 }
 
 /// What the steps need.
@@ -103,6 +141,7 @@ struct Story<'a> {
     local: &'a mut LocalCluster,
     cluster: &'a Client,
     log: &'a Mutex<Log>,
+    writer: &'a Participant,
     collection: u64,
     screen: &'a Screen,
 }
@@ -111,12 +150,10 @@ impl Story<'_> {
     /// The writer: reads the log, reports what it has read, and flushes what it is told to.
     async fn read(&mut self) -> Result<Vec<pb::Segment>, Failure> {
         self.local.check()?;
-        // A timestamp that is read off lets the time of the channel go on, even if nobody writes.
-        let given = self.cluster.timestamp().await?;
         let request = {
-            let mut log = lock(self.log);
-            log.given(None, Some(given));
-            let read_below = log.read_below();
+            let log = lock(self.log);
+            let read_below = log.tick;
+            self.writer.has_read(read_below);
             let rows = log.rows(read_below).into_iter();
             pb::ReportRowsRequest {
                 collection: self.collection,

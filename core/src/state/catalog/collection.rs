@@ -1,6 +1,8 @@
 //! Creates and drops collections.
 
-use super::{ALL_PARTITIONS, ALL_SEGMENTS, IDS_OF_ENTRY, beside, partition};
+use super::{
+    ALL_PARTITIONS, ALL_SEGMENTS, IDS_OF_ENTRY, beside, definition::put_collection, partition, statistics,
+};
 use crate::{
     command::row_bytes,
     level::TIMESTAMPS_LEVEL,
@@ -41,16 +43,16 @@ pub(super) fn create(turn: &mut Turn<'_>, request: pb::CreateCollectionRequest, 
         created: at.0,
         dropped: false,
     };
-    turn.put(&id, collection.clone());
+    put_collection(turn, collection.clone(), at);
     partition::create_default(turn, &collection);
     Ok(Body::Collection(collection))
 }
 
 /// One small change hides the collection; [`clean`] deletes what is left of it.
-pub(super) fn drop(turn: &mut Turn<'_>, name: &str) -> Outcome {
+pub(super) fn drop(turn: &mut Turn<'_>, name: &str, at: Timestamp) -> Outcome {
     let collection = turn.records.tables().catalog.named(name)?.clone();
     let id = collection.id;
-    turn.put(&CollectionId(id), pb::Collection { dropped: true, ..collection });
+    put_collection(turn, pb::Collection { dropped: true, ..collection }, at);
     Ok(Body::DropCollection(pb::DropCollectionReply { id }))
 }
 
@@ -59,7 +61,7 @@ pub(crate) fn clean(turn: &mut Turn<'_>) {
     let mut left = CLEANED_RECORDS;
     while left > 0 {
         let catalog = &turn.records.tables().catalog;
-        let mut records: Vec<RecordKey> = if let Some(&id) = catalog.dropped.get_min() {
+        let records: Vec<RecordKey> = if let Some(&id) = catalog.dropped.get_min() {
             let segments = beside(&catalog.segments_of, id, ALL_SEGMENTS).map(RecordKey::Segment);
             let partitions = beside(&catalog.partitions_of, id, ALL_PARTITIONS).map(RecordKey::Partition);
             segments.chain(partitions).chain([RecordKey::Collection(id)]).take(left).collect()
@@ -70,6 +72,11 @@ pub(crate) fn clean(turn: &mut Turn<'_>) {
             return;
         };
         left -= records.len();
-        records.drain(..).for_each(|record| turn.delete(&record));
+        for record in records {
+            if let RecordKey::Segment(id) = record {
+                statistics::delete(turn, id);
+            }
+            turn.delete(&record);
+        }
     }
 }

@@ -1,22 +1,26 @@
 //! The catalog of a vector database: collections of rows, their partitions, and the segments that hold the rows.
 
 mod collection;
+mod definition;
 mod partition;
 mod query;
 mod report;
 mod segment;
+mod statistics;
 
 pub(crate) use collection::clean;
 pub(crate) use report::seal_all;
+pub(crate) use statistics::forget as forget_statistics;
 
 use super::{
-    Outcome, Turn, ids,
+    Outcome, Turn, configuration, ids, level, participants,
     records::{Record, Tables, index, names_itself},
-    timestamps,
+    tenants, timestamps,
 };
 use crate::{
-    level::TIMESTAMPS_LEVEL,
-    refuse::{invalid, not_found, precondition},
+    command::level_of,
+    level::{TICKS_LEVEL, TIMESTAMPS_LEVEL},
+    refuse::{invalid, lacks_level, not_found, precondition},
     types::{CollectionId, PartitionId, SegmentId, Timestamp},
 };
 use imbl::{OrdMap, OrdSet};
@@ -49,6 +53,8 @@ pub(crate) struct Table {
     open: OrdSet<(CollectionId, u32, SegmentId)>,
     /// Segments that may get more rows, by partition and channel.
     growing: OrdSet<(PartitionId, u32, SegmentId)>,
+    statistics: OrdMap<SegmentId, pb::SegmentStatistics>,
+    statistics_of: OrdSet<(CollectionId, SegmentId)>,
 }
 
 impl Table {
@@ -75,6 +81,12 @@ impl Table {
     /// Whether records of dropped collections or partitions are left.
     pub(crate) fn has_dropped(&self) -> bool {
         !self.dropped.is_empty() || !self.dropped_partitions.is_empty()
+    }
+
+    /// Whether a segment only waits to be deleted with its collection or partition.
+    fn is_dropped(&self, segment: &pb::Segment) -> bool {
+        self.dropped.contains(&CollectionId(segment.collection))
+            || self.dropped_partitions.contains(&PartitionId(segment.partition))
     }
 
     /// A collection that is not dropped.
@@ -209,7 +221,7 @@ impl Record for pb::Segment {
     }
 }
 
-/// Carries out a request that changes the catalog.
+/// Carries out the request of a [`Command::Catalog`](crate::command::Command::Catalog).
 pub(crate) fn change(turn: &mut Turn<'_>, request: pb::ClientRequest, at: Timestamp) -> Outcome {
     // The entry that lowers the level may have come between.
     if *turn.level < TIMESTAMPS_LEVEL {
@@ -218,16 +230,30 @@ pub(crate) fn change(turn: &mut Turn<'_>, request: pb::ClientRequest, at: Timest
             turn.level
         )));
     }
+    // Or it may come at any time.
+    let most = turn.records.tables().level.most;
+    let level = if level::is_below(most, *turn.level) { most } else { *turn.level };
+    if level_of(&request) == TICKS_LEVEL && level < TICKS_LEVEL {
+        return Err(lacks_level(level, TICKS_LEVEL));
+    }
     timestamps::cover(turn, at);
     match request.body {
         Some(Request::CreateCollection(request)) => collection::create(turn, request, at),
-        Some(Request::DropCollection(request)) => collection::drop(turn, &request.name),
+        Some(Request::DropCollection(request)) => collection::drop(turn, &request.name, at),
         Some(Request::CreatePartition(request)) => partition::create(turn, request, at),
-        Some(Request::DropPartition(request)) => partition::drop(turn, &request),
+        Some(Request::DropPartition(request)) => partition::drop(turn, &request, at),
         Some(Request::AssignSegments(request)) => Ok(segment::assign(turn, &request, at)),
         Some(Request::ReportRows(request)) => report::report(turn, &request, at),
         Some(Request::SealSegments(request)) => report::seal(turn, &request),
         Some(Request::AllocateIds(request)) => ids::allocate(turn, request.count),
+        Some(Request::Define(request)) => definition::define(turn, request, at),
+        Some(Request::RegisterParticipant(request)) => participants::register(turn, request, at),
+        Some(Request::RemoveParticipant(request)) => participants::remove(turn, &request, at),
+        Some(Request::Tick(request)) => participants::tick(turn, &request, at),
+        Some(Request::ReportStatistics(request)) => statistics::report(turn, &request),
+        Some(Request::CreateTenant(request)) => tenants::create(turn, request, at),
+        Some(Request::DropTenant(request)) => tenants::drop(turn, request.name),
+        Some(Request::Configure(request)) => configuration::configure(turn, &request, at),
         _ => Err(invalid("body is of no request that changes the catalog".to_owned())),
     }
 }

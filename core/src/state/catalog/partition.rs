@@ -1,6 +1,6 @@
 //! Creates and drops partitions of collections.
 
-use super::{ALL_PARTITIONS, DEFAULT_PARTITION, IDS_OF_ENTRY, beside};
+use super::{ALL_PARTITIONS, DEFAULT_PARTITION, IDS_OF_ENTRY, beside, definition::put_partition};
 use crate::{
     limits::PARTITIONS_OF_ONE,
     refuse::{already_exists, exhausted, invalid},
@@ -29,7 +29,7 @@ pub(super) fn create(turn: &mut Turn<'_>, request: pb::CreatePartitionRequest, a
     }
     let id = PartitionId(turn.index.0.saturating_mul(IDS_OF_ENTRY));
     let partition = pb::Partition { id: id.0, collection: of.0, name, created: at.0, dropped: false };
-    turn.put(&id, partition.clone());
+    put_partition(turn, partition.clone(), at);
     Ok(Body::Partition(partition))
 }
 
@@ -46,7 +46,7 @@ pub(super) fn create_default(turn: &mut Turn<'_>, collection: &pb::Collection) {
 }
 
 /// One small change hides the partition; [`clean`](super::clean) deletes what is left of it.
-pub(super) fn drop(turn: &mut Turn<'_>, request: &pb::DropPartitionRequest) -> Outcome {
+pub(super) fn drop(turn: &mut Turn<'_>, request: &pb::DropPartitionRequest, at: Timestamp) -> Outcome {
     if request.name == DEFAULT_PARTITION {
         return Err(invalid(format!(
             "name is {DEFAULT_PARTITION:?}: this partition stays as long as its collection"
@@ -55,7 +55,7 @@ pub(super) fn drop(turn: &mut Turn<'_>, request: &pb::DropPartitionRequest) -> O
     let catalog = &turn.records.tables().catalog;
     let id = catalog.partition_named(catalog.named(&request.collection)?, &request.name)?;
     if let Some(partition) = catalog.partitions.get(&id).cloned() {
-        turn.put(&id, pb::Partition { dropped: true, ..partition.as_ref().clone() });
+        put_partition(turn, pb::Partition { dropped: true, ..partition.as_ref().clone() }, at);
     }
     Ok(Body::DropPartition(pb::DropPartitionReply { id: id.0 }))
 }

@@ -1,6 +1,6 @@
 //! Requests that only read the catalog.
 
-use super::{ALL_PARTITIONS, ALL_SEGMENTS, beside};
+use super::{ALL_PARTITIONS, ALL_SEGMENTS, beside, missing};
 use crate::{
     refuse::invalid,
     state::{Outcome, State, query::Page},
@@ -8,6 +8,7 @@ use crate::{
 };
 use pb::client_reply::Body;
 use quorate_proto::v1 as pb;
+use std::sync::Arc;
 
 impl State {
     pub(in crate::state) fn get_collection(&self, request: &pb::GetCollectionRequest) -> Outcome {
@@ -22,40 +23,32 @@ impl State {
     }
 
     pub(in crate::state) fn list_collections(&self, request: &pb::ListCollectionsRequest) -> Outcome {
-        let mut page = Page::new(request.limit)?;
-        let mut reply = pb::ListCollectionsReply::default();
         let after = self.records.tables().catalog.collections.range(CollectionId(request.after).next()..);
-        for (_, collection) in after.filter(|(_, collection)| !collection.dropped) {
-            if !page.takes(collection.as_ref()) {
-                reply.more = true;
-                break;
-            }
-            reply.collections.push(collection.as_ref().clone());
-        }
-        Ok(Body::ListCollections(reply))
+        let there = after.map(|(_, collection)| collection.as_ref()).filter(|it| !it.dropped);
+        let (collections, more) = Page::new(request.limit)?.fill(there);
+        Ok(Body::ListCollections(pb::ListCollectionsReply { collections, more }))
+    }
+
+    pub(in crate::state) fn get_partition(&self, request: &pb::GetPartitionRequest) -> Outcome {
+        let catalog = &self.records.tables().catalog;
+        let id = catalog.partition_named(catalog.named(&request.collection)?, &request.name)?;
+        let partition = catalog.partitions.get(&id).ok_or_else(|| missing("partition", id))?;
+        Ok(Body::Partition(partition.as_ref().clone()))
     }
 
     pub(in crate::state) fn list_partitions(&self, request: &pb::ListPartitionsRequest) -> Outcome {
-        let mut page = Page::new(request.limit)?;
-        let mut reply = pb::ListPartitionsReply::default();
+        let page = Page::new(request.limit)?;
         let catalog = &self.records.tables().catalog;
         let collection = CollectionId(catalog.named(&request.collection)?.id);
         let after = PartitionId(request.after).next()..=*ALL_PARTITIONS.end();
-        let partitions = beside(&catalog.partitions_of, collection, after);
-        let partitions = partitions.filter_map(|id| catalog.partitions.get(&id));
-        for partition in partitions.filter(|partition| !partition.dropped) {
-            if !page.takes(partition.as_ref()) {
-                reply.more = true;
-                break;
-            }
-            reply.partitions.push(partition.as_ref().clone());
-        }
-        Ok(Body::ListPartitions(reply))
+        let all =
+            beside(&catalog.partitions_of, collection, after).filter_map(|id| catalog.partitions.get(&id));
+        let (partitions, more) = page.fill(all.map(Arc::as_ref).filter(|it| !it.dropped));
+        Ok(Body::ListPartitions(pb::ListPartitionsReply { partitions, more }))
     }
 
     pub(in crate::state) fn list_segments(&self, request: &pb::ListSegmentsRequest) -> Outcome {
-        let mut page = Page::new(request.limit)?;
-        let mut reply = pb::ListSegmentsReply::default();
+        let page = Page::new(request.limit)?;
         let catalog = &self.records.tables().catalog;
         let after = SegmentId(request.after).next();
         let ids: Box<dyn Iterator<Item = SegmentId>> = match request.collection {
@@ -65,13 +58,11 @@ impl State {
                 Box::new(beside(&catalog.segments_of, collection, after..=*ALL_SEGMENTS.end()))
             }
         };
-        for segment in ids.filter_map(|id| catalog.segments.get(&id)) {
-            if !page.takes(segment.as_ref()) {
-                reply.more = true;
-                break;
-            }
-            reply.segments.push(segment.as_ref().clone());
+        let (mut segments, more) = page.fill(ids.filter_map(|id| catalog.segments.get(&id)).map(Arc::as_ref));
+        // A drop is one small change, which does not touch them.
+        for segment in segments.iter_mut().filter(|segment| catalog.is_dropped(segment)) {
+            segment.set_state(pb::SegmentState::Dropped);
         }
-        Ok(Body::ListSegments(reply))
+        Ok(Body::ListSegments(pb::ListSegmentsReply { segments, more }))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The time of all this is that up to which a writer has read its channel. While nothing is read, no segment is closed.
 
-use super::{Table, segment::in_range};
+use super::{Table, segment::in_range, statistics};
 use crate::{
     limits::{
         REPORTED_SEGMENTS, SEALED_AT_ONCE, SEALED_PERCENT, SEGMENT_AGE_MS, SEGMENT_IDLE_MS,
@@ -12,7 +12,7 @@ use crate::{
     state::{Outcome, Turn, records::RecordKey},
     types::{CollectionId, SegmentId, Timestamp},
 };
-use pb::{SegmentState, client_reply::Body};
+use pb::{Feed, ParticipantRole, SegmentState, client_reply::Body};
 use quorate_proto::v1 as pb;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,8 +25,7 @@ pub(super) fn report(turn: &mut Turn<'_>, request: &pb::ReportRowsRequest, at: T
     let collection = catalog.collection(request.collection)?;
     in_range(request.channel, collection)?;
     let segment_rows = collection.segment_rows;
-    // Later timestamps were not given yet, so rows may still come with them.
-    let read_below = request.read_below.min(at.0);
+    let read_below = request.read_below.min(written_below(turn, at));
     let rows: BTreeMap<u64, u64> = request.segments.iter().map(|it| (it.segment, it.rows)).collect();
     let flushed: BTreeSet<u64> = request.flushed.iter().copied().collect();
     let gone = |id: &&u64| !catalog.segments.contains_key(&SegmentId(**id));
@@ -42,6 +41,7 @@ pub(super) fn report(turn: &mut Turn<'_>, request: &pb::ReportRowsRequest, at: T
         // No row can come any more.
         if segment.state() == SegmentState::Sealed && segment.rooms.is_empty() {
             segment.set_state(SegmentState::Flushing);
+            statistics::delete(turn, id);
         }
         mark::hit_if(segment.state() == SegmentState::Sealed, Mark::SegmentWaits);
         if segment.state() == SegmentState::Flushing {
@@ -59,6 +59,15 @@ pub(super) fn report(turn: &mut Turn<'_>, request: &pb::ReportRowsRequest, at: T
         }
     }
     Ok(Body::ReportRows(reply))
+}
+
+/// From this timestamp on rows may still come, whatever a writer says: the tick of the proxies if they register, or else the present.
+fn written_below(turn: &Turn<'_>, now: Timestamp) -> u64 {
+    let tables = turn.records.tables();
+    match tables.participants.of_role(ParticipantRole::Proxy).next() {
+        Some(_) => tables.feeds.timestamp(Feed::ProxyTicks),
+        None => now.0,
+    }
 }
 
 /// The segments of a channel that are not flushed: those that the report names, and the first others.

@@ -10,16 +10,26 @@ use crate::{
     types::Timestamp,
 };
 use pb::{FieldType, RefusalCode, SegmentState, client_reply::Body, client_request::Body as Ask};
-use quorate_proto::v1 as pb;
+use quorate_proto::{calls::Call, v1 as pb};
 
-const WALL: u64 = 1_800_000_000_000;
+pub(super) const WALL: u64 = 1_800_000_000_000;
+
+pub(super) const fn at(ms: u64) -> Timestamp {
+    Timestamp::at_ms(WALL + ms)
+}
+
+#[track_caller]
+pub(super) fn refused(reply: Body, code: RefusalCode, says: &str) {
+    let Body::Refusal(refusal) = reply else { panic!("{says}: {reply:?}") };
+    assert!(refusal.code() == code && refusal.message.contains(says), "{says}: {refusal:?}");
+}
 
 fn field(name: &str, kind: FieldType) -> pb::Field {
     pb::Field { name: name.into(), r#type: kind.into(), ..Default::default() }
 }
 
 /// A collection whose segments have 100 rows: 656 bytes each, and 64 KiB a segment.
-fn photos() -> pb::CreateCollectionRequest {
+pub(super) fn photos() -> pb::CreateCollectionRequest {
     let id = pb::Field { primary_key: true, ..field("id", FieldType::Int64) };
     let vector = pb::Field { dimension: 160, ..field("vector", FieldType::FloatVector) };
     let fields = vec![id, vector, field("a", FieldType::Int32), field("b", FieldType::Int32)];
@@ -33,7 +43,21 @@ fn checked(ask: Ask) -> Result<Command, pb::Refusal> {
 }
 
 impl World {
-    fn ask(&mut self, ask: impl Into<Ask>, at: Timestamp) -> Body {
+    /// Answers a request as a leader would whose timestamps are at `at`, and checks the whole state.
+    pub(super) fn ask(&mut self, ask: impl Into<Ask>, at: Timestamp) -> Body {
+        let reply = self.ask_quickly(ask, at);
+        self.state.check().unwrap();
+        reply
+    }
+
+    /// The same for a request that must not be refused.
+    pub(super) fn call<C: Call>(&mut self, request: C, at: Timestamp) -> C::Reply {
+        let reply = self.ask(request, at);
+        C::reply(reply.clone()).unwrap_or_else(|| panic!("{reply:?}"))
+    }
+
+    /// Checks only what the request has touched.
+    pub(super) fn ask_quickly(&mut self, ask: impl Into<Ask>, at: Timestamp) -> Body {
         let mut ask = ask.into();
         if self.state.feature_level() < TIMESTAMPS_LEVEL {
             self.internal(Command::SetLevel { level: TIMESTAMPS_LEVEL });
@@ -41,16 +65,20 @@ impl World {
         if let Some(id) = ask.id_field_mut() {
             *id = Some(any_id());
         }
-        let mut command = checked(ask).unwrap();
+        let request = pb::ClientRequest { body: Some(ask) };
+        let mut command = match Command::from_request(&request, &LeaseTimes::default()) {
+            Ok(Some((_, command))) => command,
+            Ok(None) => return self.state.query(&request).body.unwrap(),
+            Err(refusal) => return Body::Refusal(refusal),
+        };
         if let Command::Catalog { at: stamp, .. } = &mut command {
             *stamp = at;
         }
         let applied = if command.needs_request() { self.client(command) } else { self.internal(command) };
-        self.state.check().unwrap();
         applied.reply.body.unwrap()
     }
 
-    fn photos(&mut self) -> u64 {
+    pub(super) fn photos(&mut self) -> u64 {
         match self.ask(photos(), Timestamp::at_ms(WALL)) {
             Body::Collection(collection) => collection.id,
             other => panic!("{other:?}"),
@@ -58,7 +86,7 @@ impl World {
     }
 
     /// The rooms that one demand gets, as segments and rows, and when they expire.
-    fn room(&mut self, collection: u64, rows: u64, ms: u64) -> (Vec<(u64, u64)>, u64) {
+    pub(super) fn room(&mut self, collection: u64, rows: u64, ms: u64) -> (Vec<(u64, u64)>, u64) {
         let demands = vec![pb::SegmentDemand { collection, rows, ..Default::default() }];
         match self.ask(pb::AssignSegmentsRequest { demands }, Timestamp::at_ms(WALL + ms)) {
             Body::AssignSegments(reply) => {
@@ -70,7 +98,13 @@ impl World {
         }
     }
 
-    fn read(&mut self, collection: u64, read_below: u64, rows: &[(u64, u64)], flushed: &[u64]) -> Vec<u64> {
+    pub(super) fn read(
+        &mut self,
+        collection: u64,
+        read_below: u64,
+        rows: &[(u64, u64)],
+        flushed: &[u64],
+    ) -> Vec<u64> {
         let segments = rows.iter().map(|&(segment, rows)| pb::SegmentRows { segment, rows }).collect();
         let flushed = flushed.to_vec();
         let request = pb::ReportRowsRequest { collection, channel: 0, read_below, segments, flushed };
@@ -80,7 +114,7 @@ impl World {
         }
     }
 
-    fn segments(&self, collection: u64) -> Vec<(u64, SegmentState, u64)> {
+    pub(super) fn segments(&self, collection: u64) -> Vec<(u64, SegmentState, u64)> {
         let ask = Ask::ListSegments(pb::ListSegmentsRequest { collection, ..Default::default() });
         match self.state.query(&pb::ClientRequest { body: Some(ask) }).body {
             Some(Body::ListSegments(reply)) => {

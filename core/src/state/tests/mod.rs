@@ -2,6 +2,9 @@
 
 mod alarms;
 mod catalog;
+mod catalog_refusals;
+mod configuration;
+mod feeds;
 mod fleet;
 mod golden;
 mod inherit;
@@ -13,6 +16,8 @@ mod queries;
 mod random;
 mod sessions;
 mod snapshot;
+mod statistics;
+mod ticks;
 
 use super::{Applied, ApplyContext, State};
 use crate::{

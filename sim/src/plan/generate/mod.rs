@@ -7,6 +7,7 @@ mod faults;
 mod kinds;
 mod leader_changes;
 mod members;
+mod participants;
 mod points;
 mod repaired;
 mod scenes;
@@ -19,7 +20,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Draws;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 14;
+pub const GENERATOR: u32 = 15;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

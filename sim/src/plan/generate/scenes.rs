@@ -1,8 +1,8 @@
 //! Scenes: situations that random plans seldom reach. Each seed contains some of them, most seeds none.
 
 use super::{
-    PART_DAMAGEABLE, PART_SCENES, TIME_MOST_MS, client_scenes, directories, leader_changes, members, percent,
-    pick,
+    PART_DAMAGEABLE, PART_SCENES, TIME_MOST_MS, client_scenes, directories, leader_changes, members,
+    participants, percent, pick,
     settings::{Pace, least_grace},
     upgrades,
 };
@@ -54,6 +54,7 @@ const SCENES: &[(u64, Scene)] = &[
     (250, client_scenes::timestamps),
     (60, client_scenes::unanswered),
     (300, client_scenes::rows),
+    (200, participants::participants),
 ];
 
 /// Adds scenes to the plan of a seed. Returns their faults, and whether the plan must have no others, which would make a

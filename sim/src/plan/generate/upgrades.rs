@@ -26,12 +26,17 @@ pub(super) fn shipped(_: &mut Draws, plan: &mut Plan) -> Vec<Fault> {
 
 /// Upgrades one master after the other. The level may then be held, the programs downgraded, and upgraded again.
 pub(super) fn upgrades(draws: &mut Draws, plan: &mut Plan) -> Vec<Fault> {
+    from_level(draws, plan, FIRST_LEVEL)
+}
+
+/// The same with old programs of this level.
+pub(super) fn from_level(draws: &mut Draws, plan: &mut Plan, old: u32) -> Vec<Fault> {
     let masters = plan.masters.clocks.len();
     let begins = draws.range(0, 9);
     let mut first = |_| match begins {
-        0..=5 => FIRST_LEVEL,
+        0..=5 => old,
         6 | 7 => FEATURE_LEVEL,
-        _ => *pick(draws, &[FIRST_LEVEL, FEATURE_LEVEL]),
+        _ => *pick(draws, &[old, FEATURE_LEVEL]),
     };
     plan.masters.programs = (0..masters).map(&mut first).collect();
     let mut faults = Vec::new();
@@ -42,10 +47,10 @@ pub(super) fn upgrades(draws: &mut Draws, plan: &mut Plan) -> Vec<Fault> {
         let held_at = if percent(draws, 30) { sometime(draws, plan) } else { at_ms };
         at_ms = at_ms.max(held_at);
         let place = draws.range(0, plan.clients.len() as u64 - 1) as usize;
-        let hold = Operation::HoldLevel { most: FIRST_LEVEL };
+        let hold = Operation::HoldLevel { most: old };
         plan.clients[place].operations.push(planned(held_at, hold));
         at_ms += draws.range(50, 1_500);
-        at_ms = each(draws, plan, &mut faults, FIRST_LEVEL, at_ms);
+        at_ms = each(draws, plan, &mut faults, old, at_ms);
         if percent(draws, 60) {
             at_ms = each(draws, plan, &mut faults, FEATURE_LEVEL, at_ms);
             let release = Operation::HoldLevel { most: 0 };

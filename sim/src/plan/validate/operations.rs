@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     draw::MILLION,
-    plan::{JobPlan, Look, Operation, operation::BACKOFF_INITIAL_MS},
+    plan::{JobPlan, Look, Operation, Step, operation::BACKOFF_INITIAL_MS},
 };
 use quorate_core::{level::FEATURE_LEVEL, limits};
 
@@ -52,6 +52,11 @@ pub(super) fn operation(field: &str, operation: &Operation, masters: usize) -> C
         }
         Operation::AllocateIds { count } => {
             range(format!("{field}.count"), u64::from(*count), 1, limits::IDS.into())
+        }
+        Operation::Participate { step: Step::Tick { role, ttl_ms } } => {
+            let (least, most, _) = limits::PARTICIPANT_TTL_MS;
+            range(format!("{field}.role"), u64::from(*role), 1, 3)?;
+            range(format!("{field}.ttl_ms"), *ttl_ms, least, most)
         }
         Operation::AssignRows { rows } => range(format!("{field}.rows"), *rows, 1, 1_000),
         Operation::PutLarge { kib, .. } => {

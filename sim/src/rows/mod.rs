@@ -1,7 +1,13 @@
 //! Simulated proxies and writers of a vector database. The rows that they write and read are the truth about segments.
 //!
 //! Every client is both. As a proxy it asks for room, then for a timestamp, and writes rows if the room has not expired. As a writer it
-//! reports all rows below a timestamp under which none can come any more.
+//! reports all rows below a timestamp under which none can come any more. These clients share what they know; [`Participants`] learn it
+//! from ticks.
+
+mod participants;
+
+pub use participants::Participants;
+pub(crate) use participants::UNREACHED;
 
 use crate::oracle::{Ledger, Rule};
 use quorate_core::level::TIMESTAMPS_LEVEL;
@@ -15,15 +21,22 @@ use std::{
 
 /// The length of a string in a row: 65 rows fit into the smallest segment.
 const TEXT_BYTES: u32 = 1_000;
+/// What these rows take, each with its key.
+pub(crate) const SEGMENT_BYTES: u64 = 65 * (TEXT_BYTES as u64 + 8);
 
 /// The rows of one run, shared by its clients.
 #[derive(Clone, Debug, Default)]
-pub struct SharedRows(Arc<Mutex<Rows>>);
+pub struct SharedRows(Arc<Mutex<Rows>>, Arc<Mutex<Participants>>);
 
 impl SharedRows {
     /// All rows.
     pub fn lock(&self) -> MutexGuard<'_, Rows> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The registered processes, with rows of their own.
+    pub fn participants(&self) -> MutexGuard<'_, Participants> {
+        self.1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -101,8 +114,11 @@ impl Rows {
     /// The report of a writer. `None`: there is no collection.
     #[must_use]
     pub fn report(&self) -> Option<Ask> {
+        self.report_below(self.waits.values().copied().fold(self.above, u64::min))
+    }
+
+    fn report_below(&self, read_below: u64) -> Option<Ask> {
         let (collection, _) = self.collection?;
-        let read_below = self.waits.values().copied().fold(self.above, u64::min);
         let own = || {
             self.segments.iter().filter(|(_, segment)| segment.collection == collection && !segment.stored)
         };
@@ -141,12 +157,8 @@ impl Rows {
                 self.ids.insert(first, end);
             }
             Body::AssignSegments(reply) => {
-                let Some((collection, segment_rows)) = self.collection else { return };
-                let rooms: Vec<_> = reply.assignments.iter().flat_map(|it| &it.rooms).copied().collect();
-                for room in &rooms {
-                    self.segments.entry(room.segment).or_default().collection = collection;
-                }
-                self.rooms.insert(client.into(), Rooms { rooms, expires: reply.expires, segment_rows });
+                let rooms = self.collection.and_then(|(collection, _)| self.assigned(collection, reply));
+                self.rooms.extend(rooms.map(|rooms| (client.into(), rooms)));
             }
             Body::AllocateTimestamps(reply) => {
                 self.waits.remove(client);
@@ -174,6 +186,15 @@ impl Rows {
             }
             _ => {}
         }
+    }
+
+    fn assigned(&mut self, collection: u64, reply: &pb::AssignSegmentsReply) -> Option<Rooms> {
+        let (_, segment_rows) = self.collection?;
+        let rooms: Vec<_> = reply.assignments.iter().flat_map(|it| &it.rooms).copied().collect();
+        for room in &rooms {
+            self.segments.entry(room.segment).or_default().collection = collection;
+        }
+        Some(Rooms { rooms, expires: reply.expires, segment_rows })
     }
 
     fn write(&mut self, ledger: &mut Ledger, rooms: &Rooms, at: u64) {

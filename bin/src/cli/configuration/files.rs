@@ -1,0 +1,68 @@
+//! Finds and reads the files of `quorate config load`.
+
+use super::yaml;
+use crate::config::encoding;
+use quorate_core::limits::CONFIGURATION_BYTES;
+use quorate_proto::v1 as pb;
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+use walkdir::WalkDir;
+
+/// One file, in bytes: many times what the cluster keeps, for comments and UTF-16.
+const FILE_BYTES: u64 = 16 * 1024 * 1024;
+
+/// The settings of these files and directories. Of two with the same key, the later one counts.
+pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<pb::Pair>, String> {
+    let mut all = BTreeMap::new();
+    for path in paths {
+        for file in find(path)? {
+            let settings = text(&file).and_then(|text| yaml::settings(&text));
+            all.extend(settings.map_err(|why| format!("{}: {why}", file.display()))?);
+        }
+    }
+    let bytes: usize = all.iter().map(|(key, value)| key.len() + value.len()).sum();
+    if bytes > CONFIGURATION_BYTES {
+        return Err(format!("the keys and values have {bytes} bytes: {CONFIGURATION_BYTES} is the limit"));
+    }
+    Ok(all.into_iter().map(|(name, value)| pb::Pair { name, value }).collect())
+}
+
+/// A file itself, or the YAML files below a directory in the order of their names.
+fn find(path: &Path) -> Result<Vec<PathBuf>, String> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    // Hidden ones belong to editors and tools; a ConfigMap of Kubernetes has all its files once more below `..data`.
+    let hidden = |it: &Path| {
+        it != path && it.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+    };
+    let walk = WalkDir::new(path).follow_links(true).sort_by_file_name().into_iter();
+    let mut files = Vec::new();
+    for entry in walk.filter_entry(|entry| !hidden(entry.path())) {
+        let file = match entry {
+            Err(error) if error.path().is_some_and(hidden) => continue,
+            entry => entry.map_err(|error| error.to_string())?.into_path(),
+        };
+        let ending = file.extension().unwrap_or_default().to_ascii_lowercase();
+        if (ending == "yaml" || ending == "yml") && !file.is_dir() {
+            files.push(file);
+        }
+    }
+    if files.is_empty() {
+        return Err(format!("{}: there is no .yaml or .yml file below it", path.display()));
+    }
+    Ok(files)
+}
+
+fn text(file: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let read = File::open(file).and_then(|file| file.take(FILE_BYTES + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("it cannot be read: {error}"))? as u64 > FILE_BYTES {
+        return Err(format!("it has more than {FILE_BYTES} bytes, which is the limit"));
+    }
+    encoding::decode(&bytes)
+}

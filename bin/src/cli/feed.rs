@@ -1,0 +1,58 @@
+//! What the commands share that watch a feed.
+
+use crate::{
+    cluster::Client,
+    failure::Failure,
+    output::{self, Format, time},
+};
+use clap::Args;
+use futures::TryStreamExt as _;
+use quorate_core::types::Timestamp;
+use quorate_proto::v1 as pb;
+use serde_json::Value;
+
+/// Where a watch begins and ends.
+#[derive(Debug, Args)]
+pub(super) struct WatchArgs {
+    /// Begin after this position, which is the first word of each line; 0 = with the oldest that is kept [default: now]
+    #[arg(long, value_name = "POSITION")]
+    after: Option<u64>,
+    /// End when at least so many lines are printed [default: at Ctrl-C]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+}
+
+impl WatchArgs {
+    /// Prints what `lines` makes of each message: a text and a JSON object for each line.
+    pub(super) async fn run(
+        self,
+        cluster: &Client,
+        feed: pb::Feed,
+        format: Format,
+        lines: impl Fn(&pb::FeedMessage) -> Vec<(String, Value)>,
+    ) -> Result<(), Failure> {
+        let (after, from_now) = (self.after.unwrap_or(0), self.after.is_none());
+        let mut replies =
+            cluster.watch_feed(pb::ReadFeedRequest { feed: feed.into(), after, from_now, limit: 0 });
+        let mut printed = 0;
+        while let Some(reply) = replies.try_next().await? {
+            for message in &reply.messages {
+                let at = time::utc(Timestamp(message.timestamp).unix_ms());
+                for (text, mut json) in lines(message) {
+                    json["position"] = message.position.into();
+                    json["timestamp"] = message.timestamp.into();
+                    output::line(&match format {
+                        Format::Table => format!("{}  {at}  {text}", message.position),
+                        Format::Json => json.to_string(),
+                    })?;
+                    printed += 1;
+                }
+                // Never within a message: whoever goes on after its position would miss the rest.
+                if self.count.is_some_and(|count| printed >= count) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}

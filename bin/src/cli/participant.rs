@@ -1,0 +1,178 @@
+//! `quorate participant` and `quorate tick`: the processes of a vector database, and how far they are.
+
+use super::{
+    Shared,
+    feed::WatchArgs,
+    pages::{self, PAGE},
+};
+use crate::{
+    cluster::Client,
+    failure::Failure,
+    output::{self, Format, Table, time},
+};
+use clap::Subcommand;
+use pb::ParticipantRole as Role;
+use quorate_core::types::Timestamp;
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "\
+Proxies, writers and query nodes register themselves. Below the proxies' tick all rows are written; below the writers' tick all are read.
+
+Examples:
+  See both ticks, and whom they wait for:
+    quorate tick show
+  Follow the proxies' tick:
+    quorate tick watch
+  See who is registered, and remove one that holds up the others:
+    quorate participant list
+    quorate participant remove 17";
+
+/// What can be done with participants.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum ParticipantCommand {
+    /// List proxies, writers and query nodes with their ticks
+    #[command(after_help = EXAMPLES)]
+    List,
+    /// Show one of them
+    #[command(after_help = EXAMPLES)]
+    Show {
+        /// Its id
+        id: u64,
+    },
+    /// Refuse its ticks, so that it is removed when its lease ends
+    #[command(after_help = EXAMPLES)]
+    Remove {
+        /// Its id
+        id: u64,
+    },
+}
+
+/// What can be asked about ticks.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum TickCommand {
+    /// Show the ticks of the proxies and of the writers, and the slowest of each
+    #[command(after_help = EXAMPLES)]
+    Show,
+    /// Print each tick of the proxies as it comes
+    #[command(after_help = EXAMPLES)]
+    Watch {
+        /// Those of the writers instead
+        #[arg(long)]
+        writers: bool,
+        #[command(flatten)]
+        watch: WatchArgs,
+    },
+}
+
+impl ParticipantCommand {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let cluster = shared.cluster()?;
+        let json = shared.output == Format::Json;
+        match self {
+            Self::List => {
+                let (all, _) = all(&cluster).await?;
+                if json {
+                    return output::json(
+                        &json!({ "participants": all.iter().map(to_json).collect::<Value>() }),
+                    );
+                }
+                print(&all)
+            }
+            Self::Show { id } => {
+                let one = cluster.call(pb::GetParticipantRequest { id }).await?;
+                if json { output::json(&to_json(&one)) } else { print(&[one]) }
+            }
+            Self::Remove { id } => {
+                cluster.call(pb::RemoveParticipantRequest { request_id: None, id, stopped: false }).await?;
+                if json {
+                    return output::json(&json!({ "id": id, "removing": true }));
+                }
+                output::line(&format!("participant {id} is removed when its lease ends"))
+            }
+        }
+    }
+}
+
+impl TickCommand {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let cluster = shared.cluster()?;
+        let Self::Watch { writers, watch } = self else { return show_ticks(&cluster, shared.output).await };
+        let (feed, of) =
+            if writers { (pb::Feed::WriterTicks, "writers") } else { (pb::Feed::ProxyTicks, "proxies") };
+        let line =
+            |tick: &pb::FeedMessage| vec![(format!("{of} at {}", tick.timestamp), json!({ "of": of }))];
+        watch.run(&cluster, feed, shared.output, line).await
+    }
+}
+
+/// All participants, and the ticks of the proxies and of the writers.
+async fn all(cluster: &Client) -> Result<(Vec<pb::Participant>, [u64; 2]), Failure> {
+    let mut ticks = [0; 2];
+    let request = |last: Option<&pb::Participant>| pb::ListParticipantsRequest {
+        after: last.map_or(0, |last| last.id),
+        limit: PAGE,
+    };
+    let page = |reply: pb::ListParticipantsReply| {
+        ticks = [reply.proxies_tick, reply.writers_tick];
+        (reply.participants, reply.more)
+    };
+    Ok((pages::all(cluster, request, page).await?, ticks))
+}
+
+async fn show_ticks(cluster: &Client, format: Format) -> Result<(), Failure> {
+    let (all, [proxies, writers]) = all(cluster).await?;
+    let (mut table, mut json) = (Table::new(["OF", "TICK", "TIME", "REGISTERED", "SLOWEST"]), json!({}));
+    for (of, role, tick) in [("proxies", Role::Proxy, proxies), ("writers", Role::Writer, writers)] {
+        let own = || all.iter().filter(|participant| participant.role() == role);
+        let (count, slowest) = (own().count(), own().min_by_key(|participant| participant.tick));
+        json[of] = json!({ "tick": tick, "registered": count, "slowest": slowest.map(|it| it.id) });
+        let slowest = slowest.map_or_else(|| "-".to_owned(), |it| format!("{} ({})", it.name, it.id));
+        table.row([of.to_owned(), tick.to_string(), time_of(tick), count.to_string(), slowest]);
+    }
+    if format == Format::Json { output::json(&json) } else { table.print() }
+}
+
+fn time_of(tick: u64) -> String {
+    if tick == 0 { "-".to_owned() } else { time::utc(Timestamp(tick).unix_ms()) }
+}
+
+fn role(participant: &pb::Participant) -> &'static str {
+    match participant.role() {
+        Role::Unspecified => "unknown",
+        Role::Proxy => "proxy",
+        Role::Writer => "writer",
+        Role::QueryNode => "query-node",
+    }
+}
+
+fn print(participants: &[pb::Participant]) -> Result<(), Failure> {
+    let mut table = Table::new(["ID", "ROLE", "NAME", "TICK", "LEASE", "ADDRESS", "RESULT CHANNELS"]);
+    for it in participants {
+        table.row([
+            it.id.to_string(),
+            role(it).to_owned(),
+            it.name.clone(),
+            time_of(it.tick),
+            if it.removing { "ending".to_owned() } else { time::length(it.ttl_ms) },
+            it.address.clone(),
+            it.result_channels.join(","),
+        ]);
+    }
+    table.print()
+}
+
+fn to_json(participant: &pb::Participant) -> Value {
+    json!({
+        "id": participant.id,
+        "role": role(participant),
+        "name": participant.name,
+        "address": participant.address,
+        "result_channels": participant.result_channels,
+        "tick": participant.tick,
+        "ttl_ms": participant.ttl_ms,
+        "removing": participant.removing,
+    })
+}

@@ -1,0 +1,110 @@
+//! `quorate tenant`: the tenants of a vector database.
+
+use super::{
+    Shared,
+    pages::{self, PAGE},
+};
+use crate::{
+    failure::Failure,
+    output::{self, Format, Table},
+};
+use clap::Subcommand;
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "\
+Examples:
+  Write down which channels a tenant has, and how many query nodes:
+    quorate tenant create acme --query-nodes 2 --insert-channels rows-0,rows-1 --query-channel searches
+  See all tenants:
+    quorate tenant list";
+
+/// What can be done with tenants.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum TenantCommand {
+    /// Create a tenant
+    #[command(after_help = EXAMPLES)]
+    Create {
+        /// Its name: letters, digits and "_"
+        name: String,
+        /// How many query nodes are to serve it
+        #[arg(long, value_name = "COUNT", default_value_t = 1)]
+        query_nodes: u32,
+        /// Where its rows go, by commas
+        #[arg(long, value_name = "LIST", value_delimiter = ',')]
+        insert_channels: Vec<String>,
+        /// Where its searches go
+        #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
+        query_channel: String,
+    },
+    /// List all tenants
+    #[command(after_help = EXAMPLES)]
+    List,
+    /// Show one tenant
+    #[command(after_help = EXAMPLES)]
+    Show {
+        /// Its name
+        name: String,
+    },
+    /// Drop a tenant
+    #[command(after_help = EXAMPLES)]
+    Drop {
+        /// Its name
+        name: String,
+    },
+}
+
+impl TenantCommand {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let (cluster, request_id) = (shared.cluster()?, None);
+        let json = shared.output == Format::Json;
+        let (tenant, done) = match self {
+            Self::Create { name, query_nodes, insert_channels, query_channel } => {
+                let request =
+                    pb::CreateTenantRequest { request_id, name, query_nodes, insert_channels, query_channel };
+                (cluster.call(request).await?, Some("created"))
+            }
+            Self::Drop { name } => {
+                (cluster.call(pb::DropTenantRequest { request_id, name }).await?, Some("dropped"))
+            }
+            Self::Show { name } => (cluster.call(pb::GetTenantRequest { name }).await?, None),
+            Self::List => {
+                let request = |last: Option<&pb::Tenant>| pb::ListTenantsRequest {
+                    after: last.map(|last| last.name.clone()).unwrap_or_default(),
+                    limit: PAGE,
+                };
+                let all = pages::all(&cluster, request, |reply| (reply.tenants, reply.more)).await?;
+                if json {
+                    return output::json(&json!({ "tenants": all.iter().map(to_json).collect::<Value>() }));
+                }
+                return print(all);
+            }
+        };
+        match done {
+            _ if json => output::json(&to_json(&tenant)),
+            Some(done) => output::line(&format!("tenant {} is {done}", tenant.name)),
+            None => print(vec![tenant]),
+        }
+    }
+}
+
+fn print(tenants: Vec<pb::Tenant>) -> Result<(), Failure> {
+    let mut table = Table::new(["NAME", "ID", "QUERY NODES", "QUERY CHANNEL", "INSERT CHANNELS"]);
+    for it in tenants {
+        let (id, nodes) = (it.id.to_string(), it.query_nodes.to_string());
+        table.row([it.name, id, nodes, it.query_channel, it.insert_channels.join(",")]);
+    }
+    table.print()
+}
+
+fn to_json(tenant: &pb::Tenant) -> Value {
+    json!({
+        "id": tenant.id,
+        "name": tenant.name,
+        "query_nodes": tenant.query_nodes,
+        "insert_channels": tenant.insert_channels,
+        "query_channel": tenant.query_channel,
+        "created": tenant.created,
+    })
+}

@@ -1,0 +1,34 @@
+//! Renews the lease of a participant whose tick is applied.
+
+use super::{Node, requests::refused};
+use crate::{
+    command::Command,
+    mark::{self, Mark},
+    state::participant_removed,
+    types::{LeaseId, ParticipantId},
+};
+use pb::{client_reply::Body as Reply, client_request::Body as Request};
+use quorate_proto::v1 as pb;
+
+/// Whose tick a command is.
+pub(super) fn sender(command: &Command) -> Option<ParticipantId> {
+    let Command::Catalog { request, .. } = command else { return None };
+    let Some(Request::Tick(tick)) = &request.body else { return None };
+    Some(ParticipantId(tick.participant))
+}
+
+impl Node {
+    /// The answer to a tick that was applied. An acknowledgement promises a lease, so there is none if the end of the lease is in the
+    /// log already, behind the tick.
+    pub(super) fn renew_participant(&mut self, id: ParticipantId, reply: pb::ClientReply) -> pb::ClientReply {
+        if let Some(Reply::Tick(_)) = reply.body
+            && let Some(participant) = self.state.participant(id)
+            && let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active())
+            && !lead.renew(LeaseId(participant.lease), self.now.time)
+        {
+            mark::hit(Mark::TickBehindExpiry);
+            return refused(participant_removed(id.0));
+        }
+        reply
+    }
+}

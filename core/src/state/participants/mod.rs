@@ -1,0 +1,162 @@
+//! The processes of a vector database: proxies, writers and query nodes. Each holds a lease, and is removed when that ends.
+
+mod ticks;
+
+pub(crate) use ticks::{advance, tick};
+
+use super::{
+    Outcome, State, Turn, lease,
+    query::Page,
+    records::{Record, RecordKey, Tables, index, names_itself},
+};
+use crate::{
+    limits::{PARTICIPANT_GRACE_SHARE, PARTICIPANTS},
+    refuse::{exhausted, not_found},
+    types::{LeaseId, ParticipantId, Timestamp},
+};
+use imbl::{OrdMap, OrdSet};
+use pb::{Feed, ParticipantRole as Role, client_reply::Body, lease::Holder};
+use quorate_proto::v1 as pb;
+use std::sync::Arc;
+
+/// Participants by their ids, and by how far they are.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    all: OrdMap<ParticipantId, Arc<pb::Participant>>,
+    by_tick: OrdSet<(Role, u64, ParticipantId)>,
+}
+
+impl Table {
+    pub(crate) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// All of a role, the one with the lowest tick first.
+    pub(crate) fn of_role(&self, role: Role) -> impl Iterator<Item = &pb::Participant> {
+        let range = (role, 0, ParticipantId(0))..=(role, u64::MAX, ParticipantId(u64::MAX));
+        self.by_tick.range(range).filter_map(|(_, _, id)| self.all.get(id)).map(AsRef::as_ref)
+    }
+
+    fn get(&self, id: u64) -> Result<&pb::Participant, pb::Refusal> {
+        let found = self.all.get(&ParticipantId(id)).map(AsRef::as_ref);
+        found.ok_or_else(|| {
+            not_found(format!("participant {id}: there is none; it never was, or it is removed"))
+        })
+    }
+
+    /// One whose reports are taken.
+    pub(crate) fn heard(&self, id: u64) -> Result<&pb::Participant, pb::Refusal> {
+        self.get(id).ok().filter(|participant| !participant.removing).ok_or_else(|| removed(id))
+    }
+}
+
+/// The refusal that tells a process to register again.
+pub(crate) fn removed(id: u64) -> pb::Refusal {
+    not_found(format!("participant {id} was removed, or its lease ran out: stop its work, and register anew"))
+}
+
+impl Record for pb::Participant {
+    fn changed(tables: &mut Tables, id: &ParticipantId, new: Option<Self>) {
+        let table = &mut tables.participants;
+        if let Some(old) = table.all.remove(id) {
+            index(&mut table.by_tick, (old.role(), old.tick, *id), false);
+        }
+        let Some(new) = new else { return };
+        index(&mut table.by_tick, (new.role(), new.tick, *id), true);
+        table.all.insert(*id, Arc::new(new));
+    }
+
+    fn of(tables: &Tables, id: &ParticipantId) -> Option<Self> {
+        tables.participants.all.get(id).map(|participant| participant.as_ref().clone())
+    }
+
+    fn fits(&self, _: &Tables, id: &ParticipantId) -> Result<(), String> {
+        names_itself(self.id == id.0)
+    }
+}
+
+/// Admits a process with a tick that is not behind its barrier, so that the barrier never has to go back.
+pub(crate) fn register(
+    turn: &mut Turn<'_>,
+    request: pb::RegisterParticipantRequest,
+    at: Timestamp,
+) -> Outcome {
+    let tables = turn.records.tables();
+    if tables.participants.len() >= PARTICIPANTS {
+        return Err(exhausted(format!(
+            "{PARTICIPANTS} participants are registered: that is the limit; stop some"
+        )));
+    }
+    let tick = match request.role() {
+        Role::Proxy => at.0,
+        Role::Writer => tables.feeds.timestamp(Feed::WriterTicks),
+        Role::QueryNode | Role::Unspecified => 0,
+    };
+    let id = turn.index.0;
+    let pb::RegisterParticipantRequest { role, name, address, result_channels, ttl_ms, .. } = request;
+    let lease = lease::grant(turn, ttl_ms, ttl_ms / PARTICIPANT_GRACE_SHARE, Holder::Participant(id)).0;
+    let participant = pb::Participant {
+        id,
+        role,
+        name,
+        address,
+        result_channels,
+        lease,
+        ttl_ms,
+        tick,
+        ..Default::default()
+    };
+    turn.put(&ParticipantId(id), participant.clone());
+    advance(turn, Some(at));
+    Ok(Body::Participant(participant))
+}
+
+/// Refuses the ticks of a process that may still run. It may write until its lease ends, and holds its barrier for so long.
+pub(crate) fn dismiss(turn: &mut Turn<'_>, id: ParticipantId) {
+    if let Some(participant) = pb::Participant::of(turn.records.tables(), &id) {
+        turn.put(&id, pb::Participant { removing: true, ..participant });
+    }
+}
+
+/// Removes a process: at once only if it has stopped.
+pub(crate) fn remove(turn: &mut Turn<'_>, request: &pb::RemoveParticipantRequest, at: Timestamp) -> Outcome {
+    let participant = turn.records.tables().participants.get(request.id)?.clone();
+    let id = ParticipantId(participant.id);
+    if request.stopped {
+        turn.delete(&RecordKey::Participant(id));
+        turn.delete(&RecordKey::Lease(LeaseId(participant.lease)));
+        advance(turn, Some(at));
+    } else {
+        dismiss(turn, id);
+    }
+    Ok(Body::RemoveParticipant(pb::RemoveParticipantReply {}))
+}
+
+impl State {
+    /// One proxy, writer or query node.
+    #[must_use]
+    pub fn participant(&self, id: ParticipantId) -> Option<&pb::Participant> {
+        self.records.tables().participants.all.get(&id).map(AsRef::as_ref)
+    }
+
+    /// All of them, in order of their ids.
+    pub fn participants(&self) -> impl Iterator<Item = &pb::Participant> {
+        self.records.tables().participants.all.values().map(AsRef::as_ref)
+    }
+
+    pub(super) fn get_participant(&self, request: &pb::GetParticipantRequest) -> Outcome {
+        Ok(Body::Participant(self.records.tables().participants.get(request.id)?.clone()))
+    }
+
+    pub(super) fn list_participants(&self, request: &pb::ListParticipantsRequest) -> Outcome {
+        let tables = self.records.tables();
+        let after = tables.participants.all.range(ParticipantId(request.after).next()..);
+        let (participants, more) = Page::new(request.limit)?.fill(after.map(|(_, it)| it.as_ref()));
+        Ok(Body::ListParticipants(pb::ListParticipantsReply {
+            participants,
+            more,
+            proxies_tick: tables.feeds.timestamp(Feed::ProxyTicks),
+            writers_tick: tables.feeds.timestamp(Feed::WriterTicks),
+        }))
+    }
+}

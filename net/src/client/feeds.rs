@@ -1,0 +1,55 @@
+//! Follows a feed, at whichever master answers.
+
+use super::{Client, ClientError, ClientStream, Inner, streams::SILENT_REFRESHES};
+use crate::{
+    limits::{FEED_REFRESH, REPLY_BYTES, WATCH_PERIOD},
+    rt::{self, timeout},
+};
+use futures::{StreamExt, stream};
+use quorate_proto::v1::{self as pb, feeds_client::FeedsClient};
+use std::sync::Arc;
+use tonic::Streaming;
+
+impl Client {
+    /// The messages of a feed from a position on, each once and in order. If the master fails, the watch continues at another one.
+    /// Replies without messages only move the position, or the tick.
+    ///
+    /// It ends with an error if no master answers within the deadline of the options, and with `Stale` if the reader is so far behind
+    /// that its messages are not kept any more.
+    #[must_use]
+    pub fn watch_feed(&self, request: pb::ReadFeedRequest) -> ClientStream<pb::ReadFeedReply> {
+        let watch = Watch { inner: Arc::clone(&self.inner), request, open: None };
+        stream::try_unfold(watch, |mut watch| async move { Ok(Some((watch.next().await?, watch))) }).boxed()
+    }
+}
+
+struct Watch {
+    inner: Arc<Inner>,
+    request: pb::ReadFeedRequest,
+    open: Option<(String, Streaming<pb::ReadFeedReply>)>,
+}
+
+impl Watch {
+    async fn next(&mut self) -> Result<pb::ReadFeedReply, ClientError> {
+        let (request, mut deadline) = (self.request, None);
+        let open = |channel| async move {
+            FeedsClient::new(channel).max_decoding_message_size(REPLY_BYTES).watch(request).await
+        };
+        loop {
+            let Some((endpoint, replies)) = &mut self.open else {
+                let deadline = *deadline.get_or_insert_with(|| self.inner.deadline());
+                let replies = self.inner.with_retries(deadline, open).await?.into_inner();
+                self.open = Some((self.inner.pick(), replies));
+                continue;
+            };
+            if let Some(Ok(Some(reply))) = timeout(FEED_REFRESH * SILENT_REFRESHES, replies.message()).await {
+                self.request = pb::ReadFeedRequest { after: reply.position, from_now: false, ..request };
+                return Ok(reply);
+            }
+            // If it has ended with a refusal that is final, the next master refuses to open it for the same reason.
+            self.inner.move_on(endpoint, 0).await;
+            self.open = None;
+            rt::sleep(WATCH_PERIOD).await;
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! A proxy, writer or query node that is registered: drives a [`Ticker`] in the background.
+
+use super::{Client, ClientError};
+use crate::{
+    agent::time,
+    limits::TICK_PERIOD,
+    rt::{self, Tasks, lock},
+};
+use quorate_core::ticker::{Hold, Ticker};
+use quorate_proto::v1 as pb;
+use std::sync::{Arc, Mutex};
+
+/// A registered process of a vector database. It sends its ticks until it [leaves](Self::leave) or is dropped; a dropped one holds its
+/// barrier until its lease has ended.
+#[derive(Debug)]
+pub struct Participant {
+    client: Client,
+    id: u64,
+    shared: Arc<Mutex<Shared>>,
+    _ticks: Tasks,
+}
+
+#[derive(Debug)]
+struct Shared {
+    ticker: Ticker,
+    /// Why the cluster takes no more ticks.
+    refused: Option<ClientError>,
+}
+
+/// Releases its hold also if the caller gives up.
+struct Holding<'a>(&'a Mutex<Shared>, Hold);
+
+impl Drop for Holding<'_> {
+    fn drop(&mut self) {
+        lock(self.0).ticker.release(self.1);
+    }
+}
+
+impl Client {
+    /// Registers this process as a proxy, a writer or a query node.
+    ///
+    /// ```no_run
+    /// # async fn append(_: u64) {}
+    /// # async fn example(client: quorate_net::Client) -> Result<(), quorate_net::ClientError> {
+    /// use quorate_net::api::{ParticipantRole, RegisterParticipantRequest};
+    ///
+    /// let (role, name) = (ParticipantRole::Proxy.into(), "proxy-1".into());
+    /// let proxy = client.participate(RegisterParticipantRequest { role, name, ..Default::default() }).await?;
+    /// proxy.write(|timestamp| append(timestamp)).await?;
+    /// proxy.leave().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn participate(
+        &self,
+        request: pb::RegisterParticipantRequest,
+    ) -> Result<Participant, ClientError> {
+        let sent = time();
+        let registered = self.call(request).await?;
+        let shared = Arc::new(Mutex::new(Shared { ticker: Ticker::new(&registered, sent), refused: None }));
+        let mut ticks = Tasks::default();
+        ticks.spawn(send_ticks(self.clone(), Arc::clone(&shared)));
+        Ok(Participant { client: self.clone(), id: registered.id, shared, _ticks: ticks })
+    }
+}
+
+async fn send_ticks(client: Client, shared: Arc<Mutex<Shared>>) {
+    loop {
+        let (request, sent) = (lock(&shared).ticker.request(), time());
+        match client.call(request).await {
+            Ok(reply) => lock(&shared).ticker.acknowledged(&reply, sent),
+            // Whoever was registered still is when the masters are back.
+            Err(error) if error.retryable() => {}
+            Err(error) => {
+                lock(&shared).refused = Some(error);
+                return;
+            }
+        }
+        rt::sleep(TICK_PERIOD.saturating_sub(time().since(sent))).await;
+    }
+}
+
+impl Participant {
+    /// Its id in the cluster.
+    #[must_use]
+    pub const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Whether it holds its lease.
+    ///
+    /// # Errors
+    /// `Unavailable`: no tick was acknowledged for a whole lease; the next one may be. `NotFound`: it was removed, and must register
+    /// again.
+    pub fn check(&self) -> Result<(), ClientError> {
+        let shared = lock(&self.shared);
+        match &shared.refused {
+            Some(error) => Err(error.clone()),
+            None if shared.ticker.is_leased(time()) => Ok(()),
+            None => Err(ClientError::Refused {
+                code: pb::RefusalCode::Unavailable,
+                message: format!("participant {}: no tick was acknowledged within its lease", self.id),
+            }),
+        }
+    }
+
+    /// For a proxy: gets a timestamp, and keeps the proxies' tick from passing it until `write` has ended. Any number of writes may
+    /// run at the same time. One that is dropped holds the tick no longer: if its rows still reach the log, writers may discard them.
+    ///
+    /// # Errors
+    /// As [`check`](Self::check), and then `write` was not called. [`ClientError::Deadline`]: no timestamp came, or the lease ran out
+    /// during `write`, so that writers may have passed its rows: do not acknowledge them.
+    pub async fn write<F: Future>(&self, write: impl FnOnce(u64) -> F) -> Result<F::Output, ClientError> {
+        let _holding = Holding(&self.shared, lock(&self.shared).ticker.hold());
+        let timestamp = self.client.timestamp().await?;
+        self.check()?;
+        let written = write(timestamp).await;
+        self.check().map(|()| written).map_err(|lost| ClientError::Deadline { last: lost.to_string() })
+    }
+
+    /// For a writer: it has read all its channels up to this tick of the proxies.
+    pub fn has_read(&self, tick: u64) {
+        lock(&self.shared).ticker.reach(tick);
+    }
+
+    /// Ends its registration, so that its barrier goes on at once.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. It is then removed when its lease ends.
+    pub async fn leave(self) -> Result<(), ClientError> {
+        self.client
+            .call(pb::RemoveParticipantRequest { request_id: None, id: self.id, stopped: true })
+            .await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,161 @@
+//! Checks the messages that each committed entry puts into the feeds, and what readers get of them.
+
+use super::{Ledger, Rule, barriers::Barriers, reference::record};
+use quorate_core::{
+    command::Command,
+    level::TICKS_LEVEL,
+    state::{Applied, RecordKey, State},
+};
+use quorate_proto::v1::{
+    self as pb, Feed, SettingSource, client_reply::Body, client_request::Body as Ask,
+    feed_message::Body as Told,
+};
+use std::collections::BTreeMap;
+
+/// The state of these rules.
+#[derive(Default)]
+pub struct Feeds {
+    /// All that there ever were.
+    messages: Vec<pb::FeedMessage>,
+    barriers: Barriers,
+    /// The timestamp of the last definition.
+    defined: u64,
+    /// By the requests, and by the messages.
+    settings: BTreeMap<String, pb::Setting>,
+    followed: BTreeMap<String, pb::Setting>,
+}
+
+impl Feeds {
+    /// A new cluster takes over.
+    pub(super) fn inherit(&mut self) {
+        self.barriers.inherit();
+    }
+
+    /// Checks an entry that is not the repetition of a request.
+    pub(super) fn applied(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        command: &Command,
+        applied: &Applied,
+    ) {
+        let keys = applied.touched.iter().filter(|key| matches!(key, RecordKey::Message(_)));
+        let new: Vec<pb::FeedMessage> = keys.filter_map(|key| record(state, key)).collect();
+        if state.feature_level() < TICKS_LEVEL {
+            (self.barriers, self.defined) = (Barriers::default(), 0);
+            if !new.is_empty() || matches!(command, Command::SetLevel { .. }) {
+                none_is_left(ledger, state);
+            }
+            return;
+        }
+        let of = |feed| new.iter().filter(move |message| message.feed() == feed);
+        let mut ticks = Default::default();
+        if let Command::ExpireLeases { leases } = command {
+            ticks = self.barriers.expired(leases);
+        } else if let Command::Catalog { request, at } = command
+            && let (Some(ask), Some(answer)) = (&request.body, &applied.reply.body)
+        {
+            self.definition(ledger, state, &applied.touched, &of(Feed::Definitions).collect::<Vec<_>>());
+            if state.write_level() >= TICKS_LEVEL {
+                ticks = self.barriers.asked(ledger, ask, answer, at.0);
+            }
+            if let (Ask::Configure(ask), Body::Configure(_)) = (ask, answer) {
+                self.configured(ledger, state, ask, of(Feed::Configuration).next());
+            }
+        }
+        let told = [Feed::ProxyTicks, Feed::WriterTicks]
+            .map(|feed| of(feed).map(|it| it.timestamp).collect::<Vec<_>>());
+        ledger.hold(Rule::TickDue, told == ticks, || {
+            format!(
+                "entry {} puts out {told:?} for proxies and writers, and must put out {ticks:?}",
+                state.index()
+            )
+        });
+        self.messages.extend(new);
+    }
+
+    /// The message is the record that the entry has written.
+    fn definition(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        touched: &[RecordKey],
+        new: &[&pb::FeedMessage],
+    ) {
+        // A new collection comes before its default partition.
+        let written = touched.iter().find_map(|key| match key {
+            RecordKey::Collection(_) => record(state, key).map(Told::Collection),
+            RecordKey::Partition(_) => record(state, key).map(Told::Partition),
+            _ => None,
+        });
+        ledger.hold(Rule::DefinitionTold, new.iter().flat_map(|it| &it.body).eq(&written), || {
+            format!("entry {} writes {written:?}, and tells {new:?}", state.index())
+        });
+        for message in new {
+            let (defined, tick) = (self.defined, self.barriers.soft);
+            ledger.hold(Rule::DefinitionOrder, message.timestamp >= defined.max(tick), || {
+                format!("{message:?} comes after a definition at {defined}, and the tick {tick}")
+            });
+            self.defined = message.timestamp;
+        }
+    }
+
+    fn configured(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        ask: &pb::ConfigureRequest,
+        message: Option<&pb::FeedMessage>,
+    ) {
+        let below =
+            |key: &str| ask.delete_prefixes.iter().any(|it| format!("{key}/").starts_with(&format!("{it}/")));
+        self.settings.retain(|key, _| !ask.delete_keys.contains(key) && !below(key));
+        for pb::Pair { name: key, value } in ask.set.iter().cloned() {
+            if ask.source() != SettingSource::Files || self.settings.get(&key).is_none_or(|it| it.from_file) {
+                let from_file = ask.source() != SettingSource::Operator;
+                self.settings.insert(key.clone(), pb::Setting { key, value, from_file });
+            }
+        }
+        if let Some(Told::Configuration(change)) = message.and_then(|it| it.body.as_ref()) {
+            self.followed.retain(|key, _| !change.deleted.contains(key));
+            self.followed.extend(change.set.iter().map(|it| (it.key.clone(), it.clone())));
+        }
+        let all = pb::GetConfigurationRequest { keys: Vec::new(), prefixes: vec!["/".into()] };
+        let read = state.query(&pb::ClientRequest { body: Some(all.into()) }).body;
+        let right = matches!(&read, Some(Body::GetConfiguration(it)) if it.settings.iter().eq(self.settings.values()));
+        ledger.hold(Rule::Configured, right && self.followed == self.settings, || {
+            format!(
+                "after {ask:?} there must be {:?}; a read has {read:?}, a watch {:?}",
+                self.settings, self.followed
+            )
+        });
+    }
+
+    /// Checks that a reader gets all messages up to its new position, and no tick that is ahead of those to come.
+    pub fn answered(&self, ledger: &mut Ledger, request: &pb::ClientRequest, answer: &Body) {
+        let (Some(Ask::ReadFeed(ask)), Body::ReadFeed(reply)) = (&request.body, answer) else { return };
+        let oldest = reply.messages.first().map_or(reply.position, |first| first.position - 1);
+        let after = if ask.after == 0 { oldest } else { ask.after };
+        let later = self.messages.iter().filter(|it| it.feed == ask.feed && it.position > after);
+        let (due, left): (Vec<_>, Vec<_>) = later.partition(|it| it.position <= reply.position);
+        let whole = due.iter().copied().eq(&reply.messages);
+        ledger.hold(
+            Rule::FeedWhole,
+            whole && left.first().is_none_or(|it| it.timestamp >= reply.tick),
+            || format!("{ask:?} is answered {reply:?}; the log has {due:?}, and then {:?}", left.first()),
+        );
+    }
+}
+
+/// Programs of a lower level refuse a state with any of these records.
+fn none_is_left(ledger: &mut Ledger, state: &State) {
+    for folder in ["configuration", "feeds", "messages", "participants", "statistics", "tenants"] {
+        let list = pb::ListRequest { prefix: format!("/_frame/{folder}/").into(), ..Default::default() };
+        let found = state.query(&pb::ClientRequest { body: Some(list.into()) }).body;
+        ledger.hold(
+            Rule::LevelWritten,
+            matches!(&found, Some(Body::List(it)) if it.items.is_empty()),
+            || format!("there are {folder} at feature level {}", state.feature_level()),
+        );
+    }
+}

@@ -1,0 +1,45 @@
+//! The steps of a client that is a proxy, a writer or a query node.
+
+use serde::{Deserialize, Serialize};
+
+/// One step. It is skipped if the client lacks what it needs, such as a registration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// Send a tick, or register.
+    Tick {
+        /// 1 = proxy, 2 = writer, 3 = query node.
+        role: u8,
+        /// The lease that it asks for.
+        ttl_ms: u64,
+    },
+    /// Send a tick that must be refused.
+    WrongTick {
+        /// One that nobody can have reached; otherwise the one that it had when it registered.
+        ahead: bool,
+    },
+    /// Forget everything, as a process does that is killed.
+    Crash,
+    /// End its registration.
+    Leave,
+    /// Remove one of the registered processes, as an operator.
+    Evict(u8),
+    /// Ask for room for so many rows; or create the collection.
+    Assign(u8),
+    /// Get a timestamp for the rows that have room.
+    Stamp,
+    /// Write the oldest rows that have a timestamp.
+    Write,
+    /// Create or drop something, with its last timestamp.
+    Define(u8),
+    /// Read the rows below the proxies' tick, and report them.
+    Read,
+    /// Report that the newest segments take this percentage of their size in memory.
+    Measure(u8),
+    /// Read on in one of the feeds.
+    Follow(u8),
+    /// Change the configuration in one of many ways.
+    Configure(u8),
+    /// Create a tenant, or drop it.
+    Tenant(bool),
+}

@@ -1,6 +1,6 @@
 //! The seeds: real encodings, and runs in which much happens. They are the same bytes each time.
 
-use crate::{command, snapshot, tape, wal};
+use crate::{catalog_history, command, snapshot, tape, wal};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
@@ -153,6 +153,10 @@ fn entries() -> Vec<(&'static str, Bytes)> {
     (1..).zip(history()).map(with_facts).collect()
 }
 
+fn catalog() -> impl Iterator<Item = Proposal> {
+    (1..).zip(catalog_history::commands()).map(|(number, command)| proposal(number, command))
+}
+
 fn commands() -> Vec<Seed> {
     let entries = entries();
     let mut seeds: Vec<Seed> =
@@ -162,6 +166,8 @@ fn commands() -> Vec<Seed> {
         ["open-session", "submit", "register", "running", "cancel", "force", "delete-job", "submit", "place"];
     let named = |name: &&str| entries.iter().find(|(known, _)| known == name).map(|(_, bytes)| &bytes[..]);
     seeds.push(seed("forced", command::MANY, &blocks(lives.iter().filter_map(named))));
+    let catalog: Vec<Bytes> = catalog().map(|proposal| codec::encode(&proposal)).collect();
+    seeds.push(seed("catalog", command::MANY, &blocks(catalog.iter().map(|bytes| &bytes[..]))));
     seeds
 }
 
@@ -185,7 +191,13 @@ fn state(count: usize) -> State {
 }
 
 fn snapshots() -> Vec<Seed> {
-    let mut seeds = Vec::new();
+    let mut built = State::default();
+    for proposal in catalog().take(catalog_history::BUILT) {
+        let reply = built.apply(&ApplyContext { index: built.index().next() }, proposal).reply.body;
+        assert!(!matches!(reply, Some(pb::client_reply::Body::Refusal(_))), "{reply:?}");
+    }
+    let mut seeds =
+        vec![seed("catalog", snapshot::form::STATE, &built.encode().flatten().collect::<Vec<_>>())];
     for count in [0, 2, 6, 9, 20] {
         let bytes: Vec<u8> = state(count).encode().flatten().collect();
         seeds.push(seed(&format!("state-{count}"), snapshot::form::STATE, &bytes));

@@ -8,6 +8,7 @@ pub mod choices;
 pub mod corpus;
 pub mod explore;
 
+mod catalog_history;
 mod cluster;
 mod command;
 mod mutate;

@@ -62,6 +62,13 @@ impl Logs {
         }
     }
 
+    /// A node begins a snapshot. After damage to its disk, that may be of the same index as its last one.
+    pub fn saves(&mut self, place: usize) {
+        if let Some(told) = self.told.get_mut(place) {
+            told.saving = true;
+        }
+    }
+
     /// Checks a node after each step. `uncommitted`: the limit of uncommitted bytes for a leader.
     pub fn stepped(
         &mut self,

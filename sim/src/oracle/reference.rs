@@ -88,7 +88,7 @@ pub struct Reference {
     segments: Segments,
     members: Roster,
     /// Proposals of the newest leader in a row that changed nothing, by what they are for.
-    idle: BTreeMap<&'static str, (Term, u32)>,
+    idle: BTreeMap<(&'static str, u64), (Term, u32)>,
     /// The open sessions by their leases.
     sessions: BTreeMap<LeaseId, Open>,
     /// The newest revision of the keys.
@@ -283,7 +283,9 @@ impl Reference {
     /// What a leader proposes by itself may come too late to change anything, but not for ever.
     fn useful(&mut self, ledger: &mut Ledger, entry: &Entry, command: &Command, applied: &Applied) {
         let Some(errand) = errand(command) else { return };
-        let (term, in_vain) = self.idle.entry(errand).or_default();
+        // The reports of all executors may be overtaken by one entry.
+        let of = if let Command::ReportAttempts { executor, .. } = command { executor.0 } else { 0 };
+        let (term, in_vain) = self.idle.entry((errand, of)).or_default();
         if *term != entry.term || !applied.touched.is_empty() {
             (*term, *in_vain) = (entry.term, 0);
         }

@@ -183,6 +183,7 @@ impl World {
                 if let Some(oracles) = &mut self.oracles {
                     let (now, patience) =
                         (master.clock.local(self.time), self.plan.masters.timing().election_max);
+                    oracles.logs.saves(at);
                     oracles.retained_log.saves(
                         &mut self.ledger,
                         master,

@@ -129,6 +129,7 @@ fn a_restored_cluster_refuses_old_positions_and_participants_and_keeps_its_ticks
     let lost = world.feed(Feed::Definitions, 0);
     world.state = saved.inherited(&Inheritance::default()).unwrap();
     world.index = world.state.index().0;
+    world.open(60_000);
     refused(world.ask(read(Feed::Definitions, lost.position), at(0)), Stale, "are kept");
     refused(world.ticks(proxy, 30), NotFound, "register anew");
     let new = world.joins(Proxy);

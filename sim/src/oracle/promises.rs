@@ -113,13 +113,14 @@ impl Promises {
     pub fn asked(&self, masters: &[Master], at: usize, time: u64) -> Asked {
         let Some(node) = &masters[at].node else { return Asked::default() };
         let (own, term) = (self.promises.get(at).copied().unwrap_or_default(), node.raft().term());
+        // A hand-over ends the promises of the others. The only voter needs none.
+        let told = own.told == Some((masters[at].run, term));
         let promises = |place: usize| {
             let promise = self.promises.get(place).copied().unwrap_or_default();
             let in_time = masters.get(place).is_some_and(|it| it.clock.local(time) < promise.until);
-            place == at || (promise.term == term && in_time)
+            place == at || (!told && promise.term == term && in_time)
         };
-        let told = own.told == Some((masters[at].run, term));
-        Asked { answers: own.answers, alone: !told && is_quorum(node.raft().membership(), promises) }
+        Asked { answers: own.answers, alone: is_quorum(node.raft().membership(), promises) }
     }
 
     /// A leader answers a request that only a leader may answer. Without an answer to a heartbeat since the request came, it relies on

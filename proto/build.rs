@@ -4,7 +4,15 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 // Paths from the folder of this package: the generator tells cargo to watch them, and cargo builds everything again, at each
 // call, for one that is not there.
-const FILES: [&str; 16] = [
+const FILES: [&str; 25] = [
+    "proto/etcd/mvcc.proto",
+    "proto/etcd/kv.proto",
+    "proto/etcd/watch.proto",
+    "proto/etcd/lease.proto",
+    "proto/etcd/cluster.proto",
+    "proto/etcd/maintenance.proto",
+    "proto/etcd/lock.proto",
+    "proto/etcd/election.proto",
     "proto/grpc/health/v1/health.proto",
     "proto/quorate/v1/records.proto",
     "proto/quorate/v1/members.proto",
@@ -16,6 +24,7 @@ const FILES: [&str; 16] = [
     "proto/quorate/v1/feeds.proto",
     "proto/quorate/v1/participants.proto",
     "proto/quorate/v1/tenants.proto",
+    "proto/quorate/v1/keys.proto",
     "proto/quorate/v1/api.proto",
     "proto/quorate/v1/envelope.proto",
     "proto/quorate/v1/executor.proto",

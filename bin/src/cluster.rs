@@ -5,7 +5,7 @@ use crate::{
     failure::Failure,
 };
 use futures::future::BoxFuture;
-use quorate_core::agent::AgentConfig;
+use quorate_core::{agent::AgentConfig, key_error::KeyError};
 pub(crate) use quorate_net::{
     Client, ClientError, SCRUB_PAUSE, SCRUB_RATE, ScrubOptions,
     client::{ClientStream, Expected},
@@ -17,7 +17,7 @@ pub(crate) use quorate_net::{
     },
 };
 use quorate_net::{
-    ClientOptions, ServerConfig, ServerError,
+    ClientOptions, RunningNode, ServerConfig, ServerError,
     agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
     tape::TapeOptions,
 };
@@ -66,6 +66,9 @@ impl From<ClientError> for Failure {
         }
         match error {
             ClientError::BadEndpoint { .. } => Self::usage(message),
+            ClientError::Refused { .. } if message == KeyError::NoSpace.text() => {
+                Self::refused(message).with_next("`quorate alarm list` says what to do")
+            }
             ClientError::Refused { code: pb::RefusalCode::Exhausted, .. } => {
                 Self::refused(message).with_next("try again later, or ask for less")
             }
@@ -77,14 +80,11 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// Runs a master until `stop` resolves, or until it cannot continue.
+/// Starts a master.
 ///
 /// # Errors
 /// Wrong use: invalid settings. Refused: everything else that keeps it from running.
-pub(crate) async fn run_master(
-    settings: &ServerSettings,
-    stop: BoxFuture<'static, ()>,
-) -> Result<(), Failure> {
+pub(crate) async fn start_master(settings: &ServerSettings) -> Result<RunningNode, Failure> {
     let config = ServerConfig {
         core: settings.core(),
         data_dir: settings.data_dir.clone(),
@@ -95,7 +95,18 @@ pub(crate) async fn run_master(
         scrub: settings.scrub,
         tape: settings.tape.clone().map(|file| TapeOptions { file, limit: settings.tape_limit }),
     };
-    let node = quorate_net::start_server(config).await?;
+    Ok(quorate_net::start_server(config).await?)
+}
+
+/// Runs it until `stop` resolves.
+///
+/// # Errors
+/// It cannot continue.
+pub(crate) async fn run_master(
+    node: RunningNode,
+    settings: &ServerSettings,
+    stop: BoxFuture<'static, ()>,
+) -> Result<(), Failure> {
     let handle = node.handle();
     let mut run = pin!(node.run(stop));
     // Until the cluster has begun, the members in the settings may be wrong and may still be corrected, so they are recorded only then.

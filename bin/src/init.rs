@@ -8,6 +8,7 @@ use signal_hook::{
     iterator::Signals,
 };
 use std::{
+    ffi::OsString,
     os::unix::process::CommandExt as _,
     process::{Command, ExitCode},
 };
@@ -24,10 +25,10 @@ pub(crate) fn is_first() -> bool {
 ///
 /// # Errors
 /// The child cannot be started.
-pub(crate) fn run() -> Result<ExitCode, Failure> {
+pub(crate) fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
     // Before the child is started, so that its end cannot be missed.
     let mut signals = Signals::new([SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2])?;
-    let child = Command::new("/proc/self/exe").arg0(NAME).args(std::env::args_os().skip(1)).spawn()?;
+    let child = Command::new("/proc/self/exe").arg0(NAME).args(arguments).spawn()?;
     let child = Pid::from_child(&child);
     for signal in signals.forever() {
         if signal == SIGCHLD {

@@ -4,7 +4,7 @@
 //! bytes inside the payload, so that they can grow. No other file uses bincode.
 
 use crate::{
-    command::{Command, Expected, Proposal, RequestId},
+    command::{Command, Expected, Proposal, RequestId, keys},
     level::{self, FEATURE_LEVEL, FIRST_LEVEL, VERSION},
     limits::ENTRY_BYTES,
     types::{AttemptId, ClusterTime, Epoch, ExecutorId, Incarnation, JobId, LeaseId, SessionId, TaskKey},
@@ -59,6 +59,9 @@ mod tag {
     pub(super) const RAISE_TIMESTAMP_BOUND: u16 = 96;
     pub(super) const CATALOG: u16 = 97;
     pub(super) const CLEAN_CATALOG: u16 = 98;
+    pub(super) const KEYS: u16 = 112;
+    pub(super) const EXPIRE_KEY_LEASES: u16 = 113;
+    pub(super) const COMPACT_KEYS: u16 = 114;
 }
 
 /// The start of every payload.
@@ -242,6 +245,9 @@ fn encode_command(header: &Header, command: &Command) -> (u16, Vec<u8>) {
         Command::RaiseTimestampBound { until_ms } => (tag::RAISE_TIMESTAMP_BOUND, pack(&(header, until_ms))),
         Command::Catalog { request, at } => (tag::CATALOG, pack(&(header, message(request.as_ref()), at))),
         Command::CleanCatalog => (tag::CLEAN_CATALOG, pack(&(header,))),
+        Command::Keys { request, once } => (tag::KEYS, pack(&(header, message(request.as_ref()), once))),
+        Command::ExpireKeyLeases => (tag::EXPIRE_KEY_LEASES, pack(&(header,))),
+        Command::CompactKeys { revision } => (tag::COMPACT_KEYS, pack(&(header, revision))),
     }
 }
 
@@ -307,6 +313,7 @@ fn decode_command(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecEr
         tag::REGISTER_EXECUTOR..=tag::DRAIN_EXECUTOR => decode_fleet(tag, payload)?,
         tag::SUBMIT_JOB..=tag::FORGET_JOBS => decode_jobs(tag, payload)?,
         tag::CHANGE_MEMBERS..=tag::REFUSE_CHANGE => decode_members(tag, payload)?,
+        tag::KEYS..=tag::COMPACT_KEYS => decode_keys(tag, payload)?,
         tag::HOLD_LEVEL => {
             let (header, most) = unpack(payload)?;
             (header, Command::HoldLevel { most })
@@ -369,6 +376,27 @@ fn decode_keyvalue(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecE
                 WireExpected::ModRevision(revision) => Expected::ModRevision(revision),
             };
             (header, Command::CompareAndSet { key, expected, value })
+        }
+    })
+}
+
+fn decode_keys(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError> {
+    Ok(match tag {
+        tag::KEYS => {
+            let (header, request, once) = unpack(payload)?;
+            let request: pb::KeysRequest = parse_message(request)?;
+            // The store relies on these checks, and an unknown call fails them.
+            keys::check(&request, true)
+                .map_err(|why| CodecError(format!("a call on keys: {}", why.message)))?;
+            (header, Command::Keys { request: Box::new(request), once })
+        }
+        tag::EXPIRE_KEY_LEASES => {
+            let (header,) = unpack(payload)?;
+            (header, Command::ExpireKeyLeases)
+        }
+        _ => {
+            let (header, revision) = unpack(payload)?;
+            (header, Command::CompactKeys { revision })
         }
     })
 }

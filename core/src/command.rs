@@ -2,10 +2,10 @@
 
 use crate::{
     config::LeaseTimes,
-    level::{FIRST_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL},
+    level::{FIRST_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL},
     types::{
-        AttemptId, ClusterTime, ExecutorId, Incarnation, JobId, LeaseId, NodeId, SessionId, StorageId,
-        Timestamp,
+        AttemptId, ClusterTime, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId,
+        StorageId, Timestamp,
     },
 };
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use quorate_proto::v1 as pb;
 mod alarms;
 mod catalog;
 pub mod configuration;
+pub(crate) mod keys;
 mod members;
 mod participants;
 mod specification;
@@ -180,6 +181,17 @@ pub enum Command {
     },
     /// Collections were dropped: delete some of what is left of them. From feature level 3 on.
     CleanCatalog,
+    /// A call of etcd's API, as it was asked. `once`: it has a request id. From feature level 5 on, as are the next two.
+    Keys {
+        request: Box<pb::KeysRequest>,
+        once: bool,
+    },
+    /// End the leases of keys that have expired by the time of this entry.
+    ExpireKeyLeases,
+    /// Give up the history of keys before this revision, and free some of it.
+    CompactKeys {
+        revision: Revision,
+    },
     /// An operator takes back the alarms of a master. `None`: of all masters.
     DisarmAlarm {
         node: Option<NodeId>,
@@ -206,6 +218,7 @@ impl Command {
             Self::Catalog { request, .. } => {
                 request.body.as_ref().is_some_and(|body| body.id_field().is_some())
             }
+            Self::Keys { once, .. } => *once,
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -235,6 +248,8 @@ impl Command {
             | Self::SetLevel { .. }
             | Self::RaiseTimestampBound { .. }
             | Self::CleanCatalog
+            | Self::ExpireKeyLeases
+            | Self::CompactKeys { .. }
             | Self::RaiseAlarm { .. } => false,
         }
     }
@@ -246,6 +261,7 @@ impl Command {
             Self::DrainExecutor { .. } | Self::ForgetJobs { .. } | Self::ClearAlarm { .. } => OPERATED_LEVEL,
             Self::RaiseTimestampBound { .. } | Self::CleanCatalog => TIMESTAMPS_LEVEL,
             Self::Catalog { request, .. } => level_of(request),
+            Self::Keys { .. } | Self::ExpireKeyLeases | Self::CompactKeys { .. } => KEYS_LEVEL,
             _ => FIRST_LEVEL,
         }
     }
@@ -255,6 +271,7 @@ impl Command {
     pub fn takes_room(&self) -> bool {
         match self {
             Self::SubmitJob { .. } | Self::Put { .. } | Self::CompareAndSet { .. } => true,
+            Self::Keys { request, .. } => keys::grows(request),
             Self::Catalog { request, .. } => match &request.body {
                 Some(Body::CreateCollection(_) | Body::CreatePartition(_) | Body::CreateTenant(_)) => true,
                 Some(Body::Configure(request)) => !request.set.is_empty(),

@@ -24,8 +24,11 @@ pub const TIMESTAMPS_LEVEL: u32 = 3;
 /// From this level on, there are participants with their ticks and statistics, feeds, tenants, and a shared configuration.
 pub const TICKS_LEVEL: u32 = 4;
 
+/// From this level on, keys have a history, transactions and leases: what etcd's API needs.
+pub const KEYS_LEVEL: u32 = 5;
+
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = TICKS_LEVEL;
+pub const SHIPPED_LEVEL: u32 = KEYS_LEVEL;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

@@ -71,7 +71,8 @@
 //! [`state::State::apply`] changes it. [`lead`] is what only a leader does, and forgets when it is deposed. [`identity`] keeps
 //! a data directory that has lost data from voting. [`node`] puts these together: it decides who answers a request, when a
 //! snapshot is written, and how much of the log is kept. [`agent`] is the executor's side, [`ticker`] that of a
-//! vector database's processes. [`tape`] records the inputs of a node, and replays them.
+//! vector database's processes. [`tape`] records the inputs of a node, and replays them. [`watch`] turns the history of keys
+//! into the events of etcd's watches.
 
 pub mod agent;
 pub mod codec;
@@ -81,6 +82,7 @@ pub mod contract;
 pub mod entry;
 pub mod fingerprint;
 pub mod identity;
+pub mod key_error;
 pub mod lead;
 pub mod level;
 pub mod limits;
@@ -96,6 +98,7 @@ pub mod tape;
 pub mod ticker;
 pub mod trace;
 pub mod types;
+pub mod watch;
 
 pub use contract::{Config, Input, Output};
 pub use node::Node;

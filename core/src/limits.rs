@@ -45,6 +45,8 @@ pub const WRITE_BYTES: usize = 1024 * 1024;
 pub const PENDING_READS: usize = 16 * 1024;
 /// Client requests, and forwarded ones, that wait for an answer.
 pub const PENDING_REQUESTS: usize = 16 * 1024;
+/// How many more may wait if they renew leases of keys: those expire under any load.
+pub const PENDING_KEEP_ALIVES: usize = 16 * 1024;
 /// The longest request timeout that may be configured. A node remembers each request for so long.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// A segment of the log on disk, in bytes; the batch that crosses this size is its last.
@@ -326,3 +328,46 @@ pub const SETTING_PREFIXES: usize = 16;
 pub const TIMESTAMPS: u32 = 1 << 18;
 /// How far ahead of the clock a leader may give out timestamps before it writes a higher bound, in milliseconds.
 pub const TIMESTAMP_WINDOW_MS: u64 = 3_000;
+
+/// Operations of one transaction: the most that an operator may allow, nested ones included, and the default.
+pub const TXN_OPERATIONS: (u32, u32) = (16_384, 128);
+/// Transactions inside each other. Protobuf's decoders stop at 100 messages inside each other.
+pub const TXN_DEPTH: usize = 16;
+/// Keys that the node's loop looks at for one answer...
+pub const REPLY_KEYS: usize = 1_024;
+/// ... and their bytes. A larger answer is read beside the loop, in pages of this size.
+pub const REPLY_KEY_BYTES: usize = 128 * 1024;
+/// Compacted changes that one entry frees; the next entry frees more.
+pub const FREED_CHANGES: usize = 2_048;
+/// The leader compacts one of so many parts of the history at a time.
+pub const COMPACTION_STEPS: u64 = 10;
+/// Where a number of revisions is kept, those of this last time are kept as well, in milliseconds.
+pub const COMPACTION_PERIOD_MS: u64 = 10_000;
+/// The same where a number of bytes is kept: watches must get the time to read a large change.
+pub const COMPACTION_DELAY_MS: u64 = 1_000;
+/// Changes of Quorate's own records that a master keeps for watches...
+pub const FRAME_HISTORY: usize = 32 * 1024;
+/// ... and the bytes of the records that they replaced.
+pub const FRAME_HISTORY_BYTES: u64 = 8 * 1024 * 1024;
+/// Leases of keys.
+pub const KEY_LEASES: usize = 2_000_000;
+/// Their time to live, in seconds, as in etcd: what a shorter one is raised to, and the maximum.
+pub const KEY_LEASE_TTL: (i64, i64) = (2, 9_000_000_000);
+/// How long a new leader ends none of them, in milliseconds.
+pub const KEY_LEASE_GRACE_MS: u64 = 3_000;
+/// While there are any, the log gets an entry at least so often, in milliseconds.
+pub const KEY_LEASE_CLOCK_MS: u64 = 5_000;
+/// Leases and keys after which one entry ends no further lease.
+pub const EXPIRED_KEYS: usize = 2_048;
+/// The name of a member with its URLs, in bytes.
+pub const MEMBER_NAME_BYTES: usize = 8 * 1024;
+/// How long a leader waits for another append, before it tells its followers of changed keys in a message of its own.
+pub const COMMIT_NEWS: Duration = Duration::from_millis(1);
+/// The memory of all watches of a master, in bytes...
+pub const WATCHES_BYTES: usize = 1024 * 1024 * 1024;
+/// ... and what each counts besides its keys.
+pub const WATCH_BYTES: usize = 2_048;
+/// Changes that a watch looks at in one turn...
+pub const WATCH_SCAN: usize = 4_096;
+/// ... and the bytes of events after which its response ends. It ends only with a revision, unless the watch takes fragments.
+pub const WATCH_REPLY_BYTES: usize = 128 * 1024;

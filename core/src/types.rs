@@ -147,6 +147,20 @@ impl Timestamp {
     }
 }
 
+impl Revision {
+    /// As etcd's messages have it.
+    #[must_use]
+    pub const fn signed(self) -> i64 {
+        self.0.cast_signed()
+    }
+
+    /// The revision in such a message; `None` for 0 and below, which name none.
+    #[must_use]
+    pub const fn asked(number: i64) -> Option<Self> {
+        if number > 0 { Some(Self(number.cast_unsigned())) } else { None }
+    }
+}
+
 impl ClusterTime {
     /// This time plus so many milliseconds; saturates.
     #[must_use]

@@ -1,6 +1,6 @@
 //! The seeds: real encodings, and runs in which much happens. They are the same bytes each time.
 
-use crate::{catalog_history, command, snapshot, tape, wal};
+use crate::{catalog_history, command, keys_history, snapshot, tape, wal};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
@@ -153,8 +153,10 @@ fn entries() -> Vec<(&'static str, Bytes)> {
     (1..).zip(history()).map(with_facts).collect()
 }
 
-fn catalog() -> impl Iterator<Item = Proposal> {
-    (1..).zip(catalog_history::commands()).map(|(number, command)| proposal(number, command))
+/// The histories of later feature levels: a name, the proposals, and how many of them make the richest state.
+fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 2] {
+    let numbered = |commands| (1..).zip(commands).map(|(number, command)| proposal(number, command)).collect();
+    [("catalog", numbered(catalog_history::commands()), catalog_history::BUILT), ("keys", numbered(keys_history::commands()), usize::MAX)]
 }
 
 fn commands() -> Vec<Seed> {
@@ -166,8 +168,10 @@ fn commands() -> Vec<Seed> {
         ["open-session", "submit", "register", "running", "cancel", "force", "delete-job", "submit", "place"];
     let named = |name: &&str| entries.iter().find(|(known, _)| known == name).map(|(_, bytes)| &bytes[..]);
     seeds.push(seed("forced", command::MANY, &blocks(lives.iter().filter_map(named))));
-    let catalog: Vec<Bytes> = catalog().map(|proposal| codec::encode(&proposal)).collect();
-    seeds.push(seed("catalog", command::MANY, &blocks(catalog.iter().map(|bytes| &bytes[..]))));
+    for (name, proposals, _) in later_histories() {
+        let entries: Vec<Bytes> = proposals.iter().map(codec::encode).collect();
+        seeds.push(seed(name, command::MANY, &blocks(entries.iter().map(|bytes| &bytes[..]))));
+    }
     seeds
 }
 
@@ -191,13 +195,15 @@ fn state(count: usize) -> State {
 }
 
 fn snapshots() -> Vec<Seed> {
-    let mut built = State::default();
-    for proposal in catalog().take(catalog_history::BUILT) {
-        let reply = built.apply(&ApplyContext { index: built.index().next() }, proposal).reply.body;
-        assert!(!matches!(reply, Some(pb::client_reply::Body::Refusal(_))), "{reply:?}");
+    let mut seeds = Vec::new();
+    for (name, proposals, count) in later_histories() {
+        let mut built = State::default();
+        for proposal in proposals.into_iter().take(count) {
+            let reply = built.apply(&ApplyContext { index: built.index().next() }, proposal).reply.body;
+            assert!(!matches!(reply, Some(pb::client_reply::Body::Refusal(_))), "{reply:?}");
+        }
+        seeds.push(seed(name, snapshot::form::STATE, &built.encode().flatten().collect::<Vec<_>>()));
     }
-    let mut seeds =
-        vec![seed("catalog", snapshot::form::STATE, &built.encode().flatten().collect::<Vec<_>>())];
     for count in [0, 2, 6, 9, 20] {
         let bytes: Vec<u8> = state(count).encode().flatten().collect();
         seeds.push(seed(&format!("state-{count}"), snapshot::form::STATE, &bytes));

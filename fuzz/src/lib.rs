@@ -11,6 +11,7 @@ pub mod explore;
 mod catalog_history;
 mod cluster;
 mod command;
+mod keys_history;
 mod mutate;
 mod peer_message;
 mod snapshot;

@@ -44,6 +44,9 @@ mod services;
 pub use client::{Client, ClientError, ClientOptions, ClientStream, Expected};
 #[doc(inline)]
 pub use quorate_proto::calls::Call;
+/// The messages of etcd's API: ranges, transactions, watches and leases.
+#[doc(inline)]
+pub use quorate_proto::etcd;
 /// The messages of requests and replies.
 #[doc(inline)]
 pub use quorate_proto::v1 as api;
@@ -56,4 +59,4 @@ pub use server::{NodeParts, RunningNode, ServerError, scrub_round, start_node};
 #[doc(hidden)]
 pub use server::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, ServerConfig, run_server, start_server};
 #[cfg(not(madsim))]
-pub use services::is_ready;
+pub use services::{ETCD_VERSION, Etcd, address_of_url, is_ready, unknown_address};

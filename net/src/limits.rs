@@ -147,3 +147,38 @@ pub const STREAM_DECODE_BYTES: usize = DECODE_BYTES + STREAM_BATCH_BYTES;
 pub const STREAM_REQUESTS: usize = 1024;
 /// Heartbeats that wait for a client's stream.
 pub const HEARTBEAT_QUEUE: usize = 64;
+
+/// The pause after a connection could not be accepted.
+pub const ACCEPT_RETRY: Duration = Duration::from_millis(10);
+/// How long a connection of HTTP/1 may take for the headers of its next request.
+pub const HTTP_IDLE: Duration = Duration::from_secs(120);
+/// The largest message of etcd's API that is decoded, in bytes, as in etcd.
+pub const ETCD_MESSAGE_BYTES: usize = REQUEST_BYTES + 512 * 1024;
+/// For how long a call of that API is tried while there is no leader, as in etcd.
+pub const ETCD_TIMEOUT: Duration = Duration::from_secs(7);
+/// The first and the longest pause between its tries; a new leader ends a pause.
+pub const ETCD_RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+/// After so long without a leader, calls and streams that need one fail.
+pub const ETCD_LEADERLESS: Duration = Duration::from_secs(3);
+/// How long a master waits to apply what it has answered, before it answers from an older state what allows that.
+pub const ETCD_CATCH_UP: Duration = Duration::from_millis(500);
+/// The period of progress notifications: the shortest, and the default.
+pub const ETCD_PROGRESS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_mins(10));
+/// For how long all watches of keys together read history, before the node's loop has its turn.
+pub const WATCH_WORK: Duration = Duration::from_millis(4);
+/// Large answers that are counted, sorted or completed at the same time, each on a thread.
+pub const LARGE_ANSWERS: usize = 8;
+/// A large range is given up if its client accepts nothing for this long.
+pub const RANGE_STALL: Duration = Duration::from_secs(30);
+/// Keep-alives of one stream that wait for their answers.
+pub const KEEP_ALIVES_PER_STREAM: usize = 256;
+/// The lease of a lock whose request names none, in seconds.
+pub const LOCK_LEASE_SECONDS: i64 = 60;
+/// The pause before a master tries again to tell the cluster its name.
+pub const ANNOUNCE_RETRY: Duration = Duration::from_millis(100);
+/// One request to the JSON gateway, in bytes...
+pub const GATEWAY_REQUEST_BYTES: usize = 2 * ETCD_MESSAGE_BYTES;
+/// ... how long the first one may take to arrive...
+pub const GATEWAY_STALL: Duration = Duration::from_secs(30);
+/// ... and a range that it answers, in bytes of protobuf: unlike over gRPC, that is held in memory as a whole.
+pub const GATEWAY_REPLY_BYTES: usize = 64 * 1024 * 1024;

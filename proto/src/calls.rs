@@ -89,6 +89,7 @@ calls! {
         CreateTenant(CreateTenantRequest) => Tenant(Tenant),
         DropTenant(DropTenantRequest) => Tenant(Tenant),
         Configure(ConfigureRequest) => Configure(ConfigureReply),
+        ChangeKeys(ChangeKeysRequest) => Keys(KeysReply),
     }
     // Reads, and changes that may be applied twice.
     others {
@@ -127,6 +128,7 @@ calls! {
         GetTenant(GetTenantRequest) => Tenant(Tenant),
         ListTenants(ListTenantsRequest) => ListTenants(ListTenantsReply),
         GetConfiguration(GetConfigurationRequest) => GetConfiguration(GetConfigurationReply),
+        Keys(KeysRequest) => Keys(KeysReply),
     }
 }
 

@@ -1,11 +1,21 @@
 //! The messages of Quorate, and, with the feature `grpc`, its services.
 //!
 //! The messages are generated from the files in `proto/`, with the comments there as documentation. [`calls`] pairs each request with
-//! its reply.
+//! its reply. [`etcd`] has the messages of etcd's API.
 
 pub mod calls;
+pub mod etcd;
 
-/// Version 1 of the API, of the records and of what masters say to each other.
+macro_rules! package {
+    ($name:literal) => {
+        #[cfg(feature = "grpc")]
+        tonic::include_proto!($name);
+        #[cfg(not(feature = "grpc"))]
+        include!(concat!(env!("OUT_DIR"), "/", $name, ".rs"));
+    };
+}
+
+// Packages that use each other must be nested as their names are.
 #[allow(
     missing_docs,
     unreachable_pub,
@@ -15,29 +25,32 @@ pub mod calls;
     clippy::nursery,
     clippy::restriction
 )]
-pub mod v1 {
-    #[cfg(feature = "grpc")]
-    tonic::include_proto!("quorate.v1");
-    #[cfg(not(feature = "grpc"))]
-    include!(concat!(env!("OUT_DIR"), "/quorate.v1.rs"));
+mod generated {
+    pub mod quorate {
+        /// Version 1 of the API, of the records and of what masters say to each other.
+        pub mod v1 {
+            package!("quorate.v1");
+        }
+    }
+    /// gRPC's own service for load balancers and probes.
+    pub mod health {
+        package!("grpc.health.v1");
+    }
+    pub mod mvccpb {
+        package!("mvccpb");
+    }
+    pub mod etcdserverpb {
+        package!("etcdserverpb");
+    }
+    pub mod v3lockpb {
+        package!("v3lockpb");
+    }
+    pub mod v3electionpb {
+        package!("v3electionpb");
+    }
 }
 
-/// gRPC's own service for load balancers and probes.
-#[allow(
-    missing_docs,
-    unreachable_pub,
-    unused_qualifications,
-    clippy::all,
-    clippy::pedantic,
-    clippy::nursery,
-    clippy::restriction
-)]
-pub mod health {
-    #[cfg(feature = "grpc")]
-    tonic::include_proto!("grpc.health.v1");
-    #[cfg(not(feature = "grpc"))]
-    include!(concat!(env!("OUT_DIR"), "/grpc.health.v1.rs"));
-}
+pub use generated::{health, quorate::v1};
 
 /// The compiled descriptors of all files, as an encoded `FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/quorate.bin"));

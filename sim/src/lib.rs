@@ -12,6 +12,7 @@ pub mod clock;
 pub mod cost;
 pub mod disk;
 pub mod draw;
+mod etcd_client;
 pub mod executor;
 pub mod invalid_requests;
 pub mod latency;

@@ -1,8 +1,9 @@
 //! Turns the operations of a plan into requests, for both levels of the simulator.
 
 use crate::{
+    etcd_client::EtcdClient,
     oracle::Ledger,
-    plan::{Expectation, Operation},
+    plan::{EtcdStep, Expectation, Operation},
     rows::{Rows, SharedRows},
 };
 use prost::bytes::Bytes;
@@ -20,13 +21,15 @@ pub struct RequestBuilder {
     /// The value and the revision that it last saw of each key.
     seen: BTreeMap<String, (Bytes, u64)>,
     rows: SharedRows,
+    /// With its last step.
+    etcd: Option<(EtcdClient, EtcdStep)>,
 }
 
 impl RequestBuilder {
     /// A client that has sent no request yet.
     #[must_use]
     pub const fn new(name: String, rows: SharedRows) -> Self {
-        Self { name, values: 0, seen: BTreeMap::new(), rows }
+        Self { name, values: 0, seen: BTreeMap::new(), rows, etcd: None }
     }
 
     /// A value that is written only once.
@@ -91,6 +94,11 @@ impl RequestBuilder {
             Operation::AssignRows { rows } => self.rows.lock().assign(*rows)?,
             Operation::ReportRows {} => self.rows.lock().report()?,
             Operation::Participate { step } => self.rows.participants().request(&self.name, *step)?,
+            Operation::Etcd { step, luck } => {
+                let (value, client) =
+                    (self.value(), self.etcd.take().map(|(client, _)| client).unwrap_or_default());
+                self.etcd.insert((client, *step)).0.request(&self.name, &value, *step, *luck)?
+            }
             Operation::ListSegments {} => {
                 pb::ListSegmentsRequest { limit: 1_000, ..Default::default() }.into()
             }
@@ -135,6 +143,9 @@ impl RequestBuilder {
 
     /// Remembers what a reply says about a key.
     pub fn learn(&mut self, request: &pb::ClientRequest, answer: &Body) {
+        if let (Some((client, step)), Body::Keys(reply)) = (&mut self.etcd, answer) {
+            client.learn(&self.name, *step, reply);
+        }
         let (key, item) = match (&request.body, answer) {
             (Some(Ask::Put(put)), Body::Put(reply)) => (&put.key, Some((put.value.clone(), reply.revision))),
             (Some(Ask::Get(get)), Body::Get(reply)) => {

@@ -39,6 +39,10 @@ fn a_benchmark_reports_the_work_of_each_master_and_removes_its_data() {
     }
     bench(&cli, "get", 400, &["--key-space", "20"]);
     bench(&cli, "submit", 50, &[]);
+    cluster.wait_level();
+    bench(&cli, "get", 100, &["--key-space", "20", "--api", "etcd"]);
+    assert!(number(&bench(&cli, "txn", 400, &["--watchers", "2", "--leases", "3"]), "events") > 0.0);
+    assert_eq!(cli.json(&["lease", "list"])["leases"], Value::Array(Vec::new()));
     assert!(cluster.keys("bench/").is_empty(), "keys are left");
     let jobs = cli.json(&["job", "list"]);
     assert!(jobs["jobs"].as_array().is_some_and(Vec::is_empty), "{jobs:#}");

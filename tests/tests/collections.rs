@@ -4,7 +4,7 @@ use quorate_tests::{Cluster, Options, binary, sources};
 use std::{fs, process::Command};
 
 /// Runs the first block under "Try it" of a page in a shell, and looks for words in what it prints.
-fn tour(page: &str, says: &[&str]) {
+pub(super) fn tour(page: &str, says: &[&str]) {
     let page = fs::read_to_string(sources().join(page)).expect("the page is there");
     let tour = page.split("## Try it").nth(1).and_then(|rest| rest.split("```").nth(1)?.strip_prefix("sh"));
     let cluster = Cluster::start(Options::default());

@@ -84,12 +84,13 @@ fn crates_depend_only_on_lower_ones() {
 }
 
 /// The modules of the core. Each may use only those before it.
-const MODULES: [&str; 23] = [
+const MODULES: [&str; 25] = [
     "types",
     "limits",
     "random",
     "mark",
     "refuse",
+    "key_error",
     "fingerprint",
     "point",
     "entry",
@@ -100,6 +101,7 @@ const MODULES: [&str; 23] = [
     "trace",
     "raft",
     "state",
+    "watch",
     "identity",
     "lead",
     "agent",

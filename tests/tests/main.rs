@@ -10,6 +10,7 @@ mod directories;
 mod hosts;
 mod input;
 mod jobs;
+mod keys;
 mod layout;
 mod machines;
 mod masters;

@@ -13,6 +13,7 @@ const EXAMPLES: &str = "\
 An alarm of the kind `space` names a master that is short of disk space. When too few others have some, the cluster takes no \
 put, no compare-and-set and no job; reads, deletes and all that runs go on.
 One of the kind `differs` names a master whose state is wrong, and which serves nothing: replace it (`quorate member replace`).
+One of the kind `quota` says that the keys and their history have reached what `quorate kv limits` allows.
 
 Examples:
   See what is wrong, and where:
@@ -57,6 +58,7 @@ const fn kind(alarm: &pb::Alarm) -> &'static str {
     match alarm.kind {
         1 => "space",
         2 => "differs",
+        3 => "quota",
         _ => "unknown",
     }
 }

@@ -6,12 +6,16 @@ mod arguments;
 mod bench;
 mod collection;
 mod configuration;
+mod etcd;
 mod executor;
 mod feed;
+mod import;
 mod job;
 mod job_watch;
 mod kv;
+mod lease;
 mod level;
+mod lock;
 mod member;
 mod pages;
 mod participant;
@@ -42,6 +46,7 @@ use futures::future::join_all;
 use std::{
     env::VarError,
     future::Future,
+    path::Path,
     process::ExitCode,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -138,6 +143,13 @@ enum Command {
     Dev(dev::DevArgs),
     /// Run one master
     Server(Box<server::ServerArgs>),
+    /// Run one master with etcd's flags, in the place of an etcd
+    #[command(disable_help_flag = true)]
+    Etcd {
+        /// See `quorate etcd --help`
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        flags: Vec<String>,
+    },
     /// Run one executor
     Agent(Box<agent::AgentArgs>),
     /// Submit, watch and cancel jobs, and read what they wrote
@@ -149,6 +161,17 @@ enum Command {
     /// Read and write the key-value store
     #[command(subcommand)]
     Kv(kv::KvCommand),
+    /// Grant, renew and revoke leases, whose keys go when they end
+    #[command(subcommand)]
+    Lease(lease::LeaseCommand),
+    /// Take a lock, and run a command while it is held
+    Lock(lock::LockArgs),
+    /// Stand for leader, and see who leads
+    #[command(subcommand)]
+    Election(lock::ElectionCommand),
+    /// Take over the keys of an etcd
+    #[command(subcommand)]
+    Import(import::ImportCommand),
     /// Create, list and drop collections of a vector database
     #[command(subcommand)]
     Collection(collection::CollectionCommand),
@@ -212,13 +235,21 @@ pub(crate) fn main() -> ExitCode {
             arguments.map(|argument| argument.to_string_lossy().into_owned()).collect();
         return cluster::run_guard(&arguments);
     }
-    let cli = match Cli::try_parse() {
+    let mut words: Vec<_> = std::env::args_os().collect();
+    if words.first().is_some_and(|program| Path::new(program).ends_with(etcd::NAME)) {
+        words.insert(1, etcd::NAME.into());
+    }
+    let cli = match Cli::try_parse_from(&words) {
         Ok(cli) => cli,
         Err(error) => return wrong_arguments(&error),
     };
     let format = cli.shared.output;
-    let lasts = matches!(cli.command, Command::Server(_) | Command::Agent(_) | Command::Dev(_));
-    let ended = if lasts && init::is_first() { init::run() } else { run(cli).map(|()| ExitCode::SUCCESS) };
+    let lasts = matches!(
+        cli.command,
+        Command::Server(_) | Command::Etcd { .. } | Command::Agent(_) | Command::Dev(_)
+    );
+    let ended =
+        if lasts && init::is_first() { init::run(&words[1..]) } else { run(cli).map(|()| ExitCode::SUCCESS) };
     match ended {
         Ok(code) => code,
         Err(failure) => {
@@ -234,10 +265,15 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Demo(args) => block(demo::run(args, shared.output), true),
         Command::Dev(args) => block(dev::run(args, shared.output), true),
         Command::Server(args) => args.run(),
+        Command::Etcd { flags } => etcd::run(flags),
         Command::Agent(args) => args.run(&shared),
         Command::Job(command) => block(shared.closing(command.run(&shared)), false),
         Command::Executor(command) => block(shared.closing(command.run(&shared)), false),
         Command::Kv(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Lease(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Election(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Import(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Lock(args) => block(shared.closing(args.run(&shared, bytes::Bytes::new())), false),
         Command::Collection(command) => block(shared.closing(command.run(&shared)), false),
         Command::Partition(command) => block(shared.closing(command.run(&shared)), false),
         Command::Id(command) => block(shared.closing(command.run(&shared)), false),
@@ -259,7 +295,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
 }
 
 /// Runs a command's future on its own runtime.
-fn block(command: impl Future<Output = Result<(), Failure>>, threads: bool) -> Result<(), Failure> {
+fn block<T>(command: impl Future<Output = Result<T, Failure>>, threads: bool) -> Result<T, Failure> {
     let mut builder = if threads {
         tokio::runtime::Builder::new_multi_thread()
     } else {
@@ -277,10 +313,10 @@ fn block_on(threads: u16, command: impl Future<Output = Result<(), Failure>>) ->
     finish(builder.worker_threads(usize::from(threads)), command)
 }
 
-fn finish(
+fn finish<T>(
     builder: &mut tokio::runtime::Builder,
-    command: impl Future<Output = Result<(), Failure>>,
-) -> Result<(), Failure> {
+    command: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     let runtime = builder
         .enable_all()
         .build()

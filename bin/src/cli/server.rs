@@ -55,13 +55,7 @@ impl ServerArgs {
         let mut joins = None;
         let begun = begun(&mut layer)?;
         if begun.is_none() && layer.get("join").is_some() {
-            super::block(
-                async {
-                    joins = config::join::fill(&mut layer, !self.print_config).await?;
-                    Ok(())
-                },
-                false,
-            )?;
+            joins = super::block(config::join::fill(&mut layer, !self.print_config), false)?;
         }
         let mut settings = ServerSettings::resolve(&layer, joins)?;
         if self.print_config {
@@ -81,7 +75,9 @@ impl ServerArgs {
             tracing::info!("{differs}");
         }
         let stop = process::stop_signal(self.exit_with_parent);
-        super::block_on(settings.threads, async move { cluster::run_master(&settings, stop?).await })
+        super::block_on(settings.threads, async move {
+            cluster::run_master(cluster::start_master(&settings).await?, &settings, stop?).await
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Turns requests into commands, after checking each of their fields.
 
 use super::{
-    Command, Expected, RequestId, alarms, catalog, configuration, members, participants, specification,
+    Command, Expected, RequestId, alarms, catalog, configuration, keys, members, participants, specification,
 };
 use crate::{
     config::LeaseTimes,
@@ -93,6 +93,8 @@ pub(super) fn request(
         Body::CreateTenant(it) => participants::create_tenant(it)?,
         Body::DropTenant(it) => participants::drop_tenant(it)?,
         Body::Configure(it) => configuration::configure(it)?,
+        Body::Keys(it) => return Ok(keys::command(it)?.map(|command| (None, command))),
+        Body::ChangeKeys(it) => keys::once(it)?,
         Body::KeepSession(_)
         | Body::Get(_)
         | Body::List(_)

@@ -4,9 +4,11 @@
 //! * [`lease`]: when leases were renewed, and when they expire.
 //! * [`dispatch`]: calls to executors, which only speed up what heartbeats bring anyway.
 //! * [`timestamps`]: timestamps for clients.
+//! * `keys`: the leases of keys, and the compaction of their history.
 
 pub mod clock;
 pub mod dispatch;
+mod keys;
 pub mod lease;
 pub mod timestamps;
 
@@ -14,7 +16,7 @@ use crate::{
     command::Command,
     config::Config,
     fingerprint::Fingerprint,
-    level::TIMESTAMPS_LEVEL,
+    level::{KEYS_LEVEL, TIMESTAMPS_LEVEL},
     limits,
     mark::{self, Mark},
     state::{RecordKey, State},
@@ -24,6 +26,7 @@ use crate::{
 use clock::ClusterClock;
 use core::time::Duration;
 use dispatch::{Dispatch, OutgoingCall};
+use keys::Keys;
 use lease::Leases;
 use quorate_proto::v1 as pb;
 use std::collections::BTreeMap;
@@ -38,6 +41,7 @@ pub struct Lead {
     /// committed.
     active: bool,
     leases: Leases,
+    keys: Keys,
     dispatch: Dispatch,
     /// Proposals of this leader that are not applied yet, by their purpose. One for each purpose at a time.
     proposed: BTreeMap<Errand, Index>,
@@ -81,6 +85,10 @@ pub enum Errand {
     Timestamps,
     /// `CleanCatalog`.
     CleanCatalog,
+    /// `ExpireKeyLeases`.
+    ExpireKeys,
+    /// `CompactKeys`.
+    CompactKeys,
 }
 
 impl Lead {
@@ -92,6 +100,7 @@ impl Lead {
             clock: ClusterClock::new(now, time),
             active: false,
             leases: Leases::default(),
+            keys: Keys::new(config.log_bytes.trailing),
             dispatch: Dispatch::new(config.cluster, term, call_base),
             proposed: BTreeMap::new(),
             resume_at: now,
@@ -108,6 +117,7 @@ impl Lead {
         mark::hit_if(state.time() > self.time(now), Mark::ClockCatchesUp);
         self.clock.rebase(now, state.time());
         self.active = true;
+        self.spare_keys(now, Duration::MAX);
         self.timestamps = Timestamps::after(state.timestamp_bound());
         mark::hit_when(|| state.leases().next().is_some(), Mark::LeasesInherited);
         for lease in state.leases() {
@@ -130,6 +140,11 @@ impl Lead {
     /// This node did not run for `late`: all leases are extended by that time.
     pub fn forgive(&mut self, late: Duration) {
         self.leases.extend_all(late);
+    }
+
+    /// Nobody could renew a lease of keys for so long.
+    pub(crate) fn spare_keys(&mut self, now: Time, unreachable: Duration) {
+        self.keys.spare(self.time(now), u64::try_from(unreachable.as_millis()).unwrap_or(u64::MAX));
     }
 
     /// An entry was applied that touched these records.
@@ -211,6 +226,17 @@ impl Lead {
         }
         if free(self, Errand::CleanCatalog) && state.has_dropped_collections() {
             due.push((Errand::CleanCatalog, Command::CleanCatalog));
+        }
+        // These need no deadline of their own: a heartbeat later is soon enough.
+        if state.write_level() >= KEYS_LEVEL {
+            if free(self, Errand::ExpireKeys) && self.keys.is_expiry_due(time, state) {
+                due.push((Errand::ExpireKeys, Command::ExpireKeyLeases));
+            }
+            if free(self, Errand::CompactKeys)
+                && let Some(revision) = self.keys.compaction_due(time, state)
+            {
+                due.push((Errand::CompactKeys, Command::CompactKeys { revision }));
+            }
         }
         due.extend(self.timestamps_due(state));
         due.extend(self.members_due(state));

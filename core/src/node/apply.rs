@@ -3,6 +3,7 @@
 use super::{Divergence, Node, ticks};
 use crate::{
     codec,
+    command::Command,
     contract::{Entry, Output, StopReason},
     limits,
     mark::{self, Mark},
@@ -68,6 +69,9 @@ impl Node {
         }
         let session = proposal.request.map(|request| request.session);
         let ticked = ticks::sender(&proposal.command);
+        if matches!(proposal.command, Command::Keys { .. } | Command::ExpireKeyLeases) {
+            self.keys_changed();
+        }
         let diverged = self.diverged_members();
         let mut applied = self.state.apply(&ApplyContext { index }, proposal);
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());

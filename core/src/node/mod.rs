@@ -8,7 +8,9 @@
 mod apply;
 mod disk_space;
 mod diverged;
+mod keys;
 mod level;
+mod local;
 mod members;
 mod missing;
 mod news;
@@ -36,6 +38,7 @@ use crate::{
 };
 pub use news::News;
 use quorate_proto::v1 as pb;
+pub use refuse::was_not_proposed;
 use requests::Waiting;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -88,6 +91,7 @@ pub struct Node {
     /// connection.
     peer_levels: BTreeMap<NodeId, u32>,
     hello_at: Time,
+    commit_news: Option<keys::CommitNews>,
     news: News,
     outputs: VecDeque<Output>,
     stopped: bool,
@@ -142,6 +146,7 @@ impl Node {
             refusals: BTreeMap::new(),
             peer_levels: BTreeMap::new(),
             hello_at: now.time,
+            commit_news: None,
             news: News::new(held),
             outputs: VecDeque::new(),
             stopped: false,
@@ -197,6 +202,7 @@ impl Node {
             && let Some(lead) = &mut self.lead
         {
             lead.forgive(late);
+            lead.spare_keys(self.now.time, late);
         }
     }
 
@@ -206,6 +212,7 @@ impl Node {
                 self.raft.deadline();
                 self.waiting_due();
                 self.hello_due();
+                self.commit_news_due();
             }
             Input::Peer(envelope) => self.peer(*envelope),
             Input::PeerConnected(peer) => {
@@ -395,6 +402,7 @@ impl Node {
             (self.lead.as_ref().map_or(Time::FAR, |lead| lead.next_deadline(&self.state)), Reason::Lead),
             (self.waiting.next_deadline(), Reason::Request),
             (self.hello_at, Reason::Hello),
+            (self.commit_news.map_or(Time::FAR, |news| news.due), Reason::Heartbeat),
         ]
         .into_iter()
         .min()
@@ -444,6 +452,12 @@ impl Node {
         &self.identity
     }
 
+    /// False once it must not answer from its state: that is wrong, or the node was removed.
+    #[must_use]
+    pub const fn is_serving(&self) -> bool {
+        self.alarm.is_none()
+    }
+
     /// Set if it stopped serving because states have diverged.
     #[must_use]
     pub const fn divergence(&self) -> Option<Divergence> {
@@ -482,7 +496,7 @@ impl Node {
             .differing()
             .filter(|(node, _)| !raised(*node))
             .map(|(node, at)| diverged::divergence_message(node, at));
-        let known = self.state.alarms().filter(|alarm| alarm.kind() == pb::AlarmKind::Differs);
+        let known = self.state.alarms().filter(|alarm| alarm.kind() != pb::AlarmKind::Space);
         let diverged = diverged.chain(known.map(|alarm| alarm.message.clone()));
         self.alarm.iter().cloned().chain(diverged).chain(identity).chain(refusals).chain(space).collect()
     }

@@ -7,6 +7,15 @@ use crate::{
 };
 use quorate_proto::v1 as pb;
 
+/// Whether a request was refused only for now, and before it reached a log: then a change without a request id may be sent again.
+/// Refusals travel between programs of different versions, which share nothing but these texts.
+#[must_use]
+pub fn was_not_proposed(refusal: &pb::Refusal) -> bool {
+    ["this node does not lead", "this node has just been elected", "leadership is being handed"]
+        .iter()
+        .any(|text| refusal.message.starts_with(text))
+}
+
 impl Node {
     pub(super) fn unavailable(&self, why: &str) -> pb::Refusal {
         let leader = self.raft.leader().filter(|&leader| leader != self.config.node);

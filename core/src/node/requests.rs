@@ -219,7 +219,10 @@ impl Node {
         if self.raft.points.fires(Point::RequestRefused) {
             return Err(self.unavailable("this node takes no request at the moment"));
         }
-        if self.waiting.count() >= limits::PENDING_REQUESTS {
+        let renews = matches!(&request.body, Some(Body::Keys(call)) if call.is_keep_alive());
+        if self.waiting.count()
+            >= limits::PENDING_REQUESTS + usize::from(renews) * limits::PENDING_KEEP_ALIVES
+        {
             let message = format!("{} requests wait here already; try again later", limits::PENDING_REQUESTS);
             return Err(refusal(pb::RefusalCode::Exhausted, message));
         }
@@ -239,38 +242,6 @@ impl Node {
         }
     }
 
-    /// What any node answers by itself: about itself, and reads that may be stale.
-    fn answer_locally(&self, request: &pb::ClientRequest) -> Result<Option<pb::ClientReply>, pb::Refusal> {
-        let body = match &request.body {
-            Some(Body::Status(_)) => client_reply::Body::Status(self.status()),
-            Some(Body::GetLeader(_)) => {
-                let leader = self.raft.leader();
-                let address = leader.and_then(|leader| self.addresses().remove(&leader));
-                client_reply::Body::GetLeader(pb::GetLeaderReply {
-                    leader: leader.map_or(0, |leader| leader.0),
-                    client_address: address.map_or_else(String::new, |address| address.client),
-                    term: self.raft.term().0,
-                })
-            }
-            Some(Body::ListMembers(pb::ListMembersRequest { stale: true })) => {
-                client_reply::Body::ListMembers(self.list_members())
-            }
-            Some(
-                Body::Get(pb::GetRequest { stale: true, .. })
-                | Body::List(pb::ListRequest { stale: true, .. }),
-            )
-            | Some(Body::GetJob(pb::GetJobRequest { stale: true, .. })) => {
-                mark::hit_if(self.alarm.is_some(), Mark::ReadAlarmed);
-                return match &self.alarm {
-                    None => Ok(Some(self.state.query(request))),
-                    Some(alarm) => Err(refusal(pb::RefusalCode::Unavailable, alarm.clone())),
-                };
-            }
-            _ => return Ok(None),
-        };
-        Ok(Some(pb::ClientReply { index: self.state.index().0, body: Some(body) }))
-    }
-
     fn forward(&mut self, requester: Requester, request: pb::ClientRequest) -> Result<(), pb::Refusal> {
         let leader = self.raft.leader();
         let (Requester::Client(key), Some(leader)) = (requester, leader) else {
@@ -279,6 +250,12 @@ impl Node {
             // A request is forwarded only once, and only to a known leader.
             return Err(self.unavailable("this node does not lead, and knows no leader that it could ask"));
         };
+        // Such a change cannot be repeated, so it is not sent where it would probably be lost.
+        if matches!(request.body, Some(Body::Keys(_))) && self.raft.has_lost_leader() {
+            return Err(
+                self.unavailable("this node does not lead, and has lost its connection to the leader")
+            );
+        }
         let id = self.waiting.token();
         let opens_session = matches!(request.body, Some(Body::OpenSession(_)));
         self.waiting.forwarded.insert(id, Forwarded { leader, key: Some(key), opens_session });

@@ -282,6 +282,11 @@ impl Raft {
         }
     }
 
+    /// Whether the connection to the leader was lost, and nothing has come from it since.
+    pub(crate) const fn has_lost_leader(&self) -> bool {
+        self.leader_heard_at.is_none()
+    }
+
     pub(crate) fn reset_election_timer(&mut self) {
         self.election_at = if self.has_vote {
             let early = self.points.fires(Point::ElectionEarly);

@@ -37,13 +37,19 @@ impl State {
         if requests != self.requests {
             return Err("the sessions' sizes or digests are not what their answers say".to_owned());
         }
-        let sums = [self.business.sum_again(), self.records.frame().sum_again(), requests.sum()];
+        let stores = [&self.business, self.records.frame()];
+        if !stores.iter().all(|store| store.is_consistent()) {
+            return Err("the versions of the keys, their history and their leases do not agree".to_owned());
+        }
+        let [business, frame] = stores.map(|store| store.sum_at(store.revision()));
+        let sums = [business, frame, requests.sum()];
         if self.hash_of(sums) != self.hash() {
             return Err(format!("the hash is {:x}, counted again {:x}", self.hash().0, self.hash_of(sums).0));
         }
         let (mut executors, mut sizes) = (0, (0, 0));
-        for (key, _) in self.records.frame().iter() {
-            let key = RecordKey::parse(key).ok_or_else(|| format!("record {key:?}: no such kind of key"))?;
+        for item in self.records.frame().iter() {
+            let key = RecordKey::parse(item.key())
+                .ok_or_else(|| format!("record {item:?}: no such kind of key"))?;
             executors += usize::from(matches!(key, RecordKey::Executor(_)));
             sizes.0 += usize::from(matches!(key, RecordKey::Job(_)));
             sizes.1 += usize::from(matches!(key, RecordKey::Task(_)));

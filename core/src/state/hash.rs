@@ -20,6 +20,10 @@ pub(crate) enum Kind {
     Heir = 6,
     /// Not part of the state: the id of a session.
     SessionId = 8,
+    /// Where the history of the users' keys begins, and how large it is.
+    History = 9,
+    /// Not part of the state: the id of a lease of keys.
+    LeaseId = 10,
     /// What only the next format has.
     #[cfg(feature = "next-format")]
     Next = 7,

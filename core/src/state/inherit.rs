@@ -13,12 +13,13 @@
 //! * Proxies, writers and query nodes are refused, and register again. Each holds its barrier for one more lease, because it
 //!   may still write.
 //! * Readers of feeds begin again, because they may have seen what is lost.
+//! * Leases of keys get their whole time again. If revisions are skipped, the history of keys is given up, so that watchers begin again.
 //! * The old members are forgotten.
 
 use super::{
     Members, RecordKey, State, Turn, catalog, feeds, fleet,
     hash::{Kind, digest},
-    ids, participants,
+    ids, keys, participants,
 };
 use crate::{
     codec,
@@ -195,6 +196,8 @@ impl State {
         put_off(&mut turn, hold);
         catalog::seal_all(&mut turn);
         ids::skip(&mut turn);
+        keys::renew_all(&mut turn);
+        keys::forget_names(&mut turn, true);
         if *turn.level >= TICKS_LEVEL {
             feeds::begin(&mut turn);
         }

@@ -3,14 +3,15 @@
 #[cfg(feature = "next-format")]
 use super::Counters;
 use super::{
-    Outcome, Turn, catalog, feeds, fleet, ids,
+    Outcome, Turn, catalog, feeds, fleet, ids, keys,
     records::{Record, Tables},
+    store::Store,
     timestamps,
 };
 #[cfg(feature = "next-format")]
 use crate::level::FEATURE_LEVEL;
 use crate::{
-    level::{OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL},
+    level::{KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL},
     mark::{self, Mark},
     refuse::precondition,
 };
@@ -28,7 +29,10 @@ impl Record for pb::FeatureLevel {
 }
 
 /// Sets an operator's bound. 0 = none.
-pub(crate) fn hold(turn: &mut Turn<'_>, most: u32) -> Outcome {
+pub(crate) fn hold(turn: &mut Turn<'_>, store: &Store, most: u32) -> Outcome {
+    if let Some(refusal) = keys::objection(turn.records.tables(), store, most) {
+        return Err(refusal);
+    }
     let collections = turn.records.tables().catalog.collections();
     if collections > 0 && is_below(most, TIMESTAMPS_LEVEL) {
         if turn.records.tables().catalog.is_being_cleaned() {
@@ -60,12 +64,15 @@ pub(crate) fn hold(turn: &mut Turn<'_>, most: u32) -> Outcome {
 }
 
 /// Sets the level. Does nothing if the cluster may not go there.
-pub(crate) fn set(turn: &mut Turn<'_>, level: u32) {
+pub(crate) fn set(turn: &mut Turn<'_>, store: &mut Store, level: u32) {
     let (old, record) = (*turn.level, turn.records.tables().level);
     if !is_taken(old, record.most, level) {
         return;
     }
     *turn.level = level;
+    if (old < KEYS_LEVEL) != (level < KEYS_LEVEL) {
+        keys::level_crossed(turn, store);
+    }
     if level > old {
         mark::hit(Mark::LevelRaised);
         turn.put(&(), record);

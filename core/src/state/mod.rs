@@ -4,6 +4,7 @@ mod alarms;
 mod catalog;
 mod check;
 mod configuration;
+mod dispatch;
 mod due;
 mod feeds;
 mod fleet;
@@ -11,6 +12,7 @@ mod hash;
 mod ids;
 mod inherit;
 mod jobs;
+mod keys;
 mod lease;
 mod level;
 mod members;
@@ -26,9 +28,12 @@ mod tests;
 mod timestamps;
 
 pub use inherit::{InheritError, Inheritance, Unfit};
+pub use keys::KeyStatus;
 pub use members::Members;
 pub(crate) use participants::removed as participant_removed;
 pub use records::RecordKey;
+pub use store::range::Pages;
+pub(crate) use store::{Change, History, Space, Span};
 
 // Kept under their former paths.
 pub use crate::{
@@ -38,20 +43,21 @@ pub use crate::{
 
 use crate::{
     command::{Command, Proposal},
-    level::{FIRST_LEVEL, OPERATED_LEVEL},
-    refuse::{invalid, precondition},
+    level::{FIRST_LEVEL, KEYS_LEVEL, OPERATED_LEVEL},
+    refuse::invalid,
     trace::TraceEvent,
     types::{ClusterTime, ExecutorId, Index, JobId, LeaseId, Revision, SessionId, TaskKey, Timestamp},
 };
 use bytes::Bytes;
+use dispatch::dispatch;
 use hash::{Kind, Sum, digest};
-use jobs::{desired, job, placement, report, task};
+use jobs::{desired, report};
 use pb::client_reply::Body;
 use quorate_proto::v1 as pb;
 use records::{Record, Records};
 use requests::{Admission, Requests};
 use std::collections::BTreeSet;
-use store::{Space, Store, keyvalue};
+use store::Store;
 
 /// The position of an entry.
 #[derive(Clone, Copy, Debug)]
@@ -222,7 +228,10 @@ impl State {
     /// The approximate length of its snapshot, in bytes. Takes constant time.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
-        self.business.bytes() + self.records.frame().bytes() + self.requests.bytes()
+        self.business.bytes()
+            + self.business.history().bytes()
+            + self.records.frame().bytes()
+            + self.requests.bytes()
     }
 
     /// Cluster time as of the last applied entry.
@@ -289,6 +298,9 @@ impl State {
         ];
         let mut all = Sum::default();
         all.add(digest(Kind::Header, &numbers, &[]));
+        if self.feature_level >= KEYS_LEVEL {
+            all.add(digest(Kind::History, &self.business.history().bounds(), &[]));
+        }
         // Programs without this counter compute the same hash as long as it is not used.
         #[cfg(feature = "next-format")]
         if self.feature_level >= crate::level::FEATURE_LEVEL {
@@ -453,103 +465,4 @@ impl State {
     pub fn decode(chunks: impl Iterator<Item = Bytes>) -> Result<Self, crate::codec::CodecError> {
         snapshot::decode(chunks)
     }
-}
-
-// `None`: no client asked for the command, so there is no answer.
-fn dispatch(
-    turn: &mut Turn<'_>,
-    business: &mut Store,
-    requests: &mut Requests,
-    command: Command,
-) -> Option<Outcome> {
-    // The leader may have proposed it before there was an alarm.
-    if command.takes_room()
-        && let Some(refusal) = alarms::refusal(turn.records.tables(), *turn.level)
-    {
-        return Some(Err(refusal));
-    }
-    let outcome = match command {
-        Command::OpenSession { ttl_ms } => requests::open(turn, requests, ttl_ms),
-        Command::CloseSession { session } => requests::close(turn, requests, session),
-        Command::Put { key, value } => keyvalue::put(business, key, value),
-        Command::Delete { key } => keyvalue::delete(business, &key),
-        Command::CompareAndSet { key, expected, value } => {
-            keyvalue::compare_and_set(business, &key, &expected, value)
-        }
-        Command::RegisterExecutor { request, ttl_ms, grace_ms } => {
-            let outcome = fleet::register(turn, request, ttl_ms, grace_ms);
-            placement::run(turn);
-            outcome
-        }
-        Command::DeregisterExecutor { executor, incarnation } => {
-            let outcome = fleet::deregister(turn, executor, incarnation);
-            placement::run(turn);
-            outcome
-        }
-        Command::RemoveExecutor { executor } => fleet::remove(turn, executor),
-        Command::DrainExecutor { executor, drain, deadline_ms } => {
-            fleet::drain(turn, executor, drain, deadline_ms)
-        }
-        Command::SubmitJob { id, specification } => job::submit(turn, id, specification),
-        Command::CancelJob { id, timeout_ms } => job::cancel(turn, &id, timeout_ms),
-        Command::DeleteJob { id } => job::delete(turn, &id),
-        Command::ExpireLeases { leases } => {
-            lease::expire(turn, requests, &leases);
-            placement::run(turn);
-            return None;
-        }
-        Command::ReportAttempts { executor, incarnation, reports } => {
-            report::apply(turn, executor, incarnation, reports);
-            return None;
-        }
-        Command::AttemptRefused { executor, attempt } => {
-            task::refused(turn, executor, &attempt);
-            placement::run(turn);
-            return None;
-        }
-        Command::Place => {
-            placement::run(turn);
-            return None;
-        }
-        Command::ForceCancel { jobs } => {
-            job::force(turn, &jobs);
-            return None;
-        }
-        Command::ForgetJobs { jobs } => {
-            job::forget(turn, &jobs);
-            return None;
-        }
-        Command::ChangeMembers { changes } => members::change(turn, &changes),
-        Command::RefuseChange { reason } => Err(precondition(reason)),
-        Command::FoundMembers { members } => {
-            members::found(turn, &members);
-            return None;
-        }
-        Command::KnowMember { node, storage } => {
-            members::know(turn, node, storage);
-            return None;
-        }
-        Command::LeaveJoint => {
-            members::leave_joint(turn);
-            return None;
-        }
-        Command::HoldLevel { most } => level::hold(turn, most),
-        Command::SetLevel { level } => {
-            level::set(turn, level);
-            return None;
-        }
-        Command::RaiseAlarm { alarm } => alarms::raise(turn, alarm),
-        Command::DisarmAlarm { node } => alarms::disarm(turn, node),
-        Command::ClearAlarm { node } => alarms::clear(turn, node),
-        Command::Catalog { request, at } => catalog::change(turn, *request, at),
-        Command::CleanCatalog => {
-            catalog::clean(turn);
-            return None;
-        }
-        Command::RaiseTimestampBound { until_ms } => {
-            timestamps::raise(turn, until_ms);
-            return None;
-        }
-    };
-    Some(outcome)
 }

@@ -3,7 +3,7 @@
 use super::{
     State, fleet,
     jobs::{job, waiting},
-    store::{Store, keyvalue::key_value},
+    store::{Store, keyvalue::key_value, range::Budget},
 };
 use crate::{
     limits::{FRAME_PREFIX, JOBS_SCANNED, KEY_BYTES, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT},
@@ -11,8 +11,6 @@ use crate::{
     refuse::{invalid, not_found},
     types::{ClusterTime, ExecutorId, JobId},
 };
-use bytes::Bytes;
-use core::ops::Bound;
 use pb::{JobState, JobType, client_reply::Body as Reply, client_request::Body as Request};
 use prost::Message;
 use quorate_proto::v1 as pb;
@@ -91,6 +89,7 @@ impl State {
             Some(Request::GetTenant(request)) => self.get_tenant(request),
             Some(Request::ListTenants(request)) => self.list_tenants(request),
             Some(Request::GetConfiguration(request)) => self.get_configuration(request),
+            Some(Request::Keys(request)) => self.read_keys(request, time, Budget::REPLY).map(Reply::Keys),
             _ => Err(invalid("body is of no request that only reads".to_owned())),
         };
         self.reply(outcome)
@@ -108,7 +107,7 @@ impl State {
     }
 
     fn get(&self, request: &pb::GetRequest) -> Result<Reply, pb::Refusal> {
-        let (store, _, key) = self.space(&request.key);
+        let (store, lacks, key) = self.space(&request.key);
         let longest = KEY_BYTES + FRAME_PREFIX.len();
         if request.key.is_empty() || request.key.len() > longest {
             return Err(invalid(format!(
@@ -116,7 +115,7 @@ impl State {
                 request.key.len()
             )));
         }
-        let item = store.get(key).map(|item| key_value(request.key.clone(), item, false));
+        let item = store.get(key).map(|item| key_value(item, lacks, false));
         Ok(Reply::Get(pb::GetReply { revision: store.revision().0, item }))
     }
 
@@ -130,10 +129,9 @@ impl State {
             // It is after all keys of the records.
             None => return Ok(Reply::List(reply)),
         };
-        let start = after.map_or(Bound::Included(prefix), Bound::Excluded);
-        for (key, item) in store.from(start).take_while(|(key, _)| key.starts_with(prefix)) {
-            let whole = if lacks.is_empty() { key.clone() } else { Bytes::from([lacks, key].concat()) };
-            let item = key_value(whole, item, request.keys_only);
+        let later = store.from(after.unwrap_or(prefix)).skip_while(|item| Some(item.key()) == after);
+        for item in later.take_while(|item| item.key().starts_with(prefix)) {
+            let item = key_value(item, lacks, request.keys_only);
             if !page.takes(&item) {
                 reply.more = true;
                 break;

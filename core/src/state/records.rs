@@ -3,8 +3,8 @@
 //! A new kind of record is a line in `kinds!` and an implementation of [`Record`] beside its feature.
 
 use super::{
-    Turn, alarms, catalog, configuration, feeds, fleet, jobs, lease, members, participants,
-    store::{Item, Space, Store},
+    Turn, alarms, catalog, configuration, feeds, fleet, jobs, keys, lease, members, participants,
+    store::{Space, Store, Version},
     tenants,
 };
 use crate::{
@@ -80,6 +80,21 @@ macro_rules! numbers {
 }
 
 numbers!(NodeId, ExecutorId, LeaseId, CollectionId, PartitionId, SegmentId, ParticipantId, Position);
+
+/// A lease of keys, in hexadecimal as etcd's tools show it.
+impl Name for i64 {
+    fn length(&self) -> usize {
+        16
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        write!(key, "{self:016x}")
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        u64::from_str_radix(text, 16).ok().map(u64::cast_signed)
+    }
+}
 
 impl Name for String {
     fn length(&self) -> usize {
@@ -225,7 +240,7 @@ macro_rules! kinds {
         }
 
         /// Adds one stored record to the tables.
-        fn fold(tables: &mut Tables, key: &Bytes, value: &Bytes) -> Result<(), CodecError> {
+        fn fold(tables: &mut Tables, key: &[u8], value: &[u8]) -> Result<(), CodecError> {
             let bad = |why: String| CodecError(format!("record {}: {why}", String::from_utf8_lossy(key)));
             let parsed = RecordKey::parse(key).ok_or_else(|| bad("no such kind of key".to_owned()))?;
             match &parsed {
@@ -253,10 +268,14 @@ kinds! {
         Feed(pb::Feed) = "feeds": FeedHead;
         /// `jobs/<id>`
         Job(JobId) = "jobs": Job;
+        /// `key-leases/<id>`
+        KeyLease(i64) = "key-leases": KeyLease;
         /// `leases/<id>`
         Lease(LeaseId) = "leases": Lease;
         /// `messages/<position>`
         Message(Position) = "messages": FeedMessage;
+        /// `names/<node>`
+        Name(NodeId) = "names": MemberName;
         /// `participants/<id>`
         Participant(ParticipantId) = "participants": Participant;
         /// `partitions/<id>`
@@ -273,6 +292,8 @@ kinds! {
     one {
         /// `ids`
         Ids = "ids": IdBound;
+        /// `key-limits`
+        KeyLimits = "key-limits": KeyLimits;
         /// `level`
         Level = "level": FeatureLevel;
         /// `membership`
@@ -290,8 +311,8 @@ impl RecordKey {
     }
 }
 
-fn take<R: Record>(tables: &mut Tables, id: &R::Id, value: &Bytes) -> Result<(), String> {
-    let record = R::decode(value.clone()).map_err(|error| error.to_string())?;
+fn take<R: Record>(tables: &mut Tables, id: &R::Id, value: &[u8]) -> Result<(), String> {
+    let record = R::decode(value).map_err(|error| error.to_string())?;
     record.fits(tables, id)?;
     R::changed(tables, id, Some(record));
     Ok(())
@@ -322,6 +343,8 @@ pub(crate) struct Tables {
     pub(crate) configuration: configuration::Table,
     /// The messages that feeds keep.
     pub(crate) feeds: feeds::Table,
+    /// The leases and limits of the users' keys.
+    pub(crate) keys: keys::Table,
     /// The next id for clients.
     pub(crate) ids: pb::IdBound,
     /// The bound of the timestamps that were given out.
@@ -359,19 +382,23 @@ impl Records {
 
     /// Puts a record. A task's job must exist.
     pub(crate) fn put<R: Record>(&mut self, id: &R::Id, record: R) {
-        self.frame.put(R::key(id).bytes(), record.encode_to_vec().into());
+        self.frame.put(&R::key(id).bytes(), &record.encode_to_vec());
         R::changed(&mut self.tables, id, Some(record));
     }
 
     /// Restores a record from a snapshot. Records come in the order of their keys.
-    pub(crate) fn restore(&mut self, key: Bytes, item: Item) -> Result<(), CodecError> {
-        fold(&mut self.tables, &key, &item.value)?;
-        let text = String::from_utf8_lossy(&key).into_owned();
-        if self.frame.restore(key, item) {
+    pub(crate) fn restore(&mut self, item: &Version) -> Result<(), CodecError> {
+        fold(&mut self.tables, item.key(), item.value())?;
+        if self.frame.restore(item.clone()) {
             Ok(())
         } else {
-            Err(CodecError(format!("record {text} cannot be there")))
+            Err(CodecError(format!("record {} cannot be there", String::from_utf8_lossy(item.key()))))
         }
+    }
+
+    /// Begins or ends the history that watches read.
+    pub(crate) fn keep_history(&mut self, keeps: bool) {
+        self.frame.keep_history(keeps);
     }
 
     /// Raises the revision of the last change to this one; it never goes back.
@@ -382,8 +409,8 @@ impl Records {
     /// The tables, built again from all records. Takes time.
     pub(crate) fn rebuild(&self) -> Result<Tables, CodecError> {
         let mut tables = Tables::default();
-        for (key, item) in self.frame.iter() {
-            fold(&mut tables, key, &item.value)?;
+        for item in self.frame.iter() {
+            fold(&mut tables, item.key(), item.value())?;
         }
         Ok(tables)
     }
@@ -392,8 +419,9 @@ impl Records {
     fn agrees<R: Record>(&self, id: &R::Id) -> Result<bool, CodecError> {
         let key = R::key(id);
         let stored = match self.frame.get(&key.bytes()) {
-            Some(item) => R::decode(item.value.clone())
-                .map_err(|error| CodecError(format!("record {key:?}: {error}")))?,
+            Some(item) => {
+                R::decode(item.value()).map_err(|error| CodecError(format!("record {key:?}: {error}")))?
+            }
             None => R::default(),
         };
         Ok(stored == R::of(&self.tables, id).unwrap_or_default())
@@ -403,14 +431,14 @@ impl Records {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::store::Numbers;
 
     #[test]
     fn a_record_that_names_another_than_its_key_is_not_restored() {
         let mut records = Records::at(Revision(9));
         let mut restore = |key: &str, value: Vec<u8>| {
-            let (create_revision, mod_revision) = (Revision(1), Revision(1));
-            let item = Item { value: value.into(), create_revision, mod_revision, version: 1 };
-            records.restore(Bytes::copy_from_slice(key.as_bytes()), item)
+            let numbers = Numbers { created: Revision(1), revision: Revision(1), puts: 1, lease: 0 };
+            records.restore(&Version::new(key.as_bytes(), &value, numbers))
         };
         let job = |id: &str| {
             let specification = Some(pb::JobSpecification::default());

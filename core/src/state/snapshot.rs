@@ -3,16 +3,18 @@
 //! The first byte is the format's version. Then come parts, each with a kind (8 bits), a length (32 bits) and a body: one
 //! header, the users' items, the records, the sessions each followed by its answers, and an end with the state's hash. A
 //! part may begin in one chunk and end in another. All numbers are little-endian.
+//!
+//! From feature level 5 on, the users' items are instead: where their history begins, the keys before it, and its changes.
 
 use super::{
     Counters, State,
     records::Records,
     requests::Requests,
-    store::{Item, Space, Store},
+    store::{Numbers, Space, Store, Version},
 };
 use crate::{
     codec::{CodecError, pack, unpack},
-    level::{self, FEATURE_LEVEL, VERSION},
+    level::{self, FEATURE_LEVEL, KEYS_LEVEL, VERSION},
     limits::{ENTRY_BYTES, SNAPSHOT_CHUNK_BYTES},
     types::{ClusterTime, Index, LeaseId, Revision, SessionId},
 };
@@ -29,6 +31,12 @@ mod kind {
     pub(super) const SESSION: u8 = 4;
     pub(super) const REPLY: u8 = 5;
     pub(super) const END: u8 = 6;
+    pub(super) const HISTORY: u8 = 7;
+    pub(super) const BASE: u8 = 8;
+    pub(super) const CHANGE: u8 = 9;
+
+    /// The order in which they come. Answers follow the session that they belong to.
+    pub(super) const ORDER: [u8; 7] = [HEADER, BUSINESS, HISTORY, BASE, CHANGE, FRAME, SESSION];
 }
 
 #[derive(Serialize, Deserialize)]
@@ -78,8 +86,13 @@ fn parts(state: &State) -> impl Iterator<Item = (u8, Vec<u8>)> {
         business_revision: state.business.revision(),
         frame_revision: state.records.frame().revision(),
     };
-    let business = state.business.iter().map(|(key, item)| (kind::BUSINESS, item_bytes(key, item)));
-    let frame = state.records.frame().iter().map(|(key, item)| (kind::FRAME, item_bytes(key, item)));
+    let (history, has_history) = (state.business.history(), state.feature_level >= KEYS_LEVEL);
+    let base = if has_history { kind::BASE } else { kind::BUSINESS };
+    let business =
+        (has_history.then(|| (kind::HISTORY, pack(&(history.compacted, history.complete_from)))).into_iter())
+            .chain(state.business.base().map(move |item| item_part(base, item)))
+            .chain(history.since(Revision(0)).map(|change| item_part(kind::CHANGE, &change.version)));
+    let frame = state.records.frame().iter().map(|item| item_part(kind::FRAME, item));
     let sessions = state.requests.iter().flat_map(|(id, session)| {
         let replies = session.replies().map(|(sequence, reply)| {
             let mut body = sequence.to_le_bytes().to_vec();
@@ -123,13 +136,15 @@ fn unpack_header(_: u8, body: &[u8]) -> Result<(Header, Counters), CodecError> {
     Ok((header, counters))
 }
 
-fn item_bytes(key: &Bytes, item: &Item) -> Vec<u8> {
-    let length = u32::try_from(key.len()).unwrap_or(u32::MAX);
-    let head: ItemHead = (item.create_revision, item.mod_revision, item.version, length);
-    let mut body = pack(&head);
-    body.extend_from_slice(key);
-    body.extend_from_slice(&item.value);
-    body
+/// The length of the lease, which follows the head of an item in parts of some kinds.
+const fn lease_bytes(kind: u8) -> usize {
+    if matches!(kind, kind::BASE | kind::CHANGE) { 8 } else { 0 }
+}
+
+fn item_part(kind: u8, item: &Version) -> (u8, Vec<u8>) {
+    let Numbers { created, revision, puts, lease } = item.numbers();
+    let head: ItemHead = (created, revision, puts, u32::try_from(item.key().len()).unwrap_or(u32::MAX));
+    (kind, [&pack(&head), &lease.to_le_bytes()[..lease_bytes(kind)], item.key(), item.value()].concat())
 }
 
 /// The state in these chunks. Nothing in them is trusted: tables and hash are built again and compared.
@@ -194,7 +209,7 @@ impl Building {
                 "feature level {level}: this program goes up to {FEATURE_LEVEL}"
             )));
         }
-        let state = State {
+        let mut state = State {
             index: header.index,
             time: header.time,
             feature_level: header.feature_level,
@@ -203,55 +218,56 @@ impl Building {
             records: Records::at(header.frame_revision),
             requests: Requests::default(),
         };
+        state.business.keep_history(state.feature_level >= KEYS_LEVEL);
+        state.records.keep_history(state.feature_level >= KEYS_LEVEL);
         Ok(Self { state, kind: kind::HEADER, session: SessionId(0) })
     }
 
     fn take(&mut self, kind: u8, body: &Bytes) -> Result<(), CodecError> {
-        // Answers follow the session that they belong to.
         let rank = if kind == kind::REPLY { kind::SESSION } else { kind };
-        if rank < self.kind || rank == kind::HEADER || (kind == kind::REPLY && self.kind != kind::SESSION) {
+        let place = |kind| kind::ORDER.iter().position(|other| *other == kind).unwrap_or(usize::MAX);
+        if place(rank) < place(self.kind)
+            || rank == kind::HEADER
+            || (kind == kind::REPLY && self.kind != kind::SESSION)
+        {
             return Err(CodecError(format!("part of kind {kind}: it is out of order")));
         }
         self.kind = rank;
         let twice = || CodecError(format!("part of kind {kind}: it is there already, or it cannot be"));
+        let (business, has_history) = (&mut self.state.business, self.state.feature_level >= KEYS_LEVEL);
+        let taken = |fits: bool| if fits { Ok(()) } else { Err(twice()) };
         match kind {
-            kind::BUSINESS => {
-                let (key, item) = item(body)?;
-                if self.state.business.restore(key, item) { Ok(()) } else { Err(twice()) }
+            kind::BUSINESS => taken(!has_history && business.restore(item(kind, body)?)),
+            kind::HISTORY => {
+                let (compacted, complete_from) = unpack(body)?;
+                taken(has_history && business.restore_history(compacted, complete_from))
             }
-            kind::FRAME => {
-                let (key, item) = item(body)?;
-                self.state.records.restore(key, item)
-            }
+            kind::BASE => taken(has_history && business.restore(item(kind, body)?)),
+            kind::CHANGE => taken(has_history && business.restore_change(item(kind, body)?)),
+            kind::FRAME => self.state.records.restore(&item(kind, body)?),
             kind::SESSION => {
                 let (id, lease, trim): (SessionId, LeaseId, u64) = unpack(body)?;
                 self.session = id;
-                if self.state.requests.restore(id, lease, trim) { Ok(()) } else { Err(twice()) }
+                taken(self.state.requests.restore(id, lease, trim))
             }
             kind::REPLY => {
                 let sequence = body.first_chunk().ok_or_else(twice)?;
                 let (sequence, reply) = (u64::from_le_bytes(*sequence), body.slice(8..));
-                if self.state.requests.restore_reply(self.session, sequence, reply) {
-                    Ok(())
-                } else {
-                    Err(twice())
-                }
+                taken(self.state.requests.restore_reply(self.session, sequence, reply))
             }
             _ => Err(CodecError(format!("part of kind {kind}: this program does not know it"))),
         }
     }
 }
 
-fn item(body: &Bytes) -> Result<(Bytes, Item), CodecError> {
+fn item(kind: u8, body: &[u8]) -> Result<Version, CodecError> {
     let short = || CodecError(format!("item of {} bytes: it is cut short", body.len()));
-    let head = body.get(..ITEM_HEAD_BYTES).ok_or_else(short)?;
-    let (create_revision, mod_revision, version, length): ItemHead = unpack(head)?;
-    let end = ITEM_HEAD_BYTES.saturating_add(length as usize);
-    if end > body.len() {
-        return Err(short());
-    }
-    let (key, value) = (body.slice(ITEM_HEAD_BYTES..end), body.slice(end..));
-    Ok((key, Item { value, create_revision, mod_revision, version }))
+    let (head, rest) = body.split_at_checked(ITEM_HEAD_BYTES).ok_or_else(short)?;
+    let (created, revision, puts, length): ItemHead = unpack(head)?;
+    let (lease, rest) = rest.split_at_checked(lease_bytes(kind)).ok_or_else(short)?;
+    let (key, value) = rest.split_at_checked(length as usize).ok_or_else(short)?;
+    let lease = lease.try_into().map_or(0, i64::from_le_bytes);
+    Ok(Version::new(key, value, Numbers { created, revision, puts, lease }))
 }
 
 /// Reads parts from a sequence of chunks.

@@ -9,6 +9,8 @@ mod endpoints;
 mod error;
 mod feeds;
 mod heartbeats;
+#[cfg(not(madsim))]
+mod keys;
 mod methods;
 #[cfg(not(madsim))]
 mod participant;
@@ -19,6 +21,8 @@ mod streams;
 mod timestamps;
 
 pub use error::ClientError;
+#[cfg(not(madsim))]
+pub use keys::members_at_peer;
 pub use methods::Expected;
 #[cfg(not(madsim))]
 pub use participant::Participant;

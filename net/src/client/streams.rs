@@ -77,7 +77,7 @@ impl Client {
 }
 
 /// The parts of a reply of this master, as they arrive.
-fn parts<T>(stream: Streaming<T>, endpoint: String) -> impl Stream<Item = Result<T, ClientError>> {
+pub(super) fn parts<T>(stream: Streaming<T>, endpoint: String) -> impl Stream<Item = Result<T, ClientError>> {
     stream.map(move |part| {
         part.map_err(|status| {
             let mut retry = Retry::new(1, 0);

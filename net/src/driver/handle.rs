@@ -2,6 +2,7 @@
 
 use super::{
     lanes::{Lanes, ReplyTo, stopped},
+    view::View,
     work::Work,
 };
 use crate::{
@@ -57,6 +58,7 @@ struct Shared {
     /// The leader's id, as the node knows it; 0 = none.
     leader: Arc<AtomicU64>,
     work: Arc<Work>,
+    view: Arc<View>,
 }
 
 /// Tells the node when a caller stops waiting before the answer.
@@ -84,7 +86,17 @@ impl NodeHandle {
         work: Arc<Work>,
     ) -> Self {
         let (keys, former) = (AtomicU64::new(1), OnceLock::new());
-        Self(Arc::new(Shared { lanes, keys, changes, identity, former, directory, leader, work }))
+        Self(Arc::new(Shared {
+            lanes,
+            keys,
+            changes,
+            identity,
+            former,
+            directory,
+            leader,
+            work,
+            view: Arc::default(),
+        }))
     }
 
     /// Sends a request to the node. Dropping the future gives up the answer; the request may still be applied.
@@ -185,6 +197,10 @@ impl NodeHandle {
     /// Resolves when the node has stopped.
     pub async fn stopped(&self) {
         self.0.lanes.closed().await;
+    }
+
+    pub(crate) fn view(&self) -> &Arc<View> {
+        &self.0.view
     }
 
     pub(crate) fn lanes(&self) -> &Lanes {

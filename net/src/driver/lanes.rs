@@ -228,6 +228,7 @@ fn request_lane(request: &pb::ClientRequest) -> InputLane {
     use client_request::Body;
     match &request.body {
         Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_)) => InputLane::KeepAlive,
+        Some(Body::Keys(call)) if call.is_keep_alive() => InputLane::KeepAlive,
         _ => InputLane::Request,
     }
 }

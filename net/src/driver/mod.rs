@@ -4,6 +4,7 @@ mod calls;
 mod handle;
 mod lanes;
 mod log_lines;
+mod view;
 mod work;
 mod writer;
 
@@ -12,6 +13,9 @@ pub use writer::{LoadError, LogWriter, SnapshotFiles};
 
 pub(crate) use calls::{Channels, endpoint, executor};
 pub(crate) use lanes::{Answer, LaneReader, Lanes, ReplyTo, lanes};
+#[cfg(not(madsim))]
+pub(crate) use view::Standing;
+pub(crate) use view::View;
 pub(crate) use work::Work as WorkDone;
 pub(crate) use writer::{SnapshotWork, keep_snapshots, save_states, write_all};
 
@@ -76,6 +80,7 @@ pub(crate) struct Outlets {
     /// The leader's id, for other tasks; 0 = unknown.
     pub(crate) leader: Arc<AtomicU64>,
     pub(crate) work: Arc<WorkDone>,
+    pub(crate) view: Arc<View>,
     /// Receives a message, once, if the node's state is found to differ from the majority's.
     pub(crate) diverged: Option<oneshot::Sender<String>>,
 }
@@ -152,6 +157,7 @@ impl Driver {
                 tracing::error!(node = %self.id, %reason, "stops");
                 return reason;
             }
+            self.outlets.view.publish(&self.node);
             if self.behind || !self.own.is_empty() {
                 // Work is left: does not wait, but lets other tasks run.
                 rt::yield_now().await;

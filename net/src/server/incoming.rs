@@ -3,6 +3,7 @@
 //! The server checks regularly whether an HTTP/2 connection is alive, but only once HTTP/2 has begun on it. Without a deadline
 //! a client could open connections, send nothing, and hold their descriptors forever.
 
+use super::authority::Mender;
 use crate::{
     limits::{CONNECTIONS, CONNECTIONS_MIN, GREETING_BYTES, GREETING_WITHIN, OWN_DESCRIPTORS},
     rt::{self, OwnedSemaphorePermit, Semaphore, Sleep},
@@ -73,13 +74,14 @@ pub(crate) struct Incoming {
     stream: TcpStream,
     /// The bytes that are still missing from the HTTP/2 preface, and its deadline.
     greeting: Option<(usize, Pin<Box<Sleep>>)>,
+    authority: Mender,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Incoming {
     fn new(stream: TcpStream, permit: OwnedSemaphorePermit) -> Self {
         let greeting = Some((GREETING_BYTES, Box::pin(rt::sleep(GREETING_WITHIN))));
-        Self { stream, greeting, _permit: permit }
+        Self { stream, greeting, authority: Mender::default(), _permit: permit }
     }
 }
 
@@ -90,20 +92,17 @@ impl AsyncRead for Incoming {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let Some((left, until)) = &mut self.greeting else {
-            return Pin::new(&mut self.stream).poll_read(context, buffer);
-        };
-        if until.as_mut().poll(context).is_ready() {
+        if self.greeting.as_mut().is_some_and(|(_, until)| until.as_mut().poll(context).is_ready()) {
             let text = format!("its greeting did not come within {GREETING_WITHIN:?}");
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
         }
-        let left = *left;
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        let came = buffer.filled().len() - before;
-        match (left.checked_sub(came).filter(|left| *left > 0), &mut self.greeting) {
-            (Some(still), Some((left, _))) => *left = still,
-            _ => self.greeting = None,
-        }
+        let came = &mut buffer.filled_mut()[before..];
+        self.authority.mend(came);
+        self.greeting.take_if(|(left, _)| {
+            *left = left.saturating_sub(came.len());
+            *left == 0
+        });
         Poll::Ready(Ok(()))
     }
 }

@@ -1,5 +1,9 @@
 //! Assembles a node: its driver, its threads, its connections to peers and its two ports.
 
+#[cfg(not(madsim))]
+mod authority;
+#[cfg(not(madsim))]
+mod client_port;
 mod disk;
 #[cfg(not(madsim))]
 mod diverged;
@@ -22,7 +26,7 @@ pub use scrub::round as scrub_round;
 pub use scrub::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions};
 
 #[cfg(not(madsim))]
-use crate::services::{HealthService, Readable};
+use crate::services::{Etcd, HealthService, Readable};
 use crate::{
     driver::{
         Channels, Clock, Driver, Identity, LogWriter, NodeHandle, Outlets, SnapshotFiles, WorkDone,
@@ -47,8 +51,8 @@ use quorate_core::{
 use quorate_proto::health::health_server::HealthServer;
 use quorate_proto::v1::{
     cluster_server::ClusterServer, collections_server::CollectionsServer,
-    configuration_server::ConfigurationServer, feeds_server::FeedsServer, fleet_server::FleetServer,
-    jobs_server::JobsServer, key_value_store_server::KeyValueStoreServer,
+    configuration_server::ConfigurationServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
+    fleet_server::FleetServer, jobs_server::JobsServer, key_value_store_server::KeyValueStoreServer,
     participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
     segments_server::SegmentsServer, sessions_server::SessionsServer, tenants_server::TenantsServer,
     timestamps_server::TimestampsServer,
@@ -144,6 +148,8 @@ pub struct RunningNode {
     users: Vec<Finished>,
     tape: Option<Finished>,
     servers: Tasks,
+    #[cfg(not(madsim))]
+    clients: client_port::ClientPort,
 }
 
 /// Starts a node.
@@ -190,18 +196,25 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
 
     let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work));
     let mut servers = Tasks::default();
-    servers.spawn(serve_peers(peer_listener, PeerService::new(handle.clone()), handle.clone()));
-    servers.spawn(serve_clients(
-        client_listener,
-        Api::new(handle.clone(), Arc::clone(&channels)),
-        handle.clone(),
-    ));
+    let api = Api::new(handle.clone(), Arc::clone(&channels));
+    servers.spawn(serve_peers(peer_listener, api.clone(), handle.clone()));
+    #[cfg(madsim)]
+    servers.spawn(serve("clients", services(api), client_listener, handle.clone()));
+    #[cfg(not(madsim))]
+    let clients = {
+        let routes = services(api.clone()).add_service(HealthServer::new(HealthService::new(handle.clone())));
+        let clients =
+            client_port::ClientPort { etcd: Arc::new(Etcd::new(api)), routes: Some(routes.prepare()) };
+        servers.spawn(clients.clone().serve(client_listener, handle.clone()));
+        clients
+    };
 
     let clock = Clock::start();
     let (tell, divergence) = oneshot::channel();
     let (diverged, divergence, snapshots) = (Some(tell), Some(divergence), snapshot_work);
+    let view = Arc::clone(handle.view());
     let outlets =
-        Outlets { writes, saves, snapshots, peers, changes, channels, lanes, leader, work, diverged };
+        Outlets { writes, saves, snapshots, peers, changes, channels, lanes, leader, work, view, diverged };
     let now = clock.now();
     let start = StartRef { config: &config, recovered: &recovered, seed, now };
     let tape = tape.map(|tape| tape.begin(&start)).transpose().map_err(ServerError::Thread)?;
@@ -209,7 +222,16 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
     let node = Node::new(config, recovered, seed, now);
     let mut driver = Driver::new(identity.node, node, clock, heartbeat, reader, outlets);
     driver.record(recorder);
-    Ok(RunningNode { handle, driver: rt::spawn(driver.run()), divergence, users, tape, servers })
+    Ok(RunningNode {
+        handle,
+        driver: rt::spawn(driver.run()),
+        divergence,
+        users,
+        tape,
+        servers,
+        #[cfg(not(madsim))]
+        clients,
+    })
 }
 
 impl RunningNode {
@@ -284,9 +306,9 @@ pub(crate) fn server() -> Server {
         .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
 }
 
-async fn serve_peers(listener: Listener, service: PeerService, node: NodeHandle) {
-    let router = server().add_service(PeerServer::new(service).max_decoding_message_size(BATCH_BYTES));
-    tell("peers", serve(router, listener, node).await);
+async fn serve_peers(listener: Listener, api: Api, node: NodeHandle) {
+    let peers = PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES);
+    serve("peers", server().add_service(peers).add_service(DiscoveryServer::new(api)), listener, node).await;
 }
 
 #[cfg(madsim)]
@@ -299,9 +321,18 @@ const fn readable<S>(service: S) -> Readable<S> {
     Readable(service)
 }
 
-async fn serve_clients(listener: Listener, api: Api, node: NodeHandle) {
-    let router = server()
-        .add_service(RequestsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES))
+#[cfg(madsim)]
+type Services = transport::server::Router;
+#[cfg(not(madsim))]
+type Services = tonic::service::Routes;
+
+/// Quorate's own services for clients.
+fn services(api: Api) -> Services {
+    #[cfg(madsim)]
+    let mut none = server();
+    #[cfg(not(madsim))]
+    let none = Services::default();
+    none.add_service(RequestsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES))
         .add_service(readable(KeyValueStoreServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(SessionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
@@ -313,32 +344,16 @@ async fn serve_clients(listener: Listener, api: Api, node: NodeHandle) {
         .add_service(readable(FeedsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(TenantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(ConfigurationServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(ClusterServer::new(api).max_decoding_message_size(DECODE_BYTES)));
-    #[cfg(not(madsim))]
-    let router = router.add_service(HealthServer::new(HealthService::new(node.clone())));
-    tell("clients", serve(router, listener, node).await);
+        .add_service(readable(ClusterServer::new(api).max_decoding_message_size(DECODE_BYTES)))
 }
 
-fn tell(whom: &str, ended: Result<(), transport::Error>) {
+async fn serve(whom: &str, router: transport::server::Router, listener: Listener, node: NodeHandle) {
+    let stopped = async move { node.stopped().await };
+    #[cfg(not(madsim))]
+    let ended = router.serve_with_incoming_shutdown(incoming(listener.0), stopped).await;
+    #[cfg(madsim)]
+    let ended = router.serve_with_shutdown(listener.0, stopped).await;
     if let Err(error) = ended {
         tracing::error!(whom, %error, "a port is served no more");
     }
-}
-
-#[cfg(not(madsim))]
-async fn serve(
-    router: transport::server::Router,
-    listener: Listener,
-    node: NodeHandle,
-) -> Result<(), transport::Error> {
-    router.serve_with_incoming_shutdown(incoming(listener.0), async move { node.stopped().await }).await
-}
-
-#[cfg(madsim)]
-async fn serve(
-    router: transport::server::Router,
-    listener: Listener,
-    node: NodeHandle,
-) -> Result<(), transport::Error> {
-    router.serve_with_shutdown(listener.0, async move { node.stopped().await }).await
 }

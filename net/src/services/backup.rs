@@ -30,8 +30,13 @@ pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Stat
     let identity = Identity::new(me.cluster, me.node, me.storage);
     let (sender, stream) = mpsc::channel(STREAM_QUEUE);
     let out = Out { api: api.clone(), sender, _place: place };
-    rt::spawn(out.run(SnapshotHeader { identity, at: snapshot.at }, snapshot));
-    Ok(rt::stream_of(stream).boxed())
+    let sent = rt::spawn(out.run(SnapshotHeader { identity, at: snapshot.at }, snapshot));
+    // etcd's tools cannot see that the trailer is missing.
+    let end = futures::stream::once(sent).filter_map(|whole| {
+        let cut = || Err(refuse(RefusalCode::Unavailable, "the snapshot was cut off: save it again"));
+        std::future::ready((!whole.unwrap_or(false)).then(cut))
+    });
+    Ok(rt::stream_of(stream).chain(end).boxed())
 }
 
 /// The node's state once it has applied everything up to an index. A follower may need a moment.
@@ -59,19 +64,19 @@ struct Out {
 }
 
 impl Out {
-    /// Runs until the trailer is sent. Stops without one if the client accepts nothing for too long, or the node stops.
-    async fn run(self, header: SnapshotHeader, snapshot: Snapshot) {
+    /// Runs until the trailer is sent. False: it stops without one, because the client accepts nothing for too long, or the node stops.
+    async fn run(self, header: SnapshotHeader, snapshot: Snapshot) -> bool {
         let (mut writer, bytes) = FrameWriter::begin(&header);
         if !self.send(bytes).await {
-            return;
+            return false;
         }
         for chunk in snapshot.state.encode() {
-            let Some(bytes) = writer.chunk(&chunk) else { return };
+            let Some(bytes) = writer.chunk(&chunk) else { return false };
             if !self.send(bytes).await {
-                return;
+                return false;
             }
         }
-        self.send(writer.finish()).await;
+        self.send(writer.finish()).await
     }
 
     async fn send(&self, bytes: Vec<u8>) -> bool {

@@ -28,3 +28,7 @@ impl Cluster for Api {
         Ok(response)
     }
 }
+
+impl pb::discovery_server::Discovery for Api {
+    unary!(members, pb::ListMembersRequest);
+}

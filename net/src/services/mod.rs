@@ -3,6 +3,8 @@
 mod backup;
 mod cluster;
 mod collections;
+#[cfg(not(madsim))]
+mod etcd;
 mod feeds;
 mod fleet;
 #[cfg(not(madsim))]
@@ -19,6 +21,8 @@ mod sessions;
 mod timestamps;
 mod watch;
 
+#[cfg(not(madsim))]
+pub use etcd::{ETCD_VERSION, Etcd, address_of_url, unknown_address};
 #[cfg(not(madsim))]
 pub(crate) use health::HealthService;
 #[cfg(not(madsim))]

@@ -132,6 +132,15 @@ impl FrameWriter {
     }
 }
 
+/// What may follow a file of this length, so that etcd's tools accept it: a mark, and zeros up to a multiple of 512 bytes. Then comes a
+/// SHA-256, which only those tools read.
+#[must_use]
+pub fn padding(length: u64) -> Vec<u8> {
+    const MARK: [u8; 8] = *b"QRTPAD01";
+    let marked = length + MARK.len() as u64;
+    MARK.into_iter().chain((marked..marked.next_multiple_of(512)).map(|_| 0)).collect()
+}
+
 /// The place of a chunk in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FramePlace {
@@ -187,8 +196,12 @@ impl<R: FnMut(u64, usize) -> Result<Vec<u8>, DiskError>> FrameReader<R> {
         let Self { offset, number, previous, .. } = *self;
         let place = FramePlace { offset, number, length, checksum, previous };
         if length == TRAILER {
-            let count = (self.read)(offset + FRAME_HEADER_BYTES as u64, 9)?;
-            let right = count == number.to_le_bytes()
+            const SHA_256_BYTES: usize = 32;
+            let (body, count) = (offset + FRAME_HEADER_BYTES as u64, number.to_le_bytes());
+            let padded = [&count[..], &padding(body + count.len() as u64)].concat();
+            let rest = (self.read)(body, padded.len() + SHA_256_BYTES + 1)?;
+            let right = (rest == count
+                || (rest.starts_with(&padded) && rest.len() == padded.len() + SHA_256_BYTES))
                 && frame_checksum(number, previous, length, &count) == checksum
                 && number > 0;
             self.done = right;

@@ -4,6 +4,7 @@ use super::{Consensus, Ledger, Reference, Rule, fleet::Fleet, pages, reference::
 use crate::rows::UNREACHED;
 use bytes::Bytes;
 use quorate_core::{
+    key_error::KeyError,
     limits,
     state::Members,
     types::{ExecutorId, Index},
@@ -45,6 +46,7 @@ pub fn confirmed(request: &pb::ClientRequest) -> bool {
         Some(Ask::List(ask)) => !ask.stale,
         Some(Ask::GetJob(ask)) => !ask.stale,
         Some(Ask::ListMembers(ask)) => !ask.stale,
+        Some(Ask::Keys(ask)) => ask.only_reads() && !is_stale_read(request),
         Some(
             Ask::KeepSession(_)
             | Ask::Heartbeat(_)
@@ -71,7 +73,10 @@ pub fn confirmed(request: &pb::ClientRequest) -> bool {
 
 /// Whether any master may answer from its own state.
 #[must_use]
-pub const fn is_stale_read(request: &pb::ClientRequest) -> bool {
+pub fn is_stale_read(request: &pb::ClientRequest) -> bool {
+    if let Some(Ask::Keys(ask)) = &request.body {
+        return ask.is_serializable();
+    }
     matches!(
         &request.body,
         Some(
@@ -121,11 +126,14 @@ pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::Clien
                 | Ask::CreateTenant(_)
                 | Ask::DropTenant(_)
                 | Ask::Configure(_)
+                | Ask::Keys(_)
+                | Ask::ChangeKeys(_)
         )
     );
     let of_level = |refusal: &&pb::Refusal| is_new && refusal.message.contains("is at feature level");
     let invalid = refusal(reply).filter(|refusal| refusal.code() == pb::RefusalCode::Invalid);
-    let invalid = invalid.filter(|refusal| !of_level(refusal));
+    let invalid =
+        invalid.filter(|refusal| !of_level(refusal) && refusal.message != KeyError::KeyNotFound.text());
     // A recovered cluster may not have come to a timestamp that the lost one gave.
     let lost = matches!(request.body, Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
     let invalid = invalid.filter(|_| !lost);
@@ -343,6 +351,7 @@ pub fn brief(request: &pb::ClientRequest) -> String {
         Some(Ask::Heartbeat(ask)) => format!("heartbeat {}.{}", ask.executor, ask.sequence),
         Some(Ask::RegisterExecutor(ask)) => format!("register {}", ask.name),
         Some(Ask::OpenSession(_)) => "open session".to_owned(),
+        Some(call @ (Ask::Keys(_) | Ask::ChangeKeys(_))) => super::keys::short(call),
         Some(other) => format!("{other:?}"),
         None => "nothing".to_owned(),
     };

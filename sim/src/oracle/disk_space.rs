@@ -11,8 +11,12 @@ use quorate_core::{
     state::State,
     types::{Index, NodeId, StorageId},
 };
-use quorate_proto::v1::{
-    self as pb, client_reply::Body, client_request::Body as Ask, define_request::Definition,
+use quorate_proto::{
+    etcd::request_op::Request,
+    v1::{
+        self as pb, client_reply::Body, client_request::Body as Ask, define_request::Definition,
+        keys_request::Call,
+    },
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -185,6 +189,10 @@ fn is_member(state: &State, node: NodeId) -> bool {
 fn takes_room(command: &Command) -> bool {
     match command {
         Command::Put { .. } | Command::CompareAndSet { .. } | Command::SubmitJob { .. } => true,
+        Command::Keys { request, .. } => match &request.call {
+            Some(Call::Txn(txn)) => txn.has(&|operation| matches!(operation, Request::RequestPut(_))),
+            call => matches!(call, Some(Call::Grant(_))),
+        },
         Command::Catalog { request, .. } => match &request.body {
             Some(Ask::Define(ask)) => {
                 !matches!(ask.definition, Some(Definition::DropCollection(_) | Definition::DropPartition(_)))

@@ -16,6 +16,7 @@ mod fleet;
 mod flow;
 mod job_retention;
 pub mod jobs;
+pub mod keys;
 pub mod limit_refusals;
 pub mod log;
 mod members;
@@ -216,6 +217,19 @@ rules! {
     DefinitionOrder = "D3 no definition comes behind a later one, or behind the proxies' tick",
     FeedWhole = "D2 a reader gets each message of a feed once, in order",
     Configured = "F2 reads and watches of the configuration show what was asked for",
+    KeysAnswer = "V1 every answer of etcd's API is that of a plain model",
+    KeysCounted = "V2 revisions and compactions count as they do in etcd",
+    KeyLeaseKept = "V3 a lease of keys ends once and for all, and not before its time",
+    Fenced = "V4 no holder of a lock writes after a later one",
+    WatchOrdered = "W1 events come in the order of their revisions",
+    WatchUnique = "W2 no event comes twice, or from before the start of its watch",
+    WatchReliable = "W3 no event is left out",
+    WatchAtomic = "W4 the events of a revision come together",
+    WatchResumable = "W5 a watch goes on at any master that has its revision",
+    WatchBookmarkable = "W6 progress is neither ahead of events nor behind them",
+    WatchPrevKv = "W7 an event has the previous value if that is asked for",
+    WatchIsCreate = "W8 an event has the type, revisions and value of its change",
+    WatchFilter = "W9 a watch gets only the keys and types that it asks for",
     Tables = "D1 rebuild(records) == tables",
     Liveness = "EL every accepted job ends and all replicas agree once faults stop",
     ChunkWanted = "R14 what is sent of a snapshot is what its follower wants",
@@ -315,6 +329,8 @@ pub struct Oracles {
     pub answers: Answers,
     /// Timestamps that clients got.
     pub timestamps: Timestamps,
+    /// Clients that watch keys.
+    pub watchers: keys::Watchers,
     /// The tasks that really run.
     pub process_rules: ProcessRules,
     /// The reactions of agents.

@@ -2,7 +2,8 @@
 //! independently of the state's own code, the content of the keys.
 
 use super::{
-    Jobs, Ledger, Rule, disk_space::Alarms, feeds::Feeds, limit_refusals, members::Roster, segments::Segments,
+    Jobs, Ledger, Rule, disk_space::Alarms, feeds::Feeds, keys::Keys, limit_refusals, members::Roster,
+    segments::Segments,
 };
 use crate::master::Master;
 use bytes::Bytes;
@@ -85,6 +86,8 @@ pub struct Reference {
     pub alarms: Alarms,
     /// The rules for ticks, definitions and the configuration.
     pub feeds: Feeds,
+    /// The rules of etcd's API.
+    pub etcd: Keys,
     segments: Segments,
     members: Roster,
     /// Proposals of the newest leader in a row that changed nothing, by what they are for.
@@ -114,6 +117,7 @@ impl Default for Reference {
             news,
             alarms,
             feeds: Feeds::default(),
+            etcd: Keys::default(),
             segments: Segments::default(),
             members,
             idle,
@@ -183,6 +187,7 @@ impl Reference {
         }
         self.jobs.inherit(&state);
         self.feeds.inherit();
+        self.etcd.inherit(&state);
         self.segments.inherit();
         self.members = Roster::of(&state);
         (self.alarms, self.base, self.hashes) =
@@ -197,6 +202,7 @@ impl Reference {
         self.jobs.ends_at = last;
         if entry.data.is_empty() {
             self.jobs.term_begins(entry.term);
+            self.etcd.empty_entry(entry.term, self.state.time());
             self.state.skip(entry.index);
             self.hashes.push(self.state.hash());
             return;
@@ -223,7 +229,8 @@ impl Reference {
         let checked = if whole { self.state.check() } else { Ok(()) };
         ledger.hold(Rule::Tables, checked.is_ok(), || format!("after entry {}: {checked:?}", entry.index));
         self.session(ledger, entry.index, &proposal, &applied);
-        if self.is_asked_anew(&proposal, &applied.reply) {
+        let anew = self.is_asked_anew(&proposal, &applied.reply);
+        if anew {
             self.alarms.applied(ledger, &self.state, &proposal.command, &applied.reply);
             self.feeds.applied(ledger, &self.state, &proposal.command, &applied);
             self.segments.applied(ledger, &self.state, &proposal.command, &applied);
@@ -232,6 +239,9 @@ impl Reference {
         if first {
             self.key(ledger, entry.index, &proposal, &applied.reply);
         }
+        if anew {
+            self.etcd_keys(ledger, &proposal.command, &applied.reply);
+        }
         self.useful(ledger, entry, &proposal.command, &applied);
         if refusal(&applied.reply).is_some_and(|it| it.code() == pb::RefusalCode::Exhausted) {
             limit_refusals::refused(ledger, &self.state, entry.index, &applied.reply);
@@ -239,6 +249,18 @@ impl Reference {
         self.members.applied(ledger, &self.state, entry.index, &proposal.command, first);
         self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);
         self.news.extend(applied.trace);
+    }
+
+    /// Both APIs have the same keys.
+    fn etcd_keys(&mut self, ledger: &mut Ledger, command: &Command, reply: &pb::ClientReply) {
+        let events = self.etcd.applied(ledger, &self.state, command, reply);
+        if matches!(command, Command::Keys { .. } | Command::ExpireKeyLeases) {
+            for new in events.iter().filter_map(|event| event.kv.clone()) {
+                let item = (new.version > 0).then_some((new.value, new.mod_revision.unsigned_abs()));
+                self.keys.entry(new.key).or_default().push((self.state.index(), item));
+            }
+        }
+        self.revision = self.etcd.revision();
     }
 
     /// Tracks and checks sessions.

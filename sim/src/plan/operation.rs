@@ -1,6 +1,6 @@
 //! The operations of clients. A new one needs a variant here, a line in the generator and an arm in `RequestBuilder::request`.
 
-use super::Step;
+use super::{EtcdStep, Step};
 use crate::draw::{again, chance, within};
 use quorate_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
@@ -199,6 +199,13 @@ pub enum Operation {
     Participate {
         /// What it does.
         step: Step,
+    },
+    /// Use etcd's API.
+    Etcd {
+        /// What it does.
+        step: EtcdStep,
+        /// Decides the keys and the options.
+        luck: u32,
     },
     /// List the segments of all collections.
     ListSegments {},

@@ -1,4 +1,4 @@
-//! The steps of a client that is a proxy, a writer or a query node.
+//! The steps of a client that is a proxy, a writer or a query node, or that uses etcd's API.
 
 use serde::{Deserialize, Serialize};
 
@@ -42,4 +42,36 @@ pub enum Step {
     Configure(u8),
     /// Create a tenant, or drop it.
     Tenant(bool),
+}
+
+/// One step of a client of etcd's API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EtcdStep {
+    /// Read a range, with any options.
+    Read,
+    /// Update a register as Kubernetes does.
+    Update,
+    /// Make a transaction of any shape.
+    Transact,
+    /// Add many members to a set, in one revision.
+    AddMany,
+    /// Add so large ones that answers are cut, and events come in fragments.
+    AddLarge,
+    /// Compact up to a recent revision.
+    Compact,
+    /// Change how much history the leader keeps.
+    Retain,
+    /// Take a new lease, and leave the old one to expire.
+    Grant,
+    /// Renew its lease, or take one.
+    KeepAlive,
+    /// Ask how long its lease lasts.
+    TimeToLive,
+    /// End its lease.
+    Revoke,
+    /// Stand in line for the lock, and see who holds it.
+    Lock,
+    /// Write, if it still holds the lock.
+    WriteFenced,
 }

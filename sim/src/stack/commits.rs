@@ -13,7 +13,7 @@ use quorate_core::{
     limits::PROMOTED_PERCENT,
     types::{Index, NodeId, StorageId, Term},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body, member_change::Change};
+use quorate_proto::v1::{self as pb, member_change::Change};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The log of one master on its disk.
@@ -313,14 +313,8 @@ impl Commits {
         self.configurations.follow(&self.reference.state);
         let index = entry.index;
         let effect = self.reference.asked.get(&index).and_then(|asked| self.reference.requests.get(asked));
-        if let Some(effect) = effect.filter(|effect| effect.index == index) {
-            let revision = match &effect.reply.body {
-                Some(Body::Put(put)) => put.revision,
-                Some(Body::Delete(delete)) => delete.revision,
-                Some(Body::CompareAndSet(set)) => set.revision,
-                _ => 0,
-            };
-            self.revisions.entry(revision).or_insert(index);
+        self.revisions.entry(self.reference.revision()).or_insert(index);
+        if effect.is_some_and(|effect| effect.index == index) {
             self.value(ledger, &entry);
         }
         self.committed.push(entry);

@@ -206,6 +206,7 @@ impl World {
             if let Some(body) = &reply.body {
                 oracles.timestamps.answered(&mut self.ledger, &oracles.reference.state, busy.call, body);
                 oracles.reference.feeds.answered(&mut self.ledger, &busy.request, body);
+                oracles.reference.etcd.answered(&mut self.ledger, busy.call, &busy.request, &reply);
             }
         }
         if let Some(body) = &reply.body {

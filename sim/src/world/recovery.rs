@@ -176,6 +176,7 @@ impl World {
             (oracles.promises, oracles.duties) = (Promises::default(), Duties::default());
             // A recovered cluster does not know which timestamps the lost masters gave: they follow the clock.
             oracles.timestamps = Timestamps::default();
+            oracles.watchers = Default::default();
             self.marks.hit_if(oracles.process_rules.running() > 0, SimMark::RecoveryOrphans);
             oracles.process_rules.orphan_all(index);
         }

@@ -269,6 +269,7 @@ impl World {
             oracles.retained_log.stepped(master, now, plan.timing().election_max);
             let (timing, flow) = (plan.timing(), plan.flow(at));
             oracles.duties.stepped(&mut self.ledger, master, now, (&timing, &flow));
+            oracles.watchers.stepped(&mut self.ledger, &oracles.reference.etcd, &self.masters, at);
             disk_space::stepped(&mut self.ledger, master);
             for claim in core::mem::take(&mut oracles.reference.jobs.claims) {
                 oracles.process_rules.claimed(&mut self.ledger, &claim);

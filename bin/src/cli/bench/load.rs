@@ -1,15 +1,19 @@
 //! The requests of the clients, and their rate.
 
-use super::Kind;
+use super::{Api, Kind, LoadArgs, etcd};
 use crate::{cluster::Client, failure::Failure};
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use quorate_core::random::mix;
-use quorate_proto::v1 as pb;
+use quorate_net::rt::Tasks;
+use quorate_proto::{
+    etcd::{PutRequest, RangeRequest},
+    v1 as pb,
+};
 use std::{
     sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -33,16 +37,17 @@ pub(super) struct Load {
     asked: AtomicU64,
     /// The collection that rows are written to, if they are.
     collection: AtomicU64,
+    api: Api,
+    leases: Vec<i64>,
+    /// The last known revision of each key, for transactions.
+    revisions: Vec<AtomicI64>,
+    /// What all watchers have got.
+    pub(super) events: Arc<AtomicU64>,
 }
 
 impl Load {
-    pub(super) fn new(
-        kind: Kind,
-        clusters: Vec<Client>,
-        value_size: usize,
-        key_space: u64,
-        stale: bool,
-    ) -> Self {
+    pub(super) fn new(kind: Kind, clusters: Vec<Client>, args: &LoadArgs) -> Self {
+        let &LoadArgs { value_size, key_space, stale, api, .. } = args;
         // Different bytes, so that no layer can compress them.
         let value: Vec<u8> = (0..value_size as u64).map(|at| mix(at) as u8).collect();
         let keys = usize::try_from(key_space).unwrap_or(usize::MAX);
@@ -58,6 +63,10 @@ impl Load {
             used: Mutex::new(used),
             asked: AtomicU64::new(0),
             collection: AtomicU64::new(0),
+            api,
+            leases: Vec::new(),
+            revisions: (0..if kind == Kind::Txn { keys } else { 0 }).map(|_| AtomicI64::new(0)).collect(),
+            events: Arc::default(),
         }
     }
 
@@ -71,11 +80,37 @@ impl Load {
         Bytes::from(format!("bench/{}/{number:08}", self.run))
     }
 
-    /// Opens the sessions, and writes the keys that are to be read.
-    pub(super) async fn prepare(&self) -> Result<(), Failure> {
-        let opened = self.clusters.iter().map(|cluster| cluster.put(self.key(0), self.value.clone()));
-        try_join_all(opened).await?;
-        self.use_key(0);
+    fn prefix(&self) -> Bytes {
+        Bytes::from(format!("bench/{}/", self.run))
+    }
+
+    fn put_request(&self, number: u64) -> PutRequest {
+        let lease = (number as usize).checked_rem(self.leases.len()).map_or(0, |place| self.leases[place]);
+        PutRequest { lease, ..PutRequest::of(self.key(number), self.value.clone()) }
+    }
+
+    async fn put(&self, cluster: &Client, number: u64) -> Result<(), Failure> {
+        if self.api == Api::Etcd {
+            return etcd::put(cluster, self.put_request(number)).await;
+        }
+        self.use_key(number);
+        cluster.put(self.key(number), self.value.clone()).await?;
+        Ok(())
+    }
+
+    /// Starts so many watchers of all keys.
+    pub(super) async fn watch(&self, watchers: u32) -> Result<Tasks, Failure> {
+        let mut tasks = Tasks::default();
+        for watcher in 0..watchers {
+            tasks.spawn(etcd::watch(self.cluster(watcher), self.prefix(), Arc::clone(&self.events)).await?);
+        }
+        Ok(tasks)
+    }
+
+    /// Opens the sessions, grants the leases, and writes the keys that are to be read.
+    pub(super) async fn prepare(&mut self, leases: u32) -> Result<(), Failure> {
+        try_join_all(self.clusters.iter().map(|cluster| self.put(cluster, 0))).await?;
+        self.leases = try_join_all((0..leases).map(|lease| etcd::grant(self.cluster(lease)))).await?;
         if self.kind == Kind::Assign {
             let key = pb::Field {
                 name: "id".into(),
@@ -92,9 +127,7 @@ impl Load {
         }
         if self.kind == Kind::Get {
             self.for_all((0..self.key_space).collect(), async |cluster, number| {
-                cluster.put(self.key(number), self.value.clone()).await?;
-                self.use_key(number);
-                Ok(())
+                self.put(cluster, number).await
             })
             .await?;
         }
@@ -130,9 +163,19 @@ impl Load {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let key = mix(number) % self.key_space;
         match self.kind {
-            Kind::Put => {
-                self.use_key(key);
-                cluster.put(self.key(key), self.value.clone()).await?;
+            Kind::Put => self.put(cluster, key).await?,
+            Kind::Txn => {
+                let known = &self.revisions[key as usize];
+                let revision =
+                    etcd::update(cluster, self.put_request(key), known.load(Ordering::Relaxed)).await?;
+                known.fetch_max(revision, Ordering::Relaxed);
+            }
+            Kind::Get if self.api == Api::Etcd => {
+                etcd::get(
+                    cluster,
+                    RangeRequest { serializable: self.stale, ..RangeRequest::of(self.key(key)) },
+                )
+                .await?;
             }
             Kind::Get => {
                 cluster.call(pb::GetRequest { key: self.key(key), stale: self.stale }).await?;
@@ -154,6 +197,10 @@ impl Load {
 
     /// Deletes the keys and jobs of this run.
     pub(super) async fn clean_up(&self) -> Result<(), Failure> {
+        if self.api == Api::Etcd {
+            etcd::delete_all(self.cluster(0), self.prefix()).await?;
+            return self.for_all(self.leases.clone(), etcd::revoke).await;
+        }
         let jobs = std::mem::take(&mut *self.jobs.lock().unwrap_or_else(PoisonError::into_inner));
         let used = std::mem::take(&mut *self.used.lock().unwrap_or_else(PoisonError::into_inner));
         let keys: Vec<u64> = (0..).zip(used).filter_map(|(number, used)| used.then_some(number)).collect();

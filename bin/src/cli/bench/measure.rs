@@ -9,7 +9,7 @@ use futures::future::join_all;
 use hdrhistogram::Histogram;
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
     time::Duration,
 };
 use tokio::task::unconstrained;
@@ -35,6 +35,8 @@ pub(super) struct Measured {
     pub(super) masters: Vec<Difference>,
     /// The processor time that this process used in that time.
     pub(super) processor: Duration,
+    /// What watchers got in that time.
+    pub(super) events: u64,
 }
 
 /// One run.
@@ -91,6 +93,7 @@ impl Measure {
             () = &mut watching => {}
         }
         let (elapsed, processor) = (begun.elapsed(), masters::processor_time().saturating_sub(processor));
+        let events = load.events.load(Relaxed);
         let masters = masters::difference(&before, &masters::ask(load.cluster(0)).await);
         let mut counted = self.counted();
         let times = std::mem::replace(&mut counted.all, histogram());
@@ -99,7 +102,7 @@ impl Measure {
             let why = errors.into_values().next().map_or_else(|| "no answer came".to_owned(), |(_, why)| why);
             return Err(Failure::refused(format!("not one request was answered: {why}")));
         }
-        Ok(Measured { times, errors, elapsed, masters, processor })
+        Ok(Measured { times, errors, elapsed, masters, processor, events })
     }
 
     /// Begins the measurement after the warm-up.
@@ -108,6 +111,7 @@ impl Measure {
         let before = masters::ask(load.cluster(0)).await;
         self.counted().counts = true;
         pace.begin();
+        load.events.store(0, Relaxed);
         (before, Instant::now(), masters::processor_time())
     }
 

@@ -1,5 +1,6 @@
 //! `quorate bench`: how many requests a cluster answers, how long each takes, and how much work that is for its masters.
 
+mod etcd;
 mod failover;
 mod load;
 mod masters;
@@ -8,7 +9,7 @@ mod report;
 
 use super::Shared;
 use crate::{cluster::Client, config::values::parse_duration, failure::Failure};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use failover::FailoverArgs;
 use load::{Load, Pace};
 use measure::Measure;
@@ -27,6 +28,8 @@ Examples:
     quorate bench timestamp --clients 10000 --connections 1
   How many jobs a second can be submitted? They are canceled and deleted afterwards.
     quorate bench submit --clients 64 --count 5000
+  How many of Kubernetes' updates does an etcd take, or Quorate in its place, while 100 clients watch?
+    quorate bench txn --api etcd --endpoints 127.0.0.1:2379 --clients 64 --watchers 100
   How long do writes wait when a leader is killed?
     quorate bench failover";
 
@@ -40,6 +43,7 @@ const CONNECTIONS: u32 = 16;
 pub(super) enum Kind {
     Put,
     Get,
+    Txn,
     Submit,
     Timestamp,
     Assign,
@@ -50,11 +54,19 @@ impl Kind {
         match self {
             Self::Put => "put",
             Self::Get => "get",
+            Self::Txn => "txn",
             Self::Submit => "submit",
             Self::Timestamp => "timestamp",
             Self::Assign => "assign",
         }
     }
+}
+
+/// How keys are asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Api {
+    Quorate,
+    Etcd,
 }
 
 /// Measure a cluster.
@@ -65,6 +77,8 @@ pub(super) enum BenchCommand {
     Put(LoadArgs),
     /// Read keys, linearizable
     Get(LoadArgs),
+    /// Update keys as Kubernetes does, over etcd's API: compare the revision, put, or else read
+    Txn(LoadArgs),
     /// Submit jobs that no executor has room for
     Submit(LoadArgs),
     /// Get timestamps; clients of one connection share requests
@@ -81,6 +95,7 @@ impl BenchCommand {
         match self {
             Self::Put(load)
             | Self::Get(load)
+            | Self::Txn(load)
             | Self::Submit(load)
             | Self::Timestamp(load)
             | Self::Assign(load) => load.threads,
@@ -92,6 +107,7 @@ impl BenchCommand {
         match self {
             Self::Put(load) => load.run(Kind::Put, shared).await,
             Self::Get(load) => load.run(Kind::Get, shared).await,
+            Self::Txn(load) => LoadArgs { api: Api::Etcd, ..load }.run(Kind::Txn, shared).await,
             Self::Submit(load) => load.run(Kind::Submit, shared).await,
             Self::Timestamp(load) => load.run(Kind::Timestamp, shared).await,
             Self::Assign(load) => load.run(Kind::Assign, shared).await,
@@ -131,6 +147,18 @@ pub(super) struct LoadArgs {
     /// Read whatever the asked master has
     #[arg(long)]
     stale: bool,
+    /// With `etcd`, the endpoints may be those of a real etcd
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Api::Quorate)]
+    api: Api,
+    /// Clients that watch all keys meanwhile
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=i64::from(CLIENTS_MAX)))]
+    watchers: u32,
+    /// Leases that the keys are spread over; needs --api etcd
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=i64::from(CLIENTS_MAX)))]
+    leases: u32,
+    /// Leave what was written in the cluster
+    #[arg(long)]
+    keep: bool,
     /// Threads; with more than one, the connections are carried by others than the clients
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
@@ -144,21 +172,33 @@ fn value_size(text: &str) -> Result<usize, String> {
 
 impl LoadArgs {
     async fn run(self, kind: Kind, shared: &Shared) -> Result<(), Failure> {
+        match (self.api, kind) {
+            (Api::Etcd, Kind::Submit | Kind::Timestamp | Kind::Assign) => {
+                return Err(Failure::usage(format!(
+                    "--api etcd has no {}: it goes with put, get and txn",
+                    kind.name()
+                )));
+            }
+            (Api::Quorate, _) if self.leases > 0 => return Err(Failure::usage("--leases needs --api etcd")),
+            _ => {}
+        }
         let connections = self.connections.unwrap_or(CONNECTIONS).min(self.clients);
         let clusters: Vec<Client> =
             (0..connections).map(|_| shared.cluster()).collect::<Result<_, Failure>>()?;
-        let load = Load::new(kind, clusters, self.value_size, self.key_space, self.stale);
+        let mut load = Load::new(kind, clusters, &self);
         crate::output::note(&format!(
             "{}: {} client(s) on {connections} connection(s), at {}",
             kind.name(),
             self.clients,
             load.cluster(0).endpoints().join(",")
         ));
-        load.prepare().await?;
+        load.prepare(self.leases).await?;
+        let watchers = load.watch(self.watchers).await?;
         let pace = Pace::new(self.rate, self.count);
         let measure = Measure::new(self.warm_up, self.count.is_none().then_some(self.duration));
         let measured = measure.run(&load, &pace, self.clients).await;
-        let cleaned = load.clean_up().await;
+        drop(watchers);
+        let cleaned = if self.keep { Ok(()) } else { load.clean_up().await };
         let measured = measured?;
         let report = Report {
             kind,

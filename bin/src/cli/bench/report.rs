@@ -65,6 +65,7 @@ impl Report<'_> {
         put("elapsed_s", json!(self.measured.elapsed.as_secs_f64()));
         put("answers", json!(self.measured.times.len()));
         put("per_second", json!(self.per_second()));
+        put("events", json!(self.measured.events));
         for (name, value) in self.milliseconds() {
             put(&format!("{name}_ms"), json!(value));
         }
@@ -109,6 +110,12 @@ impl Report<'_> {
         let times: Vec<String> =
             self.milliseconds().into_iter().map(|(name, value)| format!("{name} {value:.2}")).collect();
         output::line(&format!("milliseconds: {}", times.join("  ")))?;
+        if self.measured.events > 0 {
+            output::line(&format!(
+                "watchers got {:.0} events a second",
+                over(self.measured.events, seconds)
+            ))?;
+        }
         for (kind, (count, first)) in &self.measured.errors {
             output::line(&format!("errors: {count} {kind}; the first: {first}"))?;
         }

@@ -20,8 +20,7 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<pb::Pair>, String> {
     let mut all = BTreeMap::new();
     for path in paths {
         for file in find(path)? {
-            let settings = text(&file).and_then(|text| yaml::settings(&text));
-            all.extend(settings.map_err(|why| format!("{}: {why}", file.display()))?);
+            all.extend(settings_of(&file)?);
         }
     }
     let bytes: usize = all.iter().map(|(key, value)| key.len() + value.len()).sum();
@@ -29,6 +28,11 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<pb::Pair>, String> {
         return Err(format!("the keys and values have {bytes} bytes: {CONFIGURATION_BYTES} is the limit"));
     }
     Ok(all.into_iter().map(|(name, value)| pb::Pair { name, value }).collect())
+}
+
+/// The settings of one file, by their paths.
+pub(crate) fn settings_of(file: &Path) -> Result<BTreeMap<String, String>, String> {
+    text(file).and_then(|text| yaml::settings(&text)).map_err(|why| format!("{}: {why}", file.display()))
 }
 
 /// A file itself, or the YAML files below a directory in the order of their names.

@@ -1,6 +1,6 @@
 //! `quorate config`: the settings that the processes of a system share.
 
-mod files;
+pub(super) mod files;
 mod yaml;
 
 use super::{Shared, feed::WatchArgs};

@@ -1,6 +1,6 @@
-//! The users' key-value space: what can be done to it.
+//! The users' key-value space: the changes of `quorate.v1`.
 
-use super::{Item, Store};
+use super::{Store, Version};
 use crate::{
     command::Expected,
     mark::{self, Mark},
@@ -11,7 +11,7 @@ use pb::client_reply::Body;
 use quorate_proto::v1 as pb;
 
 /// Sets a key.
-pub(crate) fn put(store: &mut Store, key: Bytes, value: Bytes) -> Outcome {
+pub(crate) fn put(store: &mut Store, key: &Bytes, value: &Bytes) -> Outcome {
     store.put(key, value);
     Ok(Body::Put(pb::PutReply { revision: store.revision().0 }))
 }
@@ -24,29 +24,30 @@ pub(crate) fn delete(store: &mut Store, key: &Bytes) -> Outcome {
 }
 
 /// Sets a key if it is as expected.
-pub(crate) fn compare_and_set(store: &mut Store, key: &Bytes, expected: &Expected, value: Bytes) -> Outcome {
+pub(crate) fn compare_and_set(store: &mut Store, key: &Bytes, expected: &Expected, value: &Bytes) -> Outcome {
     let item = store.get(key);
     let succeeded = match expected {
         Expected::Absent => item.is_none(),
-        Expected::Value(value) => item.is_some_and(|item| item.value == *value),
-        Expected::ModRevision(revision) => item.is_some_and(|item| item.mod_revision.0 == *revision),
+        Expected::Value(value) => item.is_some_and(|item| item.value() == value),
+        Expected::ModRevision(revision) => item.is_some_and(|item| item.revision().0 == *revision),
     };
     mark::hit_if(!succeeded, Mark::CompareFailed);
     mark::hit_if(succeeded && matches!(expected, Expected::ModRevision(_)), Mark::CompareRevision);
     if succeeded {
-        store.put(key.clone(), value);
+        store.put(key, value);
     }
-    let current = store.get(key).map(|item| key_value(key.clone(), item, false));
+    let current = store.get(key).map(|item| key_value(item, b"", false));
     Ok(Body::CompareAndSet(pb::CompareAndSetReply { revision: store.revision().0, succeeded, current }))
 }
 
-/// An item as clients see it.
-pub(crate) fn key_value(key: Bytes, item: &Item, keys_only: bool) -> pb::KeyValue {
+/// A version as clients of `quorate.v1` see it, with `prefix` in front of its key.
+pub(crate) fn key_value(version: &Version, prefix: &[u8], keys_only: bool) -> pb::KeyValue {
+    let (shown, numbers) = (version.shown(prefix, keys_only), version.numbers());
     pb::KeyValue {
-        key,
-        value: if keys_only { Bytes::new() } else { item.value.clone() },
-        create_revision: item.create_revision.0,
-        mod_revision: item.mod_revision.0,
-        version: item.version,
+        key: shown.key,
+        value: shown.value,
+        create_revision: numbers.created.0,
+        mod_revision: numbers.revision.0,
+        version: numbers.puts,
     }
 }

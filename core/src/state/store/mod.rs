@@ -1,33 +1,36 @@
 //! The key-value store, which exists twice: for the users' keys, and for Quorate's own records.
 //!
-//! It keeps one version of each key. Its revisions are assigned as in a store that keeps many versions, so that ranges at a
-//! revision, transactions and watches can be added without a change of what is stored.
+//! It has two views of the same [`Version`]s: by key (`tree`), and by revision (`history`). What it keeps is always a **base**, the keys
+//! as they were before the oldest change, and all changes since then. A snapshot has just these two.
+//!
+//! The history of the users' keys is replicated. That of the records is each master's own: it is short, and in no hash or snapshot.
 
+mod history;
 pub(crate) mod keyvalue;
+pub(crate) mod range;
+mod span;
+#[cfg(test)]
+mod tests;
+mod tree;
+pub(crate) mod txn;
+mod version;
+
+pub(crate) use history::{Change, History};
+pub(crate) use span::{End, Span};
+pub(crate) use version::{Numbers, Version};
 
 use crate::{
+    limits::{FRAME_HISTORY, FRAME_HISTORY_BYTES, FRAME_PREFIX},
     state::hash::{Kind, Sum, digest},
     types::Revision,
 };
 use bytes::Bytes;
-use core::ops::Bound;
-use imbl::OrdMap;
-
-/// What a key holds.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Item {
-    /// The value.
-    pub(crate) value: Bytes,
-    /// The revision at which the key was created.
-    pub(crate) create_revision: Revision,
-    /// The revision of its last change.
-    pub(crate) mod_revision: Revision,
-    /// Changes since it was created; 1 = new.
-    pub(crate) version: u64,
-}
+use imbl::OrdSet;
+use std::collections::BTreeSet;
+use tree::{Slot, Tree};
 
 /// Which of the two stores.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Space {
     /// The users' keys.
     Business,
@@ -35,180 +38,331 @@ pub(crate) enum Space {
     Frame,
 }
 
-/// One space: keys in order, a revision that grows by one with each change, and the sum of all digests.
+impl Space {
+    /// What clients see in front of its keys.
+    pub(crate) const fn prefix(self) -> &'static [u8] {
+        match self {
+            Self::Business => b"",
+            Self::Frame => FRAME_PREFIX,
+        }
+    }
+}
+
+/// One space. Cloning it takes constant time.
 #[derive(Clone, Debug)]
 pub(crate) struct Store {
     space: Space,
-    items: OrdMap<Bytes, Item>,
-    revision: Revision,
+    keys: Tree,
+    history: History,
+    /// False below feature level 5: a version is freed when it is replaced.
+    keeps_history: bool,
+    /// The live keys that have a lease, by their leases.
+    leased: OrdSet<(i64, Bytes)>,
+    /// Of the digests of the live keys.
     sum: Sum,
-    /// The size of all items in a snapshot, in bytes.
+    /// The size of the live keys in a snapshot, in bytes.
     bytes: u64,
-}
-
-/// What an item takes in a snapshot in addition to its key and its value, in bytes.
-const ITEM_BYTES: u64 = 33;
-
-fn size(key: &[u8], item: &Item) -> u64 {
-    (key.len() + item.value.len()) as u64 + ITEM_BYTES
 }
 
 impl Store {
     /// An empty one.
     pub(crate) fn new(space: Space) -> Self {
-        Self { space, items: OrdMap::new(), revision: Revision(0), sum: Sum::default(), bytes: 0 }
+        Self::at(space, Revision(0))
     }
 
     /// An empty one at a revision, to be filled with [`restore`](Self::restore).
     pub(crate) fn at(space: Space, revision: Revision) -> Self {
-        Self { revision, ..Self::new(space) }
+        let (keys, leased, sum) = Default::default();
+        Self { space, keys, history: History::after(revision), keeps_history: false, leased, sum, bytes: 0 }
     }
 
     /// The revision of the last change.
     pub(crate) const fn revision(&self) -> Revision {
-        self.revision
+        self.history.revision
     }
 
-    /// Raises the revision of the last change to this one; it never goes back.
+    pub(crate) const fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Raises the revision to this one. Nobody knows what happened in between, so the history begins again.
     pub(crate) fn raise(&mut self, revision: Revision) {
-        self.revision = self.revision.max(revision);
+        if revision > self.revision() {
+            self.forget_history();
+            self.history = History::after(revision);
+        }
+    }
+
+    /// Begins or ends the history.
+    pub(crate) fn keep_history(&mut self, keeps: bool) {
+        self.forget_history();
+        self.keeps_history = keeps;
+        // etcd's clients take 0 for "no revision".
+        if keeps && self.space == Space::Business {
+            self.history.revision = self.revision().max(Revision(1));
+        }
+    }
+
+    fn forget_history(&mut self) {
+        while self.free_oldest() {}
+        self.history = History::after(self.revision());
     }
 
     /// Number of keys.
-    pub(crate) fn len(&self) -> usize {
-        self.items.len()
+    pub(crate) const fn len(&self) -> usize {
+        self.keys.live()
     }
 
-    /// The size of all items in a snapshot, in bytes.
+    /// The size of the live keys in a snapshot, in bytes.
     pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The sum of the digests of all items.
+    /// The same with the history that is not compacted.
+    pub(crate) fn bytes_in_use(&self) -> u64 {
+        self.bytes + self.history.bytes_in_use()
+    }
+
+    /// The sum of the digests of all live keys.
     pub(crate) const fn sum(&self) -> Sum {
         self.sum
     }
 
     /// What a key holds.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&Item> {
-        self.items.get(key)
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&Version> {
+        self.keys.get(key).map(|slot| &slot.newest).filter(|it| it.is_live())
     }
 
-    /// Keys from a bound on, in order.
-    pub(crate) fn from(&self, start: Bound<&[u8]>) -> impl Iterator<Item = (&Bytes, &Item)> {
-        self.items.range::<_, [u8]>((start, Bound::Unbounded))
+    /// The keys from this one on, in order.
+    pub(crate) fn from<'a>(&'a self, start: &[u8]) -> impl Iterator<Item = &'a Version> + use<'a> {
+        self.keys.from(start).map(|slot| &slot.newest).filter(|it| it.is_live())
     }
 
     /// All keys, in order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Item)> {
-        self.items.iter()
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Version> {
+        self.from(&[])
     }
 
-    /// Sets a key.
-    pub(crate) fn put(&mut self, key: Bytes, value: Bytes) {
-        self.revision = self.revision.next();
-        let mut item =
-            Item { value, create_revision: self.revision, mod_revision: self.revision, version: 1 };
-        if let Some(old) = self.items.get(&key) {
-            item.create_revision = old.create_revision;
-            item.version = old.version.saturating_add(1);
-            self.bytes -= size(&key, old);
-            self.sum.take(self.digest(&key, old));
-        }
-        self.bytes += size(&key, &item);
-        self.sum.add(self.digest(&key, &item));
-        self.items.insert(key, item);
+    fn slots<'a>(&'a self, span: &Span) -> impl Iterator<Item = &'a Slot> {
+        let (one, many) = match span.end {
+            End::Single => (self.keys.get(&span.start), Default::default()),
+            End::Before(_) | End::Open => (None, self.keys.from(&span.start)),
+        };
+        one.into_iter().chain(many.take_while(|slot| span.reaches(slot.newest.key())))
     }
 
-    /// Deletes a key. False: there was none, and the revision stays.
+    /// The keys of a lease, in order.
+    pub(crate) fn keys_of(&self, lease: i64) -> impl Iterator<Item = &Bytes> {
+        self.leased.range((lease, Bytes::new())..).take_while(move |it| it.0 == lease).map(|it| &it.1)
+    }
+
+    /// Whether any key has a lease.
+    pub(crate) fn has_leased_keys(&self) -> bool {
+        !self.leased.is_empty()
+    }
+
+    /// Sets a key, in a revision of its own.
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) {
+        self.put_at(self.revision().next(), key, value, 0);
+    }
+
+    /// Deletes a key, in a revision of its own. False: there was none, and the revision stays.
     pub(crate) fn delete(&mut self, key: &[u8]) -> bool {
-        let Some(old) = self.items.remove(key) else { return false };
-        self.revision = self.revision.next();
-        self.bytes -= size(key, &old);
-        self.sum.take(self.digest(key, &old));
-        true
+        self.delete_at(self.revision().next(), key).is_some()
     }
 
-    /// Restores an item from a snapshot. False: the key exists already, or there can be no such item.
-    pub(crate) fn restore(&mut self, key: Bytes, item: Item) -> bool {
-        let plausible = item.create_revision.0 >= 1
-            && item.create_revision <= item.mod_revision
-            && item.mod_revision <= self.revision
-            && item.version >= 1;
-        if !plausible || self.items.contains_key(&key) {
-            return false;
+    /// Sets a key, as a part of this revision. Returns what it held.
+    fn put_at(&mut self, revision: Revision, key: &[u8], value: &[u8], lease: i64) -> Option<Version> {
+        self.change(key, |old| {
+            let (created, puts) =
+                old.map(Version::numbers).map_or((revision, 0), |old| (old.created, old.puts));
+            Some(Version::new(key, value, Numbers { created, revision, puts: puts.saturating_add(1), lease }))
+        })
+    }
+
+    /// Deletes a key, as a part of this revision. Returns what it held.
+    pub(crate) fn delete_at(&mut self, revision: Revision, key: &[u8]) -> Option<Version> {
+        self.change(key, |old| old.map(|_| Version::tombstone(key, revision)))
+    }
+
+    fn change(
+        &mut self,
+        key: &[u8],
+        make: impl FnOnce(Option<&Version>) -> Option<Version>,
+    ) -> Option<Version> {
+        let keeps = self.keeps_history;
+        let (old, new) = self.keys.edit(key, |slot| {
+            let old = slot.as_ref().map(|slot| &slot.newest).filter(|it| it.is_live()).cloned();
+            let new = make(old.as_ref())?;
+            slot.take_if(|_| !keeps);
+            if keeps || new.is_live() {
+                Slot::push(slot, new.clone());
+            }
+            Some((old, new))
+        })?;
+        self.account(old.as_ref(), Some(&new));
+        self.history.revision = self.revision().max(new.revision());
+        if keeps {
+            self.history.push(new, old.clone());
+        } else {
+            self.forget_history();
         }
-        self.bytes += size(&key, &item);
-        self.sum.add(self.digest(&key, &item));
-        self.items.insert(key, item);
+        while self.space == Space::Frame
+            && (self.history.len() > FRAME_HISTORY || self.history.bytes() > FRAME_HISTORY_BYTES)
+        {
+            self.free_oldest();
+        }
+        old
+    }
+
+    /// Keeps sum, size and leases in step with the live keys.
+    fn account(&mut self, old: Option<&Version>, new: Option<&Version>) {
+        let leased = |it: &Version| {
+            let lease = it.numbers().lease;
+            (lease != 0).then(|| (lease, Bytes::copy_from_slice(it.key())))
+        };
+        if let Some(old) = old.filter(|it| it.is_live()) {
+            self.bytes -= old.bytes();
+            self.sum.take(self.digest(old));
+            if let Some(attached) = leased(old) {
+                self.leased.remove(&attached);
+            }
+        }
+        if let Some(new) = new.filter(|it| it.is_live()) {
+            self.bytes += new.bytes();
+            self.sum.add(self.digest(new));
+            self.leased.extend(leased(new));
+        }
+    }
+
+    /// Gives up the history before a revision, and frees at most so many of the changes that were given up.
+    pub(crate) fn compact(&mut self, revision: Revision, most: usize) {
+        self.history.compacted = self.history.compacted.max(revision.min(self.revision()));
+        for _ in 0..most {
+            if !self.history.has_garbage() {
+                break;
+            }
+            self.free_oldest();
+        }
+    }
+
+    /// Makes the oldest change a part of the base. False: there is none.
+    fn free_oldest(&mut self) -> bool {
+        let Some(Change { version, previous, .. }) = self.history.pop_oldest() else { return false };
+        if previous.is_some() {
+            self.keys.edit(version.key(), |slot| {
+                Slot::pop_oldest(slot);
+                if !version.is_live() {
+                    Slot::pop_oldest(slot);
+                }
+            });
+        }
         true
     }
 
-    /// The sum of all digests, computed again. Takes time.
-    pub(crate) fn sum_again(&self) -> Sum {
+    /// The store as it was at a revision. `None`: the history does not reach back to it.
+    pub(crate) fn rewound(mut self, revision: Revision) -> Option<Self> {
+        if revision.next() < self.history.complete_from || revision > self.revision() {
+            return None;
+        }
+        let later = self.history.since(revision.next()).len();
+        for _ in 0..later {
+            let undone = self.history.pop_newest()?;
+            self.keys.edit(undone.version.key(), Slot::pop_newest);
+            self.account(Some(&undone.version), undone.previous.as_ref());
+        }
+        self.history.revision = revision;
+        self.history.compacted = Revision(self.history.complete_from.0.saturating_sub(1));
+        Some(self)
+    }
+
+    /// Sets or deletes keys with the revisions that another store gave them. They have no history.
+    pub(crate) fn import(&mut self, revision: Revision, versions: impl Iterator<Item = Version>) {
+        self.keep_history(false);
+        self.raise(revision);
+        for version in versions {
+            self.change(version.key(), |_| Some(version.clone()));
+        }
+        self.keep_history(true);
+    }
+
+    /// The keys as they were before the oldest change.
+    pub(crate) fn base(&self) -> impl Iterator<Item = &Version> {
+        let first = self.history.ends().map_or(Revision(u64::MAX), |(oldest, _)| oldest);
+        // A part of that revision may have been freed.
+        let changes = self.history.since(first).map(|it| &it.version).take_while(|it| it.revision() == first);
+        let changed: BTreeSet<&[u8]> = changes.map(Version::key).collect();
+        let oldest = self.keys.from(&[]).filter_map(|slot| slot.versions().next());
+        oldest.filter(move |it| {
+            it.revision() < first || (it.revision() == first && !changed.contains(it.key()))
+        })
+    }
+
+    fn is_plausible(&self, version: &Version) -> bool {
+        let Numbers { created, revision, .. } = version.numbers();
+        revision <= self.revision() && (!version.is_live() || (Revision(1)..=revision).contains(&created))
+    }
+
+    /// Restores a key of the base from a snapshot. False: it exists already, or there can be no such version.
+    pub(crate) fn restore(&mut self, version: Version) -> bool {
+        let fits =
+            version.is_live() && self.is_plausible(&version) && version.revision() <= self.history.compacted;
+        let restored = fits
+            && self.keys.edit(version.key(), |slot| {
+                slot.is_none().then(|| Slot::push(slot, version.clone())).is_some()
+            });
+        if restored {
+            self.account(None, Some(&version));
+        }
+        restored
+    }
+
+    /// Restores where the history begins, before any key. False: it cannot begin there.
+    pub(crate) fn restore_history(&mut self, compacted: Revision, complete_from: Revision) -> bool {
+        (self.history.compacted, self.history.complete_from) = (compacted, complete_from);
+        compacted <= self.revision() && complete_from <= compacted.next()
+    }
+
+    /// Restores the next change. False: it cannot follow those before it.
+    pub(crate) fn restore_change(&mut self, version: Version) -> bool {
+        let newest = self.keys.get(version.key()).map(|slot| &slot.newest);
+        let fits = self.is_plausible(&version)
+            && self.history.ends().is_none_or(|(_, last)| last <= version.revision())
+            && newest.is_none_or(|newest| newest.revision() < version.revision())
+            && (version.is_live() || newest.is_some_and(Version::is_live));
+        if fits {
+            self.change(version.key(), |_| Some(version.clone()));
+        }
+        fits
+    }
+
+    /// The sum of the digests of the keys at a revision, computed from them. Takes time.
+    pub(crate) fn sum_at(&self, revision: Revision) -> Sum {
         let mut sum = Sum::default();
-        for (key, item) in &self.items {
-            sum.add(self.digest(key, item));
+        for version in self.keys.from(&[]).filter_map(|slot| slot.at(revision)) {
+            sum.add(self.digest(version));
         }
         sum
     }
 
-    // The records' revisions are left out: each replica may compact the history of that space by itself.
-    fn digest(&self, key: &[u8], item: &Item) -> u128 {
+    /// Whether tree, history, sizes and leases agree. For oracles: takes time.
+    pub(crate) fn is_consistent(&self) -> bool {
+        let kept: u64 = self.keys.from(&[]).flat_map(Slot::versions).map(Version::bytes).sum();
+        let leased = self.iter().map(|it| (it.numbers().lease, it.key())).filter(|it| it.0 != 0);
+        kept == self.bytes + self.history.bytes()
+            && leased.collect::<BTreeSet<_>>().into_iter().eq(self.leased.iter().map(|it| (it.0, &it.1[..])))
+    }
+
+    // The records' revisions are left out: each replica compacts the history of that space by itself.
+    fn digest(&self, version: &Version) -> u128 {
+        let Numbers { created, revision, puts, lease } = version.numbers();
+        let (numbers, parts) =
+            ([created.0, revision.0, puts, lease.cast_unsigned()], [version.key(), version.value()]);
         match self.space {
-            Space::Business => {
-                let numbers = [item.create_revision.0, item.mod_revision.0, item.version];
-                digest(Kind::Business, &numbers, &[key, &item.value])
-            }
-            Space::Frame => digest(Kind::Frame, &[], &[key, &item.value]),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_keeps_its_create_revision_and_counts_its_versions() {
-        let mut store = Store::new(Space::Business);
-        store.put(Bytes::from("a"), Bytes::from("1"));
-        store.put(Bytes::from("b"), Bytes::from("1"));
-        store.put(Bytes::from("a"), Bytes::from("2"));
-        let item = store.get(b"a").expect("is there");
-        assert_eq!((item.create_revision, item.mod_revision, item.version), (Revision(1), Revision(3), 2));
-        assert!(store.delete(b"a"));
-        assert!(!store.delete(b"a"));
-        assert_eq!(store.revision(), Revision(4));
-        store.put(Bytes::from("a"), Bytes::from("3"));
-        assert_eq!(store.get(b"a").expect("is there").version, 1);
-    }
-
-    #[test]
-    fn inconsistent_and_duplicate_items_are_not_restored() {
-        let mut store = Store::at(Space::Business, Revision(5));
-        let item = |create, modified, version| Item {
-            value: Bytes::from("1"),
-            create_revision: Revision(create),
-            mod_revision: Revision(modified),
-            version,
-        };
-        for wrong in [item(0, 5, 1), item(4, 3, 1), item(3, 6, 1), item(3, 4, 0)] {
-            assert!(!store.restore(Bytes::from("a"), wrong));
-        }
-        assert!(store.restore(Bytes::from("a"), item(3, 5, 2)));
-        assert!(!store.restore(Bytes::from("a"), item(3, 5, 2)));
-        assert_eq!((store.len(), store.sum()), (1, store.sum_again()));
-    }
-
-    #[test]
-    fn every_change_updates_the_checksum_and_the_size() {
-        let mut store = Store::new(Space::Business);
-        for number in 0..50_u8 {
-            store.put(Bytes::from(vec![number % 7]), Bytes::from(vec![number]));
-            store.delete(&[number % 3]);
-            assert_eq!(store.sum(), store.sum_again());
-            assert_eq!(store.bytes(), store.iter().map(|(key, item)| size(key, item)).sum::<u64>());
+            // As programs compute it that know no leases of keys.
+            Space::Business if lease == 0 => digest(Kind::Business, &numbers[..3], &parts),
+            Space::Business => digest(Kind::Business, &numbers, &parts),
+            Space::Frame => digest(Kind::Frame, &[], &parts),
         }
     }
 }

@@ -9,6 +9,7 @@ mod fleet;
 mod golden;
 mod inherit;
 mod jobs;
+mod keys;
 mod keyvalue;
 mod members;
 mod operated;

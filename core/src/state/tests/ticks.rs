@@ -201,8 +201,8 @@ fn the_level_is_lowered_only_when_nothing_that_users_made_needs_it() {
         at(0),
     );
     let known = ["collections", "leases", "level", "partitions", "segments", "timestamps"];
-    for (key, _) in world.state.records.frame().iter() {
-        assert!(known.iter().any(|known| key.starts_with(known.as_bytes())), "{key:?}");
+    for item in world.state.records.frame().iter() {
+        assert!(known.iter().any(|known| item.key().starts_with(known.as_bytes())), "{item:?}");
     }
     refused(world.ask(pb::ReadFeedRequest::default(), at(0)), Invalid, "this needs 4");
 }

@@ -3,6 +3,7 @@
 mod client_scenes;
 mod clients;
 mod directories;
+mod etcd;
 mod faults;
 mod kinds;
 mod leader_changes;
@@ -20,7 +21,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Draws;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 15;
+pub const GENERATOR: u32 = 16;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -17,7 +17,7 @@ const ROUNDS: usize = 200;
 
 pub(super) fn participants(draws: &mut Draws, plan: &mut Plan) -> Vec<Fault> {
     let mut faults = Vec::new();
-    // A cluster with no other programs planned begins with the last release, which has collections and no ticks.
+    // A cluster with no other programs planned begins with a release that has collections and no ticks.
     if plan.masters.programs.is_empty() {
         faults = upgrades::from_level(draws, plan, TIMESTAMPS_LEVEL);
     }

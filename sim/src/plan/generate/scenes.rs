@@ -55,6 +55,7 @@ const SCENES: &[(u64, Scene)] = &[
     (60, client_scenes::unanswered),
     (300, client_scenes::rows),
     (200, participants::participants),
+    (200, super::etcd::etcd),
 ];
 
 /// Adds scenes to the plan of a seed. Returns their faults, and whether the plan must have no others, which would make a

@@ -1,6 +1,10 @@
 //! `quorate kv`: the key-value store.
 
-use super::Shared;
+mod limits;
+pub(super) mod range;
+mod txn;
+
+use super::{Shared, lease};
 use crate::{
     cluster::{Client, Expected},
     failure::Failure,
@@ -8,8 +12,11 @@ use crate::{
 };
 use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
-use quorate_core::limits;
-use quorate_proto::v1 as pb;
+use quorate_core::limits::{PAGE_ITEMS, VALUE_BYTES};
+use quorate_proto::{
+    etcd::{CompactionRequest, PutRequest, TxnRequest},
+    v1 as pb,
+};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -28,7 +35,12 @@ Examples:
   List all keys that begin with config/:
     quorate kv list config/ --keys-only
   Take a lock only if nobody has it:
-    quorate kv cas lock me --if-absent";
+    quorate kv cas lock me --if-absent
+  See what was there at revision 7, and all changes since then:
+    quorate kv get config/ --prefix --revision 7
+    quorate kv watch config/ --prefix --revision 8
+  Move a value, if nobody has changed it:
+    quorate kv txn --if old value = 5 --delete old --put new 5 --else-get old";
 
 /// How much of a value a table on a terminal shows.
 const SHOWN_LETTERS: usize = 200;
@@ -45,28 +57,36 @@ pub(super) enum KvCommand {
         /// The value; `-` reads it from stdin. Behind `--` nothing is taken for a flag
         #[arg(allow_hyphen_values = true)]
         value: OsString,
+        /// Delete the key when this lease ends
+        #[arg(long, value_name = "ID", value_parser = lease::parse_id)]
+        lease: Option<i64>,
     },
     /// Print a key's value: as it is stored, or on a terminal so that it can be read
     #[command(after_help = EXAMPLES)]
-    Get {
-        /// The key
-        key: OsString,
-        /// Answer from the state of the first master reached, which may be behind
-        #[arg(long)]
-        stale: bool,
-    },
-    /// Remove a key
+    Get(range::GetArgs),
+    /// Remove a key, or many in one revision
     #[command(after_help = EXAMPLES)]
-    Delete {
-        /// The key
-        key: OsString,
-    },
+    Delete(range::Keys),
     /// Set a key only if it is as expected (compare and set)
     #[command(after_help = EXAMPLES)]
     Cas(CasArgs),
     /// List keys in their order
     #[command(after_help = EXAMPLES)]
     List(ListArgs),
+    /// Change several keys in one revision, on a condition
+    #[command(after_help = EXAMPLES)]
+    Txn(txn::TxnArgs),
+    /// Print each change of a key, or of many
+    #[command(after_help = EXAMPLES)]
+    Watch(range::WatchArgs),
+    /// Give up the history before a revision
+    Compact {
+        /// The oldest revision that can still be read
+        #[arg(value_parser = clap::value_parser!(i64).range(1..))]
+        revision: i64,
+    },
+    /// Show or set the quota, and how much history is kept
+    Limits(limits::LimitsArgs),
 }
 
 /// A change on a condition.
@@ -116,13 +136,17 @@ impl KvCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         let (cluster, format) = (shared.cluster()?, shared.output);
         match self {
-            Self::Put { key, value } => {
-                let reply = cluster.put(bytes(key), read_value(value)?).await?;
-                done(format, &json!({ "revision": reply.revision }), &format!("revision {}", reply.revision))
+            Self::Put { key, value, lease: None } => {
+                revised(format, cluster.put(bytes(key), read_value(value)?).await?.revision.cast_signed())
             }
-            Self::Get { key, stale } => get(&cluster, bytes(key), stale, format).await,
-            Self::Delete { key } => {
-                let key = bytes(key);
+            Self::Put { key, value, lease: Some(lease) } => {
+                let put = PutRequest { lease, ..PutRequest::of(bytes(key), read_value(value)?) };
+                revised(format, change(&cluster, TxnRequest::of(put)).await?.revision)
+            }
+            Self::Get(args) => args.run(&cluster, format).await,
+            Self::Delete(keys) if keys.are_many() => keys.delete(&cluster, format).await,
+            Self::Delete(keys) => {
+                let key = bytes(keys.key);
                 let reply = cluster.delete(key.clone()).await?;
                 if !reply.deleted {
                     return Err(absent(&key));
@@ -132,6 +156,17 @@ impl KvCommand {
             }
             Self::Cas(args) => args.run(&cluster, format).await,
             Self::List(args) => args.run(&cluster, format).await,
+            Self::Txn(args) => args.run(&cluster, format).await,
+            Self::Watch(args) => args.run(&cluster, format).await,
+            Self::Compact { revision } => {
+                change(&cluster, CompactionRequest { revision, physical: false }).await?;
+                done(
+                    format,
+                    &json!({ "compacted": revision }),
+                    &format!("the history begins with revision {revision}"),
+                )
+            }
+            Self::Limits(args) => args.run(&cluster, format).await,
         }
     }
 }
@@ -168,9 +203,7 @@ impl ListArgs {
         }
         let items = self.all(cluster).await?;
         if format == Format::Json {
-            let items: Vec<Value> =
-                items.iter().map(|item| records::key_value(item, self.keys_only)).collect();
-            return output::json(&json!({ "items": items }));
+            return print_json(&items, self.keys_only);
         }
         let terminal = std::io::stdout().is_terminal();
         if self.keys_only || self.null {
@@ -182,13 +215,7 @@ impl ListArgs {
             let keys: Vec<u8> = items.iter().flat_map(|item| [&shown(&item.key)[..], end].concat()).collect();
             return output::raw(&keys);
         }
-        let most = if terminal { SHOWN_LETTERS } else { usize::MAX };
-        let mut table = Table::new(["KEY", "REVISION", "VALUE"]);
-        for item in &items {
-            let value = output::short(&String::from_utf8_lossy(&item.value), most);
-            table.row([output::word(&item.key), item.mod_revision.to_string(), value]);
-        }
-        table.print()
+        print_items(&items, format)
     }
 
     /// Fetches the keys page by page, up to the limit.
@@ -197,7 +224,7 @@ impl ListArgs {
         let mut items: Vec<pb::KeyValue> = Vec::new();
         loop {
             let after = items.last().map_or_else(|| bytes(self.after.clone()), |item| item.key.clone());
-            let page = most.saturating_sub(items.len()).min(limits::PAGE_ITEMS);
+            let page = most.saturating_sub(items.len()).min(PAGE_ITEMS);
             let request = pb::ListRequest {
                 prefix: bytes(self.prefix.clone()),
                 after,
@@ -215,9 +242,38 @@ impl ListArgs {
     }
 }
 
-async fn get(cluster: &Client, key: Bytes, stale: bool, format: Format) -> Result<(), Failure> {
-    let reply = cluster.call(pb::GetRequest { key: key.clone(), stale }).await?;
-    let Some(item) = reply.item else { return Err(absent(&key)) };
+/// Makes a call of etcd's API as a change that is applied once.
+pub(super) async fn change(
+    cluster: &Client,
+    call: impl Into<pb::KeysRequest>,
+) -> Result<pb::KeysReply, Failure> {
+    Ok(cluster.call(call.into().once()).await?)
+}
+
+pub(super) fn revised(format: Format, revision: i64) -> Result<(), Failure> {
+    done(format, &json!({ "revision": revision }), &format!("revision {revision}"))
+}
+
+fn print_json(items: &[pb::KeyValue], keys_only: bool) -> Result<(), Failure> {
+    let items: Vec<Value> = items.iter().map(|item| records::key_value(item, keys_only)).collect();
+    output::json(&json!({ "items": items }))
+}
+
+fn print_items(items: &[pb::KeyValue], format: Format) -> Result<(), Failure> {
+    if format == Format::Json {
+        return print_json(items, false);
+    }
+    let most = if std::io::stdout().is_terminal() { SHOWN_LETTERS } else { usize::MAX };
+    let mut table = Table::new(["KEY", "REVISION", "VALUE"]);
+    for item in items {
+        let value = output::short(&String::from_utf8_lossy(&item.value), most);
+        table.row([output::word(&item.key), item.mod_revision.to_string(), value]);
+    }
+    table.print()
+}
+
+pub(super) fn print_value(key: &[u8], item: Option<pb::KeyValue>, format: Format) -> Result<(), Failure> {
+    let Some(item) = item else { return Err(absent(key)) };
     match format {
         Format::Json => output::json(&records::key_value(&item, false)),
         Format::Table if std::io::stdout().is_terminal() => output::line(&readable(&item.value)),
@@ -235,11 +291,11 @@ fn readable(value: &[u8]) -> String {
 }
 
 /// The bytes of an argument, which need not be UTF-8.
-fn bytes(text: OsString) -> Bytes {
+pub(super) fn bytes(text: OsString) -> Bytes {
     text.into_vec().into()
 }
 
-fn done(format: Format, value: &Value, text: &str) -> Result<(), Failure> {
+pub(super) fn done(format: Format, value: &Value, text: &str) -> Result<(), Failure> {
     match format {
         Format::Table => output::line(text),
         Format::Json => output::json(value),
@@ -258,7 +314,7 @@ fn read_value(value: OsString) -> Result<Bytes, Failure> {
         return Ok(bytes(value));
     }
     let mut read = Vec::new();
-    let most = limits::VALUE_BYTES as u64;
+    let most = VALUE_BYTES as u64;
     std::io::stdin()
         .take(most + 1)
         .read_to_end(&mut read)

@@ -1,0 +1,75 @@
+//! The same load over etcd's API, for Quorate and for an etcd alike.
+
+use crate::{cluster::Client, failure::Failure};
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use quorate_proto::etcd::{
+    DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, TxnRequest,
+    WatchCreateRequest, kv_client::KvClient, lease_client::LeaseClient, prefix_end,
+};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+/// How long the leases of a run last that was killed, in seconds.
+const LEASE_SECONDS: i64 = 3_600;
+
+pub(super) async fn put(cluster: &Client, request: PutRequest) -> Result<(), Failure> {
+    cluster.etcd(|channel| async { KvClient::new(channel).put(request.clone()).await }).await?;
+    Ok(())
+}
+
+pub(super) async fn get(cluster: &Client, request: RangeRequest) -> Result<(), Failure> {
+    cluster.etcd(|channel| async { KvClient::new(channel).range(request.clone()).await }).await?;
+    Ok(())
+}
+
+/// Sets a key if it still has this revision. Returns the revision that it has now.
+pub(super) async fn update(cluster: &Client, put: PutRequest, revision: i64) -> Result<i64, Failure> {
+    let txn = |channel| async { KvClient::new(channel).txn(TxnRequest::update(put.clone(), revision)).await };
+    let done = cluster.etcd(txn).await?;
+    Ok(if done.succeeded {
+        done.header.unwrap_or_default().revision
+    } else {
+        done.found().map_or(0, |it| it.mod_revision)
+    })
+}
+
+pub(super) async fn delete_all(cluster: &Client, prefix: Bytes) -> Result<(), Failure> {
+    let request = DeleteRangeRequest { range_end: prefix_end(&prefix), ..DeleteRangeRequest::of(prefix) };
+    cluster.etcd(|channel| async { KvClient::new(channel).delete_range(request.clone()).await }).await?;
+    Ok(())
+}
+
+pub(super) async fn grant(cluster: &Client) -> Result<i64, Failure> {
+    let request = LeaseGrantRequest { ttl: LEASE_SECONDS, id: 0 };
+    Ok(cluster.etcd(|channel| async { LeaseClient::new(channel).lease_grant(request).await }).await?.id)
+}
+
+pub(super) async fn revoke(cluster: &Client, id: i64) -> Result<(), Failure> {
+    cluster
+        .etcd(|channel| async { LeaseClient::new(channel).lease_revoke(LeaseRevokeRequest { id }).await })
+        .await?;
+    Ok(())
+}
+
+/// Begins a watch of a prefix, and returns the task that counts its events.
+pub(super) async fn watch(
+    cluster: &Client,
+    prefix: Bytes,
+    events: Arc<AtomicU64>,
+) -> Result<impl Future<Output = ()> + use<>, Failure> {
+    let mut responses = cluster.watch(WatchCreateRequest {
+        range_end: prefix_end(&prefix),
+        key: prefix,
+        ..Default::default()
+    });
+    responses.try_next().await?;
+    Ok(async move {
+        let ended = |error: &_| crate::output::note(&format!("a watch has ended: {error}"));
+        while let Ok(Some(response)) = responses.try_next().await.inspect_err(ended) {
+            events.fetch_add(response.events.len() as u64, Relaxed);
+        }
+    })
+}

@@ -1,0 +1,184 @@
+//! Reads etcd's flags, variables and file, as <https://etcd.io/docs/v3.6/op-guide/configuration/> describes them: a flag goes over a
+//! variable, and with a file both are ignored.
+
+use crate::{cli::configuration::files, config::values::parse_bool, failure::Failure};
+use std::{collections::BTreeMap, path::Path};
+
+/// The settings that have an effect, each with its default and its meaning.
+#[rustfmt::skip]
+pub(super) const HONOURED: [(&str, &str, &str); 21] = [
+    ("name", "default", "this member's name"),
+    ("data-dir", "", "where the log and the snapshots are kept [NAME.etcd]"),
+    ("config-file", "", "read all settings from this YAML file instead"),
+    ("listen-client-urls", "http://localhost:2379", "where to listen for clients"),
+    ("listen-client-http-urls", "", "more such addresses"),
+    ("listen-metrics-urls", "", "where to serve only probes and metrics"),
+    ("listen-peer-urls", "http://localhost:2380", "where to listen for other members; one URL"),
+    ("advertise-client-urls", "http://localhost:2379", "where clients reach this member"),
+    ("initial-advertise-peer-urls", "http://localhost:2380", "where other members reach it; one URL"),
+    ("initial-cluster", "", "NAME=URL of all members, by commas [this one alone]"),
+    ("initial-cluster-state", "new", "`existing` after `etcdctl member add`"),
+    ("initial-cluster-token", "etcd-cluster", "tells clusters with the same members apart"),
+    ("heartbeat-interval", "", "milliseconds [50]"),
+    ("election-timeout", "", "milliseconds [250, or 10 heartbeats if those are set]"),
+    ("quota-backend-bytes", "0", "keys and their history; 0 = 2 GiB, below 0 = no quota"),
+    ("max-txn-ops", "128", "operations of one transaction"),
+    ("auto-compaction-mode", "periodic", "or `revision`"),
+    ("auto-compaction-retention", "0", "a duration, hours, or revisions; 0 = until a client compacts"),
+    ("watch-progress-notify-interval", "10m", "how often quiet watches hear the revision"),
+    ("log-level", "", "debug, info, warn or error [info]"),
+    ("log-format", "", "json or console [console]"),
+];
+
+/// To go on without these would be unsafe. Each is the end of a name.
+const REFUSED: [(&str, &str); 3] = [
+    ("cert-file key-file ca-file crl-file cert-auth auto-tls", "this version has no TLS"),
+    (
+        "discovery discovery-srv discovery-token discovery-endpoints",
+        "name the members with --initial-cluster",
+    ),
+    ("force-new-cluster", "run `quorate recover` instead"),
+];
+
+/// The beginnings of etcd's other names. They tune what Quorate does not have, or decides by itself.
+const IGNORED: &str = "auth-token backend- bcrypt-cost bootstrap-defrag cipher-suites client-cert- compact- compaction- corrupt-check cors \
+    debug discovery- distributed-tracing downgrade-check enable- feature-gates grpc-keepalive- host-whitelist initial-election-tick \
+    log-output log-package log-rotation logger max-concurrent-streams max-learners max-request-bytes max-snapshots max-wals memory-mlock \
+    metrics peer-cert- peer-skip- pre-vote proxy- raft- self-signed- snapshot- socket-reuse- strict-reconfig-check tls- unsafe-no-fsync \
+    v2-deprecation wal-dir warning-";
+
+/// What was given: by name, the text and where it stands.
+#[derive(Debug, Default)]
+pub(super) struct Given(BTreeMap<String, (String, String)>);
+
+fn refusal(name: &str) -> Option<&'static str> {
+    let found = REFUSED.iter().find(|(ends, _)| ends.split(' ').any(|end| name.ends_with(end)));
+    found.map(|(_, why)| *why).or_else(|| (name == "proxy").then_some("any member serves any client"))
+}
+
+fn is_honoured(name: &str) -> bool {
+    HONOURED.iter().any(|setting| setting.0 == name)
+}
+
+impl Given {
+    pub(super) fn read(
+        arguments: Vec<String>,
+        variables: impl Iterator<Item = (String, String)>,
+    ) -> Result<Self, Failure> {
+        let mut given = Self::default();
+        for (variable, text) in variables {
+            if let Some(name) = variable.strip_prefix("ETCD_") {
+                given.set(
+                    &name.to_ascii_lowercase().replace('_', "-"),
+                    text,
+                    format!("environment variable {variable}"),
+                );
+            }
+        }
+        let is_value = |word: &String| !word.starts_with('-') || word.parse::<i64>().is_ok();
+        let mut arguments = arguments.into_iter().peekable();
+        while let Some(word) = arguments.next() {
+            let flag = word.trim_start_matches('-');
+            let (name, text) = flag
+                .split_once('=')
+                .map_or_else(|| (flag, arguments.next_if(is_value)), |it| (it.0, Some(it.1.to_owned())));
+            let is_ignored =
+                name.starts_with("experimental-") || IGNORED.split(' ').any(|begin| name.starts_with(begin));
+            if flag == word || !(is_honoured(name) || is_ignored || refusal(name).is_some()) {
+                return Err(Failure::usage(format!("`{word}` is no flag of etcd"))
+                    .with_next("see `quorate etcd --help`"));
+            }
+            if text.is_none() && is_honoured(name) {
+                return Err(Failure::usage(format!("flag --{name} needs a value")));
+            }
+            given.set(name, text.unwrap_or_else(|| "true".to_owned()), format!("flag --{name}"));
+        }
+        let given = match given.0.remove("config-file") {
+            Some((file, _)) => given.replaced_by(&file)?,
+            None => given,
+        };
+        let mut wanted =
+            given.0.iter().filter(|(_, (text, _))| text != "off" && parse_bool(text) != Ok(false));
+        match wanted.find_map(|(name, (_, origin))| Some((origin, refusal(name)?))) {
+            Some((origin, why)) => Err(Failure::usage(format!("{origin} cannot be honoured: {why}"))),
+            None => Ok(given),
+        }
+    }
+
+    fn set(&mut self, name: &str, text: String, origin: String) {
+        let name = name.strip_prefix("experimental-").unwrap_or(name);
+        match text.as_str() {
+            "" => self.0.remove(name),
+            _ => self.0.insert(name.to_owned(), (text, origin)),
+        };
+    }
+
+    /// The settings of a file. All others are kept under names without an effect, so that they are named.
+    fn replaced_by(self, file: &str) -> Result<Self, Failure> {
+        let mut given = Self(self.0.into_iter().map(|(name, it)| (format!("({name})"), it)).collect());
+        for (path, text) in files::settings_of(Path::new(file)).map_err(Failure::usage)? {
+            given.set(&path[1..], text, format!("{file}: {}", &path[1..]));
+        }
+        Ok(given)
+    }
+
+    /// Where the settings stand that have no effect.
+    pub(super) fn ignored(&self) -> Vec<&str> {
+        let ignored = self.0.iter().filter(|(name, _)| !is_honoured(name) && refusal(name).is_none());
+        ignored.map(|(_, (_, origin))| origin.as_str()).collect()
+    }
+
+    /// A setting, or its default.
+    pub(super) fn text(&self, name: &str) -> &str {
+        let default = || HONOURED.iter().find(|setting| setting.0 == name).map_or("", |setting| setting.1);
+        self.0.get(name).map_or_else(default, |(text, _)| text)
+    }
+
+    /// The same, parsed. An error says where it stands.
+    pub(super) fn parse<T>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Result<T, Failure> {
+        let origin = self.0.get(name).map_or_else(|| format!("--{name}"), |(_, origin)| origin.clone());
+        parse(self.text(name)).map_err(|why| Failure::usage(format!("{origin}: {why}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(line: &str) -> Result<Given, String> {
+        let variables =
+            [("ETCD_NAME", "variable"), ("ETCD_DATA_DIR", "d"), ("ETCD_SERVICE_HOST", "h"), ("HOME", "h")];
+        let variables = variables.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned()));
+        Given::read(line.split(' ').map(str::to_owned).collect(), variables)
+            .map_err(|failure| failure.message)
+    }
+
+    #[test]
+    fn flags_are_read_as_go_reads_them_and_those_without_an_effect_are_named() {
+        let given = read("-name a --pre-vote --quota-backend-bytes -1 --auto-tls=false --experimental-watch-progress-notify-interval=5s").unwrap();
+        let names =
+            ["name", "data-dir", "quota-backend-bytes", "watch-progress-notify-interval", "max-txn-ops"];
+        assert_eq!(names.map(|name| given.text(name)), ["a", "d", "-1", "5s", "128"]);
+        assert_eq!(given.ignored(), ["flag --pre-vote", "environment variable ETCD_SERVICE_HOST"]);
+    }
+
+    #[test]
+    fn what_is_misspelled_or_would_be_unsafe_to_ignore_is_refused() {
+        for (line, said) in [
+            ("--data-dri d", "`--data-dri` is no flag"),
+            ("name", "`name` is no flag"),
+            ("--name --pre-vote", "--name needs a value"),
+            (
+                "--peer-client-cert-auth",
+                "--peer-client-cert-auth cannot be honoured: this version has no TLS",
+            ),
+            ("--force-new-cluster", "quorate recover"),
+        ] {
+            assert!(read(line).unwrap_err().contains(said), "{line}");
+        }
+    }
+}

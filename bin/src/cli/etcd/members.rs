@@ -1,0 +1,98 @@
+//! Finds out from etcd's settings, which know members only by name and peer URL, which master this is and who the others are.
+
+use super::flags::Given;
+use crate::{
+    cluster::storage::{FileDisk, Identity},
+    config::{
+        identity::cluster_id,
+        known::{self, Known},
+        values::{Members, one_of},
+    },
+    failure::Failure,
+};
+use quorate_core::{
+    contract::MemberAddress,
+    types::{ClusterId, NodeId},
+};
+use quorate_net::{address_of_url, client::members_at_peer, unknown_address};
+use std::{collections::BTreeMap, path::Path, time::Duration};
+
+/// How often the other members are asked, and the pause in between: one may not have applied the addition yet.
+const TRIES: (u32, Duration) = (20, Duration::from_millis(250));
+
+/// Peer addresses by name.
+fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>, Failure> {
+    let own = given.text("name");
+    if given.text("initial-cluster").is_empty() {
+        return Ok([(own.to_owned(), given.parse("initial-advertise-peer-urls", address_of_url)?)].into());
+    }
+    given.parse("initial-cluster", |text| {
+        let mut all = BTreeMap::new();
+        // A member that was added, and has not started, has no name.
+        for part in text.split(',').map(str::trim).filter(|part| !part.is_empty() && !part.starts_with('=')) {
+            let (name, url) = part
+                .split_once('=')
+                .ok_or_else(|| format!("`{part}` is no member: write NAME=http://HOST:PORT"))?;
+            if all.insert(name.to_owned(), address_of_url(url)?).is_some() {
+                return Err(format!("`{name}` is there twice: a member has exactly one peer URL"));
+            }
+        }
+        if all.contains_key(own) {
+            Ok(all)
+        } else {
+            Err(format!("it has no member `{own}`, which is the --name of this one"))
+        }
+    })
+}
+
+/// After the first start the directory knows, and the settings that begin with `initial` do not count.
+pub(super) async fn find(given: &Given, directory: &Path) -> Result<(NodeId, Known), Failure> {
+    if let (Some(known), Ok(Some(own))) =
+        (known::read(directory), Identity::load(&FileDisk::unlocked(directory)))
+    {
+        return Ok((own.node, known));
+    }
+    if directory.join("member").exists() {
+        return Err(Failure::refused(format!(
+            "{} holds the data of an etcd, which Quorate cannot open",
+            directory.display()
+        ))
+        .with_next(
+            "start with another --data-dir and other ports, and copy the keys with `quorate import etcd`",
+        ));
+    }
+    let peers = initial_cluster(given)?;
+    let own = &peers[given.text("name")];
+    let with_own = |known: Known| Some((*known.members.iter().find(|(_, it)| it.peer == *own)?.0, known));
+    let mut why = format!("the initial cluster has no other member than {own}");
+    if given
+        .parse("initial-cluster-state", |text| one_of(text, "state", &[("new", true), ("existing", false)]))?
+    {
+        // Founders are numbered in the order of their names, so that all come to the same ids.
+        let address = |(node, peer): (NodeId, &String)| {
+            (node, MemberAddress { peer: peer.clone(), client: unknown_address(node) })
+        };
+        let members: Members = (1..).map(NodeId).zip(peers.values()).map(address).collect();
+        let cluster = cluster_id(&members, given.text("initial-cluster-token"));
+        return with_own(Known { cluster, members, joined: false }).ok_or_else(|| Failure::usage(why));
+    }
+    for peer in peers.values().filter(|peer| *peer != own).cycle().take(TRIES.0 as usize) {
+        why = match ask(peer).await.map(with_own) {
+            Ok(Some(found)) => return Ok(found),
+            Ok(None) => format!("{peer} knows no member with the peer address {own}"),
+            Err(why) => why,
+        };
+        tokio::time::sleep(TRIES.1).await;
+    }
+    Err(Failure::refused(format!("the cluster cannot be joined: {why}"))
+        .with_next("run `etcdctl member add` first; Quorate joins only members that are Quorate as well"))
+}
+
+async fn ask(peer: &str) -> Result<Known, String> {
+    let reply = members_at_peer(peer).await?;
+    let members = reply
+        .members
+        .into_iter()
+        .map(|it| (NodeId(it.id), MemberAddress { peer: it.peer_address, client: it.client_address }));
+    Ok(Known { cluster: ClusterId(reply.cluster), members: members.collect(), joined: true })
+}

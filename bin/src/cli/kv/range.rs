@@ -1,0 +1,163 @@
+//! The commands of `quorate kv` that take a range of keys, or a revision.
+
+use super::{bytes, done, print_items, print_value};
+use crate::{
+    cluster::Client,
+    failure::Failure,
+    output::{self, Format, records},
+};
+use clap::Args;
+use futures::TryStreamExt as _;
+use quorate_proto::{
+    etcd::{
+        DeleteRangeRequest, Event, KeyValue, RangeRequest, TxnRequest, UNBOUNDED, WatchCreateRequest,
+        event::EventType, response_op::Response,
+    },
+    v1 as pb,
+};
+use serde_json::{Value, json};
+use std::ffi::OsString;
+
+/// One key, or many.
+#[derive(Debug, Args)]
+pub(crate) struct Keys {
+    /// The key
+    pub(super) key: OsString,
+    /// All keys that begin with it
+    #[arg(long)]
+    prefix: bool,
+    /// All keys from it up to, and without, this one; '' = up to the last
+    #[arg(long, value_name = "KEY", conflicts_with = "prefix")]
+    to: Option<OsString>,
+}
+
+impl Keys {
+    pub(super) const fn are_many(&self) -> bool {
+        self.prefix || self.to.is_some()
+    }
+
+    fn range(self) -> RangeRequest {
+        let bound = |key: OsString| if key.is_empty() { UNBOUNDED } else { bytes(key) };
+        match self.to {
+            Some(end) => RangeRequest { range_end: bound(end), ..RangeRequest::of(bound(self.key)) },
+            None if self.prefix => RangeRequest::prefix(bytes(self.key)),
+            None => RangeRequest::of(bytes(self.key)),
+        }
+    }
+
+    pub(super) async fn delete(self, cluster: &Client, format: Format) -> Result<(), Failure> {
+        let RangeRequest { key, range_end, .. } = self.range();
+        let reply =
+            super::change(cluster, TxnRequest::of(DeleteRangeRequest { key, range_end, prev_kv: false }))
+                .await?;
+        let revision = reply.revision;
+        let count = match reply.into_txn().responses.pop().and_then(|it| it.response) {
+            Some(Response::ResponseDeleteRange(it)) => it.deleted,
+            _ => 0,
+        };
+        let value = json!({ "revision": revision, "deleted": count > 0, "count": count });
+        done(format, &value, &format!("{count} deleted, revision {revision}"))
+    }
+}
+
+/// A key as `quorate.v1` has it.
+pub(crate) fn plain(item: KeyValue) -> pb::KeyValue {
+    let [create_revision, mod_revision, version] =
+        [item.create_revision, item.mod_revision, item.version].map(i64::unsigned_abs);
+    pb::KeyValue { key: item.key, value: item.value, create_revision, mod_revision, version }
+}
+
+/// What to read.
+#[derive(Debug, Args)]
+pub(crate) struct GetArgs {
+    #[command(flatten)]
+    keys: Keys,
+    /// As it was at this revision
+    #[arg(long, visible_alias = "rev", value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
+    revision: Option<i64>,
+    /// At most so many keys
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i64).range(1..))]
+    limit: Option<i64>,
+    /// Only say how many keys there are
+    #[arg(long, conflicts_with = "limit")]
+    count: bool,
+    /// Answer from the state of the first master reached, which may be behind
+    #[arg(long)]
+    stale: bool,
+}
+
+impl GetArgs {
+    pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
+        let (many, key) = (self.keys.are_many(), bytes(self.keys.key.clone()));
+        if !many && !self.count && self.revision.is_none() {
+            // This works at every feature level.
+            let reply = cluster.call(pb::GetRequest { key: key.clone(), stale: self.stale }).await?;
+            return print_value(&key, reply.item, format);
+        }
+        let (revision, limit) = (self.revision.unwrap_or(0), self.limit.unwrap_or(0));
+        let request = RangeRequest {
+            revision,
+            limit,
+            count_only: self.count,
+            serializable: self.stale,
+            ..self.keys.range()
+        };
+        let pages: Vec<_> = cluster.range(request).await?.try_collect().await?;
+        if let Some(last) = pages.last().filter(|_| self.count) {
+            let value = json!({ "count": last.count, "revision": last.header.unwrap_or_default().revision });
+            return done(format, &value, &last.count.to_string());
+        }
+        let mut items: Vec<_> = pages.into_iter().flat_map(|page| page.kvs).map(plain).collect();
+        if many { print_items(&items, format) } else { print_value(&key, items.pop(), format) }
+    }
+}
+
+/// What to watch.
+#[derive(Debug, Args)]
+pub(crate) struct WatchArgs {
+    #[command(flatten)]
+    keys: Keys,
+    /// From this revision on; without it, from now on
+    #[arg(long, visible_alias = "rev", value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
+    revision: Option<i64>,
+    /// End after so many changes; without it, at Ctrl-C
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+}
+
+impl WatchArgs {
+    pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
+        let RangeRequest { key, range_end, .. } = self.keys.range();
+        let (start_revision, prev_kv) = (self.revision.unwrap_or(0), format == Format::Json);
+        let mut responses = cluster.watch(WatchCreateRequest {
+            key,
+            range_end,
+            start_revision,
+            prev_kv,
+            ..Default::default()
+        });
+        let mut printed = 0;
+        while let Some(response) = responses.try_next().await? {
+            for event in response.events {
+                output::line(&line_of(event, format))?;
+                printed += 1;
+                if self.count == Some(printed) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn line_of(event: Event, format: Format) -> String {
+    let deletes = event.r#type() == EventType::Delete;
+    let (kind, item) = (if deletes { "delete" } else { "put" }, plain(event.kv.unwrap_or_default()));
+    if format == Format::Json {
+        let previous = event.prev_kv.map_or(Value::Null, |it| records::key_value(&plain(it), false));
+        return json!({ "type": kind, "item": records::key_value(&item, deletes), "previous": previous })
+            .to_string();
+    }
+    let value = if deletes { String::new() } else { format!(" {}", output::word(&item.value)) };
+    format!("{} {kind} {}{value}", item.mod_revision, output::word(&item.key))
+}

@@ -1,0 +1,164 @@
+//! `quorate lease`: keys that go when their owner does.
+
+use super::{
+    Shared,
+    kv::{change, done},
+};
+use crate::{cluster::Client, config::values::parse_period, failure::Failure, output, process};
+use clap::{Args, Subcommand};
+use quorate_proto::{
+    etcd::{
+        LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
+        LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, lease_client::LeaseClient,
+    },
+    v1 as pb,
+};
+use serde_json::json;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+const EXAMPLES: &str = "\
+Examples:
+  Announce a service for as long as the last command runs:
+    lease=$(quorate lease grant 10s)
+    quorate kv put services/web 10.0.0.7 --lease $lease
+    quorate lease keep-alive $lease";
+
+/// What can be done with leases.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum LeaseCommand {
+    /// Make a lease, and print its id
+    Grant {
+        /// Its time to live, such as 30s; 2s at least
+        #[arg(value_parser = parse_seconds)]
+        ttl: i64,
+    },
+    /// Renew a lease again and again, until Ctrl-C
+    KeepAlive(Which),
+    /// End a lease, and delete its keys
+    Revoke(Which),
+    /// Show the remaining time and the keys of a lease
+    Show(Which),
+    /// List the ids of all leases
+    List,
+}
+
+/// One lease.
+#[derive(Debug, Args)]
+pub(super) struct Which {
+    /// Its id, in hexadecimal
+    #[arg(value_parser = parse_id)]
+    id: i64,
+}
+
+pub(super) fn parse_id(text: &str) -> Result<i64, String> {
+    let id = u64::from_str_radix(text.trim(), 16).map(u64::cast_signed);
+    id.map_err(|_| {
+        format!(
+            "`{text}` is no id of a lease: write up to 16 hexadecimal digits, as `quorate lease list` does"
+        )
+    })
+}
+
+/// A duration in whole seconds, rounded up. A bare number counts as seconds, as with `etcdctl`.
+pub(super) fn parse_seconds(text: &str) -> Result<i64, String> {
+    let time = text.parse().map(Duration::from_secs).or_else(|_| parse_period(text))?;
+    Ok(i64::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(i64::MAX))
+}
+
+fn gone(id: i64) -> Failure {
+    Failure::refused(format!("there is no lease {id:016x}: it has expired, or was revoked"))
+}
+
+/// The ids of all leases, of Quorate or of an etcd.
+pub(super) async fn all(cluster: &Client) -> Result<Vec<i64>, Failure> {
+    let list = |channel| async {
+        LeaseClient::new(channel)
+            .max_decoding_message_size(usize::MAX)
+            .lease_leases(LeaseLeasesRequest {})
+            .await
+    };
+    Ok(cluster.etcd(list).await?.leases.into_iter().map(|lease| lease.id).collect())
+}
+
+/// One of them.
+pub(super) async fn one(
+    cluster: &Client,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse, Failure> {
+    let show = |channel| async {
+        LeaseClient::new(channel).max_decoding_message_size(usize::MAX).lease_time_to_live(request).await
+    };
+    Ok(cluster.etcd(show).await?)
+}
+
+/// Renews a lease, which is known to have so many seconds from `since` on. Returns when it may end at any moment.
+pub(super) async fn keep(cluster: &Client, id: i64, since: Instant, seconds: i64) -> Failure {
+    // The last tenth is for clocks that differ, and for whoever has to stop.
+    let safe = |seconds: i64| Duration::from_secs(seconds.unsigned_abs()) / 10 * 9;
+    let mut until = since + safe(seconds);
+    loop {
+        let sent = Instant::now();
+        let next = match timeout_at(until, cluster.call(pb::KeysRequest::from(LeaseKeepAliveRequest { id })))
+            .await
+        {
+            Ok(Ok(reply)) => match reply.into_lease().ttl {
+                0 => return gone(id),
+                ttl => {
+                    until = sent + safe(ttl);
+                    sent + safe(ttl) / 3
+                }
+            },
+            Ok(Err(error)) if !error.retryable() => return error.into(),
+            Ok(Err(_)) if sent < until => until.min(sent + Duration::from_secs(1)),
+            Ok(Err(_)) | Err(_) => {
+                return Failure::unreachable(format!("lease {id:016x} could not be renewed in time"));
+            }
+        };
+        sleep_until(next).await;
+    }
+}
+
+impl LeaseCommand {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let (cluster, format) = (shared.cluster()?, shared.output);
+        let hex = |id: i64| format!("{id:016x}");
+        let show = async |id, keys| {
+            Some(one(&cluster, LeaseTimeToLiveRequest { id, keys }).await?)
+                .filter(|it| it.ttl >= 0)
+                .ok_or_else(|| gone(id))
+        };
+        match self {
+            Self::Grant { ttl } => {
+                let lease = change(&cluster, LeaseGrantRequest { ttl, id: 0 }).await?.into_lease();
+                done(format, &json!({ "id": hex(lease.id), "ttl_s": lease.ttl }), &hex(lease.id))
+            }
+            Self::KeepAlive(Which { id }) => {
+                let seconds = show(id, false).await?.granted_ttl;
+                tokio::select! {
+                    failure = keep(&cluster, id, Instant::now(), seconds) => Err(failure),
+                    () = process::interrupt() => Ok(()),
+                }
+            }
+            Self::Revoke(Which { id }) => {
+                super::kv::revised(format, change(&cluster, LeaseRevokeRequest { id }).await?.revision)
+            }
+            Self::Show(Which { id }) => {
+                let LeaseTimeToLiveResponse { ttl, granted_ttl, keys, .. } = show(id, true).await?;
+                let texts: Vec<_> = keys.iter().map(|key| String::from_utf8_lossy(key)).collect();
+                let value = json!({ "id": hex(id), "ttl_s": granted_ttl, "remaining_s": ttl, "keys": texts });
+                let lines: String = keys.iter().map(|key| "\n".to_owned() + &output::word(key)).collect();
+                done(format, &value, &format!("{ttl}s of {granted_ttl}s left, {} key(s){lines}", keys.len()))
+            }
+            Self::List => {
+                let ids: Vec<_> = all(&cluster).await?.into_iter().map(hex).collect();
+                if format == output::Format::Json {
+                    output::json(&json!({ "leases": ids }))
+                } else {
+                    ids.iter().try_for_each(|id| output::line(id))
+                }
+            }
+        }
+    }
+}

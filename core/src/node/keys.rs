@@ -1,0 +1,34 @@
+//! Tells followers soon that keys have changed.
+
+use super::Node;
+use crate::{
+    limits::COMMIT_NEWS,
+    types::{Index, Time},
+};
+
+/// Followers learn what is committed with the next append or heartbeat. Their watchers should not wait for a heartbeat.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CommitNews {
+    pub(super) due: Time,
+    /// The end of the log at the commit: a later entry has taken the news along.
+    last: Index,
+}
+
+impl Node {
+    /// A call of etcd's API, or the end of a lease, is committed.
+    pub(super) fn keys_changed(&mut self) {
+        if self.lead.is_some() {
+            self.commit_news =
+                Some(CommitNews { due: self.now.time + COMMIT_NEWS, last: self.raft.last_index() });
+        }
+    }
+
+    pub(super) fn commit_news_due(&mut self) {
+        let due = self.commit_news.take_if(|news| news.due <= self.now.time);
+        if due.is_some_and(|news| news.last == self.raft.last_index()) {
+            for peer in self.addresses().into_keys() {
+                self.raft.tell_commit(peer);
+            }
+        }
+    }
+}

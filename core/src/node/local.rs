@@ -1,0 +1,51 @@
+//! Requests that need no leader.
+
+use super::{Node, requests::refusal};
+use crate::{
+    command::keys,
+    mark::{self, Mark},
+};
+use quorate_proto::v1::{self as pb, client_reply, client_request::Body};
+
+impl Node {
+    /// What any node answers by itself: about itself, and reads that may be stale.
+    pub(super) fn answer_locally(
+        &self,
+        request: &pb::ClientRequest,
+    ) -> Result<Option<pb::ClientReply>, pb::Refusal> {
+        let body = match &request.body {
+            Some(Body::Status(_)) => client_reply::Body::Status(self.status()),
+            Some(Body::GetLeader(_)) => {
+                let leader = self.raft.leader();
+                let address = leader.and_then(|leader| self.addresses().remove(&leader));
+                client_reply::Body::GetLeader(pb::GetLeaderReply {
+                    leader: leader.map_or(0, |leader| leader.0),
+                    client_address: address.map_or_else(String::new, |address| address.client),
+                    term: self.raft.term().0,
+                })
+            }
+            Some(Body::ListMembers(pb::ListMembersRequest { stale: true })) => {
+                client_reply::Body::ListMembers(self.list_members())
+            }
+            Some(
+                Body::Get(pb::GetRequest { stale: true, .. })
+                | Body::List(pb::ListRequest { stale: true, .. }),
+            )
+            | Some(Body::GetJob(pb::GetJobRequest { stale: true, .. })) => return self.read_stale(request),
+            Some(Body::Keys(call)) if call.is_serializable() => {
+                keys::check(call, false)?;
+                return self.read_stale(request);
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(pb::ClientReply { index: self.state.index().0, body: Some(body) }))
+    }
+
+    fn read_stale(&self, request: &pb::ClientRequest) -> Result<Option<pb::ClientReply>, pb::Refusal> {
+        mark::hit_if(self.alarm.is_some(), Mark::ReadAlarmed);
+        match &self.alarm {
+            None => Ok(Some(self.state.query(request))),
+            Some(alarm) => Err(refusal(pb::RefusalCode::Unavailable, alarm.clone())),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The leases of keys. Each keep-alive is an entry that moves the lease's end in cluster time, and an entry's time decides what has
+//! expired. So the remaining time outlives a leader, and the order of the log settles every race of a keep-alive with an expiry.
+
+use crate::{
+    key_error::KeyError,
+    limits::{EXPIRED_KEYS, KEY_LEASE_TTL, KEY_LEASES},
+    mark::{self, Mark},
+    refuse::exhausted,
+    state::{
+        RecordKey, Turn,
+        hash::{Kind, digest},
+        records::{Record, Tables, names_itself},
+        store::Store,
+    },
+    types::ClusterTime,
+};
+use imbl::{OrdMap, OrdSet};
+use pb::keys_reply::Answer;
+use quorate_proto::{
+    etcd::{LeaseGrantRequest, LeaseTimeToLiveResponse},
+    v1 as pb,
+};
+
+/// Leases by id, and by their end.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Table {
+    by_id: OrdMap<i64, pb::KeyLease>,
+    by_end: OrdSet<(ClusterTime, i64)>,
+}
+
+impl Table {
+    pub(super) fn get(&self, id: i64) -> Option<&pb::KeyLease> {
+        self.by_id.get(&id)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &pb::KeyLease> {
+        self.by_id.values()
+    }
+
+    /// The first end, and whose it is.
+    pub(super) fn next(&self) -> Option<(ClusterTime, i64)> {
+        self.by_end.get_min().copied()
+    }
+}
+
+impl Record for pb::KeyLease {
+    fn changed(tables: &mut Tables, id: &i64, new: Option<Self>) {
+        let table = &mut tables.keys.leases;
+        let old = match new {
+            Some(lease) => table.by_id.insert(*id, lease),
+            None => table.by_id.remove(id),
+        };
+        if let Some(old) = old {
+            table.by_end.remove(&(ClusterTime(old.ends_ms), *id));
+        }
+        table.by_end.extend(new.map(|new| (ClusterTime(new.ends_ms), *id)));
+    }
+
+    fn of(tables: &Tables, id: &i64) -> Option<Self> {
+        tables.keys.leases.get(*id).copied()
+    }
+
+    fn fits(&self, _: &Tables, id: &i64) -> Result<(), String> {
+        names_itself(self.id == *id)
+    }
+}
+
+fn answer(id: i64, ttl: i64) -> Answer {
+    Answer::Lease(LeaseTimeToLiveResponse { id, ttl, granted_ttl: ttl, ..Default::default() })
+}
+
+/// Gives a lease its whole time, from now on.
+fn start(turn: &mut Turn<'_>, id: i64, ttl: i64) -> Answer {
+    let ends_ms = turn.time.plus_ms(ttl.unsigned_abs().saturating_mul(1_000)).0;
+    turn.put(&id, pb::KeyLease { id, ttl, ends_ms });
+    answer(id, ttl)
+}
+
+pub(super) fn grant(turn: &mut Turn<'_>, request: LeaseGrantRequest) -> Result<Answer, pb::Refusal> {
+    let leases = &turn.records.tables().keys.leases;
+    if leases.get(request.id).is_some() {
+        return Err(KeyError::LeaseExists.into());
+    }
+    if leases.len() >= KEY_LEASES {
+        return Err(exhausted(format!(
+            "there are {KEY_LEASES} leases: that is the limit; let keys share them"
+        )));
+    }
+    // Drawn, so that neither a client's own ids nor those of another cluster come again.
+    let drawn =
+        (0..).map(|step| digest(Kind::LeaseId, &[turn.index.0, turn.wall_ms, step], &[]) as i64 & i64::MAX);
+    let id = core::iter::once(request.id).chain(drawn).find(|id| *id != 0 && leases.get(*id).is_none());
+    Ok(start(turn, id.unwrap_or_default(), request.ttl.max(KEY_LEASE_TTL.0)))
+}
+
+/// A lease that is overdue, but still there, is renewed as well: nobody has seen its keys go.
+pub(super) fn keep_alive(turn: &mut Turn<'_>, id: i64) -> Answer {
+    let Some(&lease) = turn.records.tables().keys.leases.get(id) else { return answer(id, 0) };
+    mark::hit_if(lease.ends_ms < turn.time.0, Mark::KeyLeaseRescued);
+    start(turn, id, lease.ttl)
+}
+
+pub(super) fn revoke(turn: &mut Turn<'_>, store: &mut Store, id: i64) -> Result<(), KeyError> {
+    turn.records.tables().keys.leases.get(id).ok_or(KeyError::LeaseNotFound)?;
+    end(turn, store, id);
+    Ok(())
+}
+
+/// Deletes a lease, and all its keys in one revision. Returns their number.
+fn end(turn: &mut Turn<'_>, store: &mut Store, id: i64) -> usize {
+    let revision = store.revision().next();
+    let keys: Vec<_> = store.keys_of(id).cloned().collect();
+    for key in &keys {
+        store.delete_at(revision, key);
+    }
+    turn.delete(&RecordKey::KeyLease(id));
+    keys.len()
+}
+
+/// Ends the leases whose time has passed, as many as one entry takes.
+pub(crate) fn expire(turn: &mut Turn<'_>, store: &mut Store) {
+    let mut deleted = 0;
+    while deleted < EXPIRED_KEYS
+        && let Some((ends, id)) = turn.records.tables().keys.leases.next()
+        && ends < turn.time
+    {
+        mark::hit(Mark::KeyLeaseExpired);
+        deleted += 1 + end(turn, store, id);
+    }
+}
+
+/// A new cluster takes over: the old one may have renewed any lease.
+pub(crate) fn renew_all(turn: &mut Turn<'_>) {
+    for lease in turn.records.tables().keys.leases.clone().iter() {
+        start(turn, lease.id, lease.ttl);
+    }
+}

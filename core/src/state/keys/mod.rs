@@ -1,0 +1,221 @@
+//! The calls of etcd's API as changes of the state. The store has the keys; here are their leases, their limits and their quota.
+
+mod leases;
+mod read;
+
+pub(super) use leases::{expire, renew_all};
+pub use read::KeyStatus;
+
+use super::{
+    Outcome, RecordKey, Turn,
+    level::is_below,
+    records::{Record, Tables, names_itself},
+    store::{Numbers, Store, Version, range::Budget, txn::Plan},
+};
+use crate::{
+    key_error::KeyError,
+    level::KEYS_LEVEL,
+    limits::TXN_OPERATIONS,
+    refuse::{lacks_level, not_found, precondition},
+    types::{NodeId, Revision},
+};
+use imbl::OrdMap;
+use pb::{client_reply::Body, keys_reply::Answer, keys_request::Call};
+use quorate_proto::{
+    etcd::{KeyValue, TxnRequest, request_op::Request},
+    v1 as pb,
+};
+
+/// The alarm of the quota is about no single master.
+const WHOLE_CLUSTER: NodeId = NodeId(0);
+
+/// What is recorded about the users' keys.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    leases: leases::Table,
+    limits: pb::KeyLimits,
+    names: OrdMap<NodeId, pb::MemberName>,
+}
+
+impl Record for pb::KeyLimits {
+    fn changed(tables: &mut Tables, (): &(), new: Option<Self>) {
+        tables.keys.limits = new.unwrap_or_default();
+    }
+
+    fn of(tables: &Tables, (): &()) -> Option<Self> {
+        Some(tables.keys.limits)
+    }
+}
+
+impl Record for pb::MemberName {
+    fn changed(tables: &mut Tables, node: &NodeId, new: Option<Self>) {
+        match new {
+            Some(name) => tables.keys.names.insert(*node, name),
+            None => tables.keys.names.remove(node),
+        };
+    }
+
+    fn of(tables: &Tables, node: &NodeId) -> Option<Self> {
+        tables.keys.names.get(node).cloned()
+    }
+
+    fn fits(&self, _: &Tables, node: &NodeId) -> Result<(), String> {
+        names_itself(self.node == node.0)
+    }
+}
+
+impl Table {
+    fn plan<'a>(&self, store: &Store, txn: &'a TxnRequest) -> Result<Plan<'a>, KeyError> {
+        let most = Some(self.limits.txn_operations).filter(|most| *most > 0).unwrap_or(TXN_OPERATIONS.1);
+        if operations(txn) > most as usize {
+            return Err(KeyError::TooManyOperations);
+        }
+        Plan::new(store, txn, &|lease| self.leases.get(lease).is_some())
+    }
+}
+
+/// As etcd counts: the longest list of a transaction, and that of a nested one on top of it.
+fn operations(txn: &TxnRequest) -> usize {
+    let nested = txn.success.iter().chain(&txn.failure).map(|operation| match &operation.request {
+        Some(Request::RequestTxn(nested)) => operations(nested),
+        _ => 0,
+    });
+    txn.compare.len().max(txn.success.len()).max(txn.failure.len()) + nested.max().unwrap_or(0)
+}
+
+/// Carries out one call.
+pub(super) fn change(turn: &mut Turn<'_>, store: &mut Store, request: pb::KeysRequest) -> Outcome {
+    // It may have been proposed before an operator's bound was applied.
+    let most = turn.records.tables().level.most;
+    if *turn.level < KEYS_LEVEL || is_below(most, KEYS_LEVEL) {
+        return Err(lacks_level(if is_below(most, *turn.level) { most } else { *turn.level }, KEYS_LEVEL));
+    }
+    let (before, mut budget, mut answer) = (store.revision(), Budget::REPLY, None);
+    match request.call {
+        Some(Call::Txn(txn)) => {
+            let plan = turn.records.tables().keys.plan(store, &txn)?;
+            if plan.growth > 0 {
+                admit(turn, store, plan.growth)?;
+            }
+            answer = Some(Answer::Txn(plan.run(store, &mut budget)));
+        }
+        Some(Call::Compact(compact)) => self::compact(store, compact.revision)?,
+        Some(Call::Grant(grant)) => {
+            admit(turn, store, 0)?;
+            answer = Some(leases::grant(turn, grant)?);
+        }
+        Some(Call::Revoke(revoke)) => leases::revoke(turn, store, revoke.id)?,
+        Some(Call::KeepAlive(keep)) => answer = Some(leases::keep_alive(turn, keep.id)),
+        Some(Call::Limits(limits)) => turn.put(&(), limits),
+        Some(Call::QuotaAlarm(true)) => raise_alarm(turn, "an operator has stopped puts".to_owned()),
+        Some(Call::QuotaAlarm(false)) => turn.delete(&RecordKey::Alarm(WHOLE_CLUSTER)),
+        Some(Call::Name(name)) => name_member(turn, name)?,
+        Some(Call::Imported(keys)) => import(turn, store, &keys)?,
+        Some(Call::TimeToLive(_)) | None => {}
+    }
+    let (revision, changed) = (store.revision().signed(), store.revision() > before);
+    Ok(Body::Keys(pb::KeysReply { revision, changed, cut: budget.exceeded, answer }))
+}
+
+/// Only sets the boundary: the leader has the memory freed, in entries of its own.
+fn compact(store: &mut Store, revision: i64) -> Result<(), KeyError> {
+    let compacted = store.history().compacted;
+    if revision < 0 || (compacted > Revision(0) && revision <= compacted.signed()) {
+        return Err(KeyError::Compacted);
+    }
+    if revision > 0 {
+        store.compact(store.readable(revision)?, 0);
+    }
+    Ok(())
+}
+
+/// Refuses what would exceed the quota, and from then on all that grows, until the alarm is disarmed.
+pub(super) fn admit(turn: &mut Turn<'_>, store: &Store, growth: u64) -> Result<(), pb::Refusal> {
+    let tables = turn.records.tables();
+    let quota = tables.keys.limits.quota_bytes;
+    if tables.alarms.get(WHOLE_CLUSTER).is_none() {
+        // The first sum is never less than the second, and needs no search.
+        let fits = |bytes: u64| bytes + growth <= quota;
+        if quota == 0 || fits(store.bytes() + store.history().bytes()) || fits(store.bytes_in_use()) {
+            return Ok(());
+        }
+        let remedy =
+            "delete and compact, or raise it with `quorate kv limits`; then run `quorate alarm disarm`";
+        raise_alarm(
+            turn,
+            format!("the keys and their history have reached the quota of {quota} bytes: {remedy}"),
+        );
+    }
+    Err(KeyError::NoSpace.into())
+}
+
+fn raise_alarm(turn: &mut Turn<'_>, message: String) {
+    let (kind, raised_wall_ms) = (pb::AlarmKind::Quota.into(), turn.wall_ms);
+    turn.put(&WHOLE_CLUSTER, pb::Alarm { kind, message, raised_wall_ms, ..Default::default() });
+}
+
+fn is_member(tables: &Tables, node: NodeId) -> bool {
+    tables.members.get().is_some_and(|members| members.get(node).is_some())
+}
+
+fn name_member(turn: &mut Turn<'_>, name: pb::MemberName) -> Result<(), pb::Refusal> {
+    if !is_member(turn.records.tables(), NodeId(name.node)) {
+        return Err(not_found(format!("node {} is no member", name.node)));
+    }
+    forget_names(turn, false);
+    turn.put(&NodeId(name.node), name);
+    Ok(())
+}
+
+/// Deletes the names of former members, or of all.
+pub(super) fn forget_names(turn: &mut Turn<'_>, all: bool) {
+    for node in turn.records.tables().keys.names.clone().keys() {
+        if all || !is_member(turn.records.tables(), *node) {
+            turn.delete(&RecordKey::Name(*node));
+        }
+    }
+}
+
+fn import(turn: &mut Turn<'_>, store: &mut Store, keys: &pb::ImportedKeys) -> Result<(), pb::Refusal> {
+    let (count, revision) = (store.len(), store.revision());
+    if keys.after == 0 && count > 0 {
+        return Err(precondition(format!("the cluster has {count} keys: an import needs one without any")));
+    }
+    if keys.after != 0 && keys.after != revision.signed() {
+        let after = keys.after;
+        return Err(precondition(format!(
+            "the revision is {revision}, not {after}: somebody else writes to the cluster"
+        )));
+    }
+    admit(turn, store, keys.items.iter().map(|item| (item.key.len() + item.value.len()) as u64).sum())?;
+    let unsigned = |revision: i64| Revision::asked(revision).unwrap_or_default();
+    let version = |item: &KeyValue| {
+        let (created, revision) = (unsigned(item.create_revision), unsigned(item.mod_revision));
+        let numbers = Numbers { created, revision, puts: item.version.cast_unsigned(), lease: item.lease };
+        Version::new(&item.key, &item.value, numbers)
+    };
+    store.import(unsigned(keys.revision), keys.items.iter().map(version));
+    Ok(())
+}
+
+/// Why the cluster cannot go to this level, if it cannot.
+pub(super) fn objection(tables: &Tables, store: &Store, most: u32) -> Option<pb::Refusal> {
+    let leases = tables.keys.leases.len();
+    (is_below(most, KEYS_LEVEL) && (leases > 0 || store.has_leased_keys())).then(|| {
+        precondition(format!(
+            "{leases} leases and their keys need feature level {KEYS_LEVEL}, and would never end at level {most}: revoke them first"
+        ))
+    })
+}
+
+/// The cluster has reached the level of this module, or has gone below it.
+pub(super) fn level_crossed(turn: &mut Turn<'_>, store: &mut Store) {
+    let reached = *turn.level >= KEYS_LEVEL;
+    store.keep_history(reached);
+    turn.records.keep_history(reached);
+    if !reached {
+        turn.delete(&RecordKey::KeyLimits);
+        turn.delete(&RecordKey::Alarm(WHOLE_CLUSTER));
+        forget_names(turn, true);
+    }
+}

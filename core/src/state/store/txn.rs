@@ -1,0 +1,156 @@
+//! Transactions, in two steps. A [`Plan`] decides all comparisons and finds every error, before anything is changed. Then its
+//! operations run, and cannot fail.
+
+use super::{Numbers, Span, Store, Version, range::Budget};
+use crate::{key_error::KeyError, types::Revision};
+use quorate_proto::etcd::{
+    Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RequestOp,
+    ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    compare::{CompareResult, CompareTarget, TargetUnion},
+    request_op::Request,
+    response_op::Response,
+};
+
+/// The branches that a transaction takes.
+pub(crate) struct Plan<'a> {
+    succeeded: bool,
+    operations: &'a [RequestOp],
+    /// One for each operation that is a transaction.
+    nested: Vec<Self>,
+    /// The bytes of its puts; 0 = it has none.
+    pub(crate) growth: u64,
+}
+
+impl<'a> Plan<'a> {
+    /// `is_lease`: whether there is a lease of this id.
+    pub(crate) fn new(
+        store: &Store,
+        txn: &'a TxnRequest,
+        is_lease: &dyn Fn(i64) -> bool,
+    ) -> Result<Self, KeyError> {
+        let succeeded = txn.compare.iter().all(|compare| holds(store, compare));
+        let operations = if succeeded { &txn.success } else { &txn.failure };
+        let mut plan = Self { succeeded, operations, nested: Vec::new(), growth: 0 };
+        for operation in operations {
+            match &operation.request {
+                Some(Request::RequestRange(range)) => _ = store.readable(range.revision)?,
+                Some(Request::RequestPut(put)) => {
+                    if put.lease != 0 && !is_lease(put.lease) {
+                        return Err(KeyError::LeaseNotFound);
+                    }
+                    if (put.ignore_value || put.ignore_lease) && store.get(&put.key).is_none() {
+                        return Err(KeyError::KeyNotFound);
+                    }
+                    plan.growth += (put.key.len() + put.value.len()) as u64;
+                }
+                Some(Request::RequestTxn(nested)) => {
+                    let nested = Self::new(store, nested, is_lease)?;
+                    plan.growth += nested.growth;
+                    plan.nested.push(nested);
+                }
+                Some(Request::RequestDeleteRange(_)) | None => {}
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Runs a transaction that only reads.
+    pub(crate) fn read(&self, store: &Store, budget: &mut Budget) -> TxnResponse {
+        self.answer(&mut |operation| match operation {
+            Request::RequestRange(range) => Some(Response::ResponseRange(store.range(range, budget))),
+            _ => None,
+        })
+    }
+
+    /// Runs any transaction. The budget limits only its answer.
+    pub(crate) fn run(&self, store: &mut Store, budget: &mut Budget) -> TxnResponse {
+        let revision = store.revision().next();
+        self.answer(&mut |operation| {
+            Some(match operation {
+                Request::RequestRange(it) => Response::ResponseRange(store.range(it, budget)),
+                Request::RequestPut(it) => Response::ResponsePut(put(store, revision, it, budget)),
+                Request::RequestDeleteRange(it) => {
+                    Response::ResponseDeleteRange(delete(store, revision, it, budget))
+                }
+                Request::RequestTxn(_) => return None,
+            })
+        })
+    }
+
+    fn answer(&self, run: &mut dyn FnMut(&Request) -> Option<Response>) -> TxnResponse {
+        let mut nested = self.nested.iter();
+        let mut answer = |operation: &RequestOp| match operation.request.as_ref()? {
+            Request::RequestTxn(_) => Some(Response::ResponseTxn(nested.next()?.answer(run))),
+            simple => run(simple),
+        };
+        let responses = self.operations.iter().map(|it| ResponseOp { response: answer(it) }).collect();
+        TxnResponse { header: ResponseHeader::at(0), succeeded: self.succeeded, responses }
+    }
+}
+
+fn holds(store: &Store, compare: &Compare) -> bool {
+    let span = Span::of(&compare.key, &compare.range_end);
+    let mut versions = store.slots(&span).filter_map(|slot| slot.at(store.revision())).peekable();
+    if versions.peek().is_none() {
+        return compare.target() != CompareTarget::Value && holds_for(compare, Numbers::default(), &[]);
+    }
+    versions.all(|version| holds_for(compare, version.numbers(), version.value()))
+}
+
+fn holds_for(compare: &Compare, numbers: Numbers, value: &[u8]) -> bool {
+    // An operand of another target counts as 0, or as empty.
+    let (number, bytes): (i64, &[u8]) = match (compare.target(), &compare.target_union) {
+        (CompareTarget::Version, Some(TargetUnion::Version(number)))
+        | (CompareTarget::Create, Some(TargetUnion::CreateRevision(number)))
+        | (CompareTarget::Mod, Some(TargetUnion::ModRevision(number)))
+        | (CompareTarget::Lease, Some(TargetUnion::Lease(number))) => (*number, &[]),
+        (CompareTarget::Value, Some(TargetUnion::Value(bytes))) => (0, bytes),
+        _ => (0, &[]),
+    };
+    let order = match compare.target() {
+        CompareTarget::Version => numbers.puts.cast_signed().cmp(&number),
+        CompareTarget::Create => numbers.created.signed().cmp(&number),
+        CompareTarget::Mod => numbers.revision.signed().cmp(&number),
+        CompareTarget::Lease => numbers.lease.cmp(&number),
+        CompareTarget::Value => value.cmp(bytes),
+    };
+    match compare.result() {
+        CompareResult::Equal => order.is_eq(),
+        CompareResult::NotEqual => order.is_ne(),
+        CompareResult::Greater => order.is_gt(),
+        CompareResult::Less => order.is_lt(),
+    }
+}
+
+fn put(store: &mut Store, revision: Revision, put: &PutRequest, budget: &mut Budget) -> PutResponse {
+    let kept = (put.ignore_value || put.ignore_lease).then(|| store.get(&put.key).cloned()).flatten();
+    let value = kept.as_ref().filter(|_| put.ignore_value).map_or(&put.value[..], Version::value);
+    let lease = kept.as_ref().filter(|_| put.ignore_lease).map_or(put.lease, |it| it.numbers().lease);
+    let old = store.put_at(revision, &put.key, value, lease).filter(|_| put.prev_kv);
+    PutResponse {
+        header: ResponseHeader::at(revision.signed()),
+        prev_kv: old.and_then(|old| shown(&old, budget)),
+    }
+}
+
+fn delete(
+    store: &mut Store,
+    revision: Revision,
+    delete: &DeleteRangeRequest,
+    budget: &mut Budget,
+) -> DeleteRangeResponse {
+    let span = Span::of(&delete.key, &delete.range_end);
+    let deleted: Vec<Version> = store.slots(&span).filter_map(|slot| slot.at(revision)).cloned().collect();
+    for version in &deleted {
+        store.delete_at(revision, version.key());
+    }
+    DeleteRangeResponse {
+        header: ResponseHeader::at(store.revision().signed()),
+        deleted: deleted.len() as i64,
+        prev_kvs: deleted.iter().take_while(|_| delete.prev_kv).map_while(|old| shown(old, budget)).collect(),
+    }
+}
+
+fn shown(old: &Version, budget: &mut Budget) -> Option<KeyValue> {
+    Some(old.shown(&[], false)).filter(|item| budget.takes(1, 0) && budget.holds(item))
+}

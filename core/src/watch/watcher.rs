@@ -1,0 +1,148 @@
+//! One watch: which part of the history it has yet to read, and what it makes of it.
+
+use crate::{
+    limits::{WATCH_BYTES, WATCH_REPLY_BYTES, WATCH_SCAN},
+    state::{Change, History, Span},
+    types::Revision,
+};
+use bytes::Bytes;
+use quorate_proto::etcd::{
+    Event, ResponseHeader, UNBOUNDED, WatchCreateRequest, WatchResponse, event::EventType,
+    watch_create_request::FilterType,
+};
+
+/// Where a change is in the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) revision: Revision,
+    /// So many changes of that revision come before it.
+    nth: usize,
+}
+
+impl Place {
+    pub(super) const fn first_of(revision: Revision) -> Self {
+        Self { revision, nth: 0 }
+    }
+
+    pub(super) const fn last_of(revision: Revision) -> Self {
+        Self { revision, nth: usize::MAX }
+    }
+
+    /// The changes from here on, each with its place.
+    pub(super) fn onwards(self, history: &History) -> impl Iterator<Item = (Self, &Change)> {
+        history.since_change(self.revision, self.nth).scan(self, |next, change| {
+            let place = Self::first_of(change.version.revision()).max(*next);
+            *next = Self { nth: place.nth + 1, ..place };
+            Some((place, change))
+        })
+    }
+}
+
+/// The part of the history in which a watch has events that it has not sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backlog {
+    pub(super) first: Place,
+    last: Place,
+}
+
+#[derive(Debug)]
+pub(super) struct Watcher {
+    pub(super) span: Span,
+    /// The first revision that it wants.
+    pub(super) start: Revision,
+    /// It hears of no progress below this revision.
+    pub(super) knows: Revision,
+    pub(super) backlog: Option<Backlog>,
+    /// It wants to hear the revision from time to time.
+    pub(super) notifies: bool,
+    /// It has sent no event since then.
+    pub(super) quiet: bool,
+    /// The memory that it takes.
+    pub(super) bytes: usize,
+    puts: bool,
+    deletes: bool,
+    fragments: bool,
+    /// Events after this revision have their previous value; `None`: none has.
+    previous_after: Option<Revision>,
+}
+
+/// The keys that a request names, in memory of their own: a watch lives long, and the request's buffer may be large.
+pub(super) fn span_of(request: &WatchCreateRequest) -> Span {
+    let key = if request.key.is_empty() { UNBOUNDED } else { Bytes::copy_from_slice(&request.key) };
+    Span::of(&key, &Bytes::copy_from_slice(&request.range_end))
+}
+
+/// A response without events.
+pub(super) fn response(watch_id: i64, revision: Revision) -> WatchResponse {
+    WatchResponse { header: ResponseHeader::at(revision.signed()), watch_id, ..Default::default() }
+}
+
+impl Watcher {
+    pub(super) fn new(request: &WatchCreateRequest, span: Span, history: &History) -> Self {
+        let wants = |filter| request.filters().all(|it| it != filter);
+        Self {
+            span,
+            start: Revision::asked(request.start_revision).unwrap_or_else(|| history.revision.next()),
+            knows: Revision::asked(request.start_revision).unwrap_or(history.revision),
+            backlog: None,
+            notifies: request.progress_notify,
+            quiet: true,
+            bytes: WATCH_BYTES + request.key.len() + request.range_end.len(),
+            puts: wants(FilterType::Noput),
+            deletes: wants(FilterType::Nodelete),
+            fragments: request.fragment,
+            // What came before the compacted revision cannot be read any more.
+            previous_after: request.prev_kv.then_some(history.compacted),
+        }
+    }
+
+    /// Its keys may have changed between these places. Returns whether it had nothing to read before, and has now.
+    pub(super) fn falls_behind(&mut self, first: Place, last: Place) -> bool {
+        if let Some(backlog) = &mut self.backlog {
+            backlog.last = last;
+            return false;
+        }
+        let first = first.max(Place::first_of(self.start));
+        self.backlog = (first <= last).then_some(Backlog { first, last });
+        self.backlog.is_some()
+    }
+
+    /// Reads a bounded part of its backlog. A revision is split only if the watch takes fragments.
+    pub(super) fn read(&mut self, id: i64, history: &History) -> WatchResponse {
+        let mut reply = response(id, history.revision);
+        let Some(backlog) = self.backlog.take() else { return reply };
+        let mut bytes = 0;
+        for (scanned, (at, change)) in
+            backlog.first.onwards(history).take_while(|(at, _)| *at <= backlog.last).enumerate()
+        {
+            let event = self.event(change);
+            let is_full = bytes >= WATCH_REPLY_BYTES;
+            // Only before an event, so that the last fragment has one.
+            reply.fragment = at.nth > 0 && self.fragments && is_full && event.is_some();
+            if reply.fragment || (at.nth == 0 && (is_full || scanned >= WATCH_SCAN)) {
+                self.backlog = Some(Backlog { first: at, ..backlog });
+                break;
+            }
+            bytes += event.as_ref().map_or(0, prost::Message::encoded_len);
+            reply.events.extend(event);
+        }
+        self.quiet &= reply.events.is_empty();
+        reply
+    }
+
+    fn event(&self, Change { version, previous, .. }: &Change) -> Option<Event> {
+        let (kind, wanted) =
+            if version.is_live() { (EventType::Put, self.puts) } else { (EventType::Delete, self.deletes) };
+        if !wanted || !self.span.contains(version.key()) {
+            return None;
+        }
+        let prefix = self.span.space.prefix();
+        let previous =
+            previous.as_ref().filter(|_| self.previous_after.is_some_and(|after| version.revision() > after));
+        Some(Event {
+            r#type: kind.into(),
+            kv: Some(version.shown(prefix, false)),
+            prev_kv: previous.map(|it| it.shown(prefix, false)),
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! What the driver publishes after each turn, for services that read beside its loop.
+
+use crate::rt::{Instant, Notify, lock, watch};
+use quorate_core::{
+    Node,
+    watch::{StreamId, Watches},
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+/// What changes rarely.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub(crate) term: u64,
+    /// Since when no leader is known.
+    pub(crate) leaderless: Option<Instant>,
+    /// How many leaders the node has seen.
+    pub(crate) leaders: u64,
+    /// The cluster's feature level.
+    pub(crate) level: u32,
+    /// It was removed, or its state is wrong.
+    pub(crate) serves_nothing: bool,
+}
+
+/// The watches, and how the task of each stream is woken.
+#[derive(Debug, Default)]
+pub(crate) struct Watching {
+    pub(crate) watches: Watches,
+    pub(crate) wakers: BTreeMap<StreamId, Arc<Notify>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct View {
+    pub(crate) standing: watch::Sender<Standing>,
+    /// The index up to which the node has applied its log, and the watches know of it.
+    pub(crate) applied: watch::Sender<u64>,
+    pub(crate) watching: Mutex<Watching>,
+}
+
+impl View {
+    pub(super) fn publish(&self, node: &Node) {
+        let state = node.state();
+        if node.is_serving() && *self.applied.borrow() != state.index().0 {
+            let Watching { watches, wakers } = &mut *lock(&self.watching);
+            watches
+                .advance(state)
+                .iter()
+                .filter_map(|stream| wakers.get(stream))
+                .for_each(|it| it.notify_one());
+            self.applied.send_replace(state.index().0);
+        }
+        let (old, term, is_led) =
+            (*self.standing.borrow(), node.raft().term().0, node.raft().leader().is_some());
+        let new = Standing {
+            term,
+            leaderless: (!is_led).then(|| old.leaderless.unwrap_or_else(Instant::now)),
+            leaders: old.leaders + u64::from(is_led && (old.leaderless.is_some() || old.term != term)),
+            level: state.feature_level(),
+            serves_nothing: !node.is_serving(),
+        };
+        if new != old {
+            self.standing.send_replace(new);
+        }
+    }
+}

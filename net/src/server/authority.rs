@@ -1,0 +1,148 @@
+//! Makes the `:authority` of older etcd clients valid, before the HTTP/2 library refuses their calls for it.
+//!
+//! etcd's client 3.4 sends a whole URL there when it asks one member, and 3.5.0 sends `#initially=[…]` with every call. Go's server
+//! does not look at it, and no service here does. So a value that may begin like these is overwritten with `X` as it is read. Frames keep
+//! their lengths, and the value decodes to no more than it did, so the client's indexes into the header table stay right
+//! (RFC 7541, sections 4.4 and 6).
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const FRAME_HEAD_BYTES: usize = 9;
+const HEADERS: u8 = 1;
+/// The flags with which other bytes come before the first field. These clients set neither.
+const PADDED_OR_PRIORITY: u8 = 0x28;
+
+/// What the next byte of a frame is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Next {
+    /// Of no interest, like all that follow.
+    #[default]
+    Rest,
+    Field,
+    /// So many bytes before the next field.
+    Skip(usize),
+    PathLength,
+    Length,
+    LongLength {
+        huffman: bool,
+    },
+    Value {
+        huffman: bool,
+        length: usize,
+    },
+    Overwritten {
+        with: u8,
+        left: usize,
+    },
+}
+
+impl Next {
+    const fn take(self, byte: &mut u8) -> Self {
+        let (high, low) = (*byte >= 0x80, (*byte & 0x7f) as usize);
+        match (self, *byte) {
+            // An index of two bytes, one of one byte, and literals with the names `:authority` and `:path`.
+            (Self::Field, 0xff) => Self::Skip(1),
+            (Self::Field, 0x80..) | (Self::Skip(1), _) => Self::Field,
+            (Self::Field, 0x41) => Self::Length,
+            (Self::Field, 0x44 | 0x45) => Self::PathLength,
+            (Self::PathLength, _) if low < 0x7f => Self::Skip(low),
+            (Self::Skip(left @ 2..), _) => Self::Skip(left - 1),
+            (Self::Length, _) if low < 0x7f => Self::Value { huffman: high, length: low },
+            (Self::Length, _) => Self::LongLength { huffman: high },
+            (Self::LongLength { huffman }, ..0x80) => Self::Value { huffman, length: 0x7f + low },
+            // `ht`, `#` and `X` in Huffman's code.
+            (Self::Value { huffman: true, length }, 0x9d | 0xff) => {
+                Self::Overwritten { with: 0xfc, left: length }.take(byte)
+            }
+            (Self::Value { huffman: false, length }, b'#') => {
+                Self::Overwritten { with: b'X', left: length }.take(byte)
+            }
+            (Self::Overwritten { with, left: left @ 1.. }, _) => {
+                *byte = with;
+                Self::Overwritten { with, left: left - 1 }
+            }
+            _ => Self::Rest,
+        }
+    }
+}
+
+/// Follows what one connection reads.
+#[derive(Debug, Default)]
+pub(super) struct Mender {
+    /// The bytes of the preface that have come.
+    greeted: usize,
+    head: Vec<u8>,
+    /// Of the present frame. A connection of HTTP/1 counts as one frame without an end.
+    left: usize,
+    next: Next,
+}
+
+impl Mender {
+    pub(super) fn mend(&mut self, mut bytes: &mut [u8]) {
+        while let Some(&first) = bytes.first() {
+            let taken = self.left.clamp(1, bytes.len());
+            if self.left > 0 {
+                self.left -= taken;
+                for byte in &mut bytes[..taken] {
+                    self.next = self.next.take(byte);
+                    if self.next == Next::Rest {
+                        break;
+                    }
+                }
+            } else if let Some(&expected) = PREFACE.get(self.greeted) {
+                self.greeted += 1;
+                self.left = if first == expected { 0 } else { usize::MAX };
+            } else {
+                self.head.push(first);
+                if let Ok([high, middle, low, kind, flags, ..]) =
+                    <[u8; FRAME_HEAD_BYTES]>::try_from(&self.head[..])
+                {
+                    self.left = u32::from_be_bytes([0, high, middle, low]) as usize;
+                    self.next = if kind == HEADERS && flags & PADDED_OR_PRIORITY == 0 {
+                        Next::Field
+                    } else {
+                        Next::Rest
+                    };
+                    self.head.clear();
+                }
+            }
+            bytes = &mut bytes[taken..];
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(kind: u8, authority: &[u8]) -> Vec<u8> {
+        let fields = [b"\x83\xff\x02\x45\x03A\x01#\x41", authority, b"\x41\x01#"].concat();
+        [&[0, 0, fields.len() as u8, kind, 4, 0, 0, 0, 1], &fields[..]].concat()
+    }
+
+    #[test]
+    fn only_a_wrong_authority_changes_however_the_bytes_arrive() {
+        let connection = |preface: &[u8], url: &[u8], list: u8| {
+            let list = [&[0x7f, 3][..], &[list; 130]].concat();
+            [
+                preface,
+                &frame(0, b"\x01#"),
+                &frame(HEADERS, url),
+                &frame(HEADERS, b"\x03a:1"),
+                &frame(HEADERS, &list),
+            ]
+            .concat()
+        };
+        let sent = |preface| connection(preface, b"\x84\x9d\x29\xae\xe3", b'#');
+        let http_1 = b"POST /v3/kv/x HTTP/1.1\r\n";
+        for (sent, read) in [
+            (sent(PREFACE), connection(PREFACE, b"\x84\xfc\xfc\xfc\xfc", b'X')),
+            (sent(http_1), sent(http_1)),
+        ] {
+            for piece in 1..=sent.len() {
+                let (mut bytes, mut mender) = (sent.clone(), Mender::default());
+                bytes.chunks_mut(piece).for_each(|piece| mender.mend(piece));
+                assert_eq!(bytes, read, "in pieces of {piece}");
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The service `Cluster`.
+//!
+//! In etcd a member is added by its peer URL alone, and says its name and its client URLs when it starts. Until then it has a client
+//! address here that leads nowhere.
+
+use super::{Answer, Etcd, Repeat, status};
+use crate::{limits::ANNOUNCE_RETRY, rt};
+use pb::{MemberPart, RefusalCode, member_change::Change};
+use quorate_core::{state::State, types::NodeId};
+use quorate_proto::{
+    etcd::{
+        Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+        MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
+    },
+    v1 as pb,
+};
+use tonic::Status;
+
+/// The client address of a member that has not said it yet. No name under `invalid` resolves (RFC 6761).
+#[must_use]
+pub fn unknown_address(node: NodeId) -> String {
+    format!("member-{node}.invalid:1")
+}
+
+/// The `host:port` of a URL.
+///
+/// # Errors
+/// What is wrong with it, and what would be right.
+pub fn address_of_url(url: &str) -> Result<String, String> {
+    let uri: hyper::Uri = url.trim().parse().unwrap_or_default();
+    match (uri.scheme_str(), uri.host(), uri.port_u16(), uri.path()) {
+        (Some("http"), Some(host), Some(port), "/") => Ok(format!("{host}:{port}")),
+        (Some("https"), ..) => Err(format!("`{url}` asks for TLS, which this version does not have")),
+        _ => Err(format!("`{url}` is wrong: write http://HOST:PORT")),
+    }
+}
+
+fn peer_address(urls: &[String]) -> Answer<String> {
+    let [url] = urls else {
+        return Err(Status::invalid_argument(format!(
+            "peerURLs has {} URLs: a member has exactly one",
+            urls.len()
+        )));
+    };
+    address_of_url(url).map_err(|why| Status::invalid_argument(format!("peerURLs: {why}")))
+}
+
+fn member_not_found() -> Status {
+    Status::not_found("etcdserver: member not found")
+}
+
+fn record(state: &State, id: u64) -> Answer<pb::MemberRecord> {
+    state.members().and_then(|members| members.get(NodeId(id))).cloned().ok_or_else(member_not_found)
+}
+
+fn member(state: &State, node: NodeId, record: &pb::MemberRecord) -> Member {
+    let (name, client_ur_ls) = match state.member_name(node).filter(|it| !it.name.is_empty()) {
+        Some(named) => (named.name.clone(), named.client_urls.clone()),
+        None if record.client_address == unknown_address(node) => Default::default(),
+        None => (format!("master-{node}"), vec![format!("http://{}", record.client_address)]),
+    };
+    let peer_ur_ls = vec![format!("http://{}", record.peer_address)];
+    Member { id: node.0, name, peer_ur_ls, client_ur_ls, is_learner: record.part() == MemberPart::Learner }
+}
+
+impl Etcd {
+    fn members(&self, state: &State, records: &[pb::MemberRecord]) -> MemberListResponse {
+        let members = records.iter().map(|record| member(state, NodeId(record.id), record)).collect();
+        MemberListResponse { header: self.header(0), members }
+    }
+
+    pub(super) async fn member_list(&self, request: MemberListRequest) -> Answer<MemberListResponse> {
+        self.has_level().await?;
+        let state = if request.linearizable { self.newest_state().await? } else { self.state().await? };
+        Ok(self.members(&state, &state.members().map(|it| it.record().members).unwrap_or_default()))
+    }
+
+    async fn change_member(&self, change: Change) -> Answer<MemberListResponse> {
+        self.has_level().await?;
+        // Before the change, which may remove this master.
+        let state = self.state().await?;
+        let promotes = matches!(change, Change::Promote(_));
+        let changes = vec![pb::MemberChange { change: Some(change) }];
+        match self.change(|request_id| pb::ChangeMembersRequest { request_id, changes }).await {
+            Ok(reply) => Ok(self.members(&state, &reply.membership.unwrap_or_default().members)),
+            Err(refusal) => Err(match refusal.code() {
+                RefusalCode::NotFound => member_not_found(),
+                RefusalCode::AlreadyExists if refusal.message.starts_with("peer") => {
+                    Status::failed_precondition("etcdserver: Peer URLs already exists")
+                }
+                RefusalCode::Precondition if promotes => Status::failed_precondition(
+                    "etcdserver: can only promote a learner member which is in sync with leader",
+                ),
+                _ => status(refusal),
+            }),
+        }
+    }
+
+    /// Every member begins as a learner, so that one that never starts costs no majority.
+    pub(super) async fn member_add(&self, request: MemberAddRequest) -> Answer<MemberAddResponse> {
+        // Short enough for a number in JSON.
+        let id = (rt::random() >> 16).max(1);
+        let (peer_address, client_address) =
+            (peer_address(&request.peer_ur_ls)?, unknown_address(NodeId(id)));
+        let all = self.change_member(Change::Add(pb::AddMember { id, peer_address, client_address })).await?;
+        self.call(
+            pb::MemberName { node: id, promotes: !request.is_learner, ..Default::default() },
+            Repeat::Harmless,
+        )
+        .await?;
+        let member = all.members.iter().find(|it| it.id == id).cloned();
+        Ok(MemberAddResponse { header: all.header, member, members: all.members })
+    }
+
+    pub(super) async fn member_remove(&self, request: MemberRemoveRequest) -> Answer<MemberListResponse> {
+        self.change_member(Change::Remove(request.id)).await
+    }
+
+    pub(super) async fn member_update(&self, request: MemberUpdateRequest) -> Answer<MemberListResponse> {
+        let pb::MemberRecord { id, client_address, .. } = record(&self.newest_state().await?, request.id)?;
+        self.change_member(Change::Update(pb::AddMember {
+            id,
+            peer_address: peer_address(&request.peer_ur_ls)?,
+            client_address,
+        }))
+        .await
+    }
+
+    pub(super) async fn member_promote(&self, request: MemberPromoteRequest) -> Answer<MemberListResponse> {
+        if record(&self.newest_state().await?, request.id)?.part() != MemberPart::Learner {
+            return Err(Status::failed_precondition("etcdserver: can only promote a learner member"));
+        }
+        self.change_member(Change::Promote(request.id)).await
+    }
+
+    /// Tells the cluster this master's name and client URLs, and the limits of its settings. Takes its vote, if it was added as a voter.
+    /// Tries until all that is done.
+    pub async fn announce(&self, name: &str, client_urls: &[String], limits: pb::KeyLimits) {
+        let mut said = String::new();
+        while let Err(status) = self.try_announce(name, client_urls, limits).await {
+            if std::mem::replace(&mut said, status.message().to_owned()) != status.message() {
+                tracing::info!(why = said, "not ready yet");
+            }
+            rt::sleep(ANNOUNCE_RETRY).await;
+        }
+    }
+
+    async fn try_announce(&self, name: &str, client_urls: &[String], limits: pb::KeyLimits) -> Answer<()> {
+        let node = self.api.node.identity().node;
+        let state = self.newest_state().await?;
+        let own = record(&state, node.0)?;
+        if state.key_limits() != limits {
+            self.call(limits, Repeat::Harmless).await?;
+        }
+        // etcd lets members share a client URL, such as that of a load balancer.
+        let is_free = |address: &String| {
+            state.members().is_some_and(|all| all.iter().all(|(_, it)| it.client_address != *address))
+        };
+        if let Some(client_address) =
+            client_urls.first().and_then(|url| address_of_url(url).ok()).filter(is_free)
+        {
+            let peer_address = own.peer_address.clone();
+            self.change_member(Change::Update(pb::AddMember { id: node.0, peer_address, client_address }))
+                .await?;
+        }
+        let known = state.member_name(node);
+        if own.part() == MemberPart::Learner && known.is_some_and(|it| it.promotes) {
+            self.change_member(Change::Promote(node.0)).await?;
+        }
+        let named = pb::MemberName {
+            node: node.0,
+            name: name.to_owned(),
+            client_urls: client_urls.to_vec(),
+            promotes: false,
+        };
+        if known != Some(&named) {
+            self.call(named, Repeat::Harmless).await?;
+        }
+        Ok(())
+    }
+}

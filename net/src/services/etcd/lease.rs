@@ -1,0 +1,68 @@
+//! The service `Lease`.
+
+use super::{Answer, Etcd, Repeat};
+use crate::{limits::KEEP_ALIVES_PER_STREAM, services::BoxStream};
+use futures::StreamExt as _;
+use quorate_proto::etcd::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+};
+use std::sync::Arc;
+
+impl Etcd {
+    pub(super) async fn grant(&self, request: LeaseGrantRequest) -> Answer<LeaseGrantResponse> {
+        // A lease whose id nobody knows just expires.
+        let reply =
+            self.call(request, if request.id == 0 { Repeat::Harmless } else { Repeat::Never }).await?;
+        let (header, lease) = (self.header(reply.revision), reply.into_lease());
+        Ok(LeaseGrantResponse { header, id: lease.id, ttl: lease.ttl })
+    }
+
+    pub(super) async fn revoke(&self, request: LeaseRevokeRequest) -> Answer<LeaseRevokeResponse> {
+        Ok(LeaseRevokeResponse { header: self.header(self.call(request, Repeat::Never).await?.revision) })
+    }
+
+    pub(super) async fn keep_alive(
+        self: Arc<Self>,
+        requests: BoxStream<LeaseKeepAliveRequest>,
+    ) -> Answer<BoxStream<LeaseKeepAliveResponse>> {
+        self.has_level().await?;
+        Ok(requests
+            .map(move |request| Arc::clone(&self).renew(request))
+            .buffered(KEEP_ALIVES_PER_STREAM)
+            .boxed())
+    }
+
+    async fn renew(
+        self: Arc<Self>,
+        request: Answer<LeaseKeepAliveRequest>,
+    ) -> Answer<LeaseKeepAliveResponse> {
+        let reply = self.call(request?, Repeat::Harmless).await?;
+        let (header, lease) = (self.header(reply.revision), reply.into_lease());
+        Ok(LeaseKeepAliveResponse { header, id: lease.id, ttl: lease.ttl })
+    }
+
+    pub(super) async fn time_to_live(
+        &self,
+        request: LeaseTimeToLiveRequest,
+    ) -> Answer<LeaseTimeToLiveResponse> {
+        // Only the leader knows the time, and only this master can say any number of keys.
+        let reply = self.call(LeaseTimeToLiveRequest { keys: false, ..request }, Repeat::Harmless).await?;
+        let keys = if request.keys {
+            self.call(request, Repeat::Harmless).await?.into_lease().keys
+        } else {
+            Vec::new()
+        };
+        Ok(LeaseTimeToLiveResponse { header: self.header(reply.revision), keys, ..reply.into_lease() })
+    }
+
+    pub(super) async fn leases(&self, _: LeaseLeasesRequest) -> Answer<LeaseLeasesResponse> {
+        let state = self.newest_state().await?;
+        let header = self.header(state.revision().signed());
+        let leases = self
+            .beside(move || state.key_leases().map(|lease| LeaseStatus { id: lease.id }).collect())
+            .await?;
+        Ok(LeaseLeasesResponse { header, leases })
+    }
+}

@@ -1,0 +1,171 @@
+//! The list of all calls, with their paths in gRPC and in the JSON gateway.
+
+use super::{Answer, Etcd, error};
+use crate::{limits::ETCD_LEADERLESS, rt::Instant, services::BoxStream};
+use bytes::{BufMut as _, Bytes};
+use futures::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture, stream};
+use prost::Message;
+use quorate_core::key_error::KeyError;
+use std::{sync::Arc, task::Poll};
+use tonic::Status;
+
+/// In front of each message in gRPC: whether it is compressed, and its length.
+pub(super) const PREFIX_BYTES: usize = 5;
+
+/// The messages of an answer, each behind its prefix.
+pub(super) enum Reply {
+    One(Bytes),
+    /// A message in each item; or, for a call with a single answer, its pieces.
+    Many(BoxStream<Bytes>),
+}
+
+pub(super) fn prefix(length: usize, room: usize) -> Answer<Vec<u8>> {
+    let too_large = |_| {
+        Status::resource_exhausted(format!(
+            "the answer has {length} bytes, and a message less than 2 GiB: set a limit"
+        ))
+    };
+    let length = i32::try_from(length).map_err(too_large)?;
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + room);
+    bytes.put_u8(0);
+    bytes.put_i32(length);
+    Ok(bytes)
+}
+
+pub(super) fn framed(message: &impl Message) -> Answer<Bytes> {
+    let length = message.encoded_len();
+    let mut bytes = prefix(length, length)?;
+    message.encode(&mut bytes).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(bytes.into())
+}
+
+fn decode<M: Message + Default>(bytes: Answer<Bytes>) -> Answer<M> {
+    M::decode(bytes?).map_err(|error| Status::invalid_argument(format!("the request: {error}")))
+}
+
+/// Reads on to the end: a stream that is dropped before it is reset, which some clients take for a failure.
+async fn only(mut requests: BoxStream<Bytes>) -> Answer<Bytes> {
+    let first = requests.next().await.transpose()?;
+    match (first, requests.next().await.transpose()?) {
+        (Some(request), None) => Ok(request),
+        _ => Err(Status::invalid_argument("this call takes exactly one request")),
+    }
+}
+
+fn many<M: Message>(messages: impl Stream<Item = Answer<M>> + Send + 'static) -> Reply {
+    Reply::Many(messages.map(|message| framed(&message?)).boxed())
+}
+
+pub(super) struct Method {
+    pub(super) service: &'static str,
+    pub(super) name: &'static str,
+    /// As Prometheus' interceptors for gRPC name it.
+    pub(super) kind: &'static str,
+    /// Below `/v3/`.
+    pub(super) routes: &'static [&'static str],
+    handler: fn(Arc<Etcd>, BoxStream<Bytes>) -> BoxFuture<'static, Answer<Reply>>,
+}
+
+macro_rules! methods {
+    ($($service:literal { $($kind:ident $name:ident $($route:literal)* => $handler:ident,)* })*) => {
+        pub(super) static METHODS: &[Method] = &[$($(Method {
+            service: $service,
+            name: stringify!($name),
+            kind: methods!(@kind $kind),
+            routes: &[$($route),*],
+            handler: |etcd, requests| async move { methods!(@$kind etcd.$handler(requests)) }.boxed(),
+        },)*)*];
+    };
+    (@kind pieces) => { "unary" };
+    (@kind $kind:ident) => { stringify!($kind) };
+    (@pieces $etcd:ident.$handler:ident($requests:ident)) => { $etcd.$handler(decode(only($requests).await)?).await };
+    (@unary $($call:tt)*) => { framed(&methods!(@pieces $($call)*)?).map(Reply::One) };
+    (@server_stream $($call:tt)*) => { methods!(@pieces $($call)*).map(many) };
+    (@bidi_stream $etcd:ident.$handler:ident($requests:ident)) => { $etcd.$handler($requests.map(decode).boxed()).await.map(many) };
+}
+
+methods! {
+    "etcdserverpb.KV" {
+        pieces Range "kv/range" => range,
+        unary Txn "kv/txn" => txn,
+        unary Put "kv/put" => put,
+        unary DeleteRange "kv/deleterange" => delete_range,
+        unary Compact "kv/compaction" => compact,
+        server_stream RangeStream => range_stream,
+    }
+    "etcdserverpb.Watch" {
+        bidi_stream Watch "watch" => watch,
+    }
+    "etcdserverpb.Lease" {
+        unary LeaseGrant "lease/grant" => grant,
+        unary LeaseRevoke "lease/revoke" "kv/lease/revoke" => revoke,
+        bidi_stream LeaseKeepAlive "lease/keepalive" => keep_alive,
+        unary LeaseTimeToLive "lease/timetolive" "kv/lease/timetolive" => time_to_live,
+        unary LeaseLeases "lease/leases" "kv/lease/leases" => leases,
+    }
+    "etcdserverpb.Cluster" {
+        unary MemberList "cluster/member/list" => member_list,
+        unary MemberAdd "cluster/member/add" => member_add,
+        unary MemberRemove "cluster/member/remove" => member_remove,
+        unary MemberUpdate "cluster/member/update" => member_update,
+        unary MemberPromote "cluster/member/promote" => member_promote,
+    }
+    "etcdserverpb.Maintenance" {
+        unary Status "maintenance/status" => status,
+        unary Alarm "maintenance/alarm" => alarm,
+        unary Defragment "maintenance/defragment" => defragment,
+        unary Hash "maintenance/hash" => hash,
+        unary HashKV "maintenance/hashkv" => hash_kv,
+        server_stream Snapshot "maintenance/snapshot" => snapshot,
+        unary MoveLeader "maintenance/transfer-leadership" => move_leader,
+    }
+    "etcdserverpb.Auth" {
+        unary AuthStatus "auth/status" => auth_status,
+    }
+    "v3lockpb.Lock" {
+        unary Lock "lock/lock" => lock,
+        unary Unlock "lock/unlock" => unlock,
+    }
+    "v3electionpb.Election" {
+        unary Campaign "election/campaign" => campaign,
+        unary Proclaim "election/proclaim" => proclaim,
+        unary Leader "election/leader" => leader,
+        server_stream Observe "election/observe" => observe,
+        unary Resign "election/resign" => resign,
+    }
+}
+
+/// The answer to calls about users and roles. With it, etcd's client goes on without a token.
+pub(super) fn no_authentication() -> Status {
+    Status::failed_precondition("etcdserver: authentication is not enabled")
+}
+
+impl Method {
+    /// `needs_leader`: the client would rather fail than wait at a master that has none.
+    pub(super) async fn call(
+        &'static self,
+        etcd: Arc<Etcd>,
+        requests: BoxStream<Bytes>,
+        needs_leader: bool,
+    ) -> Answer<Reply> {
+        let begun = Instant::now();
+        etcd.metrics.started(self);
+        let is_cut_off =
+            needs_leader && etcd.standing().leaderless.is_some_and(|since| since + ETCD_LEADERLESS <= begun);
+        let reply = if is_cut_off {
+            Err(error(KeyError::NoLeader))
+        } else {
+            (self.handler)(Arc::clone(&etcd), requests).await
+        };
+        if self.kind == "unary" {
+            etcd.metrics.handled(self, reply.as_ref().err(), begun.elapsed());
+        }
+        let Ok(Reply::Many(mut messages)) = reply else { return reply };
+        let mut end = async move { etcd.interrupted(needs_leader).await }.boxed().fuse();
+        let until_interrupted = stream::poll_fn(move |context| match end.poll_unpin(context) {
+            Poll::Ready(status) => Poll::Ready(Some(Err(status))),
+            Poll::Pending => messages.poll_next_unpin(context),
+        });
+        Ok(Reply::Many(until_interrupted.boxed()))
+    }
+}

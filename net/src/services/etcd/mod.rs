@@ -1,0 +1,258 @@
+//! etcd's v3 API on the client port. These modules translate, and hold no rule about keys: those are in the core.
+//!
+//! `methods` lists the calls. Each takes and returns protobuf bytes, which `grpc` and `gateway` carry in their own ways. They are not
+//! services that tonic generates, because those encode a whole answer before they send any of it, and a range may have gigabytes.
+
+mod cluster;
+mod gateway;
+mod grpc;
+mod kv;
+mod lease;
+mod lock;
+mod maintenance;
+mod methods;
+mod metrics;
+mod probes;
+mod watch;
+
+pub use cluster::{address_of_url, unknown_address};
+
+use super::Api;
+use crate::{
+    driver::Standing,
+    errors::grpc_code,
+    limits::{ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT, LARGE_ANSWERS},
+    rt::{self, Duration, Instant, Semaphore, select, timeout},
+};
+use metrics::Metrics;
+use pb::RefusalCode;
+use prost::Message as _;
+use quorate_core::{
+    key_error::KeyError, level::KEYS_LEVEL, limits::REQUEST_BYTES, node::was_not_proposed, state::State,
+};
+use quorate_proto::{calls::Call, etcd::ResponseHeader, v1 as pb};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+use tonic::{Code, Status};
+
+/// The version of etcd whose behaviour clients may expect. Kubernetes decides by it which features it uses.
+pub const ETCD_VERSION: &str = "3.6.0";
+
+type Answer<T> = Result<T, Status>;
+
+/// The etcd services of one master.
+#[derive(Debug)]
+pub struct Etcd {
+    api: Api,
+    /// The highest index of an answer that came through this master.
+    answered: AtomicU64,
+    /// Limits the answers that are read beside the loop.
+    large_answers: Arc<Semaphore>,
+    progress_period: OnceLock<Duration>,
+    watch_pace: watch::Pace,
+    metrics: Metrics,
+}
+
+/// Whether a request is sent again when nobody knows if it was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Repeat {
+    Harmless,
+    Never,
+}
+
+fn error(error: KeyError) -> Status {
+    status(error.into())
+}
+
+/// A refusal with the code and the text that etcd has for it.
+fn status(refusal: pb::Refusal) -> Status {
+    match (KeyError::of(&refusal.message), refusal.code()) {
+        (Some(KeyError::Compacted | KeyError::FutureRevision | KeyError::LeaseTooLong), _) => {
+            Status::new(Code::OutOfRange, refusal.message)
+        }
+        (None, RefusalCode::Exhausted) if refusal.message.contains("no more room") => {
+            error(KeyError::NoSpace)
+        }
+        (None, RefusalCode::Exhausted) if refusal.message.ends_with("later") => {
+            error(KeyError::TooManyRequests)
+        }
+        (_, code) => Status::new(grpc_code(code), refusal.message),
+    }
+}
+
+impl Etcd {
+    pub(crate) fn new(api: Api) -> Self {
+        let (answered, progress_period, watch_pace, metrics) = Default::default();
+        Self {
+            api,
+            answered,
+            large_answers: Arc::new(Semaphore::new(LARGE_ANSWERS)),
+            progress_period,
+            watch_pace,
+            metrics,
+        }
+    }
+
+    /// Sets how often quiet watches that ask for it are told the revision. Only the first call counts.
+    pub fn notify_progress_every(&self, period: Duration) {
+        self.progress_period.get_or_init(|| period.max(ETCD_PROGRESS.0));
+    }
+
+    fn standing(&self) -> Standing {
+        *self.api.node.view().standing.borrow()
+    }
+
+    fn header(&self, revision: i64) -> Option<ResponseHeader> {
+        let (me, raft_term) = (self.api.node.identity(), self.standing().term);
+        Some(ResponseHeader { cluster_id: me.cluster.0, member_id: me.node.0, revision, raft_term })
+    }
+
+    /// Waits a moment for the feature level: a new cluster reaches it right after its first election.
+    async fn has_level(&self) -> Answer<()> {
+        if self.standing().level < KEYS_LEVEL {
+            let mut standing = self.api.node.view().standing.subscribe();
+            timeout(ETCD_LEADERLESS, async { drop(standing.wait_for(|it| it.level >= KEYS_LEVEL).await) })
+                .await;
+        }
+        match self.standing() {
+            Standing { level: KEYS_LEVEL.., .. } => Ok(()),
+            Standing { leaderless: Some(_), .. } => Err(error(KeyError::NoLeader)),
+            Standing { level, .. } => Err(Status::unavailable(format!(
+                "this master is at feature level {level}, and etcd's API needs {KEYS_LEVEL}: upgrade all masters, or run `quorate level release`"
+            ))),
+        }
+    }
+
+    /// Asks the cluster, and waits for an election if there is one: etcd's clients do not repeat a change.
+    async fn ask<C: Call + Clone>(&self, request: &C, repeat: Repeat) -> Result<C::Reply, pb::Refusal> {
+        let until = Instant::now() + ETCD_TIMEOUT;
+        let mut pause = ETCD_RETRY.0;
+        loop {
+            let refusal =
+                match self.api.node.request(pb::ClientRequest { body: Some(request.clone().into()) }).await {
+                    Ok(reply) => {
+                        self.answered.fetch_max(reply.index, Relaxed);
+                        return reply.body.and_then(C::reply).ok_or_else(|| KeyError::TimedOut.into());
+                    }
+                    Err(refusal) if refusal.code() == RefusalCode::Unavailable => refusal,
+                    Err(refusal) => return Err(refusal),
+                };
+            let mut standing = self.api.node.view().standing.subscribe();
+            if self.api.node.lanes().is_closed() || self.standing().serves_nothing {
+                return Err(KeyError::Stopped.into());
+            }
+            // Not "leader changed", and not "no leader": some clients take these for "not applied".
+            if repeat == Repeat::Never && !was_not_proposed(&refusal) {
+                return Err(KeyError::TimedOut.into());
+            }
+            if Instant::now() >= until {
+                return Err(KeyError::NoLeader.into());
+            }
+            timeout(pause, standing.changed()).await;
+            pause = (pause * 2).min(ETCD_RETRY.1);
+        }
+    }
+
+    /// Makes a call on keys. Its answer may be cut.
+    async fn call_briefly(&self, request: &pb::KeysRequest, repeat: Repeat) -> Answer<pb::KeysReply> {
+        /// The most that a `ClientRequest` adds.
+        const ENVELOPE_BYTES: usize = 8;
+        if request.encoded_len() + ENVELOPE_BYTES > REQUEST_BYTES {
+            return Err(error(KeyError::TooLarge));
+        }
+        self.has_level().await?;
+        if request.is_serializable() {
+            self.catch_up(ETCD_CATCH_UP).await;
+        }
+        self.ask(request, if request.only_reads() { Repeat::Harmless } else { repeat }).await.map_err(status)
+    }
+
+    /// Makes a call on keys, and returns its whole answer.
+    async fn call(&self, request: impl Into<pb::KeysRequest>, repeat: Repeat) -> Answer<pb::KeysReply> {
+        let request = request.into();
+        let reply = self.call_briefly(&request, repeat).await?;
+        if !reply.cut {
+            return Ok(reply);
+        }
+        // Boxed, because the future of every call has the size of its largest branch.
+        Box::pin(async move {
+            let state = self.state_for(&request).await?;
+            self.beside(move || state.complete(&request, &reply)).await?.map_err(status)
+        })
+        .await
+    }
+
+    /// Does what takes time on another thread.
+    async fn beside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Answer<T> {
+        let place = timeout(ETCD_TIMEOUT, Arc::clone(&self.large_answers).acquire_owned()).await;
+        let place = place.ok_or_else(|| error(KeyError::TimedOut))?;
+        rt::blocking(move || (work(), place).0).await.ok_or_else(|| error(KeyError::Stopped))
+    }
+
+    /// Waits until this master has applied all that it has answered; a follower passes on the leader's answer before that. So a
+    /// client sees its own writes in all that this master says by itself, as with etcd.
+    async fn catch_up(&self, limit: Duration) -> bool {
+        let (index, applied) = (self.answered.load(Relaxed), &self.api.node.view().applied);
+        if *applied.borrow() >= index {
+            return true;
+        }
+        timeout(limit, async { drop(applied.subscribe().wait_for(|it| *it >= index).await) }).await.is_some()
+    }
+
+    /// This master's state, which may be behind.
+    async fn state(&self) -> Answer<State> {
+        self.catch_up(ETCD_CATCH_UP).await;
+        Ok(self.api.node.snapshot().await.map_err(status)?.state)
+    }
+
+    /// Its state, once that is as new as all answers so far.
+    async fn fresh_state(&self) -> Answer<State> {
+        if self.catch_up(ETCD_TIMEOUT).await { self.state().await } else { Err(error(KeyError::TimedOut)) }
+    }
+
+    /// Its state with all that was committed before this call.
+    async fn newest_state(&self) -> Answer<State> {
+        self.ask(&pb::ListMembersRequest { stale: false }, Repeat::Harmless).await.map_err(status)?;
+        self.fresh_state().await
+    }
+
+    /// The state from which the cut answer to a request is completed.
+    async fn state_for(&self, request: &pb::KeysRequest) -> Answer<State> {
+        if request.is_serializable() { self.state().await } else { self.fresh_state().await }
+    }
+
+    /// Makes a change that needs a request id, in a session of its own.
+    async fn change<C: Call + Clone>(
+        &self,
+        make: impl FnOnce(Option<pb::RequestId>) -> C,
+    ) -> Result<C::Reply, pb::Refusal> {
+        let session = self.ask(&pb::OpenSessionRequest::default(), Repeat::Harmless).await?.session;
+        let request = make(Some(pb::RequestId { session, sequence: 1, lowest_open: 1 }));
+        let reply = self.ask(&request, Repeat::Harmless).await;
+        // Otherwise it expires.
+        timeout(ETCD_CATCH_UP, self.api.ask(pb::CloseSessionRequest { session })).await;
+        reply
+    }
+
+    /// Resolves when streams have to end, with what their clients are told. Never with OK: they would not come back.
+    async fn interrupted(&self, needs_leader: bool) -> Status {
+        let mut changes = self.api.node.view().standing.subscribe();
+        loop {
+            let standing = *changes.borrow_and_update();
+            if standing.serves_nothing {
+                return error(KeyError::Stopped);
+            }
+            let since = standing.leaderless.filter(|_| needs_leader);
+            select! {
+                biased;
+                () = self.api.node.stopped() => return error(KeyError::Stopped),
+                _ = changes.changed() => {}
+                () = rt::sleep_until(since.unwrap_or_else(Instant::now) + ETCD_LEADERLESS), if since.is_some() => {
+                    return error(KeyError::NoLeader);
+                }
+            }
+        }
+    }
+}

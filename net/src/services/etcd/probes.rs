@@ -1,0 +1,123 @@
+//! `/health`, `/livez`, `/readyz`, `/version` and `/metrics`: <https://etcd.io/docs/v3.6/op-guide/monitoring/>.
+
+use super::{ETCD_VERSION, Etcd, maintenance::alarm_type};
+use crate::{limits::ETCD_LEADERLESS, rt::timeout};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{
+    Response, StatusCode, Uri,
+    header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS},
+};
+use quorate_proto::v1::AlarmKind;
+use serde_json::json;
+use tonic::body::Body;
+
+pub(super) const JSON: &str = "application/json";
+const TEXT: &str = "text/plain; charset=utf-8";
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+const SERIALIZABLE: &str = "serializable_read";
+const LINEARIZABLE: &str = "linearizable_read";
+const NON_LEARNER: &str = "non_learner";
+const READY: &[&str] = &["data_corruption", SERIALIZABLE, LINEARIZABLE, NON_LEARNER];
+
+pub(super) fn page(code: StatusCode, kind: &'static str, text: impl Into<Bytes>) -> Response<Body> {
+    let mut response = Response::new(Body::new(Full::new(text.into())));
+    *response.status_mut() = code;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+const fn code(healthy: bool) -> StatusCode {
+    if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+}
+
+/// The values of a parameter.
+fn values<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item = &'a str> {
+    let pairs =
+        uri.query().unwrap_or_default().split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.filter(move |pair| pair.0 == name).map(|pair| pair.1)
+}
+
+fn excludes(uri: &Uri, what: &str) -> bool {
+    values(uri, "exclude").any(|it| it == what)
+}
+
+impl Etcd {
+    pub(crate) async fn probe(&self, uri: &Uri) -> Response<Body> {
+        match uri.path().split('/').skip(1).collect::<Vec<_>>()[..] {
+            ["health"] => {
+                let reason = self.health(uri).await.err();
+                let text = json!({ "health": reason.is_none().to_string(), "reason": reason.as_deref().unwrap_or_default() });
+                page(code(reason.is_none()), JSON, text.to_string())
+            }
+            ["livez"] | ["livez", SERIALIZABLE] => self.checks(uri, &[SERIALIZABLE]).await,
+            ["readyz"] => self.checks(uri, READY).await,
+            ["readyz", check] if READY.contains(&check) => self.checks(uri, &[check]).await,
+            ["version"] => {
+                let (etcd, own) = (ETCD_VERSION, env!("CARGO_PKG_VERSION"));
+                let text =
+                    json!({ "etcdserver": etcd, "etcdcluster": etcd, "storage": etcd, "quorate": own });
+                page(StatusCode::OK, JSON, text.to_string())
+            }
+            ["metrics"] => page(StatusCode::OK, OPEN_METRICS, self.metrics().await),
+            _ => page(
+                StatusCode::NOT_FOUND,
+                TEXT,
+                "404 page not found: there are /health, /livez, /readyz, /version and /metrics\n",
+            ),
+        }
+    }
+
+    async fn health(&self, uri: &Uri) -> Result<(), String> {
+        let state = self.state().await.map_err(|status| status.message().to_owned())?;
+        // The trouble of one other master stops nothing here.
+        let stops =
+            |kind| kind == AlarmKind::Quota || (kind == AlarmKind::Space && state.no_room().is_some());
+        let alarm = state.alarms().find(|it| stops(it.kind())).map(|it| alarm_type(it).as_str_name());
+        if let Some(alarm) = alarm.filter(|alarm| !excludes(uri, alarm)) {
+            return Err(format!("ALARM {alarm}"));
+        }
+        if values(uri, "serializable").any(|it| it == "true") {
+            Ok(())
+        } else {
+            self.check(LINEARIZABLE).await
+        }
+    }
+
+    async fn checks(&self, uri: &Uri, checks: &[&str]) -> Response<Body> {
+        let (mut lines, mut healthy) = (String::new(), true);
+        for check in checks {
+            if !excludes(uri, check) {
+                let result = self.check(check).await;
+                healthy &= result.is_ok();
+                lines += &result.map_or_else(
+                    |why| format!("[-]{check} failed: {why}\n"),
+                    |()| format!("[+]{check} ok\n"),
+                );
+            }
+        }
+        if healthy && values(uri, "verbose").next().is_none() {
+            lines.clear();
+        }
+        page(code(healthy), TEXT, lines + if healthy { "ok\n" } else { "" })
+    }
+
+    /// A master whose state is wrong gives out none, and so fails every check.
+    async fn check(&self, check: &str) -> Result<(), String> {
+        let state = match check {
+            LINEARIZABLE if self.standing().leaderless.is_some() => return Err("RAFT NO LEADER".to_owned()),
+            LINEARIZABLE => {
+                timeout(ETCD_LEADERLESS, self.newest_state()).await.ok_or("no majority answers")?
+            }
+            _ => self.state().await,
+        };
+        let state = state.map_err(|status| status.message().to_owned())?;
+        if check == NON_LEARNER && self.is_learner(&state) {
+            Err("not supported for learner".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+}

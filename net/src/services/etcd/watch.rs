@@ -1,0 +1,128 @@
+//! The service `Watch`. A stream asks [`Watches`] for its next response only when its connection can take one.
+
+use super::{Answer, Etcd};
+use crate::{
+    limits::{ETCD_CATCH_UP, ETCD_PROGRESS, WATCH_WORK},
+    rt::{self, Duration, Instant, Notify, Sleep, lock, select, timeout},
+    services::BoxStream,
+};
+use futures::{
+    StreamExt as _,
+    stream::{self, Fuse},
+};
+use quorate_core::watch::{Polled, StreamId, Watches};
+use quorate_proto::etcd::{WatchRequest, WatchResponse};
+use std::{
+    pin::Pin,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+/// One large change wakes all streams at once, and they share their thread with the node's loop. So they pause together, from time to
+/// time: otherwise a leader would send no heartbeat until the last of them is done.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    pauses: AtomicU64,
+    /// Since the last one.
+    worked: Mutex<Duration>,
+}
+
+impl Pace {
+    async fn run<T>(&self, work: impl FnOnce() -> T) -> T {
+        while *lock(&self.worked) >= WATCH_WORK {
+            let pause = self.pauses.load(Relaxed);
+            // Comes back after the runtime has looked at its timers and sockets. The first stream to do so ends the pause.
+            rt::yield_now().await;
+            if self.pauses.fetch_max(pause + 1, Relaxed) == pause {
+                *lock(&self.worked) = Duration::ZERO;
+            }
+        }
+        let begun = Instant::now();
+        let done = work();
+        *lock(&self.worked) += begun.elapsed();
+        done
+    }
+}
+
+struct Open {
+    etcd: Arc<Etcd>,
+    id: StreamId,
+    /// A client that has no more to say still gets its events.
+    requests: Fuse<BoxStream<WatchRequest>>,
+    woken: Arc<Notify>,
+    progress: Pin<Box<Sleep>>,
+}
+
+impl Etcd {
+    pub(super) async fn watch(
+        self: Arc<Self>,
+        requests: BoxStream<WatchRequest>,
+    ) -> Answer<BoxStream<WatchResponse>> {
+        self.has_level().await?;
+        // A master that has just started may lack what it has acknowledged before: that is no news for a watch from now on.
+        if self.answered.load(Relaxed) == 0 {
+            timeout(ETCD_CATCH_UP, self.newest_state()).await;
+        }
+        let (woken, progress) = (Arc::default(), Box::pin(rt::sleep_until(self.next_progress())));
+        let mut watching = lock(&self.api.node.view().watching);
+        let id = watching.watches.open();
+        watching.wakers.insert(id, Arc::clone(&woken));
+        let open = Open { etcd: Arc::clone(&self), id, requests: requests.fuse(), woken, progress };
+        Ok(stream::try_unfold(open, |mut open| async move { Ok(Some((open.next().await?, open))) }).boxed())
+    }
+
+    fn next_progress(&self) -> Instant {
+        Instant::now() + *self.progress_period.get().unwrap_or(&ETCD_PROGRESS.1)
+    }
+}
+
+impl Open {
+    fn with<T>(&self, call: impl FnOnce(&mut Watches, StreamId) -> T) -> T {
+        call(&mut lock(&self.etcd.api.node.view().watching).watches, self.id)
+    }
+
+    async fn next(&mut self) -> Answer<WatchResponse> {
+        let mut idle = false;
+        loop {
+            if self.with(|watches, id| watches.is_listening(id)) {
+                self.listen(idle).await?;
+            }
+            let (etcd, id) = (&self.etcd, self.id);
+            let polled = etcd.watch_pace.run(|| lock(&etcd.api.node.view().watching).watches.poll(id)).await;
+            idle = polled == Polled::Idle;
+            if let Polled::Response(response) = polled {
+                let header = self.etcd.header(response.header.unwrap_or_default().revision);
+                return Ok(WatchResponse { header, ..response });
+            }
+        }
+    }
+
+    /// Takes in what has happened. `waits`: until something does.
+    async fn listen(&mut self, waits: bool) -> Answer<()> {
+        select! {
+            biased;
+            Some(request) = self.requests.next() => {
+                let request = request?;
+                self.etcd.catch_up(ETCD_CATCH_UP).await;
+                self.with(|watches, id| watches.request(id, &request));
+            }
+            () = self.progress.as_mut() => {
+                self.progress.as_mut().reset(self.etcd.next_progress());
+                self.with(Watches::notify);
+            }
+            () = self.woken.notified(), if waits => {}
+            () = std::future::ready(()), if !waits => {}
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        let mut watching = lock(&self.etcd.api.node.view().watching);
+        watching.watches.close(self.id);
+        watching.wakers.remove(&self.id);
+    }
+}

@@ -1,0 +1,270 @@
+//! The rules of etcd's API: the committed log is applied to a plain [model](model), and every answer must be the model's.
+
+mod model;
+mod watches;
+
+pub use watches::Watchers;
+
+use super::{Ledger, Rule, reference::refusal};
+use crate::etcd_client::FENCED;
+use model::Model;
+use quorate_core::{
+    command::Command,
+    key_error::KeyError,
+    level::KEYS_LEVEL,
+    limits::{KEY_LEASE_GRACE_MS, KEY_LEASE_TTL},
+    state::State,
+    types::{ClusterTime, Index, Term},
+};
+use quorate_proto::{
+    etcd::{Event, LeaseTimeToLiveResponse, PutRequest, TxnResponse},
+    v1::{
+        self as pb, client_reply::Body, client_request::Body as Ask, keys_reply::Answer, keys_request::Call,
+    },
+};
+use std::{collections::BTreeMap, fmt::Debug};
+
+/// What a second of a lease lasts at least, in true nanoseconds: clocks drift.
+const SURE_SECOND: u64 = 800_000_000;
+/// Clients choose ids up to this one, and use them again.
+pub(crate) const CHOSEN_IDS: i64 = 2;
+
+/// What could be asked for after an entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Bounds {
+    revision: i64,
+    compacted: i64,
+    /// The last revision that was made while there was no history.
+    unrecorded: i64,
+}
+
+/// The state of these rules.
+#[derive(Default)]
+pub struct Keys {
+    model: Model,
+    /// From which index on.
+    bounds: BTreeMap<Index, Bounds>,
+    has_history: bool,
+    /// Whether the plan has such clients.
+    used: bool,
+    /// The term of the newest leader, and the cluster time with which it began.
+    reign: (Term, ClusterTime),
+    /// Until which true time clients rely on each lease.
+    promised: BTreeMap<i64, u64>,
+    /// The last transaction, with its whole answer.
+    last: Option<(pb::KeysRequest, pb::KeysReply)>,
+}
+
+/// Values may be large.
+pub(super) fn short(value: &impl Debug) -> String {
+    format!("{value:?}").replace("........", "").chars().take(1_500).collect()
+}
+
+/// The answer of the store. `None`: something else has refused, such as the feature level.
+fn said(reply: &pb::ClientReply) -> Option<Result<pb::KeysReply, KeyError>> {
+    match &reply.body {
+        Some(Body::Keys(answer)) => Some(Ok(answer.clone())),
+        _ => KeyError::of(&refusal(reply)?.message).map(Err),
+    }
+}
+
+impl Keys {
+    fn bounds_at(&self, index: Index) -> Bounds {
+        self.bounds.range(..=index).next_back().map(|(_, bounds)| *bounds).unwrap_or_default()
+    }
+
+    pub(super) const fn revision(&self) -> u64 {
+        self.model.revision.unsigned_abs()
+    }
+
+    pub(super) fn empty_entry(&mut self, term: Term, time: ClusterTime) {
+        if term != self.reign.0 {
+            self.reign = (term, time);
+        }
+    }
+
+    /// A new cluster has taken over, with this state.
+    pub(super) fn inherit(&mut self, state: &State) {
+        for (ttl, ends) in self.model.leases.values_mut() {
+            *ends = state.time().0 + ttl.unsigned_abs() * 1_000;
+        }
+    }
+
+    /// Checks an applied entry that is no repetition. Returns its events.
+    pub(super) fn applied(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        command: &Command,
+        reply: &pb::ClientReply,
+    ) -> &[Event] {
+        let (known, next) = (self.model.events.len(), self.model.revision + 1);
+        match (command, &reply.body) {
+            (Command::Put { key, value }, Some(Body::Put(_)))
+            | (
+                Command::CompareAndSet { key, value, .. },
+                Some(Body::CompareAndSet(pb::CompareAndSetReply { succeeded: true, .. })),
+            ) => {
+                self.model.put(next, &PutRequest::of(key.clone(), value.clone()));
+            }
+            (Command::Delete { key }, Some(Body::Delete(_))) => {
+                _ = self.model.delete(next, |it| it.key == key);
+            }
+            (Command::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
+            (Command::ExpireKeyLeases, _) => self.expire(ledger, state.time()),
+            (Command::CompactKeys { revision }, _) => {
+                self.model.compacted = self.model.compacted.max(revision.signed());
+            }
+            (Command::SetLevel { .. }, _) => {}
+            _ => return &[],
+        }
+        self.follow(ledger, state);
+        for event in
+            self.model.events[known..].iter().filter(|it| it.kv.as_ref().is_some_and(|it| it.key == FENCED))
+        {
+            let [old, new] = [&event.prev_kv, &event.kv].map(|it| it.as_ref().map(|it| &it.value));
+            ledger.hold(Rule::Fenced, old <= new, || {
+                format!("the holder {new:?} writes after the holder {old:?}")
+            });
+        }
+        &self.model.events[known..]
+    }
+
+    /// Follows the feature level, and compares the model with the state.
+    fn follow(&mut self, ledger: &mut Ledger, state: &State) {
+        let (mut unrecorded, has_history) =
+            (self.bounds_at(state.index()).unrecorded, state.feature_level() >= KEYS_LEVEL);
+        let model = &mut self.model;
+        if !std::mem::replace(&mut self.has_history, has_history) || !has_history {
+            (model.compacted, unrecorded) = (model.revision, model.revision);
+            model.revision = model.revision.max(has_history.into());
+        }
+        self.bounds.insert(
+            state.index(),
+            Bounds { revision: model.revision, compacted: model.compacted, unrecorded },
+        );
+        let known = (model.revision, model.compacted, model.keys.len());
+        let found = (state.revision().signed(), state.key_status().compacted.signed(), state.sizes().2);
+        ledger.hold(Rule::KeysCounted, found == known || !has_history, || {
+            format!(
+                "after entry {}, revision, compaction and keys are {found:?}; the model says {known:?}",
+                state.index()
+            )
+        });
+        let leases: BTreeMap<_, _> = state.key_leases().map(|it| (it.id, (it.ttl, it.ends_ms))).collect();
+        ledger.hold(Rule::KeyLeaseKept, leases == model.leases && (has_history || leases.is_empty()), || {
+            format!(
+                "after entry {}, the leases are {leases:?}; the model says {:?}",
+                state.index(),
+                model.leases
+            )
+        });
+    }
+
+    fn called(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        request: &pb::KeysRequest,
+        reply: &pb::ClientReply,
+    ) {
+        let (Some(said), before) = (said(reply), self.model.revision) else { return };
+        self.used = true;
+        let drawn = said.clone().map_or(0, |it| it.into_lease().id);
+        let known = self.call(request, state.time(), drawn).map(|answer| pb::KeysReply {
+            revision: self.model.revision,
+            changed: self.model.revision > before,
+            cut: false,
+            answer,
+        });
+        let said = said.map(|it| if it.cut { state.complete(request, &it).unwrap_or_default() } else { it });
+        ledger.hold(Rule::KeysAnswer, said == known, || {
+            format!(
+                "entry {}, {}, is answered {}; the model says {}",
+                state.index(),
+                short(request),
+                short(&said),
+                short(&known)
+            )
+        });
+        // A master completes a cut answer from a later state.
+        if let Some((request, whole)) = self.last.take()
+            && let Ok(again) = state.complete(&request, &whole)
+        {
+            ledger.hold(Rule::KeysAnswer, again == whole, || {
+                format!("{} is completed as {}", short(&whole), short(&again))
+            });
+        }
+        let writes = matches!(request.call, Some(Call::Txn(_))) && !request.only_reads();
+        self.last = known.ok().filter(|_| writes).map(|whole| (request.clone(), whole));
+    }
+
+    /// `drawn`: the id that the cluster has chosen for a lease.
+    fn call(
+        &mut self,
+        request: &pb::KeysRequest,
+        time: ClusterTime,
+        drawn: i64,
+    ) -> Result<Option<Answer>, KeyError> {
+        let model = &mut self.model;
+        let (id, ttl) = match &request.call {
+            Some(Call::Txn(txn)) => return Ok(Some(Answer::Txn(model.txn(txn)?))),
+            Some(Call::Compact(it)) if it.revision > model.revision => return Err(KeyError::FutureRevision),
+            Some(Call::Compact(it)) if it.revision <= model.compacted => return Err(KeyError::Compacted),
+            Some(Call::Compact(it)) => {
+                model.compacted = it.revision;
+                return Ok(None);
+            }
+            Some(Call::Revoke(it)) => return model.revoke(it.id).map(|()| None),
+            Some(Call::Grant(it)) if model.leases.contains_key(&it.id.max(drawn)) => {
+                return Err(KeyError::LeaseExists);
+            }
+            Some(Call::Grant(it)) => (if it.id == 0 { drawn } else { it.id }, it.ttl.max(KEY_LEASE_TTL.0)),
+            Some(Call::KeepAlive(it)) => (it.id, model.leases.get(&it.id).map_or(0, |(ttl, _)| *ttl)),
+            _ => return Ok(None),
+        };
+        model.leases.extend((ttl > 0).then_some((id, (ttl, time.0 + ttl.unsigned_abs() * 1_000))));
+        Ok(Some(Answer::Lease(LeaseTimeToLiveResponse { id, ttl, granted_ttl: ttl, ..Default::default() })))
+    }
+
+    fn expire(&mut self, ledger: &mut Ledger, time: ClusterTime) {
+        let mut expired: Vec<_> =
+            self.model.leases.iter().map(|(id, (_, ends))| (*ends, *id)).filter(|it| it.0 < time.0).collect();
+        expired.sort_unstable();
+        for (_, id) in expired {
+            let (promised, reign) = (self.promised.remove(&id).unwrap_or(0), self.reign.1);
+            let is_due = promised <= ledger.time && reign.plus_ms(KEY_LEASE_GRACE_MS) <= time;
+            ledger.hold(Rule::KeyLeaseKept, is_due && self.model.revoke(id).is_ok(), || {
+                format!("lease {id} expires at {time:?}; its leader began at {reign:?}, and it is promised until {promised} ns")
+            });
+        }
+    }
+
+    /// Checks what a client was told. `asked`: the true time of its first try.
+    pub fn answered(
+        &mut self,
+        ledger: &mut Ledger,
+        asked: u64,
+        request: &pb::ClientRequest,
+        reply: &pb::ClientReply,
+    ) {
+        let (Some(Ask::Keys(request)), Some(said)) = (&request.body, said(reply)) else { return };
+        match (&request.call, &said) {
+            (Some(Call::Txn(txn)), Ok(pb::KeysReply { cut: false, .. }) | Err(_)) if request.only_reads() => {
+                let Bounds { revision, compacted, .. } = self.bounds_at(Index(reply.index));
+                let known = Model { compacted, ..self.model.at(revision) }.txn(txn).map(|it| (revision, it));
+                let said: Result<(_, TxnResponse), _> = said.map(|it| (it.revision, it.into_txn()));
+                ledger.hold(Rule::KeysAnswer, said == known, || {
+                    format!("{} is answered {}; the model says {}", short(txn), short(&said), short(&known))
+                });
+            }
+            (_, Ok(pb::KeysReply { answer: Some(Answer::Lease(lease)), .. }))
+                if lease.ttl > 0 && lease.id > CHOSEN_IDS =>
+            {
+                let promised = self.promised.entry(lease.id).or_default();
+                *promised = (*promised).max(asked + lease.ttl.unsigned_abs() * SURE_SECOND);
+            }
+            _ => {}
+        }
+    }
+}

@@ -329,7 +329,8 @@ pub const TIMESTAMPS: u32 = 1 << 18;
 /// How far ahead of the clock a leader may give out timestamps before it writes a higher bound, in milliseconds.
 pub const TIMESTAMP_WINDOW_MS: u64 = 3_000;
 
-/// Operations of one transaction: the most that an operator may allow, nested ones included, and the default.
+/// Operations of one transaction: the most that an operator may allow, and the default. The first also bounds all nested ones together,
+/// each counted by its depth.
 pub const TXN_OPERATIONS: (u32, u32) = (16_384, 128);
 /// Transactions inside each other. Protobuf's decoders stop at 100 messages inside each other.
 pub const TXN_DEPTH: usize = 16;

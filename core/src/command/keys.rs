@@ -110,7 +110,8 @@ struct Checker {
 
 impl Checker {
     fn txn(&mut self, txn: &TxnRequest, depth: usize) -> Checked<()> {
-        let count = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
+        // Checking and encoding look at an operation once for each transaction that it is in.
+        let count = txn.compare.len().max(txn.success.len()).max(txn.failure.len()) * (depth + 1);
         refuse_if(depth > TXN_DEPTH || count > self.left, KeyError::TooManyOperations)?;
         self.left -= count;
         for compare in &txn.compare {

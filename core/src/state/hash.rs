@@ -20,7 +20,7 @@ pub(crate) enum Kind {
     Heir = 6,
     /// Not part of the state: the id of a session.
     SessionId = 8,
-    /// Where the history of the users' keys begins, and how large it is.
+    /// The history of the users' keys.
     History = 9,
     /// Not part of the state: the id of a lease of keys.
     LeaseId = 10,

@@ -299,7 +299,7 @@ impl State {
         let mut all = Sum::default();
         all.add(digest(Kind::Header, &numbers, &[]));
         if self.feature_level >= KEYS_LEVEL {
-            all.add(digest(Kind::History, &self.business.history().bounds(), &[]));
+            all.add(self.business.history_digest());
         }
         // Programs without this counter compute the same hash as long as it is not used.
         #[cfg(feature = "next-format")]

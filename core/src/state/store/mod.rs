@@ -60,6 +60,8 @@ pub(crate) struct Store {
     leased: OrdSet<(i64, Bytes)>,
     /// Of the digests of the live keys.
     sum: Sum,
+    /// Of the digests of the versions that only the history keeps.
+    replaced: Sum,
     /// The size of the live keys in a snapshot, in bytes.
     bytes: u64,
 }
@@ -72,8 +74,17 @@ impl Store {
 
     /// An empty one at a revision, to be filled with [`restore`](Self::restore).
     pub(crate) fn at(space: Space, revision: Revision) -> Self {
-        let (keys, leased, sum) = Default::default();
-        Self { space, keys, history: History::after(revision), keeps_history: false, leased, sum, bytes: 0 }
+        let (keys, leased, sum, replaced) = Default::default();
+        Self {
+            space,
+            keys,
+            history: History::after(revision),
+            keeps_history: false,
+            leased,
+            sum,
+            replaced,
+            bytes: 0,
+        }
     }
 
     /// The revision of the last change.
@@ -126,6 +137,11 @@ impl Store {
     /// The sum of the digests of all live keys.
     pub(crate) const fn sum(&self) -> Sum {
         self.sum
+    }
+
+    /// Equal for stores with equal histories.
+    pub(crate) fn history_digest(&self) -> u128 {
+        digest(Kind::History, &self.history.bounds(), &[&self.replaced.0.to_le_bytes()])
     }
 
     /// What a key holds.
@@ -200,9 +216,10 @@ impl Store {
             }
             Some((old, new))
         })?;
-        self.account(old.as_ref(), Some(&new));
+        let replaced = self.account(old.as_ref(), Some(&new));
         self.history.revision = self.revision().max(new.revision());
         if keeps {
+            self.replaced.add(replaced);
             self.history.push(new, old.clone());
         } else {
             self.forget_history();
@@ -215,15 +232,16 @@ impl Store {
         old
     }
 
-    /// Keeps sum, size and leases in step with the live keys.
-    fn account(&mut self, old: Option<&Version>, new: Option<&Version>) {
+    /// Keeps sum, size and leases in step with the live keys. Returns the digest of the old version, or 0.
+    fn account(&mut self, old: Option<&Version>, new: Option<&Version>) -> u128 {
+        let replaced = old.map_or(0, |old| self.digest(old));
         let leased = |it: &Version| {
             let lease = it.numbers().lease;
             (lease != 0).then(|| (lease, Bytes::copy_from_slice(it.key())))
         };
         if let Some(old) = old.filter(|it| it.is_live()) {
             self.bytes -= old.bytes();
-            self.sum.take(self.digest(old));
+            self.sum.take(replaced);
             if let Some(attached) = leased(old) {
                 self.leased.remove(&attached);
             }
@@ -233,6 +251,7 @@ impl Store {
             self.sum.add(self.digest(new));
             self.leased.extend(leased(new));
         }
+        replaced
     }
 
     /// Gives up the history before a revision, and frees at most so many of the changes that were given up.
@@ -249,7 +268,8 @@ impl Store {
     /// Makes the oldest change a part of the base. False: there is none.
     fn free_oldest(&mut self) -> bool {
         let Some(Change { version, previous, .. }) = self.history.pop_oldest() else { return false };
-        if previous.is_some() {
+        if let Some(previous) = previous {
+            self.replaced.take(self.digest(&previous));
             self.keys.edit(version.key(), |slot| {
                 Slot::pop_oldest(slot);
                 if !version.is_live() {
@@ -270,6 +290,7 @@ impl Store {
             let undone = self.history.pop_newest()?;
             self.keys.edit(undone.version.key(), Slot::pop_newest);
             self.account(Some(&undone.version), undone.previous.as_ref());
+            self.replaced.take(undone.previous.map_or(0, |it| self.digest(&it)));
         }
         self.history.revision = revision;
         self.history.compacted = Revision(self.history.complete_from.0.saturating_sub(1));

@@ -31,8 +31,8 @@ fn restored(store: &Store) -> Store {
     assert!(store.base().all(|version| again.restore(version.clone())));
     assert!(store.history.since(Revision(0)).all(|change| again.restore_change(change.version.clone())));
     assert_eq!(
-        (again.sum(), again.history.bounds(), again.bytes_in_use()),
-        (store.sum(), store.history.bounds(), store.bytes_in_use())
+        (again.sum(), again.history_digest(), again.bytes_in_use()),
+        (store.sum(), store.history_digest(), store.bytes_in_use())
     );
     again
 }

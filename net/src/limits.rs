@@ -182,3 +182,5 @@ pub const GATEWAY_REQUEST_BYTES: usize = 2 * ETCD_MESSAGE_BYTES;
 pub const GATEWAY_STALL: Duration = Duration::from_secs(30);
 /// ... and a range that it answers, in bytes of protobuf: unlike over gRPC, that is held in memory as a whole.
 pub const GATEWAY_REPLY_BYTES: usize = 64 * 1024 * 1024;
+/// A larger message is converted to JSON, or from it, on a thread of its own.
+pub const GATEWAY_INLINE_BYTES: usize = 64 * 1024;

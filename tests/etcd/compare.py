@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Measures Quorate and an etcd in turns, with one load program, and prints the tables of docs/performance.md.
 
-Usage: tests/etcd/compare.py QUORATE ETCD [rates] [failover] [size]
+Usage: tests/etcd/compare.py QUORATE ETCD [rates] [failover] [size] [stalls]
+
+`stalls` measures Quorate alone, needs `etcdctl` and 10 GiB of memory, and runs only if it is named.
 """
 
 import json
@@ -9,6 +11,7 @@ import pathlib
 import statistics
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from members import READY, Cluster, Member, b64, run, wait_until
@@ -86,12 +89,40 @@ def size(program: pathlib.Path) -> dict[str, str]:
         return {"a million keys: resident memory of a follower": loaded, "its restart after `kill -9`": restart, "its memory then": memory(member)}
 
 
+def stalls(program: pathlib.Path) -> None:
+    """The longest wait of a read at a single member, whose loop answers it, while something large goes on."""
+    print("| keys | meanwhile | takes | the longest wait of a read |\n|---|---|---|---|")
+    for keys in (1_000_000, 10_000_000):
+        with Cluster(program, 1, "--max-txn-ops=10000") as cluster, ThreadPoolExecutor() as beside:
+            member = cluster.members[0]
+            for first in [*range(0, keys, 10_000)] * 2:
+                puts = [{"request_put": {"key": b64(f"{key * 7919 % keys:016}")}} for key in range(first, first + 10_000)]
+                revision = member.call("kv/txn", success=puts)["header"]["revision"]
+            for name, line in {
+                "a count of all": "get 0 --prefix --limit 1",
+                "a range of all": "get 0 --prefix --print-value-only",
+                "a snapshot": f"snapshot save {cluster.place}/saved",
+                "a compaction of as many versions": f"compact {revision} --physical",
+            }.items():
+                begun, longest = time.monotonic(), 0.0
+                work = beside.submit(run, "nice", "etcdctl", "--endpoints", member.url, "--command-timeout=10m", *line.split(), seconds=600)
+                while not work.done():
+                    asked = time.monotonic()
+                    member.call("kv/range", key=b64("k"))
+                    longest = max(longest, time.monotonic() - asked)
+                    time.sleep(0.005)
+                work.result()
+                print(f"| {keys:,} | {name} | {time.monotonic() - begun:.2f} s | {longest * 1000:.0f} ms |", flush=True)
+
+
 def main() -> None:
     if len(sys.argv) < 3:
         sys.exit(__doc__)
     programs, parts = [pathlib.Path(name) for name in sys.argv[1:3]], sys.argv[3:] or ["rates", "failover", "size"]
     if "rates" in parts:
         rates(programs)
+    if "stalls" in parts:
+        stalls(programs[0])
     print("\n| | Quorate | etcd |\n|---|---|---|")
     for measure in (failover, size):
         if measure.__name__ in parts:

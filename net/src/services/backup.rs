@@ -4,7 +4,7 @@ use super::{Api, BoxStream, refuse};
 use crate::{
     errors::status_of,
     limits::{BACKUP_POLL, BACKUP_STALL, BACKUP_WAIT, BACKUPS, STREAM_QUEUE},
-    rt::{self, Instant, OwnedSemaphorePermit, mpsc, select, timeout},
+    rt::{self, Instant, OwnedSemaphorePermit, mpsc, oneshot, select, timeout},
     storage::{
         Identity,
         frames::{FrameWriter, SnapshotHeader},
@@ -30,7 +30,12 @@ pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Stat
     let identity = Identity::new(me.cluster, me.node, me.storage);
     let (sender, stream) = mpsc::channel(STREAM_QUEUE);
     let out = Out { api: api.clone(), sender, _place: place };
-    let sent = rt::spawn(out.run(SnapshotHeader { identity, at: snapshot.at }, snapshot));
+    let (tell, sent) = oneshot::channel();
+    let send =
+        async move { _ = tell.send(out.run(SnapshotHeader { identity, at: snapshot.at }, snapshot).await) };
+    // A single chunk may take seconds: it skips all keys that come later, with the history.
+    rt::dedicated("quorate-backup", send)
+        .map_err(|error| refuse(RefusalCode::Exhausted, format!("cannot start a thread: {error}")))?;
     // etcd's tools cannot see that the trailer is missing.
     let end = futures::stream::once(sent).filter_map(|whole| {
         let cut = || Err(refuse(RefusalCode::Unavailable, "the snapshot was cut off: save it again"));

@@ -7,11 +7,11 @@ use super::{
     probes::{JSON, page},
 };
 use crate::{
-    limits::{GATEWAY_REPLY_BYTES, GATEWAY_REQUEST_BYTES, GATEWAY_STALL},
+    limits::{GATEWAY_INLINE_BYTES, GATEWAY_REPLY_BYTES, GATEWAY_REQUEST_BYTES, GATEWAY_STALL},
     rt::timeout,
     services::BoxStream,
 };
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::{
@@ -63,24 +63,34 @@ impl Etcd {
         let service = DESCRIPTORS.get_service_by_name(method.service).ok_or_else(unknown)?;
         let described = service.methods().find(|it| it.name() == method.name).ok_or_else(unknown)?;
         let needs_leader = request.headers().get("grpc-metadata-hasleader").is_some_and(|it| it == "true");
-        let mut reader =
-            Reader { body: request.into_body(), unread: BytesMut::new(), kind: described.input() };
+        let mut reader = Reader {
+            etcd: Arc::clone(&self),
+            body: request.into_body(),
+            unread: BytesMut::new(),
+            kind: described.input(),
+        };
         let first = timeout(GATEWAY_STALL, reader.message()).await.ok_or_else(stalled)??.unwrap_or_default();
         let later = stream::try_unfold(reader, |mut reader| async move {
             Ok(reader.message().await?.map(|it| (it, reader)))
         });
         let (requests, kind) = (stream::iter([Ok(first)]).chain(later).boxed(), described.output());
-        let text = match method.call(Arc::clone(&self), requests, needs_leader).await? {
-            Reply::One(message) => json_of(kind, &message)?,
+        let message = match method.call(Arc::clone(&self), requests, needs_leader).await? {
+            Reply::One(message) => message,
             Reply::Many(messages) if described.is_server_streaming() => {
                 return Ok(page(StatusCode::OK, JSON, "").map(|_| lines(kind, messages)));
             }
-            Reply::Many(pieces) => {
-                let message = joined(pieces).await?;
-                self.beside(move || json_of(kind, &message)).await??
-            }
+            Reply::Many(pieces) => joined(pieces).await?,
         };
-        Ok(page(StatusCode::OK, JSON, text))
+        Ok(page(StatusCode::OK, JSON, self.convert(message.len(), move || json_of(kind, &message)).await?))
+    }
+
+    /// Converts so many bytes to JSON or from it; many of them on another thread than that of the node's loop.
+    async fn convert<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> Answer<T> + Send + 'static,
+    ) -> Answer<T> {
+        if bytes <= GATEWAY_INLINE_BYTES { work() } else { self.beside(work).await? }
     }
 }
 
@@ -144,6 +154,7 @@ const fn http_code(code: Code) -> StatusCode {
 
 /// Turns the JSON objects in a request's body into messages, as they arrive.
 struct Reader {
+    etcd: Arc<Etcd>,
     body: Incoming,
     unread: BytesMut,
     kind: MessageDescriptor,
@@ -154,31 +165,40 @@ impl Reader {
         let (mut nesting, mut seen) = (Nesting::default(), 0);
         loop {
             if let Some(end) = self.unread[seen..].iter().position(|byte| nesting.closes(*byte)) {
-                return self.parse(seen + end + 1).map(Some);
+                return self.parse(seen + end + 1).await.map(Some);
             }
             seen = self.unread.len();
             if seen > GATEWAY_REQUEST_BYTES {
                 return Err(super::error(super::KeyError::TooLarge));
             }
             let Some(frame) = self.body.frame().await else {
-                return (!self.unread.trim_ascii().is_empty()).then(|| self.parse(seen)).transpose();
+                return if self.unread.trim_ascii().is_empty() {
+                    Ok(None)
+                } else {
+                    self.parse(seen).await.map(Some)
+                };
             };
             let frame = frame.map_err(|error| Status::cancelled(error.to_string()))?;
             self.unread.extend_from_slice(&frame.into_data().unwrap_or_default());
         }
     }
 
-    fn parse(&mut self, length: usize) -> Answer<Bytes> {
-        let (text, options) = (&self.unread[..length], DeserializeOptions::new().deny_unknown_fields(false));
-        let mut text =
-            serde_json::Deserializer::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
-        let message = DynamicMessage::deserialize_with_options(self.kind.clone(), &mut text, &options);
-        self.unread.advance(length);
-        let wrong = |error| {
-            Status::invalid_argument(format!("the body is no {} as JSON in UTF-8: {error}", self.kind.name()))
-        };
-        Ok(message.map_err(wrong)?.encode_to_vec().into())
+    async fn parse(&mut self, length: usize) -> Answer<Bytes> {
+        let (kind, text) = (self.kind.clone(), self.unread.split_to(length));
+        self.etcd.convert(length, move || message_of(&kind, &text)).await
     }
+}
+
+fn message_of(kind: &MessageDescriptor, text: &[u8]) -> Answer<Bytes> {
+    let mut text =
+        serde_json::Deserializer::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    let wrong =
+        |error| Status::invalid_argument(format!("the body is no {} as JSON in UTF-8: {error}", kind.name()));
+    Ok(DynamicMessage::deserialize_with_options(kind.clone(), &mut text, &options)
+        .map_err(wrong)?
+        .encode_to_vec()
+        .into())
 }
 
 /// Finds the end of an object in one pass. To parse again whenever more has come would take quadratic time.

@@ -43,18 +43,20 @@ fn with_header(page: RangeResponse, own: Option<ResponseHeader>) -> RangeRespons
 }
 
 /// Reads the pages as the client takes them. They keep an old state in memory, so a client that takes none for long loses them.
-fn paced(pages: Box<Pages>, header: Option<ResponseHeader>) -> BoxStream<RangeResponse> {
+fn paced(mut pages: Box<Pages>, header: Option<ResponseHeader>) -> BoxStream<RangeResponse> {
     let (sender, receiver) = mpsc::channel(1);
     rt::spawn(async move {
-        for page in pages {
+        for page in &mut pages {
             let wanted = page.header.is_some() || !page.kvs.is_empty();
             if wanted
                 && !matches!(timeout(RANGE_STALL, sender.send(with_header(page, header))).await, Some(Ok(())))
             {
-                return;
+                break;
             }
             rt::yield_now().await;
         }
+        // They may be the last to hold all that was compacted meanwhile.
+        rt::blocking(move || drop(pages)).await;
     });
     Box::pin(stream::try_unfold(Some(receiver), |receiver| async move {
         let Some(mut receiver) = receiver else { return Ok(None) };

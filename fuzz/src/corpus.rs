@@ -155,8 +155,12 @@ fn entries() -> Vec<(&'static str, Bytes)> {
 
 /// The histories of later feature levels: a name, the proposals, and how many of them make the richest state.
 fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 2] {
-    let numbered = |commands| (1..).zip(commands).map(|(number, command)| proposal(number, command)).collect();
-    [("catalog", numbered(catalog_history::commands()), catalog_history::BUILT), ("keys", numbered(keys_history::commands()), usize::MAX)]
+    let numbered =
+        |commands| (1..).zip(commands).map(|(number, command)| proposal(number, command)).collect();
+    [
+        ("catalog", numbered(catalog_history::commands()), catalog_history::BUILT),
+        ("keys", numbered(keys_history::commands()), usize::MAX),
+    ]
 }
 
 fn commands() -> Vec<Seed> {

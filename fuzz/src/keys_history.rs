@@ -3,16 +3,18 @@
 use quorate_core::{command::Command, level::KEYS_LEVEL, types::Revision};
 use quorate_proto::{
     etcd::{
-        CompactionRequest, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
-        RangeRequest, TxnRequest,
+        CompactionRequest, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest,
+        LeaseRevokeRequest, PutRequest, RangeRequest, TxnRequest,
     },
     v1 as pb,
 };
 
 pub(crate) fn commands() -> Vec<Command> {
-    let old = KeyValue { key: "a".into(), create_revision: 2, mod_revision: 3, version: 2, ..Default::default() };
+    let old =
+        KeyValue { key: "a".into(), create_revision: 2, mod_revision: 3, version: 2, ..Default::default() };
     let leased = |key, lease| PutRequest { lease, prev_kv: true, ..PutRequest::of(key, "v") };
-    let success = vec![leased("b", 1).into(), TxnRequest::of(leased("c", 2)).into(), RangeRequest::prefix("").into()];
+    let success =
+        vec![leased("b", 1).into(), TxnRequest::of(leased("c", 2)).into(), RangeRequest::prefix("").into()];
     let calls: [pb::KeysRequest; 10] = [
         pb::ImportedKeys { after: 0, revision: 4, items: vec![old] }.into(),
         pb::KeyLimits { quota_bytes: 1_000, ..Default::default() }.into(),

@@ -338,5 +338,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (15, 0x47d2_ff23_646b_4009), "{made:x?}");
+    assert_eq!(made, (16, 0x7383_cf24_cefb_9bf2), "{made:x?}");
 }

@@ -30,7 +30,11 @@ fn released(cluster: &Cluster, node: NodeId) -> Index {
 fn snapshots_and_compaction_depend_on_the_bytes_of_the_log() {
     let bytes = LogBytes { snapshot: 4_000, trailing: 1_000, held: 0 };
     let (mut cluster, leader, session) = cluster(bytes, 1_000_000);
-    fill(&mut cluster, leader, session, 1..=200);
+    for first in (1..200).step_by(20) {
+        fill(&mut cluster, leader, session, first..=first + 19);
+        // The state stays small only if its history gets old enough to be compacted.
+        cluster.run(Duration::from_secs(2));
+    }
     for node in cluster.nodes.values() {
         assert!(node.saved > Index(150), "{}", node.saved);
         assert!(node.raft.log_bytes() <= 4_000 + 1_000 + 200, "{}", node.raft.log_bytes());

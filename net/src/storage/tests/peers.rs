@@ -128,7 +128,7 @@ impl Alone {
 /// Makes puts in one session until the disk fails, and saves a snapshot and compacts the log every few of them. Returns
 /// the last put that was answered, with its revision.
 fn puts(alone: &mut Alone, session: u64) -> (u64, u64) {
-    let mut last = (0, 0);
+    let mut last = (0, 1);
     for sequence in 1..=25 {
         match alone.put(session, sequence) {
             Some(revision) => {
@@ -163,7 +163,8 @@ fn a_crash_between_apply_and_persist_or_while_the_log_is_shortened_never_takes_t
                 disk.power_loss(&mut Draws::new(seed, steps));
             }
             let mut again = Alone::open(&disk, now).unwrap();
-            let found = again.get().unwrap_or_default();
+            // A store without keys is at revision 1.
+            let found = again.get().unwrap_or((1, 0));
             // The put without an answer may be there or not.
             let unanswered = u64::from(!finished);
             let at = format!("step {steps}, seed {seed}: {found:?}");

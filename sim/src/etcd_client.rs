@@ -30,6 +30,12 @@ pub(crate) struct EtcdClient {
     seen: i64,
 }
 
+/// Whether such clients write this key. No others do.
+#[cfg(madsim)]
+pub(crate) fn writes(key: &[u8]) -> bool {
+    ["etcd/", "lock/", FENCED].iter().any(|own| key.starts_with(own.as_bytes()))
+}
+
 fn number(draws: &mut Draws, most: u64) -> i64 {
     draws.range(0, most).cast_signed()
 }

@@ -139,7 +139,8 @@ fn key_of(request: &pb::ClientRequest) -> Option<Bytes> {
     }
     match request.body.as_ref()? {
         Ask::Put(ask) => Some(ask.key.clone()),
-        Ask::Get(ask) if !ask.stale => Some(ask.key.clone()),
+        // The search knows no transactions and no leases. Reads of their keys are held against the log alone.
+        Ask::Get(ask) if !ask.stale && !crate::etcd_client::writes(&ask.key) => Some(ask.key.clone()),
         Ask::Delete(ask) => Some(ask.key.clone()),
         Ask::CompareAndSet(ask) => Some(ask.key.clone()),
         _ => None,

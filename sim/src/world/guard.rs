@@ -127,8 +127,12 @@ impl World {
             }
             _ => None,
         };
+        // A delayed greeting may speak of the directory that this one replaced.
+        let of_another = |it: &pb::VoterStorage| it.node == master.id.0 && it.storage != master.storage.0;
         let told = match &envelope.body {
-            Some(Body::Hello(hello)) if master.rolled && !hello.empty && steps_now => {
+            Some(Body::Hello(hello))
+                if master.rolled && !hello.empty && steps_now && !hello.voters.iter().any(of_another) =>
+            {
                 Some((Term(hello.seen_term), Index(hello.seen_index)))
             }
             _ => None,

@@ -75,6 +75,7 @@ pub(super) fn add(plan: &mut Plan) -> (Vec<Fault>, bool) {
         }
         client.operations.sort_by_key(|planned| planned.at_ms);
     }
+    send_history_in_time(plan);
     let alone = !faults.is_empty() && percent(&mut draws, 60);
     (faults, alone)
 }
@@ -217,6 +218,19 @@ fn large_snapshots(plan: &mut Plan) {
     const CHUNK: u64 = 64 * 1_024;
     for flow in &mut plan.masters.flow {
         flow.snapshot_chunk_bytes = flow.snapshot_chunk_bytes.max(CHUNK);
+    }
+}
+
+/// With the history of keys, a snapshot may hold every large value of the plan. Several followers must get it while the cluster settles.
+fn send_history_in_time(plan: &mut Plan) {
+    const SECONDS: u64 = 30;
+    let bytes =
+        plan.clients.iter().flat_map(|client| &client.operations).map(|planned| match planned.operation {
+            Operation::PutLarge { kib, .. } => kib * 1_024,
+            _ => 0,
+        });
+    if plan.masters.log.snapshot_rate > 0 {
+        plan.masters.log.snapshot_rate = plan.masters.log.snapshot_rate.max(bytes.sum::<u64>() / SECONDS);
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     key_error::KeyError,
     level::{KEYS_LEVEL, TICKS_LEVEL},
-    limits::{FREED_CHANGES, TXN_DEPTH},
+    limits::{FREED_CHANGES, TXN_DEPTH, TXN_OPERATIONS},
     state::Inheritance,
     types::Revision,
 };
@@ -172,4 +172,13 @@ fn a_restore_that_skips_revisions_makes_watchers_begin_again() {
         world.state.clone().inherited(&Inheritance { revisions: 100, ..Default::default() }).unwrap();
     assert_eq!(world.key_at("a", 50).unwrap_err(), KeyError::Compacted.text());
     assert!(world.key_at("a", 102).unwrap().is_some());
+}
+
+#[test]
+fn operations_weigh_more_the_deeper_they_are_nested() {
+    let mut world = World::with_history();
+    world.keys(pb::KeyLimits { txn_operations: TXN_OPERATIONS.0, ..Default::default() }).unwrap();
+    let half = all(vec![RangeRequest::of("a").into(); TXN_OPERATIONS.0 as usize / 2]);
+    world.keys(half.clone()).unwrap();
+    assert_eq!(world.keys(all([half.into()])).err().as_deref(), Some(KeyError::TooManyOperations.text()));
 }

@@ -1,0 +1,155 @@
+// The executors, and what they run.
+
+import { PAGE_ITEMS, call, readMany } from "./api.js";
+import { action, badge, facts, gauge, h, heading, link, number, search, shorten, time } from "./dom.js";
+import { Extent, Table } from "./table.js";
+/** @import { Tone, View } from "./dom.js" */
+
+/**
+ * @typedef {{id: string, name: string, address: string, slots: number, registered_wall_ms: string, removing: boolean, drain: string,
+ *   labels: {name: string, value: string}[], aside_until_ms: string, unable_message: string}} Executor
+ * @typedef {{job: string, number: number, epoch: string}} Attempt
+ * @typedef {{executor: Executor, slots_used: number, attempts: Attempt[]}} Status
+ * @typedef {{executor: string, name: string, address: string, drain: string}} Away
+ */
+
+const OPEN = "EXECUTOR_DRAIN_UNSPECIFIED";
+const MOVING = "EXECUTOR_DRAIN_MOVING";
+const LEAVING = "EXECUTOR_DRAIN_LEAVING";
+const JOBS_NAMED = 4;
+
+/** @param {Status} status @returns {[Tone, string]} */
+function state({ executor, slots_used }) {
+  if (executor.removing || executor.drain === LEAVING) return ["warn", "leaving"];
+  if (executor.drain === MOVING) return ["warn", slots_used ? "draining" : "drained"];
+  if (executor.drain !== OPEN) return ["warn", "closed"];
+  return executor.aside_until_ms === "0" ? ["good", "ready"] : ["bad", "set aside"];
+}
+
+/** @param {Status} status */
+const slots = ({ executor, slots_used }) => gauge(slots_used / executor.slots, `${slots_used} of ${executor.slots}`);
+
+/** @param {Executor} executor */
+const labels = (executor) => executor.labels.map(({ name, value }) => `${name}=${value}`).join(", ");
+
+/** @param {{id: string, name: string, drain: string}} executor */
+function drainOrUndrain({ id, name, drain }) {
+  const open = drain === OPEN;
+  const label = open ? "Drain" : "Undrain";
+  return action({
+    label,
+    question: `${label} executor ${id} (${name})?`,
+    effect: open
+      ? "It gets no new tasks. Services move where slots are free; batch tasks may finish. What still runs after an hour is stopped."
+      : "It takes tasks again.",
+    async run() {
+      await call("/v1/fleet/drain", { executor: id, drain: open ? MOVING : OPEN });
+      return `Executor ${id} takes ${open ? "no new tasks" : "tasks again"}.`;
+    },
+  });
+}
+
+/** @param {Attempt[]} attempts */
+function jobLinks(attempts = []) {
+  const jobs = [...new Set(attempts.map(({ job }) => job))];
+  const named = jobs.slice(0, JOBS_NAMED).map((job, place) => h("span", { key: job }, place > 0 && ", ", link("jobs", job)));
+  return jobs.length > 0 && h("span", {}, ...named, jobs.length > JOBS_NAMED && ` and ${jobs.length - JOBS_NAMED} more`);
+}
+
+/** @returns {View} */
+export function executorsView() {
+  /** @type {Status[]} */
+  let executors = [];
+  /** @type {Away[]} */
+  let away = [];
+  /** Of the busy executors on the page. @type {Map<string, Attempt[]>} */
+  let attempts = new Map();
+  const extent = new Extent();
+  /** @type {Table<Status>} */
+  const table = new Table({
+    title: "Registered",
+    none: "No executor is registered. Start one with “quorate agent”.",
+    key: ({ executor }) => executor.id,
+    text: (row) => [row.executor.id, row.executor.name, row.executor.address, labels(row.executor), state(row)[1]].join(" "),
+    columns: [
+      {
+        title: "Name",
+        kind: "text",
+        cell: ({ executor }) => link("executors", executor.id, executor.name),
+        order: ({ executor }) => executor.name,
+      },
+      { title: "Id", cell: ({ executor }) => executor.id, order: ({ executor }) => Number(executor.id) },
+      { title: "State", cell: (row) => badge(...state(row)), order: (row) => state(row)[1] },
+      { title: "Slots", cell: slots, order: (row) => row.slots_used / row.executor.slots },
+      { title: "Runs", kind: "text", cell: ({ executor }) => jobLinks(attempts.get(executor.id)) },
+      { title: "Labels", kind: "text", cell: ({ executor }) => shorten(labels(executor)) },
+      { title: "Address", cell: ({ executor }) => executor.address },
+      { title: "Action", kind: "actions", cell: ({ executor }) => drainOrUndrain(executor) },
+    ],
+  });
+  /** @type {Table<Away>} */
+  const awayTable = new Table({
+    title: "Away",
+    none: "No drained executor is away.",
+    key: (row) => row.executor,
+    text: (row) => `${row.executor} ${row.name} ${row.address}`,
+    columns: [
+      { title: "Name", kind: "text", cell: (row) => row.name },
+      { title: "Last id", cell: (row) => row.executor },
+      { title: "When it returns", cell: (row) => badge("warn", row.drain === LEAVING ? "kept out" : "drained") },
+      { title: "Address", cell: (row) => row.address },
+      { title: "Action", kind: "actions", cell: (row) => drainOrUndrain({ ...row, id: row.executor }) },
+    ],
+  });
+  return {
+    async load() {
+      executors = await extent.read(async (/** @type {Status | undefined} */ last) => {
+        const reply = await call("/v1/fleet/list", { after: last?.executor.id, limit: PAGE_ITEMS });
+        away = reply.drained;
+        return [reply.executors, reply.more];
+      });
+      table.select(executors);
+      const busy = table.shown.filter((row) => row.slots_used > 0).map((row) => row.executor.id);
+      const replies = await readMany(busy.map((executor) => ({ get_executor: { executor } })));
+      attempts = new Map(busy.map((id, place) => [id, replies[place]?.get_executor.attempts]));
+    },
+    head: () => heading("Executors", search("Search name, label, state")),
+    body: () => [table.draw(executors, extent.draw(executors.length)), away.length > 0 && awayTable.draw(away)],
+  };
+}
+
+/** @param {string} id @returns {View} */
+export function executorView(id) {
+  /** @type {Status} */
+  let status;
+  /** @type {Table<Attempt>} */
+  const table = new Table({
+    title: "Tasks",
+    none: "It runs nothing.",
+    key: (attempt) => `${attempt.job}/${attempt.number}`,
+    text: (attempt) => `${attempt.job} ${attempt.number}`,
+    columns: [
+      { title: "Job", cell: (row) => h("a", { href: `#/jobs/${encodeURIComponent(row.job)}?task=${row.number}` }, row.job) },
+      { title: "Task", kind: "number", cell: (attempt) => String(attempt.number) },
+      { title: "Epoch", kind: "number", cell: (attempt) => number(attempt.epoch) },
+    ],
+  });
+  return {
+    async load() {
+      status = await call("/v1/fleet/get", { executor: id });
+    },
+    head: () => heading(`Executor ${id}`, search("Search tasks"), status && drainOrUndrain(status.executor)),
+    body: () => [
+      facts({
+        Name: status.executor.name,
+        State: badge(...state(status)),
+        "Could not start": status.executor.unable_message,
+        Slots: slots(status),
+        Address: status.executor.address,
+        Labels: labels(status.executor),
+        Registered: time(status.executor.registered_wall_ms),
+      }),
+      table.draw(status.attempts),
+    ],
+  };
+}

@@ -1,0 +1,372 @@
+// Jobs, their tasks, why these wait or failed, and what they wrote.
+
+import { BATCH_REQUESTS, Failure, PAGE_ITEMS, bytesOf, call, prefixRange, readMany, stream } from "./api.js";
+import { action, badge, button, code, count, duration, empty, facts, gauge, h, heading, link, notice, number } from "./dom.js";
+import { panel, parameter, redraw, refresh, search, setParameter, shorten, size, time, word } from "./dom.js";
+import { Extent, Table } from "./table.js";
+/** @import { Tone, View } from "./dom.js" */
+
+/**
+ * @typedef {{type: string, argv: string[], working_directory: string, slots_per_task: number}} Specification
+ * @typedef {{id: string, specification: Specification, state: string, created_wall_ms: string, ended_wall_ms: string, message: string,
+ *   created_index: string}} Job
+ * @typedef {{number: number, state: string, epoch: string, executor: string, failures_total: number, last_end: string, last_code: number,
+ *   last_message: string, last_executor: string, since_wall_ms: string, starts: number}} Task
+ * @typedef {{tasks: number[], reason: string, next_ms: string}} Waiting
+ * @typedef {{job: Job, counts: Record<string, number>, tasks: Task[], more_tasks: boolean, waiting: Waiting[]}} Status
+ */
+
+const RECORDS = "/_frame/jobs/";
+/** Without a watch, the list is read again no faster than this: 10,000 jobs once a minute. */
+const RELIST_MS_PER_JOB = 6;
+const OUTPUT_SHOWN_BYTES = 256 * 1024;
+/** Output can only be read as a whole: the more there is, the less often. */
+const OUTPUT_BYTES_PER_MS = 100;
+const STATES = ["created", "running", "failed", "finished", "canceling", "canceled"];
+/** Of the states of jobs and tasks. @type {Record<string, Tone | undefined>} */
+const TONES = { created: "warn", pending: "warn", canceling: "warn", running: "busy", online: "busy", finished: "good", failed: "bad" };
+
+/** All jobs. They are listed once; after that a watch of their records says which to read again. */
+class Mirror {
+  /** @type {Map<string, Status>} */
+  jobs = new Map();
+  /** Where the listing goes on; null when it is complete. @type {string | null} */
+  after = "";
+  /** Jobs from before this listing that it has not come across. @type {Set<string>} */
+  #unseen = new Set();
+  /** @type {Set<string>} */
+  #changed = new Set();
+  /** Up to which the changes are known; null = some may have been missed. @type {bigint | null} */
+  #revision = null;
+  /** Ends the open watch. @type {AbortSignal | null} */
+  #watching = null;
+  #relistAt = 0;
+  #turn = Promise.resolve();
+
+  get live() {
+    return this.#revision !== null;
+  }
+
+  get pending() {
+    return this.after !== null || this.#changed.size >= BATCH_REQUESTS;
+  }
+
+  /** Does one bounded step, after any earlier one. @param {string[]} ids read in any case @param {AbortSignal} signal */
+  update(ids, signal) {
+    const step = async () => {
+      if (signal.aborted) return;
+      if (!this.live && performance.now() >= this.#relistAt) {
+        await this.#watch(signal);
+        this.after = "";
+        this.#unseen = new Set(this.jobs.keys());
+      } else if (this.live && this.#watching?.aborted !== false) {
+        await this.#watch(signal);
+      }
+      await (this.after === null ? this.#readChanged(ids) : this.#readPage());
+    };
+    return (this.#turn = this.#turn.then(step, step));
+  }
+
+  async #readPage() {
+    /** @type {{jobs: Status[], more: boolean, next: string}} */
+    const reply = await call("/v1/jobs/list", { after: this.after, limit: PAGE_ITEMS });
+    for (const status of reply.jobs) {
+      this.jobs.set(status.job.id, status);
+      this.#unseen.delete(status.job.id);
+    }
+    this.after = reply.more ? reply.next : null;
+    this.#relistAt = reply.more ? Infinity : performance.now() + this.jobs.size * RELIST_MS_PER_JOB;
+    if (!reply.more) for (const id of this.#unseen) this.jobs.delete(id);
+  }
+
+  /** @param {string[]} first */
+  async #readChanged(first) {
+    const ids = [...new Set([...first, ...this.#changed])].slice(0, BATCH_REQUESTS);
+    // Before the call, so that a change during it is read again.
+    for (const id of ids) this.#changed.delete(id);
+    try {
+      const replies = await readMany(ids.map((id) => ({ get_job: { id } })));
+      ids.forEach((id, place) => (replies[place] ? this.jobs.set(id, replies[place].job) : this.jobs.delete(id)));
+    } catch (error) {
+      for (const id of ids) this.#changed.add(id);
+      throw error;
+    }
+  }
+
+  /** Resolves when the watch has begun or failed. @param {AbortSignal} left @returns {Promise<void>} */
+  #watch(left) {
+    const end = new AbortController();
+    const signal = AbortSignal.any([left, end.signal]);
+    const create_request = { ...prefixRange(RECORDS), start_revision: String((this.#revision ?? -1n) + 1n) };
+    const follow = async (/** @type {() => void} */ begun) => {
+      for await (const message of stream("/v3/watch", { create_request }, signal)) {
+        if (message.canceled) return;
+        this.#revision ??= BigInt(message.header.revision);
+        for (const { kv } of message.events ?? []) {
+          this.#changed.add(atob(kv.key).slice(RECORDS.length));
+          this.#revision = BigInt(kv.mod_revision);
+        }
+        begun();
+      }
+    };
+    this.#watching = signal;
+    return new Promise((resolve) => follow(resolve).catch(Failure.of).then(() => {
+      // Only a watch that the page has ended is resumed: a master that comes back may have another history.
+      if (!left.aborted) this.#revision = null;
+      end.abort();
+      resolve();
+    }));
+  }
+}
+
+const mirror = new Mirror();
+
+/** @param {{state: string}} jobOrTask */
+const hasEnded = ({ state }) => ["finished", "failed", "canceled"].includes(word(state));
+
+/** @param {{state: string}} jobOrTask */
+const stateBadge = ({ state }) => badge(TONES[word(state)] ?? "quiet", word(state));
+
+/** As a shell would take it. @param {Job} job */
+const command = (job) =>
+  job.specification.argv.map((text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)).join(" ");
+
+/** @param {Status} status */
+function progress({ job, counts }) {
+  const all = Object.values(counts).reduce((sum, tasks) => sum + tasks, 0);
+  const goal = job.specification.type === "JOB_TYPE_SERVICE" ? "online" : "finished";
+  return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, TONES[goal]);
+}
+
+/** @param {Job} job */
+function cancelOrDelete(job) {
+  const { id } = job;
+  if (!hasEnded(job)) {
+    return action({
+      label: "Cancel",
+      question: `Cancel job ${id}?`,
+      effect: "Its tasks are asked to end, and are killed if they do not. It cannot be resumed.",
+      destroys: true,
+      run: async () => `Job ${id} is ${word((await call("/v1/jobs/cancel", { id })).job.state)}.`,
+    });
+  }
+  return action({
+    label: "Delete",
+    question: `Delete job ${id}?`,
+    effect: "The job and its tasks are forgotten, and their output can no longer be read.",
+    destroys: true,
+    async run() {
+      await call("/v1/jobs/delete", { id });
+      if (location.hash.startsWith("#/jobs/")) location.replace("#/jobs");
+      return `Job ${id} is deleted.`;
+    },
+  });
+}
+
+/** @returns {View} */
+export function jobsView() {
+  /** The newest first. @type {Status[]} */
+  let jobs = [];
+  /** @type {Table<Status>} */
+  const table = new Table({
+    title: "Submitted",
+    none: "No jobs here. Submit one with “quorate job submit”.",
+    key: ({ job }) => job.id,
+    text: ({ job }) => [job.id, word(job.state), word(job.specification.type), job.message, ...job.specification.argv].join(" "),
+    columns: [
+      { title: "Job", kind: "text", cell: ({ job }) => link("jobs", job.id), order: ({ job }) => job.id },
+      { title: "State", cell: ({ job }) => stateBadge(job), order: ({ job }) => job.state },
+      { title: "Type", cell: ({ job }) => word(job.specification.type), order: ({ job }) => job.specification.type },
+      { title: "Tasks", cell: progress },
+      {
+        title: "Command",
+        kind: "text",
+        cell: ({ job }) => h("div", {}, code(shorten(command(job))), job.message && h("p", { class: "quiet" }, shorten(job.message))),
+      },
+      { title: "Created", cell: ({ job }) => time(job.created_wall_ms), order: ({ job }) => Number(job.created_index) },
+      { title: "Action", kind: "actions", cell: ({ job }) => cancelOrDelete(job) },
+    ],
+  });
+  /** @param {string} state empty for all */
+  function inState(state) {
+    const name = `JOB_STATE_${state.toUpperCase()}`;
+    return state ? jobs.filter(({ job }) => job.state === name) : jobs;
+  }
+  /** @param {string} state */
+  const filter = (state) => button(`${state || "all"} ${number(inState(state).length)}`, () => {
+    table.rewind();
+    setParameter("state", state);
+  }, { "aria-pressed": String(parameter("state") === state) });
+  return {
+    async load(signal) {
+      // A job's record does not change with its tasks, so those on the page are read each time.
+      await mirror.update(table.shown.filter(({ job }) => !mirror.live || !hasEnded(job)).map(({ job }) => job.id), signal);
+      jobs = [...mirror.jobs.values()].sort((a, b) => Number(b.job.created_index) - Number(a.job.created_index));
+      if (mirror.pending) refresh();
+    },
+    head: () => heading("Jobs", search("Search id, command, reason")),
+    body: () => [
+      h("div", { class: "bar", role: "group", "aria-label": "State" }, ...["", ...STATES].map(filter)),
+      table.draw(inState(parameter("state")),
+        mirror.pending && badge("busy", "still reading…"),
+        !mirror.live && badge("warn", "new jobs may appear late")),
+    ],
+  };
+}
+
+/** The end of what one task wrote. */
+class Output {
+  #text = "";
+  #omitted = 0;
+  #note = "Loading…";
+  /** The attempt and its state when it was last read. */
+  #version = "";
+  #readAt = 0;
+  #reading = false;
+
+  /** @param {string} id @param {number} task */
+  constructor(id, task) {
+    this.id = id;
+    this.task = task;
+  }
+
+  /** Reads it if there may be more, unless somebody has selected some of it. @param {Task | undefined} task */
+  async update(task) {
+    if (!task || task.epoch === "0") {
+      this.#note = task ? "The task has not started." : "There is no such task.";
+      return;
+    }
+    const version = `${task.epoch} ${task.state}`;
+    const selected = getSelection()?.type === "Range" && getSelection()?.anchorNode?.parentElement?.id === "output";
+    if (this.#reading || selected || (version === this.#version && performance.now() < this.#readAt)) return;
+    this.#reading = true;
+    try {
+      const bytes = await this.#read();
+      this.#version = version;
+      this.#readAt = task.executor === "0" || hasEnded(task) ? Infinity : performance.now() + bytes / OUTPUT_BYTES_PER_MS;
+      this.#note = bytes ? "" : "The task has written nothing.";
+    } catch (error) {
+      this.#note = `The output cannot be read: ${Failure.of(error).message}`;
+    }
+    this.#reading = false;
+    // The end stays in sight, unless the reader has scrolled away from it.
+    const box = document.getElementById("output");
+    const follows = !box || box.scrollHeight - box.scrollTop - box.clientHeight < 2;
+    redraw();
+    const grown = document.getElementById("output");
+    if (follows) grown?.scrollTo(0, grown.scrollHeight);
+  }
+
+  async #read() {
+    const chunks = [];
+    let dropped = 0;
+    for await (const chunk of stream("/v1/jobs/logs", { id: this.id, task: this.task })) {
+      chunks.push(bytesOf(chunk.data));
+      dropped += Number(chunk.dropped_bytes);
+    }
+    const all = new Blob(chunks);
+    const end = all.slice(-OUTPUT_SHOWN_BYTES);
+    // Without a terminal's codes for colors.
+    this.#text = (await end.text()).replace(/\x1b\[[\d;]*[mK]/g, "");
+    this.#omitted = dropped + all.size - end.size;
+    return all.size;
+  }
+
+  draw() {
+    const omitted = this.#omitted > 0 && h("span", { class: "quiet" }, `The first ${size(this.#omitted)} are not shown.`);
+    const text = this.#text && h("pre", { id: "output", tabindex: 0 }, this.#text);
+    return panel(`Output of task ${this.task}`, [omitted], this.#note && empty(this.#note), text);
+  }
+}
+
+/** @param {Task} task */
+function lastEnd(task) {
+  const how = {
+    ATTEMPT_END_EXITED: `exit code ${task.last_code}`,
+    ATTEMPT_END_SIGNALED: `signal ${task.last_code}`,
+    ATTEMPT_END_NOT_STARTED: "not started",
+    ATTEMPT_END_STOPPED: "stopped",
+    ATTEMPT_END_LOST: "executor lost",
+  }[task.last_end];
+  return task.last_message.includes(how ?? "") ? task.last_message : [how, task.last_message].filter(Boolean).join(": ");
+}
+
+/** @param {string} id @returns {View} */
+export function jobView(id) {
+  /** @type {Status} */
+  let status;
+  /** @type {(Task & {waits: string})[]} */
+  let tasks = [];
+  /** @type {Output} */
+  let output;
+  const extent = new Extent();
+  /** @type {Table<typeof tasks[0]>} */
+  const table = new Table({
+    title: "Tasks",
+    none: "It has no tasks.",
+    pageRows: 10,
+    key: (task) => String(task.number),
+    text: (task) => `${task.number} ${word(task.state)} ${task.waits} ${lastEnd(task)}`,
+    columns: [
+      { title: "Task", cell: (task) => String(task.number), order: (task) => task.number },
+      { title: "State", cell: stateBadge, order: (task) => task.state },
+      { title: "Since", cell: (task) => time(task.since_wall_ms) },
+      {
+        title: "Executor",
+        cell(task) {
+          const executor = task.executor === "0" ? task.last_executor : task.executor;
+          return executor !== "0" && link("executors", executor);
+        },
+      },
+      { title: "Starts", kind: "number", cell: (task) => number(task.starts) },
+      { title: "Failures", kind: "number", cell: (task) => number(task.failures_total), order: (task) => task.failures_total },
+      { title: "Why it waits", kind: "text", cell: (task) => task.waits },
+      { title: "Last end", kind: "text", cell: lastEnd },
+      {
+        title: "Output",
+        kind: "actions",
+        cell: (task) => button("Output", () => setParameter("task", String(task.number)), {
+          "aria-pressed": String(task.number === output.task),
+        }),
+      },
+    ],
+  });
+
+  /** @param {number} from_task @param {number} limit */
+  async function readTasks(from_task, limit) {
+    status = await call("/v1/jobs/get", { id, tasks: true, from_task, limit });
+    const reasons = new Map(status.waiting.flatMap(({ tasks, reason, next_ms }) =>
+      tasks.map((task) => [task, next_ms === "0" ? reason : `${reason}; next try in ${duration(Number(next_ms))}`])));
+    return status.tasks.map((task) => ({ ...task, waits: reasons.get(task.number) ?? "" }));
+  }
+
+  return {
+    async load() {
+      tasks = await extent.read(async (/** @type {typeof tasks[0] | undefined} */ last) =>
+        [await readTasks(last ? last.number + 1 : 0, PAGE_ITEMS), status.more_tasks]);
+      const usual = output?.task ?? tasks.find((task) => task.state === "TASK_STATE_FAILED")?.number ?? 0;
+      const chosen = /^\d{1,9}$/.test(parameter("task")) ? Number(parameter("task")) : usual;
+      if (output?.task !== chosen) output = new Output(id, chosen);
+      // Not awaited: an executor that does not answer must not hold up the rest.
+      void output.update(tasks[chosen] ?? (await readTasks(chosen, 1))[0]);
+    },
+    head: () => heading(`Job ${id}`, search("Search tasks"), status && cancelOrDelete(status.job)),
+    body() {
+      const { job, counts } = status;
+      return [
+        job.message && notice("bad", "Why it failed:", job.message),
+        facts({
+          State: stateBadge(job),
+          Type: `${word(job.specification.type)}, ${count(job.specification.slots_per_task || 1, "slot")} for each task`,
+          Tasks: Object.entries(counts).flatMap(([state, amount]) => (amount ? `${number(amount)} ${state}` : [])).join(", "),
+          Command: code(command(job)),
+          Directory: job.specification.working_directory,
+          Created: time(job.created_wall_ms),
+          Ended: time(job.ended_wall_ms),
+        }),
+        table.draw(tasks, extent.draw(tasks.length)),
+        output.draw(),
+      ];
+    },
+  };
+}

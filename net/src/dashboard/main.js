@@ -1,0 +1,256 @@
+// The frame around the views: routes, refreshing, login, theme and keyboard.
+
+import { Code, Failure, hasToken, logIn, logOut } from "./api.js";
+import { clusterView, loadOverview, overview, troubles } from "./cluster.js";
+import { badge, button, empty, h, heading, notice, part, patch, time } from "./dom.js";
+import { executorView, executorsView } from "./executors.js";
+import { jobView, jobsView } from "./jobs.js";
+import { keyView, keysView, leaseView, leasesView, watchesView } from "./keys.js";
+import { segmentsView } from "./segments.js";
+/** @import { Child, View } from "./dom.js" */
+
+/** @type {{name: string, title: string, list: () => View, item?: (id: string) => View}[]} */
+const ROUTES = [
+  { name: "cluster", title: "Cluster", list: clusterView },
+  { name: "executors", title: "Executors", list: executorsView, item: executorView },
+  { name: "jobs", title: "Jobs", list: jobsView, item: jobView },
+  { name: "segments", title: "Segments", list: segmentsView, item: segmentsView },
+  { name: "keys", title: "Keys", list: keysView, item: keyView },
+  { name: "leases", title: "Leases", list: leasesView, item: leaseView },
+  { name: "watches", title: "Watches", list: watchesView },
+];
+/** The pause after a read is `factor` times as long as the read took, so that a busy master is asked less. */
+const PAUSE = { factor: 4, leastMs: 1000, mostMs: 10_000, overviewMostMs: 2000, hurriedMs: 150 };
+/** After so long without an answer, the page says that what it shows is old. */
+const OVERDUE_MS = 7000;
+const THEME = "quorate-theme";
+const THEMES = ["auto", "light", "dark"];
+
+/** Reads something again and again, one read at a time. */
+class Poller {
+  /** When a read last succeeded, Unix milliseconds; 0 = there is nothing to show. */
+  loadedAt = 0;
+  /** @type {Failure | null} */
+  failure = null;
+  #load;
+  #mostMs;
+  #running = new AbortController();
+  #timer = 0;
+  #busy = false;
+  #hurried = false;
+
+  /** @param {(signal: AbortSignal) => Promise<void>} load @param {number} mostMs the longest pause */
+  constructor(load, mostMs) {
+    this.#load = load;
+    this.#mostMs = mostMs;
+  }
+
+  start() {
+    this.stop();
+    this.#running = new AbortController();
+    this.#schedule(0);
+  }
+
+  stop() {
+    this.#running.abort();
+    clearTimeout(this.#timer);
+  }
+
+  hurry() {
+    this.#schedule(PAUSE.hurriedMs);
+  }
+
+  /** @param {number} ms */
+  #schedule(ms) {
+    clearTimeout(this.#timer);
+    this.#hurried = this.#busy;
+    if (!this.#busy && !this.#running.signal.aborted) this.#timer = setTimeout(() => this.#read(), ms);
+  }
+
+  async #read() {
+    const begun = performance.now();
+    const overdue = setTimeout(() => {
+      this.failure ??= new Failure(Code.NO_ANSWER, `${location.host} has not answered yet.`);
+      draw();
+    }, OVERDUE_MS);
+    this.#busy = true;
+    try {
+      await this.#load(this.#running.signal);
+      this.loadedAt = Date.now();
+      this.failure = null;
+    } catch (error) {
+      this.failure = Failure.of(error);
+      if ([Code.DENIED, Code.NOT_FOUND, Code.UNAUTHENTICATED].includes(this.failure.code)) this.loadedAt = 0;
+    }
+    this.#busy = false;
+    clearTimeout(overdue);
+    const pause = Math.min(this.#mostMs, Math.max(PAUSE.leastMs, PAUSE.factor * (performance.now() - begun)));
+    this.#schedule(this.#hurried ? PAUSE.hurriedMs : pause);
+    if (mustLogIn()) startOrStop();
+    draw();
+  }
+}
+
+const frame = new Poller(loadOverview, PAUSE.overviewMostMs);
+/** The address of each list as it was left, with its search. @type {Map<string, string>} */
+const lists = new Map();
+let current = open();
+let loginRefusal = "";
+
+const mustLogIn = () => frame.failure?.code === Code.UNAUTHENTICATED;
+
+/** The view that the address names. */
+function open() {
+  const [, name, item] = location.hash.split("?")[0].split("/");
+  const route = ROUTES.find((route) => route.name === (name || "cluster"));
+  /** @type {View} */
+  let view = { head: () => heading("No such page"), body: () => [empty("Choose one of the views above.")] };
+  try {
+    view = (item ? route?.item?.(decodeURIComponent(item)) : route?.list()) ?? view;
+  } catch {
+    // The item is malformed: there is no such page.
+  }
+  return { route, item, view, poller: view.load ? new Poller(view.load, PAUSE.mostMs) : frame };
+}
+
+function startOrStop() {
+  for (const poller of new Set([frame, current.poller])) {
+    if (document.hidden || mustLogIn()) poller.stop();
+    else poller.start();
+  }
+}
+
+function navigate() {
+  if (current.poller !== frame) current.poller.stop();
+  current = open();
+  /** @type {HTMLDialogElement} */ (part("question")).close();
+  patch(part("view"), []);
+  part("view").focus();
+  scrollTo(0, 0);
+  startOrStop();
+  draw();
+}
+
+function loginForm() {
+  /** @param {SubmitEvent & {target: HTMLFormElement}} event */
+  async function onsubmit(event) {
+    event.preventDefault();
+    const fields = new FormData(event.target);
+    try {
+      await logIn(String(fields.get("user")), String(fields.get("password")));
+    } catch (error) {
+      loginRefusal = Failure.of(error).message;
+      draw();
+    }
+  }
+  return h("form", { class: "panel login", onsubmit },
+    h("h1", {}, "Log in"),
+    h("p", { class: "quiet" }, frame.failure?.message),
+    h("label", {}, "User", h("input", { id: "user", name: "user", autocomplete: "username", autocapitalize: "none", required: true })),
+    h("label", {}, "Password", h("input", { name: "password", type: "password", autocomplete: "current-password" })),
+    loginRefusal && h("div", { role: "alert" }, notice("bad", "Not logged in.", loginRefusal)),
+    h("button", { class: "primary busy" }, "Log in"));
+}
+
+/** @param {Poller} poller */
+const age = ({ loadedAt }) => (loadedAt ? ` What you see is from ${time(loadedAt)}.` : "");
+
+/** @returns {Child[]} */
+function banners() {
+  const { failure, loadedAt } = frame;
+  if (!failure) return loadedAt ? troubles() : [];
+  if (failure.code === Code.DENIED || mustLogIn()) return [];
+  const others = overview.masters.filter(({ member }) => member.id !== overview.node).map(({ member }) => member.client_address);
+  const title = failure.code === Code.NO_ANSWER ? "Connection lost." : failure.title;
+  return [notice("bad", title + age(frame), `${failure.message}${others.length ? ` Other masters: ${others.join(", ")}.` : ""}`)];
+}
+
+/** @returns {Child[]} */
+function content() {
+  const { view, poller } = current;
+  const { failure, loadedAt } = poller;
+  const inBanner = failure?.code === frame.failure?.code && banners().length > 0;
+  return [
+    view.head(),
+    failure && !inBanner && h("div", { role: "alert" }, notice("bad", failure.title + age(poller), failure.message)),
+    ...(loadedAt ? view.body() : [!failure && empty("Loading…")]),
+  ];
+}
+
+/** @param {number} problems @returns {Child[]} */
+function account(problems) {
+  const theme = document.documentElement.dataset.theme ?? "auto";
+  const nextTheme = () => {
+    const next = THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length];
+    document.documentElement.dataset.theme = next;
+    localStorage.setItem(THEME, next);
+    draw();
+  };
+  return [
+    frame.loadedAt > 0 && (problems ? badge("bad", frame.failure ? "old data" : "trouble") : badge("good", "healthy")),
+    !mustLogIn() && overview.user && h("bdi", {}, overview.user),
+    !mustLogIn() && hasToken() && button("Log out", logOut),
+    button(`Theme: ${theme}`, nextTheme),
+  ];
+}
+
+function draw() {
+  const { route, poller } = current;
+  const main = part("view");
+  const [focused, hadForm] = [document.activeElement, Boolean(part("user"))];
+  const problems = banners();
+  document.title = `${problems.length ? "⚠ " : ""}${route ? `${route.title} · ` : ""}Quorate`;
+  patch(part("views"), ROUTES.map((to) => h("a", { href: `#/${to.name}`, "aria-current": to === route && "page" }, to.title)));
+  patch(part("account"), account(problems.length));
+  patch(part("troubles"), problems);
+  patch(main, mustLogIn() ? [loginForm()] : content());
+  main.classList.toggle("old", !mustLogIn() && Boolean(poller.failure || frame.failure?.uncertain));
+  if (mustLogIn() && !hadForm) part("user").focus();
+  else if (!focused?.isConnected) main.focus({ preventScroll: true });
+}
+
+/** @param {number} step */
+function focusRow(step) {
+  const rows = /** @type {HTMLElement[]} */ ([...document.querySelectorAll("tbody tr")]);
+  rows[Math.max(0, rows.findIndex((row) => row.contains(document.activeElement)) + step)]?.focus();
+}
+
+/** What a key does where the focus is. @param {string} key @param {Element} target @returns {(() => unknown) | undefined} */
+function shortcut(key, target) {
+  if (target instanceof HTMLInputElement) {
+    if (key === "Enter" || key === "ArrowDown") return () => focusRow(1);
+    // Before that, the browser clears the field.
+    return key === "Escape" && !target.value ? () => part("view").focus() : undefined;
+  }
+  const inRow = target.closest("tbody tr");
+  if (key === "j" || (inRow && key === "ArrowDown")) return () => focusRow(1);
+  if (key === "k" || (inRow && key === "ArrowUp")) return () => focusRow(-1);
+  if (key === "Enter" && target === inRow) return () => target.querySelector("a")?.click();
+  if (key === "/") return () => part("view").querySelector("input")?.focus();
+  const list = `#/${current.route?.name}`;
+  if (key === "Escape" && current.route && current.item) return () => location.assign(lists.get(list) ?? list);
+  const route = ROUTES[Number(key) - 1];
+  return route && (() => location.assign(`#/${route.name}`));
+}
+
+addEventListener("keydown", (event) => {
+  if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || mustLogIn() || document.querySelector("dialog[open]")) return;
+  const run = shortcut(event.key, /** @type {Element} */ (event.target));
+  if (!run) return;
+  event.preventDefault();
+  run();
+});
+addEventListener("hashchange", ({ oldURL }) => {
+  if (current.route && !current.item) lists.set(`#/${current.route.name}`, new URL(oldURL).hash);
+  navigate();
+});
+addEventListener("redraw", draw);
+addEventListener("refresh", () => {
+  current.poller.hurry();
+  draw();
+});
+document.addEventListener("visibilitychange", startOrStop);
+
+document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "auto";
+startOrStop();
+draw();

@@ -1,0 +1,107 @@
+// Collections, and how full their segments are.
+
+import { BATCH_REQUESTS, PAGE_ITEMS, call, readMany } from "./api.js";
+import { action, badge, count, gauge, heading, link, number, search, shorten, time, word } from "./dom.js";
+import { Extent, Table } from "./table.js";
+/** @import { Tone, View } from "./dom.js" */
+
+/**
+ * @typedef {{id: string, name: string, description: string, channels: number, segment_rows: string}} Collection
+ * @typedef {{id: string, collection: string, partition: string, channel: number, state: string, rows: string, rooms: {rows: string}[],
+ *   opened: string}} Segment
+ */
+
+/** A timestamp has Unix milliseconds above so many bits. */
+const COUNTER_BITS = 18n;
+/** @type {Record<string, Tone | undefined>} */
+const TONES = { growing: "busy", sealed: "warn", flushing: "warn", flushed: "good" };
+
+/** @param {Collection} collection */
+const seal = ({ name }) => action({
+  label: "Seal",
+  question: `Seal the growing segments of ${name}?`,
+  effect: "They get no more room, and are flushed soon. New rows go to new segments.",
+  async run() {
+    for (let sealed = 0; ; ) {
+      const reply = await call("/v1/segments/seal", { collection: name });
+      sealed += reply.sealed.length;
+      if (!reply.more) return `Sealed ${count(sealed, "segment")} of ${name}.`;
+    }
+  },
+});
+
+/** @param {string} [name] of one collection; without it, all @returns {View} */
+export function segmentsView(name) {
+  /** @type {Collection[]} */
+  let collections = [];
+  /** @type {Segment[]} */
+  let segments = [];
+  /** By their ids, which are never reused; undefined for a dropped one. @type {Map<string, Collection | undefined>} */
+  const known = new Map();
+  const [collectionExtent, segmentExtent] = [new Extent(), new Extent()];
+  const owner = (/** @type {Segment} */ segment) => known.get(segment.collection)?.name ?? segment.collection;
+  const share = (/** @type {Segment} */ segment) => Number(segment.rows) / Number(known.get(segment.collection)?.segment_rows ?? Infinity);
+  const tone = (/** @type {Segment} */ segment) => TONES[word(segment.state)] ?? "quiet";
+
+  /** @type {Table<Collection>} */
+  const collectionTable = new Table({
+    title: "Collections",
+    none: "No collections. Make one with “quorate collection create”.",
+    pageRows: 10,
+    key: (row) => row.id,
+    text: (row) => `${row.name} ${row.description}`,
+    columns: [
+      { title: "Collection", kind: "text", cell: (row) => link("segments", row.name), order: (row) => row.name },
+      { title: "Channels", kind: "number", cell: (row) => number(row.channels) },
+      { title: "Description", kind: "text", cell: (row) => (name ? row.description : shorten(row.description)) },
+      { title: "Rows of a full segment", kind: "number", cell: (row) => number(row.segment_rows) },
+      { title: "Action", kind: "actions", cell: seal },
+    ],
+  });
+  /** @type {Table<Segment>} */
+  const segmentTable = new Table({
+    title: "Segments",
+    none: "No segments. One is opened when somebody asks for room for rows.",
+    key: (row) => row.id,
+    text: (row) => `${row.id} ${owner(row)} ${word(row.state)}`,
+    columns: [
+      { title: "Segment", cell: (row) => row.id, order: (row) => Number(row.id) },
+      { title: "State", cell: (row) => badge(tone(row), word(row.state)), order: (row) => row.state },
+      { title: "Collection", kind: "text", cell: owner, order: owner },
+      { title: "Partition", cell: (row) => (row.partition === row.collection ? "_default" : row.partition) },
+      { title: "Channel", kind: "number", cell: (row) => String(row.channel) },
+      {
+        title: "Full",
+        cell: (row) => known.get(row.collection) && gauge(share(row), `${Math.floor(share(row) * 100)} %`, tone(row)),
+        order: share,
+      },
+      { title: "Rows", kind: "number", cell: (row) => number(row.rows), order: (row) => Number(row.rows) },
+      { title: "Room given out", kind: "number", cell: (row) => number(row.rooms.reduce((sum, room) => sum + Number(room.rows), 0)) },
+      { title: "Opened", cell: (row) => time(Number(BigInt(row.opened) >> COUNTER_BITS)) },
+    ],
+  });
+
+  const listCollections = () => collectionExtent.read(async (/** @type {Collection | undefined} */ last) => {
+    const reply = await call("/v1/collections/list", { after: last?.id, limit: PAGE_ITEMS });
+    return [reply.collections, reply.more];
+  });
+
+  return {
+    async load() {
+      collections = name ? [await call("/v1/collections/get", { name })] : await listCollections();
+      for (const collection of collections) known.set(collection.id, collection);
+      segments = await segmentExtent.read(async (/** @type {Segment | undefined} */ last) => {
+        const reply = await call("/v1/segments/list", { collection: name ? collections[0].id : "0", after: last?.id, limit: PAGE_ITEMS });
+        return [reply.segments, reply.more];
+      });
+      const missing = [...new Set(segments.map((segment) => segment.collection))].filter((id) => !known.has(id)).slice(0, BATCH_REQUESTS);
+      const replies = await readMany(missing.map((id) => ({ get_collection: { id } })));
+      missing.forEach((id, place) => known.set(id, replies[place]?.collection));
+    },
+    head: () => heading(name ? `Segments of ${name}` : "Segments", search("Search collection, id, state")),
+    body: () => [
+      collectionTable.draw(collections, collectionExtent.draw(collections.length)),
+      segmentTable.draw(segments, segmentExtent.draw(segments.length)),
+    ],
+  };
+}

@@ -4,13 +4,15 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 // Paths from the folder of this package: the generator tells cargo to watch them, and cargo builds everything again, at each
 // call, for one that is not there.
-const FILES: [&str; 25] = [
+const FILES: [&str; 29] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
     "proto/etcd/lease.proto",
     "proto/etcd/cluster.proto",
     "proto/etcd/maintenance.proto",
+    "proto/etcd/permission.proto",
+    "proto/etcd/auth.proto",
     "proto/etcd/lock.proto",
     "proto/etcd/election.proto",
     "proto/grpc/health/v1/health.proto",
@@ -26,6 +28,8 @@ const FILES: [&str; 25] = [
     "proto/quorate/v1/tenants.proto",
     "proto/quorate/v1/keys.proto",
     "proto/quorate/v1/api.proto",
+    "proto/quorate/v1/users.proto",
+    "proto/quorate/v1/overview.proto",
     "proto/quorate/v1/envelope.proto",
     "proto/quorate/v1/executor.proto",
     "proto/quorate/v1/peer.proto",

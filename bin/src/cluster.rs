@@ -1,7 +1,7 @@
 //! What the commands use from `quorate-net`: a client, a master, an executor.
 
 use crate::{
-    config::{agent::AgentSettings, server::ServerSettings},
+    config::{agent::AgentSettings, server::ServerSettings, tls::TlsSettings},
     failure::Failure,
 };
 use futures::future::BoxFuture;
@@ -17,8 +17,10 @@ pub(crate) use quorate_net::{
     },
 };
 use quorate_net::{
-    ClientOptions, RunningNode, ServerConfig, ServerError,
+    ClientOptions, Credentials, RunningNode, ServerConfig, ServerError,
     agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
+    rt::Listener,
+    server::{Security, start_server_with},
     tape::TapeOptions,
 };
 use quorate_proto::v1 as pb;
@@ -38,10 +40,19 @@ const LOOK: Duration = Duration::from_millis(50);
 /// # Errors
 /// Wrong use: an endpoint is not an address.
 pub(crate) fn client(endpoints: &[String], timeout: Duration) -> Result<Client, Failure> {
+    client_with(endpoints, timeout, Credentials::default())
+}
+
+/// The same with TLS, or a login.
+pub(crate) fn client_with(
+    endpoints: &[String],
+    timeout: Duration,
+    credentials: Credentials,
+) -> Result<Client, Failure> {
     let default = ClientOptions::default();
     let request_timeout = default.request_timeout.min(timeout);
     let options = ClientOptions { request_timeout, deadline: timeout, ..default };
-    Client::new(endpoints, options).map_err(Failure::from)
+    Client::with_credentials(endpoints, options, credentials).map_err(Failure::from)
 }
 
 /// The result, or `None` if there is no such thing.
@@ -65,6 +76,14 @@ impl From<ClientError> for Failure {
                 .with_next("check that most masters run, and that --endpoints names their client addresses");
         }
         match error {
+            ClientError::BadEndpoint { endpoint, .. } if endpoint.starts_with("https:") => {
+                Self::usage(message).with_next("give it with --cacert; to an executor or a master, as tls.ca")
+            }
+            ClientError::Refused { code: pb::RefusalCode::Unauthenticated, .. } => {
+                Self::refused(message).with_next("check --cacert, and --cert with --key, or --user")
+            }
+            ClientError::Refused { code: pb::RefusalCode::Denied, .. } => Self::refused(message)
+                .with_next("`quorate role list` shows your rights, and root can grant more"),
             ClientError::BadEndpoint { .. } => Self::usage(message),
             ClientError::Refused { .. } if message == KeyError::NoSpace.text() => {
                 Self::refused(message).with_next("`quorate alarm list` says what to do")
@@ -84,7 +103,10 @@ impl From<ClientError> for Failure {
 ///
 /// # Errors
 /// Wrong use: invalid settings. Refused: everything else that keeps it from running.
-pub(crate) async fn start_master(settings: &ServerSettings) -> Result<RunningNode, Failure> {
+pub(crate) async fn start_master(
+    settings: &ServerSettings,
+    security: Security,
+) -> Result<RunningNode, Failure> {
     let config = ServerConfig {
         core: settings.core(),
         data_dir: settings.data_dir.clone(),
@@ -95,7 +117,19 @@ pub(crate) async fn start_master(settings: &ServerSettings) -> Result<RunningNod
         scrub: settings.scrub,
         tape: settings.tape.clone().map(|file| TapeOptions { file, limit: settings.tape_limit }),
     };
-    Ok(quorate_net::start_server(config).await?)
+    let probes = futures::future::OptionFuture::from(settings.listen_probes.as_deref().map(listen))
+        .await
+        .transpose()?;
+    let mut node = start_server_with(config, security).await?;
+    probes.into_iter().for_each(|listener| node.serve_probes(listener));
+    Ok(node)
+}
+
+/// For one more port of a master.
+pub(crate) async fn listen(address: &str) -> Result<Listener, Failure> {
+    Listener::bind(address)
+        .await
+        .map_err(|error| Failure::refused(format!("cannot listen at {address}: {error}")))
 }
 
 /// Runs it until `stop` resolves.
@@ -160,12 +194,17 @@ pub(crate) async fn run_executor(
     settings: &AgentSettings,
     stop: BoxFuture<'static, ()>,
 ) -> Result<(), Failure> {
-    let client = Client::new(&settings.endpoints, ClientOptions::default())?;
+    let (tls, credentials) = settings.tls.as_ref().map(TlsSettings::of_executor).transpose()?.unzip();
+    let client = Client::with_credentials(
+        &settings.endpoints,
+        ClientOptions::default(),
+        credentials.unwrap_or_default(),
+    )?;
     let label = |(name, value): &(String, String)| pb::Pair { name: name.clone(), value: value.clone() };
     let listen = resolve(&settings.listen)?;
     let address = match &settings.advertise {
         Some(address) => address.clone(),
-        None => advertised(listen, &settings.endpoints).await?,
+        None => advertised(listen, &client.endpoints()).await?,
     };
     let config = AgentRuntimeConfig {
         agent: AgentConfig {
@@ -181,7 +220,7 @@ pub(crate) async fn run_executor(
         data: settings.data_dir.clone(),
         guard: GuardCommand::current()?,
     };
-    quorate_net::agent::run_agent(config, Masters(client, settings.endpoints.join(",")), stop)
+    quorate_net::agent::run_agent_with(config, tls, Masters(client, settings.endpoints.join(",")), stop)
         .await
         .map_err(Failure::from)
 }

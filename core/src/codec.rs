@@ -62,6 +62,8 @@ mod tag {
     pub(super) const KEYS: u16 = 112;
     pub(super) const EXPIRE_KEY_LEASES: u16 = 113;
     pub(super) const COMPACT_KEYS: u16 = 114;
+    pub(super) const USERS: u16 = 128;
+    pub(super) const AS: u16 = 129;
 }
 
 /// The start of every payload.
@@ -248,6 +250,14 @@ fn encode_command(header: &Header, command: &Command) -> (u16, Vec<u8>) {
         Command::Keys { request, once } => (tag::KEYS, pack(&(header, message(request.as_ref()), once))),
         Command::ExpireKeyLeases => (tag::EXPIRE_KEY_LEASES, pack(&(header,))),
         Command::CompactKeys { revision } => (tag::COMPACT_KEYS, pack(&(header, revision))),
+        Command::Users { change } => {
+            let request = pb::ChangeUsersRequest { request_id: None, change: Some(change.as_ref().clone()) };
+            (tag::USERS, pack(&(header, message(&request))))
+        }
+        Command::As { caller, command } => {
+            let (inner, payload) = encode_command(header, command);
+            (tag::AS, [pack(&(message(caller.as_ref()), inner)), payload].concat())
+        }
     }
 }
 
@@ -314,6 +324,7 @@ fn decode_command(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecEr
         tag::SUBMIT_JOB..=tag::FORGET_JOBS => decode_jobs(tag, payload)?,
         tag::CHANGE_MEMBERS..=tag::REFUSE_CHANGE => decode_members(tag, payload)?,
         tag::KEYS..=tag::COMPACT_KEYS => decode_keys(tag, payload)?,
+        tag::USERS..=tag::AS => decode_users(tag, payload)?,
         tag::HOLD_LEVEL => {
             let (header, most) = unpack(payload)?;
             (header, Command::HoldLevel { most })
@@ -399,6 +410,21 @@ fn decode_keys(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError
             (header, Command::CompactKeys { revision })
         }
     })
+}
+
+fn decode_users(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError> {
+    if tag == tag::USERS {
+        let (header, request) = unpack(payload)?;
+        let change = parse_message::<pb::ChangeUsersRequest>(request)?.change.ok_or_else(|| unknown(tag))?;
+        return Ok((header, Command::Users { change: Box::new(change) }));
+    }
+    let ((caller, inner), used) = unpack_front(payload)?;
+    if inner == tag::AS {
+        return Err(CodecError("a command with two callers: it has at most one".to_owned()));
+    }
+    let (caller, (header, command)) =
+        (parse_message::<pb::Caller>(caller)?.into(), decode_command(inner, &payload[used..])?);
+    Ok((header, Command::As { caller, command: Box::new(command) }))
 }
 
 fn decode_fleet(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError> {

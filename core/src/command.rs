@@ -2,7 +2,7 @@
 
 use crate::{
     config::LeaseTimes,
-    level::{FIRST_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL},
+    level::{FIRST_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL},
     types::{
         AttemptId, ClusterTime, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId,
         StorageId, Timestamp,
@@ -11,6 +11,7 @@ use crate::{
 use bytes::Bytes;
 use pb::{client_request::Body, define_request::Definition};
 use quorate_proto::v1 as pb;
+use std::sync::Arc;
 
 mod alarms;
 mod catalog;
@@ -19,6 +20,7 @@ pub(crate) mod keys;
 mod members;
 mod participants;
 mod specification;
+mod users;
 mod validate;
 
 pub(crate) use catalog::row_bytes;
@@ -196,6 +198,15 @@ pub enum Command {
     DisarmAlarm {
         node: Option<NodeId>,
     },
+    /// A change of users, roles or limits. From feature level 6 on, as is the next one.
+    Users {
+        change: Box<pb::change_users_request::Change>,
+    },
+    /// Another command, and who has asked for it. A client's command without this is that of nobody.
+    As {
+        caller: Arc<pb::Caller>,
+        command: Box<Self>,
+    },
 }
 
 impl Command {
@@ -211,6 +222,21 @@ impl Command {
         validate::request(request, lease)
     }
 
+    /// The command itself, whoever has asked for it.
+    #[must_use]
+    pub const fn bare(&self) -> &Self {
+        if let Self::As { command, .. } = self { command } else { self }
+    }
+
+    /// Who has asked, and for what.
+    #[must_use]
+    pub fn split(self) -> (Option<Arc<pb::Caller>>, Self) {
+        match self {
+            Self::As { caller, command } => (Some(caller), *command),
+            command => (None, command),
+        }
+    }
+
     /// Whether a client asks for it within a session, so that a retry must be recognized.
     #[must_use]
     pub fn needs_request(&self) -> bool {
@@ -219,6 +245,7 @@ impl Command {
                 request.body.as_ref().is_some_and(|body| body.id_field().is_some())
             }
             Self::Keys { once, .. } => *once,
+            Self::As { command, .. } => command.needs_request(),
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -232,6 +259,7 @@ impl Command {
             | Self::ChangeMembers { .. }
             | Self::RefuseChange { .. }
             | Self::HoldLevel { .. }
+            | Self::Users { .. }
             | Self::DisarmAlarm { .. } => true,
             Self::OpenSession { .. }
             | Self::CloseSession { .. }
@@ -262,6 +290,7 @@ impl Command {
             Self::RaiseTimestampBound { .. } | Self::CleanCatalog => TIMESTAMPS_LEVEL,
             Self::Catalog { request, .. } => level_of(request),
             Self::Keys { .. } | Self::ExpireKeyLeases | Self::CompactKeys { .. } => KEYS_LEVEL,
+            Self::Users { .. } | Self::As { .. } => USERS_LEVEL,
             _ => FIRST_LEVEL,
         }
     }
@@ -269,7 +298,7 @@ impl Command {
     /// Whether a client asks for it and it makes the state larger. Such commands are refused while a master lacks disk space.
     #[must_use]
     pub fn takes_room(&self) -> bool {
-        match self {
+        match self.bare() {
             Self::SubmitJob { .. } | Self::Put { .. } | Self::CompareAndSet { .. } => true,
             Self::Keys { request, .. } => keys::grows(request),
             Self::Catalog { request, .. } => match &request.body {
@@ -290,7 +319,7 @@ impl Command {
     #[must_use]
     pub const fn changes_membership(&self) -> bool {
         matches!(
-            self,
+            self.bare(),
             Self::ChangeMembers { .. }
                 | Self::FoundMembers { .. }
                 | Self::KnowMember { .. }

@@ -63,6 +63,15 @@ pub enum Input {
         /// What it asks.
         request: Box<pb::ClientRequest>,
     },
+    /// The same, from a caller that the driver has identified.
+    RequestAs {
+        /// Comes back with the reply.
+        key: RequestKey,
+        /// Who asks.
+        caller: std::sync::Arc<pb::Caller>,
+        /// What it asks.
+        request: Box<pb::ClientRequest>,
+    },
     /// The client of a request has disconnected, and no longer wants the reply. The request may still be applied.
     RequestGone {
         /// The request.

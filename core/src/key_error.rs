@@ -15,10 +15,20 @@ macro_rules! errors {
                 match self { $(Self::$name => concat!("etcdserver: ", $text),)* }
             }
 
-            /// The error with this text.
+            /// The error with this text, or with one that [`about`](Self::about) has made.
             #[must_use]
             pub fn of(text: &str) -> Option<Self> {
-                [$(Self::$name,)*].into_iter().find(|error| error.text() == text)
+                $(if text == Self::$name.text() || text.starts_with(concat!($text, ": ")) {
+                    return Some(Self::$name);
+                })*
+                None
+            }
+
+            /// The refusal with details, which etcd's clients do not get.
+            #[must_use]
+            pub fn about(self, details: impl core::fmt::Display) -> pb::Refusal {
+                let text = match self { $(Self::$name => $text,)* };
+                pb::Refusal { message: format!("{text}: {details}"), ..self.into() }
             }
         }
 
@@ -51,4 +61,18 @@ errors! {
     NoLeader = Unavailable, "no leader";
     TimedOut = Unavailable, "request timed out";
     Stopped = Unavailable, "server stopped";
+    NoUser = Unauthenticated, "user name is empty";
+    InvalidToken = Unauthenticated, "invalid auth token";
+    WrongPassword = Unauthenticated, "authentication failed, invalid user ID or password";
+    Denied = Denied, "permission denied";
+    AuthDisabled = Precondition, "authentication is not enabled";
+    NoRootUser = Precondition, "root user does not exist";
+    NoRootRole = Precondition, "root user does not have root role";
+    RootNeeded = Invalid, "invalid auth management";
+    UserExists = Precondition, "user name already exists";
+    UserNotFound = Precondition, "user name not found";
+    RoleExists = Precondition, "role name already exists";
+    RoleNotFound = Precondition, "role name not found";
+    RoleNotGranted = Precondition, "role is not granted to the user";
+    PermissionNotGranted = Precondition, "permission is not granted to the role";
 }

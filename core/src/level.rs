@@ -27,8 +27,11 @@ pub const TICKS_LEVEL: u32 = 4;
 /// From this level on, keys have a history, transactions and leases: what etcd's API needs.
 pub const KEYS_LEVEL: u32 = 5;
 
+/// From this level on, there are users with their roles and limits, and entries say who has asked for them.
+pub const USERS_LEVEL: u32 = 6;
+
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = KEYS_LEVEL;
+pub const SHIPPED_LEVEL: u32 = USERS_LEVEL;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

@@ -95,6 +95,7 @@ mod refuse;
 pub mod state;
 pub mod survivor;
 pub mod tape;
+pub mod throttle;
 pub mod ticker;
 pub mod trace;
 pub mod types;

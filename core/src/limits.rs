@@ -372,3 +372,22 @@ pub const WATCH_BYTES: usize = 2_048;
 pub const WATCH_SCAN: usize = 4_096;
 /// ... and the bytes of events after which its response ends. It ends only with a revision, unless the watch takes fragments.
 pub const WATCH_REPLY_BYTES: usize = 128 * 1024;
+
+/// The keys of records with secrets begin with this, and so come last. No read reaches them.
+pub const SECRET_RECORDS: &[u8] = b"~";
+/// Users, and roles.
+pub const USERS: usize = 10_000;
+/// The name of a user or a role, and the hash of a password, in bytes.
+pub const USER_NAME_BYTES: usize = 256;
+/// The roles of one user.
+pub const USER_ROLES: usize = 128;
+/// One role with all its permissions, in bytes.
+pub const ROLE_BYTES: usize = 256 * 1024;
+/// The key that signs tokens, in bytes.
+pub const TOKEN_KEY_BYTES: usize = 32;
+/// How much of a key a refusal or the audit log shows, in bytes.
+pub const SHOWN_KEY_BYTES: usize = 256;
+/// A client that was idle may take at once what its rate allows in this time.
+pub const THROTTLE_BURST: Duration = Duration::from_secs(1);
+/// A request that would have to wait longer for its turn is refused.
+pub const THROTTLE_WAIT: Duration = Duration::from_secs(3);

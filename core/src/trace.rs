@@ -137,6 +137,17 @@ pub enum TraceEvent {
         /// Its last state.
         state: quorate_proto::v1::JobState,
     },
+    /// A user has changed something, or has tried to: a line of the audit log.
+    Audit {
+        /// The entry.
+        index: Index,
+        /// Who.
+        caller: std::sync::Arc<quorate_proto::v1::Caller>,
+        /// What, without any value or secret.
+        action: String,
+        /// Why not.
+        refused: Option<quorate_proto::v1::RefusalCode>,
+    },
 }
 
 impl TraceEvent {
@@ -154,6 +165,7 @@ impl TraceEvent {
                 | Self::TaskEnded { .. }
                 | Self::JobSubmitted { .. }
                 | Self::JobEnded { .. }
+                | Self::Audit { .. }
         )
     }
 }

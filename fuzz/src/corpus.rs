@@ -154,12 +154,13 @@ fn entries() -> Vec<(&'static str, Bytes)> {
 }
 
 /// The histories of later feature levels: a name, the proposals, and how many of them make the richest state.
-fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 2] {
+fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 3] {
     let numbered =
         |commands| (1..).zip(commands).map(|(number, command)| proposal(number, command)).collect();
     [
         ("catalog", numbered(catalog_history::commands()), catalog_history::BUILT),
         ("keys", numbered(keys_history::commands()), usize::MAX),
+        ("users", numbered(crate::users_history::commands()), usize::MAX),
     ]
 }
 
@@ -402,7 +403,7 @@ fn bodies() -> Vec<(&'static str, Body)> {
             "chunk-reply",
             Body::SnapshotReply(pb::SnapshotReply { index: 9, next_number: 1, installed: false }),
         ),
-        ("forward", Body::Forward(pb::ForwardRequest { id: 1, request: Some(request) })),
+        ("forward", Body::Forward(pb::ForwardRequest { id: 1, caller: None, request: Some(request) })),
         ("forward-reply", Body::ForwardReply(pb::ForwardReply { id: 1, reply: Some(reply) })),
     ]
 }

@@ -16,6 +16,7 @@ mod mutate;
 mod peer_message;
 mod snapshot;
 mod tape;
+mod users_history;
 mod wal;
 
 /// Drives three masters and one or two executors, and checks the rules after each step. The first byte selects the kind of run

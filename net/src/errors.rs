@@ -28,6 +28,8 @@ pub const fn grpc_code(code: pb::RefusalCode) -> Code {
         pb::RefusalCode::Exhausted => Code::ResourceExhausted,
         pb::RefusalCode::Unavailable => Code::Unavailable,
         pb::RefusalCode::SessionExpired => Code::Aborted,
+        pb::RefusalCode::Unauthenticated => Code::Unauthenticated,
+        pb::RefusalCode::Denied => Code::PermissionDenied,
         pb::RefusalCode::Unspecified => Code::Unknown,
     }
 }

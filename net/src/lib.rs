@@ -27,15 +27,26 @@
 pub mod agent;
 pub mod client;
 pub mod errors;
+#[cfg(not(madsim))]
+pub mod kubernetes;
 pub mod limits;
+#[cfg(not(madsim))]
+pub mod passwords;
 #[cfg(not(madsim))]
 pub mod ports;
 pub mod rt;
 pub mod server;
 pub mod storage;
 pub mod tape;
+#[cfg(not(madsim))]
+pub mod tls;
+#[cfg(not(madsim))]
+pub mod tokens;
 
+mod dial;
 mod driver;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated ports know no callers"))]
+mod guest;
 mod peers;
 mod problem_log;
 mod services;
@@ -51,7 +62,9 @@ pub use quorate_proto::etcd;
 #[doc(inline)]
 pub use quorate_proto::v1 as api;
 
-pub use driver::{Change, Identity, LoadError, LogWriter, NodeHandle, SnapshotFiles};
+#[cfg(not(madsim))]
+pub use dial::{Connection, Credentials, Login};
+pub use driver::{AUDIT, Change, Identity, LoadError, LogWriter, NodeHandle, SnapshotFiles};
 // Documented in `server`.
 #[doc(hidden)]
 pub use server::{NodeParts, RunningNode, ServerError, scrub_round, start_node};

@@ -184,3 +184,42 @@ pub const GATEWAY_STALL: Duration = Duration::from_secs(30);
 pub const GATEWAY_REPLY_BYTES: usize = 64 * 1024 * 1024;
 /// A larger message is converted to JSON, or from it, on a thread of its own.
 pub const GATEWAY_INLINE_BYTES: usize = 64 * 1024;
+
+/// How often certificate files are read again. They count once they were the same twice in a row.
+pub const TLS_RELOAD: Duration = Duration::from_millis(500);
+/// One such file, in bytes.
+pub const TLS_FILE_BYTES: u64 = 4 * 1024 * 1024;
+/// How long a client waits to hear whether its certificate is taken, before it goes on without knowing.
+pub const TLS_VERDICT: Duration = Duration::from_millis(250);
+/// A connection is closed if it takes no byte for this long.
+pub const WRITE_STALL: Duration = Duration::from_secs(60);
+/// The headers of one request of HTTP/1, in bytes.
+pub const HTTP_HEADER_BYTES: usize = 64 * 1024;
+/// The body of a request that needs no login, in bytes.
+pub const OPEN_BODY_BYTES: usize = 16 * 1024;
+/// For how long a token is valid when no other time is set, as in etcd.
+pub const TOKEN_TTL: Duration = Duration::from_mins(5);
+/// Checked tokens and passwords that a master remembers.
+pub const KNOWN_LOGINS: usize = 64 * 1024;
+/// Passwords that are hashed at the same time, each on a thread...
+pub const HASHES: usize = 2;
+/// ... and the highest cost of a hash that is checked: its memory in KiB, times its passes.
+pub const HASH_COST: u64 = 512 * 1024;
+/// After a wrong password, the next one from its address is checked so much later.
+pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(250);
+/// Unfinished requests and unread answers of one client when no other limit is set, in bytes...
+pub const CLIENT_MEMORY: usize = 256 * 1024 * 1024;
+/// ... and of all users together, or all others. Past that, only those are served that hold less than the second number.
+pub const CLIENTS_MEMORY: (usize, usize) = (1024 * 1024 * 1024, 1024 * 1024);
+/// What an open call counts there, and a request on a stream. A message below the first number is never refused for memory.
+pub const CALL_BYTES: (usize, usize) = (8 * 1024, 512);
+/// How often a stream that waits for memory looks again.
+pub const MEMORY_POLL: Duration = Duration::from_millis(100);
+/// How often the round trip to each peer is measured.
+pub const ROUND_TRIP_PERIOD: Duration = Duration::from_secs(5);
+/// How often a leader asks Kubernetes for the number of replicas...
+pub const SCALE_PERIOD: Duration = Duration::from_secs(1);
+/// ... the size of the answer, in bytes...
+pub const SCALE_BYTES: usize = 1024 * 1024;
+/// ... and how long a pod that is one too many waits for its removal.
+pub const SCALE_LEAVE: Duration = Duration::from_secs(20);

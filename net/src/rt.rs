@@ -157,10 +157,23 @@ pub fn random() -> u64 {
     }
 }
 
+/// Random bytes from the system, for keys and salts.
+pub(crate) fn secret() -> Result<[u8; quorate_core::limits::TOKEN_KEY_BYTES], String> {
+    #[cfg(not(madsim))]
+    {
+        let random = ring::rand::generate(&ring::rand::SystemRandom::new());
+        random.map(ring::rand::Random::expose).map_err(|_| "the system gives no random numbers".to_owned())
+    }
+    #[cfg(madsim)]
+    {
+        Ok(madsim::rand::random())
+    }
+}
+
 /// A bound socket that does not accept connections yet.
 #[cfg(not(madsim))]
 #[derive(Debug)]
-pub struct Listener(pub(crate) tokio::net::TcpListener);
+pub struct Listener(pub(crate) tokio::net::TcpListener, pub(crate) Option<crate::tls::Acceptor>);
 
 #[cfg(not(madsim))]
 impl Listener {
@@ -169,7 +182,13 @@ impl Listener {
     /// # Errors
     /// What the system says.
     pub async fn bind(address: &str) -> io::Result<Self> {
-        tokio::net::TcpListener::bind(address).await.map(Self)
+        tokio::net::TcpListener::bind(address).await.map(|socket| Self(socket, None))
+    }
+
+    /// Its connections begin with TLS, if this is given.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<crate::tls::Acceptor>) -> Self {
+        Self(self.0, tls)
     }
 
     /// The bound address.

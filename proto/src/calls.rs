@@ -90,6 +90,7 @@ calls! {
         DropTenant(DropTenantRequest) => Tenant(Tenant),
         Configure(ConfigureRequest) => Configure(ConfigureReply),
         ChangeKeys(ChangeKeysRequest) => Keys(KeysReply),
+        ChangeUsers(ChangeUsersRequest) => ChangeUsers(ChangeUsersReply),
     }
     // Reads, and changes that may be applied twice.
     others {

@@ -1,6 +1,6 @@
 //! The messages of etcd's v3 API, and short ways to make the usual ones.
 
-pub use crate::generated::{etcdserverpb::*, mvccpb::*, v3electionpb::*, v3lockpb::*};
+pub use crate::generated::{authpb::*, etcdserverpb::*, mvccpb::*, v3electionpb::*, v3lockpb::*};
 
 use crate::v1::{self as pb, keys_reply::Answer, keys_request::Call};
 use bytes::Bytes;

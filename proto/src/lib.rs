@@ -36,6 +36,9 @@ mod generated {
     pub mod health {
         package!("grpc.health.v1");
     }
+    pub mod authpb {
+        package!("authpb");
+    }
     pub mod mvccpb {
         package!("mvccpb");
     }

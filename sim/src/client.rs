@@ -2,16 +2,20 @@
 
 use crate::{
     invalid_requests,
-    oracle::{Ledger, register::Recorded},
+    oracle::{Ledger, register::Recorded, rights::is_denial},
     plan::{ClientPlan, InvalidRequest, Look, Operation},
     requests::RequestBuilder,
     rows::SharedRows,
+    users,
     world::{Event, members},
 };
 use bytes::Bytes;
-use quorate_core::types::Index;
+use quorate_core::{state::ROOT, types::Index};
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 /// The keys under which the pages of executors and jobs are remembered. No prefix of keys begins like this.
 const PAGE_OF_EXECUTORS: &str = "\0executors";
@@ -60,6 +64,8 @@ pub struct Client {
     pub wrong: Option<InvalidRequest>,
     /// How many operations had each outcome.
     pub outcomes: BTreeMap<&'static str, u64>,
+    /// Who it has logged in as, by the last try before that.
+    callers: BTreeMap<u64, Arc<pb::Caller>>,
     session: Option<u64>,
     sequence: u64,
     request_builder: RequestBuilder,
@@ -90,6 +96,7 @@ impl Client {
             doubles: Vec::new(),
             wrong: None,
             outcomes: BTreeMap::new(),
+            callers: BTreeMap::new(),
             session: None,
             sequence: 0,
             request_builder: RequestBuilder::new(format!("c{place}"), rows),
@@ -105,6 +112,12 @@ impl Client {
     pub fn next_planned(&self, now_ms: u64) -> Option<&Operation> {
         let planned = self.plan.operations.get(self.next).filter(|planned| planned.at_ms <= now_ms)?;
         self.urgent.is_empty().then_some(&planned.operation)
+    }
+
+    /// Who has made a try, if it has logged in.
+    #[must_use]
+    pub fn caller(&self, attempt: u64) -> Option<&Arc<pb::Caller>> {
+        self.callers.range(..attempt).next_back().map(|(_, caller)| caller)
     }
 
     /// Skips the next planned operation.
@@ -152,6 +165,13 @@ impl Client {
     /// Drops the remaining plan, and adds a few operations that show whether the client is still served.
     pub fn queue_final_operations(&mut self) {
         self.next = self.plan.operations.len();
+        if !self.callers.is_empty() {
+            self.urgent.push_back(Operation::LogIn {
+                user: ROOT.into(),
+                password: false,
+                keeps_session: true,
+            });
+        }
         let key = || format!("last-{}", self.place);
         self.urgent.push_back(Operation::Put { key: key() });
         self.urgent.push_back(Operation::Get { key: key(), stale: false });
@@ -189,6 +209,12 @@ impl Client {
                 limit: *limit,
                 ..pb::ListRequest::default()
             }),
+            Operation::ChangeUsers { step, luck } => users::change(*step, *luck).into(),
+            Operation::LogIn { user, password, keeps_session } => {
+                self.callers.insert(self.attempt, users::caller(user, self.index * u64::from(*password)));
+                self.session = self.session.filter(|_| *keeps_session);
+                return None;
+            }
             Operation::Look { at } => self.look(at),
             Operation::ChangeMembers { steps } => {
                 Ask::ChangeMembers(pb::ChangeMembersRequest { request_id, changes: members::request(steps) })
@@ -317,7 +343,11 @@ impl Client {
             self.urgent.pop_front();
         }
         *self.outcomes.entry(outcome).or_default() += 1;
-        let answer = reply.map(|reply| (now, reply.clone()));
+        if reply.is_some_and(is_denial) && matches!(busy.request.body, Some(Ask::OpenSession(_))) {
+            self.next = (self.next + 1).min(self.plan.operations.len());
+        }
+        // Another try may have had the right.
+        let answer = reply.filter(|reply| !is_denial(reply)).map(|reply| (now, reply.clone()));
         self.history.push(Recorded { request: *busy.request, call: busy.call, answer });
     }
 
@@ -369,6 +399,7 @@ const fn changes(operation: &Operation) -> bool {
             | Operation::SealSegments { .. }
             | Operation::AllocateIds { .. }
             | Operation::ListSegments {}
+            | Operation::LogIn { .. }
             | Operation::Look { .. }
             | Operation::TransferLeader { .. }
             | Operation::RaiseAlarm { .. }

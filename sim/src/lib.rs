@@ -36,5 +36,6 @@ pub mod stack;
 pub mod summary;
 pub mod tapes;
 pub mod timeline;
+mod users;
 pub mod wgl;
 pub mod world;

@@ -166,6 +166,8 @@ sim_marks! {
     RefusedPrecondition = "refused: precondition",
     RefusedUnavailable = "refused: unavailable",
     RefusedExhausted = "refused: exhausted",
+    RefusedDenied = "refused: denied",
+    RefusedUnauthenticated = "refused: not logged in",
     RefusedRoom = "refused: a member has no more room",
     RefusedSessionExpired = "refused: session expired",
     JobBatch = "job: a batch job was submitted",

@@ -117,6 +117,8 @@ impl RequestBuilder {
             | Operation::RaiseAlarm { .. }
             | Operation::ClearAlarm { .. }
             | Operation::DisarmAlarm { .. }
+            | Operation::ChangeUsers { .. }
+            | Operation::LogIn { .. }
             | Operation::Invalid { .. } => return None,
         })
     }

@@ -84,7 +84,7 @@ fn crates_depend_only_on_lower_ones() {
 }
 
 /// The modules of the core. Each may use only those before it.
-const MODULES: [&str; 25] = [
+const MODULES: [&str; 26] = [
     "types",
     "limits",
     "random",
@@ -105,6 +105,7 @@ const MODULES: [&str; 25] = [
     "identity",
     "lead",
     "agent",
+    "throttle",
     "ticker",
     "contract",
     "survivor",
@@ -248,6 +249,10 @@ fn every_test_that_the_page_of_regressions_names_exists() {
         if name.ends_with(".txt") {
             assert!(root().join(name).is_file(), "docs/regressions.md names {name}, which is no file");
             files += 1;
+        } else if name.starts_with("test_") {
+            let scripts = fs::read_dir(root().join("tests/security")).expect("the folder is there");
+            let mut texts = scripts.flatten().flat_map(|file| fs::read_to_string(file.path()));
+            assert!(texts.any(|text| text.contains(&format!("def {name}("))), "{name} is no test");
         } else if name.contains('_')
             && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
         {

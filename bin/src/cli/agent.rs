@@ -22,8 +22,8 @@ its flag; a flag goes over the environment, and that over the file. The masters 
 Examples:
   Offer four slots to the cluster on this machine:
     quorate agent --slots 4 --data-dir ./agent-1
-  Offer this machine to a cluster elsewhere, on a network that you trust:
-    quorate agent --endpoints 10.0.0.1:7701,10.0.0.2:7701 --listen 10.0.0.9:7801 --insecure --data-dir ./agent";
+  Offer this machine to a cluster elsewhere:
+    quorate agent --endpoints 10.0.0.1:7701,10.0.0.2:7701 --listen 10.0.0.9:7801 --data-dir ./agent --tls-ca ca.pem --tls-cert executor.pem --tls-key executor-key.pem";
 
 /// Runs one executor until it is told to stop.
 #[derive(Debug, Args)]

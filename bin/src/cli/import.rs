@@ -1,7 +1,7 @@
 //! `quorate import etcd`: copies the keys and leases of a running etcd, with their revisions. It only reads there.
 
 use super::{
-    Shared,
+    Shared, credentials,
     kv::{change, done},
     lease,
 };
@@ -14,15 +14,21 @@ use crate::{
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
+use quorate_net::{
+    Credentials, Login,
+    client::{ClientError, ClientStream},
+    tls::Connector,
+};
 use quorate_proto::{
     etcd::{
-        KeyValue, LeaseGrantRequest, LeaseTimeToLiveRequest, RangeRequest, RangeResponse, UNBOUNDED,
-        WatchCreateRequest, kv_client::KvClient,
+        AuthenticateRequest, KeyValue, LeaseGrantRequest, LeaseTimeToLiveRequest, RangeRequest,
+        RangeResponse, UNBOUNDED, WatchCreateRequest, WatchResponse, auth_client::AuthClient,
+        kv_client::KvClient,
     },
     v1 as pb,
 };
 use serde_json::json;
-use std::{collections::BTreeSet, pin::pin};
+use std::{collections::BTreeSet, path::PathBuf, pin::pin, time::Duration};
 
 const EXAMPLES: &str = "\
 The cluster must have no keys and no leases, and nobody else may write to it meanwhile.
@@ -58,9 +64,57 @@ pub(super) struct EtcdArgs {
     /// Go on copying its changes until Ctrl-C, then finish
     #[arg(long)]
     follow: bool,
+    /// Use TLS to the etcd, and trust the authorities in this file
+    #[arg(long, value_name = "FILE")]
+    from_cacert: Option<PathBuf>,
+    /// Show it this certificate
+    #[arg(long, value_name = "FILE")]
+    from_cert: Option<PathBuf>,
+    /// The private key of that
+    #[arg(long, value_name = "FILE")]
+    from_key: Option<PathBuf>,
+    /// Log in there as this user; the password is asked for, or is in QUORATE_FROM_PASSWORD
+    #[arg(long, value_name = "NAME")]
+    from_user: Option<String>,
+}
+
+impl EtcdArgs {
+    fn door(self, shared: &Shared) -> Result<Door, Failure> {
+        let from = parse_endpoints(&self.from).map_err(|why| Failure::usage(format!("--from: {why}")))?;
+        let tls = credentials::connector([self.from_cacert, self.from_cert, self.from_key])?;
+        let password = self
+            .from_user
+            .as_ref()
+            .map(|name| credentials::password(name, "QUORATE_FROM_PASSWORD"))
+            .transpose()?;
+        let login =
+            self.from_user.zip(password).map(|(name, password)| AuthenticateRequest { name, password });
+        Ok(Door { from, timeout: shared.timeout, tls, login })
+    }
+}
+
+/// The way to the source. It is taken again, because a token may end before the import does.
+struct Door {
+    from: Vec<String>,
+    timeout: Duration,
+    tls: Option<Connector>,
+    login: Option<AuthenticateRequest>,
+}
+
+impl Door {
+    async fn open(&self) -> Result<Client, Failure> {
+        let client = |login| {
+            cluster::client_with(&self.from, self.timeout, Credentials { tls: self.tls.clone(), login })
+        };
+        let source = client(Login::default())?;
+        let Some(request) = &self.login else { return Ok(source) };
+        let log_in = |channel| async { AuthClient::new(channel).authenticate(request.clone()).await };
+        client(Login::token(&source.call_etcd(log_in).await?.token))
+    }
 }
 
 struct Import {
+    door: Door,
     source: Client,
     target: Client,
     /// The revision of the source that is being copied.
@@ -75,7 +129,12 @@ async fn read(cluster: &Client, request: RangeRequest) -> Result<RangeResponse, 
     let range = |channel| async {
         KvClient::new(channel).max_decoding_message_size(usize::MAX).range(request.clone()).await
     };
-    Ok(cluster.etcd(range).await?)
+    Ok(cluster.call_etcd(range).await?)
+}
+
+/// A real etcd says so in the reason for which it cancels a watch.
+fn lacks_login(response: &Result<WatchResponse, ClientError>) -> bool {
+    matches!(response, Err(ClientError::Refused { message, .. }) if message.contains("invalid auth token"))
 }
 
 /// The number of keys at a revision (0 = the newest), and the newest revision.
@@ -87,11 +146,11 @@ async fn count(cluster: &Client, revision: i64) -> Result<(i64, i64), Failure> {
 
 impl ImportCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
-        let Self::Etcd(EtcdArgs { from, follow }) = self;
-        let from = parse_endpoints(&from).map_err(|why| Failure::usage(format!("--from: {why}")))?;
-        let (source, target) = (cluster::client(&from, shared.timeout)?, shared.cluster()?);
+        let Self::Etcd(args) = self;
+        let (follow, door, target) = (args.follow, args.door(shared)?, shared.cluster()?);
+        let source = door.open().await?;
         let unread = |failure: Failure| {
-            failure.with_next("check that --from names the client addresses of an etcd without TLS or users")
+            failure.with_next("check that --from names the client addresses of an etcd, and the other flags that begin with --from")
         };
         let (keys, copied) = count(&source, 0).await.map_err(unread)?;
         if let leases @ 1.. = lease::all(&target).await?.len() {
@@ -99,7 +158,7 @@ impl ImportCommand {
                 "the cluster has {leases} leases: an import needs one without any"
             )));
         }
-        let mut import = Import { source, target, copied, written: 0, leases: BTreeSet::new() };
+        let mut import = Import { door, source, target, copied, written: 0, leases: BTreeSet::new() };
         import.write(Vec::new()).await?;
         output::note(&format!("copying {keys} keys, as of revision {copied}"));
         let unfinished = |failure: Failure| {
@@ -140,6 +199,7 @@ impl Import {
         if follow {
             self.follow().await?;
         }
+        self.source = self.door.open().await?;
         let ((there, _), (here, _)) =
             (count(&self.source, self.copied).await?, count(&self.target, 0).await?);
         if there != here {
@@ -172,21 +232,29 @@ impl Import {
         }
     }
 
-    /// Copies changes until the signal, and then those that were made before it. Every revision has an event.
-    async fn follow(&mut self) -> Result<(), Failure> {
+    async fn changes(&self) -> Result<ClientStream<WatchResponse>, Failure> {
         let all = WatchCreateRequest {
             key: UNBOUNDED,
             range_end: UNBOUNDED,
             start_revision: self.copied + 1,
             ..Default::default()
         };
-        let mut changes = self.source.watch(all).ready_chunks(BATCH_KEYS);
+        Ok(self.door.open().await?.watch(all))
+    }
+
+    /// Copies changes until the signal, and then those that were made before it. Every revision has an event.
+    async fn follow(&mut self) -> Result<(), Failure> {
+        let mut changes = self.changes().await?.ready_chunks(BATCH_KEYS);
         let (mut signal, mut last) = (pin!(process::interrupt()), None);
         while last.is_none_or(|last| self.copied < last) {
             tokio::select! {
                 biased;
-                () = &mut signal, if last.is_none() => last = Some(count(&self.source, 0).await?.1),
+                () = &mut signal, if last.is_none() => last = Some(count(&self.door.open().await?, 0).await?.1),
                 Some(responses) = changes.next() => {
+                    if self.door.login.is_some() && responses.iter().any(lacks_login) {
+                        changes = self.changes().await?.ready_chunks(BATCH_KEYS);
+                        continue;
+                    }
                     let responses = responses.into_iter().collect::<Result<Vec<_>, _>>()?;
                     if responses.iter().any(|response| response.created) {
                         output::note("following its changes: stop its writers, then press Ctrl-C");

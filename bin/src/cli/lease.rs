@@ -79,7 +79,7 @@ pub(super) async fn all(cluster: &Client) -> Result<Vec<i64>, Failure> {
             .lease_leases(LeaseLeasesRequest {})
             .await
     };
-    Ok(cluster.etcd(list).await?.leases.into_iter().map(|lease| lease.id).collect())
+    Ok(cluster.call_etcd(list).await?.leases.into_iter().map(|lease| lease.id).collect())
 }
 
 /// One of them.
@@ -90,7 +90,7 @@ pub(super) async fn one(
     let show = |channel| async {
         LeaseClient::new(channel).max_decoding_message_size(usize::MAX).lease_time_to_live(request).await
     };
-    Ok(cluster.etcd(show).await?)
+    Ok(cluster.call_etcd(show).await?)
 }
 
 /// Renews a lease, which is known to have so many seconds from `since` on. Returns when it may end at any moment.

@@ -4,8 +4,10 @@ mod agent;
 mod alarm;
 mod arguments;
 mod bench;
+mod certs;
 mod collection;
 mod configuration;
+mod credentials;
 mod etcd;
 mod executor;
 mod feed;
@@ -15,12 +17,14 @@ mod job_watch;
 mod kv;
 mod lease;
 mod level;
+mod limit;
 mod lock;
 mod member;
 mod pages;
 mod participant;
 mod partition;
 mod recover;
+mod role;
 mod segment;
 mod server;
 mod snapshot;
@@ -28,6 +32,7 @@ mod snapshot_file;
 mod status;
 mod tenant;
 mod tso;
+mod user;
 mod wal;
 
 use crate::{
@@ -48,7 +53,7 @@ use std::{
     future::Future,
     path::Path,
     process::ExitCode,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -101,6 +106,11 @@ pub(crate) struct Shared {
     /// How long to try to reach the cluster before giving up
     #[arg(long, global = true, env = "QUORATE_TIMEOUT", hide_env_values = true, value_name = "DURATION", default_value = "10s", value_parser = parse_duration, help_heading = "Global options")]
     pub(crate) timeout: Duration,
+    #[command(flatten)]
+    credentials: credentials::CredentialArgs,
+    /// Loaded once: a password may have to be typed.
+    #[arg(skip)]
+    loaded: OnceLock<Result<quorate_net::Credentials, Failure>>,
     /// The clients that the command has made.
     #[arg(skip)]
     clients: Arc<Mutex<Vec<Client>>>,
@@ -121,7 +131,11 @@ impl Shared {
             }
         };
         let endpoints = parse_endpoints(&text).map_err(|why| Failure::usage(format!("{origin}: {why}")))?;
-        let cluster = cluster::client(&endpoints, self.timeout)?;
+        let cluster = cluster::client_with(
+            &endpoints,
+            self.timeout,
+            self.loaded.get_or_init(|| self.credentials.load()).clone()?,
+        )?;
         self.clients.lock().unwrap_or_else(PoisonError::into_inner).push(cluster.clone());
         Ok(cluster)
     }
@@ -202,6 +216,21 @@ enum Command {
     /// List, add, remove, replace and promote masters, and say who leads
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Make the certificates of masters, executors and users
+    #[command(subcommand)]
+    Certs(certs::CertsCommand),
+    /// Add and delete users, and give them roles
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Add and delete roles, and give them rights
+    #[command(subcommand)]
+    Role(role::RoleCommand),
+    /// Make rights count, and choose what the audit log has
+    #[command(subcommand)]
+    Auth(user::AuthCommand),
+    /// Show and set how much each user and each address may take
+    #[command(subcommand)]
+    Limit(limit::LimitCommand),
     /// List and take back what keeps the cluster from taking more data
     #[command(subcommand)]
     Alarm(alarm::AlarmCommand),
@@ -262,6 +291,12 @@ pub(crate) fn main() -> ExitCode {
 fn run(cli: Cli) -> Result<(), Failure> {
     let shared = cli.shared;
     match cli.command {
+        Command::Server(_) | Command::Agent(_) | Command::Etcd { .. } | Command::Dev(_)
+            if shared.credentials != Default::default() =>
+        {
+            Err(Failure::usage("--cacert, --cert, --key and --user are for clients")
+                .with_next("`server` and `agent` take --tls-ca, --tls-cert and --tls-key"))
+        }
         Command::Demo(args) => block(demo::run(args, shared.output), true),
         Command::Dev(args) => block(dev::run(args, shared.output), true),
         Command::Server(args) => args.run(),
@@ -284,6 +319,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Config(command) => block(shared.closing(command.run(&shared)), false),
         Command::Tso(command) => block(shared.closing(command.run(&shared)), false),
         Command::Member(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Certs(command) => command.run(shared.output),
+        Command::User(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Role(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Auth(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Limit(command) => block(shared.closing(command.run(&shared)), false),
         Command::Alarm(command) => block(shared.closing(command.run(&shared)), false),
         Command::Level(command) => block(shared.closing(command.run(&shared)), false),
         Command::Status(args) => block(args.run(&shared), false),

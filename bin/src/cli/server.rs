@@ -7,13 +7,15 @@ use crate::{
         keys::Flags,
         known::{self, Known},
         layer::{Layer, Origin},
-        server::{ServerRole, ServerSettings},
+        pod::Pod,
+        server::{ServerRole, ServerSettings, security},
         values::{Members, format_members, parse_members},
     },
     failure::Failure,
     output, process,
 };
 use clap::Args;
+use futures::FutureExt as _;
 use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
@@ -52,10 +54,23 @@ impl ServerArgs {
     pub(super) fn run(self) -> Result<(), Failure> {
         let layer = config::gather::<ServerRole>(self.config.as_deref(), self.settings.layer)?;
         let mut layer = layer;
-        let mut joins = None;
+        let (security, mut pod) = (security(&layer)?, Pod::resolve(&mut layer)?);
+        let (credentials, mut joins) = (quorate_net::Credentials::from(security.to_peers.clone()), None);
+        if let Some(pod) = pod.as_mut().filter(|_| !self.print_config) {
+            ServerSettings::resolve(&layer, None)?;
+            let found = async {
+                tokio::select! {
+                    found = pod.find(&mut layer, &credentials) => found.map(Some),
+                    () = process::interrupt() => Ok(None),
+                }
+            };
+            let Some(found) = super::block(found, false)? else { return Ok(()) };
+            joins = found;
+        }
         let begun = begun(&mut layer)?;
-        if begun.is_none() && layer.get("join").is_some() {
-            joins = super::block(config::join::fill(&mut layer, !self.print_config), false)?;
+        if begun.is_none() && pod.is_none() && layer.get("join").is_some() {
+            joins =
+                super::block(config::join::fill(&mut layer, credentials.clone(), !self.print_config), false)?;
         }
         let mut settings = ServerSettings::resolve(&layer, joins)?;
         if self.print_config {
@@ -76,7 +91,15 @@ impl ServerArgs {
         }
         let stop = process::stop_signal(self.exit_with_parent);
         super::block_on(settings.threads, async move {
-            cluster::run_master(cluster::start_master(&settings).await?, &settings, stop?).await
+            let (set, mut stop) = (pod.as_ref().map(Pod::stateful_set).transpose()?, stop?);
+            let node = cluster::start_master(&settings, security).await?;
+            if let Some((set, pod)) = set.zip(pod) {
+                let handle = node.handle();
+                tokio::spawn(set.clone().follow(node.handle(), node.etcd()));
+                let told = stop.then(async move |()| set.leave(&handle).await).boxed();
+                stop = futures::future::select(told, pod.outdated(credentials).boxed()).map(drop).boxed();
+            }
+            cluster::run_master(node, &settings, stop).await
         })
     }
 }

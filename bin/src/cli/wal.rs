@@ -149,7 +149,7 @@ fn command(line: &Line) -> Option<String> {
         return Some("(first of a term)".to_owned());
     }
     let Ok(proposal) = codec::decode(data) else { return Some("(not known)".to_owned()) };
-    let text = format!("{:?}", proposal.command);
+    let text = format!("{:?}", proposal.command.bare());
     Some(text.chars().take_while(char::is_ascii_alphanumeric).collect())
 }
 

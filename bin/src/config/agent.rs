@@ -5,6 +5,7 @@ use super::{
     keys::{Key, Role},
     layer::Layer,
     logs::{self, Logs},
+    tls::{self, TlsSettings},
     values::{
         parse_address, parse_bool, parse_drift, parse_duration, parse_endpoints, parse_number, parse_pair,
         parse_period,
@@ -35,7 +36,8 @@ impl Role for AgentRole {
         Key { name: "executor.check", flag: "executor-check", variable: "QUORATE_EXECUTOR_CHECK", value: "DURATION", help: "How often it checks the end of its lease; no more than the masters assume [default: 200ms]" },
         Key { name: "executor.kill", flag: "executor-kill", variable: "QUORATE_EXECUTOR_KILL", value: "DURATION", help: "How long killing a task takes at most, as the masters assume [default: 500ms]" },
         Key { name: "executor.drift_ppm", flag: "executor-drift-ppm", variable: "QUORATE_EXECUTOR_DRIFT_PPM", value: "NUMBER", help: "How far the clocks of a master and an executor may drift apart, in parts per million, as the masters assume [default: 1000]" },
-        Key { name: "insecure", flag: "insecure", variable: "QUORATE_INSECURE", value: "", help: "Listen on addresses other than loopback, although there is no TLS yet" },
+        Key { name: "insecure", flag: "insecure", variable: "QUORATE_INSECURE", value: "", help: "Listen on addresses other than loopback, although there is no TLS" },
+        tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4],
         logs::FORMAT,
         logs::LEVEL,
     ];
@@ -56,6 +58,7 @@ pub(crate) struct AgentSettings {
     pub(crate) heartbeat: Duration,
     /// Check period, kill time and drift. The masters determine time to live and grace.
     pub(crate) lease: LeaseTimes,
+    pub(crate) tls: Option<TlsSettings>,
     pub(crate) logs: Logs,
 }
 
@@ -84,6 +87,7 @@ impl AgentSettings {
             labels: layer.read("labels", Vec::new(), parse_labels)?,
             heartbeat: layer.read("executor.heartbeat", AgentConfig::default().heartbeat, parse_period)?,
             lease: lease(layer)?,
+            tls: TlsSettings::resolve(layer)?,
             logs: Logs::resolve(layer)?,
         };
         let insecure = layer.read("insecure", false, parse_bool)?;

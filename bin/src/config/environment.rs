@@ -12,7 +12,13 @@ use crate::{
 /// The prefix of all variables of Quorate.
 const PREFIX: &str = "QUORATE_";
 /// Known variables that are not settings of a role: those of the command line, and those that tasks get.
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 14] = [
+    "QUORATE_CACERT",
+    "QUORATE_CERT",
+    "QUORATE_KEY",
+    "QUORATE_USER",
+    "QUORATE_PASSWORD",
+    "QUORATE_FROM_PASSWORD",
     "QUORATE_ENDPOINTS",
     "QUORATE_OUTPUT",
     "QUORATE_TIMEOUT",

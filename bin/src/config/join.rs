@@ -5,13 +5,11 @@ use super::{
     known::{self, Known},
     layer::{Layer, Origin},
     server,
-    values::{Members, format_members, parse_endpoints},
+    values::{format_members, parse_endpoints},
 };
 use crate::{cluster, failure::Failure};
-use quorate_core::{
-    contract::MemberAddress,
-    types::{ClusterId, NodeId},
-};
+use quorate_core::types::{ClusterId, NodeId};
+use quorate_net::Credentials;
 use std::time::Duration;
 
 /// How long it tries.
@@ -23,7 +21,11 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// # Errors
 /// Wrong use: members are set as well, an address is invalid, or node or directory is missing. Refused: no member answers, or
 /// the node is not a member.
-pub(crate) async fn fill(layer: &mut Layer, keeps: bool) -> Result<Option<ClusterId>, Failure> {
+pub(crate) async fn fill(
+    layer: &mut Layer,
+    credentials: Credentials,
+    keeps: bool,
+) -> Result<Option<ClusterId>, Failure> {
     if layer.get("join").is_none_or(|setting| setting.text.is_empty()) {
         return Ok(None);
     }
@@ -40,7 +42,7 @@ pub(crate) async fn fill(layer: &mut Layer, keeps: bool) -> Result<Option<Cluste
     let known = match known::told(&directory) {
         Some(told) => told,
         None => {
-            let told = ask(&endpoints, node).await?;
+            let told = ask(&endpoints, credentials, node).await?;
             if keeps {
                 let failed = |error| Failure::refused(format!("{}: {error}", directory.display()));
                 told.keep(&directory).map_err(failed)?;
@@ -52,21 +54,18 @@ pub(crate) async fn fill(layer: &mut Layer, keeps: bool) -> Result<Option<Cluste
     Ok(Some(known.cluster))
 }
 
-async fn ask(endpoints: &[String], node: NodeId) -> Result<Known, Failure> {
-    let cluster = cluster::client(endpoints, PATIENCE)?;
+async fn ask(endpoints: &[String], credentials: Credentials, node: NodeId) -> Result<Known, Failure> {
+    let cluster = cluster::client_with(endpoints, PATIENCE, credentials)?;
     // There may be no leader just because this master is missing.
     let reply = match cluster.members().await {
         Ok(reply) => reply,
         Err(error) => cluster.known_members().await.map_err(|_| error)?,
     };
-    let address = |member: quorate_proto::v1::Member| {
-        (NodeId(member.id), MemberAddress { peer: member.peer_address, client: member.client_address })
-    };
-    let members: Members = reply.members.into_iter().map(address).collect();
-    if members.contains_key(&node) {
-        return Ok(Known { cluster: ClusterId(reply.cluster), members, joined: true });
+    let known = Known::from(reply);
+    if known.members.contains_key(&node) {
+        return Ok(known);
     }
-    let all: Vec<String> = members.keys().map(ToString::to_string).collect();
+    let all: Vec<String> = known.members.keys().map(ToString::to_string).collect();
     Err(Failure::refused(format!("node {node} is no member of this cluster, which has {}", all.join(", ")))
         .with_next(format!("add it first: quorate member add {node} --peer HOST:PORT --client HOST:PORT")))
 }

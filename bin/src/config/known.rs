@@ -9,7 +9,10 @@ use crate::{
     cluster::storage::{FileDisk, Identity, lineage::Lineage, make_directory, private_file},
     failure::Failure,
 };
-use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::{
+    contract::MemberAddress,
+    types::{ClusterId, NodeId},
+};
 use std::{fs, io, io::Write as _, path::Path};
 
 /// What a master was told when it joined.
@@ -39,6 +42,17 @@ pub(crate) fn read(directory: &Path) -> Option<Known> {
         let (cluster, members) = read_file(&directory.join(file)).filter(|(cluster, _)| is_own(*cluster))?;
         Some(Known { cluster, members, joined })
     })
+}
+
+impl From<quorate_proto::v1::ListMembersReply> for Known {
+    /// For a master that joins.
+    fn from(reply: quorate_proto::v1::ListMembersReply) -> Self {
+        let members = reply
+            .members
+            .into_iter()
+            .map(|it| (NodeId(it.id), MemberAddress { peer: it.peer_address, client: it.client_address }));
+        Self { cluster: ClusterId(reply.cluster), members: members.collect(), joined: true }
+    }
 }
 
 impl Known {

@@ -52,7 +52,10 @@ impl Logs {
     /// Starts logging to stderr, without blocking any caller. Only the first call in a process has an effect.
     pub(crate) fn start(&self) {
         static LIMIT: LazyLock<limit::Limit> = LazyLock::new(limit::Limit::default);
-        let Ok(filter) = EnvFilter::try_new(&self.level) else { return };
+        // The audit log has every level, unless a filter names it.
+        let Ok(filter) = EnvFilter::try_new(format!("{}=info,{}", quorate_net::AUDIT, self.level)) else {
+            return;
+        };
         stderr::detach(self.json, limit::ROUND, || LIMIT.round());
         let builder = tracing_subscriber::fmt()
             .with_env_filter(filter)

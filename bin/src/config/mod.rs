@@ -11,7 +11,9 @@ pub(crate) mod known;
 pub(crate) mod layer;
 pub(crate) mod logs;
 mod paths;
+pub(crate) mod pod;
 pub(crate) mod server;
+pub(crate) mod tls;
 pub(crate) mod values;
 
 use crate::failure::Failure;
@@ -38,7 +40,7 @@ pub(crate) fn gather<R: Role>(file: Option<&Path>, flags: Layer) -> Result<Layer
     Ok(layer)
 }
 
-/// Refuses addresses that others can reach, because connections are not authenticated.
+/// Refuses addresses that others can reach, if there is no TLS.
 ///
 /// # Errors
 /// Wrong use, unless `insecure` is set or the address is a loopback one.
@@ -50,15 +52,15 @@ pub(crate) fn check_loopback(
 ) -> Result<(), Failure> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let loopback = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    if loopback || insecure {
+    if loopback || insecure || tls::TlsSettings::resolve(layer)?.is_some() {
         return Ok(());
     }
     let blame = layer.blame(name);
     Err(Failure::usage(format!(
-        "{blame}{name} is {address}, which is not a loopback address: this version has no TLS, so anyone who reaches \
+        "{blame}{name} is {address}, which is not a loopback address: there is no TLS, so anyone who reaches \
          the address controls the cluster"
     ))
-    .with_next("listen on 127.0.0.1, or pass --insecure on a network that you trust (TLS comes later)"))
+    .with_next("set up TLS (`quorate certs --help`), listen on 127.0.0.1, or pass --insecure on a network that you trust"))
 }
 
 #[cfg(test)]

@@ -6,9 +6,10 @@ use super::{
     known::Known,
     layer::Layer,
     logs::{self, Logs},
+    tls::{self, TlsSettings},
     values::{
         Members, format_duration, parse_address, parse_bool, parse_drift, parse_duration, parse_members,
-        parse_number, parse_size,
+        parse_number, parse_period, parse_size,
     },
 };
 use crate::{
@@ -22,6 +23,7 @@ use quorate_core::{
     limits,
     types::{ClusterId, NodeId, StorageId},
 };
+use quorate_net::{limits::TOKEN_TTL, server::Security, tls::Demand};
 use std::{fmt::Write as _, path::PathBuf, time::Duration};
 
 /// `quorate server`.
@@ -30,6 +32,9 @@ pub(crate) struct ServerRole;
 
 /// The default: snapshots depend on the size of the log alone.
 const SNAPSHOT_ENTRIES: u64 = 0;
+
+/// The tables that others read, and that are printed as they were given.
+const AS_GIVEN: [&str; 3] = ["tls.", "auth.", "kubernetes."];
 
 const fn key(
     name: &'static str,
@@ -52,7 +57,16 @@ impl Role for ServerRole {
         key("data_dir", "data-dir", "QUORATE_DATA_DIR", "DIRECTORY", "Where the log and the snapshots are kept; a local disk"),
         key("listen.peer", "listen-peer", "QUORATE_LISTEN_PEER", "ADDRESS", "Where to listen for other masters [default: the peer address of this member]"),
         key("listen.client", "listen-client", "QUORATE_LISTEN_CLIENT", "ADDRESS", "Where to listen for clients and executors [default: the client address of this member]"),
-        key("insecure", "insecure", "QUORATE_INSECURE", "", "Listen on addresses other than loopback, although there is no TLS yet"),
+        key("listen.probes", "listen-probes", "QUORATE_LISTEN_PROBES", "ADDRESS", "Where to serve only probes and metrics, without TLS and without a login [default: nowhere]"),
+        key("insecure", "insecure", "QUORATE_INSECURE", "", "Listen on addresses other than loopback, although there is no TLS"),
+        tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4],
+        key("tls.require_certificates", "tls-require-certificates", "QUORATE_TLS_REQUIRE_CERTIFICATES", "", "Refuse the handshake of a client without a certificate; otherwise it gets probes, and all else with a password"),
+        key("auth.token", "auth-token", "QUORATE_AUTH_TOKEN", "TEXT", "simple, or for keys of your own jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE; the same on all masters [default: simple]"),
+        key("auth.token_ttl", "auth-token-ttl", "QUORATE_AUTH_TOKEN_TTL", "DURATION", "A simple token ends when it was not used for so long, a JWT so long after the login [default: 5m]"),
+        key("kubernetes.pod", "kubernetes-pod", "QUORATE_KUBERNETES_POD", "NAME", "The name of its pod in a StatefulSet, in the place of `node` and `members`; the members follow the number of replicas"),
+        key("kubernetes.addresses", "kubernetes-addresses", "QUORATE_KUBERNETES_ADDRESSES", "TEXT", "The addresses of each pod, with {} for its ordinal [default: SET-{}.SET:7702/SET-{}.SET:7701]"),
+        key("kubernetes.founders", "kubernetes-founders", "QUORATE_KUBERNETES_FOUNDERS", "NUMBER", "How many pods found the cluster; it stays when the set is scaled [default: 3]"),
+        key("kubernetes.account", "kubernetes-account", "QUORATE_KUBERNETES_ACCOUNT", "DIRECTORY", "The pod's service account [default: /var/run/secrets/kubernetes.io/serviceaccount]"),
         key("timing.heartbeat", "timing-heartbeat", "QUORATE_TIMING_HEARTBEAT", "DURATION", "Time between two heartbeats of the leader [default: 50ms]"),
         key("timing.election_min", "timing-election-min", "QUORATE_TIMING_ELECTION_MIN", "DURATION", "Shortest silence of the leader before a follower stands for election [default: 250ms]"),
         key("timing.election_max", "timing-election-max", "QUORATE_TIMING_ELECTION_MAX", "DURATION", "Longest silence of the leader before a follower stands for election [default: 450ms]"),
@@ -94,6 +108,9 @@ pub(crate) struct ServerSettings {
     pub(crate) data_dir: PathBuf,
     pub(crate) listen_peer: String,
     pub(crate) listen_client: String,
+    pub(crate) listen_probes: Option<String>,
+    /// Those of [`AS_GIVEN`], by their names.
+    pub(crate) others: Vec<(&'static str, String)>,
     pub(crate) insecure: bool,
     pub(crate) timing: Timing,
     pub(crate) lease: LeaseTimes,
@@ -134,6 +151,28 @@ pub(super) fn data_dir(layer: &Layer) -> Result<PathBuf, Failure> {
     }
 }
 
+/// Reads the certificates and keys that the settings name.
+///
+/// # Errors
+/// Wrong use: one of them is missing, or cannot be used.
+pub(crate) fn security(layer: &Layer) -> Result<Security, Failure> {
+    let mut security =
+        match (TlsSettings::resolve(layer)?, layer.read("tls.require_certificates", false, parse_bool)?) {
+            (Some(tls), true) => tls.of_master(Demand::Certificate)?,
+            (Some(tls), false) => tls.of_master(Demand::CertificateOrPassword)?,
+            (None, true) => {
+                return Err(Failure::usage(
+                    "tls.require_certificates is set, and there is no TLS: give tls.ca, tls.cert and tls.key",
+                ));
+            }
+            (None, false) => Security::default(),
+        };
+    let ttl = layer.read("auth.token_ttl", TOKEN_TTL, parse_period)?;
+    security.tokens =
+        layer.read("auth.token", quorate_net::tokens::Tokens::simple(ttl), |text| tls::tokens(text, ttl))?;
+    Ok(security)
+}
+
 impl ServerSettings {
     /// Reads and checks all settings. `joins`: the cluster that it joins, if any.
     ///
@@ -164,6 +203,12 @@ impl ServerSettings {
             data_dir,
             listen_peer: layer.read("listen.peer", own.peer.clone(), address)?,
             listen_client: layer.read("listen.client", own.client.clone(), address)?,
+            listen_probes: layer.read("listen.probes", None, |text| address(text).map(Some))?,
+            others: (ServerRole::KEYS
+                .iter()
+                .filter(|key| AS_GIVEN.iter().any(|table| key.name.starts_with(table))))
+            .filter_map(|key| Some((key.name, layer.get(key.name)?.text.clone())))
+            .collect(),
             insecure: layer.read("insecure", false, parse_bool)?,
             timing: timing(layer)?,
             lease: lease(layer)?,
@@ -257,7 +302,11 @@ impl ServerSettings {
             // Writing to a string cannot fail.
             let _written = writeln!(out, "{text}");
         };
-        line(format!("node = {}", self.node));
+        let is_pod = self.others.iter().any(|(name, _)| *name == "kubernetes.pod");
+        if !is_pod {
+            line(format!("node = {}", self.node));
+        }
+        self.others.iter().for_each(|(name, text)| line(format!("{name} = {}", quote(text))));
         line(format!("cluster_token = {}", quote(&self.token)));
         line(format!("data_dir = {}", quote(&self.data_dir.to_string_lossy())));
         line(format!("insecure = {}", self.insecure));
@@ -267,10 +316,10 @@ impl ServerSettings {
         let tape = self.tape.as_deref().map(std::path::Path::to_string_lossy).unwrap_or_default();
         line(format!("record_tape = {}\nrecord_tape_limit = {}", quote(&tape), self.tape_limit));
         line(format!("join = {}", quote(&self.join)));
-        if self.join.is_empty() {
+        if self.join.is_empty() && !is_pod {
             line("\n[members]".to_owned());
         }
-        for (id, address) in self.members.iter().filter(|_| self.join.is_empty()) {
+        for (id, address) in self.members.iter().filter(|_| self.join.is_empty() && !is_pod) {
             line(format!(
                 "{id} = {{ peer = {}, client = {} }}",
                 quote(&address.peer),
@@ -282,6 +331,7 @@ impl ServerSettings {
             quote(&self.listen_peer),
             quote(&self.listen_client)
         ));
+        self.listen_probes.iter().for_each(|address| line(format!("probes = {}", quote(address))));
         line(format!("\n[timing]\nheartbeat = {}\nelection_min = {}", span(heartbeat), span(election_min)));
         line(format!("election_max = {}\ndisk_stall = {}", span(election_max), span(disk_stall)));
         line(format!("request_timeout = {}", span(request_timeout)));

@@ -195,8 +195,9 @@ pub(crate) fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
 }
 
 fn parse_endpoint(text: &str) -> Result<String, String> {
-    if text.starts_with("https://") {
-        return Err(format!("`{text}` asks for TLS, which this version has not: write host:port"));
+    // It stays, so that a client without TLS refuses it.
+    if let Some(address) = text.strip_prefix("https://") {
+        return Ok(format!("https://{}", parse_address(address.trim_end_matches('/'), false)?));
     }
     let address = text.strip_prefix("http://").map_or(text, |address| address.trim_end_matches('/'));
     parse_address(address, false)

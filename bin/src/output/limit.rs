@@ -74,11 +74,12 @@ impl Limit {
 
 impl<S: Subscriber> Layer<S> for &'static Limit {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
-        self.takes(event.metadata().callsite(), || {
-            let mut message = Message::default();
-            event.record(&mut message);
-            message.0
-        })
+        event.metadata().target() == quorate_net::AUDIT
+            || self.takes(event.metadata().callsite(), || {
+                let mut message = Message::default();
+                event.record(&mut message);
+                message.0
+            })
     }
 }
 

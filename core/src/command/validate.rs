@@ -2,6 +2,7 @@
 
 use super::{
     Command, Expected, RequestId, alarms, catalog, configuration, keys, members, participants, specification,
+    users,
 };
 use crate::{
     config::LeaseTimes,
@@ -95,6 +96,7 @@ pub(super) fn request(
         Body::Configure(it) => configuration::configure(it)?,
         Body::Keys(it) => return Ok(keys::command(it)?.map(|command| (None, command))),
         Body::ChangeKeys(it) => keys::once(it)?,
+        Body::ChangeUsers(it) => users::change(it)?,
         Body::KeepSession(_)
         | Body::Get(_)
         | Body::List(_)

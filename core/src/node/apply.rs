@@ -64,12 +64,12 @@ impl Node {
                 return;
             }
         };
-        if self.is_too_old(&proposal.command) {
+        if self.is_too_old(proposal.command.bare()) {
             return;
         }
         let session = proposal.request.map(|request| request.session);
-        let ticked = ticks::sender(&proposal.command);
-        if matches!(proposal.command, Command::Keys { .. } | Command::ExpireKeyLeases) {
+        let ticked = ticks::sender(proposal.command.bare());
+        if matches!(proposal.command.bare(), Command::Keys { .. } | Command::ExpireKeyLeases) {
             self.keys_changed();
         }
         let diverged = self.diverged_members();

@@ -6,6 +6,7 @@
 //! [`level`] determines the feature level of what is written.
 
 mod apply;
+mod callers;
 mod disk_space;
 mod diverged;
 mod keys;
@@ -16,6 +17,7 @@ mod missing;
 mod news;
 mod peers;
 mod refuse;
+mod renewals;
 mod requests;
 mod sessions;
 mod snapshots;
@@ -229,7 +231,10 @@ impl Node {
                 self.peer_levels.remove(&peer);
                 self.forwarding_lost(peer);
             }
-            Input::Request { key, request } => self.client_asked(key, *request),
+            Input::Request { key, request } => self.client_asked(key, callers::Caller(None), *request),
+            Input::RequestAs { key, caller, request } => {
+                self.client_asked(key, callers::Caller(Some(caller)), *request);
+            }
             Input::RequestGone { key } => self.waiting.client_left(key),
             Input::WriteDone { io } => self.raft.write_done(io),
             Input::WriteFailed { message } => self.stop(StopReason::WriteFailed { message }),
@@ -535,5 +540,11 @@ impl Node {
             state_hash: self.state.hash().0.to_le_bytes().to_vec().into(),
             work: None,
         }
+    }
+
+    /// How many changes that this node has proposed wait for their answers.
+    #[must_use]
+    pub fn pending_proposals(&self) -> usize {
+        self.waiting.proposed()
     }
 }

@@ -1,6 +1,6 @@
 //! Decides who answers a request: this node from its own state, this node as the leader, or the leader that it forwards to.
 
-use super::Node;
+use super::{Node, callers::Caller};
 use crate::{
     codec,
     command::{Command, Proposal, RequestId},
@@ -12,7 +12,7 @@ use crate::{
     point::Point,
     raft::{ProposeError, Role},
     random,
-    types::{ExecutorId, Incarnation, Index, LeaseId, NodeId, RequestKey, SessionId, Term, Time},
+    types::{Index, NodeId, RequestKey, Term, Time},
 };
 use prost::Message as _;
 use quorate_proto::v1::{self as pb, client_reply, client_request::Body, envelope};
@@ -44,12 +44,15 @@ pub(super) enum Question {
     /// Whether the cluster lacks disk space for the change with this request id. The change itself is not kept, because it may
     /// be large.
     Space(Option<RequestId>),
+    /// Whether the caller really lacks the right to this change: a leader that is new, or deposed, may not know of a grant.
+    Right(Option<RequestId>, Box<Command>),
 }
 
 /// A question that waits.
 #[derive(Clone, Debug)]
 pub(super) struct Read {
     requester: Requester,
+    caller: Caller,
     question: Question,
     /// When it arrived.
     heard: Time,
@@ -187,23 +190,28 @@ pub(super) fn refused(refusal: pb::Refusal) -> pb::ClientReply {
 }
 
 impl Node {
-    pub(super) fn client_asked(&mut self, key: RequestKey, request: pb::ClientRequest) {
-        self.asked(Requester::Client(key), request);
+    pub(super) fn client_asked(&mut self, key: RequestKey, caller: Caller, request: pb::ClientRequest) {
+        self.asked(Requester::Client(key), caller, request);
     }
 
     pub(super) fn forward_asked(&mut self, from: NodeId, forward: pb::ForwardRequest) {
         let requester = Requester::Peer { node: from, id: forward.id };
-        self.asked(requester, forward.request.unwrap_or_default());
+        self.asked(requester, Caller(forward.caller.map(Into::into)), forward.request.unwrap_or_default());
     }
 
-    fn asked(&mut self, requester: Requester, request: pb::ClientRequest) {
-        if let Err(refusal) = self.route(requester, request) {
+    fn asked(&mut self, requester: Requester, caller: Caller, request: pb::ClientRequest) {
+        if let Err(refusal) = self.route(requester, caller, request) {
             self.answer(requester, refused(refusal));
         }
     }
 
     /// Sends a request where it is answered.
-    fn route(&mut self, requester: Requester, request: pb::ClientRequest) -> Result<(), pb::Refusal> {
+    fn route(
+        &mut self,
+        requester: Requester,
+        caller: Caller,
+        request: pb::ClientRequest,
+    ) -> Result<(), pb::Refusal> {
         let bytes = request.encoded_len();
         if bytes > limits::REQUEST_BYTES {
             mark::hit(Mark::RequestTooLarge);
@@ -212,7 +220,8 @@ impl Node {
             return Err(refusal(pb::RefusalCode::Exhausted, message));
         }
         if let Some(reply) = self.answer_locally(&request)? {
-            self.answer(requester, reply);
+            let denied = request.body.and_then(|body| self.denial(&caller, &body));
+            self.answer(requester, denied.unwrap_or(reply));
             return Ok(());
         }
         let command = Command::from_request(&request, &self.config.executor_lease)?;
@@ -227,22 +236,30 @@ impl Node {
             return Err(refusal(pb::RefusalCode::Exhausted, message));
         }
         if self.raft.role() != Role::Leader {
-            return self.forward(requester, request);
+            return self.forward(requester, &caller, request);
         }
         match (command, request.body) {
-            (Some((request_id, command)), _) => match self.lacks_space(request_id, &command) {
-                Some(question) => self.read_for(requester, question),
-                None => self.propose_for(requester, request_id, command),
-            },
-            (None, Some(Body::TransferLeader(ask))) => self.transfer_for(requester, ask),
-            (None, Some(body)) => self.read_for(requester, Question::Request(body)),
+            (Some((request_id, command)), _) if self.may_propose(&caller, request_id, &command).is_err() => {
+                self.read_for(requester, caller, Question::Right(request_id, Box::new(command)))
+            }
+            (Some((request_id, command)), _) => self.change_for(requester, caller, request_id, command),
+            (None, Some(Body::TransferLeader(ask))) => {
+                self.may_transfer(&caller, ask)?;
+                self.transfer_for(requester, ask)
+            }
+            (None, Some(body)) => self.read_for(requester, caller, Question::Request(body)),
             (None, None) => {
                 Err(refusal(pb::RefusalCode::Invalid, "the request is empty: its body must be set"))
             }
         }
     }
 
-    fn forward(&mut self, requester: Requester, request: pb::ClientRequest) -> Result<(), pb::Refusal> {
+    fn forward(
+        &mut self,
+        requester: Requester,
+        caller: &Caller,
+        request: pb::ClientRequest,
+    ) -> Result<(), pb::Refusal> {
         let leader = self.raft.leader();
         let (Requester::Client(key), Some(leader)) = (requester, leader) else {
             mark::hit_if(matches!(requester, Requester::Peer { .. }), Mark::ForwardedTwice);
@@ -260,7 +277,11 @@ impl Node {
         let opens_session = matches!(request.body, Some(Body::OpenSession(_)));
         self.waiting.forwarded.insert(id, Forwarded { leader, key: Some(key), opens_session });
         self.wait(WaitsFor::Forwarded(id), requester);
-        let body = envelope::Body::Forward(pb::ForwardRequest { id, request: Some(request) });
+        let body = envelope::Body::Forward(pb::ForwardRequest {
+            id,
+            request: Some(request),
+            caller: caller.0.as_deref().cloned(),
+        });
         self.send(leader, Lane::Data, body);
         Ok(())
     }
@@ -312,12 +333,16 @@ impl Node {
         }
     }
 
-    fn propose_for(
+    fn change_for(
         &mut self,
         requester: Requester,
+        caller: Caller,
         request: Option<RequestId>,
         command: Command,
     ) -> Result<(), pb::Refusal> {
+        if let Some(question) = self.lacks_space(request, &command) {
+            return self.read_for(requester, caller, question);
+        }
         if let Some(refusal) = self.is_too_new(&command) {
             return Err(refusal);
         }
@@ -329,6 +354,7 @@ impl Node {
             }
             _ => {}
         }
+        let command = self.with_caller(caller, command)?;
         let index = self.propose(request, command).map_err(|error| self.not_taken(error))?;
         self.waiting.proposals.insert(index, (self.raft.term(), requester));
         self.wait(WaitsFor::Proposal(index), requester);
@@ -370,10 +396,15 @@ impl Node {
         }
     }
 
-    fn read_for(&mut self, requester: Requester, question: Question) -> Result<(), pb::Refusal> {
+    fn read_for(
+        &mut self,
+        requester: Requester,
+        caller: Caller,
+        question: Question,
+    ) -> Result<(), pb::Refusal> {
         let token = self.waiting.token();
         self.raft.read(token).map_err(|error| self.not_taken(error))?;
-        self.waiting.reads.insert(token, Read { requester, question, heard: self.now.time });
+        self.waiting.reads.insert(token, Read { requester, caller, question, heard: self.now.time });
         self.wait(WaitsFor::Read(token), requester);
         Ok(())
     }
@@ -385,6 +416,10 @@ impl Node {
         {
             let (_, token) = *entry.key();
             let read = entry.remove();
+            if let Some(denial) = self.denial_of_question(&read.caller, &read.question) {
+                self.answer(read.requester, denial);
+                continue;
+            }
             if let Question::Request(Body::AllocateTimestamps(request)) = &read.question {
                 match self.allocate_timestamps(request.count) {
                     Some(reply) => self.answer(read.requester, reply.unwrap_or_else(refused)),
@@ -393,6 +428,12 @@ impl Node {
                 continue;
             }
             let reply = match read.question {
+                Question::Right(request, command) => {
+                    match self.change_for(read.requester, read.caller, request, *command) {
+                        Ok(()) => continue,
+                        Err(refusal) => Err(refusal),
+                    }
+                }
                 Question::Space(request) => self.answer_on_space(request.as_ref()),
                 Question::Request(Body::Heartbeat(request)) => self.heartbeat(&request, read.heard),
                 Question::Request(Body::KeepSession(request)) => self.keep_session(&request, read.heard),
@@ -408,68 +449,6 @@ impl Node {
             };
             self.answer(read.requester, reply.unwrap_or_else(refused));
         }
-    }
-
-    /// An executor's heartbeat. Its lease is renewed as of the moment when the heartbeat arrived.
-    fn heartbeat(
-        &mut self,
-        request: &pb::HeartbeatRequest,
-        heard: Time,
-    ) -> Result<pb::ClientReply, pb::Refusal> {
-        let (id, incarnation) = (ExecutorId(request.executor), Incarnation(request.incarnation));
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
-            return Err(self.unavailable("this node has just been deposed"));
-        };
-        let Some(executor) = self.state.executor(id) else {
-            mark::hit(Mark::HeartbeatUnknown);
-            let message =
-                format!("executor {id} is not known: it was removed, or its lease ran out; register anew");
-            return Err(refusal(pb::RefusalCode::NotFound, message));
-        };
-        if executor.incarnation != incarnation.0 {
-            let message = format!(
-                "executor {id} is incarnation {}, not {incarnation}: another process took its place",
-                executor.incarnation
-            );
-            return Err(refusal(pb::RefusalCode::Stale, message));
-        }
-        if executor.removing || !lead.renew(LeaseId(executor.lease), heard) {
-            mark::hit_if(executor.removing, Mark::HeartbeatRemoving);
-            mark::hit_if(!executor.removing, Mark::HeartbeatBehindExpiry);
-            let message = format!("executor {id} is being removed: stop its work, then register anew");
-            return Err(refusal(pb::RefusalCode::Stale, message));
-        }
-        let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
-        if let Some((errand, command)) = lead.report(&self.state, request) {
-            self.propose_errand(errand, command);
-        }
-        let index = self.state.index();
-        let reply = pb::HeartbeatReply {
-            sequence: request.sequence,
-            index: index.0,
-            desired: self.state.desired(id, &request.reports),
-            ttl_ms,
-        };
-        Ok(pb::ClientReply { index: index.0, body: Some(client_reply::Body::Heartbeat(reply)) })
-    }
-
-    fn keep_session(
-        &mut self,
-        request: &pb::KeepSessionRequest,
-        heard: Time,
-    ) -> Result<pb::ClientReply, pb::Refusal> {
-        let lease = self.state.session_lease(SessionId(request.session));
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
-            return Err(self.unavailable("this node has just been deposed"));
-        };
-        if !lease.is_some_and(|lease| lead.renew(lease, heard)) {
-            mark::hit_if(lease.is_none(), Mark::SessionEnded);
-            mark::hit_if(lease.is_some(), Mark::SessionBehindExpiry);
-            let message = format!("session {} has ended: open a new one", request.session);
-            return Err(refusal(pb::RefusalCode::SessionExpired, message));
-        }
-        let body = client_reply::Body::KeepSession(pb::KeepSessionReply {});
-        Ok(pb::ClientReply { index: self.state.index().0, body: Some(body) })
     }
 
     /// An entry was applied: the request that waits for it here gets its answer. If the entry has another term, it has replaced

@@ -22,7 +22,8 @@ impl Node {
         } else if let Some(leader) = self.raft.leader() {
             let close = Body::CloseSession(pb::CloseSessionRequest { session });
             let request = Some(pb::ClientRequest { body: Some(close) });
-            let forward = pb::ForwardRequest { id: self.waiting.token(), request };
+            let caller = Some(pb::Caller { master: true, ..Default::default() });
+            let forward = pb::ForwardRequest { id: self.waiting.token(), request, caller };
             self.send(leader, Lane::Data, envelope::Body::Forward(forward));
         }
     }

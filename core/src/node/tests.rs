@@ -239,7 +239,8 @@ fn a_request_is_forwarded_at_most_once() {
     let follower = cluster.follower();
     let other = *cluster.nodes.keys().find(|id| **id != follower && **id != cluster.leader()).unwrap();
     let get = Request::Get(pb::GetRequest { key: "k".into(), stale: false });
-    let forward = pb::ForwardRequest { id: 5, request: Some(pb::ClientRequest { body: Some(get) }) };
+    let forward =
+        pb::ForwardRequest { id: 5, caller: None, request: Some(pb::ClientRequest { body: Some(get) }) };
     let before = cluster.forwards;
     cluster.nodes.get_mut(&follower).unwrap().forward_asked(other, forward);
     cluster.settle();

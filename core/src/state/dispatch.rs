@@ -1,7 +1,7 @@
 //! Hands each command to the module that decides it.
 
 use super::{
-    Outcome, Turn, alarms, catalog, fleet,
+    Outcome, Turn, access, alarms, catalog, fleet,
     jobs::{job, placement, report, task},
     keys, lease, level, members,
     requests::{self, Requests},
@@ -107,6 +107,8 @@ pub(super) fn dispatch(
             return None;
         }
         Command::Keys { request, .. } => keys::change(turn, business, *request),
+        Command::Users { change } => access::change::apply(turn, *change),
+        Command::As { .. } => Err(precondition("a command has at most one caller".to_owned())),
         Command::ExpireKeyLeases => {
             keys::expire(turn, business);
             return None;

@@ -99,6 +99,11 @@ impl Table {
         [deadline, self.asides.get_min()].into_iter().flatten().map(|(at, _)| *at).min()
     }
 
+    /// How many are set aside.
+    pub(crate) fn set_aside(&self) -> usize {
+        self.asides.len()
+    }
+
     /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.executors.len()

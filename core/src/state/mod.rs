@@ -1,5 +1,6 @@
 //! The replicated state machine. [`State::apply`] is the only code that changes it.
 
+mod access;
 mod alarms;
 mod catalog;
 mod check;
@@ -7,6 +8,7 @@ mod configuration;
 mod dispatch;
 mod due;
 mod feeds;
+mod figures;
 mod fleet;
 mod hash;
 mod ids;
@@ -27,6 +29,8 @@ mod tenants;
 mod tests;
 mod timestamps;
 
+pub use access::{Access, Area, Mode, NOBODY, ROOT, Rights};
+pub use figures::Figures;
 pub use inherit::{InheritError, Inheritance, Unfit};
 pub use keys::KeyStatus;
 pub use members::Members;
@@ -48,6 +52,7 @@ use crate::{
     trace::TraceEvent,
     types::{ClusterTime, ExecutorId, Index, JobId, LeaseId, Revision, SessionId, TaskKey, Timestamp},
 };
+use access::{audit, owners};
 use bytes::Bytes;
 use dispatch::dispatch;
 use hash::{Kind, Sum, digest};
@@ -56,7 +61,7 @@ use pb::client_reply::Body;
 use quorate_proto::v1 as pb;
 use records::{Record, Records};
 use requests::{Admission, Requests};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 use store::Store;
 
 /// The position of an entry.
@@ -139,6 +144,11 @@ impl Turn<'_> {
     fn delete(&mut self, key: &RecordKey) {
         self.records.delete(key);
         self.touched.insert(key.clone());
+        if let RecordKey::Lease(lease) = key
+            && self.records.tables().owners.has(*lease)
+        {
+            self.delete(&RecordKey::Owner(*lease));
+        }
     }
 }
 
@@ -164,7 +174,13 @@ impl State {
         self.time = self.time.max(proposal.time);
         let Proposal { wall_ms, request, command, .. } = proposal;
         let request = request.filter(|_| command.needs_request());
+        let (caller, command) = command.split();
+        let session = request.map(|request| request.session);
         let admission = match &request {
+            // Not kept as the answer: the session is somebody else's, or its client logs in and asks again.
+            Some(it) if let Err(refusal) = self.may_use(caller.as_deref().unwrap_or(&NOBODY), it.session) => {
+                Admission::Refused(refusal)
+            }
             Some(request) => self.requests.admit(request),
             None if command.needs_request() => Admission::Refused(invalid(
                 "request_id is missing: every change names a session and a number of it".to_owned(),
@@ -177,7 +193,7 @@ impl State {
             Admission::Answered(reply) => applied.reply = *reply,
             Admission::Refused(refusal) => applied.reply = self.reply(Err(refusal)),
             Admission::Fresh => {
-                applied = self.carry_out(wall_ms, command);
+                applied = self.carry_out(wall_ms, caller, session, command);
                 if let Some(request) = &request {
                     self.requests.answered(request, &applied.reply);
                 }
@@ -191,7 +207,26 @@ impl State {
         self.index = index;
     }
 
-    fn carry_out(&mut self, wall_ms: u64, command: Command) -> Applied {
+    /// Whether a caller may make changes in a session, and see its answers.
+    pub(crate) fn may_use(&self, caller: &pb::Caller, session: SessionId) -> Result<(), pb::Refusal> {
+        self.owns_session(&self.access().rights(caller)?, session)
+    }
+
+    fn carry_out(
+        &mut self,
+        wall_ms: u64,
+        named: Option<Arc<pb::Caller>>,
+        session: Option<SessionId>,
+        command: Command,
+    ) -> Applied {
+        let caller = named.as_deref().unwrap_or(&NOBODY);
+        let allowed = if named.is_none() && command.is_of_masters() {
+            Ok(())
+        } else {
+            self.may_change(caller, &command)
+        };
+        let owner = allowed.and_then(|()| owners::admit(self.records.tables(), caller, &command));
+        let action = audit::action(self.access(), caller, &command);
         #[cfg(feature = "next-format")]
         level::count(self.feature_level, &mut self.counters);
         let mut turn = Turn {
@@ -204,13 +239,29 @@ impl State {
             trace: Vec::new(),
             touched: BTreeSet::new(),
         };
-        let outcome = dispatch(&mut turn, &mut self.business, &mut self.requests, command);
+        owners::adopt(&mut turn, caller, || self.requests.lease(session?));
+        let outcome = match &owner {
+            Ok(_) => dispatch(&mut turn, &mut self.business, &mut self.requests, command),
+            Err(refusal) => Some(Err(refusal.clone())),
+        };
+        if let (Ok(Some(owner)), Some(Ok(_))) = (owner, &outcome) {
+            turn.put(&LeaseId(turn.counters.leases), owner);
+        }
         fleet::remove_empty(&mut turn);
-        let Turn { trace, touched, .. } = turn;
+        let Turn { mut trace, touched, .. } = turn;
+        let refused = outcome.as_ref().and_then(|it| it.as_ref().err()).map(pb::Refusal::code);
         let reply = match outcome {
             Some(outcome) => self.reply(outcome),
             None => pb::ClientReply { index: self.index.0, body: None },
         };
+        if let Some(action) = action.map(|action| audit::completed(action, &reply)) {
+            trace.push(TraceEvent::Audit {
+                index: self.index,
+                caller: named.unwrap_or_default(),
+                action,
+                refused,
+            });
+        }
         Applied { reply, touched: touched.into_iter().collect(), trace }
     }
 

@@ -6,7 +6,9 @@ use super::{
     store::{Store, keyvalue::key_value, range::Budget},
 };
 use crate::{
-    limits::{FRAME_PREFIX, JOBS_SCANNED, KEY_BYTES, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT},
+    limits::{
+        FRAME_PREFIX, JOBS_SCANNED, KEY_BYTES, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, SECRET_RECORDS,
+    },
     mark::{self, Mark},
     refuse::{invalid, not_found},
     types::{ClusterTime, ExecutorId, JobId},
@@ -115,7 +117,8 @@ impl State {
                 request.key.len()
             )));
         }
-        let item = store.get(key).map(|item| key_value(item, lacks, false));
+        let item =
+            store.get(key).filter(|_| !is_secret(lacks, key)).map(|item| key_value(item, lacks, false));
         Ok(Reply::Get(pb::GetReply { revision: store.revision().0, item }))
     }
 
@@ -130,6 +133,7 @@ impl State {
             None => return Ok(Reply::List(reply)),
         };
         let later = store.from(after.unwrap_or(prefix)).skip_while(|item| Some(item.key()) == after);
+        let later = later.take_while(|item| !is_secret(lacks, item.key()));
         for item in later.take_while(|item| item.key().starts_with(prefix)) {
             let item = key_value(item, lacks, request.keys_only);
             if !page.takes(&item) {
@@ -216,6 +220,10 @@ impl State {
         }
         Ok(Reply::ListJobs(reply))
     }
+}
+
+fn is_secret(prefix: &[u8], key: &[u8]) -> bool {
+    prefix == FRAME_PREFIX && key >= SECRET_RECORDS
 }
 
 /// Which jobs a list includes.

@@ -3,7 +3,7 @@
 //! A new kind of record is a line in `kinds!` and an implementation of [`Record`] beside its feature.
 
 use super::{
-    Turn, alarms, catalog, configuration, feeds, fleet, jobs, keys, lease, members, participants,
+    Turn, access, alarms, catalog, configuration, feeds, fleet, jobs, keys, lease, members, participants,
     store::{Space, Store, Version},
     tenants,
 };
@@ -276,10 +276,14 @@ kinds! {
         Message(Position) = "messages": FeedMessage;
         /// `names/<node>`
         Name(NodeId) = "names": MemberName;
+        /// `owners/<lease>`
+        Owner(LeaseId) = "owners": Owner;
         /// `participants/<id>`
         Participant(ParticipantId) = "participants": Participant;
         /// `partitions/<id>`
         Partition(PartitionId) = "partitions": Partition;
+        /// `roles/<name>`
+        Role(String) = "roles": UserRole;
         /// `segments/<id>`
         Segment(SegmentId) = "segments": Segment;
         /// `statistics/<segment>`
@@ -288,6 +292,8 @@ kinds! {
         Task(TaskKey) = "tasks": Task;
         /// `tenants/<name>`
         Tenant(String) = "tenants": Tenant;
+        /// `~users/<name>`
+        User(String) = "~users": User;
     }
     one {
         /// `ids`
@@ -300,6 +306,8 @@ kinds! {
         Membership = "membership": Membership;
         /// `timestamps`
         Timestamps = "timestamps": TimestampBound;
+        /// `~access`
+        Access = "~access": AccessSettings;
     }
 }
 
@@ -345,6 +353,10 @@ pub(crate) struct Tables {
     pub(crate) feeds: feeds::Table,
     /// The leases and limits of the users' keys.
     pub(crate) keys: keys::Table,
+    /// Users and roles.
+    pub(crate) access: access::Access,
+    /// Whose sessions and executors are.
+    pub(crate) owners: access::owners::Table,
     /// The next id for clients.
     pub(crate) ids: pb::IdBound,
     /// The bound of the timestamps that were given out.

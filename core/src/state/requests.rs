@@ -162,6 +162,11 @@ impl Requests {
         self.sessions.get(&id).map(|session| session.lease)
     }
 
+    /// How many sessions are open.
+    pub(crate) fn len(&self) -> usize {
+        self.sessions.len()
+    }
+
     /// All sessions, in order of their ids.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> {
         self.sessions.iter().map(|(&id, session)| (id, session))

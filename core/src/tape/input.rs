@@ -31,6 +31,7 @@ mod tag {
     pub(super) const DISK_DAMAGED: u8 = 16;
     pub(super) const SNAPSHOT_TOO_NEW: u8 = 17;
     pub(super) const CHUNK_REFUSED: u8 = 18;
+    pub(super) const REQUEST_AS: u8 = 19;
 }
 
 /// Time, wall clock, number.
@@ -57,6 +58,10 @@ pub(super) fn push(into: &mut Vec<u8>, now: Now, input: &Input, chunks: u64) {
         Input::PeerRefused { peer, message } => push_head(into, tag::PEER_REFUSED, &(peer, message)),
         Input::Request { key, request } => {
             push_head(into, tag::REQUEST, key);
+            push_message(into, &**request);
+        }
+        Input::RequestAs { key, caller, request } => {
+            push_head(into, tag::REQUEST_AS, &(key, caller.encode_to_vec()));
             push_message(into, &**request);
         }
         Input::RequestGone { key } => push_head(into, tag::REQUEST_GONE, key),
@@ -144,6 +149,14 @@ fn parse_other(tag: u8, rest: Bytes) -> Result<Input, CodecError> {
         tag::REQUEST => {
             let (key, tail): (RequestKey, _) = front(&rest)?;
             Input::Request { key, request: message(tail)? }
+        }
+        tag::REQUEST_AS => {
+            let ((key, caller), tail): ((RequestKey, Vec<u8>), _) = front(&rest)?;
+            Input::RequestAs {
+                key,
+                caller: message::<quorate_proto::v1::Caller>(caller.into())?.into(),
+                request: message(tail)?,
+            }
         }
         tag::REQUEST_GONE => Input::RequestGone { key: whole(&rest)? },
         tag::WRITE_DONE => Input::WriteDone { io: whole::<WriteId>(&rest)? },

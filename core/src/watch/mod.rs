@@ -9,6 +9,7 @@
 //! watches.poll(stream)            whenever the client can take a response
 //! ```
 
+mod callers;
 mod index;
 #[cfg(test)]
 mod tests;
@@ -17,12 +18,17 @@ mod watcher;
 use crate::{
     limits::WATCHES_BYTES,
     mark::{self, Mark},
-    state::{History, Space, State},
+    state::{Access, History, Space, State},
     types::Revision,
 };
+use callers::Counts;
 use index::Index;
 use quorate_proto::etcd::{WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use quorate_proto::v1::Caller;
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 use watcher::{Place, Watcher, response};
 
 /// In the place of a watch's id: all watches of the stream, or none.
@@ -47,6 +53,7 @@ pub enum Polled {
 
 #[derive(Debug, Default)]
 struct Stream {
+    caller: Arc<Caller>,
     watchers: BTreeMap<i64, Watcher>,
     /// The watches that have a backlog, in the order of their turns.
     behind: VecDeque<i64>,
@@ -75,12 +82,15 @@ pub struct Watches {
     streams: BTreeMap<StreamId, Stream>,
     opened: u64,
     bytes: usize,
+    /// Of the same state as the histories.
+    access: Access,
+    counts: Counts,
 }
 
 impl Watches {
     /// The node has this state now. Returns the streams that have become worth polling.
     pub fn advance(&mut self, state: &State) -> BTreeSet<StreamId> {
-        let mut woken = BTreeSet::new();
+        let mut woken = self.follow_rights(state.access());
         for space in [Space::Business, Space::Frame] {
             let (Watched { history, index }, new) =
                 (&mut self.spaces[space as usize], state.store(space).history());
@@ -123,20 +133,29 @@ impl Watches {
 
     /// A client has opened a stream.
     pub fn open(&mut self) -> StreamId {
+        self.open_as(Arc::default())
+    }
+
+    /// The same for a caller that the driver has identified.
+    pub fn open_as(&mut self, caller: Arc<Caller>) -> StreamId {
         self.opened += 1;
-        self.streams.insert(StreamId(self.opened), Stream::default());
+        self.streams.insert(StreamId(self.opened), Stream { caller, ..Stream::default() });
         StreamId(self.opened)
     }
 
     /// A stream has ended.
     pub fn close(&mut self, name: StreamId) {
-        for (id, watcher) in self.streams.remove(&name).unwrap_or_default().watchers {
+        for (id, watcher) in
+            self.streams.get_mut(&name).map(|it| core::mem::take(&mut it.watchers)).unwrap_or_default()
+        {
             self.forget((name, id), &watcher);
         }
+        self.streams.remove(&name);
     }
 
     fn forget(&mut self, key: WatchKey, watcher: &Watcher) {
         self.bytes -= watcher.bytes;
+        self.streams.get(&key.0).inspect(|stream| self.counts.add(&stream.caller, -1));
         self.spaces[watcher.span.space as usize].index.remove(&watcher.span, key);
     }
 
@@ -174,7 +193,11 @@ impl Watches {
         let Watched { history, index } = &mut self.spaces[span.space as usize];
         let mut watcher = Watcher::new(request, span, history);
         let created = |id| WatchResponse { created: true, ..response(id, history.revision) };
-        let id = if !watcher.span.contains(&watcher.span.start) {
+        let id = if let Some(why) = callers::objection(&self.access, &stream.caller, &watcher.span) {
+            Err(why)
+        } else if self.counts.is_full(&self.access, &stream.caller) {
+            Err("this user or address has as many watches as its limit allows: see `quorate limit show`")
+        } else if !watcher.span.contains(&watcher.span.start) {
             Err("mvcc: watcher range is empty")
         } else if self.bytes + watcher.bytes > WATCHES_BYTES {
             Err("this master has as many watches as WATCHES_BYTES allows: ask another one")
@@ -199,6 +222,7 @@ impl Watches {
             stream.behind.push_back(id);
         }
         self.bytes += watcher.bytes;
+        self.counts.add(&stream.caller, 1);
         index.insert(watcher.span.clone(), (name, id));
         stream.watchers.insert(id, watcher);
     }

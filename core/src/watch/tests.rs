@@ -2,13 +2,16 @@
 
 use super::*;
 use crate::{
-    command::{Command, Proposal},
-    level::KEYS_LEVEL,
+    command::{Command, Proposal, RequestId},
+    level::{KEYS_LEVEL, USERS_LEVEL},
     limits::{WATCH_REPLY_BYTES, WATCH_SCAN},
     state::ApplyContext,
-    types::ClusterTime,
+    types::{ClusterTime, SessionId},
 };
-use quorate_proto::etcd::{PutRequest, TxnRequest, WatchProgressRequest, prefix_end};
+use quorate_proto::{
+    etcd::{self, PutRequest, TxnRequest, WatchProgressRequest, prefix_end},
+    v1::{self as pb, change_users_request::Change, client_reply::Body},
+};
 
 struct Served {
     state: State,
@@ -120,4 +123,65 @@ fn a_long_history_is_read_in_turns_and_a_revision_is_split_only_into_fragments()
             parts
         );
     }
+}
+
+impl Served {
+    fn administer(&mut self, changes: impl IntoIterator<Item = Change>) {
+        let caller = Arc::new(Caller { master: true, ..Default::default() });
+        let mut apply = |request, command: Command| {
+            let command = Command::As { caller: Arc::clone(&caller), command: command.into() };
+            let proposal = Proposal { time: ClusterTime(0), wall_ms: 0, request, command };
+            self.state.apply(&ApplyContext { index: self.state.index().next() }, proposal).reply.body
+        };
+        apply(None, Command::SetLevel { level: USERS_LEVEL });
+        let Some(Body::OpenSession(open)) = apply(None, Command::OpenSession { ttl_ms: 1_000 }) else {
+            panic!()
+        };
+        for (sequence, change) in (1..).zip(changes) {
+            let request = RequestId { session: SessionId(open.session), sequence, lowest_open: 1 };
+            assert!(matches!(
+                apply(Some(request), Command::Users { change: change.into() }),
+                Some(Body::ChangeUsers(_))
+            ));
+        }
+        self.watches.advance(&self.state);
+    }
+}
+
+#[test]
+fn the_right_to_one_key_is_none_to_watch_later_ones_and_a_watch_ends_with_it() {
+    let mut served = Served::new();
+    for name in ["root", "ann"] {
+        served.administer([
+            Change::AddUser(pb::Password { user: name.into(), hash: String::new() }),
+            Change::AddRole(name.into()),
+            Change::GrantRole(etcd::AuthUserGrantRoleRequest { user: name.into(), role: name.into() }),
+        ]);
+    }
+    let perm = Some(etcd::Permission { key: "a".into(), ..Default::default() });
+    served.administer([
+        Change::Grant(etcd::AuthRoleGrantPermissionRequest { name: "ann".into(), perm }),
+        Change::Enable("key".into()),
+    ]);
+    let stream = served.watches.open_as(Caller { user: "ann".into(), ..Default::default() }.into());
+    let refused = ["\0", "b", ""].map(|end| {
+        served.ask(stream, WatchCreateRequest { range_end: end.into(), ..under("a") })[0].canceled
+    });
+    assert_eq!(refused, [true, true, false]);
+    served.administer([Change::DeleteRole("ann".into())]);
+    assert!(served.read(stream)[0].cancel_reason.ends_with("permission denied"));
+}
+
+#[test]
+fn watches_are_limited_over_all_streams_of_an_address_until_they_end() {
+    let (mut served, limits) = (Served::new(), Some(pb::Limits { watches: 1, ..Default::default() }));
+    served.administer([Change::Limit(pb::NewLimits {
+        of: Some(pb::new_limits::Of::EachAddress(true)),
+        limits,
+    })]);
+    let streams = ["::1", "::1", "::2"]
+        .map(|it| served.watches.open_as(Caller { address: it.into(), ..Default::default() }.into()));
+    assert_eq!(streams.map(|stream| served.ask(stream, under("a"))[0].canceled), [false, true, false]);
+    served.watches.close(streams[0]);
+    assert!(!served.ask(streams[1], under("a"))[0].canceled);
 }

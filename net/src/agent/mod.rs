@@ -33,4 +33,4 @@ pub use clock::{now, time};
 pub use guard::run_guard;
 pub use logs::LogStore;
 pub use remove::{Left, remove_tree};
-pub use runtime::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, run_agent};
+pub use runtime::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, run_agent, run_agent_with};

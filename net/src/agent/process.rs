@@ -136,6 +136,8 @@ impl Launch {
         // The name in process lists. It differs from the program's, so that killing by that name does not end guards.
         command.arg0("executor:");
         command.args(&self.guard.arguments).arg(terms.text()).args(&self.specification.argv);
+        // It may have been set for the command line, in the shell that started the executor.
+        command.env_remove("QUORATE_PASSWORD");
         command.envs(self.specification.environment.iter().map(|pair| (&pair.name, &pair.value)));
         command
             .env("QUORATE_JOB", task.job.as_str())

@@ -10,8 +10,10 @@ use super::{
     service::{Names, Service},
 };
 use crate::{
+    rt::Listener,
     server::{descriptors, incoming, raise_descriptors, server},
     services::Readable,
+    tls::Acceptor,
 };
 use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, ProcessEvent},
@@ -167,7 +169,20 @@ pub(super) enum Event {
 /// # Errors
 /// The executor could not start, or the cluster refuses its configuration.
 pub async fn run_agent<M: MasterLink>(
+    config: AgentRuntimeConfig,
+    masters: M,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), AgentError> {
+    run_agent_with(config, None, masters, shutdown).await
+}
+
+/// The same with TLS at its port. Whoever is let in there can start any command.
+///
+/// # Errors
+/// As [`run_agent`].
+pub async fn run_agent_with<M: MasterLink>(
     mut config: AgentRuntimeConfig,
+    tls: Option<Acceptor>,
     masters: M,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), AgentError> {
@@ -195,7 +210,7 @@ pub async fn run_agent<M: MasterLink>(
         .add_service(Readable(
             ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES),
         ))
-        .serve_with_incoming(incoming(listener));
+        .serve_with_incoming(incoming(Listener(listener, tls), None));
     let seed = random().map_err(|source| AgentError::System { source })?;
     let check = config.agent.lease.check;
     let agent = Agent::new(config.agent.clone(), seed, clock::now());

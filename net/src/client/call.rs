@@ -6,6 +6,7 @@ use super::{
     session::Session,
 };
 use crate::{
+    dial::Connection,
     errors::{refusal, status_of},
     limits::{CLIENT_CLOSE, CLIENT_CONNECT},
     rt::{self, Duration, Instant, lock, timeout},
@@ -133,7 +134,12 @@ impl Inner {
     ) -> Result<pb::ClientReply, Failure> {
         let bad = |why| Failure::NotSent(status_of(&refusal(pb::RefusalCode::Invalid, why)));
         let talk = self.request_streams.get(endpoint, &self.channels, &self.me).map_err(bad)?;
-        talk.send(request).await
+        let reply = talk.send(request).await?;
+        // The login counts as it was when the stream began.
+        if matches!(&reply.body, Some(Reply::Refusal(it)) if it.code() == pb::RefusalCode::Unauthenticated) {
+            self.request_streams.forget(endpoint);
+        }
+        Ok(reply)
     }
 
     /// Drops the connection to this master, so that the next request opens a new one.
@@ -146,12 +152,20 @@ impl Inner {
     pub(super) async fn with_retries<T, F: Future<Output = Result<T, Status>> + Send>(
         &self,
         deadline: Instant,
+        attempt: impl Fn(Connection) -> F + Send + Sync,
+    ) -> Result<T, Failed> {
+        self.on_channels(deadline, |channel| attempt(self.channels.credentials.connection(channel))).await
+    }
+
+    pub(super) async fn on_channels<T, F: Future<Output = Result<T, Status>> + Send>(
+        &self,
+        deadline: Instant,
         attempt: impl Fn(Channel) -> F + Send + Sync,
     ) -> Result<T, Failed> {
         let attempt = &attempt;
         let connected = |endpoint: String| async move {
             let bad = |why| Failure::NotSent(status_of(&refusal(pb::RefusalCode::Invalid, why)));
-            attempt(self.channels.get(&endpoint).map_err(bad)?).await.map_err(Failure::Status)
+            attempt(self.channels.channel(&endpoint).map_err(bad)?).await.map_err(Failure::Status)
         };
         self.with_retries_at(deadline, self.retry(), connected).await
     }

@@ -4,6 +4,7 @@ use super::{
     Client, ClientError, ClientOptions, Endpoints, Heartbeats, Inner, RequestStreams, TimestampCallers,
 };
 use crate::{
+    dial::Credentials,
     driver::Channels,
     limits::{CLIENT_CLOSE, CLIENT_CONNECT},
     rt::{self, AsyncMutex, Duration, lock, timeout},
@@ -32,6 +33,41 @@ impl Client {
     /// # Errors
     /// `BadEndpoint` for an empty list, or an endpoint that is no `host:port`.
     pub fn new(endpoints: &[String], options: ClientOptions) -> Result<Self, ClientError> {
+        Self::build(endpoints, options, Credentials::default())
+    }
+
+    /// The same for a cluster with TLS, or with users.
+    ///
+    /// ```no_run
+    /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// use quorate_net::{Client, Credentials, Login, tls::{Tls, TlsFiles}};
+    ///
+    /// let tls = Tls::load(TlsFiles { ca: Some("ca.pem".into()), ..Default::default() })?;
+    /// let credentials = Credentials { tls: Some(tls.connector(None)?), login: Login::password("web", "its password") };
+    /// let client = Client::with_credentials(&["10.0.0.1:7701".to_owned()], Default::default(), credentials)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    #[cfg(not(madsim))]
+    pub fn with_credentials(
+        endpoints: &[String],
+        options: ClientOptions,
+        credentials: Credentials,
+    ) -> Result<Self, ClientError> {
+        let scheme = if credentials.has_tls() { "https://" } else { "" };
+        let endpoints: Vec<_> =
+            endpoints.iter().map(|it| it.strip_prefix(scheme).unwrap_or(it).to_owned()).collect();
+        Self::build(&endpoints, options, credentials)
+    }
+
+    fn build(
+        endpoints: &[String],
+        options: ClientOptions,
+        credentials: Credentials,
+    ) -> Result<Self, ClientError> {
         let seed = options.seed.unwrap_or_else(rt::random);
         let endpoints = Mutex::new(Endpoints::new(endpoints, seed)?);
         let inner = Arc::new_cyclic(|me| Inner {
@@ -40,7 +76,7 @@ impl Client {
             seed,
             requests: AtomicU64::new(0),
             endpoints,
-            channels: Channels::new(CLIENT_CONNECT),
+            channels: Channels::new(CLIENT_CONNECT, credentials),
             session: AsyncMutex::default(),
             keeper: Mutex::default(),
             heartbeats: Heartbeats::default(),
@@ -90,9 +126,11 @@ impl Client {
                 }
                 Some(reply)
             }
-            Err(_) => {
+            Err(failure) => {
                 self.inner.move_on(&endpoint, 0).await;
-                None
+                failure
+                    .at_the_door()
+                    .map(|refused| pb::ClientReply { index: 0, body: Some(Reply::Refusal(refused)) })
             }
         }
     }

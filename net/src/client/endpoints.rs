@@ -85,7 +85,7 @@ impl Endpoints {
 pub(crate) fn parse(endpoint: &str) -> Result<String, ClientError> {
     let bad = |why: &str| ClientError::BadEndpoint { endpoint: endpoint.to_owned(), why: why.to_owned() };
     if endpoint.starts_with("https://") {
-        return Err(bad("asks for TLS, which is not there yet: use http://host:port"));
+        return Err(bad("asks for TLS, which needs the certificate of the masters' authority"));
     }
     let rest = endpoint.trim().strip_prefix("http://").unwrap_or(endpoint.trim()).trim_end_matches('/');
     let (host, port) = rest.rsplit_once(':').ok_or_else(|| bad("has no port: use host:port"))?;

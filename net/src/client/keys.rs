@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, ClientStream, streams::parts};
 use crate::{
-    driver::endpoint,
+    dial::{Connection, Credentials},
     errors::{refusal, status_of},
     limits::{CLIENT_CONNECT, WATCH_PERIOD},
     rt,
@@ -15,7 +15,7 @@ use quorate_proto::{
         WatchResponse, election_client::ElectionClient, kv_client::KvClient,
         maintenance_client::MaintenanceClient, watch_client::WatchClient,
     },
-    v1::{self as pb, RefusalCode, discovery_client::DiscoveryClient},
+    v1::{self as pb, RefusalCode, discovery_client::DiscoveryClient, users_client::UsersClient},
 };
 use tonic::{Code, Request, Status, Streaming, metadata::MetadataValue, transport::Channel};
 
@@ -24,7 +24,9 @@ fn refusal_in(status: &Status) -> Option<pb::Refusal> {
     let code = match status.code() {
         Code::InvalidArgument => RefusalCode::Invalid,
         Code::NotFound => RefusalCode::NotFound,
-        Code::OutOfRange | Code::FailedPrecondition | Code::PermissionDenied => RefusalCode::Precondition,
+        Code::OutOfRange | Code::FailedPrecondition => RefusalCode::Precondition,
+        Code::PermissionDenied => RefusalCode::Denied,
+        Code::Unauthenticated => RefusalCode::Unauthenticated,
         Code::ResourceExhausted => RefusalCode::Exhausted,
         _ => return None,
     };
@@ -37,13 +39,38 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
+    pub async fn call_etcd<T, F: Future<Output = Result<tonic::Response<T>, Status>> + Send>(
+        &self,
+        call: impl Fn(Connection) -> F + Send + Sync,
+    ) -> Result<T, ClientError> {
+        self.etcd(|channel| call(self.inner.channels.credentials.connection(channel))).await
+    }
+
+    /// The same on a plain channel: with the client's certificate, but without its login.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
     pub async fn etcd<T, F: Future<Output = Result<tonic::Response<T>, Status>> + Send>(
         &self,
         call: impl Fn(Channel) -> F + Send + Sync,
     ) -> Result<T, ClientError> {
         let judged = |status: Status| refusal_in(&status).map_or(status, |refused| status_of(&refused));
         let attempt = |channel| futures::TryFutureExt::map_err(call(channel), judged);
-        Ok(self.inner.with_retries(self.inner.deadline(), attempt).await?.into_inner())
+        Ok(self.inner.on_channels(self.inner.deadline(), attempt).await?.into_inner())
+    }
+
+    /// The users and roles that the caller may see, and the limits. `client.call` changes them, with a `ChangeUsersRequest`.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn users(&self) -> Result<pb::ListUsersReply, ClientError> {
+        let list = |channel| async {
+            UsersClient::new(channel)
+                .max_decoding_message_size(usize::MAX)
+                .list(pb::ListUsersRequest {})
+                .await
+        };
+        Ok(self.inner.with_retries(self.inner.deadline(), list).await?.into_inner())
     }
 
     /// A range of any size, in parts of one revision. The last part has the header and the count.
@@ -52,7 +79,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn range(&self, request: RangeRequest) -> Result<ClientStream<RangeResponse>, ClientError> {
         let open = |channel| async { KvClient::new(channel).range_stream(request.clone()).await };
-        let pages = parts(self.etcd(open).await?, self.inner.pick());
+        let pages = parts(self.call_etcd(open).await?, self.inner.pick());
         Ok(pages.map_ok(|page| page.range_response.unwrap_or_default()).boxed())
     }
 
@@ -70,11 +97,11 @@ impl Client {
     /// # Errors
     /// See [`ClientError`]; `NotFound` if the lease has ended.
     pub async fn campaign(&self, request: CampaignRequest) -> Result<LeaderKey, ClientError> {
-        let answering = |channel: Channel| async move {
+        let answering = |channel: Connection| async move {
             Ok(MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await?.map(|_| channel))
         };
         loop {
-            let (channel, endpoint) = (self.etcd(answering).await?, self.inner.pick());
+            let (channel, endpoint) = (self.call_etcd(answering).await?, self.inner.pick());
             match ElectionClient::new(channel).campaign(request.clone()).await.map_err(|it| refusal_in(&it)) {
                 Ok(won) => return Ok(won.into_inner().leader.unwrap_or_default()),
                 Err(Some(refused)) => {
@@ -92,9 +119,22 @@ impl Client {
 /// # Errors
 /// Why there is no answer.
 pub async fn members_at_peer(address: &str) -> Result<pb::ListMembersReply, String> {
-    let mut peer =
-        DiscoveryClient::new(endpoint(address, CLIENT_CONNECT)?.timeout(CLIENT_CONNECT).connect_lazy());
-    let reply = peer.members(pb::ListMembersRequest { stale: true }).await;
+    ask_peer(address, &Credentials::default(), pb::ListMembersRequest { stale: true }).await
+}
+
+/// The same with a master's certificate, or for the members that the leader knows.
+///
+/// # Errors
+/// Why there is no answer.
+pub async fn ask_peer(
+    address: &str,
+    credentials: &Credentials,
+    request: pb::ListMembersRequest,
+) -> Result<pb::ListMembersReply, String> {
+    let mut peer = DiscoveryClient::new(credentials.channel(address, CLIENT_CONNECT)?);
+    let reply = rt::timeout(2 * CLIENT_CONNECT, peer.members(request))
+        .await
+        .ok_or_else(|| format!("{address}: no answer in time"))?;
     reply.map(tonic::Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
 }
 
@@ -109,7 +149,7 @@ impl Watch {
     async fn next(&mut self) -> Result<WatchResponse, ClientError> {
         loop {
             let Some((endpoint, responses)) = &mut self.open else {
-                let responses = self.client.etcd(|channel| open(channel, self.request.clone())).await?;
+                let responses = self.client.call_etcd(|channel| open(channel, self.request.clone())).await?;
                 self.open = Some((self.client.inner.pick(), responses));
                 continue;
             };
@@ -135,7 +175,7 @@ impl Watch {
 }
 
 async fn open(
-    channel: Channel,
+    channel: Connection,
     create: WatchCreateRequest,
 ) -> Result<tonic::Response<Streaming<WatchResponse>>, Status> {
     let mut request = Request::new(stream::iter([create.into()]));

@@ -22,7 +22,7 @@ mod timestamps;
 
 pub use error::ClientError;
 #[cfg(not(madsim))]
-pub use keys::members_at_peer;
+pub use keys::{ask_peer, members_at_peer};
 pub use methods::Expected;
 #[cfg(not(madsim))]
 pub use participant::Participant;

@@ -2,6 +2,7 @@
 
 use super::{Inner, retry::Failure};
 use crate::{
+    dial::Connection,
     driver::Channels,
     limits::{CLIENT_CONNECT, REPLY_BYTES, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_SILENCE},
     rt::{self, Instant, JoinHandle, Notify, lock, oneshot, select, timeout},
@@ -15,7 +16,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, Weak},
 };
-use tonic::{Request, Status, Streaming, transport::Channel};
+use tonic::{Request, Status, Streaming};
 
 /// The streams that are open, by the address of their master.
 #[derive(Debug, Default)]
@@ -221,7 +222,7 @@ impl Said {
 }
 
 /// Runs until the stream breaks, or is out of use and nobody waits on it.
-async fn carry(stream: Arc<RequestStream>, endpoint: String, channel: Channel, client: Weak<Inner>) {
+async fn carry(stream: Arc<RequestStream>, endpoint: String, channel: Connection, client: Weak<Inner>) {
     let status = match open(&stream, channel).await {
         Ok(answers) => listen(&stream, answers, &client).await,
         Err(status) => status,
@@ -233,7 +234,7 @@ async fn carry(stream: Arc<RequestStream>, endpoint: String, channel: Channel, c
     stream.end(&status);
 }
 
-async fn open(stream: &Arc<RequestStream>, channel: Channel) -> Result<Streaming<pb::ReplyBatch>, Status> {
+async fn open(stream: &Arc<RequestStream>, channel: Connection) -> Result<Streaming<pb::ReplyBatch>, Status> {
     let batches = stream::unfold(Arc::clone(stream), |stream| async move {
         let batch = stream.next_batch().await?;
         Some((batch, stream))

@@ -31,6 +31,14 @@ pub(crate) enum Failure {
     NoAnswer,
 }
 
+impl Failure {
+    /// The refusal of a master that has not let the stream begin.
+    pub(crate) fn at_the_door(&self) -> Option<Refusal> {
+        let (Self::Status(status) | Self::NotSent(status)) = self else { return None };
+        refusal_of(status).filter(|refused| refused.code() == RefusalCode::Unauthenticated)
+    }
+}
+
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -52,6 +60,8 @@ pub(crate) struct Retry {
     endpoints: usize,
     failures: u32,
     exhausted: u32,
+    /// Tries whose certificate or login was refused.
+    shut_out: usize,
     /// Whether the request is a change: then an unknown outcome must be reported.
     changes: bool,
     /// Whether a try may have been applied although no answer said so.
@@ -73,6 +83,7 @@ impl Retry {
             endpoints,
             failures: 0,
             exhausted: 0,
+            shut_out: 0,
             changes: false,
             uncertain: false,
             answered: None,
@@ -134,7 +145,15 @@ impl Retry {
                 self.exhausted += 1;
                 Verdict::Again { after: self.backoff(false) }
             }
+            // Its stream may be older than the users, or its master behind.
+            RefusalCode::Unauthenticated if self.shut_out == 0 => {
+                self.shut_out += 1;
+                Verdict::Rotate { after: Duration::ZERO }
+            }
             // The refusal shows that this try was not applied, but an earlier one may have been.
+            RefusalCode::Unauthenticated | RefusalCode::Denied if self.changes && self.uncertain => {
+                Verdict::Fail(self.give_up())
+            }
             RefusalCode::Exhausted if self.uncertain => Verdict::Fail(self.give_up()),
             RefusalCode::SessionExpired if self.uncertain => Verdict::Fail(ClientError::SessionExpired),
             RefusalCode::SessionExpired => Verdict::NewSession,
@@ -144,6 +163,8 @@ impl Retry {
             | RefusalCode::AlreadyExists
             | RefusalCode::Precondition
             | RefusalCode::Stale
+            | RefusalCode::Unauthenticated
+            | RefusalCode::Denied
             | RefusalCode::Unspecified => {
                 Verdict::Fail(ClientError::Refused { code, message: refused.message })
             }
@@ -163,6 +184,14 @@ impl Retry {
                 self.uncertain |= sent;
                 self.answered = None;
                 self.last = format!("{endpoint}: {}", crate::errors::describe(status));
+                #[cfg(not(madsim))]
+                if crate::tls::is_refused(status) {
+                    (self.shut_out, self.answered) = (self.shut_out + 1, Some(RefusalCode::Unauthenticated));
+                    // Only if no master has done anything else.
+                    if self.shut_out >= self.endpoints && self.shut_out > self.failures as usize {
+                        return Verdict::Fail(self.give_up());
+                    }
+                }
                 return Verdict::Rotate { after: self.backoff(true) };
             }
         };

@@ -1,8 +1,9 @@
 //! Calls to executors, and the cache of connections.
 
 use crate::{
+    dial::{Connection, Credentials},
     errors::refusal_of,
-    limits::{CALL_TIMEOUT, CHANNELS, CONNECTION_ALIVE, REPLY_BYTES},
+    limits::{CALL_TIMEOUT, CHANNELS, REPLY_BYTES},
     rt::{Duration, lock, timeout},
 };
 use quorate_proto::v1::{
@@ -10,18 +11,12 @@ use quorate_proto::v1::{
     executor_service_client::ExecutorServiceClient,
 };
 use std::{collections::BTreeMap, fmt, sync::Mutex};
-use tonic::{
-    Status,
-    transport::{Channel, Endpoint},
-};
-
-/// The user agent of this program.
-#[cfg(not(madsim))]
-const AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
+use tonic::{Status, transport::Channel};
 
 /// Connections by address, opened at first use. When there are too many, the least recently used one is dropped.
 pub(crate) struct Channels {
     connect: Duration,
+    pub(crate) credentials: Credentials,
     cached: Mutex<Cached>,
 }
 
@@ -39,12 +34,17 @@ impl fmt::Debug for Channels {
 
 impl Channels {
     /// `connect`: how long opening a connection may take.
-    pub(crate) fn new(connect: Duration) -> Self {
-        Self { connect, cached: Mutex::default() }
+    pub(crate) fn new(connect: Duration, credentials: Credentials) -> Self {
+        Self { connect, credentials, cached: Mutex::default() }
     }
 
     /// The connection to `host:port`. Fails if the address is not valid.
-    pub(crate) fn get(&self, address: &str) -> Result<Channel, String> {
+    pub(crate) fn get(&self, address: &str) -> Result<Connection, String> {
+        self.channel(address).map(|channel| self.credentials.connection(channel))
+    }
+
+    /// The same without the login.
+    pub(crate) fn channel(&self, address: &str) -> Result<Channel, String> {
         let mut cached = lock(&self.cached);
         cached.uses += 1;
         let uses = cached.uses;
@@ -52,7 +52,7 @@ impl Channels {
             *used = uses;
             return Ok(channel.clone());
         }
-        let channel = endpoint(address, self.connect)?.connect_lazy();
+        let channel = self.credentials.channel(address, self.connect)?;
         if cached.by_address.len() >= CHANNELS {
             let oldest = cached.by_address.iter().min_by_key(|(_, (_, used))| *used);
             if let Some(oldest) = oldest.map(|(address, _)| address.clone()) {
@@ -69,23 +69,8 @@ impl Channels {
     }
 }
 
-/// How to connect to `host:port`.
-pub(crate) fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| format!("{address} is no host:port: {error}"))?;
-    // With this user agent a server answers refusals in the current format; see `services/released.rs`.
-    #[cfg(not(madsim))]
-    let endpoint = endpoint.user_agent(AGENT).map_err(|error| format!("{AGENT}: {error}"))?;
-    Ok(endpoint
-        .connect_timeout(connect)
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(CONNECTION_ALIVE)
-        .keep_alive_timeout(CONNECTION_ALIVE)
-        .keep_alive_while_idle(true))
-}
-
 /// A client for the executor at the other end.
-pub(crate) fn executor(channel: Channel) -> ExecutorServiceClient<Channel> {
+pub(crate) fn executor(channel: Connection) -> ExecutorServiceClient<Connection> {
     ExecutorServiceClient::new(channel).max_decoding_message_size(REPLY_BYTES)
 }
 
@@ -114,7 +99,7 @@ pub(crate) async fn call(
     }
 }
 
-async fn send(channel: Channel, call: pb::ExecutorCall) -> Result<Reply, Status> {
+async fn send(channel: Connection, call: pb::ExecutorCall) -> Result<Reply, Status> {
     let mut client = executor(channel);
     match call.body {
         Some(Call::PreDispatch(request)) => {

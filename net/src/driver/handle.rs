@@ -99,15 +99,29 @@ impl NodeHandle {
         }))
     }
 
-    /// Sends a request to the node. Dropping the future gives up the answer; the request may still be applied.
+    /// Sends a request of the master itself, which needs no right. Dropping the future gives up the answer; the request may still be applied.
     ///
     /// # Errors
     /// Whatever the node refuses; `Exhausted` for a request over `REQUEST_BYTES` or a full queue, `Unavailable` once the
     /// node has stopped.
     pub async fn request(&self, request: pb::ClientRequest) -> Result<pb::ClientReply, pb::Refusal> {
+        self.request_as(Some(Self::master()), request).await
+    }
+
+    /// The caller of what a master asks for itself.
+    pub(crate) fn master() -> Arc<pb::Caller> {
+        Arc::new(pb::Caller { master: true, ..Default::default() })
+    }
+
+    /// Sends the request of a caller. `None`: of nobody.
+    pub(crate) async fn request_as(
+        &self,
+        caller: Option<Arc<pb::Caller>>,
+        request: pb::ClientRequest,
+    ) -> Result<pb::ClientReply, pb::Refusal> {
         let key = self.next_key();
         let (reply, answer) = oneshot::channel();
-        self.0.lanes.request(key, request, ReplyTo::Call(reply))?;
+        self.0.lanes.request(key, caller, request, ReplyTo::Call(reply))?;
         let mut waiting = Waiting { lanes: &self.0.lanes, key, answered: false };
         let answer = answer.await;
         waiting.answered = true;
@@ -201,6 +215,10 @@ impl NodeHandle {
 
     pub(crate) fn view(&self) -> &Arc<View> {
         &self.0.view
+    }
+
+    pub(crate) fn work(&self) -> &Work {
+        &self.0.work
     }
 
     pub(crate) fn lanes(&self) -> &Lanes {

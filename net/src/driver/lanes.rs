@@ -2,7 +2,8 @@
 
 use crate::{
     errors::refusal,
-    limits::{CONTROL_QUEUE, KEEP_ALIVE_QUEUE, QUEUE_BYTES, REQUEST_QUEUE},
+    guest::Held,
+    limits::{CALL_BYTES, CONTROL_QUEUE, KEEP_ALIVE_QUEUE, QUEUE_BYTES, REQUEST_QUEUE},
     rt::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, select},
 };
 use prost::Message;
@@ -27,7 +28,12 @@ pub(crate) enum Work {
     /// An input for the node.
     Input(Input),
     /// A client's request, and where its reply goes.
-    Request { key: RequestKey, request: Box<pb::ClientRequest>, reply: ReplyTo },
+    Request {
+        key: RequestKey,
+        caller: Option<Arc<pb::Caller>>,
+        request: Box<pb::ClientRequest>,
+        reply: ReplyTo,
+    },
     /// The caller of this request has stopped waiting.
     Gone(RequestKey),
     /// A request for a copy of the state.
@@ -40,14 +46,14 @@ pub(crate) enum ReplyTo {
     /// To one caller that waits for this reply.
     Call(oneshot::Sender<pb::ClientReply>),
     /// To a queue that takes the replies of one client's stream.
-    Stream { number: u64, answers: mpsc::UnboundedSender<Answer> },
+    Stream { number: u64, answers: mpsc::UnboundedSender<Answer>, memory: Option<Held> },
 }
 
 /// An item for a client's stream.
 #[derive(Debug)]
 pub(crate) enum Answer {
     /// The reply to one request.
-    Reply { key: RequestKey, number: u64, reply: Box<pb::ClientReply> },
+    Reply { key: RequestKey, number: u64, reply: Box<pb::ClientReply>, _memory: Option<Held> },
     /// The answer to an empty batch, with which a client checks whether the master is alive.
     Here,
 }
@@ -62,10 +68,19 @@ impl ReplyTo {
     }
 
     /// Sends the reply, if the caller still waits.
-    pub(crate) fn send(self, key: RequestKey, reply: Box<pb::ClientReply>) {
+    pub(crate) fn send(self, key: RequestKey, mut reply: Box<pb::ClientReply>) {
         match self {
             Self::Call(waiting) => drop(waiting.send(*reply)),
-            Self::Stream { number, answers } => drop(answers.send(Answer::Reply { key, number, reply })),
+            Self::Stream { number, answers, memory } => {
+                if let Some(memory) = &memory {
+                    let bytes = reply.encoded_len();
+                    match memory.guest.has_room(bytes, pb::RefusalCode::Unavailable) {
+                        Ok(()) => memory.resize(CALL_BYTES.1 + bytes),
+                        Err(refused) => reply.body = Some(client_reply::Body::Refusal(refused)),
+                    }
+                }
+                drop(answers.send(Answer::Reply { key, number, reply, _memory: memory }));
+            }
         }
     }
 }
@@ -134,9 +149,11 @@ impl Lanes {
     pub(crate) fn request(
         &self,
         key: RequestKey,
-        request: pb::ClientRequest,
+        caller: Option<Arc<pb::Caller>>,
+        mut request: pb::ClientRequest,
         reply: ReplyTo,
     ) -> Result<(), pb::Refusal> {
+        draw_token_key(&mut request)?;
         let size = request.encoded_len();
         if size > REQUEST_BYTES {
             let message = format!("the request has {size} bytes: REQUEST_BYTES allows {REQUEST_BYTES}");
@@ -147,7 +164,7 @@ impl Lanes {
             InputLane::KeepAlive => (&self.keep_alive, "KEEP_ALIVE_QUEUE", KEEP_ALIVE_QUEUE),
             InputLane::Control | InputLane::Request => (&self.requests, "REQUEST_QUEUE", REQUEST_QUEUE),
         };
-        let work = Work::Request { key, request: Box::new(request), reply };
+        let work = Work::Request { key, caller, request: Box::new(request), reply };
         queue.try_send(Queued { work, _room: Some(room) }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => exhausted(name, limit),
             mpsc::error::TrySendError::Closed(_) => stopped(),
@@ -214,6 +231,16 @@ impl LaneReader {
     }
 }
 
+/// The core has no random numbers that are good for a secret, and a client's are not trusted.
+fn draw_token_key(request: &mut pb::ClientRequest) -> Result<(), pb::Refusal> {
+    if let Some(client_request::Body::ChangeUsers(users)) = &mut request.body
+        && let Some(pb::change_users_request::Change::Enable(key)) = &mut users.change
+    {
+        *key = crate::rt::secret().map_err(|why| refusal(pb::RefusalCode::Unavailable, why))?.to_vec().into();
+    }
+    Ok(())
+}
+
 /// The reply after the driver has ended.
 pub(crate) fn stopped() -> pb::Refusal {
     refusal(pb::RefusalCode::Unavailable, "this node has stopped: ask another one")
@@ -224,7 +251,7 @@ fn exhausted(name: &str, limit: usize) -> pb::Refusal {
 }
 
 /// Keep-alives have priority over other requests.
-fn request_lane(request: &pb::ClientRequest) -> InputLane {
+pub(crate) fn request_lane(request: &pb::ClientRequest) -> InputLane {
     use client_request::Body;
     match &request.body {
         Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_)) => InputLane::KeepAlive,
@@ -287,10 +314,10 @@ mod tests {
         futures_block(async {
             let (lanes, mut reader) = lanes();
             let (reply, _answer) = oneshot::channel();
-            lanes.request(RequestKey(1), put(10), ReplyTo::Call(reply)).unwrap();
+            lanes.request(RequestKey(1), None, put(10), ReplyTo::Call(reply)).unwrap();
             assert!(lanes.peer(envelope(envelope::Body::Append(pb::AppendRequest::default()))).await);
             let (reply, _answer) = oneshot::channel();
-            lanes.request(RequestKey(2), heartbeat(), ReplyTo::Call(reply)).unwrap();
+            lanes.request(RequestKey(2), None, heartbeat(), ReplyTo::Call(reply)).unwrap();
             assert!(lanes.peer(envelope(envelope::Body::Vote(pb::VoteRequest::default()))).await);
             assert!(lanes.control(Input::WriteDone { io: WriteId(1) }).await);
             assert_eq!(reader.urgent(), 3);
@@ -307,9 +334,9 @@ mod tests {
         futures_block(async {
             let (lanes, mut reader) = lanes_of(8, 1, 1, 1_000);
             let (reply, _first) = oneshot::channel();
-            lanes.request(RequestKey(1), put(10), ReplyTo::Call(reply)).unwrap();
+            lanes.request(RequestKey(1), None, put(10), ReplyTo::Call(reply)).unwrap();
             let (reply, _second) = oneshot::channel();
-            let refused = lanes.request(RequestKey(2), put(10), ReplyTo::Call(reply)).unwrap_err();
+            let refused = lanes.request(RequestKey(2), None, put(10), ReplyTo::Call(reply)).unwrap_err();
             assert_eq!(refused.code(), pb::RefusalCode::Exhausted);
             assert!(refused.message.contains("REQUEST_QUEUE"), "{}", refused.message);
             assert!(lanes.peer(envelope(envelope::Body::Append(pb::AppendRequest::default()))).await);
@@ -323,13 +350,13 @@ mod tests {
     fn queued_bytes_are_limited_and_released_when_taken() {
         let (lanes, mut reader) = lanes_of(8, 8, 8, 1_000);
         let (reply, _first) = oneshot::channel();
-        lanes.request(RequestKey(1), put(900), ReplyTo::Call(reply)).unwrap();
+        lanes.request(RequestKey(1), None, put(900), ReplyTo::Call(reply)).unwrap();
         let (reply, _second) = oneshot::channel();
-        let refused = lanes.request(RequestKey(2), put(900), ReplyTo::Call(reply)).unwrap_err();
+        let refused = lanes.request(RequestKey(2), None, put(900), ReplyTo::Call(reply)).unwrap_err();
         assert!(refused.message.contains("QUEUE_BYTES"), "{}", refused.message);
         drop(reader.try_next());
         let (reply, _third) = oneshot::channel();
-        lanes.request(RequestKey(3), put(900), ReplyTo::Call(reply)).unwrap();
+        lanes.request(RequestKey(3), None, put(900), ReplyTo::Call(reply)).unwrap();
     }
 
     #[test]
@@ -337,15 +364,15 @@ mod tests {
         let (lanes, reader) = lanes();
         drop(reader);
         let (reply, _answer) = oneshot::channel();
-        let refused = lanes.request(RequestKey(1), put(1), ReplyTo::Call(reply)).unwrap_err();
+        let refused = lanes.request(RequestKey(1), None, put(1), ReplyTo::Call(reply)).unwrap_err();
         assert_eq!(refused.code(), pb::RefusalCode::Unavailable);
     }
 
     #[test]
     fn forwarded_keep_alives_stay_keep_alives() {
-        let forward = pb::ForwardRequest { id: 1, request: Some(heartbeat()) };
+        let forward = pb::ForwardRequest { id: 1, caller: None, request: Some(heartbeat()) };
         assert_eq!(peer_lane(&envelope(envelope::Body::Forward(forward))), InputLane::KeepAlive);
-        let forward = pb::ForwardRequest { id: 1, request: Some(put(1)) };
+        let forward = pb::ForwardRequest { id: 1, caller: None, request: Some(put(1)) };
         assert_eq!(peer_lane(&envelope(envelope::Body::Forward(forward))), InputLane::Request);
     }
 

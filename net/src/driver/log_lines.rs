@@ -4,7 +4,33 @@ use quorate_core::{
     trace::{StepDown, TraceEvent},
     types::NodeId,
 };
+use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask};
 use tracing::{debug, info, warn};
+
+/// The target of the lines of the audit log.
+pub const AUDIT: &str = "audit";
+
+/// `index`: the entry, if the action is one. Texts are quoted, so that no name can forge a line.
+pub(crate) fn audit(caller: &pb::Caller, action: &str, index: Option<u64>, refused: Option<pb::RefusalCode>) {
+    let refused = refused.map(|code| format!("{code:?}"));
+    info!(target: AUDIT, user = caller.user, address = caller.address, action, index, refused);
+}
+
+/// A transfer of the leadership is the one change that is no entry.
+pub(super) fn asked(caller: &pb::Caller, request: &pb::ClientRequest) {
+    if let (Some(Ask::TransferLeader(it)), false) = (&request.body, caller.user.is_empty()) {
+        audit(caller, &format!("ask for node {} as the leader", it.to), None, None);
+    }
+}
+
+/// Not in the audit log, whose rate has no limit: anybody can cause these.
+pub(super) fn answered(reply: &pb::ClientReply) {
+    if let Some(Reply::Refusal(refusal)) = &reply.body
+        && refusal.code() == pb::RefusalCode::Denied
+    {
+        warn!(why = refusal.message, "a request is denied");
+    }
+}
 
 /// Writes one event.
 pub(crate) fn write(node: NodeId, event: &TraceEvent) {
@@ -25,6 +51,9 @@ pub(crate) fn write(node: NodeId, event: &TraceEvent) {
         TraceEvent::Bootstrapped => info!(%node, "the cluster began"),
         TraceEvent::SnapshotInstalled { index } => info!(%node, %index, "took a peer's snapshot in"),
         TraceEvent::Compacted { index } => debug!(%node, %index, "shortened its log"),
+        TraceEvent::Audit { index, caller, action, refused } => {
+            audit(caller, action, Some(index.0), *refused);
+        }
         event => write_fleet(node, event),
     }
 }

@@ -11,8 +11,10 @@ mod writer;
 pub use handle::{Change, Identity, NodeHandle};
 pub use writer::{LoadError, LogWriter, SnapshotFiles};
 
-pub(crate) use calls::{Channels, endpoint, executor};
-pub(crate) use lanes::{Answer, LaneReader, Lanes, ReplyTo, lanes};
+pub(crate) use calls::{Channels, executor};
+pub(crate) use lanes::{Answer, InputLane, LaneReader, Lanes, ReplyTo, lanes, request_lane};
+pub use log_lines::AUDIT;
+pub(crate) use log_lines::audit;
 #[cfg(not(madsim))]
 pub(crate) use view::Standing;
 pub(crate) use view::View;
@@ -157,7 +159,7 @@ impl Driver {
                 tracing::error!(node = %self.id, %reason, "stops");
                 return reason;
             }
-            self.outlets.view.publish(&self.node);
+            self.outlets.view.publish(&self.node, self.id);
             if self.behind || !self.own.is_empty() {
                 // Work is left: does not wait, but lets other tasks run.
                 rt::yield_now().await;
@@ -218,11 +220,17 @@ impl Driver {
     fn take(&mut self, work: Work) {
         match work {
             Work::Input(input) => self.feed(input),
-            Work::Request { key, request, reply } => {
+            Work::Request { key, caller, request, reply } => {
                 // The client may have gone while the request waited in its queue.
                 if !reply.is_closed() {
                     self.pending.insert(key, reply);
-                    self.feed(Input::Request { key, request });
+                    self.feed(match caller {
+                        Some(caller) => {
+                            log_lines::asked(&caller, &request);
+                            Input::RequestAs { key, caller, request }
+                        }
+                        None => Input::Request { key, request },
+                    });
                 }
             }
             Work::Gone(key) => {
@@ -295,7 +303,8 @@ impl Driver {
             Output::DropState(state) => self.snapshot(SnapshotWork::Drop(state)),
             Output::Reply { key, reply } => {
                 if let Some(waiting) = self.pending.remove(&key) {
-                    self.outlets.work.answered();
+                    self.outlets.work.answered(&reply);
+                    log_lines::answered(&reply);
                     waiting.send(key, reply);
                 }
             }
@@ -321,6 +330,7 @@ impl Driver {
             _ => true,
         };
         if new {
+            self.outlets.work.happened(event);
             log_lines::write(self.id, event);
         } else {
             tracing::debug!(node = %self.id, ?event, "an event of before the start");

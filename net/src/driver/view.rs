@@ -3,6 +3,8 @@
 use crate::rt::{Instant, Notify, lock, watch};
 use quorate_core::{
     Node,
+    state::{Access, Figures},
+    types::NodeId,
     watch::{StreamId, Watches},
 };
 use std::{
@@ -31,8 +33,42 @@ pub(crate) struct Watching {
     pub(crate) wakers: BTreeMap<StreamId, Arc<Notify>>,
 }
 
+/// What metrics say about the node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Gauges {
+    pub(crate) state: Figures,
+    pub(crate) committed: u64,
+    pub(crate) pending: u64,
+    pub(crate) log_bytes: u64,
+    pub(crate) voters: u64,
+    pub(crate) is_learner: bool,
+    /// At a leader: how many entries each other member lacks.
+    pub(crate) lags: Vec<(NodeId, u64)>,
+    /// Used, free, and the quota; measured beside the loop.
+    #[cfg(not(madsim))]
+    pub(crate) disk_bytes: Option<[u64; 3]>,
+}
+
+impl Gauges {
+    fn follow(&mut self, node: &Node, me: NodeId) {
+        use quorate_core::raft::membership::Part;
+        let (raft, membership) = (node.raft(), node.raft().membership());
+        (self.committed, self.pending, self.log_bytes) =
+            (raft.commit().0, node.pending_proposals() as u64, raft.log_bytes());
+        (self.voters, self.is_learner) = (0, membership.part(me) == Part::Learner);
+        self.lags.clear();
+        for member in membership.members() {
+            self.voters += u64::from(membership.part(member) == Part::Voter);
+            let progress = raft.progress(member).filter(|_| member != me);
+            self.lags.extend(progress.map(|it| (member, self.committed.saturating_sub(it.matched.0))));
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct View {
+    pub(crate) access: watch::Sender<Access>,
+    pub(crate) gauges: Mutex<Gauges>,
     pub(crate) standing: watch::Sender<Standing>,
     /// The index up to which the node has applied its log, and the watches know of it.
     pub(crate) applied: watch::Sender<u64>,
@@ -40,9 +76,14 @@ pub(crate) struct View {
 }
 
 impl View {
-    pub(super) fn publish(&self, node: &Node) {
+    pub(super) fn publish(&self, node: &Node, me: NodeId) {
         let state = node.state();
+        if self.access.borrow().settings() != state.access().settings() {
+            self.access.send_replace(state.access().clone());
+        }
+        lock(&self.gauges).follow(node, me);
         if node.is_serving() && *self.applied.borrow() != state.index().0 {
+            lock(&self.gauges).state = state.figures();
             let Watching { watches, wakers } = &mut *lock(&self.watching);
             watches
                 .advance(state)

@@ -1,8 +1,27 @@
-//! Counters of what a node has done since it started, for its status.
+//! Counters of what a node has done since it started, for its status and its metrics.
 
-use crate::rt::{self, Duration, Instant};
+use crate::rt::{self, Duration, Instant, lock};
+#[cfg(not(madsim))]
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use quorate_core::{trace::TraceEvent, types::NodeId};
 use quorate_proto::v1 as pb;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+/// What has passed between this node and one other member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PeerTraffic {
+    pub(crate) sent_bytes: u64,
+    pub(crate) received_bytes: u64,
+    /// Streams to it that broke, or could not be opened.
+    pub(crate) failures: u64,
+    pub(crate) connected: bool,
+}
 
 /// Counters that only grow. Each is exact by itself, but they are not read at one moment.
 #[derive(Debug)]
@@ -17,6 +36,16 @@ pub(crate) struct Work {
     peer_batches: AtomicU64,
     peer_messages: AtomicU64,
     answers: AtomicU64,
+    /// Those of them that were refusals.
+    pub(crate) refusals: Mutex<BTreeMap<pb::RefusalCode, u64>>,
+    pub(crate) peers: Mutex<BTreeMap<NodeId, PeerTraffic>>,
+    /// In the order of [`Work::EVENTS`].
+    pub(crate) events: [AtomicU64; Self::EVENTS.len()],
+    pub(crate) damaged_files: AtomicU64,
+    #[cfg(not(madsim))]
+    pub(crate) sync_seconds: Histogram,
+    #[cfg(not(madsim))]
+    pub(crate) request_seconds: Histogram,
 }
 
 impl Default for Work {
@@ -33,14 +62,72 @@ impl Default for Work {
             peer_batches: zero(),
             peer_messages: zero(),
             answers: zero(),
+            refusals: Mutex::default(),
+            peers: Mutex::default(),
+            events: Default::default(),
+            damaged_files: AtomicU64::new(0),
+            #[cfg(not(madsim))]
+            sync_seconds: Self::seconds(),
+            #[cfg(not(madsim))]
+            request_seconds: Self::seconds(),
         }
     }
 }
 
 impl Work {
+    /// The events that are counted.
+    pub(crate) const EVENTS: [&str; 7] = [
+        "election_started",
+        "snapshot_installed",
+        "executor_lost",
+        "task_placed",
+        "task_moved",
+        "job_submitted",
+        "job_failed",
+    ];
+
+    /// For times from a quarter of a millisecond to 8 s.
+    #[cfg(not(madsim))]
+    pub(crate) fn seconds() -> Histogram {
+        Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
+    }
+
+    /// A request on a stream is answered.
+    #[cfg_attr(madsim, allow(unused_variables, clippy::unused_self, reason = "nobody scrapes a simulation"))]
+    pub(crate) fn streamed(&self, after: Duration) {
+        #[cfg(not(madsim))]
+        self.request_seconds.observe(after.as_secs_f64());
+    }
+
+    pub(crate) fn happened(&self, event: &TraceEvent) {
+        let place = match event {
+            TraceEvent::ElectionStarted { .. } => 0,
+            TraceEvent::SnapshotInstalled { .. } => 1,
+            TraceEvent::ExecutorGone { lost: true, .. } => 2,
+            TraceEvent::TaskPlaced { .. } => 3,
+            TraceEvent::TaskMoved { .. } => 4,
+            TraceEvent::JobSubmitted { .. } => 5,
+            TraceEvent::JobEnded { state: pb::JobState::Failed, .. } => 6,
+            _ => return,
+        };
+        self.events[place].fetch_add(1, Relaxed);
+    }
+
+    /// Counts something about a peer, if it is a member.
+    pub(crate) fn peer(&self, peer: NodeId, count: impl FnOnce(&mut PeerTraffic)) {
+        lock(&self.peers).get_mut(&peer).map(count);
+    }
+
+    pub(crate) fn follow(&self, others: impl Iterator<Item = NodeId>) {
+        let mut peers = lock(&self.peers);
+        *peers = others.map(|peer| (peer, peers.get(&peer).copied().unwrap_or_default())).collect();
+    }
+
     /// Counts one batch that the log wrote and synced.
     pub(crate) fn synced(&self, took: Duration, entries: usize, bytes: usize) {
         self.syncs.fetch_add(1, Relaxed);
+        #[cfg(not(madsim))]
+        self.sync_seconds.observe(took.as_secs_f64());
         self.sync_us.fetch_add(micros(took), Relaxed);
         self.entries.fetch_add(entries as u64, Relaxed);
         self.bytes.fetch_add(bytes as u64, Relaxed);
@@ -59,7 +146,10 @@ impl Work {
     }
 
     /// Counts a reply to a client.
-    pub(crate) fn answered(&self) {
+    pub(crate) fn answered(&self, reply: &pb::ClientReply) {
+        if let Some(pb::client_reply::Body::Refusal(refusal)) = &reply.body {
+            *lock(&self.refusals).entry(refusal.code()).or_default() += 1;
+        }
         self.answers.fetch_add(1, Relaxed);
     }
 

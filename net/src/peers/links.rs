@@ -2,6 +2,7 @@
 
 use super::{Link, Outbox};
 use crate::{
+    dial::Credentials,
     driver::{Lanes, WorkDone},
     limits::VISITORS,
     rt::{self, JoinHandle, lock},
@@ -100,6 +101,7 @@ pub(crate) struct Links {
     open: BTreeMap<NodeId, Open>,
     directory: Directory,
     work: Arc<WorkDone>,
+    credentials: Credentials,
 }
 
 #[derive(Debug)]
@@ -117,8 +119,14 @@ impl Drop for Open {
 
 impl Links {
     /// Starts without streams.
-    pub(crate) const fn new(me: NodeId, lanes: Lanes, directory: Directory, work: Arc<WorkDone>) -> Self {
-        Self { me, lanes, open: BTreeMap::new(), directory, work }
+    pub(crate) const fn new(
+        me: NodeId,
+        lanes: Lanes,
+        directory: Directory,
+        work: Arc<WorkDone>,
+        credentials: Credentials,
+    ) -> Self {
+        Self { me, lanes, open: BTreeMap::new(), directory, work, credentials }
     }
 
     /// Queues a message for its receiver: on the stream to it if that is open, else on the one that the receiver opened,
@@ -139,6 +147,7 @@ impl Links {
         let stays =
             |peer: &NodeId, open: &mut Open| members.get(peer).is_some_and(|it| it.peer == open.address);
         self.open.retain(stays);
+        self.work.follow(members.keys().copied().filter(|peer| *peer != self.me));
         for (&peer, address) in members.iter().filter(|(peer, _)| **peer != self.me) {
             self.open.entry(peer).or_insert_with(|| {
                 let (address, outbox) = (address.peer.clone(), Arc::new(Outbox::default()));
@@ -148,6 +157,7 @@ impl Links {
                     address: address.clone(),
                     outbox: waiting,
                     lanes,
+                    credentials: self.credentials.clone(),
                     work: Arc::clone(&self.work),
                 };
                 Open { address, outbox, task: rt::spawn(link.run()) }

@@ -7,7 +7,8 @@ pub(crate) use links::{Directory, IncomingPeer, Known, Links};
 pub(crate) use outbox::Outbox;
 
 use crate::{
-    driver::{Lanes, WorkDone, endpoint},
+    dial::Credentials,
+    driver::{Lanes, WorkDone},
     errors::describe,
     limits::{BATCH_BYTES, PEER_BACKOFF_MAX, PEER_BACKOFF_MIN, PEER_CONNECT, PEER_SILENCE, PEER_STABLE},
     problem_log::ProblemLog,
@@ -26,6 +27,7 @@ pub(crate) struct Link {
     pub(crate) address: String,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) lanes: Lanes,
+    pub(crate) credentials: Credentials,
     pub(crate) work: Arc<WorkDone>,
 }
 
@@ -46,6 +48,7 @@ impl Link {
                         return;
                     }
                     self.outbox.set_flows(true);
+                    self.work.peer(self.peer, |it| it.connected = true);
                     let why = self.listen(answers).await;
                     self.outbox.set_flows(false);
                     if !self.lanes.control(Input::PeerLost(self.peer)).await {
@@ -55,6 +58,7 @@ impl Link {
                 }
                 Err(status) => status,
             };
+            self.work.peer(self.peer, |it| (it.connected, it.failures) = (false, it.failures + 1));
             self.tell(&why, &mut said, &mut away);
             if why.code() == tonic::Code::FailedPrecondition {
                 let refused = Input::PeerRefused { peer: self.peer, message: describe(&why) };
@@ -79,19 +83,21 @@ impl Link {
     }
 
     async fn open(&self) -> Result<Streaming<pb::PeerBatch>, Status> {
-        let endpoint = endpoint(&self.address, PEER_CONNECT).map_err(Status::invalid_argument)?;
+        let channel =
+            self.credentials.channel(&self.address, PEER_CONNECT).map_err(Status::invalid_argument)?;
         let opening = async {
-            let channel = endpoint.connect().await.map_err(|error| Status::from_error(Box::new(error)))?;
+            let peer = self.peer;
             let way = (Arc::clone(&self.outbox), Arc::clone(&self.work));
-            let batches = stream::unfold(way, |(outbox, work)| async move {
+            let batches = stream::unfold(way, move |(outbox, work)| async move {
                 let batch = outbox.next_batch().await;
                 work.peer_batch(batch.envelopes.len());
+                work.peer(peer, |it| it.sent_bytes += prost::Message::encoded_len(&batch) as u64);
                 Some((batch, (outbox, work)))
             });
             let mut client = PeerClient::new(channel).max_decoding_message_size(BATCH_BYTES);
             client.exchange(Request::new(batches)).await.map(tonic::Response::into_inner)
         };
-        timeout(PEER_CONNECT, opening)
+        timeout(self.credentials.patience(PEER_CONNECT), opening)
             .await
             .unwrap_or_else(|| Err(Status::unavailable("connecting took too long")))
     }

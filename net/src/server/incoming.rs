@@ -3,28 +3,36 @@
 //! The server checks regularly whether an HTTP/2 connection is alive, but only once HTTP/2 has begun on it. Without a deadline
 //! a client could open connections, send nothing, and hold their descriptors forever.
 
-use super::authority::Mender;
+use super::connection::{Incoming, Place};
 use crate::{
-    limits::{CONNECTIONS, CONNECTIONS_MIN, GREETING_BYTES, GREETING_WITHIN, OWN_DESCRIPTORS},
-    rt::{self, OwnedSemaphorePermit, Semaphore, Sleep},
+    guest::Guests,
+    limits::{CONNECTIONS, CONNECTIONS_MIN, GREETING_WITHIN, OWN_DESCRIPTORS},
+    rt::{self, Listener, Semaphore},
+    services::port::turned_away,
+    tls::Acceptor,
 };
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, future::ready};
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
+    convert::Infallible,
     io,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, ready},
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream},
-};
-use tonic::transport::server::{Connected, TcpConnectInfo, TcpIncoming};
+use tokio::net::TcpStream;
+use tonic::{Status, transport::server::TcpIncoming};
 
-/// The connections of a listener. Those over the limit are closed at once, so that their clients try another master.
-pub(crate) fn incoming(listener: TcpListener) -> impl Stream<Item = io::Result<Incoming>> + Send {
-    at_most(connections(descriptors()), listener)
+/// The first byte of TLS (RFC 8446, section 5.1).
+const HANDSHAKE: u8 = 22;
+
+/// The connections of a listener, after their handshakes. Those over a limit are closed at once, so that their clients try another
+/// master. `guests`: for the limit of each address.
+pub(crate) fn incoming(
+    listener: Listener,
+    guests: Option<Arc<Guests>>,
+) -> impl Stream<Item = io::Result<Incoming>> + Send {
+    at_most(connections(descriptors()), listener, guests)
 }
 
 /// Raises the limit of open files and connections as far as the system allows; the usual default is meant for programs that use
@@ -53,96 +61,76 @@ fn connections(descriptors: u64) -> usize {
     usize::try_from(left).unwrap_or(usize::MAX).clamp(CONNECTIONS_MIN, CONNECTIONS)
 }
 
-fn at_most(limit: usize, listener: TcpListener) -> impl Stream<Item = io::Result<Incoming>> + Send {
+fn at_most(
+    limit: usize,
+    Listener(socket, tls): Listener,
+    guests: Option<Arc<Guests>>,
+) -> impl Stream<Item = io::Result<Incoming>> + Send {
     let room = Arc::new(Semaphore::new(limit));
-    TcpIncoming::from(listener).with_nodelay(Some(true)).filter_map(move |accepted| {
-        let permit = Arc::clone(&room).try_acquire_owned();
-        std::future::ready(match (accepted, permit) {
-            (Ok(stream), Ok(permit)) => Some(Ok(Incoming::new(stream, permit))),
-            (Ok(stream), Err(_)) => {
-                tracing::warn!(from = ?stream.peer_addr(), limit, "one connection too many is closed");
-                None
-            }
-            (Err(error), _) => Some(Err(error)),
-        })
-    })
-}
-
-/// One connection.
-#[derive(Debug)]
-pub(crate) struct Incoming {
-    stream: TcpStream,
-    /// The bytes that are still missing from the HTTP/2 preface, and its deadline.
-    greeting: Option<(usize, Pin<Box<Sleep>>)>,
-    authority: Mender,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl Incoming {
-    fn new(stream: TcpStream, permit: OwnedSemaphorePermit) -> Self {
-        let greeting = Some((GREETING_BYTES, Box::pin(rt::sleep(GREETING_WITHIN))));
-        Self { stream, greeting, authority: Mender::default(), _permit: permit }
-    }
-}
-
-impl AsyncRead for Incoming {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        if self.greeting.as_mut().is_some_and(|(_, until)| until.as_mut().poll(context).is_ready()) {
-            let text = format!("its greeting did not come within {GREETING_WITHIN:?}");
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
+    let begin = move |accepted: io::Result<TcpStream>| {
+        let (room, tls, guests) = (Arc::clone(&room), tls.clone(), guests.clone());
+        async move {
+            let stream = accepted?;
+            let Ok(from) = stream.peer_addr() else { return Ok(None) };
+            let visit = guests
+                .map(|guests| guests.connect(from.ip().to_canonical().to_string()).ok_or(()))
+                .transpose();
+            let (Ok(_permit), Ok(visit)) = (room.try_acquire_owned(), visit) else {
+                tracing::warn!(%from, limit, "one connection too many, in all or of its address, is closed");
+                return Ok(None);
+            };
+            let place = Place { _permit, visit };
+            let Some(tls) = tls else { return Ok(Some(Incoming::new(stream, place))) };
+            let greeted = rt::timeout(GREETING_WITHIN, Box::pin(handshake(stream, place, &tls)))
+                .await
+                .unwrap_or(Ok(None));
+            tls.refused.fetch_add(greeted.is_err().into(), Relaxed);
+            Ok(greeted
+                .inspect_err(|why| tracing::warn!(%from, %why, "a client's TLS is refused"))
+                .unwrap_or(None))
         }
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        let came = &mut buffer.filled_mut()[before..];
-        self.authority.mend(came);
-        self.greeting.take_if(|(left, _)| {
-            *left = left.saturating_sub(came.len());
-            *left == 0
-        });
-        Poll::Ready(Ok(()))
+    };
+    // One more, so that a connection too many is seen while all places shake hands.
+    TcpIncoming::from(socket)
+        .with_nodelay(Some(true))
+        .map(begin)
+        .buffer_unordered(limit + 1)
+        .filter_map(|it: io::Result<_>| ready(it.transpose()))
+}
+
+/// `None`: the client has left without a word, as probes of TCP do.
+async fn handshake(stream: TcpStream, place: Place, tls: &Acceptor) -> io::Result<Option<Incoming>> {
+    let mut first = [0];
+    if stream.peek(&mut first).await.unwrap_or(0) == 0 {
+        return Ok(None);
+    }
+    if first != [HANDSHAKE] {
+        let why = "this port speaks TLS: use https://, with the certificate of the cluster's authority (--cacert, or tls.ca)";
+        return Err(turn_away(Incoming::new(stream, place), why.to_owned()));
+    }
+    let (stream, certificate) = tls.accept(stream).await?;
+    let (is_http2, objection) = (
+        stream.get_ref().1.alpn_protocol() == Some(b"h2"),
+        certificate.as_ref().and_then(|it| tls.objection(it)),
+    );
+    let mut stream = Incoming::new(stream, place);
+    (stream.is_http2, stream.certificate) = (is_http2, certificate);
+    match objection {
+        Some(why) => Err(turn_away(stream, why)),
+        None => Ok(Some(stream)),
     }
 }
 
-impl AsyncWrite for Incoming {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        parts: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-}
-
-impl Connected for Incoming {
-    type ConnectInfo = TcpConnectInfo;
-
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
-    }
+/// For a moment, answers each call with the reason why there will be no other answer.
+fn turn_away(stream: Incoming, why: String) -> io::Error {
+    let status = Status::failed_precondition(&why);
+    let service =
+        service_fn(move |request| ready(Ok::<_, Infallible>(turned_away(request.headers(), status.clone()))));
+    let connection = super::client_port::http(stream.is_http2)
+        .serve_connection(TokioIo::new(stream), service)
+        .into_owned();
+    rt::spawn(rt::timeout(GREETING_WITHIN, connection));
+    io::Error::other(why)
 }
 
 #[cfg(test)]
@@ -163,9 +151,9 @@ mod tests {
 
     #[tokio::test]
     async fn one_connection_too_many_is_closed_and_there_is_room_when_another_ends() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let mut connections = Box::pin(at_most(2, listener));
+        let listener = Listener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.address().unwrap();
+        let mut connections = Box::pin(at_most(2, listener, None));
         let mut clients = Vec::new();
         let mut served = Vec::new();
         for _ in 0..2 {

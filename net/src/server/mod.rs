@@ -4,6 +4,8 @@
 mod authority;
 #[cfg(not(madsim))]
 mod client_port;
+#[cfg(not(madsim))]
+mod connection;
 mod disk;
 #[cfg(not(madsim))]
 mod diverged;
@@ -13,6 +15,8 @@ mod incoming;
 mod run;
 mod scrub;
 #[cfg(not(madsim))]
+mod security;
+#[cfg(not(madsim))]
 mod space;
 #[cfg(not(madsim))]
 mod troubles;
@@ -20,14 +24,17 @@ mod troubles;
 #[cfg(not(madsim))]
 pub(crate) use incoming::{descriptors, incoming, raise_descriptors};
 #[cfg(not(madsim))]
-pub use run::{ServerConfig, run_server, start_server};
+pub use run::{ServerConfig, run_server, start_server, start_server_with};
 pub use scrub::round as scrub_round;
 #[cfg(not(madsim))]
 pub use scrub::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions};
+#[cfg(not(madsim))]
+pub use security::Security;
 
 #[cfg(not(madsim))]
-use crate::services::{Etcd, HealthService, Readable};
+use crate::services::{HealthService, OverviewService, Readable, port::Port};
 use crate::{
+    dial::Credentials,
     driver::{
         Channels, Clock, Driver, Identity, LogWriter, NodeHandle, Outlets, SnapshotFiles, WorkDone,
         keep_snapshots, lanes, save_states, write_all,
@@ -47,8 +54,6 @@ use quorate_core::{
     contract::{ConfigError, Recovered, StopReason},
     tape::StartRef,
 };
-#[cfg(not(madsim))]
-use quorate_proto::health::health_server::HealthServer;
 use quorate_proto::v1::{
     cluster_server::ClusterServer, collections_server::CollectionsServer,
     configuration_server::ConfigurationServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
@@ -56,6 +61,11 @@ use quorate_proto::v1::{
     participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
     segments_server::SegmentsServer, sessions_server::SessionsServer, tenants_server::TenantsServer,
     timestamps_server::TimestampsServer,
+};
+#[cfg(not(madsim))]
+use quorate_proto::{
+    health::health_server::HealthServer,
+    v1::{overview_server::OverviewServer, users_server::UsersServer},
 };
 use std::{
     io,
@@ -83,7 +93,7 @@ pub enum ServerError {
     },
     /// The address is not loopback, so anyone could use the cluster: listen at a loopback address, or accept that with `--insecure`.
     #[error(
-        "{field} is {address}, which is not loopback, and connections are not protected: choose a loopback address, or pass --insecure"
+        "{field} is {address}, which is not loopback, and connections are not protected: set up TLS, choose a loopback address, or pass --insecure"
     )]
     NotLoopback {
         /// The setting with the address.
@@ -149,7 +159,7 @@ pub struct RunningNode {
     tape: Option<Finished>,
     servers: Tasks,
     #[cfg(not(madsim))]
-    clients: client_port::ClientPort,
+    port: Arc<Port>,
 }
 
 /// Starts a node.
@@ -159,6 +169,22 @@ pub struct RunningNode {
 pub fn start_node<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
 ) -> Result<RunningNode, ServerError> {
+    assemble(
+        parts,
+        #[cfg(not(madsim))]
+        Security::default(),
+    )
+}
+
+fn assemble<L: LogWriter, S: SnapshotFiles>(
+    parts: NodeParts<L, S>,
+    #[cfg(not(madsim))] security: Security,
+) -> Result<RunningNode, ServerError> {
+    #[cfg(not(madsim))]
+    let [to_peers, to_executors] =
+        [&security.to_peers, &security.to_executors].map(|tls| Credentials::from(tls.clone()));
+    #[cfg(madsim)]
+    let [to_peers, to_executors] = [Credentials {}, Credentials {}];
     let NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape } =
         parts;
     config.validate()?;
@@ -166,7 +192,7 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
     let heartbeat = config.timing.heartbeat;
     let (lanes, reader) = lanes();
     let (changes, _) = broadcast::channel(WATCH_BEHIND);
-    let channels = Arc::new(Channels::new(CALL_TIMEOUT));
+    let channels = Arc::new(Channels::new(CALL_TIMEOUT, to_executors));
     let directory = Directory::new(config.members.clone());
     let (leader, work) = (Arc::new(AtomicU64::new(0)), Arc::new(WorkDone::default()));
     let handle = NodeHandle::new(
@@ -194,20 +220,23 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
         users.push(rt::dedicated("quorate-segments", helper.run()).map_err(ServerError::Thread)?);
     }
 
-    let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work));
     let mut servers = Tasks::default();
     let api = Api::new(handle.clone(), Arc::clone(&channels));
-    servers.spawn(serve_peers(peer_listener, api.clone(), handle.clone()));
     #[cfg(madsim)]
-    servers.spawn(serve("clients", services(api), client_listener, handle.clone()));
+    {
+        servers.spawn(serve("peers", peer_services(&api, &handle), peer_listener, handle.clone()));
+        servers.spawn(serve("clients", services(api), client_listener, handle.clone()));
+    }
     #[cfg(not(madsim))]
-    let clients = {
-        let routes = services(api.clone()).add_service(HealthServer::new(HealthService::new(handle.clone())));
-        let clients =
-            client_port::ClientPort { etcd: Arc::new(Etcd::new(api)), routes: Some(routes.prepare()) };
-        servers.spawn(clients.clone().serve(client_listener, handle.clone()));
-        clients
+    let port = {
+        let overview = OverviewService {
+            api,
+            peers: Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone())),
+            security: Arc::new(security),
+        };
+        serve_ports(&mut servers, overview, [peer_listener, client_listener], &handle)
     };
+    let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work), to_peers);
 
     let clock = Clock::start();
     let (tell, divergence) = oneshot::channel();
@@ -230,7 +259,7 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
         tape,
         servers,
         #[cfg(not(madsim))]
-        clients,
+        port,
     })
 }
 
@@ -306,9 +335,29 @@ pub(crate) fn server() -> Server {
         .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
 }
 
-async fn serve_peers(listener: Listener, api: Api, node: NodeHandle) {
+fn peer_services(api: &Api, node: &NodeHandle) -> transport::server::Router {
     let peers = PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES);
-    serve("peers", server().add_service(peers).add_service(DiscoveryServer::new(api)), listener, node).await;
+    server().add_service(peers).add_service(DiscoveryServer::new(api.as_master()))
+}
+
+#[cfg(not(madsim))]
+fn serve_ports(
+    servers: &mut Tasks,
+    overview: OverviewService,
+    [peers, clients]: [Listener; 2],
+    node: &NodeHandle,
+) -> Arc<Port> {
+    let api = &overview.api;
+    let for_peers = OverviewServer::new(OverviewService { api: api.as_master(), ..overview.clone() });
+    servers.spawn(serve("peers", peer_services(api, node).add_service(for_peers), peers, node.clone()));
+    let services = services(api.clone())
+        .add_service(HealthServer::new(HealthService::new(node.clone())))
+        .add_service(UsersServer::new(api.clone()))
+        .add_service(OverviewServer::new(overview.clone()));
+    let port = Arc::new(Port::new(overview, services));
+    servers.spawn(client_port::serve(Arc::clone(&port), clients, false, node.clone()));
+    servers.spawn(Arc::clone(&port.metrics).measure_round_trips());
+    port
 }
 
 #[cfg(madsim)]
@@ -350,7 +399,7 @@ fn services(api: Api) -> Services {
 async fn serve(whom: &str, router: transport::server::Router, listener: Listener, node: NodeHandle) {
     let stopped = async move { node.stopped().await };
     #[cfg(not(madsim))]
-    let ended = router.serve_with_incoming_shutdown(incoming(listener.0), stopped).await;
+    let ended = router.serve_with_incoming_shutdown(incoming(listener, None), stopped).await;
     #[cfg(madsim)]
     let ended = router.serve_with_shutdown(listener.0, stopped).await;
     if let Err(error) = ended {

@@ -1,10 +1,10 @@
 //! A master in production: opens its data directory and its ports, and runs until it is told to stop.
 
 use super::{
-    NodeParts, RunningNode, ServerError, diverged,
+    NodeParts, RunningNode, Security, ServerError, assemble, diverged,
     incoming::raise_descriptors,
     scrub::{self, ScrubOptions},
-    space, start_node, troubles,
+    space, troubles,
 };
 use crate::{
     limits::{HAND_OVER, HAND_OVER_PAUSE},
@@ -15,6 +15,7 @@ use crate::{
         others_may_read, own,
     },
     tape::{FileTape, TapeOptions, TapeSource},
+    tls::Acceptor,
 };
 use quorate_core::{Config, contract::Recovered, types::StorageId};
 use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body as Reply, client_request::Body as Ask};
@@ -111,14 +112,22 @@ impl RunningNode {
 /// # Errors
 /// What prevents the start; nothing was changed then.
 pub async fn start_server(config: ServerConfig) -> Result<RunningNode, ServerError> {
+    start_server_with(config, Security::default()).await
+}
+
+/// The same with TLS. A port that has it may be at any address.
+///
+/// # Errors
+/// As [`start_server`].
+pub async fn start_server_with(config: ServerConfig, security: Security) -> Result<RunningNode, ServerError> {
     let ServerConfig { mut core, data_dir, peer_listen, client_listen, insecure, space, scrub, tape } =
         config;
     // A placeholder: the directory's id is not known yet, and 0 is invalid.
     core.storage = StorageId(1);
     core.validate()?;
     raise_descriptors();
-    let peer_listener = listen("listen.peer", &peer_listen, insecure).await?;
-    let client_listener = listen("listen.client", &client_listen, insecure).await?;
+    let peer_listener = listen("listen.peer", &peer_listen, security.peers.clone(), insecure).await?;
+    let client_listener = listen("listen.client", &client_listen, security.clients.clone(), insecure).await?;
     let identity = Identity::new(core.cluster, core.node, StorageId(rt::random().max(1)));
     let opened = rt::blocking(move || open(&data_dir, identity)).await;
     let (disk, lineage, mut log, recovered) = opened.ok_or(ServerError::Panicked)??;
@@ -131,17 +140,9 @@ pub async fn start_server(config: ServerConfig) -> Result<RunningNode, ServerErr
     let (snapshots, helper, seed) = (log.snapshots(), log.helper(), rt::random());
     let config = core;
     let cold = log.snapshots();
-    let mut node = start_node(NodeParts {
-        config,
-        recovered,
-        seed,
-        log,
-        helper,
-        snapshots,
-        peer_listener,
-        client_listener,
-        tape,
-    })?;
+    let parts =
+        NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape };
+    let mut node = assemble(parts, security)?;
     if let Some(lineage) = lineage {
         node.handle().comes_from(lineage.from);
     }
@@ -182,12 +183,17 @@ fn open(data_dir: &Path, identity: Identity) -> Result<Opened, OpenError> {
     Ok((disk, lineage, log, recovered))
 }
 
-async fn listen(field: &'static str, address: &str, insecure: bool) -> Result<Listener, ServerError> {
+async fn listen(
+    field: &'static str,
+    address: &str,
+    tls: Option<Acceptor>,
+    insecure: bool,
+) -> Result<Listener, ServerError> {
     let failed = |source| ServerError::Listen { field, address: address.to_owned(), source };
     let listener = Listener::bind(address).await.map_err(failed)?;
     let bound = listener.address().map_err(failed)?;
-    if !insecure && !bound.ip().is_loopback() {
+    if !insecure && tls.is_none() && !bound.ip().is_loopback() {
         return Err(ServerError::NotLoopback { field, address: bound });
     }
-    Ok(listener)
+    Ok(listener.with_tls(tls))
 }

@@ -72,6 +72,7 @@ pub async fn round(snapshots: &SnapshotStore, rate: u64, node: &NodeHandle) -> R
             Step::Found(finding) => {
                 damaged = true;
                 tell(&finding);
+                node.work().damaged_files.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 // Before the node is told: it then writes a new file, possibly under the same name, which must not count
                 // as damaged. The damaged file is removed when the new one is durable.
                 match finding.cold {

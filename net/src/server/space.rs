@@ -6,7 +6,7 @@ use crate::{
     driver::NodeHandle,
     limits::{ROOM_AGAIN, SPACE_PERIOD},
     rt,
-    storage::{Disk, SpaceLimits},
+    storage::{Disk, SpaceLimits, space::used_bytes},
 };
 use prost::Message as _;
 use quorate_core::state::RecordKey;
@@ -17,9 +17,14 @@ use std::sync::Arc;
 pub(super) async fn watch(disk: Arc<dyn Disk>, limits: SpaceLimits, node: NodeHandle) {
     let (mut with_room, mut raised) = (0, false);
     while scrub::wait(&node, SPACE_PERIOD).await {
-        let looked = Arc::clone(&disk);
-        let found = rt::blocking(move || limits.shortage(&*looked)).await;
-        match found {
+        let (disk, view) = (Arc::clone(&disk), Arc::clone(node.view()));
+        let look = move || {
+            if let (Ok(used), Ok(Some(space))) = (used_bytes(&*disk), disk.space()) {
+                rt::lock(&view.gauges).disk_bytes = Some([used, space.free, limits.quota.unwrap_or(0)]);
+            }
+            limits.shortage(&*disk)
+        };
+        match rt::blocking(look).await {
             Some(Ok(Some(message))) => {
                 with_room = 0;
                 raise(&node, message, &mut raised).await;

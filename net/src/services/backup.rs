@@ -2,6 +2,7 @@
 
 use super::{Api, BoxStream, refuse};
 use crate::{
+    driver::audit,
     errors::status_of,
     limits::{BACKUP_POLL, BACKUP_STALL, BACKUP_WAIT, BACKUPS, STREAM_QUEUE},
     rt::{self, Instant, OwnedSemaphorePermit, mpsc, oneshot, select, timeout},
@@ -18,14 +19,23 @@ use tonic::Status;
 
 /// Takes the state with everything committed so far, and streams it. The node keeps running: its state is shared, not locked.
 pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Status> {
+    // A linearizable read: everything acknowledged before it is at or below this index.
+    let (index, _) = api.ask(pb::ListMembersRequest { stale: false }).await?;
+    let snapshot = caught_up(api, Index(index)).await?;
+    snapshot
+        .state
+        .access()
+        .rights(api.caller())
+        .and_then(|it| it.root())
+        .map_err(|refused| status_of(&refused))?;
     let place = Arc::clone(&api.backups).try_acquire_owned().map_err(|_| {
         let message =
             format!("BACKUPS: this master streams {BACKUPS} snapshots already; try later, or another one");
         refuse(RefusalCode::Exhausted, message)
     })?;
-    // A linearizable read: everything acknowledged before it is at or below this index.
-    let (index, _) = api.ask(pb::ListMembersRequest { stale: false }).await?;
-    let snapshot = caught_up(api, Index(index)).await?;
+    if !api.caller().user.is_empty() {
+        audit(api.caller(), "save a snapshot", None, None);
+    }
     let me = api.node.identity();
     let identity = Identity::new(me.cluster, me.node, me.storage);
     let (sender, stream) = mpsc::channel(STREAM_QUEUE);

@@ -17,13 +17,13 @@ impl Cluster for Api {
 
     async fn save_snapshot(
         &self,
-        _: Request<pb::SaveSnapshotRequest>,
+        request: Request<pb::SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
-        Ok(Response::new(backup::start(self).await?))
+        Ok(Response::new(backup::start(&self.of(&request)).await?))
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusReply>, Status> {
-        let mut response = self.answer(request.into_inner()).await?;
+        let mut response = self.answer(request).await?;
         self.node.complete(response.get_mut());
         Ok(response)
     }

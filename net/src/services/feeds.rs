@@ -22,8 +22,8 @@ impl Feeds for Api {
         request: Request<pb::ReadFeedRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         // Subscribes before the first read, so that no later message is missed.
-        let (changes, request) = (self.node.changes(), request.into_inner());
-        let mut watch = Watch { api: self.clone(), changes, request, more: false, tick: 0 };
+        let (changes, api, request) = (self.node.changes(), self.of(&request), request.into_inner());
+        let mut watch = Watch { api, changes, request, more: false, tick: 0 };
         let first = watch.read().await?;
         let later =
             stream::try_unfold(watch, |mut watch| async move { Ok(Some((watch.next().await?, watch))) });

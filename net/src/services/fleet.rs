@@ -3,6 +3,7 @@
 use super::{Api, BoxStream, unary};
 use crate::limits::HEARTBEATS_PER_STREAM;
 use futures::{StreamExt, future};
+use quorate_core::throttle::Traffic;
 use quorate_proto::v1::{self as pb, fleet_server::Fleet};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -21,13 +22,10 @@ impl Fleet for Api {
         &self,
         request: Request<Streaming<pb::HeartbeatRequest>>,
     ) -> Result<Response<Self::HeartbeatStream>, Status> {
-        let api = self.clone();
+        let api = self.of(&request);
         let replies = request
             .into_inner()
-            .map(move |heartbeat| {
-                let api = api.clone();
-                async move { api.ask(heartbeat?).await.map(|(_, reply)| reply) }
-            })
+            .map(move |heartbeat| api.clone().ask_in_turn(heartbeat, Traffic::KeepAlive))
             .buffer_unordered(HEARTBEATS_PER_STREAM);
         Ok(Response::new(up_to_first_error(replies).boxed()))
     }

@@ -21,7 +21,7 @@ use quorate_proto::{
 use tonic::{Request, Response, Status};
 
 /// The names that can be asked for: the whole server, and each service of the client port.
-const SERVICES: [&str; 14] = [
+const SERVICES: [&str; 16] = [
     "",
     cluster_server::SERVICE_NAME,
     collections_server::SERVICE_NAME,
@@ -35,6 +35,8 @@ const SERVICES: [&str; 14] = [
     participants_server::SERVICE_NAME,
     feeds_server::SERVICE_NAME,
     tenants_server::SERVICE_NAME,
+    pb::users_server::SERVICE_NAME,
+    pb::overview_server::SERVICE_NAME,
     configuration_server::SERVICE_NAME,
 ];
 

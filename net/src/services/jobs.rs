@@ -19,10 +19,10 @@ impl Jobs for Api {
         &self,
         request: Request<pb::WatchJobRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        watch::start(self.clone(), request.into_inner().id).await.map(Response::new)
+        watch::start(self.of(&request), request.into_inner().id).await.map(Response::new)
     }
 
     async fn logs(&self, request: Request<pb::JobLogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
-        logs::fetch(self, request.into_inner()).await.map(Response::new)
+        logs::fetch(&self.of(&request), request.into_inner()).await.map(Response::new)
     }
 }

@@ -25,7 +25,7 @@ pub(super) async fn fetch(api: &Api, request: pb::JobLogsRequest) -> Result<BoxS
         return Err(refuse(RefusalCode::NotFound, message));
     };
     let (holder, epoch) = attempt(task, request.epoch)?;
-    let address = address_of(api, holder).await?;
+    let address = address_of(&api.as_master(), holder).await?;
     let channel = api.channels.get(&address).map_err(|why| refuse(RefusalCode::Precondition, why))?;
     let key = pb::AttemptKey { job: id, number, epoch };
     let mut client = executor(channel);

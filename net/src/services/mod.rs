@@ -11,14 +11,24 @@ mod fleet;
 mod health;
 mod jobs;
 mod kv;
+#[cfg(not(madsim))]
+mod logins;
 mod logs;
+#[cfg(not(madsim))]
+mod metrics;
+#[cfg(not(madsim))]
+mod overview;
 mod participants;
 mod peer;
+#[cfg(not(madsim))]
+pub(crate) mod port;
 #[cfg(not(madsim))]
 mod released;
 mod requests;
 mod sessions;
 mod timestamps;
+#[cfg(not(madsim))]
+mod users;
 mod watch;
 
 #[cfg(not(madsim))]
@@ -27,6 +37,8 @@ pub use etcd::{ETCD_VERSION, Etcd, address_of_url, unknown_address};
 pub(crate) use health::HealthService;
 #[cfg(not(madsim))]
 pub use health::is_ready;
+#[cfg(not(madsim))]
+pub(crate) use overview::OverviewService;
 pub(crate) use peer::PeerService;
 #[cfg(not(madsim))]
 pub(crate) use released::Readable;
@@ -35,13 +47,15 @@ pub(crate) use watch::is_terminal;
 use crate::{
     driver::{Channels, NodeHandle},
     errors::{refusal_of, status_of},
+    guest::Guest,
     limits::BACKUPS,
     rt::Semaphore,
 };
 use futures::Stream;
+use quorate_core::{state::NOBODY, throttle::Traffic};
 use quorate_proto::{calls::Call, v1 as pb};
 use std::{pin::Pin, sync::Arc};
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 /// The result type of a call that replies with a stream.
 pub(crate) type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
@@ -57,17 +71,60 @@ pub(crate) struct Api {
     channels: Arc<Channels>,
     /// Limits the copies of the state that are streamed at the same time.
     backups: Arc<Semaphore>,
+    /// In whose name it asks the node. `None`: in that of nobody.
+    caller: Option<Arc<pb::Caller>>,
+    guest: Option<Arc<Guest>>,
 }
 
 impl Api {
     pub(crate) fn new(node: NodeHandle, channels: Arc<Channels>) -> Self {
-        Self { node, channels, backups: Arc::new(Semaphore::new(BACKUPS)) }
+        Self { node, channels, backups: Arc::new(Semaphore::new(BACKUPS)), caller: None, guest: None }
+    }
+
+    /// The same for what the master does itself, or for other masters.
+    pub(crate) fn as_master(&self) -> Self {
+        Self { caller: Some(NodeHandle::master()), guest: None, ..self.clone() }
+    }
+
+    fn as_guest(&self, guest: &Arc<Guest>) -> Self {
+        Self { caller: Some(Arc::clone(&guest.caller)), guest: Some(Arc::clone(guest)), ..self.clone() }
+    }
+
+    /// The same for the caller that the port has found for a call.
+    fn of<T>(&self, request: &Request<T>) -> Self {
+        request.extensions().get().map_or_else(|| self.clone(), |guest| self.as_guest(guest))
+    }
+
+    fn caller(&self) -> &pb::Caller {
+        self.caller.as_deref().unwrap_or(&NOBODY)
+    }
+
+    /// Waits for the turn of a request on a stream. The port has done that for the call itself.
+    async fn pace(&self, traffic: Traffic) -> Result<(), pb::Refusal> {
+        match &self.guest {
+            Some(guest) => guest.pace(traffic).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`ask`](Self::ask), for a request on a stream.
+    async fn ask_in_turn<C: Call>(
+        self,
+        request: Result<C, Status>,
+        traffic: Traffic,
+    ) -> Result<C::Reply, Status> {
+        self.pace(traffic).await.map_err(|refused| status_of(&refused))?;
+        Ok(self.ask(request?).await?.1)
     }
 
     /// Sends a request to the node. Returns the reply and the log index at which it is valid.
     async fn ask<C: Call>(&self, request: C) -> Result<(u64, C::Reply), Status> {
         let request = pb::ClientRequest { body: Some(request.into()) };
-        let reply = self.node.request(request).await.map_err(|refused| status_of(&refused))?;
+        let reply = self
+            .node
+            .request_as(self.caller.clone(), request)
+            .await
+            .map_err(|refused| status_of(&refused))?;
         let answer = reply.body.and_then(C::reply);
         answer
             .map(|answer| (reply.index, answer))
@@ -75,8 +132,8 @@ impl Api {
     }
 
     /// Like [`ask`](Self::ask), for a method that only forwards its request.
-    async fn answer<C: Call>(&self, request: C) -> Result<Response<C::Reply>, Status> {
-        let (index, answer) = self.ask(request).await?;
+    async fn answer<C: Call>(&self, request: Request<C>) -> Result<Response<C::Reply>, Status> {
+        let (index, answer) = self.of(&request).ask(request.into_inner()).await?;
         let mut response = Response::new(answer);
         response.metadata_mut().insert(INDEX, index.into());
         Ok(response)
@@ -107,7 +164,7 @@ macro_rules! unary {
             'life0: 'async_trait,
             Self: 'async_trait,
         {
-            Box::pin(self.answer(request.into_inner()))
+            Box::pin(self.answer(request))
         }
     };
 }

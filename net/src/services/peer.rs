@@ -76,6 +76,7 @@ impl PeerService {
                 tracing::debug!(node = %self.node.identity().node, why = status.message(), "a peer is refused");
             })?;
             speaker.is(from, &others, self.node.directory())?;
+            self.node.work().peer(from, |it| it.received_bytes += envelope.encoded_len() as u64);
             if !self.node.lanes().peer(envelope).await {
                 return Err(Status::unavailable("this node has stopped"));
             }

@@ -2,19 +2,19 @@
 
 use super::{Api, BoxStream};
 use crate::{
-    driver::{Answer, NodeHandle, ReplyTo},
+    driver::{Answer, InputLane, ReplyTo, request_lane},
     errors::refusal,
-    limits::{STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_REQUESTS},
-    rt::{self, Semaphore, lock, mpsc, select},
+    limits::{CALL_BYTES, MEMORY_POLL, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_REQUESTS},
+    rt::{self, Instant, Semaphore, lock, mpsc, select},
 };
 use futures::{StreamExt, stream};
 use prost::Message;
-use quorate_core::types::RequestKey;
+use quorate_core::{throttle::Traffic, types::RequestKey};
 use quorate_proto::v1::{
     self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_server::Requests,
 };
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -32,7 +32,7 @@ impl Requests for Api {
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let (answers, queue) = mpsc::unbounded_channel();
         let open = Arc::new(Open {
-            node: self.node.clone(),
+            api: self.of(&request),
             keys: Mutex::default(),
             places: Semaphore::new(STREAM_REQUESTS),
             here: AtomicBool::new(false),
@@ -54,8 +54,9 @@ impl Requests for Api {
 /// The open requests of a stream.
 #[derive(Debug)]
 struct Open {
-    node: NodeHandle,
-    keys: Mutex<BTreeSet<RequestKey>>,
+    api: Api,
+    /// With the times at which they were passed on.
+    keys: Mutex<BTreeMap<RequestKey, Instant>>,
     places: Semaphore,
     /// Whether the client sent an empty batch that was not answered yet.
     here: AtomicBool,
@@ -72,7 +73,7 @@ async fn receive(
         let batch = select! {
             biased;
             () = answers.closed() => return,
-            () = open.node.stopped() => break Status::unavailable("this node has stopped"),
+            () = open.api.node.stopped() => break Status::unavailable("this node has stopped"),
             batch = batches.message() => batch,
         };
         let requests = match batch {
@@ -80,9 +81,10 @@ async fn receive(
             Ok(None) => return,
             Err(status) => break status,
         };
-        // One answer is enough for several empty batches.
-        if requests.is_empty() && !open.here.swap(true, Ordering::AcqRel) {
-            let _ = answers.send(Answer::Here);
+        let _waiting =
+            open.api.guest.as_ref().map(|guest| guest.hold(requests.iter().map(Message::encoded_len).sum()));
+        if requests.is_empty() {
+            open.say_here(&answers);
         }
         let count = u32::try_from(requests.len()).unwrap_or(u32::MAX);
         if requests.len() > STREAM_BATCH {
@@ -99,7 +101,16 @@ async fn receive(
             },
         }
         for request in requests {
-            open.take(request, &answers);
+            // Its own requests make room when their answers are read. Without any, it might wait for others that wait as well.
+            while open.api.guest.as_ref().is_some_and(|guest| guest.is_full()) && !lock(&open.keys).is_empty()
+            {
+                // Otherwise the client would take this master for gone.
+                open.say_here(&answers);
+                if rt::timeout(MEMORY_POLL, answers.closed()).await.is_some() {
+                    return;
+                }
+            }
+            open.take_in_turn(request, &answers);
         }
     };
     // If the receiver is gone, nobody needs the reason.
@@ -107,23 +118,64 @@ async fn receive(
 }
 
 impl Open {
+    /// One such answer is enough for several empty batches.
+    fn say_here(&self, answers: &mpsc::UnboundedSender<Answer>) {
+        if !self.here.swap(true, Ordering::AcqRel) {
+            let _ = answers.send(Answer::Here);
+        }
+    }
+
+    /// A request that has to wait for the caller's rate does so aside, so that keep-alives pass it.
+    fn take_in_turn(self: &Arc<Self>, asked: pb::NumberedRequest, answers: &mpsc::UnboundedSender<Answer>) {
+        let Some(guest) = &self.api.guest else { return self.take(asked, Ok(()), answers) };
+        let renews = asked.request.as_ref().map(request_lane) == Some(InputLane::KeepAlive);
+        match guest.turn(if renews { Traffic::KeepAlive } else { Traffic::Request }) {
+            Ok(wait) if !wait.is_zero() && guest.is_full() => {
+                self.take(
+                    asked,
+                    Err(guest.over_limit(pb::RefusalCode::Exhausted, "memory for requests that wait")),
+                    answers,
+                );
+            }
+            Ok(wait) if !wait.is_zero() => {
+                let (open, answers, memory) =
+                    (Arc::clone(self), answers.clone(), guest.hold(asked.encoded_len()));
+                rt::spawn(async move {
+                    if rt::timeout(wait, answers.closed()).await.is_none() {
+                        open.take(asked, Ok(()), &answers);
+                    }
+                    drop(memory);
+                });
+            }
+            turn => self.take(asked, turn.map(drop), answers),
+        }
+    }
+
     /// Passes one request on. Refuses it at once if clients may not ask for it, or its queue is full.
-    fn take(&self, asked: pb::NumberedRequest, answers: &mpsc::UnboundedSender<Answer>) {
+    fn take(
+        &self,
+        asked: pb::NumberedRequest,
+        admitted: Result<(), pb::Refusal>,
+        answers: &mpsc::UnboundedSender<Answer>,
+    ) {
         let (number, request) = (asked.number, asked.request.unwrap_or_default());
-        let key = self.node.next_key();
-        let refused = if let Some(Ask::RaiseAlarm(_) | Ask::ClearAlarm(_)) = request.body {
+        let (key, bytes) = (self.api.node.next_key(), CALL_BYTES.1 + request.encoded_len());
+        let memory = || self.api.guest.as_ref().map(|guest| guest.hold(bytes));
+        let refused = if let Err(refused) = admitted {
+            refused
+        } else if let Some(Ask::RaiseAlarm(_) | Ask::ClearAlarm(_)) = request.body {
             let message = "a master raises and clears its alarms by itself";
             refusal(pb::RefusalCode::Invalid, message)
         } else {
-            lock(&self.keys).insert(key);
-            let reply = ReplyTo::Stream { number, answers: answers.clone() };
-            match self.node.lanes().request(key, request, reply) {
+            lock(&self.keys).insert(key, Instant::now());
+            let reply = ReplyTo::Stream { number, answers: answers.clone(), memory: memory() };
+            match self.api.node.lanes().request(key, self.api.caller.clone(), request, reply) {
                 Ok(()) => return,
                 Err(refused) => refused,
             }
         };
         let reply = pb::ClientReply { index: 0, body: Some(Reply::Refusal(refused)) };
-        let _ = answers.send(Answer::Reply { key, number, reply: Box::new(reply) });
+        let _ = answers.send(Answer::Reply { key, number, reply: Box::new(reply), _memory: memory() });
     }
 }
 
@@ -156,15 +208,17 @@ impl ReplyStream {
         batch.replies.reserve((self.queue.len() + 1).min(STREAM_BATCH));
         let mut bytes = 0;
         {
-            let mut keys = lock(&self.open.keys);
+            let (mut keys, now) = (lock(&self.open.keys), Instant::now());
             while let Some(answer) = next.take() {
-                let Answer::Reply { key, number, mut reply } = answer else {
+                let Answer::Reply { key, number, mut reply, .. } = answer else {
                     self.open.here.store(false, Ordering::Release);
                     break;
                 };
-                keys.remove(&key);
+                if let Some(asked) = keys.remove(&key) {
+                    self.open.api.node.work().streamed(now - asked);
+                }
                 if let Some(Reply::Status(status)) = &mut reply.body {
-                    self.open.node.complete(status);
+                    self.open.api.node.complete(status);
                 }
                 bytes += reply.encoded_len();
                 batch.replies.push(pb::NumberedReply { number, reply: Some(*reply) });
@@ -180,7 +234,7 @@ impl ReplyStream {
 
     /// Adds the address of a new leader. Returns whether there is one to tell.
     fn tell_leader(&mut self, batch: &mut pb::ReplyBatch) -> bool {
-        let leader = self.open.node.leader_elsewhere();
+        let leader = self.open.api.node.leader_elsewhere();
         if leader == self.leader {
             return false;
         }
@@ -192,8 +246,8 @@ impl ReplyStream {
 
 impl Drop for ReplyStream {
     fn drop(&mut self) {
-        for key in std::mem::take(&mut *lock(&self.open.keys)) {
-            self.open.node.lanes().gone(key);
+        for key in std::mem::take(&mut *lock(&self.open.keys)).into_keys() {
+            self.open.api.node.lanes().gone(key);
         }
     }
 }

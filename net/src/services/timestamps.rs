@@ -3,6 +3,7 @@
 use super::{Api, BoxStream, fleet::up_to_first_error, unary};
 use crate::limits::STREAM_BATCH;
 use futures::StreamExt;
+use quorate_core::throttle::Traffic;
 use quorate_proto::v1::{self as pb, timestamps_server::Timestamps};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -16,11 +17,9 @@ impl Timestamps for Api {
         &self,
         requests: Request<Streaming<pb::AllocateTimestampsRequest>>,
     ) -> Result<Response<Self::AllocateManyStream>, Status> {
-        let api = self.clone();
-        let replies = requests.into_inner().map(move |request| {
-            let api = api.clone();
-            async move { api.ask(request?).await.map(|(_, reply)| reply) }
-        });
+        let api = self.of(&requests);
+        let replies =
+            requests.into_inner().map(move |request| api.clone().ask_in_turn(request, Traffic::Request));
         Ok(Response::new(up_to_first_error(replies.buffered(STREAM_BATCH)).boxed()))
     }
 }

@@ -34,17 +34,23 @@ impl SpaceLimits {
             return Ok(Some(format!("disk.reserve is {reserve} bytes, and its file system has {free} left")));
         }
         let Some(quota) = self.quota else { return Ok(None) };
-        let mut used = 0;
-        // Spare files do not count: the log will reuse them instead of new space.
-        for name in disk.list()?.iter().filter(|name| !is_spare(name)) {
-            used += match disk.size(name) {
-                Ok(size) => size,
-                // It was removed after the directory was listed.
-                Err(error) if error.is_missing() => 0,
-                Err(error) => return Err(error),
-            };
-        }
+        let used = used_bytes(disk)?;
         let short = used >= quota;
         Ok(short.then(|| format!("disk.quota is {quota} bytes, and its data directory has {used}")))
     }
+}
+
+/// What counts against the quota.
+pub(crate) fn used_bytes(disk: &dyn Disk) -> Result<u64, DiskError> {
+    let mut used = 0;
+    // Spare files do not count: the log will reuse them instead of new space.
+    for name in disk.list()?.iter().filter(|name| !is_spare(name)) {
+        used += match disk.size(name) {
+            Ok(size) => size,
+            // It was removed after the directory was listed.
+            Err(error) if error.is_missing() => 0,
+            Err(error) => return Err(error),
+        };
+    }
+    Ok(used)
 }

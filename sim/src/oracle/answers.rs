@@ -1,6 +1,6 @@
 //! Checks the answers to clients and executors against the committed log, in one pass without a search.
 
-use super::{Consensus, Ledger, Reference, Rule, fleet::Fleet, pages, reference::refusal};
+use super::{Consensus, Ledger, Reference, Rule, fleet::Fleet, pages, reference::refusal, rights::is_denial};
 use crate::rows::UNREACHED;
 use bytes::Bytes;
 use quorate_core::{
@@ -9,7 +9,9 @@ use quorate_core::{
     state::Members,
     types::{ExecutorId, Index},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
+use quorate_proto::v1::{
+    self as pb, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
+};
 use std::collections::BTreeSet;
 
 /// The prefix of the keys of Quorate's own records.
@@ -128,6 +130,7 @@ pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::Clien
                 | Ask::Configure(_)
                 | Ask::Keys(_)
                 | Ask::ChangeKeys(_)
+                | Ask::ChangeUsers(_)
         )
     );
     let of_level = |refusal: &&pb::Refusal| is_new && refusal.message.contains("is at feature level");
@@ -186,7 +189,8 @@ impl Answers {
         ledger.hold(Rule::AnswerCommitted, index <= consensus.frontier(), || {
             format!("{}; committed is {}", told(), consensus.frontier())
         });
-        let id = request_id(request);
+        // A denial need not be an entry of the log.
+        let id = request_id(request).filter(|_| !is_denial(reply));
         if !is_stale_read(request) {
             let holds = in_real_time(index, floor, id.is_some(), consensus.inherited());
             ledger.hold(Rule::RealTime, holds, || {
@@ -204,7 +208,9 @@ impl Answers {
                 format!("{}: {:?}; the log says {effect:?}", told(), reply.body)
             });
         }
-        self.value(ledger, reference, request, reply);
+        if !is_denial(reply) {
+            self.value(ledger, reference, request, reply);
+        }
     }
 
     #[allow(clippy::unused_self, reason = "it belongs to the rules of answers")]
@@ -352,6 +358,13 @@ pub fn brief(request: &pb::ClientRequest) -> String {
         Some(Ask::RegisterExecutor(ask)) => format!("register {}", ask.name),
         Some(Ask::OpenSession(_)) => "open session".to_owned(),
         Some(call @ (Ask::Keys(_) | Ask::ChangeKeys(_))) => super::keys::short(call),
+        // Tapes of real masters are shown with this as well.
+        Some(Ask::ChangeUsers(ask)) => match &ask.change {
+            Some(Change::Enable(_)) => "enable authentication".to_owned(),
+            Some(Change::AddUser(it)) => format!("add user {:?}", it.user),
+            Some(Change::SetPassword(it)) => format!("set the password of {:?}", it.user),
+            without_secrets => format!("{without_secrets:?}"),
+        },
         Some(other) => format!("{other:?}"),
         None => "nothing".to_owned(),
     };

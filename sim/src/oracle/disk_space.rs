@@ -174,7 +174,7 @@ pub fn stepped(ledger: &mut Ledger, master: &Master) {
     for index in master.ended_at.0 + 1..=raft.last_index().0 {
         let entry = raft.entry(Index(index)).filter(|entry| !entry.data.is_empty());
         let Some(proposal) = entry.and_then(|entry| codec::decode(&entry.data).ok()) else { continue };
-        ledger.hold(Rule::RoomKept, !takes_room(&proposal.command), || {
+        ledger.hold(Rule::RoomKept, !takes_room(proposal.command.bare()), || {
             let taken: String = format!("{:?}", proposal.command).chars().take(SHOWN).collect();
             format!("leader {} takes entry {index}, {taken}, while node {short} has no more room", master.id)
         });

@@ -75,7 +75,7 @@ impl Duties {
     /// A node takes an input.
     pub fn takes(&mut self, master: &Master, now: Time, input: &Input) {
         let request = match input {
-            Input::Request { request, .. } => request.body.as_ref(),
+            Input::Request { request, .. } | Input::RequestAs { request, .. } => request.body.as_ref(),
             Input::Peer(envelope) => match &envelope.body {
                 Some(Peer::Forward(forward)) => forward.request.as_ref().and_then(|it| it.body.as_ref()),
                 _ => None,

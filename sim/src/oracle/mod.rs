@@ -28,6 +28,7 @@ pub mod raft;
 pub mod reference;
 pub mod register;
 pub mod retained_log;
+pub mod rights;
 mod segments;
 pub mod timestamps;
 
@@ -230,6 +231,9 @@ rules! {
     WatchPrevKv = "W7 an event has the previous value if that is asked for",
     WatchIsCreate = "W8 an event has the type, revisions and value of its change",
     WatchFilter = "W9 a watch gets only the keys and types that it asks for",
+    RightNeeded = "U1 nothing is changed, read or watched without the right to it",
+    RightHonoured = "U2 nobody is denied who has the right",
+    SessionOwned = "U3 a session serves only its user, while that is logged in",
     Tables = "D1 rebuild(records) == tables",
     Liveness = "EL every accepted job ends and all replicas agree once faults stop",
     ChunkWanted = "R14 what is sent of a snapshot is what its follower wants",

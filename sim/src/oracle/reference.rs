@@ -2,7 +2,13 @@
 //! independently of the state's own code, the content of the keys.
 
 use super::{
-    Jobs, Ledger, Rule, disk_space::Alarms, feeds::Feeds, keys::Keys, limit_refusals, members::Roster,
+    Jobs, Ledger, Rule,
+    disk_space::Alarms,
+    feeds::Feeds,
+    keys::Keys,
+    limit_refusals,
+    members::Roster,
+    rights::{Rights, is_denial},
     segments::Segments,
 };
 use crate::master::Master;
@@ -88,6 +94,7 @@ pub struct Reference {
     pub feeds: Feeds,
     /// The rules of etcd's API.
     pub etcd: Keys,
+    pub(super) rights: Rights,
     segments: Segments,
     members: Roster,
     /// Proposals of the newest leader in a row that changed nothing, by what they are for.
@@ -118,6 +125,7 @@ impl Default for Reference {
             alarms,
             feeds: Feeds::default(),
             etcd: Keys::default(),
+            rights: Rights::default(),
             segments: Segments::default(),
             members,
             idle,
@@ -188,6 +196,7 @@ impl Reference {
         self.jobs.inherit(&state);
         self.feeds.inherit();
         self.etcd.inherit(&state);
+        self.rights.follow_sessions(&state);
         self.segments.inherit();
         self.members = Roster::of(&state);
         (self.alarms, self.base, self.hashes) =
@@ -228,8 +237,13 @@ impl Reference {
         let whole = entry.index.0.is_multiple_of(WHOLE_CHECK_ENTRIES);
         let checked = if whole { self.state.check() } else { Ok(()) };
         ledger.hold(Rule::Tables, checked.is_ok(), || format!("after entry {}: {checked:?}", entry.index));
+        let (caller, command) = proposal.command.split();
+        let proposal = Proposal { command, ..proposal };
+        if !self.admitted(ledger, caller.as_deref(), &proposal, &applied.reply) {
+            return self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, false);
+        }
         self.session(ledger, entry.index, &proposal, &applied);
-        let anew = self.is_asked_anew(&proposal, &applied.reply);
+        let anew = self.is_asked_anew(&proposal, &applied.reply) && !is_denial(&applied.reply);
         if anew {
             self.alarms.applied(ledger, &self.state, &proposal.command, &applied.reply);
             self.feeds.applied(ledger, &self.state, &proposal.command, &applied);
@@ -321,7 +335,7 @@ impl Reference {
     }
 
     /// Whether the entry is applied, rather than being a repeated request or one of an expired session.
-    fn is_asked_anew(&self, proposal: &Proposal, reply: &pb::ClientReply) -> bool {
+    pub(super) fn is_asked_anew(&self, proposal: &Proposal, reply: &pb::ClientReply) -> bool {
         let expired =
             refusal(reply).is_some_and(|refusal| refusal.code == i32::from(pb::RefusalCode::SessionExpired));
         let known = |id: RequestId| self.requests.contains_key(&(id.session.0, id.sequence));

@@ -22,7 +22,7 @@ pub use operation::{
     Behaviour, Expectation, InvalidRequest, JobPlan, Look, MemberAction, MemberStep, Operation,
     PlannedOperation, SeldomPlan,
 };
-pub use steps::{EtcdStep, Step};
+pub use steps::{EtcdStep, Step, UserStep};
 pub use validate::PlanError;
 
 use quorate_core::{

@@ -1,6 +1,6 @@
 //! The operations of clients. A new one needs a variant here, a line in the generator and an arm in `RequestBuilder::request`.
 
-use super::{EtcdStep, Step};
+use super::{EtcdStep, Step, UserStep};
 use crate::draw::{again, chance, within};
 use quorate_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
@@ -218,6 +218,22 @@ pub enum Operation {
     Invalid {
         /// The error in the request.
         which: InvalidRequest,
+    },
+    /// Change users or roles. In a plan with this, clients and executors are root unless they log in.
+    ChangeUsers {
+        /// What it does.
+        step: UserStep,
+        /// Decides the user, the role and the keys.
+        luck: u32,
+    },
+    /// Be another user from now on.
+    LogIn {
+        /// Empty: nobody.
+        user: String,
+        /// With a token, and not with a certificate.
+        password: bool,
+        /// It tries to go on in the session of the user that it was.
+        keeps_session: bool,
     },
 }
 

@@ -75,3 +75,35 @@ pub enum EtcdStep {
     /// Write, if it still holds the lock.
     WriteFenced,
 }
+
+/// What an administrator does to users and roles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UserStep {
+    /// Add the user root.
+    AddRoot,
+    /// Give it the role root.
+    GrantRoot,
+    /// Enable authentication.
+    Enable,
+    /// Disable it.
+    Disable,
+    /// Add a user.
+    AddUser,
+    /// Delete one.
+    DeleteUser,
+    /// Change its password, which ends its tokens.
+    SetPassword,
+    /// Add a role.
+    AddRole,
+    /// Delete one.
+    DeleteRole,
+    /// Give a role to a user.
+    GrantRole,
+    /// Take it away.
+    RevokeRole,
+    /// Give a role the right to some keys.
+    Grant,
+    /// Take it away.
+    Revoke,
+}

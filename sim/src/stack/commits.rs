@@ -226,7 +226,7 @@ impl Commits {
             let Ok(proposal) = codec::decode(&entry.data) else { continue };
             // A repeated request gets its former answer, and changes nothing.
             let asked = proposal.request.map(|request| (request.session.0, request.sequence));
-            let Command::ChangeMembers { changes } = proposal.command else { continue };
+            let Command::ChangeMembers { changes } = proposal.command.split().1 else { continue };
             let again = asked.is_some_and(|asked| self.reference.requests.contains_key(&asked));
             if again || members.changed(&changes).is_err() {
                 continue;

@@ -203,6 +203,9 @@ impl World {
                 busy.floor,
                 &reply,
             );
+            if let Some(caller) = client.caller(attempt).or(self.root.as_ref()) {
+                oracles.reference.told(&mut self.ledger, caller, &busy.request, &reply);
+            }
             if let Some(body) = &reply.body {
                 oracles.timestamps.answered(&mut self.ledger, &oracles.reference.state, busy.call, body);
                 oracles.reference.feeds.answered(&mut self.ledger, &busy.request, body);

@@ -84,6 +84,9 @@ pub(crate) fn input(input: &Input) -> String {
         Input::Request { key, request } => {
             format!("request {key}: {}", crate::oracle::answers::brief(request))
         }
+        Input::RequestAs { key, caller, request } => {
+            format!("request {key} of {:?}: {}", caller.user, crate::oracle::answers::brief(request))
+        }
         Input::WriteDone { io } => format!("write {io} done"),
         Input::SnapshotLoaded { at, state } => format!("snapshot {at:?} loaded: {}", state.is_some()),
         Input::SnapshotChunkRead { peer, at, number, chunk } => {

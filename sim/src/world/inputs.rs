@@ -98,6 +98,8 @@ const fn refusal(code: RefusalCode) -> Option<SimMark> {
         RefusalCode::Unavailable => SimMark::RefusedUnavailable,
         RefusalCode::SessionExpired => SimMark::RefusedSessionExpired,
         RefusalCode::Exhausted => SimMark::RefusedExhausted,
+        RefusalCode::Denied => SimMark::RefusedDenied,
+        RefusalCode::Unauthenticated => SimMark::RefusedUnauthenticated,
         // Clients do not get these codes.
         RefusalCode::Stale | RefusalCode::Unspecified => return None,
     })

@@ -194,7 +194,7 @@ impl World {
             entry.index > applied
                 && codec::decode(&entry.data).is_ok_and(|proposal| {
                     matches!(
-                        proposal.command,
+                        proposal.command.bare(),
                         Command::ChangeMembers { .. } | Command::LeaveJoint | Command::FoundMembers { .. }
                     )
                 })
@@ -493,7 +493,7 @@ impl World {
             if proposal.request.is_some_and(|request| node.state().has_answered(&request)) {
                 continue;
             }
-            let Command::ChangeMembers { changes } = proposal.command else { continue };
+            let Command::ChangeMembers { changes } = proposal.command.split().1 else { continue };
             // A change that will be refused has no effect. An earlier leader may have known other members.
             let Some(members) = node.state().members() else { continue };
             let Ok(next) = members.changed(&changes) else { continue };

@@ -220,6 +220,8 @@ pub struct World {
     settling: bool,
     /// How many clusters were given up.
     recoveries: u32,
+    /// In a plan with users, the caller of all who do not log in.
+    root: Option<std::sync::Arc<quorate_proto::v1::Caller>>,
     /// When the newest replica of the core was last checked while settling, and its index.
     looked_back: Option<(u64, Index)>,
     /// The index at the check before.
@@ -284,6 +286,7 @@ impl World {
             core: None,
             settling: false,
             recoveries: 0,
+            root: crate::users::root(&plan),
             looked_back: None,
             held_before: None,
             finished: false,

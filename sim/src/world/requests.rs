@@ -42,7 +42,14 @@ impl World {
         let request = Box::new(request);
         *master.direct.entry(fingerprint(bytes)).or_default() += 1;
         master.requests.insert(key, Waiting { origin, request: request.clone(), quorum_term, asked });
-        self.step_master(at, Input::Request { key, request });
+        let logged_in = match origin {
+            Origin::Client { client, attempt } => self.clients[usize::from(client)].caller(attempt),
+            Origin::Agent { .. } => None,
+        };
+        match logged_in.or(self.root.as_ref()).cloned() {
+            Some(caller) => self.step_master(at, Input::RequestAs { key, caller, request }),
+            None => self.step_master(at, Input::Request { key, request }),
+        }
     }
 
     pub(super) fn request_gone(&mut self, to: u8, origin: Origin) {

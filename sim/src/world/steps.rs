@@ -269,7 +269,7 @@ impl World {
             oracles.retained_log.stepped(master, now, plan.timing().election_max);
             let (timing, flow) = (plan.timing(), plan.flow(at));
             oracles.duties.stepped(&mut self.ledger, master, now, (&timing, &flow));
-            oracles.watchers.stepped(&mut self.ledger, &oracles.reference.etcd, &self.masters, at);
+            oracles.watchers.stepped(&mut self.ledger, &oracles.reference, &self.masters, at);
             disk_space::stepped(&mut self.ledger, master);
             for claim in core::mem::take(&mut oracles.reference.jobs.claims) {
                 oracles.process_rules.claimed(&mut self.ledger, &claim);
@@ -292,7 +292,7 @@ const CLIENTS: u8 = 2;
 /// The priority of an input: finished writes and control messages first, then keep-alives, then clients' requests.
 fn lane_of(input: &Input) -> u8 {
     match input {
-        Input::Request { request, .. } => {
+        Input::Request { request, .. } | Input::RequestAs { request, .. } => {
             let keeps = matches!(
                 request.body,
                 Some(pb::client_request::Body::Heartbeat(_) | pb::client_request::Body::KeepSession(_))

@@ -16,19 +16,19 @@ use std::sync::{
 const LEASE_SECONDS: i64 = 3_600;
 
 pub(super) async fn put(cluster: &Client, request: PutRequest) -> Result<(), Failure> {
-    cluster.etcd(|channel| async { KvClient::new(channel).put(request.clone()).await }).await?;
+    cluster.call_etcd(|channel| async { KvClient::new(channel).put(request.clone()).await }).await?;
     Ok(())
 }
 
 pub(super) async fn get(cluster: &Client, request: RangeRequest) -> Result<(), Failure> {
-    cluster.etcd(|channel| async { KvClient::new(channel).range(request.clone()).await }).await?;
+    cluster.call_etcd(|channel| async { KvClient::new(channel).range(request.clone()).await }).await?;
     Ok(())
 }
 
 /// Sets a key if it still has this revision. Returns the revision that it has now.
 pub(super) async fn update(cluster: &Client, put: PutRequest, revision: i64) -> Result<i64, Failure> {
     let txn = |channel| async { KvClient::new(channel).txn(TxnRequest::update(put.clone(), revision)).await };
-    let done = cluster.etcd(txn).await?;
+    let done = cluster.call_etcd(txn).await?;
     Ok(if done.succeeded {
         done.header.unwrap_or_default().revision
     } else {
@@ -38,18 +38,20 @@ pub(super) async fn update(cluster: &Client, put: PutRequest, revision: i64) -> 
 
 pub(super) async fn delete_all(cluster: &Client, prefix: Bytes) -> Result<(), Failure> {
     let request = DeleteRangeRequest { range_end: prefix_end(&prefix), ..DeleteRangeRequest::of(prefix) };
-    cluster.etcd(|channel| async { KvClient::new(channel).delete_range(request.clone()).await }).await?;
+    cluster.call_etcd(|channel| async { KvClient::new(channel).delete_range(request.clone()).await }).await?;
     Ok(())
 }
 
 pub(super) async fn grant(cluster: &Client) -> Result<i64, Failure> {
     let request = LeaseGrantRequest { ttl: LEASE_SECONDS, id: 0 };
-    Ok(cluster.etcd(|channel| async { LeaseClient::new(channel).lease_grant(request).await }).await?.id)
+    Ok(cluster.call_etcd(|channel| async { LeaseClient::new(channel).lease_grant(request).await }).await?.id)
 }
 
 pub(super) async fn revoke(cluster: &Client, id: i64) -> Result<(), Failure> {
     cluster
-        .etcd(|channel| async { LeaseClient::new(channel).lease_revoke(LeaseRevokeRequest { id }).await })
+        .call_etcd(|channel| async {
+            LeaseClient::new(channel).lease_revoke(LeaseRevokeRequest { id }).await
+        })
         .await?;
     Ok(())
 }

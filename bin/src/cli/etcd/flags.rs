@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path};
 
 /// The settings that have an effect, each with its default and its meaning.
 #[rustfmt::skip]
-pub(super) const HONOURED: [(&str, &str, &str); 21] = [
+pub(super) const HONOURED: [(&str, &str, &str); 38] = [
     ("name", "default", "this member's name"),
     ("data-dir", "", "where the log and the snapshots are kept [NAME.etcd]"),
     ("config-file", "", "read all settings from this YAML file instead"),
@@ -26,13 +26,31 @@ pub(super) const HONOURED: [(&str, &str, &str); 21] = [
     ("auto-compaction-mode", "periodic", "or `revision`"),
     ("auto-compaction-retention", "0", "a duration, hours, or revisions; 0 = until a client compacts"),
     ("watch-progress-notify-interval", "10m", "how often quiet watches hear the revision"),
+    ("cert-file", "", "the certificate for client URLs with https"),
+    ("key-file", "", "its key"),
+    ("trusted-ca-file", "", "clients there need a certificate of these authorities"),
+    ("client-cert-auth", "false", "the same"),
+    ("client-crl-file", "", "revoked certificates of clients"),
+    ("client-cert-allowed-hostname", "", "their certificates must be for one of these hosts"),
+    ("peer-cert-file", "", "the certificate for peer URLs with https"),
+    ("peer-key-file", "", "its key"),
+    ("peer-client-cert-file", "", "another one for connections to peers"),
+    ("peer-client-key-file", "", "its key"),
+    ("peer-trusted-ca-file", "", "peers need a certificate of these authorities"),
+    ("peer-client-cert-auth", "false", "the same"),
+    ("peer-crl-file", "", "revoked certificates of peers"),
+    ("peer-cert-allowed-cn", "", "their certificates must have one of these common names"),
+    ("peer-cert-allowed-hostname", "", "or be for one of these hosts"),
+    ("auth-token", "simple", "or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE"),
+    ("auth-token-ttl", "300", "seconds"),
     ("log-level", "", "debug, info, warn or error [info]"),
     ("log-format", "", "json or console [console]"),
 ];
 
 /// To go on without these would be unsafe. Each is the end of a name.
-const REFUSED: [(&str, &str); 3] = [
-    ("cert-file key-file ca-file crl-file cert-auth auto-tls", "this version has no TLS"),
+const REFUSED: [(&str, &str); 4] = [
+    ("client-cert-allowed-cn", "add users of these names, and enable authentication"),
+    ("auto-tls", "it lets anybody in; `quorate certs create` makes certificates"),
     (
         "discovery discovery-srv discovery-token discovery-endpoints",
         "name the members with --initial-cluster",
@@ -41,10 +59,10 @@ const REFUSED: [(&str, &str); 3] = [
 ];
 
 /// The beginnings of etcd's other names. They tune what Quorate does not have, or decides by itself.
-const IGNORED: &str = "auth-token backend- bcrypt-cost bootstrap-defrag cipher-suites client-cert- compact- compaction- corrupt-check cors \
+const IGNORED: &str = "backend- bcrypt-cost bootstrap-defrag cipher-suites client-cert-file client-key-file compact- compaction- corrupt-check cors \
     debug discovery- distributed-tracing downgrade-check enable- feature-gates grpc-keepalive- host-whitelist initial-election-tick \
     log-output log-package log-rotation logger max-concurrent-streams max-learners max-request-bytes max-snapshots max-wals memory-mlock \
-    metrics peer-cert- peer-skip- pre-vote proxy- raft- self-signed- snapshot- socket-reuse- strict-reconfig-check tls- unsafe-no-fsync \
+    metrics peer-skip- pre-vote proxy- raft- self-signed- snapshot- socket-reuse- strict-reconfig-check tls- unsafe-no-fsync \
     v2-deprecation wal-dir warning-";
 
 /// What was given: by name, the text and where it stands.
@@ -54,6 +72,16 @@ pub(super) struct Given(BTreeMap<String, (String, String)>);
 fn refusal(name: &str) -> Option<&'static str> {
     let found = REFUSED.iter().find(|(ends, _)| ends.split(' ').any(|end| name.ends_with(end)));
     found.map(|(_, why)| *why).or_else(|| (name == "proxy").then_some("any member serves any client"))
+}
+
+/// In a file, the settings of TLS are in two tables, and some have shorter names.
+fn flag_of(path: &str) -> String {
+    match path.split_once("-transport-security/") {
+        Some((side, name)) if name.starts_with("allowed-") => format!("{side}-cert-{name}"),
+        Some(("client", name)) if name != "crl-file" => name.to_owned(),
+        Some((side, name)) => format!("{side}-{name}"),
+        None => path.to_owned(),
+    }
 }
 
 fn is_honoured(name: &str) -> bool {
@@ -88,7 +116,7 @@ impl Given {
                 return Err(Failure::usage(format!("`{word}` is no flag of etcd"))
                     .with_next("see `quorate etcd --help`"));
             }
-            if text.is_none() && is_honoured(name) {
+            if text.is_none() && is_honoured(name) && !name.ends_with("cert-auth") {
                 return Err(Failure::usage(format!("flag --{name} needs a value")));
             }
             given.set(name, text.unwrap_or_else(|| "true".to_owned()), format!("flag --{name}"));
@@ -117,7 +145,13 @@ impl Given {
     fn replaced_by(self, file: &str) -> Result<Self, Failure> {
         let mut given = Self(self.0.into_iter().map(|(name, it)| (format!("({name})"), it)).collect());
         for (path, text) in files::settings_of(Path::new(file)).map_err(Failure::usage)? {
-            given.set(&path[1..], text, format!("{file}: {}", &path[1..]));
+            // A list comes as `[one other]`.
+            let items = text
+                .strip_prefix('[')
+                .and_then(|it| it.strip_suffix(']'))
+                .filter(|_| path.contains("/allowed-"));
+            let text = items.map(|items| items.replace(' ', ",")).unwrap_or(text);
+            given.set(&flag_of(&path[1..]), text, format!("{file}: {}", &path[1..]));
         }
         Ok(given)
     }

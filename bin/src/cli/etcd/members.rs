@@ -10,11 +10,9 @@ use crate::{
     },
     failure::Failure,
 };
-use quorate_core::{
-    contract::MemberAddress,
-    types::{ClusterId, NodeId},
-};
-use quorate_net::{address_of_url, client::members_at_peer, unknown_address};
+use quorate_core::{contract::MemberAddress, types::NodeId};
+use quorate_net::{Credentials, address_of_url, client::ask_peer, unknown_address};
+use quorate_proto::v1::ListMembersRequest;
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 /// How often the other members are asked, and the pause in between: one may not have applied the addition yet.
@@ -46,7 +44,11 @@ fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>, Failure> {
 }
 
 /// After the first start the directory knows, and the settings that begin with `initial` do not count.
-pub(super) async fn find(given: &Given, directory: &Path) -> Result<(NodeId, Known), Failure> {
+pub(super) async fn find(
+    given: &Given,
+    credentials: &Credentials,
+    directory: &Path,
+) -> Result<(NodeId, Known), Failure> {
     if let (Some(known), Ok(Some(own))) =
         (known::read(directory), Identity::load(&FileDisk::unlocked(directory)))
     {
@@ -77,7 +79,11 @@ pub(super) async fn find(given: &Given, directory: &Path) -> Result<(NodeId, Kno
         return with_own(Known { cluster, members, joined: false }).ok_or_else(|| Failure::usage(why));
     }
     for peer in peers.values().filter(|peer| *peer != own).cycle().take(TRIES.0 as usize) {
-        why = match ask(peer).await.map(with_own) {
+        why = match ask_peer(peer, credentials, ListMembersRequest { stale: true })
+            .await
+            .map(Known::from)
+            .map(with_own)
+        {
             Ok(Some(found)) => return Ok(found),
             Ok(None) => format!("{peer} knows no member with the peer address {own}"),
             Err(why) => why,
@@ -86,13 +92,4 @@ pub(super) async fn find(given: &Given, directory: &Path) -> Result<(NodeId, Kno
     }
     Err(Failure::refused(format!("the cluster cannot be joined: {why}"))
         .with_next("run `etcdctl member add` first; Quorate joins only members that are Quorate as well"))
-}
-
-async fn ask(peer: &str) -> Result<Known, String> {
-    let reply = members_at_peer(peer).await?;
-    let members = reply
-        .members
-        .into_iter()
-        .map(|it| (NodeId(it.id), MemberAddress { peer: it.peer_address, client: it.client_address }));
-    Ok(Known { cluster: ClusterId(reply.cluster), members: members.collect(), joined: true })
 }

@@ -2,6 +2,7 @@
 
 mod flags;
 mod members;
+mod security;
 
 use crate::{
     cluster,
@@ -17,7 +18,7 @@ use crate::{
 use flags::{Given, HONOURED};
 use pb::key_limits::History;
 use quorate_core::limits::TXN_OPERATIONS;
-use quorate_net::{ETCD_VERSION, address_of_url, rt::Listener};
+use quorate_net::{Credentials, ETCD_VERSION, address_of_url, rt::Listener, tls::Acceptor};
 use quorate_proto::v1 as pb;
 use std::{path::Path, time::Duration};
 
@@ -54,20 +55,28 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
     let probes = given.parse("listen-metrics-urls", addresses)?;
     let (first, others) =
         clients.split_first().ok_or_else(|| Failure::usage("listen-client-urls has no URL"))?;
-    let settings = settings(&given, first)?;
+    let (mut security, tls) = security::read(&given)?;
+    security.clients = tls.clone().filter(|_| first.1);
+    let settings = settings(&given, &first.0, &security.to_peers.clone().into())?;
     settings.logs.start();
     if let ignored @ [_, ..] = &given.ignored()[..] {
         tracing::warn!("not honoured: {}", ignored.join(", "));
     }
-    if let Some(open) =
-        clients.iter().find(|it| config::check_loopback(&Layer::default(), "", it, false).is_err())
+    let peer = (settings.listen_peer.clone(), security.peers.is_some());
+    for (open, _) in clients
+        .iter()
+        .chain([&peer])
+        .filter(|(address, tls)| config::check_loopback(&Layer::default(), "", address, *tls).is_err())
     {
-        tracing::warn!("there is no TLS and no login: anyone who reaches {open} controls the cluster");
+        tracing::warn!(
+            "there is no TLS at {open}: anyone on that network can read and change what passes there"
+        );
     }
+    security::warning(&given).inspect(|text| tracing::warn!("{text}"));
     let stop = process::stop_signal(false);
     super::block_on(settings.threads, async {
-        let (others, probes) = (listen(others).await?, listen(&probes).await?);
-        let mut node = cluster::start_master(&settings).await?;
+        let (others, probes) = (listen(others, tls.as_ref()).await?, listen(&probes, tls.as_ref()).await?);
+        let mut node = cluster::start_master(&settings, security).await?;
         others.into_iter().for_each(|listener| node.serve_clients(listener));
         probes.into_iter().for_each(|listener| node.serve_probes(listener));
         let (etcd, name) = (node.etcd(), given.text("name").to_owned());
@@ -91,8 +100,8 @@ fn help() -> Result<(), Failure> {
         output::line(&format!("  --{name:<32}{meaning}{default}"))?;
     }
     output::line(
-        "\nFlags for TLS and discovery are refused. etcd's others have no effect, and are named at the start.\n\
-         The QUORATE_ variables of `quorate server` count as well.\n\n\
+        "\nFlags for discovery and automatic TLS are refused. etcd's others have no effect, and are named at the start.\n\
+         The QUORATE_ variables of `quorate server` count as well, but for TLS, tokens and Kubernetes.\n\n\
          Examples:\n  A single member at localhost:2379:\n    quorate etcd --data-dir ./one",
     )
 }
@@ -101,18 +110,20 @@ fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|url| !url.is_empty())
 }
 
-/// Go listens at IPv4 for `localhost`, and etcd's clients count on that.
-fn addresses(urls: &str) -> Result<Vec<String>, String> {
-    list(urls).map(|url| address_of_url(&url.replace("//localhost:", "//127.0.0.1:"))).collect()
+/// Each with whether it has TLS. Go listens at IPv4 for `localhost`, and etcd's clients count on that.
+fn addresses(urls: &str) -> Result<Vec<(String, bool)>, String> {
+    list(urls)
+        .map(|url| {
+            Ok((address_of_url(&url.replace("//localhost:", "//127.0.0.1:"))?, security::has_tls(url)))
+        })
+        .collect()
 }
 
-async fn listen(addresses: &[String]) -> Result<Vec<Listener>, Failure> {
-    let bind = async |address: &String| {
-        Listener::bind(address)
-            .await
-            .map_err(|error| Failure::refused(format!("cannot listen at {address}: {error}")))
+async fn listen(addresses: &[(String, bool)], tls: Option<&Acceptor>) -> Result<Vec<Listener>, Failure> {
+    let bind = async |(address, has_tls): &(String, bool)| {
+        Ok(cluster::listen(address).await?.with_tls(tls.filter(|_| *has_tls).cloned()))
     };
-    futures::future::try_join_all(addresses.iter().map(bind)).await
+    futures::future::try_join_all(addresses.iter().map(&bind)).await
 }
 
 fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {
@@ -138,7 +149,11 @@ fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {
     Ok(pb::KeyLimits { quota_bytes, txn_operations: operations as u32, history: Some(history) })
 }
 
-fn settings(given: &Given, listen_client: &str) -> Result<ServerSettings, Failure> {
+fn settings(
+    given: &Given,
+    listen_client: &str,
+    credentials: &Credentials,
+) -> Result<ServerSettings, Failure> {
     let mut layer = Layer::default();
     let mut set = |key, text: String, flag| layer.set(key, text, Origin::Flag(flag));
     let time = |name| {
@@ -168,17 +183,21 @@ fn settings(given: &Given, listen_client: &str) -> Result<ServerSettings, Failur
     );
     // Whoever writes http:// has asked for that.
     set("insecure", true.to_string(), "listen-client-urls");
-    let [listen_peer] = given.parse("listen-peer-urls", |urls| {
+    let [(listen_peer, _)] = given.parse("listen-peer-urls", |urls| {
         addresses(urls)?
             .try_into()
             .map_err(|_| "a member listens at exactly one: http://0.0.0.0:PORT has all addresses".to_owned())
     })?;
     let mut layer = config::gather::<ServerRole>(None, layer)?;
     let directory = layer.read("data_dir", String::new(), |text| Ok(text.to_owned()))?;
-    let (node, known) = super::block(members::find(given, Path::new(&directory)), false)?;
+    let (node, known) = super::block(members::find(given, credentials, Path::new(&directory)), false)?;
     layer.set("node", node.to_string(), Origin::Flag("name"));
     layer.set("members", format_members(&known.members), Origin::Flag("initial-cluster"));
     let resolved = ServerSettings::resolve(&layer, known.joined.then_some(known.cluster))?;
+    if let Some((name, _)) = resolved.others.first() {
+        return Err(Failure::usage(format!("{}{name} is for `quorate server`", layer.blame(name)))
+            .with_next("see `quorate etcd --help`"));
+    }
     Ok(ServerSettings {
         listen_peer,
         listen_client: listen_client.to_owned(),

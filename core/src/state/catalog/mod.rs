@@ -63,6 +63,12 @@ impl Table {
         self.collections.len()
     }
 
+    /// How many segments are growing, sealed, and flushed.
+    pub(crate) fn segments_by_state(&self) -> [usize; 3] {
+        let (growing, open) = (self.growing.len(), self.open.len());
+        [growing, open.saturating_sub(growing), self.segments.len().saturating_sub(open)]
+    }
+
     /// Whether all collections are dropped, and only wait to be deleted.
     pub(crate) fn is_being_cleaned(&self) -> bool {
         self.names.is_empty()

@@ -33,6 +33,9 @@ pub(crate) struct Table {
     ended: OrdSet<(ClusterTime, JobId)>,
     /// Which executor holds which tasks, which tasks wait, and where slots are free.
     pub(crate) placement: Placement,
+    /// How many are in each state.
+    pub(crate) jobs_in: [u64; 7],
+    pub(crate) tasks_in: [u64; 7],
 }
 
 impl Record for pb::Job {
@@ -103,6 +106,8 @@ impl Table {
         if let Some(until) = new.as_deref().and_then(kept_until) {
             self.ended.insert((until, id.clone()));
         }
+        self.jobs.get(id).inspect(|old| self.jobs_in[old.state() as usize] -= 1);
+        new.as_ref().inspect(|new| self.jobs_in[new.state() as usize] += 1);
         match new {
             Some(job) => self.jobs.insert(id.clone(), job),
             None => self.jobs.remove(id),
@@ -118,9 +123,11 @@ impl Table {
         if let Some(old) = &old {
             let count = counter(&mut counts, old.state());
             *count = count.saturating_sub(1);
+            self.tasks_in[old.state() as usize] -= 1;
         }
         if let Some(new) = &new {
             *counter(&mut counts, new.state()) += 1;
+            self.tasks_in[new.state() as usize] += 1;
         }
         if counts == pb::TaskCounts::default() {
             self.counts.remove(&key.job);

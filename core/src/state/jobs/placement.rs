@@ -53,6 +53,9 @@ pub(crate) struct Placement {
     executors: OrdMap<ExecutorId, Slots>,
     // Executors with free slots: free slots, load, id.
     open: OrdSet<(u32, u64, ExecutorId)>,
+    /// Of all executors together.
+    pub(crate) slots: u64,
+    pub(crate) slots_used: u64,
 }
 
 impl Placement {
@@ -234,7 +237,10 @@ impl Placement {
         if let Some((free, load)) = room.open() {
             self.open.remove(&(free, load, id));
         }
+        let old = room;
         change(&mut room);
+        self.slots = self.slots + u64::from(room.slots) - u64::from(old.slots);
+        self.slots_used = self.slots_used + u64::from(room.used) - u64::from(old.used);
         if let Some((free, load)) = room.open() {
             self.open.insert((free, load, id));
         }

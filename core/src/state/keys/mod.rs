@@ -65,6 +65,10 @@ impl Record for pb::MemberName {
 }
 
 impl Table {
+    pub(super) fn leases(&self) -> usize {
+        self.leases.len()
+    }
+
     fn plan<'a>(&self, store: &Store, txn: &'a TxnRequest) -> Result<Plan<'a>, KeyError> {
         let most = Some(self.limits.txn_operations).filter(|most| *most > 0).unwrap_or(TXN_OPERATIONS.1);
         if operations(txn) > most as usize {

@@ -21,7 +21,7 @@ use quorate_proto::{
 };
 
 /// The history and the size of the users' keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyStatus {
     /// The oldest revision that can be read; 0 = all.
     pub compacted: Revision,

@@ -172,6 +172,11 @@ impl Store {
         self.leased.range((lease, Bytes::new())..).take_while(move |it| it.0 == lease).map(|it| &it.1)
     }
 
+    /// The first of them from this key on.
+    pub(crate) fn key_of_lease(&self, lease: i64, from: Bytes) -> Option<&Bytes> {
+        self.leased.get_next(&(lease, from)).filter(|it| it.0 == lease).map(|it| &it.1)
+    }
+
     /// Whether any key has a lease.
     pub(crate) fn has_leased_keys(&self) -> bool {
         !self.leased.is_empty()

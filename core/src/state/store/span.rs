@@ -1,7 +1,7 @@
 //! The keys that a request names.
 
 use super::Space;
-use crate::limits::FRAME_PREFIX;
+use crate::limits::{FRAME_PREFIX, SECRET_RECORDS};
 use bytes::Bytes;
 use quorate_proto::etcd::{UNBOUNDED, prefix_end};
 
@@ -42,9 +42,16 @@ impl Span {
             End::Before(_) | End::Open => None,
         };
         match of_records {
-            Some(end) => Self { space: Space::Frame, start: key.slice(FRAME_PREFIX.len()..), end },
+            Some(end) => {
+                Self { space: Space::Frame, start: key.slice(FRAME_PREFIX.len()..), end }.without_secrets()
+            }
             None => Self { space: Space::Business, start: key.clone(), end },
         }
+    }
+
+    fn without_secrets(self) -> Self {
+        let secrets = Bytes::from_static(SECRET_RECORDS);
+        if self.reaches(&secrets) { Self { end: End::Before(secrets), ..self } } else { self }
     }
 
     /// Whether the key is not behind its end.

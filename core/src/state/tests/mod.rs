@@ -19,6 +19,7 @@ mod sessions;
 mod snapshot;
 mod statistics;
 mod ticks;
+mod users;
 
 use super::{Applied, ApplyContext, State};
 use crate::{

@@ -6,7 +6,10 @@
 use super::{Answer, Etcd, Repeat, status};
 use crate::{limits::ANNOUNCE_RETRY, rt};
 use pb::{MemberPart, RefusalCode, member_change::Change};
-use quorate_core::{state::State, types::NodeId};
+use quorate_core::{
+    state::{Area, Mode, State},
+    types::NodeId,
+};
 use quorate_proto::{
     etcd::{
         Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -29,9 +32,8 @@ pub fn unknown_address(node: NodeId) -> String {
 pub fn address_of_url(url: &str) -> Result<String, String> {
     let uri: hyper::Uri = url.trim().parse().unwrap_or_default();
     match (uri.scheme_str(), uri.host(), uri.port_u16(), uri.path()) {
-        (Some("http"), Some(host), Some(port), "/") => Ok(format!("{host}:{port}")),
-        (Some("https"), ..) => Err(format!("`{url}` asks for TLS, which this version does not have")),
-        _ => Err(format!("`{url}` is wrong: write http://HOST:PORT")),
+        (Some("http" | "https"), Some(host), Some(port), "/") => Ok(format!("{host}:{port}")),
+        _ => Err(format!("`{url}` is wrong: write http://HOST:PORT or https://HOST:PORT")),
     }
 }
 
@@ -53,19 +55,23 @@ fn record(state: &State, id: u64) -> Answer<pb::MemberRecord> {
     state.members().and_then(|members| members.get(NodeId(id))).cloned().ok_or_else(member_not_found)
 }
 
-fn member(state: &State, node: NodeId, record: &pb::MemberRecord) -> Member {
+fn member(state: &State, node: NodeId, record: &pb::MemberRecord, has_tls: [bool; 2]) -> Member {
+    let [peers, clients] = has_tls.map(|it| if it { "https" } else { "http" });
     let (name, client_ur_ls) = match state.member_name(node).filter(|it| !it.name.is_empty()) {
         Some(named) => (named.name.clone(), named.client_urls.clone()),
         None if record.client_address == unknown_address(node) => Default::default(),
-        None => (format!("master-{node}"), vec![format!("http://{}", record.client_address)]),
+        None => (format!("master-{node}"), vec![format!("{clients}://{}", record.client_address)]),
     };
-    let peer_ur_ls = vec![format!("http://{}", record.peer_address)];
+    let peer_ur_ls = vec![format!("{peers}://{}", record.peer_address)];
     Member { id: node.0, name, peer_ur_ls, client_ur_ls, is_learner: record.part() == MemberPart::Learner }
 }
 
 impl Etcd {
     fn members(&self, state: &State, records: &[pb::MemberRecord]) -> MemberListResponse {
-        let members = records.iter().map(|record| member(state, NodeId(record.id), record)).collect();
+        let members = records
+            .iter()
+            .map(|record| member(state, NodeId(record.id), record, self.shared.has_tls))
+            .collect();
         MemberListResponse { header: self.header(0), members }
     }
 
@@ -96,8 +102,24 @@ impl Etcd {
         }
     }
 
+    /// The members as the leader knows them, after a change if one is given.
+    ///
+    /// # Errors
+    /// Why the change is refused, or there is no answer.
+    pub async fn members_after(&self, change: Option<Change>) -> Result<Vec<pb::Member>, pb::Refusal> {
+        if change.is_some() {
+            self.change(|request_id| pb::ChangeMembersRequest {
+                request_id,
+                changes: vec![pb::MemberChange { change }],
+            })
+            .await?;
+        }
+        Ok(self.ask(&pb::ListMembersRequest { stale: false }, Repeat::Harmless).await?.members)
+    }
+
     /// Every member begins as a learner, so that one that never starts costs no majority.
     pub(super) async fn member_add(&self, request: MemberAddRequest) -> Answer<MemberAddResponse> {
+        self.permit(|rights| rights.area(Mode::Write, Area::Members)).await?;
         // Short enough for a number in JSON.
         let id = (rt::random() >> 16).max(1);
         let (peer_address, client_address) =
@@ -117,6 +139,7 @@ impl Etcd {
     }
 
     pub(super) async fn member_update(&self, request: MemberUpdateRequest) -> Answer<MemberListResponse> {
+        self.permit(|rights| rights.area(Mode::Write, Area::Members)).await?;
         let pb::MemberRecord { id, client_address, .. } = record(&self.newest_state().await?, request.id)?;
         self.change_member(Change::Update(pb::AddMember {
             id,
@@ -127,6 +150,7 @@ impl Etcd {
     }
 
     pub(super) async fn member_promote(&self, request: MemberPromoteRequest) -> Answer<MemberListResponse> {
+        self.permit(|rights| rights.area(Mode::Write, Area::Members)).await?;
         if record(&self.newest_state().await?, request.id)?.part() != MemberPart::Learner {
             return Err(Status::failed_precondition("etcdserver: can only promote a learner member"));
         }

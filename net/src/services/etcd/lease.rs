@@ -1,8 +1,9 @@
 //! The service `Lease`.
 
-use super::{Answer, Etcd, Repeat};
+use super::{Answer, Etcd, Repeat, status};
 use crate::{limits::KEEP_ALIVES_PER_STREAM, services::BoxStream};
 use futures::StreamExt as _;
+use quorate_core::throttle::Traffic;
 use quorate_proto::etcd::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest,
@@ -38,6 +39,7 @@ impl Etcd {
         self: Arc<Self>,
         request: Answer<LeaseKeepAliveRequest>,
     ) -> Answer<LeaseKeepAliveResponse> {
+        self.api.pace(Traffic::KeepAlive).await.map_err(status)?;
         let reply = self.call(request?, Repeat::Harmless).await?;
         let (header, lease) = (self.header(reply.revision), reply.into_lease());
         Ok(LeaseKeepAliveResponse { header, id: lease.id, ttl: lease.ttl })
@@ -60,9 +62,12 @@ impl Etcd {
     pub(super) async fn leases(&self, _: LeaseLeasesRequest) -> Answer<LeaseLeasesResponse> {
         let state = self.newest_state().await?;
         let header = self.header(state.revision().signed());
-        let leases = self
-            .beside(move || state.key_leases().map(|lease| LeaseStatus { id: lease.id }).collect())
-            .await?;
+        let caller = self.api.caller().clone();
+        let list = move || {
+            let rights = state.access().rights(&caller)?;
+            rights.user().map(|()| state.key_leases_for(&rights).map(|id| LeaseStatus { id }).collect())
+        };
+        let leases = self.beside(list).await?.map_err(status)?;
         Ok(LeaseLeasesResponse { header, leases })
     }
 }

@@ -7,13 +7,12 @@ use crate::{
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use pb::{AlarmKind, MemberPart, RefusalCode, keys_request::Call};
-use quorate_core::state::State;
+use quorate_core::state::{Area, Mode, State};
 use quorate_proto::{
     etcd::{
-        AlarmMember, AlarmRequest, AlarmResponse, AlarmType, AuthStatusRequest, AuthStatusResponse,
-        DefragmentRequest, DefragmentResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
-        MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
-        StatusResponse, alarm_request::AlarmAction,
+        AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+        HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
+        SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, alarm_request::AlarmAction,
     },
     v1 as pb,
 };
@@ -64,6 +63,9 @@ impl Etcd {
     }
 
     pub(super) async fn alarm(&self, request: AlarmRequest) -> Answer<AlarmResponse> {
+        if request.action() != AlarmAction::Get {
+            self.permit(|rights| rights.area(Mode::Write, Area::Members)).await?;
+        }
         let quota_alarm =
             |raised| self.call(pb::KeysRequest { call: Some(Call::QuotaAlarm(raised)) }, Repeat::Harmless);
         if request.action() == AlarmAction::Activate {
@@ -96,6 +98,7 @@ impl Etcd {
 
     /// Without a header, as etcd answers this and `MoveLeader`.
     pub(super) async fn defragment(&self, _: DefragmentRequest) -> Answer<DefragmentResponse> {
+        self.permit(|rights| rights.root()).await?;
         self.freed().await.map(|()| DefragmentResponse::default())
     }
 
@@ -103,7 +106,14 @@ impl Etcd {
         match self.ask(&pb::TransferLeaderRequest { to: request.target_id, from: 0 }, Repeat::Harmless).await
         {
             Ok(_) => Ok(MoveLeaderResponse::default()),
-            Err(refusal) if refusal.code() == RefusalCode::Unavailable => Err(status(refusal)),
+            Err(refusal)
+                if matches!(
+                    refusal.code(),
+                    RefusalCode::Unavailable | RefusalCode::Denied | RefusalCode::Unauthenticated
+                ) =>
+            {
+                Err(status(refusal))
+            }
             Err(_) => Err(Status::failed_precondition("etcdserver: bad leader transferee")),
         }
     }
@@ -115,6 +125,7 @@ impl Etcd {
     }
 
     pub(super) async fn hash_kv(&self, HashKvRequest { revision }: HashKvRequest) -> Answer<HashKvResponse> {
+        self.permit(|rights| rights.root()).await?;
         let state = self.state().await?;
         let (newest, compacted) = (state.revision().signed(), state.key_status().compacted.signed());
         Ok(HashKvResponse {
@@ -127,6 +138,7 @@ impl Etcd {
 
     /// `etcdctl` keeps a file only if it ends with its SHA-256, behind whole blocks.
     pub(super) async fn snapshot(&self, _: SnapshotRequest) -> Answer<BoxStream<SnapshotResponse>> {
+        self.permit(|rights| rights.root()).await?;
         let expected = self.newest_state().await?.bytes();
         let begun = (backup::start(&self.api).await?, Sha256::new(), 0);
         let parts = stream::try_unfold(Some(begun), move |open| async move {
@@ -143,10 +155,5 @@ impl Etcd {
             Ok(Some((SnapshotResponse { blob, remaining_bytes, ..part }, Some((parts, hash, sent)))))
         });
         Ok(parts.boxed())
-    }
-
-    pub(super) async fn auth_status(&self, _: AuthStatusRequest) -> Answer<AuthStatusResponse> {
-        let header = self.header(self.state().await?.revision().signed());
-        Ok(AuthStatusResponse { header, enabled: false, auth_revision: 1 })
     }
 }

@@ -10,16 +10,16 @@ use std::{sync::Arc, task::Poll};
 use tonic::Status;
 
 /// In front of each message in gRPC: whether it is compressed, and its length.
-pub(super) const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// The messages of an answer, each behind its prefix.
-pub(super) enum Reply {
+pub(crate) enum Reply {
     One(Bytes),
     /// A message in each item; or, for a call with a single answer, its pieces.
     Many(BoxStream<Bytes>),
 }
 
-pub(super) fn prefix(length: usize, room: usize) -> Answer<Vec<u8>> {
+pub(crate) fn prefix(length: usize, room: usize) -> Answer<Vec<u8>> {
     let too_large = |_| {
         Status::resource_exhausted(format!(
             "the answer has {length} bytes, and a message less than 2 GiB: set a limit"
@@ -32,7 +32,7 @@ pub(super) fn prefix(length: usize, room: usize) -> Answer<Vec<u8>> {
     Ok(bytes)
 }
 
-pub(super) fn framed(message: &impl Message) -> Answer<Bytes> {
+pub(crate) fn framed(message: &impl Message) -> Answer<Bytes> {
     let length = message.encoded_len();
     let mut bytes = prefix(length, length)?;
     message.encode(&mut bytes).map_err(|error| Status::internal(error.to_string()))?;
@@ -56,28 +56,23 @@ fn many<M: Message>(messages: impl Stream<Item = Answer<M>> + Send + 'static) ->
     Reply::Many(messages.map(|message| framed(&message?)).boxed())
 }
 
-pub(super) struct Method {
-    pub(super) service: &'static str,
-    pub(super) name: &'static str,
-    /// As Prometheus' interceptors for gRPC name it.
-    pub(super) kind: &'static str,
+pub(crate) struct Method {
+    pub(crate) service: &'static str,
+    pub(crate) name: &'static str,
     /// Below `/v3/`.
-    pub(super) routes: &'static [&'static str],
+    pub(crate) routes: &'static [&'static str],
     handler: fn(Arc<Etcd>, BoxStream<Bytes>) -> BoxFuture<'static, Answer<Reply>>,
 }
 
 macro_rules! methods {
     ($($service:literal { $($kind:ident $name:ident $($route:literal)* => $handler:ident,)* })*) => {
-        pub(super) static METHODS: &[Method] = &[$($(Method {
+        pub(crate) static METHODS: &[Method] = &[$($(Method {
             service: $service,
             name: stringify!($name),
-            kind: methods!(@kind $kind),
             routes: &[$($route),*],
             handler: |etcd, requests| async move { methods!(@$kind etcd.$handler(requests)) }.boxed(),
         },)*)*];
     };
-    (@kind pieces) => { "unary" };
-    (@kind $kind:ident) => { stringify!($kind) };
     (@pieces $etcd:ident.$handler:ident($requests:ident)) => { $etcd.$handler(decode(only($requests).await)?).await };
     (@unary $($call:tt)*) => { framed(&methods!(@pieces $($call)*)?).map(Reply::One) };
     (@server_stream $($call:tt)*) => { methods!(@pieces $($call)*).map(many) };
@@ -121,6 +116,22 @@ methods! {
     }
     "etcdserverpb.Auth" {
         unary AuthStatus "auth/status" => auth_status,
+        unary Authenticate "auth/authenticate" => authenticate,
+        unary AuthEnable "auth/enable" => auth_enable,
+        unary AuthDisable "auth/disable" => auth_disable,
+        unary UserAdd "auth/user/add" => user_add,
+        unary UserGet "auth/user/get" => user_get,
+        unary UserList "auth/user/list" => user_list,
+        unary UserDelete "auth/user/delete" => user_delete,
+        unary UserChangePassword "auth/user/changepw" => user_change_password,
+        unary UserGrantRole "auth/user/grant" => user_grant_role,
+        unary UserRevokeRole "auth/user/revoke" => user_revoke_role,
+        unary RoleAdd "auth/role/add" => role_add,
+        unary RoleGet "auth/role/get" => role_get,
+        unary RoleList "auth/role/list" => role_list,
+        unary RoleDelete "auth/role/delete" => role_delete,
+        unary RoleGrantPermission "auth/role/grant" => role_grant_permission,
+        unary RoleRevokePermission "auth/role/revoke" => role_revoke_permission,
     }
     "v3lockpb.Lock" {
         unary Lock "lock/lock" => lock,
@@ -135,31 +146,21 @@ methods! {
     }
 }
 
-/// The answer to calls about users and roles. With it, etcd's client goes on without a token.
-pub(super) fn no_authentication() -> Status {
-    Status::failed_precondition("etcdserver: authentication is not enabled")
-}
-
 impl Method {
     /// `needs_leader`: the client would rather fail than wait at a master that has none.
-    pub(super) async fn call(
+    pub(crate) async fn call(
         &'static self,
         etcd: Arc<Etcd>,
         requests: BoxStream<Bytes>,
         needs_leader: bool,
     ) -> Answer<Reply> {
-        let begun = Instant::now();
-        etcd.metrics.started(self);
-        let is_cut_off =
-            needs_leader && etcd.standing().leaderless.is_some_and(|since| since + ETCD_LEADERLESS <= begun);
+        let is_cut_off = needs_leader
+            && etcd.standing().leaderless.is_some_and(|since| since + ETCD_LEADERLESS <= Instant::now());
         let reply = if is_cut_off {
             Err(error(KeyError::NoLeader))
         } else {
             (self.handler)(Arc::clone(&etcd), requests).await
         };
-        if self.kind == "unary" {
-            etcd.metrics.handled(self, reply.as_ref().err(), begun.elapsed());
-        }
         let Ok(Reply::Many(mut messages)) = reply else { return reply };
         let mut end = async move { etcd.interrupted(needs_leader).await }.boxed().fuse();
         let until_interrupted = stream::poll_fn(move |context| match end.poll_unpin(context) {

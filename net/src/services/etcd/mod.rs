@@ -1,34 +1,36 @@
 //! etcd's v3 API on the client port. These modules translate, and hold no rule about keys: those are in the core.
 //!
-//! `methods` lists the calls. Each takes and returns protobuf bytes, which `grpc` and `gateway` carry in their own ways. They are not
+//! `methods` lists the calls. Each takes and returns protobuf bytes, which the port carries as gRPC or as JSON. They are not
 //! services that tonic generates, because those encode a whole answer before they send any of it, and a range may have gigabytes.
 
+mod auth;
 mod cluster;
-mod gateway;
-mod grpc;
 mod kv;
 mod lease;
 mod lock;
 mod maintenance;
-mod methods;
-mod metrics;
+pub(super) mod methods;
 mod probes;
 mod watch;
 
 pub use cluster::{address_of_url, unknown_address};
 
-use super::Api;
+use super::{Api, logins::Logins};
 use crate::{
     driver::Standing,
     errors::grpc_code,
+    guest::Guest,
     limits::{ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT, LARGE_ANSWERS},
     rt::{self, Duration, Instant, Semaphore, select, timeout},
 };
-use metrics::Metrics;
 use pb::RefusalCode;
 use prost::Message as _;
 use quorate_core::{
-    key_error::KeyError, level::KEYS_LEVEL, limits::REQUEST_BYTES, node::was_not_proposed, state::State,
+    key_error::KeyError,
+    level::KEYS_LEVEL,
+    limits::REQUEST_BYTES,
+    node::was_not_proposed,
+    state::{Rights, State},
 };
 use quorate_proto::{calls::Call, etcd::ResponseHeader, v1 as pb};
 use std::sync::{
@@ -40,19 +42,26 @@ use tonic::{Code, Status};
 /// The version of etcd whose behaviour clients may expect. Kubernetes decides by it which features it uses.
 pub const ETCD_VERSION: &str = "3.6.0";
 
-type Answer<T> = Result<T, Status>;
+pub(super) type Answer<T> = Result<T, Status>;
 
-/// The etcd services of one master.
+/// The etcd services of one master, for one caller.
 #[derive(Debug)]
 pub struct Etcd {
     api: Api,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
     /// The highest index of an answer that came through this master.
     answered: AtomicU64,
     /// Limits the answers that are read beside the loop.
     large_answers: Arc<Semaphore>,
     progress_period: OnceLock<Duration>,
     watch_pace: watch::Pace,
-    metrics: Metrics,
+    logins: Arc<Logins>,
+    /// Whether the peer port, and the client port, have TLS.
+    has_tls: [bool; 2],
 }
 
 /// Whether a request is sent again when nobody knows if it was applied.
@@ -62,16 +71,20 @@ enum Repeat {
     Never,
 }
 
-fn error(error: KeyError) -> Status {
+pub(super) fn error(error: KeyError) -> Status {
     status(error.into())
 }
 
 /// A refusal with the code and the text that etcd has for it.
-fn status(refusal: pb::Refusal) -> Status {
+pub(super) fn status(refusal: pb::Refusal) -> Status {
     match (KeyError::of(&refusal.message), refusal.code()) {
         (Some(KeyError::Compacted | KeyError::FutureRevision | KeyError::LeaseTooLong), _) => {
             Status::new(Code::OutOfRange, refusal.message)
         }
+        (Some(error @ (KeyError::NoUser | KeyError::WrongPassword)), _) => {
+            Status::invalid_argument(error.text())
+        }
+        (Some(error), code) => Status::new(grpc_code(code), error.text()),
         (None, RefusalCode::Exhausted) if refusal.message.contains("no more room") => {
             error(KeyError::NoSpace)
         }
@@ -83,21 +96,34 @@ fn status(refusal: pb::Refusal) -> Status {
 }
 
 impl Etcd {
-    pub(crate) fn new(api: Api) -> Self {
-        let (answered, progress_period, watch_pace, metrics) = Default::default();
+    pub(super) fn new(api: &Api, logins: Arc<Logins>, has_tls: [bool; 2]) -> Self {
+        let ((answered, progress_period, watch_pace), large_answers) =
+            (Default::default(), Arc::new(Semaphore::new(LARGE_ANSWERS)));
         Self {
-            api,
-            answered,
-            large_answers: Arc::new(Semaphore::new(LARGE_ANSWERS)),
-            progress_period,
-            watch_pace,
-            metrics,
+            api: api.as_master(),
+            shared: Arc::new(Shared {
+                answered,
+                large_answers,
+                progress_period,
+                watch_pace,
+                logins,
+                has_tls,
+            }),
         }
+    }
+
+    pub(super) fn as_guest(&self, guest: &Arc<Guest>) -> Arc<Self> {
+        Arc::new(Self { api: self.api.as_guest(guest), shared: Arc::clone(&self.shared) })
+    }
+
+    /// For a call that this master answers without a request to its node.
+    async fn permit(&self, needs: impl Fn(Rights<'_>) -> Result<(), pb::Refusal>) -> Answer<()> {
+        self.api.permit(needs).await.map_err(status)
     }
 
     /// Sets how often quiet watches that ask for it are told the revision. Only the first call counts.
     pub fn notify_progress_every(&self, period: Duration) {
-        self.progress_period.get_or_init(|| period.max(ETCD_PROGRESS.0));
+        self.shared.progress_period.get_or_init(|| period.max(ETCD_PROGRESS.0));
     }
 
     fn standing(&self) -> Standing {
@@ -130,15 +156,19 @@ impl Etcd {
         let until = Instant::now() + ETCD_TIMEOUT;
         let mut pause = ETCD_RETRY.0;
         loop {
-            let refusal =
-                match self.api.node.request(pb::ClientRequest { body: Some(request.clone().into()) }).await {
-                    Ok(reply) => {
-                        self.answered.fetch_max(reply.index, Relaxed);
-                        return reply.body.and_then(C::reply).ok_or_else(|| KeyError::TimedOut.into());
-                    }
-                    Err(refusal) if refusal.code() == RefusalCode::Unavailable => refusal,
-                    Err(refusal) => return Err(refusal),
-                };
+            let refusal = match self
+                .api
+                .node
+                .request_as(self.api.caller.clone(), pb::ClientRequest { body: Some(request.clone().into()) })
+                .await
+            {
+                Ok(reply) => {
+                    self.shared.answered.fetch_max(reply.index, Relaxed);
+                    return reply.body.and_then(C::reply).ok_or_else(|| KeyError::TimedOut.into());
+                }
+                Err(refusal) if refusal.code() == RefusalCode::Unavailable => refusal,
+                Err(refusal) => return Err(refusal),
+            };
             let mut standing = self.api.node.view().standing.subscribe();
             if self.api.node.lanes().is_closed() || self.standing().serves_nothing {
                 return Err(KeyError::Stopped.into());
@@ -185,8 +215,11 @@ impl Etcd {
     }
 
     /// Does what takes time on another thread.
-    async fn beside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Answer<T> {
-        let place = timeout(ETCD_TIMEOUT, Arc::clone(&self.large_answers).acquire_owned()).await;
+    pub(super) async fn beside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Answer<T> {
+        let place = timeout(ETCD_TIMEOUT, Arc::clone(&self.shared.large_answers).acquire_owned()).await;
         let place = place.ok_or_else(|| error(KeyError::TimedOut))?;
         rt::blocking(move || (work(), place).0).await.ok_or_else(|| error(KeyError::Stopped))
     }
@@ -194,7 +227,7 @@ impl Etcd {
     /// Waits until this master has applied all that it has answered; a follower passes on the leader's answer before that. So a
     /// client sees its own writes in all that this master says by itself, as with etcd.
     async fn catch_up(&self, limit: Duration) -> bool {
-        let (index, applied) = (self.answered.load(Relaxed), &self.api.node.view().applied);
+        let (index, applied) = (self.shared.answered.load(Relaxed), &self.api.node.view().applied);
         if *applied.borrow() >= index {
             return true;
         }
@@ -220,7 +253,12 @@ impl Etcd {
 
     /// The state from which the cut answer to a request is completed.
     async fn state_for(&self, request: &pb::KeysRequest) -> Answer<State> {
-        if request.is_serializable() { self.state().await } else { self.fresh_state().await }
+        let state = if request.is_serializable() { self.state().await } else { self.fresh_state().await }?;
+        // A read is made again, so the right to it counts as it is now.
+        if request.only_reads() {
+            state.may_ask(self.api.caller(), &request.clone().into()).map_err(status)?;
+        }
+        Ok(state)
     }
 
     /// Makes a change that needs a request id, in a session of its own.
@@ -228,12 +266,24 @@ impl Etcd {
         &self,
         make: impl FnOnce(Option<pb::RequestId>) -> C,
     ) -> Result<C::Reply, pb::Refusal> {
+        self.in_session(|id| async move { self.ask(&make(Some(id)), Repeat::Harmless).await }).await?
+    }
+
+    pub(super) async fn in_session<F: Future>(
+        &self,
+        work: impl FnOnce(pb::RequestId) -> F,
+    ) -> Result<F::Output, pb::Refusal> {
         let session = self.ask(&pb::OpenSessionRequest::default(), Repeat::Harmless).await?.session;
-        let request = make(Some(pb::RequestId { session, sequence: 1, lowest_open: 1 }));
-        let reply = self.ask(&request, Repeat::Harmless).await;
-        // Otherwise it expires.
-        timeout(ETCD_CATCH_UP, self.api.ask(pb::CloseSessionRequest { session })).await;
-        reply
+        // As the master, since the change may have ended the caller's login; and also if the caller leaves.
+        let (master, (working, ended)) = (self.api.as_master(), rt::oneshot::channel::<()>());
+        let closed = rt::spawn(async move {
+            _ = ended.await;
+            timeout(ETCD_CATCH_UP, master.ask(pb::CloseSessionRequest { session })).await;
+        });
+        let done = work(pb::RequestId { session, sequence: 1, lowest_open: 1 }).await;
+        drop(working);
+        _ = closed.await;
+        Ok(done)
     }
 
     /// Resolves when streams have to end, with what their clients are told. Never with OK: they would not come back.

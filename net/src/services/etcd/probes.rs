@@ -1,33 +1,20 @@
-//! `/health`, `/livez`, `/readyz`, `/version` and `/metrics`: <https://etcd.io/docs/v3.6/op-guide/monitoring/>.
+//! `/health`, `/livez`, `/readyz` and `/version`: <https://etcd.io/docs/v3.6/op-guide/monitoring/>.
 
 use super::{ETCD_VERSION, Etcd, maintenance::alarm_type};
-use crate::{limits::ETCD_LEADERLESS, rt::timeout};
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::{
-    Response, StatusCode, Uri,
-    header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS},
+use crate::{
+    limits::ETCD_LEADERLESS,
+    rt::timeout,
+    services::port::pages::{JSON, TEXT, page},
 };
+use hyper::{Response, StatusCode, Uri};
 use quorate_proto::v1::AlarmKind;
 use serde_json::json;
 use tonic::body::Body;
-
-pub(super) const JSON: &str = "application/json";
-const TEXT: &str = "text/plain; charset=utf-8";
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 const SERIALIZABLE: &str = "serializable_read";
 const LINEARIZABLE: &str = "linearizable_read";
 const NON_LEARNER: &str = "non_learner";
 const READY: &[&str] = &["data_corruption", SERIALIZABLE, LINEARIZABLE, NON_LEARNER];
-
-pub(super) fn page(code: StatusCode, kind: &'static str, text: impl Into<Bytes>) -> Response<Body> {
-    let mut response = Response::new(Body::new(Full::new(text.into())));
-    *response.status_mut() = code;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    response
-}
 
 const fn code(healthy: bool) -> StatusCode {
     if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
@@ -61,7 +48,6 @@ impl Etcd {
                     json!({ "etcdserver": etcd, "etcdcluster": etcd, "storage": etcd, "quorate": own });
                 page(StatusCode::OK, JSON, text.to_string())
             }
-            ["metrics"] => page(StatusCode::OK, OPEN_METRICS, self.metrics().await),
             _ => page(
                 StatusCode::NOT_FOUND,
                 TEXT,

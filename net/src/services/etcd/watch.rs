@@ -1,6 +1,6 @@
 //! The service `Watch`. A stream asks [`Watches`] for its next response only when its connection can take one.
 
-use super::{Answer, Etcd};
+use super::{Answer, Etcd, status};
 use crate::{
     limits::{ETCD_CATCH_UP, ETCD_PROGRESS, WATCH_WORK},
     rt::{self, Duration, Instant, Notify, Sleep, lock, select, timeout},
@@ -10,8 +10,11 @@ use futures::{
     StreamExt as _,
     stream::{self, Fuse},
 };
-use quorate_core::watch::{Polled, StreamId, Watches};
-use quorate_proto::etcd::{WatchRequest, WatchResponse};
+use quorate_core::{
+    throttle::Traffic,
+    watch::{Polled, StreamId, Watches},
+};
+use quorate_proto::etcd::{WatchRequest, WatchResponse, watch_request::RequestUnion};
 use std::{
     pin::Pin,
     sync::{
@@ -51,6 +54,8 @@ struct Open {
     id: StreamId,
     /// A client that has no more to say still gets its events.
     requests: Fuse<BoxStream<WatchRequest>>,
+    /// Authentication was enabled when it was opened.
+    login_counted: bool,
     woken: Arc<Notify>,
     progress: Pin<Box<Sleep>>,
 }
@@ -60,27 +65,34 @@ impl Etcd {
         self: Arc<Self>,
         requests: BoxStream<WatchRequest>,
     ) -> Answer<BoxStream<WatchResponse>> {
+        let login_counted = self.api.access().settings().enabled;
         self.has_level().await?;
         // A master that has just started may lack what it has acknowledged before: that is no news for a watch from now on.
-        if self.answered.load(Relaxed) == 0 {
+        if self.shared.answered.load(Relaxed) == 0 {
             timeout(ETCD_CATCH_UP, self.newest_state()).await;
         }
         let (woken, progress) = (Arc::default(), Box::pin(rt::sleep_until(self.next_progress())));
         let mut watching = lock(&self.api.node.view().watching);
-        let id = watching.watches.open();
+        let id = watching.watches.open_as(self.api.caller.clone().unwrap_or_default());
         watching.wakers.insert(id, Arc::clone(&woken));
-        let open = Open { etcd: Arc::clone(&self), id, requests: requests.fuse(), woken, progress };
+        let open =
+            Open { etcd: Arc::clone(&self), id, requests: requests.fuse(), login_counted, woken, progress };
         Ok(stream::try_unfold(open, |mut open| async move { Ok(Some((open.next().await?, open))) }).boxed())
     }
 
     fn next_progress(&self) -> Instant {
-        Instant::now() + *self.progress_period.get().unwrap_or(&ETCD_PROGRESS.1)
+        Instant::now() + *self.shared.progress_period.get().unwrap_or(&ETCD_PROGRESS.1)
     }
 }
 
 impl Open {
     fn with<T>(&self, call: impl FnOnce(&mut Watches, StreamId) -> T) -> T {
         call(&mut lock(&self.etcd.api.node.view().watching).watches, self.id)
+    }
+
+    fn needs_login(&self) -> bool {
+        let access = self.etcd.api.access();
+        (access.settings().enabled && !self.login_counted) || access.rights(self.etcd.api.caller()).is_err()
     }
 
     async fn next(&mut self) -> Answer<WatchResponse> {
@@ -90,9 +102,16 @@ impl Open {
                 self.listen(idle).await?;
             }
             let (etcd, id) = (&self.etcd, self.id);
-            let polled = etcd.watch_pace.run(|| lock(&etcd.api.node.view().watching).watches.poll(id)).await;
+            let polled =
+                etcd.shared.watch_pace.run(|| lock(&etcd.api.node.view().watching).watches.poll(id)).await;
             idle = polled == Polled::Idle;
             if let Polled::Response(response) = polled {
+                // A cancellation is final. After this, a client logs in and resumes all its watches.
+                if response.canceled && self.needs_login() {
+                    return Err(tonic::Status::unavailable(
+                        "this stream has no valid login any more: open another",
+                    ));
+                }
                 let header = self.etcd.header(response.header.unwrap_or_default().revision);
                 return Ok(WatchResponse { header, ..response });
             }
@@ -106,6 +125,13 @@ impl Open {
             Some(request) = self.requests.next() => {
                 let request = request?;
                 self.etcd.catch_up(ETCD_CATCH_UP).await;
+                self.etcd.api.pace(Traffic::Request).await.map_err(status)?;
+                // This master may not know of a new right yet.
+                if let Some(RequestUnion::CreateRequest(create)) = &request.request_union
+                    && !self.with(|watches, id| watches.permits(id, create))
+                {
+                    drop(self.etcd.api.catch_up(ETCD_CATCH_UP).await);
+                }
                 self.with(|watches, id| watches.request(id, &request));
             }
             () = self.progress.as_mut() => {

@@ -185,7 +185,7 @@ impl Contact {
                     }
                 }
             }
-            Input::Request { key, .. } => _ = view.asked.insert(*key, now),
+            Input::Request { key, .. } | Input::RequestAs { key, .. } => _ = view.asked.insert(*key, now),
             _ => {}
         }
     }

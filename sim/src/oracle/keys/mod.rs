@@ -3,9 +3,10 @@
 mod model;
 mod watches;
 
+pub(super) use model::within;
 pub use watches::Watchers;
 
-use super::{Ledger, Rule, reference::refusal};
+use super::{Ledger, Rule, reference::refusal, rights::is_denial};
 use crate::etcd_client::FENCED;
 use model::Model;
 use quorate_core::{
@@ -64,6 +65,7 @@ pub(super) fn short(value: &impl Debug) -> String {
 fn said(reply: &pb::ClientReply) -> Option<Result<pb::KeysReply, KeyError>> {
     match &reply.body {
         Some(Body::Keys(answer)) => Some(Ok(answer.clone())),
+        _ if is_denial(reply) => None,
         _ => KeyError::of(&refusal(reply)?.message).map(Err),
     }
 }
@@ -75,6 +77,20 @@ impl Keys {
 
     pub(super) const fn revision(&self) -> u64 {
         self.model.revision.unsigned_abs()
+    }
+
+    /// The keys that a lease had after an entry.
+    pub(super) fn of_lease(&self, index: Index, lease: i64) -> Vec<bytes::Bytes> {
+        if lease == 0 {
+            return Vec::new();
+        }
+        self.model
+            .at(self.bounds_at(index).revision)
+            .keys
+            .into_values()
+            .filter(|it| it.lease == lease)
+            .map(|it| it.key)
+            .collect()
     }
 
     pub(super) fn empty_entry(&mut self, term: Term, time: ClusterTime) {

@@ -13,7 +13,7 @@ use quorate_proto::etcd::{
 };
 use std::collections::BTreeMap;
 
-pub(super) fn within(key: &Bytes, start: &Bytes, end: &Bytes) -> bool {
+pub(in crate::oracle) fn within(key: &Bytes, start: &Bytes, end: &Bytes) -> bool {
     if end.is_empty() { key == start } else { key >= start && (end[..] == [0] || key < end) }
 }
 

@@ -10,10 +10,12 @@ use super::{
 use crate::{
     etcd_client::span,
     master::Master,
-    oracle::{Ledger, Rule},
+    oracle::{Ledger, Reference, Rule},
+    users::{GUESTS, caller},
 };
 use quorate_core::{
     random::Draws,
+    state::ROOT,
     watch::{Polled, StreamId, Watches},
 };
 use quorate_proto::etcd::{
@@ -21,8 +23,8 @@ use quorate_proto::etcd::{
 };
 use std::collections::BTreeMap;
 
-/// For each client: after one in how many steps of its master it reads.
-const PACES: [u64; 3] = [1, 5, 60];
+/// For each client: after one in how many steps of its master it reads, and who it is.
+const CLIENTS: [(u64, &str); 3] = [(1, ROOT), (5, GUESTS[0]), (60, ROOT)];
 /// Watches of one client.
 const WATCHES: usize = 3;
 
@@ -31,7 +33,7 @@ const WATCHES: usize = 3;
 pub struct Watchers {
     /// By master, with its run.
     served: BTreeMap<u8, (u64, Watches)>,
-    clients: [Client; PACES.len()],
+    clients: [Client; CLIENTS.len()],
 }
 
 #[derive(Default)]
@@ -54,8 +56,8 @@ struct Watch {
 
 impl Watchers {
     /// A master has made a step.
-    pub fn stepped(&mut self, ledger: &mut Ledger, keys: &Keys, masters: &[Master], at: usize) {
-        let master = &masters[at];
+    pub fn stepped(&mut self, ledger: &mut Ledger, reference: &Reference, masters: &[Master], at: usize) {
+        let (master, keys) = (&masters[at], &reference.etcd);
         let Some(node) = master.node.as_ref().filter(|_| keys.used && master.batch.is_none()) else { return };
         let (run, watches) = self.served.entry(master.place).or_default();
         if std::mem::replace(run, master.run) != master.run {
@@ -63,12 +65,12 @@ impl Watchers {
         }
         let (woken, bounds) = (watches.advance(node.state()), keys.bounds_at(node.state().index()));
         let mut draws = Draws::new(ledger.time, ledger.step);
-        for (client, pace) in self.clients.iter_mut().zip(PACES) {
+        for (client, (pace, user)) in self.clients.iter_mut().zip(CLIENTS) {
             let is_up = |&(place, run, _): &(u8, u64, _)| {
                 masters.get(usize::from(place)).is_some_and(|it| it.run == run && it.node.is_some())
             };
             let (place, _, stream) =
-                client.stream.filter(is_up).unwrap_or_else(|| client.connect(master, watches));
+                client.stream.filter(is_up).unwrap_or_else(|| client.connect(master, watches, user));
             if place != master.place {
                 continue;
             }
@@ -76,7 +78,24 @@ impl Watchers {
             if draws.range(1, pace) == 1 {
                 client.ask(&mut draws, watches, stream, bounds);
                 if !client.idle {
-                    client.take(ledger, keys, watches.poll(stream), bounds);
+                    let may = |it: &WatchCreateRequest| {
+                        reference.rights.may_watch(
+                            node.state().index(),
+                            &caller(user, 0),
+                            &it.key,
+                            &it.range_end,
+                        )
+                    };
+                    match watches.poll(stream) {
+                        Polled::Response(it)
+                            if !it.cancel_reason.is_empty() && it.compact_revision == 0 && user != ROOT =>
+                        {
+                            // It begins anew, with other keys.
+                            watches.close(stream);
+                            *client = Client::default();
+                        }
+                        polled => client.take(ledger, keys, polled, bounds, may),
+                    }
                 }
             }
             for watch in client.watches.values().filter(|it| client.idle && it.compacted.is_some()) {
@@ -94,10 +113,10 @@ impl Watchers {
 }
 
 impl Client {
-    fn connect(&mut self, master: &Master, watches: &mut Watches) -> (u8, u64, StreamId) {
+    fn connect(&mut self, master: &Master, watches: &mut Watches, user: &str) -> (u8, u64, StreamId) {
         self.fragments = None;
         self.watches.values_mut().for_each(|watch| watch.compacted = None);
-        *self.stream.insert((master.place, master.run, watches.open()))
+        *self.stream.insert((master.place, master.run, watches.open_as(caller(user, 0))))
     }
 
     fn ask(&mut self, draws: &mut Draws, watches: &mut Watches, stream: StreamId, bounds: Bounds) {
@@ -137,7 +156,14 @@ impl Client {
         self.idle = false;
     }
 
-    fn take(&mut self, ledger: &mut Ledger, keys: &Keys, polled: Polled, bounds: Bounds) {
+    fn take(
+        &mut self,
+        ledger: &mut Ledger,
+        keys: &Keys,
+        polled: Polled,
+        bounds: Bounds,
+        may: impl Fn(&WatchCreateRequest) -> bool,
+    ) {
         self.idle = polled == Polled::Idle;
         let Polled::Response(mut response) = polled else { return };
         let (id, revision) = (response.watch_id, response.header.unwrap_or_default().revision);
@@ -180,6 +206,9 @@ impl Client {
                     revision
                 }
                 Some(last) => {
+                    ledger.hold(Rule::RightNeeded, may(&watch.request), || {
+                        format!("{:?} gets events", watch.request)
+                    });
                     watch.check(ledger, keys, &response.events, revision_of(last));
                     revision_of(last)
                 }

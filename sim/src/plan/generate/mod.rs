@@ -16,12 +16,13 @@ mod settings;
 mod single_fault_scenes;
 mod states;
 mod upgrades;
+mod users;
 
 use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, validate::TIME_MOST_MS};
 use quorate_core::random::Draws;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 16;
+pub const GENERATOR: u32 = 17;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

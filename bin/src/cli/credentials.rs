@@ -1,0 +1,89 @@
+//! How the command line shows who it is. The flags have the names of `etcdctl`'s. No flag takes a password: others can read those.
+
+use crate::{config::encoding, failure::Failure};
+use clap::Args;
+use quorate_net::{
+    Credentials, Login,
+    tls::{Connector, Tls, TlsFiles},
+};
+use std::{
+    env,
+    io::{IsTerminal as _, Read as _, stdin},
+    path::PathBuf,
+};
+
+/// What is read of a password, in bytes.
+const PASSWORD_BYTES: u64 = 4 * 1024;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+pub(super) struct CredentialArgs {
+    /// Use TLS, and trust the authorities in this file [env: QUORATE_CACERT]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
+    cacert: Option<PathBuf>,
+    /// Show this certificate; its common name is the user [env: QUORATE_CERT]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
+    cert: Option<PathBuf>,
+    /// The private key of that [env: QUORATE_KEY]
+    #[arg(long = "key", global = true, value_name = "FILE", help_heading = "Global options")]
+    cert_key: Option<PathBuf>,
+    /// Log in as this user; the password is asked for, or is in QUORATE_PASSWORD [env: QUORATE_USER]
+    #[arg(long = "user", global = true, value_name = "NAME", help_heading = "Global options")]
+    login: Option<String>,
+}
+
+impl CredentialArgs {
+    pub(super) fn load(&self) -> Result<Credentials, Failure> {
+        let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+        let files =
+            [(&self.cacert, "QUORATE_CACERT"), (&self.cert, "QUORATE_CERT"), (&self.cert_key, "QUORATE_KEY")];
+        let tls =
+            connector(files.map(|(flag, name)| flag.clone().or_else(|| variable(name).map(PathBuf::from))))?;
+        let login = match self
+            .login
+            .clone()
+            .or_else(|| variable("QUORATE_USER").map(|it| it.to_string_lossy().into()))
+        {
+            Some(user) => Login::password(&user, &password(&user, "QUORATE_PASSWORD")?),
+            None => Login::default(),
+        };
+        Ok(Credentials { tls, login })
+    }
+}
+
+pub(super) fn connector([ca, cert, key]: [Option<PathBuf>; 3]) -> Result<Option<Connector>, Failure> {
+    let files = Some(TlsFiles { ca, cert, key, crl: None }).filter(|files| *files != TlsFiles::default());
+    Ok(files.map(|files| Tls::load(files)?.connector(None)).transpose()?)
+}
+
+/// From a variable, or from the terminal.
+pub(super) fn password(user: &str, variable: &str) -> Result<String, Failure> {
+    if user.contains(':') {
+        return Err(Failure::usage(format!(
+            "the name of the user has a colon: leave the password out, and set {variable}"
+        )));
+    }
+    (env::var(variable).or_else(|_| rpassword::prompt_password(format!("Password of {user}: ")))).map_err(
+        |_| {
+            Failure::usage(format!(
+                "user {user} needs a password, and there is no terminal to ask at: set {variable}"
+            ))
+        },
+    )
+}
+
+/// The hash of a password that is typed twice, or is the first line of stdin.
+pub(super) fn new_password(user: &str) -> Result<String, Failure> {
+    let text = if stdin().is_terminal() {
+        let first = rpassword::prompt_password(format!("New password of {user}: "))?;
+        if rpassword::prompt_password("Again: ")? != first {
+            return Err(Failure::usage("the two passwords differ"));
+        }
+        first
+    } else {
+        let mut bytes = Vec::new();
+        stdin().take(PASSWORD_BYTES).read_to_end(&mut bytes)?;
+        encoding::decode(&bytes)
+            .map_err(|_| Failure::usage("the password on stdin is neither UTF-8 nor UTF-16"))?
+    };
+    quorate_net::passwords::hash(text.lines().next().unwrap_or_default()).map_err(Failure::usage)
+}

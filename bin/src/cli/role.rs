@@ -1,0 +1,171 @@
+//! `quorate role`: rights by the names of their areas. Single keys and other ranges are granted with `etcdctl role`.
+
+use super::{Shared, user::change};
+use crate::{
+    config::values::one_of,
+    failure::Failure,
+    output::{self, Format, Table},
+};
+use bytes::Bytes;
+use clap::{Args, Subcommand};
+use pb::change_users_request::Change;
+use quorate_core::state::{Area, ROOT};
+use quorate_proto::{
+    etcd::{
+        AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, Permission, RangeRequest, UNBOUNDED,
+        permission::Type, prefix_end,
+    },
+    v1 as pb,
+};
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "\
+Examples:
+  Add a role:
+    quorate role add web
+  Let it read and write the keys under web/, and run the jobs whose ids begin with web-:
+    quorate role grant web readwrite keys web/
+    quorate role grant web readwrite jobs web-
+  Let it see all executors:
+    quorate role grant web read executors";
+
+const MODES: [(&str, Type); 3] =
+    [("read", Type::Read), ("write", Type::Write), ("readwrite", Type::Readwrite)];
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum RoleCommand {
+    /// Add a role without rights
+    #[command(after_help = EXAMPLES)]
+    Add {
+        /// Its name
+        name: String,
+    },
+    /// List the roles with their rights; without the role root, only your own
+    #[command(after_help = EXAMPLES)]
+    List,
+    /// Give a role a right, in the place of one that it has to the same things
+    #[command(after_help = EXAMPLES)]
+    Grant {
+        /// Its name
+        name: String,
+        /// read, write or readwrite
+        #[arg(value_parser = |text: &str| one_of(text, "mode", &MODES))]
+        mode: Type,
+        #[command(flatten)]
+        things: Things,
+    },
+    /// Take a right from a role
+    #[command(after_help = EXAMPLES)]
+    Revoke {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        things: Things,
+    },
+    /// Delete a role, and take it from its users
+    #[command(after_help = EXAMPLES)]
+    Delete {
+        /// Its name
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Things {
+    /// keys, jobs, executors, agents (to be an executor), members, collections, timestamps or configuration
+    area: String,
+    /// Only the keys or jobs that begin with this
+    prefix: Option<String>,
+}
+
+impl Things {
+    fn range(self) -> Result<(Bytes, Bytes), Failure> {
+        let areas: Vec<_> =
+            [("keys", None)].into_iter().chain(Area::ALL.map(|(name, area)| (name, Some(area)))).collect();
+        let prefix = match (one_of(&self.area, "area", &areas).map_err(Failure::usage)?, self.prefix) {
+            // As from a variable that is not set.
+            (_, Some(prefix)) if prefix.is_empty() => {
+                return Err(Failure::usage("the prefix is empty: leave it out to name all"));
+            }
+            (None, prefix) => prefix.unwrap_or_default().into(),
+            (Some(Area::Jobs), Some(prefix)) => Area::Jobs.key(&prefix),
+            (Some(area), None) => area.key(""),
+            (Some(_), Some(prefix)) => {
+                return Err(Failure::usage(format!("the prefix is `{prefix}`: only keys and jobs have one")));
+            }
+        };
+        let range = RangeRequest::prefix(prefix);
+        Ok((range.key, range.range_end))
+    }
+}
+
+fn things(key: &[u8], end: &[u8]) -> String {
+    let in_area =
+        Area::ALL.iter().find_map(|(name, area)| Some((*name, key.strip_prefix(&area.key("")[..])?)));
+    let (area, rest) = in_area.unwrap_or(("keys", key));
+    match end {
+        [] => format!("the key {}", output::word(key)),
+        [0] if *key <= UNBOUNDED => "all keys".to_owned(),
+        [0] => format!("keys from {} on", output::word(key)),
+        _ if *end != prefix_end(key) => {
+            format!("keys from {} up to {}", output::word(key), output::word(end))
+        }
+        _ if rest.is_empty() => format!("all {area}"),
+        _ => format!("{area} that begin with {}", output::word(rest)),
+    }
+}
+
+fn right(it: &Permission) -> String {
+    format!(
+        "{} {}",
+        ["read", "write", "read and write"][it.perm_type() as usize],
+        things(&it.key, &it.range_end)
+    )
+}
+
+impl RoleCommand {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let (text, asked) = match self {
+            Self::List => return list(shared).await,
+            Self::Add { name } => (format!("role {name} is added"), Change::AddRole(name)),
+            Self::Delete { name } => (format!("role {name} is deleted"), Change::DeleteRole(name)),
+            Self::Grant { name, mode, things } => {
+                let new = things.range().map(|(key, range_end)| Permission {
+                    perm_type: mode.into(),
+                    key,
+                    range_end,
+                })?;
+                (
+                    format!("role {name} may {}", right(&new)),
+                    Change::Grant(AuthRoleGrantPermissionRequest { name, perm: Some(new) }),
+                )
+            }
+            Self::Revoke { name: role, things: named } => {
+                let (key, range_end) = named.range()?;
+                let text = format!("role {role} has lost its right to {}", things(&key, &range_end));
+                (text, Change::Revoke(AuthRoleRevokePermissionRequest { role, key, range_end }))
+            }
+        };
+        change(shared, [asked], &text).await
+    }
+}
+
+async fn list(shared: &Shared) -> Result<(), Failure> {
+    let roles = shared.cluster()?.users().await?.roles;
+    let rights = |role: &pb::UserRole| match &role.permissions[..] {
+        _ if role.name == ROOT => vec!["do everything".to_owned()],
+        [] if shared.output == Format::Table => vec!["do nothing".to_owned()],
+        all => all.iter().map(right).collect(),
+    };
+    if shared.output == Format::Json {
+        return output::json(
+            &json!({ "roles": roles.iter().map(|it| json!({ "name": it.name, "rights": rights(it) })).collect::<Value>() }),
+        );
+    }
+    let mut table = Table::new(["ROLE", "MAY"]);
+    for role in &roles {
+        rights(role).into_iter().for_each(|right| table.row([role.name.clone(), right]));
+    }
+    table.print()
+}

@@ -1,0 +1,223 @@
+//! A master in a pod of a StatefulSet: its id and the members follow from the pod's name.
+
+use super::{
+    identity::cluster_id,
+    known::{self, Known},
+    layer::{Layer, Origin},
+    server,
+    values::{Members, format_members, parse_members, parse_number},
+};
+use crate::{
+    cluster::storage::{FileDisk, Identity},
+    failure::Failure,
+    output,
+};
+use futures::future::join_all;
+use quorate_core::{
+    contract::MemberAddress,
+    limits::VOTERS,
+    types::{ClusterId, NodeId},
+};
+use quorate_net::{
+    Credentials,
+    client::ask_peer,
+    kubernetes::{StatefulSet, address_of},
+    limits::SCALE_PERIOD,
+};
+use quorate_proto::v1::{self as pb, MemberPart};
+use std::path::{Path, PathBuf};
+
+const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+#[derive(Debug)]
+pub(crate) struct Pod {
+    set: String,
+    node: NodeId,
+    pattern: MemberAddress,
+    founders: Members,
+    account: PathBuf,
+    /// A leader has said what it is to the cluster.
+    is_confirmed: bool,
+}
+
+fn name(text: &str) -> Result<(String, NodeId), String> {
+    let parts = text.rsplit_once('-').and_then(|(set, ordinal)| {
+        Some((set.to_owned(), NodeId(u64::from(ordinal.parse::<u32>().ok()?) + 1)))
+    });
+    parts.ok_or_else(|| {
+        format!("`{text}` is no pod of a StatefulSet: its name ends with its ordinal, as in quorate-0")
+    })
+}
+
+fn pattern(text: &str) -> Result<MemberAddress, String> {
+    parse_members(&format!("1={},2={}", text.replace("{}", "0"), text.replace("{}", "1"))).map_err(|_| {
+        format!("`{text}` is wrong: write HOST:PEERPORT/HOST:CLIENTPORT, with {{}} for the ordinal in both")
+    })?;
+    let (peer, client) = text.split_once('/').unwrap_or_default();
+    Ok(MemberAddress { peer: peer.trim().to_owned(), client: client.trim().to_owned() })
+}
+
+impl Pod {
+    /// Sets `node`, and for now `members` to that alone. `None`: the settings name no pod.
+    pub(crate) fn resolve(layer: &mut Layer) -> Result<Option<Self>, Failure> {
+        let Some((set, node)) = layer.read("kubernetes.pod", None, |text| name(text).map(Some))? else {
+            return Ok(None);
+        };
+        if let Some(other) = ["node", "members", "join"]
+            .into_iter()
+            .find(|key| layer.get(key).is_some_and(|it| !it.text.is_empty()))
+        {
+            return Err(Failure::usage(format!(
+                "{}{other} is given, and follows from kubernetes.pod: leave it out",
+                layer.blame(other)
+            )));
+        }
+        let default = MemberAddress {
+            peer: format!("{set}-{{}}.{set}:7702"),
+            client: format!("{set}-{{}}.{set}:7701"),
+        };
+        let pattern = layer.read("kubernetes.addresses", default, pattern)?;
+        let founders = layer.read("kubernetes.founders", 3, |text| parse_number(text, 1, VOTERS as u64))?;
+        let founders = (1..=founders).map(|id| (NodeId(id), address_of(&pattern, NodeId(id)))).collect();
+        let account = layer.read("kubernetes.account", ACCOUNT.into(), |text| Ok(text.into()))?;
+        layer.set("node", node.to_string(), Origin::Flag("kubernetes-pod"));
+        layer.set(
+            "members",
+            format_members(&[(node, address_of(&pattern, node))].into()),
+            Origin::Flag("kubernetes-pod"),
+        );
+        Ok(Some(Self { set, node, pattern, founders, account, is_confirmed: false }))
+    }
+
+    /// Finds out whether this master goes on, founds the cluster or joins it, and waits until it may. Sets `members`, and returns the
+    /// cluster that it joins.
+    pub(crate) async fn find(
+        &mut self,
+        layer: &mut Layer,
+        credentials: &Credentials,
+    ) -> Result<Option<ClusterId>, Failure> {
+        let (directory, mut said) = (server::data_dir(layer)?, String::new());
+        let known = loop {
+            match self.look(&directory, credentials).await? {
+                Ok(known) => break known,
+                Err(why) if why == said => {}
+                Err(why) => {
+                    output::note(&format!("node {} waits: {why}", self.node));
+                    said = why;
+                }
+            }
+            tokio::time::sleep(SCALE_PERIOD / 2).await;
+        };
+        layer.set("members", format_members(&known.members), Origin::Flag("kubernetes-pod"));
+        Ok(known.joined.then_some(known.cluster))
+    }
+
+    /// With whom it starts, or why it does not yet.
+    async fn look(
+        &mut self,
+        directory: &Path,
+        credentials: &Credentials,
+    ) -> Result<Result<Known, String>, Failure> {
+        let (node, newest) = (self.node, self.ask(credentials, false).await);
+        self.is_confirmed = newest.is_some();
+        if let Some(newest) = newest {
+            match self.is_awaited_empty(&newest) {
+                None => return Ok(Err("the leader has not added it yet".to_owned())),
+                Some(true) => {
+                    return set_aside(directory, ClusterId(newest.cluster), node).map(|()| Ok(newest.into()));
+                }
+                Some(false) => {}
+            }
+        }
+        if let Some(known) = known::read(directory) {
+            return Ok(Ok(known));
+        }
+        // To found a cluster that exists would make a second one, without its data and its users.
+        let is_empty = Identity::load(&FileDisk::unlocked(directory)).is_ok_and(|own| own.is_none());
+        let is_late = is_empty && (self.is_confirmed || self.ask(credentials, true).await.is_some());
+        Ok(if self.founders.contains_key(&node) && !is_late {
+            Ok(Known {
+                cluster: cluster_id(&self.founders, ""),
+                members: self.founders.clone(),
+                joined: false,
+            })
+        } else if self.is_confirmed {
+            Err(format!("it has lost its data directory; run `quorate member replace {node}`"))
+        } else {
+            let other = address_of(&self.pattern, NodeId(if node.0 == 1 { 2 } else { 1 })).peer;
+            let why = ask_peer(&other, credentials, pb::ListMembersRequest { stale: false }).await.err();
+            Err(format!("it has no data, and finds no leader; {}", why.unwrap_or_default()))
+        })
+    }
+
+    /// Whether the cluster waits for a new directory of this node. `None`: it is no member.
+    fn is_awaited_empty(&self, newest: &pb::ListMembersReply) -> Option<bool> {
+        let own = newest.members.iter().find(|it| it.id == self.node.0)?;
+        Some(own.part() == MemberPart::Learner && own.storage == 0)
+    }
+
+    /// Resolves if it has started without a leader's word, with a directory that turns out to be that of a removed member.
+    pub(crate) async fn outdated(mut self, credentials: Credentials) {
+        while !self.is_confirmed {
+            tokio::time::sleep(SCALE_PERIOD).await;
+            match self.ask(&credentials, false).await.and_then(|newest| self.is_awaited_empty(&newest)) {
+                Some(true) => {
+                    return tracing::warn!(
+                        "this member was removed and added again: it stops, to start with an empty directory"
+                    );
+                }
+                answer => self.is_confirmed = answer.is_some(),
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// The members as the leader knows them, or as any other pod does. `None`: none knows of a cluster that has begun.
+    async fn ask(&self, credentials: &Credentials, stale: bool) -> Option<pb::ListMembersReply> {
+        let others = (1..=VOTERS as u64).map(NodeId).filter(|node| *node != self.node);
+        let ask = async |node| {
+            ask_peer(&address_of(&self.pattern, node).peer, credentials, pb::ListMembersRequest { stale })
+                .await
+        };
+        join_all(others.map(&ask))
+            .await
+            .into_iter()
+            .flatten()
+            .filter(|reply| reply.index > 0)
+            .max_by_key(|reply| reply.index)
+    }
+
+    pub(crate) fn stateful_set(&self) -> Result<StatefulSet, Failure> {
+        let [host, port] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(|name| {
+            std::env::var(name).map_err(|_| {
+                Failure::usage(format!("kubernetes.pod is given, and {name} is not set: every pod has it"))
+            })
+        });
+        let server =
+            host.map(|host| if host.contains(':') { format!("[{host}]") } else { host })? + ":" + &port?;
+        StatefulSet::new(self.set.clone(), self.pattern.clone(), self.account.clone(), &server)
+            .map_err(|why| Failure::usage(format!("kubernetes.account: {why}")))
+    }
+}
+
+/// The cluster waits for a new directory of this node. One that is there is from before the set was scaled down, and can never take part
+/// again.
+fn set_aside(directory: &Path, cluster: ClusterId, node: NodeId) -> Result<(), Failure> {
+    let Some(old) = Identity::load(&FileDisk::unlocked(directory))
+        .ok()
+        .flatten()
+        .filter(|it| it.cluster == cluster && it.node == node)
+    else {
+        return Ok(());
+    };
+    let aside = directory.with_added_extension(format!("removed-{}", old.storage));
+    std::fs::rename(directory, &aside).map_err(|error| {
+        Failure::refused(format!(
+            "{} is of a removed member, and cannot be renamed: {error}",
+            directory.display()
+        ))
+        .with_next("delete the pod's volume, or let data_dir be a directory inside it")
+    })?;
+    output::note(&format!("the data of the removed member is now in {}", aside.display()));
+    Ok(())
+}

@@ -1,0 +1,106 @@
+//! The settings of TLS and of tokens.
+//!
+//! One authority may sign the certificates of masters, executors and users. A DNS name in each says which it is, so that neither a user
+//! nor an executor can pose as a master.
+
+use super::{keys::Key, layer::Layer, values::parse_duration};
+use crate::failure::Failure;
+use quorate_net::{
+    Credentials,
+    server::Security,
+    tls::{Acceptor, Demand, Tls, TlsError, TlsFiles},
+    tokens::Tokens,
+};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+
+pub(crate) const DOMAIN: &str = "quorate";
+
+#[rustfmt::skip]
+pub(super) const KEYS: [Key; 5] = [
+    Key { name: "tls.ca", flag: "tls-ca", variable: "QUORATE_TLS_CA", value: "FILE", help: "Certificates of the authorities that it trusts; with the next two, all its connections have TLS" },
+    Key { name: "tls.cert", flag: "tls-cert", variable: "QUORATE_TLS_CERT", value: "FILE", help: "Its own certificate; all these files are read again when they change" },
+    Key { name: "tls.key", flag: "tls-key", variable: "QUORATE_TLS_KEY", value: "FILE", help: "The private key of that" },
+    Key { name: "tls.crl", flag: "tls-crl", variable: "QUORATE_TLS_CRL", value: "FILE", help: "Lists of revoked certificates [default: none]" },
+    Key { name: "tls.domain", flag: "tls-domain", variable: "QUORATE_TLS_DOMAIN", value: "NAME", help: "Certificates of masters have the DNS name master.NAME, and those of executors executor.NAME [default: quorate]" },
+];
+
+impl From<TlsError> for Failure {
+    fn from(error: TlsError) -> Self {
+        Self::usage(error.to_string())
+    }
+}
+
+/// The files of a master or an executor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TlsSettings {
+    files: TlsFiles,
+    domain: String,
+}
+
+impl TlsSettings {
+    /// `None`: it has no TLS.
+    pub(super) fn resolve(layer: &Layer) -> Result<Option<Self>, Failure> {
+        let given =
+            KEYS.map(|key| layer.get(key.name).map(|it| it.text.clone()).filter(|text| !text.is_empty()));
+        let Some(first) = given[..4].iter().position(Option::is_some) else { return Ok(None) };
+        if let Some(missing) = given[..3].iter().position(Option::is_none) {
+            let (first, missing) = (KEYS[first].name, KEYS[missing].name);
+            return Err(Failure::usage(format!(
+                "{}{first} is given, and {missing} is missing",
+                layer.blame(first)
+            ))
+            .with_next("TLS needs tls.ca, tls.cert and tls.key; `quorate certs create` makes them"));
+        }
+        let [files @ .., domain] = given;
+        let [ca, cert, key, crl] = files.map(|file| file.map(PathBuf::from));
+        Ok(Some(Self {
+            files: TlsFiles { ca, cert, key, crl },
+            domain: domain.unwrap_or_else(|| DOMAIN.to_owned()),
+        }))
+    }
+
+    /// With the name of masters.
+    fn load(&self, kind: &str) -> Result<(Tls, String), Failure> {
+        let tls = Tls::load(self.files.clone())?;
+        tls.check_own(&format!("{kind}.{}", self.domain)).map_err(|why| {
+            Failure::usage(format!(
+                "tls.cert is {}: {why}",
+                self.files.cert.clone().unwrap_or_default().display()
+            ))
+            .with_next(format!("use one from `quorate certs issue --for {kind}`, and its ca.pem as tls.ca"))
+        })?;
+        Ok((tls, format!("master.{}", self.domain)))
+    }
+
+    pub(super) fn of_master(&self, clients: Demand) -> Result<Security, Failure> {
+        let ((tls, masters), mut security) = (self.load("master")?, Security::default());
+        security.clients = Some(tls.acceptor(clients)?);
+        security.peers = Some(tls.acceptor(Demand::Host(vec![masters.clone()]))?);
+        security.to_peers = Some(tls.connector(Some(masters))?);
+        security.to_executors = Some(tls.connector(Some(format!("executor.{}", self.domain)))?);
+        Ok(security)
+    }
+
+    /// For its port, and for its connections to masters.
+    pub(crate) fn of_executor(&self) -> Result<(Acceptor, Credentials), Failure> {
+        let (tls, masters) = self.load("executor")?;
+        Ok((tls.acceptor(Demand::Host(vec![masters.clone()]))?, Some(tls.connector(Some(masters))?).into()))
+    }
+}
+
+/// Reads what etcd's `--auth-token` takes.
+pub(crate) fn tokens(text: &str, ttl: Duration) -> Result<Tokens, String> {
+    const FORM: &str = "write simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m";
+    let mut parts = text.split(',').map(str::trim);
+    let kind = parts.next().unwrap_or_default().to_ascii_lowercase();
+    let mut options: BTreeMap<_, _> = parts.map(|part| part.split_once('=').unwrap_or((part, ""))).collect();
+    let ttl = options.remove("ttl").map_or(Ok(ttl), parse_duration)?;
+    let read = |file: &str| std::fs::read(file).map_err(|error| format!("{file} cannot be read: {error}"));
+    match (kind.as_str(), ["sign-method", "priv-key", "pub-key"].map(|name| options.remove(name))) {
+        ("simple", [None, None, None]) if options.is_empty() => Ok(Tokens::simple(ttl)),
+        ("jwt", [Some(method), Some(private), public]) if options.is_empty() => {
+            Tokens::jwt(ttl, method, &read(private)?, &public.map(read).transpose()?.unwrap_or_default())
+        }
+        _ => Err(format!("`{text}` is wrong: {FORM}")),
+    }
+}

@@ -1,0 +1,98 @@
+//! Holds requests against the rights of their callers. A change is decided when it is applied; the check here only keeps what is
+//! refused anyway out of the log.
+
+use super::{
+    Node,
+    requests::{Question, refused},
+};
+use crate::{
+    command::{Command, RequestId},
+    lead::Lead,
+    level::USERS_LEVEL,
+    state::NOBODY,
+};
+use core::ops::Deref;
+use quorate_proto::v1::{self as pb, client_request::Body};
+use std::sync::Arc;
+
+/// Who has sent a request. `None`: nobody, as with every request that a program of a lower level forwards.
+#[derive(Clone, Debug)]
+pub(super) struct Caller(pub(super) Option<Arc<pb::Caller>>);
+
+impl Deref for Caller {
+    type Target = pb::Caller;
+
+    fn deref(&self) -> &pb::Caller {
+        self.0.as_deref().unwrap_or(&NOBODY)
+    }
+}
+
+impl Node {
+    /// The answer in the place of the one that this node's state would give.
+    pub(super) fn denial(&self, caller: &Caller, request: &Body) -> Option<pb::ClientReply> {
+        self.state.may_ask(caller, request).err().map(|refusal| self.as_of_now(refusal))
+    }
+
+    /// The same once this node has confirmed that it leads.
+    pub(super) fn denial_of_question(&self, caller: &Caller, question: &Question) -> Option<pb::ClientReply> {
+        let verdict = match question {
+            Question::Request(request) => return self.denial(caller, request),
+            Question::Space(request) => self.state.may_use(caller, (*request)?.session),
+            Question::Right(request, command) => self.may_propose(caller, *request, command),
+        };
+        verdict.err().map(|refusal| self.as_of_now(refusal))
+    }
+
+    fn as_of_now(&self, refusal: pb::Refusal) -> pb::ClientReply {
+        pb::ClientReply { index: self.state.index().0, ..refused(refusal) }
+    }
+
+    /// A retry gets its first answer, even if the right has gone since.
+    pub(super) fn may_propose(
+        &self,
+        caller: &Caller,
+        request: Option<RequestId>,
+        command: &Command,
+    ) -> Result<(), pb::Refusal> {
+        request.map_or(Ok(()), |request| self.state.may_use(caller, request.session))?;
+        match self.state.may_change(caller, command) {
+            Err(_) if request.is_some_and(|request| self.state.has_answered(&request)) => Ok(()),
+            verdict => verdict,
+        }
+    }
+
+    pub(super) fn may_transfer(
+        &self,
+        caller: &Caller,
+        ask: pb::TransferLeaderRequest,
+    ) -> Result<(), pb::Refusal> {
+        if caller.0.is_some() && !caller.master {
+            self.knows_all_rights()?;
+        }
+        self.state.may_ask(caller, &ask.into())
+    }
+
+    fn knows_all_rights(&self) -> Result<(), pb::Refusal> {
+        if self.lead.as_ref().is_some_and(Lead::is_active) {
+            Ok(())
+        } else {
+            Err(self.unavailable("this node has just been elected"))
+        }
+    }
+
+    /// The command as it goes into the log: with its caller, if rights, limits or the audit log may depend on that.
+    pub(super) fn with_caller(&self, caller: Caller, command: Command) -> Result<Command, pb::Refusal> {
+        let matters = match &command {
+            _ if caller.master => !command.is_of_masters(),
+            Command::OpenSession { .. } | Command::RegisterExecutor { .. } | Command::Users { .. } => true,
+            _ => !caller.user.is_empty(),
+        };
+        let Some(caller) = caller.0.filter(|_| matters) else { return Ok(command) };
+        self.knows_all_rights()?;
+        Ok(if self.write_level() >= USERS_LEVEL {
+            Command::As { caller, command: Box::new(command) }
+        } else {
+            command
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! Answers the requests that renew a lease at the leader, without an entry.
+
+use super::{Node, requests::refusal};
+use crate::{
+    mark::{self, Mark},
+    types::{ExecutorId, Incarnation, LeaseId, SessionId, Time},
+};
+use quorate_proto::v1::{self as pb, client_reply};
+
+impl Node {
+    /// An executor's heartbeat. Its lease is renewed as of the moment when the heartbeat arrived.
+    pub(super) fn heartbeat(
+        &mut self,
+        request: &pb::HeartbeatRequest,
+        heard: Time,
+    ) -> Result<pb::ClientReply, pb::Refusal> {
+        let (id, incarnation) = (ExecutorId(request.executor), Incarnation(request.incarnation));
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
+            return Err(self.unavailable("this node has just been deposed"));
+        };
+        let Some(executor) = self.state.executor(id) else {
+            mark::hit(Mark::HeartbeatUnknown);
+            let message =
+                format!("executor {id} is not known: it was removed, or its lease ran out; register anew");
+            return Err(refusal(pb::RefusalCode::NotFound, message));
+        };
+        if executor.incarnation != incarnation.0 {
+            let message = format!(
+                "executor {id} is incarnation {}, not {incarnation}: another process took its place",
+                executor.incarnation
+            );
+            return Err(refusal(pb::RefusalCode::Stale, message));
+        }
+        if executor.removing || !lead.renew(LeaseId(executor.lease), heard) {
+            mark::hit_if(executor.removing, Mark::HeartbeatRemoving);
+            mark::hit_if(!executor.removing, Mark::HeartbeatBehindExpiry);
+            let message = format!("executor {id} is being removed: stop its work, then register anew");
+            return Err(refusal(pb::RefusalCode::Stale, message));
+        }
+        let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
+        if let Some((errand, command)) = lead.report(&self.state, request) {
+            self.propose_errand(errand, command);
+        }
+        let index = self.state.index();
+        let reply = pb::HeartbeatReply {
+            sequence: request.sequence,
+            index: index.0,
+            desired: self.state.desired(id, &request.reports),
+            ttl_ms,
+        };
+        Ok(pb::ClientReply { index: index.0, body: Some(client_reply::Body::Heartbeat(reply)) })
+    }
+
+    pub(super) fn keep_session(
+        &mut self,
+        request: &pb::KeepSessionRequest,
+        heard: Time,
+    ) -> Result<pb::ClientReply, pb::Refusal> {
+        let lease = self.state.session_lease(SessionId(request.session));
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
+            return Err(self.unavailable("this node has just been deposed"));
+        };
+        if !lease.is_some_and(|lease| lead.renew(lease, heard)) {
+            mark::hit_if(lease.is_none(), Mark::SessionEnded);
+            mark::hit_if(lease.is_some(), Mark::SessionBehindExpiry);
+            let message = format!("session {} has ended: open a new one", request.session);
+            return Err(refusal(pb::RefusalCode::SessionExpired, message));
+        }
+        let body = client_reply::Body::KeepSession(pb::KeepSessionReply {});
+        Ok(pb::ClientReply { index: self.state.index().0, body: Some(body) })
+    }
+}

@@ -1,0 +1,190 @@
+//! The right that each request needs. What is not named here needs the role root.
+
+use super::{
+    Area,
+    Mode::{Read, Write},
+    Rights,
+    rights::Verdict,
+};
+use crate::{
+    command::Command,
+    state::State,
+    types::{ExecutorId, LeaseId, SessionId},
+};
+use bytes::Bytes;
+use pb::{client_request::Body, keys_request::Call};
+use quorate_proto::{
+    etcd::{RangeRequest, TxnRequest, request_op::Request},
+    v1 as pb,
+};
+
+/// As the end of a range.
+static ONE_KEY: Bytes = Bytes::new();
+
+impl Command {
+    /// Whether masters propose it by themselves. Then an entry without a caller needs no right.
+    pub(crate) const fn is_of_masters(&self) -> bool {
+        matches!(
+            self,
+            Self::CloseSession { .. }
+                | Self::ExpireLeases { .. }
+                | Self::ReportAttempts { .. }
+                | Self::AttemptRefused { .. }
+                | Self::Place
+                | Self::ForceCancel { .. }
+                | Self::ForgetJobs { .. }
+                | Self::FoundMembers { .. }
+                | Self::KnowMember { .. }
+                | Self::LeaveJoint
+                | Self::RaiseAlarm { .. }
+                | Self::ClearAlarm { .. }
+                | Self::SetLevel { .. }
+                | Self::RaiseTimestampBound { .. }
+                | Self::CleanCatalog
+                | Self::ExpireKeyLeases
+                | Self::CompactKeys { .. }
+        )
+    }
+}
+
+impl State {
+    /// Whether a caller may make a change to this state.
+    pub(crate) fn may_change(&self, caller: &pb::Caller, command: &Command) -> Verdict {
+        let rights = &self.access().rights(caller)?;
+        match command {
+            _ if rights.unlimited => Ok(()),
+            Command::OpenSession { .. } => rights.user(),
+            Command::CloseSession { session } => self.owns_session(rights, *session),
+            Command::Put { key, .. } | Command::Delete { key } => rights.keys(Write, key, &ONE_KEY),
+            Command::CompareAndSet { key, .. } => {
+                rights.keys(Write, key, &ONE_KEY).and(rights.keys(Read, key, &ONE_KEY))
+            }
+            Command::Keys { request, .. } => self.may_call(rights, request),
+            Command::RegisterExecutor { request, .. } => self.may_execute(rights, request.ended_executor),
+            Command::DeregisterExecutor { executor, .. } => self.may_execute(rights, executor.0),
+            Command::RemoveExecutor { .. } | Command::DrainExecutor { .. } => {
+                rights.area(Write, Area::Executors)
+            }
+            Command::SubmitJob { id: None, .. } => rights.area(Write, Area::Jobs),
+            Command::SubmitJob { id: Some(id), .. } | Command::DeleteJob { id } => {
+                rights.job(Write, id.as_str())
+            }
+            // The answer is the job, with its environment.
+            Command::CancelJob { id, .. } => {
+                rights.job(Write, id.as_str()).and(rights.job(Read, id.as_str()))
+            }
+            Command::ChangeMembers { .. }
+            | Command::RefuseChange { .. }
+            | Command::HoldLevel { .. }
+            | Command::DisarmAlarm { .. } => rights.area(Write, Area::Members),
+            Command::Catalog { request, .. } => match request.body {
+                Some(Body::Configure(_)) => rights.area(Write, Area::Configuration),
+                Some(Body::AllocateIds(_)) => rights.area(Write, Area::Timestamps),
+                _ => rights.area(Write, Area::Collections),
+            },
+            _ => rights.root(),
+        }
+    }
+
+    /// Whether a caller may be answered from this state, for a request that is no entry of the log.
+    ///
+    /// # Errors
+    /// The right that is missing.
+    pub fn may_ask(&self, caller: &pb::Caller, request: &Body) -> Verdict {
+        let rights = &self.access().rights(caller)?;
+        match request {
+            _ if rights.unlimited => Ok(()),
+            // Also with the certificate of a master that joins, which is no user.
+            Body::Status(_) | Body::GetLeader(_) | Body::ListMembers(_) => Ok(()),
+            Body::KeepSession(it) => self.owns_session(rights, SessionId(it.session)),
+            Body::Get(it) => rights.keys(Read, &it.key, &ONE_KEY),
+            Body::List(it) => {
+                let all = RangeRequest::prefix(it.prefix.clone());
+                rights.keys(Read, &all.key, &all.range_end)
+            }
+            Body::Keys(it) => self.may_call(rights, it),
+            Body::Heartbeat(it) => self.may_execute(rights, it.executor),
+            Body::ListExecutors(_) | Body::GetExecutor(_) => rights.area(Read, Area::Executors),
+            Body::GetJob(it) => rights.job(Read, &it.id),
+            Body::ListJobs(_) => rights.area(Read, Area::Jobs),
+            Body::TransferLeader(_) => rights.area(Write, Area::Members),
+            Body::AllocateTimestamps(_) => rights.area(Write, Area::Timestamps),
+            Body::GetConfiguration(_) => rights.area(Read, Area::Configuration),
+            Body::ReadFeed(it) if it.feed() == pb::Feed::Configuration => {
+                rights.area(Read, Area::Configuration)
+            }
+            Body::ReadFeed(_)
+            | Body::GetCollection(_)
+            | Body::ListCollections(_)
+            | Body::GetPartition(_)
+            | Body::ListPartitions(_)
+            | Body::ListSegments(_)
+            | Body::GetParticipant(_)
+            | Body::ListParticipants(_)
+            | Body::GetStatistics(_)
+            | Body::GetTenant(_)
+            | Body::ListTenants(_) => rights.area(Read, Area::Collections),
+            _ => rights.root(),
+        }
+    }
+
+    fn may_call(&self, rights: &Rights<'_>, request: &pb::KeysRequest) -> Verdict {
+        match &request.call {
+            Some(Call::Txn(txn)) => rights.user().and_then(|()| self.may_transact(rights, txn)),
+            Some(Call::Revoke(it)) => rights.lease(Write, &self.business, it.id),
+            Some(Call::KeepAlive(it)) => rights.lease(Write, &self.business, it.id),
+            Some(Call::TimeToLive(it)) if it.keys => rights.lease(Read, &self.business, it.id),
+            Some(Call::Grant(_) | Call::TimeToLive(_)) => rights.user(),
+            Some(Call::QuotaAlarm(_) | Call::Name(_)) => rights.area(Write, Area::Members),
+            _ => rights.root(),
+        }
+    }
+
+    /// Both branches count, whichever is taken.
+    fn may_transact(&self, rights: &Rights<'_>, txn: &TxnRequest) -> Verdict {
+        txn.compare.iter().try_for_each(|it| rights.keys(Read, &it.key, &it.range_end))?;
+        let writes = |key, end, prev_kv| {
+            rights.keys(Write, key, end)?;
+            if prev_kv { rights.keys(Read, key, end) } else { Ok(()) }
+        };
+        txn.success.iter().chain(&txn.failure).filter_map(|it| it.request.as_ref()).try_for_each(
+            |operation| match operation {
+                Request::RequestRange(it) => rights.keys(Read, &it.key, &it.range_end),
+                Request::RequestDeleteRange(it) => writes(&it.key, &it.range_end, it.prev_kv),
+                // With a stranger's key on it, the lease's owner could not renew it any more.
+                Request::RequestPut(put) => writes(&put.key, &ONE_KEY, put.prev_kv).and(rights.lease(
+                    Write,
+                    &self.business,
+                    put.lease,
+                )),
+                Request::RequestTxn(nested) => self.may_transact(rights, nested),
+            },
+        )
+    }
+
+    /// The answer to a heartbeat has the jobs of that executor.
+    fn may_execute(&self, rights: &Rights<'_>, executor: u64) -> Verdict {
+        rights.area(Write, Area::Agents)?;
+        let lease = self.executor(ExecutorId(executor)).map(|it| LeaseId(it.lease));
+        rights.require(|| self.owns(rights, lease), || format!("has not registered executor {executor}"))
+    }
+
+    /// A session keeps answers.
+    pub(crate) fn owns_session(&self, rights: &Rights<'_>, session: SessionId) -> Verdict {
+        rights.require(
+            || self.owns(rights, self.session_lease(session)),
+            || format!("has not opened session {session}"),
+        )
+    }
+
+    fn owns(&self, rights: &Rights<'_>, lease: Option<LeaseId>) -> bool {
+        lease
+            .and_then(|lease| self.records.tables().owners.user_of(lease))
+            .is_none_or(|owner| owner == rights.name)
+    }
+
+    /// The leases whose keys a caller may read.
+    pub fn key_leases_for<'a>(&'a self, rights: &'a Rights<'_>) -> impl Iterator<Item = i64> {
+        self.key_leases().map(|lease| lease.id).filter(|id| rights.lease(Read, &self.business, *id).is_ok())
+    }
+}

@@ -1,0 +1,60 @@
+//! How much there is of everything. The tables keep these numbers as they change, so a driver can take them after every turn.
+
+use super::{KeyStatus, State};
+use quorate_proto::v1 as pb;
+
+/// The numbers of one state.
+#[derive(Clone, Copy, Debug, Default)]
+#[allow(missing_docs, reason = "each counts what it is named for")]
+pub struct Figures {
+    /// By the number of a [`pb::JobState`].
+    pub jobs: [u64; 7],
+    /// By the number of a [`pb::TaskState`].
+    pub tasks: [u64; 7],
+    /// By the number of a [`pb::AlarmKind`].
+    pub alarms: [u64; 4],
+    pub executors: u64,
+    pub executors_aside: u64,
+    pub slots: u64,
+    pub slots_used: u64,
+    pub sessions: u64,
+    pub collections: u64,
+    /// Growing, sealed, and flushed.
+    pub segments: [u64; 3],
+    pub participants: u64,
+    pub keys: u64,
+    pub key_leases: u64,
+    pub key_status: KeyStatus,
+    pub key_limits: pb::KeyLimits,
+    pub revision: u64,
+    pub bytes: u64,
+}
+
+impl State {
+    /// See [`Figures`].
+    #[must_use]
+    pub fn figures(&self) -> Figures {
+        let tables = self.records.tables();
+        let mut alarms = [0; 4];
+        self.alarms().for_each(|alarm| alarms[alarm.kind() as usize] += 1);
+        Figures {
+            jobs: tables.jobs.jobs_in,
+            tasks: tables.jobs.tasks_in,
+            alarms,
+            executors: tables.fleet.len() as u64,
+            executors_aside: tables.fleet.set_aside() as u64,
+            slots: tables.jobs.placement.slots,
+            slots_used: tables.jobs.placement.slots_used,
+            sessions: self.requests.len() as u64,
+            collections: tables.catalog.collections() as u64,
+            segments: tables.catalog.segments_by_state().map(|count| count as u64),
+            participants: tables.participants.len() as u64,
+            keys: self.business.len() as u64,
+            key_leases: tables.keys.leases() as u64,
+            key_status: self.key_status(),
+            key_limits: self.key_limits(),
+            revision: self.revision().0,
+            bytes: self.bytes(),
+        }
+    }
+}

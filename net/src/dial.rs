@@ -1,0 +1,141 @@
+//! Opens connections: to masters, peers and executors.
+
+#[cfg(not(madsim))]
+use crate::tls::Connector;
+use crate::{limits::CONNECTION_ALIVE, rt::Duration};
+use tonic::transport::{Channel, Endpoint};
+
+fn endpoint(scheme: &str, address: &str, connect: Duration) -> Result<Endpoint, String> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| format!("{address} is no host:port: {error}"))?;
+    // With this user agent a server answers refusals in the current format; see `services/released.rs`.
+    #[cfg(not(madsim))]
+    let endpoint = endpoint
+        .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
+        .map_err(|error| error.to_string())?;
+    // Only here: for `https` above, a tonic that is built with TLS would add its own.
+    let origin = format!("{scheme}://{address}")
+        .parse()
+        .map_err(|error| format!("{address} is no host:port: {error}"))?;
+    Ok(endpoint
+        .origin(origin)
+        .connect_timeout(connect)
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(CONNECTION_ALIVE)
+        .keep_alive_timeout(CONNECTION_ALIVE)
+        .keep_alive_while_idle(true))
+}
+
+#[cfg(not(madsim))]
+pub use real::{Connection, Credentials, Login};
+#[cfg(madsim)]
+pub(crate) use simulated::{Connection, Credentials};
+
+#[cfg(not(madsim))]
+mod real {
+    use super::{Channel, Connector, Duration, endpoint};
+    use base64::{Engine as _, prelude::BASE64_STANDARD};
+    use tonic::{
+        Request, Status,
+        metadata::AsciiMetadataValue,
+        service::{Interceptor, interceptor::InterceptedService},
+    };
+
+    /// A connection whose calls carry a login.
+    pub type Connection = InterceptedService<Channel, Login>;
+
+    /// How a client shows who it is. The default is no TLS and no login.
+    #[derive(Clone, Debug, Default)]
+    pub struct Credentials {
+        /// With a client certificate, whose common name is the user.
+        pub tls: Option<Connector>,
+        /// It goes over the certificate.
+        pub login: Login,
+    }
+
+    /// What is sent with each call. The default is nothing.
+    #[derive(Clone, Debug, Default)]
+    pub struct Login(Option<AsciiMetadataValue>);
+
+    impl Login {
+        /// As in RFC 7617. Unlike a token it never has to be renewed.
+        #[must_use]
+        pub fn password(user: &str, password: &str) -> Self {
+            Self::token(&format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))
+        }
+
+        /// A token from `Authenticate` of etcd's API.
+        #[must_use]
+        pub fn token(token: &str) -> Self {
+            let mut value = token.trim().parse().unwrap_or(AsciiMetadataValue::from_static("invalid"));
+            value.set_sensitive(true);
+            Self(Some(value))
+        }
+    }
+
+    impl Interceptor for Login {
+        fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+            if let Some(value) = &self.0 {
+                request.metadata_mut().insert("authorization", value.clone());
+            }
+            Ok(request)
+        }
+    }
+
+    impl From<Option<Connector>> for Credentials {
+        fn from(tls: Option<Connector>) -> Self {
+            Self { tls, login: Login::default() }
+        }
+    }
+
+    impl Credentials {
+        pub(crate) const fn has_tls(&self) -> bool {
+            self.tls.is_some()
+        }
+
+        /// Connects with its first call.
+        pub(crate) fn channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
+            Ok(match &self.tls {
+                Some(tls) => endpoint("https", address, self.patience(connect))?
+                    .connect_with_connector_lazy(tls.clone()),
+                None => endpoint("http", address, connect)?.connect_lazy(),
+            })
+        }
+
+        pub(crate) fn connection(&self, channel: Channel) -> Connection {
+            InterceptedService::new(channel, self.login.clone())
+        }
+    }
+}
+
+#[cfg(madsim)]
+#[allow(clippy::unused_self, reason = "simulated connections have neither TLS nor logins")]
+mod simulated {
+    use super::{Channel, Duration, endpoint};
+
+    pub(crate) type Connection = Channel;
+
+    #[derive(Clone, Debug, Default)]
+    pub(crate) struct Credentials {}
+
+    impl Credentials {
+        pub(crate) const fn has_tls(&self) -> bool {
+            false
+        }
+
+        pub(crate) fn channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
+            Ok(endpoint("http", address, connect)?.connect_lazy())
+        }
+
+        pub(crate) const fn connection(&self, channel: Channel) -> Connection {
+            channel
+        }
+    }
+}
+
+impl Credentials {
+    /// The time for opening a connection: TLS doubles the round trips before the first answer.
+    pub(crate) fn patience(&self, plain: Duration) -> Duration {
+        if self.has_tls() { 2 * plain } else { plain }
+    }
+}

@@ -1,0 +1,168 @@
+//! Keeps the members of a cluster equal to the pods of its StatefulSet. The pod with the ordinal 0 is node 1.
+//!
+//! The leader does what an operator would do with `quorate member`, and is refused in the same cases. It asks for the number of replicas
+//! as <https://kubernetes.io/docs/tasks/run-application/access-api-from-pod/> describes it.
+
+use crate::{
+    Credentials, Etcd, NodeHandle,
+    limits::{CLIENT_CONNECT, SCALE_BYTES, SCALE_LEAVE, SCALE_PERIOD},
+    rt::{self, timeout},
+    tls::{Tls, TlsFiles},
+};
+use http_body_util::{BodyExt as _, Limited};
+use pb::{MemberPart, member_change::Change};
+use quorate_core::{contract::MemberAddress, limits::VOTERS, types::NodeId};
+use quorate_proto::v1 as pb;
+use serde_json::Value;
+use std::{path::PathBuf, sync::Arc};
+use tonic::{
+    body::Body,
+    codegen::{Service as _, StdError},
+    transport::Channel,
+};
+
+/// The addresses of a member: those of the pattern, with the ordinal of its pod for `{}`.
+#[must_use]
+pub fn address_of(pattern: &MemberAddress, node: NodeId) -> MemberAddress {
+    let [peer, client] =
+        [&pattern.peer, &pattern.client].map(|it| it.replace("{}", &node.0.saturating_sub(1).to_string()));
+    MemberAddress { peer, client }
+}
+
+/// What would bring the members nearer to so many replicas, the most urgent first. Members elsewhere are left alone, and with no
+/// replicas a cluster only rests.
+fn changes(pattern: &MemberAddress, members: &[pb::Member], replicas: u64) -> Vec<Change> {
+    let pods = || members.iter().filter(|it| it.peer_address == address_of(pattern, NodeId(it.id)).peer);
+    let leaving = pods().rev().filter(|it| replicas > 0 && it.id > replicas).map(|it| Change::Remove(it.id));
+    let started =
+        pods().filter(|it| it.id <= replicas && it.part() == MemberPart::Learner && it.storage != 0);
+    let missing =
+        (1..=replicas.min(VOTERS as u64)).filter(|id| members.iter().all(|it| it.id != *id)).map(|id| {
+            let MemberAddress { peer, client } = address_of(pattern, NodeId(id));
+            Change::Add(pb::AddMember { id, peer_address: peer, client_address: client })
+        });
+    leaving.chain(started.map(|it| Change::Promote(it.id))).chain(missing).collect()
+}
+
+/// The StatefulSet of this pod.
+#[derive(Clone, Debug)]
+pub struct StatefulSet {
+    name: String,
+    pattern: MemberAddress,
+    account: PathBuf,
+    server: Channel,
+}
+
+impl StatefulSet {
+    /// `account`: the directory of the pod's service account. `server`: `host:port` of Kubernetes' API.
+    ///
+    /// # Errors
+    /// One of these is wrong.
+    pub fn new(name: String, pattern: MemberAddress, account: PathBuf, server: &str) -> Result<Self, String> {
+        let tls = Tls::load(TlsFiles { ca: Some(account.join("ca.crt")), ..Default::default() });
+        let tls = tls.and_then(|tls| tls.connector(None)).map_err(|error| error.to_string())?;
+        Ok(Self {
+            name,
+            pattern,
+            account,
+            server: Credentials::from(Some(tls)).channel(server, CLIENT_CONNECT)?,
+        })
+    }
+
+    async fn ask(&self) -> Result<u64, StdError> {
+        // Kubernetes renews the token.
+        let read = |file| tokio::fs::read_to_string(self.account.join(file));
+        let (namespace, token, mut server) =
+            (read("namespace").await?, read("token").await?, self.server.clone());
+        let request = hyper::Request::get(format!(
+            "/apis/apps/v1/namespaces/{}/statefulsets/{}/scale",
+            namespace.trim(),
+            self.name
+        ));
+        let request =
+            request.header("authorization", format!("Bearer {}", token.trim())).body(Body::empty())?;
+        std::future::poll_fn(|context| server.poll_ready(context)).await?;
+        let answer: Value = serde_json::from_slice(
+            &Limited::new(server.call(request).await?, SCALE_BYTES).collect().await?.to_bytes(),
+        )?;
+        if answer["kind"] == "Scale" {
+            Ok(answer["spec"]["replicas"].as_u64().unwrap_or(0))
+        } else {
+            Err(answer["message"].as_str().unwrap_or("its answer is no Scale").into())
+        }
+    }
+
+    async fn replicas(&self) -> Option<u64> {
+        let asked =
+            timeout(4 * SCALE_PERIOD, self.ask()).await.unwrap_or_else(|| Err("no answer in time".into()));
+        asked
+            .inspect_err(|why| {
+                tracing::warn!(
+                    ?why,
+                    "Kubernetes does not say the number of replicas: the members stay as they are"
+                );
+            })
+            .ok()
+    }
+
+    /// Runs until the node has stopped.
+    pub async fn follow(self, node: NodeHandle, cluster: Arc<Etcd>) {
+        while timeout(SCALE_PERIOD, node.stopped()).await.is_none() {
+            while node.leader() == Some(node.identity().node) && self.step(&cluster).await.is_some() {}
+        }
+    }
+
+    /// `None`: nothing has changed.
+    async fn step(&self, cluster: &Etcd) -> Option<()> {
+        let (replicas, members) = (self.replicas().await?, cluster.members_after(None).await.ok()?);
+        for change in changes(&self.pattern, &members, replicas) {
+            let refused =
+                cluster.members_after(Some(change.clone())).await.err().map(|refusal| refusal.message);
+            tracing::info!(replicas, ?change, refused, "the members follow the StatefulSet");
+            if refused.is_none() {
+                return Some(());
+            }
+        }
+        None
+    }
+
+    /// For a master that is told to stop. If its pod is one too many, waits until it is removed: the rest may be no majority before that.
+    pub async fn leave(&self, node: &NodeHandle) {
+        let own = node.identity().node;
+        if self.replicas().await.is_some_and(|replicas| (1..own.0).contains(&replicas)) {
+            let mut standing = node.view().standing.subscribe();
+            timeout(SCALE_LEAVE, async { drop(standing.wait_for(|it| it.serves_nothing).await) }).await;
+            // The others may still need it to confirm the change.
+            rt::sleep(SCALE_PERIOD).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pods_are_added_promoted_and_removed_and_no_other_member_is() {
+        let pattern = MemberAddress { peer: "q-{}:2".to_owned(), client: "q-{}:1".to_owned() };
+        let (voter, learner) = (MemberPart::Voter.into(), MemberPart::Learner.into());
+        let members = [
+            (1, "q-0:2", voter, 1),
+            (2, "q-1:2", learner, 2),
+            (3, "q-2:2", learner, 0),
+            (9, "other:2", learner, 9),
+        ]
+        .map(|(id, peer, part, storage)| pb::Member {
+            id,
+            peer_address: peer.to_owned(),
+            part,
+            storage,
+            ..Default::default()
+        });
+        let fourth =
+            pb::AddMember { id: 4, peer_address: "q-3:2".to_owned(), client_address: "q-3:1".to_owned() };
+        assert_eq!(changes(&pattern, &members, 4), [Change::Promote(2), Change::Add(fourth)]);
+        assert_eq!(changes(&pattern, &members, 1), [Change::Remove(3), Change::Remove(2)]);
+        assert_eq!(changes(&pattern, &members, 0), []);
+    }
+}

@@ -1,0 +1,139 @@
+//! One accepted connection, with or without TLS. It ends if it does not begin, takes no bytes for long, or loses its certificate.
+
+use super::authority::Mender;
+use crate::{
+    guest::{Guest, Visit},
+    limits::{GREETING_BYTES, GREETING_WITHIN, WRITE_STALL},
+    rt::{self, OwnedSemaphorePermit, Sleep},
+    tls::Admitted,
+};
+use std::{
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::transport::server::Connected;
+
+pub(super) trait Socket: AsyncRead + AsyncWrite + Send + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Send + 'static> Socket for T {}
+
+/// Its part of the limits of its port, and of its address.
+pub(super) struct Place {
+    pub(super) _permit: OwnedSemaphorePermit,
+    pub(super) visit: Option<Visit>,
+}
+
+pub(crate) struct Incoming {
+    stream: Pin<Box<dyn Socket>>,
+    /// The bytes that are still missing from the HTTP/2 preface, and its deadline.
+    greeting: Option<(usize, Pin<Box<Sleep>>)>,
+    /// The deadline of a write that waits.
+    stall: Option<Pin<Box<Sleep>>>,
+    authority: Mender,
+    /// The handshake has agreed on that.
+    pub(super) is_http2: bool,
+    pub(super) certificate: Option<Admitted>,
+    place: Place,
+}
+
+impl Incoming {
+    pub(super) fn new(stream: impl Socket, place: Place) -> Self {
+        let (stream, greeting) =
+            (Box::pin(stream), Some((GREETING_BYTES, Box::pin(rt::sleep(GREETING_WITHIN)))));
+        Self {
+            stream,
+            greeting,
+            stall: None,
+            authority: Mender::default(),
+            is_http2: false,
+            certificate: None,
+            place,
+        }
+    }
+
+    /// Who calls, unless a call names a user itself.
+    pub(super) fn guest(&self) -> Option<Arc<Guest>> {
+        let Visit(nobody) = self.place.visit.as_ref()?;
+        Some(
+            self.certificate
+                .as_ref()
+                .map_or_else(|| Arc::clone(nobody), |it| nobody.as_user(it.common_name.clone(), 0)),
+        )
+    }
+
+    fn write<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        write: impl FnOnce(Pin<&mut dyn Socket>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        self.certificate.as_mut().map(Admitted::check).transpose()?;
+        if let Poll::Ready(written) = write(self.stream.as_mut(), context) {
+            self.stall = None;
+            return Poll::Ready(written);
+        }
+        ready!(self.stall.get_or_insert_with(|| Box::pin(rt::sleep(WRITE_STALL))).as_mut().poll(context));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl AsyncRead for Incoming {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        if self.greeting.as_mut().is_some_and(|(_, until)| until.as_mut().poll(context).is_ready()) {
+            let text = format!("its greeting did not come within {GREETING_WITHIN:?}");
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
+        }
+        self.certificate.as_mut().map(Admitted::check).transpose()?;
+        ready!(self.stream.as_mut().poll_read(context, buffer))?;
+        let came = &mut buffer.filled_mut()[before..];
+        self.authority.mend(came);
+        self.greeting.take_if(|(left, _)| {
+            *left = left.saturating_sub(came.len());
+            *left == 0
+        });
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Incoming {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.write(context, |stream, context| stream.poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.write(context, |stream, context| stream.poll_write_vectored(context, parts))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.write(context, |stream, context| stream.poll_flush(context))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.write(context, |stream, context| stream.poll_shutdown(context))
+    }
+}
+
+impl Connected for Incoming {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}

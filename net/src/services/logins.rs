@@ -1,0 +1,187 @@
+//! Finds the user behind a password or a token. What it has checked once, it remembers by a digest.
+
+use super::{Api, port::Link};
+use crate::{
+    errors::refusal,
+    guest::Guest,
+    limits::{CALL_BYTES, ETCD_CATCH_UP, ETCD_TIMEOUT, HASHES, KNOWN_LOGINS, WRONG_PASSWORD_PAUSE},
+    passwords,
+    rt::{self, Semaphore, lock, timeout},
+    tokens::{Claims, Tokens},
+};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use quorate_core::{key_error::KeyError, state::Access, throttle::Traffic};
+use quorate_proto::v1 as pb;
+use ring::digest::{Context, SHA256};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+type Checked<T> = Result<T, pb::Refusal>;
+
+#[derive(Debug)]
+pub(super) struct Logins {
+    api: Api,
+    tokens: Tokens,
+    known: Mutex<HashMap<Vec<u8>, Claims>>,
+    hashes: Arc<Semaphore>,
+    pub(super) wrong_passwords: AtomicU64,
+}
+
+/// With the cluster's key, so that nothing is known any more once that has changed.
+fn digest(access: &Access, header: &str) -> Vec<u8> {
+    let mut digest = Context::new(&SHA256);
+    digest.update(&access.settings().token_key);
+    digest.update(header.as_bytes());
+    digest.finish().as_ref().to_vec()
+}
+
+fn holds(access: &Access, claims: &Claims) -> bool {
+    let caller =
+        pb::Caller { user: claims.user.clone(), password_since: claims.password_since, ..Default::default() };
+    access.settings().enabled && access.rights(&caller).is_ok() && rt::wall_ms() < claims.ends_ms
+}
+
+fn is_enabled(access: &Access) -> Checked<()> {
+    if access.settings().enabled { Ok(()) } else { Err(KeyError::AuthDisabled.into()) }
+}
+
+fn busy() -> pb::Refusal {
+    refusal(pb::RefusalCode::Exhausted, "too many passwords wait to be checked; try later")
+}
+
+/// A password counts as wrong unless its turn is taken out: a client that guesses does not wait for its refusal.
+struct Guess<'a> {
+    turn: Option<tokio::sync::OwnedMutexGuard<()>>,
+    /// Only the name of a user that exists: another one may be a password.
+    user: String,
+    visitor: &'a Guest,
+    failures: &'a AtomicU64,
+}
+
+impl Drop for Guess<'_> {
+    fn drop(&mut self) {
+        let Some(turn) = self.turn.take() else { return };
+        self.failures.fetch_add(1, Relaxed);
+        tracing::warn!(user = self.user, address = self.visitor.caller.address, "a login has failed");
+        rt::spawn(async move { drop((rt::sleep(WRONG_PASSWORD_PAUSE).await, turn)) });
+    }
+}
+
+impl Logins {
+    pub(super) fn new(api: Api, tokens: Tokens) -> Self {
+        Self {
+            tokens: tokens.of_cluster(api.node.identity().cluster),
+            api,
+            known: Mutex::default(),
+            hashes: Arc::new(Semaphore::new(HASHES)),
+            wrong_passwords: AtomicU64::new(0),
+        }
+    }
+
+    /// The user that the value of `Authorization` names. `None`: authentication is not enabled, so it does not count.
+    pub(super) async fn identify(&self, link: &Link, header: &str) -> Checked<Option<Claims>> {
+        let ((scheme, text), visitor) = (header.split_once(' ').unwrap_or(("", header)), &link.guest);
+        let (is_password, digest) =
+            (scheme.eq_ignore_ascii_case("basic"), digest(&self.api.node.view().access.borrow(), header));
+        // If a known password were answered at once on any connection, guesses could pass the queue of wrong ones.
+        if (!is_password || *lock(&link.proven) == digest)
+            && let Some(claims) = self.remembered(&digest)
+        {
+            return Ok(Some(claims));
+        }
+        visitor.may_call(Traffic::Request)?;
+        let _waiting = visitor.hold(CALL_BYTES.0);
+        if self.api.decide(is_enabled).await.is_err() {
+            return Ok(None);
+        }
+        visitor.pace(Traffic::Request).await?;
+        if is_password {
+            let pair = String::from_utf8(BASE64_STANDARD.decode(text.trim()).unwrap_or_default())
+                .unwrap_or_default();
+            let (user, password) = pair.split_once(':').unwrap_or_default();
+            let claims = Box::pin(self.check_password(visitor, user, password, Some(header))).await?;
+            *lock(&link.proven) = digest;
+            return Ok(Some(claims));
+        }
+        let check = |access: &Access| {
+            let claims =
+                self.tokens.check(&access.settings().token_key, text.trim()).filter(|it| holds(access, it));
+            claims.inspect(|it| self.remember(access, header, it)).ok_or_else(|| {
+                KeyError::InvalidToken.about("it has ended, or is not of this cluster; log in again")
+            })
+        };
+        self.api.decide(check).await.map(Some)
+    }
+
+    fn remembered(&self, digest: &[u8]) -> Option<Claims> {
+        let (access, mut known) = (self.api.node.view().access.borrow(), lock(&self.known));
+        let claims = known.get_mut(digest).filter(|claims| holds(&access, claims))?;
+        self.used(claims);
+        Some(claims.clone())
+    }
+
+    fn used(&self, claims: &mut Claims) {
+        if self.tokens.last_while_used() {
+            claims.ends_ms = self.tokens.end_ms();
+        }
+    }
+
+    fn remember(&self, access: &Access, header: &str, claims: &Claims) {
+        let (mut known, now) = (lock(&self.known), rt::wall_ms());
+        if known.len() >= KNOWN_LOGINS {
+            // A token that is forgotten is checked again, and at worst ends sooner.
+            let mut places = 0..KNOWN_LOGINS / 2;
+            known.retain(|_, claims| now < claims.ends_ms && places.next().is_some());
+        }
+        self.used(known.entry(digest(access, header)).insert_entry(claims.clone()).get_mut());
+    }
+
+    /// A token for a password.
+    pub(super) async fn log_in(&self, visitor: &Guest, user: &str, password: &str) -> Checked<String> {
+        self.api.decide(is_enabled).await?;
+        let claims = self.check_password(visitor, user, password, None).await?;
+        let token = self.tokens.issue(&self.api.access().settings().token_key, user, claims.password_since);
+        token.ok_or_else(|| KeyError::AuthDisabled.into())
+    }
+
+    /// One at a time for each address. It needs no leader: an operator must get in when there is none.
+    async fn check_password(
+        &self,
+        visitor: &Guest,
+        user: &str,
+        password: &str,
+        header: Option<&str>,
+    ) -> Checked<Claims> {
+        drop(self.api.catch_up(ETCD_CATCH_UP).await);
+        let turn = timeout(ETCD_TIMEOUT, Arc::clone(&visitor.address().login).lock_owned())
+            .await
+            .ok_or_else(busy)?;
+        let (access, password) = (self.api.access(), password.to_owned());
+        if let Some(claims) = header.and_then(|header| self.remembered(&digest(&access, header))) {
+            return Ok(claims);
+        }
+        let pb::User { name, password_hash, since, .. } = access.user(user).cloned().unwrap_or_default();
+        let mut guess =
+            Guess { turn: Some(turn), user: name.clone(), visitor, failures: &self.wrong_passwords };
+        if !self.hashing(move || passwords::matches(&password, &password_hash)).await? {
+            return Err(KeyError::WrongPassword.about("check both"));
+        }
+        let _turn = guess.turn.take();
+        let claims = Claims { user: name, password_since: since, ends_ms: self.tokens.end_ms() };
+        header.inspect(|header| self.remember(&access, header, &claims));
+        Ok(claims)
+    }
+
+    pub(super) async fn hashing<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Checked<T> {
+        let place = timeout(ETCD_TIMEOUT, Arc::clone(&self.hashes).acquire_owned()).await.ok_or_else(busy)?;
+        rt::blocking(move || (work(), place).0).await.ok_or_else(busy)
+    }
+}

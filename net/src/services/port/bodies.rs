@@ -1,0 +1,245 @@
+//! Counts the bytes of requests and answers as they pass: against the caller's rate, and against its memory for as long as they are here.
+
+use super::{grpc::trailers, routes::Route};
+use crate::{
+    guest::Held,
+    limits::{CALL_BYTES, ETCD_MESSAGE_BYTES, GATEWAY_REQUEST_BYTES, MEMORY_POLL, OPEN_BODY_BYTES},
+    rt::{self, Sleep},
+    services::{
+        etcd::methods::PREFIX_BYTES,
+        metrics::{Count, Metrics},
+    },
+};
+use bytes::Bytes;
+use hyper::{
+    HeaderMap, Response,
+    body::{Body as HttpBody, Frame, Incoming, SizeHint},
+};
+use quorate_proto::v1::RefusalCode;
+use std::{
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Context, Poll, ready},
+};
+use tonic::{Code, Status, body::Body};
+
+type Polled = Poll<Option<Result<Frame<Bytes>, Status>>>;
+
+/// Follows the messages of a stream of gRPC.
+#[derive(Debug, Default)]
+struct Unfinished {
+    /// Of the last message, with its prefix.
+    bytes: usize,
+    length: u32,
+    /// Of all that were announced.
+    longest: usize,
+}
+
+impl Unfinished {
+    fn take(&mut self, mut data: &[u8]) -> usize {
+        while let [first, ..] = data {
+            let mut taken = 1;
+            if self.bytes < PREFIX_BYTES {
+                self.length = self.length << 8 | u32::from(*first);
+            } else {
+                taken = data.len().min(PREFIX_BYTES + self.length as usize - self.bytes);
+            }
+            (self.bytes, data) = (self.bytes + taken, &data[taken..]);
+            if self.bytes == PREFIX_BYTES {
+                self.longest = self.longest.max(self.length as usize).min(ETCD_MESSAGE_BYTES);
+            }
+            if self.bytes == PREFIX_BYTES + self.length as usize {
+                (self.bytes, self.length) = (0, 0);
+            }
+        }
+        self.bytes
+    }
+}
+
+/// The body of a request. A single message counts until its call ends; one of a stream, until it is complete.
+pub(super) struct Arriving {
+    body: Incoming,
+    memory: Arc<Held>,
+    metrics: Arc<Metrics>,
+    route: Option<&'static Route>,
+    stream: Option<Unfinished>,
+    bytes: usize,
+}
+
+impl Arriving {
+    pub(super) fn new(
+        body: Incoming,
+        memory: Arc<Held>,
+        metrics: Arc<Metrics>,
+        route: Option<&'static Route>,
+        is_grpc: bool,
+    ) -> Self {
+        let stream = route
+            .filter(|route| is_grpc && (route.etcd.is_none() || route.method.is_client_streaming()))
+            .map(|_| Unfinished::default());
+        Self { body, memory, metrics, route, stream, bytes: 0 }
+    }
+
+    fn count(&mut self, data: &[u8]) -> Result<(), Status> {
+        self.metrics.received_bytes.fetch_add(data.len() as u64, Relaxed);
+        self.memory.guest.carried(data.len());
+        self.bytes = match &mut self.stream {
+            // tonic makes room for a message as soon as it is announced, and keeps that room.
+            Some(stream) if self.route.is_some_and(|route| route.etcd.is_none()) => {
+                stream.take(data).max(stream.longest)
+            }
+            Some(stream) => stream.take(data),
+            // A stream of JSON may be endless, and no message of it is larger.
+            None => (self.bytes + data.len()).min(2 * GATEWAY_REQUEST_BYTES),
+        };
+        if self.bytes > OPEN_BODY_BYTES && self.route.is_none_or(|route| route.is_open) {
+            return Err(Status::invalid_argument(format!(
+                "the request has more than {OPEN_BODY_BYTES} bytes: that is the limit of this call"
+            )));
+        }
+        self.memory.resize(CALL_BYTES.0 + self.bytes);
+        self.memory
+            .guest
+            .has_room(self.bytes, RefusalCode::Exhausted)
+            .map_err(|refused| Route::status(self.route, refused))
+    }
+}
+
+impl HttpBody for Arriving {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
+        let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(context)) else {
+            return Poll::Ready(None);
+        };
+        let frame = frame.map_err(|error| Status::cancelled(error.to_string()))?;
+        // Requests have no trailers; a client's could pose as the status of the call.
+        let Some(data) = frame.data_ref() else { return Poll::Ready(None) };
+        self.count(data)?;
+        Poll::Ready(Some(Ok(frame)))
+    }
+}
+
+/// Bytes that count until the connection has sent them.
+struct Unsent {
+    data: Bytes,
+    _memory: Held,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+/// The body of an answer. Past the caller's limits a stream waits, and a large single answer is dropped.
+pub(super) struct Leaving {
+    body: Body,
+    memory: Arc<Held>,
+    count: Count,
+    route: Option<&'static Route>,
+    is_grpc: bool,
+    frames: usize,
+    pause: Option<Pin<Box<Sleep>>>,
+}
+
+fn code_in(headers: &HeaderMap) -> Option<Code> {
+    headers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()))
+}
+
+impl Leaving {
+    pub(super) fn wrap(
+        response: Response<Body>,
+        memory: Arc<Held>,
+        mut count: Count,
+        route: Option<&'static Route>,
+        is_grpc: bool,
+    ) -> Response<Body> {
+        let code = if is_grpc {
+            code_in(response.headers())
+        } else {
+            response.extensions().get().copied().or(Some(Code::Ok))
+        };
+        count.code = code.unwrap_or(count.code);
+        response.map(|body| Body::new(Self { body, memory, count, route, is_grpc, frames: 0, pause: None }))
+    }
+
+    /// A large range comes in pieces as well.
+    fn can_wait(&self) -> bool {
+        self.route
+            .is_some_and(|route| route.pushes || (self.frames > 1 && !route.method.is_client_streaming()))
+    }
+
+    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        loop {
+            if let Some(pause) = &mut self.pause {
+                ready!(pause.as_mut().poll(context));
+            }
+            let guest = &self.memory.guest;
+            let wait = if guest.is_full() { MEMORY_POLL } else { guest.debt().min(MEMORY_POLL) };
+            self.pause = (!wait.is_zero()).then(|| Box::pin(rt::sleep(wait)));
+            if self.pause.is_none() {
+                return Poll::Ready(());
+            }
+        }
+    }
+
+    fn send(&mut self, data: Bytes) -> Result<Frame<Bytes>, Status> {
+        let guest = &self.memory.guest;
+        let is_single =
+            self.frames == 0 && !self.route.is_some_and(|route| route.method.is_server_streaming());
+        if is_single && let Err(refused) = guest.has_room(data.len(), RefusalCode::Unavailable) {
+            let status = Route::status(self.route, refused);
+            (self.body, self.count.code) = (Body::empty(), status.code());
+            return if self.is_grpc { trailers(Some(status)) } else { Err(status) };
+        }
+        self.frames += 1;
+        self.count.metrics.sent_bytes.fetch_add(data.len() as u64, Relaxed);
+        guest.carried(data.len());
+        let is_counted = is_single && data.len() < CALL_BYTES.0;
+        Ok(Frame::data(if is_counted {
+            data
+        } else {
+            Bytes::from_owner(Unsent { _memory: guest.hold(data.len()), data })
+        }))
+    }
+}
+
+impl HttpBody for Leaving {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
+        if self.can_wait() {
+            ready!(self.poll_turn(context));
+        }
+        let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose()? else {
+            return Poll::Ready(None);
+        };
+        self.count.code = frame.trailers_ref().and_then(code_in).unwrap_or(self.count.code);
+        Poll::Ready(Some(frame.into_data().map_or_else(Ok, |data| self.send(data))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_message_of_a_stream_counts_however_it_is_cut() {
+        let bytes = [&[0, 0, 0, 0, 0][..], &[1, 0, 0, 1, 0], &[7; 256], &[0, 0, 0, 0, 9, 1, 2]].concat();
+        for size in 1..bytes.len() {
+            let mut stream = Unfinished::default();
+            assert_eq!(bytes.chunks(size).fold(0, |_, piece| stream.take(piece)), 7, "in pieces of {size}");
+        }
+    }
+}

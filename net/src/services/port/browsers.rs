@@ -1,0 +1,51 @@
+//! Keeps pages of other sites away. Their requests would come with the network, and the client certificate, of whoever looks at them.
+//!
+//! The headers are those of <https://fetch.spec.whatwg.org/#origin-header> and <https://www.w3.org/TR/fetch-metadata/>.
+
+use super::routes::Target;
+use crate::{driver::NodeHandle, errors::refusal};
+use hyper::http::{request::Parts, uri::Authority};
+use quorate_proto::v1 as pb;
+use std::net::IpAddr;
+
+fn host_of(address: &str) -> Option<String> {
+    Some(address.parse::<Authority>().ok()?.host().trim_matches(['[', ']']).to_ascii_lowercase())
+}
+
+pub(super) fn check(
+    head: &Parts,
+    target: Option<Target>,
+    has_tls: bool,
+    node: &NodeHandle,
+) -> Result<(), pb::Refusal> {
+    let header = |name| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let (origin, site) = (header("origin"), header("sec-fetch-site"));
+    // Without TLS a browser sends neither with a GET.
+    let reads_metrics = matches!(target, Some(Target::Metrics))
+        && header("user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
+    // The files have no data, and links may lead to them.
+    if (origin.is_none() && site.is_none() && !reads_metrics) || matches!(target, Some(Target::File(..))) {
+        return Ok(());
+    }
+    let denied = |why: &str| Err(refusal(pb::RefusalCode::Denied, why));
+    let address = head.uri.authority().map(Authority::as_str).or_else(|| header("host")).unwrap_or_default();
+    let is_own = |origin: &str| {
+        origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://").filter(|_| !has_tls))
+            == Some(address)
+    };
+    if !origin.is_none_or(is_own) || !matches!(site, None | Some("same-origin" | "none")) {
+        return denied("the request has the Origin of another site: its pages may not use this API");
+    }
+    // Another site can point its own name at this address. With TLS, the browser would miss that name in the certificate.
+    let is_known = |host: String| {
+        host == "localhost"
+            || host.parse::<IpAddr>().is_ok()
+            || node.members().values().any(|it| host_of(&it.client).as_ref() == Some(&host))
+    };
+    if has_tls || host_of(address).is_some_and(is_known) {
+        return Ok(());
+    }
+    denied(
+        "without TLS, a browser must use an IP address, localhost, or the host of a member's client address",
+    )
+}

@@ -1,0 +1,225 @@
+//! Carries the calls as JSON, by protobuf's mapping: bytes in base64, numbers of 64 bits as strings, and each message of a stream on a
+//! line, inside `result`. Under `/v3/` it is what <https://etcd.io/docs/v3.6/dev-guide/api_grpc_gateway/> describes. Under `/v1/`, an
+//! unknown field is refused, answers have all their fields, and a change needs no request id.
+
+use super::{
+    Port,
+    pages::{JSON, JSON_LINES, failure, page},
+    routes::Route,
+};
+use crate::{
+    errors::status_of,
+    guest::Guest,
+    limits::{GATEWAY_INLINE_BYTES, GATEWAY_REPLY_BYTES, GATEWAY_REQUEST_BYTES, GATEWAY_STALL},
+    rt::timeout,
+    services::{
+        BoxStream,
+        etcd::{
+            Answer, Etcd, error,
+            methods::{PREFIX_BYTES, Reply},
+        },
+    },
+};
+use bytes::{Bytes, BytesMut};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::{
+    Request, Response, StatusCode,
+    body::Frame,
+    header::{ALLOW, HeaderValue},
+};
+use prost::Message as _;
+use prost_reflect::{DeserializeOptions, DynamicMessage, SerializeOptions};
+use quorate_core::key_error::KeyError;
+use serde_json::json;
+use std::sync::Arc;
+use tonic::{Status, body::Body};
+
+impl Port {
+    pub(super) async fn gateway(
+        &self,
+        route: &'static Route,
+        guest: &Arc<Guest>,
+        request: Request<Body>,
+    ) -> Answer<Response<Body>> {
+        if request.method() != "POST" {
+            let text = failure(&Status::unimplemented("Method Not Allowed: use POST")).to_string();
+            let mut response = page(StatusCode::METHOD_NOT_ALLOWED, JSON, text);
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+            return Ok(response);
+        }
+        let (etcd, needs_leader) = (
+            self.etcd.as_guest(guest),
+            request.headers().get("grpc-metadata-hasleader").is_some_and(|it| it == "true"),
+        );
+        let mut reader =
+            Reader { etcd: Arc::clone(&etcd), body: request.into_body(), unread: BytesMut::new(), route };
+        let first = timeout(GATEWAY_STALL, reader.message()).await.ok_or_else(stalled)??.unwrap_or_default();
+        if !route.method.is_client_streaming()
+            && timeout(GATEWAY_STALL, reader.message()).await.ok_or_else(stalled)??.is_some()
+        {
+            return Err(Status::invalid_argument("this call takes exactly one request"));
+        }
+        let later = stream::try_unfold(reader, |mut reader| async move {
+            Ok(reader.message().await?.map(|it| (it, reader)))
+        });
+        let requests = |first| stream::iter([Ok(first)]).chain(later).boxed();
+        let reply = match (route.etcd, missing_id(route, &first)) {
+            (Some(method), _) => method.call(Arc::clone(&etcd), requests(first), needs_leader).await,
+            (None, None) => self.call_service(route, guest, requests(first)).await,
+            (None, Some(field)) => {
+                let change = etcd.in_session(|id| {
+                    let mut first = first.to_vec();
+                    prost::encoding::message::encode(field, &id, &mut first);
+                    self.call_service(route, guest, requests(first.into()))
+                });
+                change.await.map_err(|refused| status_of(&refused))?
+            }
+        };
+        let message = match reply? {
+            Reply::One(message) => message,
+            Reply::Many(messages) if route.method.is_server_streaming() => {
+                let kind = if route.etcd.is_some() { JSON } else { JSON_LINES };
+                return Ok(page(StatusCode::OK, kind, "").map(|_| lines(route, messages)));
+            }
+            Reply::Many(pieces) => joined(pieces, guest).await?,
+        };
+        let _waiting = guest.hold(message.len());
+        Ok(page(StatusCode::OK, JSON, etcd.convert(message.len(), move || json_of(route, &message)).await?))
+    }
+}
+
+/// The number of the field `request_id`, if the request has one that is not set.
+fn missing_id(route: &Route, request: &Bytes) -> Option<u32> {
+    let field = route.method.input().get_field_by_name("request_id")?;
+    (!DynamicMessage::decode(route.method.input(), request.clone()).ok()?.has_field(&field))
+        .then(|| field.number())
+}
+
+impl Etcd {
+    /// Converts so many bytes to JSON or from it; many of them on another thread than that of the node's loop.
+    async fn convert<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> Answer<T> + Send + 'static,
+    ) -> Answer<T> {
+        if bytes <= GATEWAY_INLINE_BYTES { work() } else { self.beside(work).await? }
+    }
+}
+
+fn stalled() -> Status {
+    Status::deadline_exceeded(format!("the request did not come within {GATEWAY_STALL:?}"))
+}
+
+async fn joined(mut pieces: BoxStream<Bytes>, guest: &Arc<Guest>) -> Answer<Bytes> {
+    let (mut whole, memory) = (BytesMut::new(), guest.hold(0));
+    while let Some(piece) = pieces.try_next().await? {
+        guest
+            .has_room(piece.len(), quorate_proto::v1::RefusalCode::Unavailable)
+            .map_err(|refused| status_of(&refused))?;
+        whole.extend_from_slice(&piece);
+        memory.resize(whole.len());
+        if whole.len() > GATEWAY_REPLY_BYTES {
+            let message =
+                format!("the answer has more than {GATEWAY_REPLY_BYTES} bytes: set a limit, or use gRPC");
+            return Err(Status::resource_exhausted(message));
+        }
+    }
+    Ok(whole.freeze())
+}
+
+fn lines(route: &'static Route, messages: BoxStream<Bytes>) -> Body {
+    Body::new(StreamBody::new(stream::unfold(Some(messages), move |open| async move {
+        let mut messages = open?;
+        let (line, open) = match messages.next().await?.and_then(|message| json_of(route, &message)) {
+            Ok(text) => ([&b"{\"result\":"[..], &text, b"}\n"].concat(), Some(messages)),
+            Err(status) => (format!("{}\n", json!({ "error": failure(&status) })).into_bytes(), None),
+        };
+        Some((Answer::Ok(Frame::data(Bytes::from(line))), open))
+    })))
+}
+
+fn json_of(route: &Route, framed: &Bytes) -> Answer<Vec<u8>> {
+    let message = DynamicMessage::decode(route.method.output(), framed.slice(PREFIX_BYTES..))
+        .map_err(|it| Status::internal(it.to_string()))?;
+    let mut text = serde_json::Serializer::new(Vec::new());
+    let written = message.serialize_with_options(
+        &mut text,
+        &SerializeOptions::new().use_proto_field_name(true).skip_default_fields(route.etcd.is_some()),
+    );
+    written.map(|()| text.into_inner()).map_err(|it| Status::internal(it.to_string()))
+}
+
+/// Turns the JSON objects in a request's body into messages, as they arrive.
+struct Reader {
+    etcd: Arc<Etcd>,
+    body: Body,
+    unread: BytesMut,
+    route: &'static Route,
+}
+
+impl Reader {
+    async fn message(&mut self) -> Answer<Option<Bytes>> {
+        let (mut nesting, mut seen) = (Nesting::default(), 0);
+        loop {
+            if let Some(end) = self.unread[seen..].iter().position(|byte| nesting.closes(*byte)) {
+                return self.parse(seen + end + 1).await.map(Some);
+            }
+            seen = self.unread.len();
+            if seen > GATEWAY_REQUEST_BYTES {
+                return Err(error(KeyError::TooLarge));
+            }
+            let Some(frame) = self.body.frame().await else {
+                return if self.unread.trim_ascii().is_empty() {
+                    Ok(None)
+                } else {
+                    self.parse(seen).await.map(Some)
+                };
+            };
+            self.unread.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        }
+    }
+
+    async fn parse(&mut self, length: usize) -> Answer<Bytes> {
+        let (route, text) = (self.route, self.unread.split_to(length));
+        self.etcd.convert(length, move || message_of(route, &text)).await
+    }
+}
+
+fn message_of(route: &Route, text: &[u8]) -> Answer<Bytes> {
+    let mut text =
+        serde_json::Deserializer::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
+    let (kind, options) =
+        (route.method.input(), DeserializeOptions::new().deny_unknown_fields(route.etcd.is_none()));
+    let wrong =
+        |error| Status::invalid_argument(format!("the body is no {} as JSON in UTF-8: {error}", kind.name()));
+    Ok(DynamicMessage::deserialize_with_options(kind.clone(), &mut text, &options)
+        .map_err(wrong)?
+        .encode_to_vec()
+        .into())
+}
+
+/// Finds the end of an object in one pass. To parse again whenever more has come would take quadratic time.
+#[derive(Default)]
+struct Nesting {
+    depth: usize,
+    quoted: bool,
+    escaped: bool,
+}
+
+impl Nesting {
+    const fn closes(&mut self, byte: u8) -> bool {
+        match byte {
+            _ if self.escaped => self.escaped = false,
+            b'\\' => self.escaped = true,
+            b'"' => self.quoted = !self.quoted,
+            b'{' if !self.quoted => self.depth += 1,
+            b'}' if !self.quoted => {
+                self.depth = self.depth.saturating_sub(1);
+                return self.depth == 0;
+            }
+            _ => {}
+        }
+        false
+    }
+}

@@ -1,0 +1,203 @@
+//! What every call to the client port passes: who asks, whether they are let in, their limits, and then gRPC, JSON or a page.
+
+mod bodies;
+mod browsers;
+mod gateway;
+mod grpc;
+mod openapi;
+pub(super) mod pages;
+pub(super) mod routes;
+
+pub(crate) use pages::turned_away;
+
+use super::{Api, Etcd, OverviewService, etcd, logins::Logins, metrics::Metrics};
+use crate::{
+    errors::status_of,
+    guest::{Guest, Guests, Held},
+    limits::CALL_BYTES,
+    server::Security,
+};
+use bodies::{Arriving, Leaving};
+use hyper::{
+    HeaderMap, Method, Request, Response, StatusCode, Version,
+    body::{Body as _, Incoming},
+    header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderValue},
+};
+use pages::{OPEN_METRICS, page};
+use quorate_core::{key_error::KeyError, throttle::Traffic};
+use quorate_proto::v1 as pb;
+use routes::{Route, Target};
+use std::sync::{Arc, Mutex};
+use tonic::{Status, body::Body, service::Routes};
+
+/// What the client ports of one master have in common.
+#[derive(Debug)]
+pub(crate) struct Port {
+    api: Api,
+    pub(crate) etcd: Arc<Etcd>,
+    /// All that tonic serves.
+    services: Routes,
+    pub(crate) guests: Arc<Guests>,
+    logins: Arc<Logins>,
+    pub(crate) metrics: Arc<Metrics>,
+    security: Arc<Security>,
+}
+
+/// What is known of one connection.
+#[derive(Debug)]
+pub(crate) struct Link {
+    /// The user in its certificate, or nobody.
+    pub(crate) guest: Arc<Guest>,
+    /// The digest of the last password that was right on it.
+    pub(crate) proven: Mutex<Vec<u8>>,
+    pub(crate) has_tls: bool,
+    /// It has no certificate, at a port that wants a password then.
+    pub(crate) needs_password: bool,
+    /// Its port has only probes and metrics, for everybody.
+    pub(crate) only_probes: bool,
+}
+
+fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+}
+
+impl Port {
+    pub(crate) fn new(OverviewService { api, peers, security }: OverviewService, services: Routes) -> Self {
+        let guests = Arc::new(Guests::new(Arc::clone(api.node.view())));
+        let logins = Arc::new(Logins::new(api.clone(), security.tokens.clone()));
+        let etcd = Arc::new(Etcd::new(
+            &api,
+            Arc::clone(&logins),
+            [security.peers.is_some(), security.clients.is_some()],
+        ));
+        let metrics = Arc::new(Metrics::new(api.node.clone(), peers));
+        Self {
+            api,
+            etcd,
+            services: routes::with_reflection(services).prepare(),
+            guests,
+            logins,
+            metrics,
+            security,
+        }
+    }
+
+    pub(crate) async fn answer(
+        self: Arc<Self>,
+        link: Arc<Link>,
+        request: Request<Incoming>,
+    ) -> Response<Body> {
+        let has_body = request.version() <= Version::HTTP_11 && !request.body().is_end_stream();
+        // hyper ends a connection of HTTP/1 whose request is not read. A client that is not told so loses its next request.
+        let closing = |mut response: Response<Body>, is_unread: bool| {
+            if has_body && is_unread {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            response
+        };
+        let (head, body) = request.into_parts();
+        let is_grpc = is_grpc(&head.headers);
+        let target = Target::of(head.uri.path(), is_grpc)
+            .filter(|it| !link.only_probes || matches!(it, Target::Metrics));
+        let route = target.and_then(Target::route);
+        let mut count = self.metrics.begin(route, &head.headers);
+        let is_open = match target {
+            Some(Target::Metrics) => link.only_probes || self.security.open_metrics,
+            _ => route.is_none_or(|route| route.is_open),
+        };
+        let admitted = match browsers::check(&head, target, link.has_tls, &self.api.node) {
+            Ok(()) => self.admit(&link, &head.headers, is_open, route).await,
+            Err(refused) => Err(refused),
+        };
+        let (guest, memory) = match admitted {
+            Ok(memory) => (Arc::clone(&memory.guest), Arc::new(memory)),
+            Err(refused) => {
+                let status = Route::status(route, refused);
+                count.code = status.code();
+                return closing(turned_away(&head.headers, status), true);
+            }
+        };
+        let arriving = Arriving::new(body, Arc::clone(&memory), Arc::clone(&self.metrics), route, is_grpc);
+        let is_unread = route.is_none() || head.method != Method::POST;
+        let request = Request::from_parts(head, Body::new(arriving));
+        let answered = match target {
+            Some(Target::Grpc(route)) => self.grpc(route, &guest, request).await,
+            _ => Box::pin(self.http(target, &guest, request)).await,
+        };
+        let response = answered.unwrap_or_else(|status| pages::failed(is_grpc, status));
+        Leaving::wrap(closing(response, is_unread), memory, count, route, is_grpc)
+    }
+
+    async fn http(
+        &self,
+        target: Option<Target>,
+        guest: &Arc<Guest>,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
+        let path = request.uri().path();
+        Ok(match target {
+            Some(Target::Json(route)) => return self.gateway(route, guest, request).await,
+            Some(Target::Metrics) => page(
+                StatusCode::OK,
+                OPEN_METRICS,
+                self.metrics.text(&self.guests, &self.logins, &self.security),
+            ),
+            Some(Target::OpenApi) => {
+                page(StatusCode::OK, pages::JSON, self.etcd.beside(|| openapi::DESCRIPTION.as_str()).await?)
+            }
+            Some(Target::File(kind, text)) => page(StatusCode::OK, kind, text),
+            _ if is_grpc(request.headers()) => {
+                return Err(Status::unimplemented(format!("unknown method {path}")));
+            }
+            _ if path.starts_with("/v1/") => {
+                return Err(Status::not_found("Not Found: /v1/openapi.json lists the routes"));
+            }
+            _ if path.starts_with("/v3") => return Err(Status::not_found("Not Found")),
+            _ => self.etcd.probe(&request.uri().clone()).await,
+        })
+    }
+
+    /// All this happens before the body is read.
+    async fn admit(
+        &self,
+        link: &Link,
+        headers: &HeaderMap,
+        is_open: bool,
+        route: Option<&Route>,
+    ) -> Result<Held, pb::Refusal> {
+        let header = headers
+            .get("token")
+            .or_else(|| headers.get(AUTHORIZATION))
+            .filter(|it| !is_open && !it.is_empty());
+        let claims = match header.map(|header| header.to_str().unwrap_or_default()) {
+            Some(header) => self.logins.identify(link, header).await?,
+            None => None,
+        };
+        let guest = claims
+            .map_or_else(|| Arc::clone(&link.guest), |it| link.guest.as_user(it.user, it.password_since));
+        let traffic = route.map_or(Traffic::Request, |it| it.traffic);
+        guest.may_call(traffic)?;
+        let memory = guest.hold(CALL_BYTES.0);
+        guest.pace(traffic).await?;
+        if !is_open && guest.caller.user.is_empty() {
+            self.api.decide(|access| access.rights(&guest.caller).map(drop)).await?;
+            if link.needs_password {
+                return Err(KeyError::NoUser.about(
+                    "this cluster needs a client certificate; passwords count after `quorate auth enable`",
+                ));
+            }
+        }
+        Ok(memory)
+    }
+}
+
+impl Route {
+    /// A refusal in the words of the route's API.
+    fn status(route: Option<&Self>, refused: pb::Refusal) -> Status {
+        if route.is_some_and(|route| route.etcd.is_some()) {
+            etcd::status(refused)
+        } else {
+            status_of(&refused)
+        }
+    }
+}

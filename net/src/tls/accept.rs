@@ -1,0 +1,163 @@
+//! The server's side of a handshake: who is let in.
+
+use super::{Material, Tls, TlsError};
+use rustls::{
+    client::verify_server_name,
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::ParsedCertificate,
+};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+use tokio::{io::AsyncWriteExt as _, net::TcpStream};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+
+/// What a client has to show at a port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Demand {
+    /// Nothing, as at a port without TLS.
+    Nothing,
+    /// A certificate of the authorities, or else a password with each call.
+    CertificateOrPassword,
+    /// A certificate of the authorities.
+    Certificate,
+    /// One with one of these common names.
+    CommonName(Vec<String>),
+    /// One that is valid for one of these hosts.
+    Host(Vec<String>),
+}
+
+/// The TLS of one port.
+#[derive(Clone, Debug)]
+pub struct Acceptor {
+    pub(crate) tls: Tls,
+    pub(crate) demand: Demand,
+    /// Handshakes that have failed.
+    pub(crate) refused: Arc<AtomicU64>,
+}
+
+/// The certificate with which a client was let in.
+#[derive(Debug)]
+pub(crate) struct Admitted {
+    /// Empty if it has none.
+    pub(crate) common_name: String,
+    chain: Vec<CertificateDer<'static>>,
+    at: UnixTime,
+    by: Arc<Material>,
+    tls: Tls,
+}
+
+fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let (certificate, host) = (ParsedCertificate::try_from(certificate), ServerName::try_from(host));
+    certificate
+        .is_ok_and(|certificate| host.is_ok_and(|host| verify_server_name(&certificate, &host).is_ok()))
+}
+
+/// Of several, the last one, as for Go and so for etcd.
+fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let name = parsed.subject().iter_common_name().last()?.as_str().ok()?;
+    (name.len() <= quorate_core::limits::USER_NAME_BYTES).then(|| name.to_owned())
+}
+
+impl Tls {
+    /// For a port.
+    ///
+    /// # Errors
+    /// The files lack what that needs.
+    pub fn acceptor(&self, demand: Demand) -> Result<Acceptor, TlsError> {
+        let material = self.current();
+        if material.servers.is_none() {
+            return Err(TlsError("a port with TLS needs a certificate and its key".to_owned()));
+        }
+        if material.client.is_none() && demand != Demand::Nothing {
+            return Err(TlsError(
+                "certificates of clients cannot be checked without that of their authority".to_owned(),
+            ));
+        }
+        Ok(Acceptor { tls: self.clone(), demand, refused: Arc::default() })
+    }
+
+    /// Whether others with the same authorities would take its own certificate for this host.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check_own(&self, host: &str) -> Result<(), TlsError> {
+        let material = self.current();
+        let own =
+            material.own.as_ref().and_then(|own| own.cert.split_first()).filter(|(own, _)| is_for(own, host));
+        let (own, rest) =
+            own.ok_or_else(|| TlsError(format!("the certificate lacks the DNS name {host}")))?;
+        let verified = material.verifier.verify_client_cert(own, rest, UnixTime::now());
+        verified.map(drop).map_err(|error| {
+            TlsError(format!("the authority does not vouch for the certificate as a client's: {error}"))
+        })
+    }
+}
+
+impl Acceptor {
+    /// The caller bounds its time.
+    pub(crate) async fn accept(
+        &self,
+        stream: TcpStream,
+    ) -> io::Result<(TlsStream<TcpStream>, Option<Admitted>)> {
+        let (by, required) =
+            (self.tls.current(), !matches!(self.demand, Demand::Nothing | Demand::CertificateOrPassword));
+        let config =
+            Arc::clone(&by.servers.as_ref().ok_or(io::ErrorKind::Unsupported)?[usize::from(required)]);
+        let stream = match TlsAcceptor::from(config).accept(stream).into_fallible().await {
+            Ok(stream) => stream,
+            Err((error, mut stream)) => {
+                // To close with unread bytes would reset the connection, and the client would not get the alert.
+                let _ = (stream.shutdown().await, tokio::io::copy(&mut stream, &mut tokio::io::sink()).await);
+                return Err(error);
+            }
+        };
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let name = chain.first().map(|own| common_name(own).unwrap_or_default());
+        Ok((
+            stream,
+            name.map(|common_name| Admitted {
+                common_name,
+                chain,
+                at: UnixTime::now(),
+                by,
+                tls: self.tls.clone(),
+            }),
+        ))
+    }
+
+    /// Why a valid certificate is not good for this port.
+    pub(crate) fn objection(&self, client: &Admitted) -> Option<String> {
+        let wanted = match &self.demand {
+            Demand::CommonName(names) if !names.contains(&client.common_name) => names,
+            Demand::Host(hosts) if !hosts.iter().any(|host| is_for(&client.chain[0], host)) => hosts,
+            _ => return None,
+        };
+        Some(format!(
+            "this port is only for {}, and the certificate is that of {:?}",
+            wanted.join(" or "),
+            client.common_name
+        ))
+    }
+}
+
+impl Admitted {
+    /// Fails once the certificate is revoked, or its authority is gone from the files. That it expires ends no connection: its owner has
+    /// renewed it long before, and would lose calls.
+    pub(crate) fn check(&mut self) -> io::Result<()> {
+        if self.by.replaced.load(Relaxed) {
+            let newer = self.tls.current();
+            newer
+                .verifier
+                .verify_client_cert(&self.chain[0], &self.chain[1..], self.at)
+                .map_err(io::Error::other)?;
+            self.by = newer;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,172 @@
+//! The client's side of a handshake, and words for the ways in which it fails.
+
+use super::{Material, Tls, TlsError};
+use crate::{limits::TLS_VERDICT, rt::timeout};
+use futures::{FutureExt as _, future::BoxFuture};
+use hyper::Uri;
+use hyper_util::rt::TokioIo;
+use rustls::{
+    AlertDescription as Alert, CertificateError,
+    client::danger::ServerCertVerifier as _,
+    pki_types::{ServerName, UnixTime},
+};
+use std::{
+    error::Error,
+    io,
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Context, Poll},
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tonic::codegen::{Service, StdError};
+
+/// Opens connections with TLS.
+#[derive(Clone, Debug)]
+pub struct Connector {
+    tls: Tls,
+    name: Option<String>,
+}
+
+impl Tls {
+    /// For connections to servers whose certificates have this DNS name; `None`: the host in their address.
+    ///
+    /// # Errors
+    /// The files name no authority.
+    pub fn connector(&self, name: Option<String>) -> Result<Connector, TlsError> {
+        let missing =
+            || TlsError("a server's certificate cannot be checked without that of its authority".to_owned());
+        self.current().client.as_ref().map(|_| Connector { tls: self.clone(), name }).ok_or_else(missing)
+    }
+}
+
+/// Whether one side has refused the other's certificate, so that trying again there is of no use.
+pub(crate) fn is_refused(status: &tonic::Status) -> bool {
+    std::iter::successors(status.source(), |error| (*error).source()).any(|error| error.is::<TlsError>())
+}
+
+fn explained(error: &io::Error) -> Option<String> {
+    let error: &rustls::Error = error.get_ref()?.downcast_ref()?;
+    let words = match error {
+        rustls::Error::InvalidMessage(_) => "the server does not speak TLS",
+        rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => "the server's certificate is of another authority",
+        rustls::Error::AlertReceived(Alert::CertificateRequired) => "the server wants a client certificate",
+        rustls::Error::AlertReceived(Alert::CertificateExpired) => {
+            "the server finds the client certificate expired"
+        }
+        rustls::Error::AlertReceived(Alert::CertificateRevoked) => "the client certificate is revoked",
+        rustls::Error::AlertReceived(Alert::UnknownCA | Alert::DecryptError) => {
+            "the client certificate is of another authority"
+        }
+        _ => return Some(error.to_string()),
+    };
+    Some(words.to_owned())
+}
+
+impl Connector {
+    async fn handshake(&self, address: &str) -> io::Result<Outgoing> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+        let name = ServerName::try_from(self.name.as_deref().unwrap_or(host).to_owned())
+            .map_err(io::Error::other)?;
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let by = self.tls.current();
+        let (config, _) = by.client.clone().ok_or(io::ErrorKind::Unsupported)?;
+        let mut stream = TlsConnector::from(config).connect(name.clone(), stream).await?;
+        // In TLS 1.3 a server refuses a certificate after the client's handshake is over. HTTP/2 would report just a broken connection.
+        timeout(TLS_VERDICT, stream.fill_buf()).await.transpose()?;
+        Ok(Outgoing { stream, name, at: UnixTime::now(), by, tls: self.tls.clone() })
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Outgoing>;
+    type Error = StdError;
+    type Future = BoxFuture<'static, Result<Self::Response, StdError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let connector = self.clone();
+        async move {
+            let address = uri.authority().map_or("", |authority| authority.as_str());
+            connector.handshake(address).await.map(TokioIo::new).map_err(|error| {
+                let Some(why) = explained(&error) else { return error.into() };
+                tracing::warn!(address, why, "TLS to a server fails");
+                TlsError(format!("TLS: {why}")).into()
+            })
+        }
+        .boxed()
+    }
+}
+
+/// A connection to a server. Like an accepted one it ends when the other's certificate is revoked: streams carry messages both ways.
+#[derive(Debug)]
+pub struct Outgoing {
+    stream: TlsStream<TcpStream>,
+    name: ServerName<'static>,
+    at: UnixTime,
+    by: Arc<Material>,
+    tls: Tls,
+}
+
+impl Outgoing {
+    fn trusted(&mut self) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
+        if self.by.replaced.load(Relaxed) {
+            let (newer, chain) =
+                (self.tls.current(), self.stream.get_ref().1.peer_certificates().unwrap_or_default());
+            let ((_, verifier), (own, rest)) =
+                newer.client.as_ref().zip(chain.split_first()).ok_or(io::ErrorKind::Unsupported)?;
+            verifier.verify_server_cert(own, rest, &self.name, &[], self.at).map_err(io::Error::other)?;
+            self.by = newer;
+        }
+        Ok(Pin::new(&mut self.stream))
+    }
+}
+
+impl AsyncRead for Outgoing {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.trusted()?.poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Outgoing {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.trusted()?.poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.trusted()?.poll_write_vectored(context, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.trusted()?.poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.trusted()?.poll_shutdown(context)
+    }
+}

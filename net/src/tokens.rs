@@ -1,0 +1,174 @@
+//! The tokens that `Authenticate` gives: JSON Web Tokens (RFC 7519) with etcd's claims. None is stored, so a login is no entry of the log.
+
+use crate::{
+    limits::TOKEN_TTL,
+    rt::{self, Duration},
+};
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
+use quorate_core::types::ClusterId;
+use serde_json::{Value, json};
+use std::{fmt, sync::Arc};
+
+/// How tokens are signed, and when they end.
+#[derive(Clone)]
+pub struct Tokens {
+    pub(crate) ttl: Duration,
+    keys: Option<Arc<Keys>>,
+    cluster: ClusterId,
+}
+
+struct Keys {
+    algorithm: Algorithm,
+    signing: EncodingKey,
+    checking: DecodingKey,
+}
+
+/// What a token says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Claims {
+    pub(crate) user: String,
+    /// Never 0.
+    pub(crate) password_since: u64,
+    /// Unix milliseconds.
+    pub(crate) ends_ms: u64,
+}
+
+impl Keys {
+    fn of_secret(algorithm: Algorithm, secret: &[u8]) -> Self {
+        Self {
+            algorithm,
+            signing: EncodingKey::from_secret(secret),
+            checking: DecodingKey::from_secret(secret),
+        }
+    }
+
+    fn of_pem(algorithm: Algorithm, private: &[u8], public: &[u8]) -> jsonwebtoken::errors::Result<Self> {
+        let (signing, checking) = match algorithm {
+            Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => {
+                return Ok(Self::of_secret(algorithm, private));
+            }
+            Algorithm::ES256 | Algorithm::ES384 => {
+                (EncodingKey::from_ec_pem(private)?, DecodingKey::from_ec_pem(public)?)
+            }
+            Algorithm::EdDSA => (EncodingKey::from_ed_pem(private)?, DecodingKey::from_ed_pem(public)?),
+            _ => (EncodingKey::from_rsa_pem(private)?, DecodingKey::from_rsa_pem(public)?),
+        };
+        Ok(Self { algorithm, signing, checking })
+    }
+}
+
+impl Default for Tokens {
+    fn default() -> Self {
+        Self::simple(TOKEN_TTL)
+    }
+}
+
+impl fmt::Debug for Tokens {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Tokens").field("ttl", &self.ttl).finish_non_exhaustive()
+    }
+}
+
+impl Tokens {
+    /// Signed with the cluster's own key. At each master, a token ends when it was not used there for this long.
+    #[must_use]
+    pub const fn simple(ttl: Duration) -> Self {
+        Self { ttl, keys: None, cluster: ClusterId(0) }
+    }
+
+    /// Signed with an operator's keys, as PEM; for HMAC, `private` is the secret. A token ends this long after the login.
+    ///
+    /// # Errors
+    /// The method is unknown, or the keys are no pair for it.
+    pub fn jwt(ttl: Duration, method: &str, private: &[u8], public: &[u8]) -> Result<Self, String> {
+        let algorithm = method.parse().map_err(|_| {
+            format!("sign-method is `{method}`: it must be HS, RS or PS with 256, 384 or 512, or ES256, ES384 or EdDSA")
+        })?;
+        let keys = Keys::of_pem(algorithm, private, public).ok().filter(|_| !private.is_empty());
+        let works = |tokens: &Self| {
+            tokens.issue(b"", "root", 1).is_some_and(|token| tokens.check(b"", &token).is_some())
+        };
+        (keys.map(|keys| Self { keys: Some(Arc::new(keys)), ..Self::simple(ttl) }).filter(works))
+            .ok_or_else(|| format!("priv-key and pub-key are no pair for {method}: `openssl pkey`, and the same with -pubout, write them"))
+    }
+
+    /// A cluster that is restored from a snapshot has the same keys, and another id.
+    pub(crate) fn of_cluster(self, cluster: ClusterId) -> Self {
+        Self { cluster, ..self }
+    }
+
+    pub(crate) const fn last_while_used(&self) -> bool {
+        self.keys.is_none()
+    }
+
+    /// When a token ends that is given now.
+    pub(crate) fn end_ms(&self) -> u64 {
+        rt::wall_ms().saturating_add(self.ttl.as_millis().try_into().unwrap_or(u64::MAX))
+    }
+
+    /// The cluster has no key while authentication is disabled.
+    fn keys(&self, cluster_key: &[u8]) -> Option<Arc<Keys>> {
+        self.keys.clone().or_else(|| {
+            (!cluster_key.is_empty()).then(|| Arc::new(Keys::of_secret(Algorithm::HS256, cluster_key)))
+        })
+    }
+
+    pub(crate) fn issue(&self, cluster_key: &[u8], user: &str, password_since: u64) -> Option<String> {
+        let (end, cluster) = (self.end_ms().div_ceil(1_000), self.cluster.to_string());
+        let claims = json!({ "username": user, "revision": password_since, "exp": end, "aud": cluster });
+        let keys = self.keys(cluster_key)?;
+        jsonwebtoken::encode(&Header::new(keys.algorithm), &claims, &keys.signing).ok()
+    }
+
+    /// The claims of a token with the right signature, even if it has ended.
+    pub(crate) fn check(&self, cluster_key: &[u8], token: &str) -> Option<Claims> {
+        let keys = self.keys(cluster_key)?;
+        let mut validation = Validation::new(keys.algorithm);
+        validation.validate_exp = false;
+        validation.set_audience(&[self.cluster]);
+        validation.set_required_spec_claims(&["exp", "aud"]);
+        let claims: Value = jsonwebtoken::decode(token, &keys.checking, &validation).ok()?.claims;
+        Some(Claims {
+            user: claims["username"].as_str()?.to_owned(),
+            password_since: claims["revision"].as_u64().filter(|since| *since > 0)?,
+            ends_ms: claims["exp"].as_u64()?.saturating_mul(1_000),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_needs_the_key_the_method_and_all_claims() {
+        let (tokens, key) = (Tokens::default(), b"key");
+        let token = tokens.issue(key, "ann", 7).unwrap();
+        assert_eq!(
+            tokens.check(key, &token).map(|it| (it.user, it.password_since)),
+            Some(("ann".to_owned(), 7))
+        );
+        assert_eq!(tokens.check(b"other", &token), None);
+        assert_eq!(tokens.clone().of_cluster(ClusterId(1)).check(key, &token), None);
+        // The header is {"alg":"none"}.
+        assert_eq!(
+            tokens.check(key, &format!("eyJhbGciOiJub25lIn0.{}.", token.split('.').nth(1).unwrap())),
+            None
+        );
+        let signed = |key, mut claims: Value| {
+            claims["aud"] = ClusterId(0).to_string().into();
+            jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(key)).unwrap()
+        };
+        assert_eq!(
+            tokens.check(b"", &signed(b"", json!({ "username": "root", "revision": 1, "exp": 1 }))),
+            None
+        );
+        for claims in [
+            json!({ "revision": 1, "exp": 1 }),
+            json!({ "username": "ann", "revision": 0, "exp": 1 }),
+            json!({ "username": "ann", "revision": 1, "exp": "never" }),
+        ] {
+            assert_eq!(tokens.check(key, &signed(key, claims)), None);
+        }
+    }
+}

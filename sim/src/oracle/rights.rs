@@ -1,0 +1,274 @@
+//! The rules of users and roles: a plain model says for each entry of the log who may do what.
+
+use super::{
+    Ledger, Rule,
+    answers::{brief, request_id},
+    keys::{Keys, short, within},
+    reference::{Reference, refusal},
+};
+use bytes::Bytes;
+use pb::{change_users_request::Change, client_reply::Body, client_request::Body as Ask, keys_request::Call};
+use quorate_core::{
+    command::{Command, Proposal},
+    state::{NOBODY, ROOT, State},
+    types::{Index, SessionId},
+};
+use quorate_proto::{
+    etcd::{TxnRequest, permission::Type, request_op::Request},
+    v1 as pb,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Whether a caller was refused for who it is.
+#[must_use]
+pub fn is_denial(reply: &pb::ClientReply) -> bool {
+    refusal(reply)
+        .is_some_and(|it| matches!(it.code(), pb::RefusalCode::Denied | pb::RefusalCode::Unauthenticated))
+}
+
+#[derive(Clone, Debug, Default)]
+struct Model {
+    enabled: bool,
+    /// With the entry that set the password, and the roles.
+    users: BTreeMap<String, (u64, BTreeSet<String>)>,
+    /// By role, key and end.
+    permissions: BTreeMap<(String, Bytes, Bytes), Type>,
+    owners: BTreeMap<u64, String>,
+}
+
+/// A right to keys.
+type Need = (Type, Bytes, Bytes);
+
+impl Model {
+    fn change(&mut self, index: u64, change: Change) {
+        match change {
+            Change::Enable(_) => self.enabled = true,
+            Change::Disable(_) => self.enabled = false,
+            Change::AddUser(it) | Change::SetPassword(it) => self.users.entry(it.user).or_default().0 = index,
+            Change::DeleteUser(name) => _ = self.users.remove(&name),
+            Change::GrantRole(it) => _ = self.users.entry(it.user).or_default().1.insert(it.role),
+            Change::RevokeRole(it) => _ = self.users.entry(it.name).or_default().1.remove(&it.role),
+            Change::DeleteRole(role) => {
+                self.permissions.retain(|(of, ..), _| *of != role);
+                self.users.values_mut().for_each(|(_, roles)| _ = roles.remove(&role));
+            }
+            Change::Grant(it) => {
+                let new = it.perm.unwrap_or_default();
+                self.permissions.insert((it.name, new.key.clone(), new.range_end.clone()), new.perm_type());
+            }
+            Change::Revoke(it) => _ = self.permissions.remove(&(it.role, it.key, it.range_end)),
+            Change::AddRole(_) | Change::Limit(_) | Change::AuditKeys(_) => {}
+        }
+    }
+
+    /// `needs`: `None` for the role root.
+    fn allows(
+        &self,
+        caller: &pb::Caller,
+        session: Option<u64>,
+        needs: impl FnOnce() -> Option<Vec<Need>>,
+    ) -> bool {
+        if !self.enabled || caller.master || caller.user == ROOT {
+            return true;
+        }
+        self.users.get(&caller.user).is_some_and(|(since, roles)| {
+            !(1..*since).contains(&caller.password_since)
+                && session.and_then(|it| self.owners.get(&it)).is_none_or(|owner| *owner == caller.user)
+                && needs().is_some_and(|needs| needs.iter().all(|need| self.covers(roles, need)))
+        })
+    }
+
+    /// A gap would begin with the first key, or where a permission ends.
+    fn covers(&self, roles: &BTreeSet<String>, (mode, key, end): &Need) -> bool {
+        let held = || {
+            self.permissions
+                .iter()
+                .filter(|((role, ..), has)| roles.contains(role) && [*mode, Type::Readwrite].contains(has))
+        };
+        let ends = held().flat_map(|((_, from, to), _)| [to.clone(), [from, &b"\0"[..]].concat().into()]);
+        ends.chain([key.clone()])
+            .filter(|it| within(it, key, end))
+            .all(|it| held().any(|((_, from, to), _)| within(&it, from, to)))
+    }
+}
+
+/// What the requests of users need, after an entry.
+struct Needs<'a>(&'a Keys, Index);
+
+fn one(mode: Type, key: &Bytes) -> Need {
+    (mode, key.clone(), Bytes::new())
+}
+
+impl Needs<'_> {
+    fn of_request(&self, ask: &Ask) -> Option<Vec<Need>> {
+        let job = |id| Bytes::from(format!("/_frame/jobs/{id}"));
+        Some(match ask {
+            Ask::OpenSession(_) => Vec::new(),
+            Ask::Put(it) => vec![one(Type::Write, &it.key)],
+            Ask::Get(it) => vec![one(Type::Read, &it.key)],
+            Ask::CompareAndSet(it) => vec![one(Type::Read, &it.key), one(Type::Write, &it.key)],
+            Ask::SubmitJob(it) => vec![one(Type::Write, &job(it.id.as_str()))],
+            Ask::GetJob(it) => vec![one(Type::Read, &job(&it.id))],
+            Ask::ListJobs(_) => vec![(Type::Read, job(""), "/_frame/jobs0".into())],
+            Ask::Keys(it) => self.of_call(it)?,
+            Ask::ChangeKeys(it) => self.of_call(it.change.as_ref()?)?,
+            _ => return None,
+        })
+    }
+
+    fn of_command(&self, command: &Command) -> Option<Vec<Need>> {
+        self.of_request(&match command.clone() {
+            Command::OpenSession { .. } => pb::OpenSessionRequest::default().into(),
+            Command::Put { key, .. } => pb::PutRequest { key, ..Default::default() }.into(),
+            Command::CompareAndSet { key, .. } => {
+                pb::CompareAndSetRequest { key, ..Default::default() }.into()
+            }
+            Command::SubmitJob { id, .. } => {
+                pb::SubmitJobRequest { id: id?.to_string(), ..Default::default() }.into()
+            }
+            Command::Keys { request, .. } => (*request).into(),
+            _ => return None,
+        })
+    }
+
+    fn of_call(&self, request: &pb::KeysRequest) -> Option<Vec<Need>> {
+        Some(match request.call.as_ref()? {
+            Call::Txn(txn) => self.of_txn(txn),
+            Call::Grant(_) => Vec::new(),
+            Call::KeepAlive(it) => self.of_lease(Type::Write, it.id),
+            Call::Revoke(it) => self.of_lease(Type::Write, it.id),
+            Call::TimeToLive(it) => self.of_lease(Type::Read, it.id),
+            _ => return None,
+        })
+    }
+
+    fn of_lease(&self, mode: Type, lease: i64) -> Vec<Need> {
+        self.0.of_lease(self.1, lease).iter().map(|key| one(mode, key)).collect()
+    }
+
+    fn of_txn(&self, txn: &TxnRequest) -> Vec<Need> {
+        let mut needs: Vec<_> =
+            txn.compare.iter().map(|it| (Type::Read, it.key.clone(), it.range_end.clone())).collect();
+        for operation in txn.success.iter().chain(&txn.failure).filter_map(|it| it.request.clone()) {
+            match operation {
+                Request::RequestRange(it) => needs.push((Type::Read, it.key, it.range_end)),
+                Request::RequestDeleteRange(it) => {
+                    needs.extend(it.prev_kv.then(|| (Type::Read, it.key.clone(), it.range_end.clone())));
+                    needs.push((Type::Write, it.key, it.range_end));
+                }
+                Request::RequestPut(it) => {
+                    needs.extend(it.prev_kv.then(|| one(Type::Read, &it.key)));
+                    needs.extend(self.of_lease(Type::Write, it.lease));
+                    needs.push(one(Type::Write, &it.key));
+                }
+                Request::RequestTxn(nested) => needs.extend(self.of_txn(&nested)),
+            }
+        }
+        needs
+    }
+}
+
+/// The model, from which entry on.
+#[derive(Default)]
+pub struct Rights(BTreeMap<Index, Model>);
+
+impl Rights {
+    fn at(&self, index: Index) -> &Model {
+        static NONE: Model = Model {
+            enabled: false,
+            users: BTreeMap::new(),
+            permissions: BTreeMap::new(),
+            owners: BTreeMap::new(),
+        };
+        self.0.range(..=index).next_back().map_or(&NONE, |(_, model)| model)
+    }
+
+    fn from(&mut self, index: Index) -> &mut Model {
+        let model = self.at(index).clone();
+        self.0.entry(index).or_insert(model)
+    }
+
+    pub(super) fn may_watch(&self, index: Index, caller: &pb::Caller, key: &Bytes, end: &Bytes) -> bool {
+        self.at(index).allows(caller, None, || Some(vec![(Type::Read, key.clone(), end.clone())]))
+    }
+
+    /// Sessions that have ended have no owner.
+    pub(super) fn follow_sessions(&mut self, state: &State) {
+        let is_open = |session: &u64| state.session_lease(SessionId(*session)).is_some();
+        if !self.at(state.index()).owners.keys().all(is_open) {
+            self.from(state.index()).owners.retain(|session, _| is_open(session));
+        }
+    }
+}
+
+impl Reference {
+    /// Checks an entry that the state has applied, and no other model yet. False: it did not get as far as its session.
+    pub(super) fn admitted(
+        &mut self,
+        ledger: &mut Ledger,
+        named: Option<&pb::Caller>,
+        proposal: &Proposal,
+        reply: &pb::ClientReply,
+    ) -> bool {
+        let (index, session, command) =
+            (self.state.index(), proposal.request.map(|it| it.session.0), &proposal.command);
+        let (model, caller) = (self.rights.at(index), named.unwrap_or(&NOBODY));
+        let told = || {
+            format!(
+                "entry {index} of {caller:?}, {}, is answered {}; {model:?}",
+                short(command),
+                short(reply)
+            )
+        };
+        if session.is_some() && !model.allows(caller, session, || Some(Vec::new())) {
+            ledger.hold(Rule::SessionOwned, is_denial(reply), told);
+            return false;
+        }
+        let is_of_client = named.is_some() || session.is_some() || matches!(command, Command::Keys { .. });
+        if is_of_client && self.is_asked_anew(proposal, reply) {
+            let allowed = model.allows(caller, None, || Needs(&self.etcd, index).of_command(command));
+            ledger.hold(
+                if allowed { Rule::RightHonoured } else { Rule::RightNeeded },
+                allowed != is_denial(reply),
+                told,
+            );
+            let used =
+                if let Some(Body::OpenSession(open)) = &reply.body { Some(open.session) } else { session };
+            if let Some(session) = used.filter(|it| model.enabled && !model.owners.contains_key(it)) {
+                self.rights.from(index).owners.insert(session, caller.user.clone());
+            }
+            if let (Command::Users { change }, None) = (command, refusal(reply)) {
+                self.rights.from(index).change(index.0, *change.clone());
+            }
+        }
+        self.rights.follow_sessions(&self.state);
+        true
+    }
+
+    /// Checks an answer against who its client really is.
+    pub fn told(
+        &self,
+        ledger: &mut Ledger,
+        caller: &pb::Caller,
+        request: &pb::ClientRequest,
+        reply: &pb::ClientReply,
+    ) {
+        let (index @ Index(1..), Some(ask)) = (Index(reply.index), &request.body) else { return };
+        let (model, id) = (self.rights.at(index), request_id(request));
+        let told = || format!("{} of {caller:?} is answered {}; {model:?}", brief(request), short(reply));
+        let allowed =
+            || model.allows(caller, id.map(|it| it.session), || Needs(&self.etcd, index).of_request(ask));
+        if is_denial(reply) {
+            ledger.hold(Rule::RightHonoured, !allowed(), told);
+            let first =
+                id.and_then(|it| self.requests.get(&(it.session, it.sequence))).filter(|it| it.index < index);
+            let is_own = |it: &pb::RequestId| {
+                model.owners.contains_key(&it.session)
+                    && model.allows(caller, Some(it.session), || Some(Vec::new()))
+            };
+            ledger.hold(Rule::AppliedOnce, first.is_none() || !id.is_some_and(is_own), told);
+        } else if id.is_none() {
+            ledger.hold(Rule::RightNeeded, allowed(), told);
+        }
+    }
+}

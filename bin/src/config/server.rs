@@ -507,9 +507,11 @@ mod tests {
 
     #[test]
     fn every_key_is_in_the_printed_configuration() {
-        let settings = ServerSettings::resolve(&layer(&format!("{LEAST}{MEMBERS}")), None).unwrap();
-        let printed = layer(&settings.to_toml());
-        for key in ServerRole::KEYS {
+        let given = layer(&format!("listen.probes = '127.0.0.1:9'\nauth.token_ttl = '1m'\n{LEAST}{MEMBERS}"));
+        let printed = layer(&ServerSettings::resolve(&given, None).unwrap().to_toml());
+        let is_due =
+            |name: &str| given.get(name).is_some() || !AS_GIVEN.iter().any(|table| name.starts_with(table));
+        for key in ServerRole::KEYS.iter().filter(|key| is_due(key.name)) {
             assert!(printed.get(key.name).is_some(), "{} is not printed", key.name);
         }
     }

@@ -357,7 +357,7 @@ mod tests {
     fn endpoints_may_have_a_scheme_but_need_a_port() {
         assert_eq!(parse_endpoints("http://a:1, b:2"), Ok(vec!["a:1".to_owned(), "b:2".to_owned()]));
         assert_eq!(parse_endpoints("http://a:1/"), Ok(vec!["a:1".to_owned()]));
-        assert!(parse_endpoints("https://a:1").unwrap_err().contains("TLS"));
+        assert_eq!(parse_endpoints("https://a:1").unwrap(), ["https://a:1"]);
         assert!(parse_endpoints("a").unwrap_err().contains("host:port"));
         assert!(parse_endpoints(" , ").unwrap_err().contains("empty"));
     }

@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_bad_endpoint_is_named_with_what_would_be_right() {
-        for bad in ["", "a", "a:", "a:0", "a:70000", ":1", "https://a:1", "http://a/b:1"] {
+        for bad in ["", "a", "a:", "a:0", "a:70000", ":1", "http://a/b:1"] {
             let error = Endpoints::new(&[bad.to_owned()], 0).unwrap_err();
             assert!(
                 matches!(&error, ClientError::BadEndpoint { endpoint, .. } if endpoint == bad),

@@ -145,7 +145,7 @@ function loginForm() {
   }
   return h("form", { class: "panel login", onsubmit },
     h("h1", {}, "Log in"),
-    h("p", { class: "quiet" }, frame.failure?.message),
+    h("p", { class: "quiet" }, frame.failure?.message.replace("user name is empty: t", "T")),
     h("label", {}, "User", h("input", { id: "user", name: "user", autocomplete: "username", autocapitalize: "none", required: true })),
     h("label", {}, "Password", h("input", { name: "password", type: "password", autocomplete: "current-password" })),
     loginRefusal && h("div", { role: "alert" }, notice("bad", "Not logged in.", loginRefusal)),

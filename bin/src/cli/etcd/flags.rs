@@ -206,10 +206,7 @@ mod tests {
             ("--data-dri d", "`--data-dri` is no flag"),
             ("name", "`name` is no flag"),
             ("--name --pre-vote", "--name needs a value"),
-            (
-                "--peer-client-cert-auth",
-                "--peer-client-cert-auth cannot be honoured: this version has no TLS",
-            ),
+            ("--peer-auto-tls", "--peer-auto-tls cannot be honoured: it lets anybody in"),
             ("--force-new-cluster", "quorate recover"),
         ] {
             assert!(read(line).unwrap_err().contains(said), "{line}");

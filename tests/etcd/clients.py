@@ -14,6 +14,8 @@ import etcdctl
 import gateway
 import kubernetes
 import operations
+import statefulset
+import users
 from members import READY, Cluster, Row, Running, run
 
 PAGE = pathlib.Path(__file__).parents[2] / "docs/compatibility.md"
@@ -23,20 +25,19 @@ HEAD = "| client | version | calls | passed | refused, and why |\n|---|---|---|-
 def crate(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
     """Its tests know only etcd's default address. The one that needs hosts of their own is left out."""
     results: list[tuple[str, str]] = []
-    with Cluster(program, 0) as empty, Running(program, "etcd", "--data-dir", empty.place / "data") as etcd:
+    with Cluster(program, 0) as empty, Running(program, "etcd", "--data-dir", empty.place / "data", "--auth-token-ttl", 2) as etcd:
         etcd.says(READY)
+        run(program, "--endpoints", "127.0.0.1:2379", "user", "add", "root", "--role", "root", stdin="rootpwd")
         for tests in ("client", "namespace"):
-            said = run(tools / "crate" / tests, "--include-ignored", "--skip", "test_cluster", "--test-threads=1", check=False).stdout
+            said = run(tools / "crate" / tests, "--include-ignored", "--skip", "test_cluster", "--test-threads=1", seconds=300).stdout
             results += re.findall(r"^test test_(\w+) \.\.\. (\w+)", said, re.MULTILINE)
-            assert said.count("... FAILED") == said.count("authentication is not enabled"), said
-    failed = ", ".join(f"`{name}`" for name, result in results if result != "ok")
     passed = sum(result == "ok" for _, result in results)
-    return [Row("crate `etcd-client`", "0.21.1", "its own tests, but for `test_cluster`", passed, f"{failed}: no authentication")]
+    return [Row("crate `etcd-client`", "0.21.1", "its own tests, but for `test_cluster`", passed, "")]
 
 
 def main() -> None:
     program, tools = (pathlib.Path(name).absolute() for name in sys.argv[1:3])
-    suites = {"etcdctl": etcdctl.suite, "crate": crate, "gateway": gateway.suite, "operations": operations.suite, "kubernetes": kubernetes.suite}
+    suites = {"crate": crate, **{module.__name__: module.suite for module in (etcdctl, users, gateway, operations, kubernetes, statefulset)}}
     writes, lines = sys.argv[3:] == ["--write"], []
     for name in sys.argv[3 + writes :] or suites:
         begun, rows = time.monotonic(), suites[name](program, tools)

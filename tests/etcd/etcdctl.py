@@ -62,7 +62,6 @@ alarm list
 alarm disarm
 del '' --from-key -w json
 """
-REFUSED = ["auth enable", "user list", "user add a:b", "role list", "role add a"]
 
 
 def distro(name: str) -> pathlib.Path:
@@ -185,6 +184,5 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
             members(ctl, cluster)
             copies(ctl, program, etcd.members[0])
             calls, passed = ", ".join(sorted(set(ctl.commands))), len(ctl.commands)
-            assert all("authentication is not enabled" in ctl.tries(line).stderr for line in REFUSED)
-            rows.append(Row("`etcdctl`", ctl("version").split()[-1], calls, passed, "`auth`, `user`, `role`: no authentication"))
+            rows.append(Row("`etcdctl`", ctl("version").split()[-1], calls, passed, ""))
     return rows

@@ -114,7 +114,7 @@ def bad_input(member: Member) -> None:
         ("kv/put", json.dumps({"key": b64("k"), "value": b64("v" * 1_600_000)}), 400, "request is too large"),
         ("kv/txn", '{"success":[{"request_txn":' * 500 + "{}" + "}]}" * 500, 400, "recursion"),
         ("kv/none", "{}", 404, "Not Found"),
-        ("auth/user/list", "{}", 412, "authentication is not enabled"),
+        ("auth/authenticate", "{}", 412, "authentication is not enabled"),
     ]:
         answer = member.request(f"/v3/{route}", body)
         assert answer[0] == status and text in answer[1], (route, answer)

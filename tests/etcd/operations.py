@@ -66,4 +66,4 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
     moving(program, tools)
     from_a_file(program)
     full(program, tools)
-    return [Row("an operator", "", "import from etcd 3.4, start from its file, leave a full quota", 3, "TLS; etcd's data directory")]
+    return [Row("an operator", "", "import from etcd 3.4, start from its file, leave a full quota", 3, "etcd's data directory")]

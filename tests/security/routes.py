@@ -1,0 +1,153 @@
+"""Every method that the server lists by reflection, and every request of its stream, with and without the right to it."""
+
+import collections
+import json
+import re
+from typing import Any
+
+from fixture import Secured, first_answer
+from google.protobuf import descriptor_pool, json_format, message_factory
+from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
+from members import b64
+
+# By the names of their requests. All others need the role root, so a new method fails here until its right is thought of.
+NEEDS = {
+    "nothing": "Authenticate AuthStatus HealthCheck",
+    "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases",
+    "read keys": "Get List Range Watch Leader LeaseTimeToLive",
+    "write keys": "Put Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
+    "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",
+    "read jobs": "GetJob ListJobs WatchJob JobLogs",
+    "write jobs": "SubmitJob DeleteJob",
+    "readwrite jobs": "CancelJob",
+    "read executors": "ListExecutors GetExecutor",
+    "write executors": "RemoveExecutor DrainExecutor",
+    "write agents": "RegisterExecutor DeregisterExecutor Heartbeat",
+    "write members": "ChangeMembers TransferLeader DisarmAlarm HoldLevel MemberAdd MemberRemove MemberUpdate MemberPromote MoveLeader Alarm",
+    "read collections": "GetCollection ListCollections GetPartition ListPartitions ListSegments GetParticipant ListParticipants GetStatistics "
+    "GetTenant ListTenants ReadFeed",
+    "write collections": "CreateCollection DropCollection CreatePartition DropPartition AssignSegments ReportRows SealSegments Define Tick "
+    "RegisterParticipant RemoveParticipant ReportStatistics CreateTenant DropTenant",
+    "write timestamps": "AllocateTimestamps AllocateIds",
+    "read configuration": "GetConfiguration",
+    "write configuration": "Configure",
+}
+NEED = collections.defaultdict(lambda: "root", {name: right for right, names in NEEDS.items() for name in names.split()})
+AREAS = {right.split()[1] for right in NEEDS if right.startswith(("read", "write"))}
+OF_MASTERS = ("RaiseAlarm", "ClearAlarm")
+
+KEY = {"key": b64("k/1")}
+TXN = {"success": [{"request_put": KEY}]}
+LEADER = {"leader": {**KEY, "name": b64("k"), "rev": 1}}
+# Where plain values would be refused as invalid, before anybody looks at rights.
+VALID: dict[str, dict[str, Any]] = {
+    "Txn": TXN,
+    "Keys": {"txn": TXN},
+    "ChangeKeys": {"change": {"txn": TXN}},
+    "Watch": {"create_request": KEY},
+    "Leader": {"name": b64("k")},
+    "Proclaim": LEADER,
+    "Resign": LEADER,
+    "LeaseTimeToLive": {"keys": True},
+    "CompareAndSet": {"absent": True},
+    "Alarm": {"action": "DEACTIVATE", "alarm": "NOSPACE"},
+    "MemberAdd": {"peerURLs": ["http://127.0.0.1:1"], "isLearner": True},
+    "MemberUpdate": {"peerURLs": ["http://127.0.0.1:2"]},
+    "ChangeMembers": {"changes": [{"remove": 9}]},
+    "SubmitJob": {"specification": {"type": 1, "argv": ["true"]}},
+    "RegisterExecutor": {"address": "127.0.0.1:1"},
+    "RegisterParticipant": {"role": 1, "address": "127.0.0.1:1"},
+    "CreateCollection": {"fields": [{"name": "id", "type": "FIELD_TYPE_INT64", "primary_key": True}]},
+    "GetCollection": {"id": 0},
+    "AssignSegments": {"demands": [{"collection": 1, "rows": 1}]},
+    "Define": {"drop_collection": {"name": "x"}},
+    "ReadFeed": {"feed": 1},
+    "Configure": {"delete_keys": ["x"]},
+    "GetConfiguration": {"keys": ["x"]},
+    "ChangeUsers": {"add_role": "x"},
+    "AuthRoleGrantPermission": {"perm": KEY},
+}
+FILLED = "key name id ID lease user role password collection count executor incarnation slots participant tick revision targetID timestamp".split()
+
+
+def short(kind: Any) -> str:
+    return str(kind.name).removesuffix("Request")
+
+
+def user_of(right: str) -> str:
+    return right.replace(" ", "-")
+
+
+class Trial:
+    def __init__(self, cluster: Secured) -> None:
+        self.cluster, self.root, self.sequence = cluster, cluster.https("root"), 0
+        self.channels, self.sessions = {"": cluster.channel("")}, {"": "1"}
+        self.foreign = self.root("/v1/sessions/open", {"ttl_ms": 600_000})["session"]
+        everything = {(mode, area) for mode in ("read", "write") for area in AREAS}
+        self.add("a-user", set())
+        self.add("not-root", everything)
+        for right in list(NEEDS)[2:]:
+            mode, area = right.split()
+            needed = {it for it in everything if it[0] in mode and it[1] == area}
+            self.add(user_of(right), needed)
+            self.add(f"not-{user_of(right)}", everything - {min(needed)})
+
+    def add(self, name: str, rights: set[tuple[str, str]]) -> None:
+        self.root("/v3/auth/role/add", {"name": name})
+        for area in AREAS:
+            if mode := "".join(sorted(mode for mode, of in rights if of == area)):
+                key, end = ("\0", "\0") if area == "keys" else (f"/_frame/{area}/", f"/_frame/{area}0")
+                self.root("/v3/auth/role/grant", {"name": name, "perm": {"permType": mode.upper(), "key": b64(key), "range_end": b64(end)}})
+        self.cluster(f"user add {name} --role {name} --no-password")
+        self.cluster.issue(name)
+        self.channels[name] = self.cluster.channel(name)
+        self.sessions[name] = self.cluster.https(name)("/v1/sessions/open", {"ttl_ms": 600_000})["session"]
+
+    def body(self, kind: Any, user: str) -> dict[str, object]:
+        """Lease 9 has a key, which leads the election k."""
+        self.root.tries("/v3/lease/grant", {"ID": 9, "TTL": 600})
+        self.root("/v3/kv/put", {**KEY, "lease": 9})
+        self.sequence += 1
+        own = {"session": self.foreign, "request_id": {"session": self.sessions[user], "sequence": self.sequence, "lowest_open": 1}}
+        fields = [it for it in kind.fields if it.name in FILLED and not it.message_type]
+        plain = {it.name: {it.TYPE_STRING: "x", it.TYPE_BYTES: b64("x")}.get(it.type, 9) for it in fields}
+        return {**plain, **{name: value for name, value in own.items() if name in kind.fields_by_name}, **VALID.get(short(kind), {})}
+
+    def grpc(self, method: Any, body: dict[str, object], user: str) -> str:
+        request = json_format.ParseDict(body, message_factory.GetMessageClass(method.input_type)()).SerializeToString()
+        return str(first_answer(self.channels[user], f"/{method.containing_service.full_name}/{method.name}", request))
+
+    def json(self, path: str, body: dict[str, object], user: str) -> str:
+        return self.cluster.https(user).open(path, body).readline().decode()
+
+
+def cases(kind: Any) -> list[tuple[str, str]]:
+    """Users, each with its refusal. Those that lack the right have all others."""
+    need, nobody = NEED[short(kind)], ("", "user name is empty")
+    lacking = (f"not-{user_of(need)}", "permission denied")
+    return {"nothing": [("", "")], "a user": [nobody, ("a-user", "")], "root": [nobody, lacking]}.get(need, [nobody, lacking, (user_of(need), "")])
+
+
+def test_every_method_and_route_needs_its_right_and_no_other() -> None:
+    with Secured() as cluster:
+        cluster.start()
+        cluster.enable()
+        trial, reflection = Trial(cluster), ProtoReflectionDescriptorDatabase(cluster.channel("root"))
+        pool: Any = descriptor_pool.DescriptorPool(reflection)
+        methods = [method for name in reflection.get_services() for method in pool.FindServiceByName(name).methods]
+        paths = {path.replace("-", ""): path for path in json.loads(cluster.https().tries("/v1/openapi.json")[1])["paths"]}
+        said = []
+        for method in methods:
+            path = paths.pop(method.full_name.removeprefix("quorate").replace(".", "/").lower(), "")
+            for user, words in cases(method.input_type):
+                said.append((method.full_name, user, words, trial.grpc(method, trial.body(method.input_type, user), user)))
+                said += [(path, user, words, trial.json(path, trial.body(method.input_type, user), user))] if path else []
+        for field in pool.FindMessageTypeByName("quorate.v1.ClientRequest").fields:
+            for user, words in [("not-root", "by itself")] if short(field.message_type) in OF_MASTERS else cases(field.message_type):
+                batch = {"requests": [{"request": {field.name: trial.body(field.message_type, user)}}]}
+                said.append((field.name, user, words, trial.grpc(pool.FindMethodByName("quorate.v1.Requests.Exchange"), {**batch}, user)))
+        wrong = [it for it in said if "".join(re.findall("user name is empty|permission denied|by itself", it[3])[:1]) != it[2]]
+        assert not wrong, "\n".join(f"{name} as {user!r}, not {words!r}: {answer[:200]}" for name, user, words, answer in wrong)
+        assert not paths and len(methods) > 100, paths
+        assert [cluster.https(user).tries("/metrics")[0] for user in ("", "a-user")] == [401, 200]
+        print(f"{len(methods)} methods, {len(said)} calls")

@@ -31,7 +31,7 @@ pub(crate) fn commands() -> Vec<Command> {
     );
     let caller = pb::Caller { user: "ann".into(), ..Default::default() };
     let work =
-        [open, Command::Put { key: "b".into(), value: "v".into() }, Command::Delete { key: "c".into() }];
+        [open, Command::Put { key: "b".into(), value: "v".into() }, Command::Delete { key: "a".into() }];
     all.extend(work.map(|it| Command::As { caller: caller.clone().into(), command: it.into() }));
     all
 }

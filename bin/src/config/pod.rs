@@ -169,7 +169,7 @@ impl Pod {
                 answer => self.is_confirmed = answer.is_some(),
             }
         }
-        std::future::pending().await;
+        std::future::pending::<()>().await;
     }
 
     /// The members as the leader knows them, or as any other pod does. `None`: none knows of a cluster that has begun.

@@ -4,7 +4,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 // Paths from the folder of this package: the generator tells cargo to watch them, and cargo builds everything again, at each
 // call, for one that is not there.
-const FILES: [&str; 29] = [
+const FILES: [&str; 32] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 29] = [
     "proto/etcd/lock.proto",
     "proto/etcd/election.proto",
     "proto/grpc/health/v1/health.proto",
+    "proto/quorate/v1/job_options.proto",
     "proto/quorate/v1/records.proto",
     "proto/quorate/v1/members.proto",
     "proto/quorate/v1/sessions.proto",
@@ -28,12 +29,22 @@ const FILES: [&str; 29] = [
     "proto/quorate/v1/tenants.proto",
     "proto/quorate/v1/keys.proto",
     "proto/quorate/v1/api.proto",
+    "proto/quorate/v1/job_control.proto",
+    "proto/quorate/v1/engine.proto",
     "proto/quorate/v1/users.proto",
     "proto/quorate/v1/overview.proto",
     "proto/quorate/v1/envelope.proto",
     "proto/quorate/v1/executor.proto",
     "proto/quorate/v1/peer.proto",
     "proto/quorate/v1/stream.proto",
+];
+
+/// Large and often absent: inline they would make every request and reply larger.
+const BOXED: [&str; 4] = [
+    ".quorate.v1.JobSpecification.options",
+    ".quorate.v1.Job.progress",
+    ".quorate.v1.PlanJobReply.current",
+    ".quorate.v1.PlanJobReply.wanted",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -43,13 +54,19 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptor_path = out.join("quorate.bin");
     fs::write(&descriptor_path, protox::prost::Message::encode_to_vec(&descriptors))?;
     if env::var_os("CARGO_FEATURE_GRPC").is_some() {
-        madsim_tonic_build::configure()
+        BOXED
+            .iter()
+            .fold(madsim_tonic_build::configure(), |builder, field| builder.boxed(field))
             .bytes(["."])
             .file_descriptor_set_path(&descriptor_path)
             .skip_protoc_run()
             .compile_protos(&FILES, &["proto"])?;
     } else {
-        prost_build::Config::new().bytes(["."]).compile_fds(descriptors)?;
+        BOXED
+            .iter()
+            .fold(&mut prost_build::Config::new(), |config, field| config.boxed(field))
+            .bytes(["."])
+            .compile_fds(descriptors)?;
     }
     Ok(())
 }

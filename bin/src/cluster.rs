@@ -220,9 +220,15 @@ pub(crate) async fn run_executor(
         data: settings.data_dir.clone(),
         guard: GuardCommand::current()?,
     };
-    quorate_net::agent::run_agent_with(config, tls, Masters(client, settings.endpoints.join(",")), stop)
-        .await
-        .map_err(Failure::from)
+    quorate_net::agent::run_agent_on(
+        config,
+        settings.host.clone(),
+        tls,
+        Masters(client, settings.endpoints.join(",")),
+        stop,
+    )
+    .await
+    .map_err(Failure::from)
 }
 
 fn resolve(address: &str) -> Result<SocketAddr, Failure> {

@@ -37,7 +37,7 @@ pub(crate) struct DevArgs {
     /// Keep the data here; without it, in a temporary directory that is removed at the end
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// Number of executors
+    /// Number of executors; they have the labels zone=a and zone=b in turns
     #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=20))]
     agents: u64,
     /// Slots of each executor

@@ -214,8 +214,10 @@ impl LocalCluster {
         let agent = |number: u64| {
             let name = format!("agent-{number}");
             let (masters, slots) = (endpoints.join(","), slots.to_string());
+            let zone = if number % 2 == 1 { "zone=a" } else { "zone=b" };
             let arguments =
-                ["agent", "--endpoints", &masters, "--name", &name, "--slots", &slots].map(str::to_owned);
+                ["agent", "--endpoints", &masters, "--name", &name, "--slots", &slots, "--labels", zone]
+                    .map(str::to_owned);
             Process::new(directory, name, arguments.to_vec())
         };
         let mut cluster = Self {

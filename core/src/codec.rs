@@ -64,6 +64,8 @@ mod tag {
     pub(super) const COMPACT_KEYS: u16 = 114;
     pub(super) const USERS: u16 = 128;
     pub(super) const AS: u16 = 129;
+    pub(super) const JOBS: u16 = 144;
+    pub(super) const START_RUNS: u16 = 145;
 }
 
 /// The start of every payload.
@@ -254,6 +256,10 @@ fn encode_command(header: &Header, command: &Command) -> (u16, Vec<u8>) {
             let request = pb::ChangeUsersRequest { request_id: None, change: Some(change.as_ref().clone()) };
             (tag::USERS, pack(&(header, message(&request))))
         }
+        Command::Jobs { request } => (tag::JOBS, pack(&(header, message(request.as_ref())))),
+        Command::StartRuns { runs } => {
+            (tag::START_RUNS, pack(&(header, runs.iter().map(message).collect::<Vec<_>>())))
+        }
         Command::As { caller, command } => {
             let (inner, payload) = encode_command(header, command);
             (tag::AS, [pack(&(message(caller.as_ref()), inner)), payload].concat())
@@ -321,7 +327,7 @@ fn decode_command(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecEr
         }
         tag::PUT..=tag::COMPARE_AND_SET => decode_keyvalue(tag, payload)?,
         tag::REGISTER_EXECUTOR..=tag::DRAIN_EXECUTOR => decode_fleet(tag, payload)?,
-        tag::SUBMIT_JOB..=tag::FORGET_JOBS => decode_jobs(tag, payload)?,
+        tag::SUBMIT_JOB..=tag::FORGET_JOBS | tag::JOBS | tag::START_RUNS => decode_jobs(tag, payload)?,
         tag::CHANGE_MEMBERS..=tag::REFUSE_CHANGE => decode_members(tag, payload)?,
         tag::KEYS..=tag::COMPACT_KEYS => decode_keys(tag, payload)?,
         tag::USERS..=tag::AS => decode_users(tag, payload)?,
@@ -475,6 +481,19 @@ fn decode_jobs(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError
         tag::DELETE_JOB => {
             let (header, id): (_, String) = unpack(payload)?;
             (header, Command::DeleteJob { id: parse_job(&id)? })
+        }
+        tag::JOBS => {
+            let (header, request) = unpack(payload)?;
+            let request: pb::ClientRequest = parse_message(request)?;
+            request.body.as_ref().ok_or_else(|| unknown(tag))?;
+            (header, Command::Jobs { request: Box::new(request) })
+        }
+        tag::START_RUNS => {
+            let (header, runs): (_, Vec<Blob>) = unpack(payload)?;
+            (
+                header,
+                Command::StartRuns { runs: runs.into_iter().map(parse_message).collect::<Result<_, _>>()? },
+            )
         }
         tag::PLACE => {
             let (header,) = unpack(payload)?;

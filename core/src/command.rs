@@ -2,7 +2,9 @@
 
 use crate::{
     config::LeaseTimes,
-    level::{FIRST_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL},
+    level::{
+        FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL,
+    },
     types::{
         AttemptId, ClusterTime, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId,
         StorageId, Timestamp,
@@ -16,14 +18,19 @@ use std::sync::Arc;
 mod alarms;
 mod catalog;
 pub mod configuration;
+mod engine;
+mod jobs;
 pub(crate) mod keys;
 mod members;
+mod options;
 mod participants;
 mod specification;
 mod users;
 mod validate;
 
 pub(crate) use catalog::row_bytes;
+pub(crate) use options::pattern;
+pub use options::{applied_specification, dependency_order, is_relative_path};
 
 /// Names one change that a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,6 +214,14 @@ pub enum Command {
         caller: Arc<pb::Caller>,
         command: Box<Self>,
     },
+    /// A request about jobs with options, projects or job types, as it was asked. From feature level 7 on, as is the next one.
+    Jobs {
+        request: Box<pb::ClientRequest>,
+    },
+    /// Schedules have come due by the leader's wall clock.
+    StartRuns {
+        runs: Vec<pb::DueRun>,
+    },
 }
 
 impl Command {
@@ -241,7 +256,7 @@ impl Command {
     #[must_use]
     pub fn needs_request(&self) -> bool {
         match self {
-            Self::Catalog { request, .. } => {
+            Self::Catalog { request, .. } | Self::Jobs { request } => {
                 request.body.as_ref().is_some_and(|body| body.id_field().is_some())
             }
             Self::Keys { once, .. } => *once,
@@ -267,6 +282,7 @@ impl Command {
             | Self::ReportAttempts { .. }
             | Self::AttemptRefused { .. }
             | Self::Place
+            | Self::StartRuns { .. }
             | Self::ForceCancel { .. }
             | Self::ForgetJobs { .. }
             | Self::ClearAlarm { .. }
@@ -290,6 +306,8 @@ impl Command {
             Self::RaiseTimestampBound { .. } | Self::CleanCatalog => TIMESTAMPS_LEVEL,
             Self::Catalog { request, .. } => level_of(request),
             Self::Keys { .. } | Self::ExpireKeyLeases | Self::CompactKeys { .. } => KEYS_LEVEL,
+            Self::Jobs { .. } | Self::StartRuns { .. } => JOBS_LEVEL,
+            Self::As { command, .. } if command.level() > USERS_LEVEL => command.level(),
             Self::Users { .. } | Self::As { .. } => USERS_LEVEL,
             _ => FIRST_LEVEL,
         }
@@ -301,6 +319,7 @@ impl Command {
         match self.bare() {
             Self::SubmitJob { .. } | Self::Put { .. } | Self::CompareAndSet { .. } => true,
             Self::Keys { request, .. } => keys::grows(request),
+            Self::Jobs { request } => jobs::grows(request),
             Self::Catalog { request, .. } => match &request.body {
                 Some(Body::CreateCollection(_) | Body::CreatePartition(_) | Body::CreateTenant(_)) => true,
                 Some(Body::Configure(request)) => !request.set.is_empty(),

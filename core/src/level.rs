@@ -30,8 +30,11 @@ pub const KEYS_LEVEL: u32 = 5;
 /// From this level on, there are users with their roles and limits, and entries say who has asked for them.
 pub const USERS_LEVEL: u32 = 6;
 
+/// From this level on, jobs have options and a history, and there are projects, job types and resources.
+pub const JOBS_LEVEL: u32 = 7;
+
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = USERS_LEVEL;
+pub const SHIPPED_LEVEL: u32 = JOBS_LEVEL;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

@@ -20,7 +20,7 @@
 //! reports [`Input::WriteDone`]; one id acknowledges all writes before it as well. The node holds back every promise that must
 //! survive a crash until then. A failed write is final: the node stops.
 //!
-//! **Time** is monotonic, and never goes back between two steps of a node. The wall clock is only shown to people.
+//! **Time** is monotonic, and never goes back between two steps of a node. The wall clock moves only timestamps and schedules.
 //!
 //! **Work per step is bounded.** The rest of a longer task is done in the next step, whose deadline is then immediate. Every
 //! bound has a name in [`limits`].
@@ -75,6 +75,7 @@
 //! into the events of etcd's watches.
 
 pub mod agent;
+pub mod calendar;
 pub mod codec;
 pub mod command;
 pub mod config;
@@ -88,6 +89,7 @@ pub mod level;
 pub mod limits;
 pub mod mark;
 pub mod node;
+pub mod offer;
 pub mod point;
 pub mod raft;
 pub mod random;

@@ -1,5 +1,9 @@
 //! Every bound, by name. A request over one is refused with an error that names it, never dropped silently.
 
+mod jobs;
+
+pub use jobs::*;
+
 use core::time::Duration;
 
 /// A client's request, encoded, in bytes.
@@ -101,8 +105,10 @@ pub const GIVEN_UP_DIRECTORIES: usize = 16;
 /// Removed members whose data directories are remembered; the first one removed is forgotten first.
 pub const FORMER_MEMBERS: usize = 64;
 
-/// Executors at one time.
+/// Executors at one time below feature level 7...
 pub const EXECUTORS: usize = 10_000;
+/// ... and from it on.
+pub const FLEET: usize = 200_000;
 /// Slots of one executor, and slots that one task may take.
 pub const EXECUTOR_SLOTS: u32 = 1_000;
 /// Reports in one heartbeat: one for every slot, and as many for attempts that have ended.

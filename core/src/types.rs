@@ -203,8 +203,8 @@ impl fmt::Debug for Time {
 pub struct Now {
     /// Monotonic. Never goes back from one step to the next of the same node.
     pub time: Time,
-    /// Unix milliseconds. May jump. Shown to people, and followed by timestamps, which stay unique and ordered when it jumps; no
-    /// other decision depends on it.
+    /// Unix milliseconds. May jump. Shown to people, and followed by timestamps, which stay unique and ordered when it jumps, and
+    /// by schedules; no other decision depends on it.
     pub wall_ms: u64,
 }
 

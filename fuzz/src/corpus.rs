@@ -161,6 +161,7 @@ fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 3] {
         ("catalog", numbered(catalog_history::commands()), catalog_history::BUILT),
         ("keys", numbered(keys_history::commands()), usize::MAX),
         ("users", numbered(crate::users_history::commands()), usize::MAX),
+        ("declared", numbered(crate::declared_history::commands()), usize::MAX),
     ]
 }
 

@@ -11,6 +11,7 @@ pub mod explore;
 mod catalog_history;
 mod cluster;
 mod command;
+mod declared_history;
 mod keys_history;
 mod mutate;
 mod peer_message;

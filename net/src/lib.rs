@@ -26,6 +26,8 @@
 #[cfg(not(madsim))]
 pub mod agent;
 pub mod client;
+#[cfg(not(madsim))]
+pub mod engine;
 pub mod errors;
 #[cfg(not(madsim))]
 pub mod kubernetes;

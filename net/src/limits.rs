@@ -223,3 +223,14 @@ pub const SCALE_PERIOD: Duration = Duration::from_secs(1);
 pub const SCALE_BYTES: usize = 1024 * 1024;
 /// ... and how long a pod that is one too many waits for its removal.
 pub const SCALE_LEAVE: Duration = Duration::from_secs(20);
+
+/// One file of a resource that goes through the broker, in bytes.
+pub const RESOURCE_FILE_BYTES: usize = 64 * 1024 * 1024;
+/// Files of a resource that the broker lists.
+pub const RESOURCE_FILES: usize = 100_000;
+/// One request to an object store.
+pub const OBJECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the broker tries to reach a leader for one call.
+pub const BROKER_DEADLINE: Duration = Duration::from_secs(60);
+/// How often an executor asks for resources to delete: one that has hosted a JobMaster or a worker, and another with an object store.
+pub const GARBAGE_PERIOD: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));

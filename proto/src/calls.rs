@@ -91,6 +91,9 @@ calls! {
         Configure(ConfigureRequest) => Configure(ConfigureReply),
         ChangeKeys(ChangeKeysRequest) => Keys(KeysReply),
         ChangeUsers(ChangeUsersRequest) => ChangeUsers(ChangeUsersReply),
+        ApplyJob(ApplyJobRequest) => JobChange(JobChange),
+        ControlJob(ControlJobRequest) => JobChange(JobChange),
+        ChangeRegistry(ChangeRegistryRequest) => ChangeRegistry(ChangeRegistryReply),
     }
     // Reads, and changes that may be applied twice.
     others {
@@ -130,6 +133,11 @@ calls! {
         ListTenants(ListTenantsRequest) => ListTenants(ListTenantsReply),
         GetConfiguration(GetConfigurationRequest) => GetConfiguration(GetConfigurationReply),
         Keys(KeysRequest) => Keys(KeysReply),
+        PlanJob(PlanJobRequest) => PlanJob(PlanJobReply),
+        DescribeJob(DescribeJobRequest) => DescribeJob(JobDescription),
+        LocateAttempt(LocateAttemptRequest) => LocateAttempt(AttemptPlace),
+        GetRegistry(GetRegistryRequest) => GetRegistry(Registry),
+        Engine(EngineRequest) => Engine(EngineReply),
     }
 }
 

@@ -5,6 +5,7 @@
 
 pub mod calls;
 pub mod etcd;
+mod jobs;
 
 macro_rules! package {
     ($name:literal) => {

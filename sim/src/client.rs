@@ -209,6 +209,7 @@ impl Client {
                 limit: *limit,
                 ..pb::ListRequest::default()
             }),
+            Operation::Declare { step, luck } => crate::declared::request(*step, *luck),
             Operation::ChangeUsers { step, luck } => users::change(*step, *luck).into(),
             Operation::LogIn { user, password, keeps_session } => {
                 self.callers.insert(self.attempt, users::caller(user, self.index * u64::from(*password)));

@@ -31,6 +31,8 @@ pub struct Process {
     pub deadline: Time,
     /// What the task does by itself.
     pub behaviour: Behaviour,
+    /// What it does besides, if its job has options.
+    pub hosted: Option<crate::world::Hosted>,
 }
 
 /// A request that waits for its answer.
@@ -131,7 +133,7 @@ impl Executor {
             name: format!("executor-{}", self.place),
             address: address(self.place),
             slots: plan.slots,
-            labels: Vec::new(),
+            labels: if plan.offers { crate::declared::labels(self.place) } else { Vec::new() },
             // Some agents send no directory id, like those of earlier releases.
             directory: if self.place % 3 == 2 { 0 } else { u64::from(self.place) + 1 },
             heartbeat: Duration::from_millis(plan.heartbeat_ms),

@@ -10,6 +10,7 @@ pub mod cli;
 pub mod client;
 pub mod clock;
 pub mod cost;
+mod declared;
 pub mod disk;
 pub mod draw;
 mod etcd_client;

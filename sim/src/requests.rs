@@ -118,6 +118,7 @@ impl RequestBuilder {
             | Operation::ClearAlarm { .. }
             | Operation::DisarmAlarm { .. }
             | Operation::ChangeUsers { .. }
+            | Operation::Declare { .. }
             | Operation::LogIn { .. }
             | Operation::Invalid { .. } => return None,
         })

@@ -30,7 +30,10 @@ NOT_RANDOM = {
     "cluster/hold-level": "a lower level would switch other routes off",
     "requests/exchange": "it carries every other request, the last two among them",
 }
-NEVER_DONE = {"jobs/logs": "it needs an agent; an example of docs/http.md calls it"}
+NEVER_DONE = {
+    "jobs/logs": "it needs an agent; an example of docs/http.md calls it",
+    "job-control/read-output": "it needs an agent; tests/jobs reads output",
+}
 
 
 class Api:
@@ -130,6 +133,12 @@ def jobs(api: Api) -> None:
     api.call("fleet/list")
     api.call("jobs/cancel", id="one")
     api.call("jobs/delete", id="one")
+    api.call("job-control/change-registry", set_project={"name": "shop"})
+    api.call("job-control/get-registry")
+    for method in ("plan", "apply"):
+        api.call(f"job-control/{method}", id="web", specification={"type": "JOB_TYPE_SERVICE", "argv": ["true"]})
+    api.call("job-control/control", id="web", action="JOB_ACTION_PAUSE")
+    api.call("job-control/describe", id="web")
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")
 

@@ -13,16 +13,16 @@ from members import b64
 # By the names of their requests. All others need the role root, so a new method fails here until its right is thought of.
 NEEDS = {
     "nothing": "Authenticate AuthStatus HealthCheck",
-    "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases",
+    "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases GetRegistry",
     "read keys": "Get List Range Watch Leader LeaseTimeToLive",
     "write keys": "Put Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
     "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",
-    "read jobs": "GetJob ListJobs WatchJob JobLogs",
-    "write jobs": "SubmitJob DeleteJob",
-    "readwrite jobs": "CancelJob",
+    "read jobs": "GetJob ListJobs WatchJob JobLogs DescribeJob LocateAttempt ReadOutput",
+    "write jobs": "SubmitJob DeleteJob ApplyJob ControlJob",
+    "readwrite jobs": "CancelJob PlanJob",
     "read executors": "ListExecutors GetExecutor",
     "write executors": "RemoveExecutor DrainExecutor",
-    "write agents": "RegisterExecutor DeregisterExecutor Heartbeat",
+    "write agents": "RegisterExecutor DeregisterExecutor Heartbeat Engine",
     "write members": "ChangeMembers TransferLeader DisarmAlarm HoldLevel MemberAdd MemberRemove MemberUpdate MemberPromote MoveLeader Alarm",
     "read collections": "GetCollection ListCollections GetPartition ListPartitions ListSegments GetParticipant ListParticipants GetStatistics "
     "GetTenant ListTenants ReadFeed",
@@ -55,6 +55,10 @@ VALID: dict[str, dict[str, Any]] = {
     "MemberUpdate": {"peerURLs": ["http://127.0.0.1:2"]},
     "ChangeMembers": {"changes": [{"remove": 9}]},
     "SubmitJob": {"specification": {"type": 1, "argv": ["true"]}},
+    "ApplyJob": {"specification": {"type": 1, "argv": ["true"]}},
+    "ControlJob": {"action": 1},
+    "ChangeRegistry": {"delete_project": "x"},
+    "Engine": {"cleaned": 1},
     "RegisterExecutor": {"address": "127.0.0.1:1"},
     "RegisterParticipant": {"role": 1, "address": "127.0.0.1:1"},
     "CreateCollection": {"fields": [{"name": "id", "type": "FIELD_TYPE_INT64", "primary_key": True}]},
@@ -150,4 +154,6 @@ def test_every_method_and_route_needs_its_right_and_no_other() -> None:
         assert not wrong, "\n".join(f"{name} as {user!r}, not {words!r}: {answer[:200]}" for name, user, words, answer in wrong)
         assert not paths and len(methods) > 100, paths
         assert [cluster.https(user).tries("/metrics")[0] for user in ("", "a-user")] == [401, 200]
+        for path, body in (("jobs", None), ("jobs/x", None), ("executors", None), ("jobs", {"type": "x"}), ("jobs/x/cancel", {}), ("leader/resign", {})):
+            assert [cluster.https(user).tries(f"/api/v1/{path}", body)[0] for user in ("", "a-user")] == [401, 403], path
         print(f"{len(methods)} methods, {len(said)} calls")

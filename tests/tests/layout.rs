@@ -84,7 +84,7 @@ fn crates_depend_only_on_lower_ones() {
 }
 
 /// The modules of the core. Each may use only those before it.
-const MODULES: [&str; 26] = [
+const MODULES: [&str; 28] = [
     "types",
     "limits",
     "random",
@@ -96,6 +96,8 @@ const MODULES: [&str; 26] = [
     "entry",
     "level",
     "config",
+    "calendar",
+    "offer",
     "command",
     "codec",
     "trace",

@@ -8,7 +8,7 @@ use crate::{
     output::{self, Format, Table, records},
 };
 use clap::{Args, Subcommand};
-use quorate_core::limits::DRAIN_DEADLINE_MS;
+use quorate_core::{limits::DRAIN_DEADLINE_MS, offer};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -199,8 +199,10 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
     for status in executors {
         let executor = status.executor.unwrap_or_default();
         let state = records::executor_state(&executor).to_owned();
-        let labels: Vec<String> =
-            executor.labels.iter().map(|pair| format!("{}={}", pair.name, pair.value)).collect();
+        let labels: Vec<String> = records::own_labels(&executor)
+            .iter()
+            .map(|pair| format!("{}={}", pair.name, pair.value))
+            .collect();
         table.row([
             executor.id.to_string(),
             executor.name,
@@ -236,6 +238,18 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
         "executor {} ({}) at {}: {} of {} slots used",
         executor.id, executor.name, executor.address, status.slots_used, executor.slots
     ))?;
+    let amounts: Vec<_> = offer::amounts(&executor)
+        .map(|(name, amount)| format!("{} {name}", offer::shown(name, amount)))
+        .collect();
+    if !amounts.is_empty() {
+        let unenforced =
+            executor.label(offer::UNENFORCED).map(|why| format!("; counted, but not enforced: {why}"));
+        output::line(&output::harmless(&format!(
+            "it has {}{}",
+            amounts.join(", "),
+            unenforced.unwrap_or_default()
+        )))?;
+    }
     if executor.drain != 0 || executor.unable != 0 {
         let why = match executor.unable {
             0 => String::new(),

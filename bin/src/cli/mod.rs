@@ -13,7 +13,7 @@ mod executor;
 mod feed;
 mod import;
 mod job;
-mod job_watch;
+mod job_type;
 mod kv;
 mod lease;
 mod level;
@@ -23,6 +23,7 @@ mod member;
 mod pages;
 mod participant;
 mod partition;
+mod project;
 mod recover;
 mod role;
 mod segment;
@@ -44,7 +45,7 @@ use crate::{
     output::Format,
 };
 pub(crate) use executor::all as all_executors;
-pub(crate) use job::whole as whole_job;
+pub(crate) use job::show::whole as whole_job;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand, error::ErrorKind};
 use futures::future::join_all;
@@ -169,6 +170,12 @@ enum Command {
     /// Submit, watch and cancel jobs, and read what they wrote
     #[command(subcommand)]
     Job(job::JobCommand),
+    /// Register programs as types of jobs
+    #[command(subcommand)]
+    JobType(job_type::JobTypeCommand),
+    /// Give groups of jobs a quota and a priority
+    #[command(subcommand)]
+    Project(project::ProjectCommand),
     /// List and remove executors
     #[command(subcommand)]
     Executor(executor::ExecutorCommand),
@@ -315,6 +322,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Segment(command) => block(shared.closing(command.run(&shared)), false),
         Command::Participant(command) => block(shared.closing(command.run(&shared)), false),
         Command::Tick(command) => block(shared.closing(command.run(&shared)), false),
+        Command::JobType(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Project(command) => block(shared.closing(command.run(&shared)), false),
         Command::Tenant(command) => block(shared.closing(command.run(&shared)), false),
         Command::Config(command) => block(shared.closing(command.run(&shared)), false),
         Command::Tso(command) => block(shared.closing(command.run(&shared)), false),

@@ -32,6 +32,11 @@ impl Role for AgentRole {
         Key { name: "slots", flag: "slots", variable: "QUORATE_SLOTS", value: "NUMBER", help: "How many task slots it offers, 1 to 1000 [default: one for each processor]" },
         Key { name: "data_dir", flag: "data-dir", variable: "QUORATE_DATA_DIR", value: "DIRECTORY", help: "Where the working directories of tasks are; for this executor alone" },
         Key { name: "labels", flag: "labels", variable: "QUORATE_LABELS", value: "LIST", help: "Labels of this executor: zone=a,disk=fast" },
+        Key { name: "resources", flag: "resources", variable: "QUORATE_RESOURCES", value: "LIST", help: "What its tasks may take together: cpu=4,memory=8GiB,gpu=1 [default: the machine's processors and memory]" },
+        Key { name: "cgroup", flag: "cgroup", variable: "QUORATE_CGROUP", value: "GROUP", help: "Where processors and memory are enforced: auto (the control group that systemd delegates), off, or the path of a group for it alone [default: auto]" },
+        Key { name: "secrets_dir", flag: "secrets-dir", variable: "QUORATE_SECRETS_DIR", value: "DIRECTORY", help: "The files that secrets of jobs refer to; every job can ask for each" },
+        Key { name: "s3.url", flag: "s3-url", variable: "QUORATE_S3_URL", value: "URL", help: "The bucket for resources of job types, https://HOST/BUCKET/PREFIX; its keys are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" },
+        Key { name: "s3.region", flag: "s3-region", variable: "QUORATE_S3_REGION", value: "NAME", help: "The region of that bucket [default: us-east-1]" },
         Key { name: "executor.heartbeat", flag: "executor-heartbeat", variable: "QUORATE_EXECUTOR_HEARTBEAT", value: "DURATION", help: "Time between two heartbeats to the masters [default: 500ms]" },
         Key { name: "executor.check", flag: "executor-check", variable: "QUORATE_EXECUTOR_CHECK", value: "DURATION", help: "How often it checks the end of its lease; no more than the masters assume [default: 200ms]" },
         Key { name: "executor.kill", flag: "executor-kill", variable: "QUORATE_EXECUTOR_KILL", value: "DURATION", help: "How long killing a task takes at most, as the masters assume [default: 500ms]" },
@@ -44,7 +49,7 @@ impl Role for AgentRole {
 }
 
 /// What an executor runs with.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct AgentSettings {
     pub(crate) endpoints: Vec<String>,
     pub(crate) name: String,
@@ -54,6 +59,7 @@ pub(crate) struct AgentSettings {
     pub(crate) data_dir: PathBuf,
     /// Sorted by name.
     pub(crate) labels: Vec<(String, String)>,
+    pub(crate) host: quorate_net::agent::HostConfig,
     /// The heartbeat period.
     pub(crate) heartbeat: Duration,
     /// Check period, kill time and drift. The masters determine time to live and grace.
@@ -86,6 +92,7 @@ impl AgentSettings {
             data_dir,
             labels: layer.read("labels", Vec::new(), parse_labels)?,
             heartbeat: layer.read("executor.heartbeat", AgentConfig::default().heartbeat, parse_period)?,
+            host: super::host::resolve(layer)?,
             lease: lease(layer)?,
             tls: TlsSettings::resolve(layer)?,
             logs: Logs::resolve(layer)?,

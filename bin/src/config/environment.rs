@@ -12,7 +12,7 @@ use crate::{
 /// The prefix of all variables of Quorate.
 const PREFIX: &str = "QUORATE_";
 /// Known variables that are not settings of a role: those of the command line, and those that tasks get.
-const OTHERS: [&str; 14] = [
+const OTHERS: [&str; 16] = [
     "QUORATE_CACERT",
     "QUORATE_CERT",
     "QUORATE_KEY",
@@ -27,6 +27,8 @@ const OTHERS: [&str; 14] = [
     "QUORATE_TASK",
     "QUORATE_EPOCH",
     "QUORATE_EXECUTOR",
+    "QUORATE_BROKER",
+    "QUORATE_BROKER_TOKEN",
 ];
 
 /// Reads the settings in `known` from environment variables.

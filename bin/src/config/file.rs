@@ -43,7 +43,14 @@ pub(crate) fn read(path: &Path, known: &'static [Key], command: &str) -> Result<
 /// # Errors
 /// Like [`read`].
 pub(crate) fn parse(text: &str, path: &Path, known: &'static [Key], command: &str) -> Result<Layer, Failure> {
-    let table = DeTable::parse(text).map_err(|error| {
+    let table = toml_table(text).map_err(|why| Failure::usage(format!("{}, {why}", path.display())))?;
+    let mut reader = Reader { text, path, known, command, layer: Layer::default() };
+    reader.table("", &table)?;
+    Ok(reader.layer)
+}
+
+pub(super) fn toml_table(text: &str) -> Result<DeTable<'_>, String> {
+    DeTable::parse(text).map(toml::Spanned::into_inner).map_err(|error| {
         let line = error.span().map_or(1, |span| line_of(text, span.start));
         let stray =
             text.lines().nth(line - 1).and_then(|line| line.chars().find(|it| LOOKALIKES.contains(it)));
@@ -51,12 +58,8 @@ pub(crate) fn parse(text: &str, path: &Path, known: &'static [Key], command: &st
             let code = it.escape_unicode();
             format!(" (the line has the letter {code}, which looks like a blank or a quote, and is none)")
         });
-        let (path, why) = (path.display(), error.message());
-        Failure::usage(format!("{path}, line {line}: this is no TOML: {why}{}", stray.unwrap_or_default()))
-    })?;
-    let mut reader = Reader { text, path, known, command, layer: Layer::default() };
-    reader.table("", table.get_ref())?;
-    Ok(reader.layer)
+        format!("line {line}: this is no TOML: {}{}", error.message(), stray.unwrap_or_default())
+    })
 }
 
 /// Characters that word processors and web pages put in place of spaces and quotes.
@@ -81,7 +84,7 @@ impl Reader<'_> {
             if let Some(found) = keys::find(self.known, &name) {
                 let text = match (value.get_ref(), found.name) {
                     (DeValue::Table(table), "members") => self.members(table, line)?,
-                    (DeValue::Table(table), "labels") => self.labels(table, line)?,
+                    (DeValue::Table(table), "labels" | "resources") => self.labels(&name, table, line)?,
                     (value, _) => {
                         scalar(value).ok_or_else(|| self.wrong(line, &name, &expectation(found)))?
                     }
@@ -129,11 +132,11 @@ impl Reader<'_> {
     }
 
     /// Converts `[labels]` with `zone = "a"` to the text that the flag takes.
-    fn labels(&self, table: &DeTable<'_>, line: usize) -> Result<String, Failure> {
+    fn labels(&self, of: &str, table: &DeTable<'_>, line: usize) -> Result<String, Failure> {
         let mut parts = Vec::new();
         for (label, value) in table {
             let line = line_of(self.text, label.span().start).max(line);
-            let name = format!("labels.{}", label.get_ref());
+            let name = format!("{of}.{}", label.get_ref());
             let text = match value.get_ref() {
                 DeValue::Float(number) => Some(number.as_str().to_owned()),
                 DeValue::Array(_) => None,
@@ -188,7 +191,7 @@ fn scalar(value: &DeValue<'_>) -> Option<String> {
 }
 
 /// The line in which a byte is, counted from 1.
-fn line_of(text: &str, at: usize) -> usize {
+pub(super) fn line_of(text: &str, at: usize) -> usize {
     text.as_bytes().iter().take(at).filter(|byte| **byte == b'\n').count() + 1
 }
 

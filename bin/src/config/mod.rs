@@ -1,9 +1,11 @@
 //! Configuration from a TOML file, environment variables and flags; each overrides the one before.
 
 pub(crate) mod agent;
+pub(crate) mod document;
 pub(crate) mod encoding;
 pub(crate) mod environment;
 pub(crate) mod file;
+pub(crate) mod host;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod keys;

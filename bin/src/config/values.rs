@@ -52,7 +52,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
 }
 
 /// A number such as `3` or `0.05`, multiplied by `factor`, if the result is whole.
-fn parse_decimal(text: &str, factor: u64) -> Option<u64> {
+pub(super) fn parse_decimal(text: &str, factor: u64) -> Option<u64> {
     let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if !digits(whole) || !digits(part) {

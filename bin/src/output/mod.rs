@@ -118,6 +118,13 @@ pub(crate) fn has_colours(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && set("NO_COLOR").is_none() && set("TERM").is_none_or(|term| term != "dumb")
 }
 
+/// The text with its control characters escaped, so that it stays one line and cannot steer a terminal.
+pub(crate) fn harmless(text: &str) -> String {
+    text.chars()
+        .map(|it| if it.is_control() { it.escape_debug().to_string() } else { it.to_string() })
+        .collect()
+}
+
 /// The text on one line, cut to this many characters.
 pub(crate) fn short(text: &str, most: usize) -> String {
     let cut: String = text.chars().take(most).collect();

@@ -1,5 +1,6 @@
 //! The cluster's records as JSON, and the names of their states.
 
+use quorate_core::{calendar::NEVER, offer};
 use quorate_proto::v1 as pb;
 use serde_json::{Map, Value, json};
 
@@ -81,13 +82,42 @@ pub(crate) fn hex(id: u64) -> String {
     format!("{id:016x}")
 }
 
+/// A built-in or a registered type.
+pub(crate) fn type_of(specification: &pb::JobSpecification) -> &str {
+    specification.options().engine.as_ref().map_or(job_type(specification.r#type), |engine| &engine.r#type)
+}
+
+/// The state of a job for people, who also want to know what holds it up.
+pub(crate) fn phase(job: &pb::Job) -> &'static str {
+    match job.progress() {
+        _ if is_terminal(job.state) || job.state() == pb::JobState::Canceling => job_state(job.state),
+        pb::JobProgress { paused: true, .. } => "paused",
+        pb::JobProgress { cursor: Some(_), .. } => "scheduled",
+        pb::JobProgress { rollout: Some(rollout), .. } if rollout.failure.is_empty() => "rolling",
+        pb::JobProgress { rollout: Some(_), .. } => "halted",
+        pb::JobProgress { awaits, .. } if !awaits.is_empty() => "waiting",
+        _ => job_state(job.state),
+    }
+}
+
+/// When a schedule starts its next run, Unix milliseconds.
+pub(crate) fn next_run(job: &pb::Job) -> Option<u64> {
+    Some(job.progress().cursor?.next_wall_ms)
+        .filter(|next| phase(job) == "scheduled" && (1..NEVER).contains(next))
+}
+
+/// The labels that its operator has given an executor.
+pub(crate) fn own_labels(executor: &pb::Executor) -> Vec<pb::Pair> {
+    executor.labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX)).cloned().collect()
+}
+
 /// A job with its counts, and its tasks if they are included.
 pub(crate) fn job(status: &pb::JobStatus) -> Value {
     let job = status.job.clone().unwrap_or_default();
     let specification = job.specification.clone().unwrap_or_default();
     let mut value = json!({
         "id": job.id,
-        "type": job_type(specification.r#type),
+        "type": type_of(&specification),
         "state": job_state(job.state),
         "message": job.message,
         "argv": specification.argv,
@@ -98,6 +128,17 @@ pub(crate) fn job(status: &pb::JobStatus) -> Value {
         "ended_wall_ms": job.ended_wall_ms,
         "counts": counts(&status.counts.unwrap_or_default()),
     });
+    if let Some(progress) = &job.progress {
+        value["progress"] = json!({
+            "version": progress.version,
+            "paused": progress.paused,
+            "rolling": progress.rollout.is_some(),
+            "awaits": progress.awaits,
+            "parent": progress.parent,
+            "next_run_wall_ms": next_run(&job),
+            "detail": String::from_utf8_lossy(&progress.detail),
+        });
+    }
     if let (false, Some(fields)) = (status.tasks.is_empty(), value.as_object_mut()) {
         fields.insert("task_list".to_owned(), status.tasks.iter().map(task).collect());
         fields.insert("more_tasks".to_owned(), json!(status.more_tasks));
@@ -133,6 +174,7 @@ pub(crate) fn task(task: &pb::Task) -> Value {
         "number": task.number,
         "state": task_state(task.state),
         "epoch": task.epoch,
+        "version": task.version,
         "executor": task.executor,
         "failures": task.failures_total,
         "moves": task.moves,
@@ -159,7 +201,9 @@ pub(crate) fn executor(status: &pb::ExecutorStatus) -> Value {
         "address": executor.address,
         "slots": executor.slots,
         "slots_used": status.slots_used,
-        "labels": pairs(&executor.labels),
+        "labels": pairs(&own_labels(&executor)),
+        "resources": offer::amounts(&executor).collect::<Value>(),
+        "unenforced": executor.label(offer::UNENFORCED),
         "incarnation": hex(executor.incarnation),
         "registered_wall_ms": executor.registered_wall_ms,
         "state": executor_state(&executor),

@@ -31,13 +31,14 @@ pub(crate) fn utc(unix_ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.{ms:03}Z")
 }
 
+/// Unix milliseconds by this machine's clock.
+pub(crate) fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64)
+}
+
 /// How long ago a time was by this machine's clock; a dash if it is unknown.
 pub(crate) fn ago(wall_ms: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
-    match wall_ms {
-        0 => "-".to_owned(),
-        then => length(u64::try_from(now).unwrap_or(u64::MAX).saturating_sub(then) / 1_000 * 1_000),
-    }
+    if wall_ms == 0 { "-".to_owned() } else { length(now().saturating_sub(wall_ms)) }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The attempts that an agent holds, and the state of each.
 
-use super::{AgentOutput, ProcessEvent};
+use super::{AgentOutput, ProcessEvent, health::Health};
 use crate::{
     limits,
     mark::{self, Mark},
@@ -9,6 +9,8 @@ use crate::{
 use core::time::Duration;
 use quorate_proto::v1 as pb;
 use std::collections::{BTreeMap, VecDeque};
+
+const SIGTERM: i32 = 15;
 
 /// One attempt.
 #[derive(Clone, Debug)]
@@ -25,6 +27,9 @@ pub(super) struct Attempt {
     started: bool,
     /// Whether it was asked to end before it ended by itself.
     stopped: bool,
+    health: Option<Health>,
+    /// Why it is ended as a failure.
+    sickness: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -66,6 +71,9 @@ impl Attempt {
         match self.state {
             // A starting attempt counts as running only when its guard says so.
             AttemptState::Parked { .. } | AttemptState::Starting => pb::AttemptPhase::Parked,
+            AttemptState::Running if self.health.as_ref().is_some_and(|it| !it.has_passed) => {
+                pb::AttemptPhase::Starting
+            }
             AttemptState::Running => pb::AttemptPhase::Running,
             AttemptState::Terminating { .. } | AttemptState::Killed => pb::AttemptPhase::Stopping,
             AttemptState::Ended { .. } => pb::AttemptPhase::Ended,
@@ -151,9 +159,9 @@ impl Attempts {
         let times = self.all.values().filter_map(|attempt| match attempt.state {
             AttemptState::Parked { until, confirmed: false } => Some(until),
             AttemptState::Terminating { kill_at } => Some(kill_at),
+            AttemptState::Running => attempt.health.as_ref()?.next,
             AttemptState::Parked { .. }
             | AttemptState::Starting
-            | AttemptState::Running
             | AttemptState::Killed
             | AttemptState::Ended { .. } => None,
         });
@@ -188,6 +196,8 @@ impl Attempts {
             state: AttemptState::Parked { until, confirmed: false },
             slots: slots_of(&specification),
             stop_timeout: Duration::from_millis(stop_ms),
+            health: specification.options().health.as_ref().map(Health::new),
+            sickness: None,
             specification: Some(specification),
             index,
             named: true,
@@ -203,6 +213,8 @@ impl Attempts {
             state: AttemptState::Killed,
             slots: 0,
             stop_timeout: Duration::ZERO,
+            health: None,
+            sickness: None,
             specification: None,
             index,
             named: true,
@@ -329,10 +341,15 @@ impl Attempts {
         }
     }
 
-    /// Forgets parked attempts that were not confirmed in time, and kills attempts that did not end in time.
+    /// Begins health checks, forgets parked attempts that were not confirmed in time, and kills attempts that did not end in time.
     pub(super) fn expire(&mut self, now: Time, outputs: &mut Outputs) {
         if self.due().is_none_or(|due| due > now) {
             return;
+        }
+        for (id, attempt) in self.all.iter_mut().filter(|(_, it)| matches!(it.state, AttemptState::Running)) {
+            if attempt.health.as_mut().and_then(|it| it.next.take_if(|next| *next <= now)).is_some() {
+                outputs.push_back(AgentOutput::Check { attempt: id.clone() });
+            }
         }
         let held = self.all.len();
         self.all.retain(|_, attempt| {
@@ -354,7 +371,13 @@ impl Attempts {
     }
 
     /// Notes what happened to an attempt's processes. Returns whether there is something new to report.
-    pub(super) fn happened(&mut self, id: &AttemptId, event: ProcessEvent, outputs: &mut Outputs) -> bool {
+    pub(super) fn happened(
+        &mut self,
+        now: Time,
+        id: &AttemptId,
+        event: ProcessEvent,
+        outputs: &mut Outputs,
+    ) -> bool {
         let Some(attempt) = self.all.get_mut(id).filter(|attempt| attempt.is_live()) else { return false };
         match event {
             ProcessEvent::Started => {
@@ -363,7 +386,19 @@ impl Attempts {
                     return false;
                 }
                 attempt.state = AttemptState::Running;
+                attempt.health.iter_mut().for_each(|health| health.start(now));
                 return true;
+            }
+            ProcessEvent::Checked { failure } => {
+                let (AttemptState::Running, Some(health)) = (&attempt.state, &mut attempt.health) else {
+                    return false;
+                };
+                let is_news = !health.has_passed && failure.is_none();
+                attempt.sickness = health.checked(now, failure);
+                return is_news || (attempt.sickness.is_some() && self.stop(id, now, outputs));
+            }
+            ProcessEvent::Ended { .. } if let Some(why) = attempt.sickness.take() => {
+                attempt.end(pb::AttemptEnd::Signaled, SIGTERM, &why);
             }
             ProcessEvent::NotStarted { message } | ProcessEvent::Unable { message } if attempt.stopped => {
                 attempt.end(pb::AttemptEnd::Stopped, 0, &message);

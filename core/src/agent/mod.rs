@@ -12,6 +12,7 @@
 mod attempts;
 mod calls;
 mod desired;
+mod health;
 mod heartbeat;
 mod session;
 #[cfg(test)]
@@ -88,6 +89,11 @@ pub enum ProcessEvent {
         /// What failed here.
         message: String,
     },
+    /// A health check has ended.
+    Checked {
+        /// Why it has not passed.
+        failure: Option<String>,
+    },
     /// Every process of it has ended. The fields say how the first one did.
     Ended {
         /// Exited by itself, ended by a signal, or stopped.
@@ -156,6 +162,11 @@ pub enum AgentOutput {
         specification: Box<pb::JobSpecification>,
         /// By the agent's clock.
         deadline: Time,
+    },
+    /// Run the health check of an attempt once, and report `Checked` within its timeout.
+    Check {
+        /// The attempt.
+        attempt: AttemptId,
     },
     /// Ask an attempt's processes to end.
     Terminate {
@@ -292,7 +303,7 @@ impl Agent {
                 let reply = Box::new(self.on_call(now, *call));
                 self.outputs.push_back(AgentOutput::CallReply { key, reply });
             }
-            AgentInput::Process { attempt, event } => self.on_process(&attempt, event),
+            AgentInput::Process { attempt, event } => self.on_process(now, &attempt, event),
             AgentInput::Shutdown => self.on_shutdown(now),
         }
         self.check_lease(now);
@@ -370,8 +381,8 @@ impl Agent {
         }
     }
 
-    fn on_process(&mut self, attempt: &AttemptId, event: ProcessEvent) {
-        if self.attempts.happened(attempt, event, &mut self.outputs)
+    fn on_process(&mut self, now: Time, attempt: &AttemptId, event: ProcessEvent) {
+        if self.attempts.happened(now, attempt, event, &mut self.outputs)
             && let Stage::Serving(serving) = &mut self.stage
         {
             serving.changed = true;

@@ -12,18 +12,29 @@ use crate::{
 use pb::JobType;
 use quorate_proto::v1 as pb;
 
-/// The specification, checked, with the default in place of each 0.
-pub(super) fn normalised(given: Option<&pb::JobSpecification>) -> Result<pb::JobSpecification, pb::Refusal> {
-    let Some(given) = given else {
-        return Err(invalid("specification is missing: there is nothing to run".to_owned()));
-    };
+pub(super) fn missing() -> pb::Refusal {
+    invalid("specification is missing: there is nothing to run".to_owned())
+}
+
+/// The specification of a job without options.
+pub(super) fn submitted(given: Option<&pb::JobSpecification>) -> Result<pb::JobSpecification, pb::Refusal> {
+    let given = given.ok_or_else(missing)?;
+    if given.options.is_some() {
+        return Err(invalid("options is set: such a job needs JobControl.Apply".to_owned()));
+    }
+    let specification = normalised(given)?;
+    check_argv("argv", &given.argv)?;
+    Ok(specification)
+}
+
+/// The specification with the default in place of each 0, and without options. All but its command is checked.
+pub(super) fn normalised(given: &pb::JobSpecification) -> Result<pb::JobSpecification, pb::Refusal> {
     let kind = match JobType::try_from(given.r#type) {
         Ok(kind @ (JobType::Batch | JobType::Service)) => kind,
         Ok(JobType::Unspecified) | Err(_) => {
             return Err(invalid(format!("type is {}: it must be 1 (batch) or 2 (service)", given.r#type)));
         }
     };
-    check_argv(&given.argv)?;
     let environment = pairs("environment", &given.environment)?;
     let bytes: usize = environment.iter().map(|pair| pair.name.len() + pair.value.len()).sum();
     if bytes > ARGUMENT_BYTES {
@@ -55,22 +66,23 @@ pub(super) fn normalised(given: Option<&pb::JobSpecification>) -> Result<pb::Job
             OUTPUT_BYTES_DEFAULT,
         )?,
         keep_ms: number("keep_ms", given.keep_ms, 1, keep_most, keep)?,
+        options: None,
     })
 }
 
-fn check_argv(argv: &[String]) -> Result<(), pb::Refusal> {
+pub(super) fn check_argv(field: &str, argv: &[String]) -> Result<(), pb::Refusal> {
     if argv.first().is_none_or(String::is_empty) {
-        return Err(invalid("argv is empty: it must begin with the command to run".to_owned()));
+        return Err(invalid(format!("{field} is empty: it must begin with the command to run")));
     }
     if argv.len() > ARGUMENTS {
-        return Err(invalid(format!("argv has {} arguments: {ARGUMENTS} is the limit", argv.len())));
+        return Err(invalid(format!("{field} has {} arguments: {ARGUMENTS} is the limit", argv.len())));
     }
     let bytes: usize = argv.iter().map(String::len).sum();
     if bytes > ARGUMENT_BYTES {
-        return Err(invalid(format!("argv has {bytes} bytes: {ARGUMENT_BYTES} is the limit")));
+        return Err(invalid(format!("{field} has {bytes} bytes: {ARGUMENT_BYTES} is the limit")));
     }
     match argv.iter().position(|argument| argument.contains('\0')) {
-        Some(place) => Err(invalid(format!("argv[{place}] holds a NUL: no command can be given one"))),
+        Some(place) => Err(invalid(format!("{field}[{place}] holds a NUL: no command can be given one"))),
         None => Ok(()),
     }
 }

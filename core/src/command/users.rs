@@ -1,6 +1,9 @@
 //! Checks the changes of users and roles, as far as that needs no state.
 
-use super::{Command, validate::Checked};
+use super::{
+    Command,
+    validate::{Checked, require},
+};
 use crate::{
     limits::{TOKEN_KEY_BYTES, USER_NAME_BYTES},
     refuse::invalid,
@@ -36,10 +39,6 @@ pub(super) fn change(request: &pb::ChangeUsersRequest) -> Checked<Command> {
         Change::AuditKeys(_) => Ok(()),
     }?;
     Ok(Command::Users { change: Box::new(change) })
-}
-
-fn require(holds: bool, otherwise: &str) -> Checked<()> {
-    if holds { Ok(()) } else { Err(invalid(otherwise.to_owned())) }
 }
 
 fn name(field: &str, name: &str) -> Checked<()> {

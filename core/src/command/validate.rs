@@ -1,8 +1,8 @@
 //! Turns requests into commands, after checking each of their fields.
 
 use super::{
-    Command, Expected, RequestId, alarms, catalog, configuration, keys, members, participants, specification,
-    users,
+    Command, Expected, RequestId, alarms, catalog, configuration, engine, jobs, keys, members, participants,
+    specification, users,
 };
 use crate::{
     config::LeaseTimes,
@@ -57,7 +57,7 @@ pub(super) fn request(
         Body::DrainExecutor(it) => drain(it)?,
         Body::SubmitJob(it) => {
             let id = if it.id.is_empty() { None } else { Some(job_id(&it.id)?) };
-            let specification = specification::normalised(it.specification.as_ref());
+            let specification = specification::submitted(it.specification.as_ref());
             mark::hit_if(specification.is_err(), Mark::InvalidSpecification);
             Command::SubmitJob { id, specification: specification? }
         }
@@ -97,7 +97,15 @@ pub(super) fn request(
         Body::Keys(it) => return Ok(keys::command(it)?.map(|command| (None, command))),
         Body::ChangeKeys(it) => keys::once(it)?,
         Body::ChangeUsers(it) => users::change(it)?,
+        Body::ApplyJob(it) => jobs::apply(it)?,
+        Body::ControlJob(it) => jobs::control(it)?,
+        Body::ChangeRegistry(it) => jobs::registry(it)?,
+        Body::Engine(it) => return Ok(engine::command(it)?.map(|command| (None, command))),
         Body::KeepSession(_)
+        | Body::PlanJob(_)
+        | Body::DescribeJob(_)
+        | Body::LocateAttempt(_)
+        | Body::GetRegistry(_)
         | Body::Get(_)
         | Body::List(_)
         | Body::Heartbeat(_)
@@ -265,6 +273,10 @@ pub(super) fn number<T: Copy + Display + Ord + Default>(
     Ok(value)
 }
 
+pub(super) fn require(holds: bool, otherwise: &str) -> Checked<()> {
+    if holds { Ok(()) } else { Err(invalid(otherwise.to_owned())) }
+}
+
 pub(super) fn at_most<T>(field: &str, items: &[T], most: usize) -> Checked<()> {
     if items.len() > most {
         return Err(invalid(format!("{field} has {} items: {most} is the limit", items.len())));
@@ -289,7 +301,7 @@ fn own_key(key: &Bytes) -> Checked<Bytes> {
     Ok(key.clone())
 }
 
-fn value(field: &str, value: &Bytes) -> Checked<Bytes> {
+pub(super) fn value(field: &str, value: &Bytes) -> Checked<Bytes> {
     if value.len() > VALUE_BYTES {
         mark::hit(Mark::InvalidValue);
         return Err(invalid(format!("{field} has {} bytes: {VALUE_BYTES} is the limit", value.len())));
@@ -297,7 +309,7 @@ fn value(field: &str, value: &Bytes) -> Checked<Bytes> {
     Ok(value.clone())
 }
 
-fn job_id(id: &str) -> Checked<JobId> {
+pub(super) fn job_id(id: &str) -> Checked<JobId> {
     JobId::parse(id).ok_or_else(|| {
         mark::hit(Mark::InvalidJobId);
         let shown: String = id.chars().take(80).collect();

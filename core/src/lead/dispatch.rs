@@ -50,11 +50,12 @@ impl Dispatch {
         self.next
     }
 
-    /// A task has changed: if it was assigned, its executor is called.
+    /// A task has changed: if it was assigned or is to stop, its executor is called.
     pub(crate) fn task_changed(&mut self, state: &State, key: &TaskKey) {
-        if let Some(task) = state.task(key)
-            && task.state() == pb::TaskState::Assigned
-        {
+        let Some(task) = state.task(key) else { return };
+        if !task.stopping.is_empty() {
+            self.queue_call(Step::Stop, key, task);
+        } else if task.state() == pb::TaskState::Assigned {
             self.queue_call(Step::PreDispatch, key, task);
         }
     }
@@ -126,7 +127,7 @@ impl Dispatch {
         });
         let body = match step {
             Step::PreDispatch => {
-                let specification = state.job(&attempt.task.job)?.specification.clone();
+                let specification = Some(state.launch(&attempt.task)?);
                 Body::PreDispatch(pb::PreDispatchRequest { header, attempt: key, specification })
             }
             Step::Confirm => Body::Confirm(pb::ConfirmRequest { header, attempt: key }),

@@ -35,12 +35,14 @@ pub struct Leases {
     by_end: BTreeSet<(Time, LeaseId)>,
     /// The leases of sessions, by when they count as idle.
     sessions: BTreeSet<(Time, LeaseId)>,
+    /// All times above are behind the leader's clock by this. To move each lease would make a leader of many late once more.
+    forgiven: Duration,
 }
 
 impl Leases {
     /// Starts a lease with its full time, unless it is known already.
     pub fn grant(&mut self, now: Time, lease: &pb::Lease) {
-        let id = LeaseId(lease.id);
+        let (id, now) = (LeaseId(lease.id), self.counted(now));
         if self.running.contains_key(&id) {
             return;
         }
@@ -74,6 +76,7 @@ impl Leases {
 
     /// The holder was heard from at `heard`. False: there is no such lease, or its end is proposed.
     pub fn renew(&mut self, id: LeaseId, heard: Time) -> bool {
+        let heard = self.counted(heard);
         let Some(lease) = self.running.get_mut(&id).filter(|lease| !lease.ending) else {
             return false;
         };
@@ -91,18 +94,18 @@ impl Leases {
     /// Extends all leases by this time.
     pub fn extend_all(&mut self, by: Duration) {
         mark::hit_if(!self.running.is_empty(), Mark::LeasesForgiven);
-        for (id, lease) in core::mem::take(self).running {
-            let later = Running { ends: lease.ends + by, ..lease };
-            self.running.insert(id, later);
-            if !later.ending {
-                self.list(id, later);
-            }
-        }
+        self.forgiven += by;
+    }
+
+    /// A time of the leader's clock, without what was forgiven.
+    fn counted(&self, time: Time) -> Time {
+        Time(time.0.saturating_sub((Time(0) + self.forgiven).0))
     }
 
     /// All that have expired, up to the limit of one entry.
     #[must_use]
     pub fn expired(&self, now: Time) -> Vec<LeaseId> {
+        let now = self.counted(now);
         self.by_end
             .iter()
             .take_while(|(ends, _)| *ends <= now)
@@ -137,19 +140,19 @@ impl Leases {
     /// The session that has been idle for longest, if its client was silent for at least half of its time to live.
     #[must_use]
     pub fn quietest_session(&self, now: Time) -> Option<LeaseId> {
-        self.sessions.first().filter(|(quiet, _)| *quiet <= now).map(|(_, id)| *id)
+        self.sessions.first().filter(|(quiet, _)| *quiet <= self.counted(now)).map(|(_, id)| *id)
     }
 
     pub(crate) fn fingerprint(&self, print: &mut Fingerprint) {
         for (id, lease) in &self.running {
-            print.add((id, lease.span, lease.ending)).add_time(lease.ends);
+            print.add((id, lease.span, lease.ending)).add_time(lease.ends + self.forgiven);
         }
     }
 
     /// When the next one expires.
     #[must_use]
     pub fn next_end(&self) -> Option<Time> {
-        self.by_end.first().map(|(ends, _)| *ends)
+        self.by_end.first().map(|(ends, _)| *ends + self.forgiven)
     }
 }
 

@@ -54,7 +54,7 @@ pub struct Lead {
     pub known_level: Option<u32>,
     /// What it has given to clients.
     pub timestamps: Timestamps,
-    /// The wall clock, Unix milliseconds: timestamps follow it.
+    /// The wall clock, Unix milliseconds: timestamps and schedules follow it.
     pub wall_ms: u64,
 }
 
@@ -89,6 +89,8 @@ pub enum Errand {
     ExpireKeys,
     /// `CompactKeys`.
     CompactKeys,
+    /// `StartRuns`.
+    Runs,
 }
 
 impl Lead {
@@ -237,6 +239,10 @@ impl Lead {
             {
                 due.push((Errand::CompactKeys, Command::CompactKeys { revision }));
             }
+        }
+        if free(self, Errand::Runs) {
+            let runs = state.due_runs(self.wall_ms);
+            due.extend((!runs.is_empty()).then_some((Errand::Runs, Command::StartRuns { runs })));
         }
         due.extend(self.timestamps_due(state));
         due.extend(self.members_due(state));

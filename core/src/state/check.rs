@@ -109,7 +109,10 @@ fn check_executor(tables: &Tables, id: ExecutorId) -> Result<(), String> {
         let holds = placement.held(id).next().is_some();
         return if holds { Err(format!("executor {id} is gone, and holds tasks")) } else { Ok(()) };
     };
-    let used = placement.held(id).map(|key| tables.jobs.need(&key.job).slots).sum();
+    let used = placement
+        .held(id)
+        .filter_map(|key| Some(tables.jobs.need_of(key, tables.jobs.task(key)?).slots))
+        .sum();
     if !placement.slots_agree(executor, used) {
         return Err(format!(
             "executor {id}: {used} of {} slots are used, and its room is not known so",
@@ -133,11 +136,14 @@ fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
             Err(format!("job {id} is gone, and {all} tasks of it are left"))
         };
     };
-    let tasks = job.specification.as_ref().map_or(0, |it| it.tasks);
-    if all != tasks {
+    let tasks = job.specification().own_tasks();
+    // A service that shrinks keeps tasks until they have stopped.
+    if all < tasks || (all > tasks && job.progress.is_none()) {
         return Err(format!("job {id} has {all} tasks: its specification says {tasks}"));
     }
-    if is_terminal(job.state()) != (open == 0) {
+    let is_idle = open == 0 && tables.declared.open_children(id).next().is_none();
+    let may_idle = job.options().schedule.is_some();
+    if if is_terminal(job.state()) { !is_idle } else { is_idle && !may_idle } {
         return Err(format!("job {id} is {:?}, and {open} tasks of it are open", job.state()));
     }
     let canceling = job.state() == JobState::Canceling;

@@ -1,7 +1,7 @@
 //! Hands each command to the module that decides it.
 
 use super::{
-    Outcome, Turn, access, alarms, catalog, fleet,
+    Outcome, Turn, access, alarms, catalog, declared, engine, fleet,
     jobs::{job, placement, report, task},
     keys, lease, level, members,
     requests::{self, Requests},
@@ -67,7 +67,14 @@ pub(super) fn dispatch(
             placement::run(turn);
             return None;
         }
+        Command::Jobs { request } => declared::change(turn, business, *request),
+        Command::StartRuns { runs } => {
+            runs.iter().for_each(|due| declared::runs::come_due(turn, due));
+            placement::run(turn);
+            return None;
+        }
         Command::Place => {
+            engine::metastore::sweep(turn, business);
             placement::run(turn);
             return None;
         }

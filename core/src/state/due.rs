@@ -2,9 +2,12 @@
 
 use super::State;
 use crate::{
+    calendar,
     level::OPERATED_LEVEL,
+    limits::DUE_RUNS,
     types::{ClusterTime, JobId},
 };
+use quorate_proto::v1 as pb;
 
 impl State {
     /// Whether `Place` would place a task at this time.
@@ -12,7 +15,26 @@ impl State {
     pub fn can_place(&self, time: ClusterTime) -> bool {
         let tables = self.records.tables();
         tables.jobs.placement.next(time.max(self.time)).is_some()
-            || tables.fleet.next_wake(self.time).is_some_and(|wake| wake <= time)
+            || self.next_wake().is_some_and(|wake| wake <= time)
+    }
+
+    /// When `Place` has something to do besides placing tasks without options.
+    fn next_wake(&self) -> Option<ClusterTime> {
+        let tables = self.records.tables();
+        let wakes = [
+            tables.fleet.next_wake(self.time),
+            tables.scheduler.next_due(),
+            tables.declared.next_wake(),
+            tables.engine.resources.next_sweep(),
+        ];
+        wakes.into_iter().flatten().min()
+    }
+
+    /// Schedules that are to be moved on at this time of the wall clock: as many as one entry takes.
+    #[must_use]
+    pub fn due_runs(&self, wall_ms: u64) -> Vec<pb::DueRun> {
+        let due = self.records.tables().declared.due_schedules(wall_ms).take(DUE_RUNS);
+        due.filter_map(|id| self.job(id)).map(|job| calendar::due(job, wall_ms)).collect()
     }
 
     /// When the next backoff ends of a task for which there are free slots. Other tasks wait for slots, not for a time.
@@ -20,7 +42,7 @@ impl State {
     pub fn next_backoff(&self) -> Option<ClusterTime> {
         let tables = self.records.tables();
         let due = tables.jobs.placement.next_due(self.time);
-        due.into_iter().chain(tables.fleet.next_wake(self.time)).min()
+        due.into_iter().chain(self.next_wake()).min()
     }
 
     /// Ended jobs that are to be deleted at this time: as many as one entry deletes.

@@ -13,7 +13,7 @@ use super::{
     records::{Record, RecordKey, Tables, index, names_itself},
 };
 use crate::{
-    limits::EXECUTORS,
+    limits::{EXECUTORS, FLEET},
     mark::{self, Mark},
     refuse::{exhausted, not_found, stale},
     trace::TraceEvent,
@@ -34,6 +34,8 @@ pub(crate) struct Table {
     leaving: OrdSet<ExecutorId>,
     /// When the remaining tasks of drained executors are stopped.
     deadlines: OrdSet<(ClusterTime, ExecutorId)>,
+    /// Executors by their data directories; 0 = unknown.
+    directories: OrdSet<(u64, ExecutorId)>,
     /// Until when executors are set aside.
     asides: OrdSet<(ClusterTime, ExecutorId)>,
 }
@@ -47,6 +49,7 @@ impl Table {
             if executor.drain() == pb::ExecutorDrain::Leaving && !executor.removing {
                 index(&mut self.leaving, id, comes);
             }
+            index(&mut self.directories, (executor.directory, id), comes);
             if executor.drain_deadline_ms != 0 {
                 index(&mut self.deadlines, (ClusterTime(executor.drain_deadline_ms), id), comes);
             }
@@ -73,6 +76,18 @@ impl Table {
     /// Those with an id above this one, in order.
     pub(crate) fn after(&self, id: ExecutorId) -> impl Iterator<Item = &pb::Executor> {
         self.executors.range(id.next()..).map(|(_, executor)| executor.as_ref())
+    }
+
+    /// Those with a data directory, the oldest registration first.
+    pub(crate) fn with_directory(&self, directory: u64) -> impl Iterator<Item = &pb::Executor> {
+        self.directories
+            .range((directory, ExecutorId(0))..=(directory, ExecutorId(u64::MAX)))
+            .filter_map(|(_, id)| self.get(*id))
+    }
+
+    /// Those that an operator has drained, by their deadlines.
+    fn draining(&self) -> impl Iterator<Item = &pb::Executor> {
+        self.deadlines.iter().filter_map(|(_, id)| self.get(*id))
     }
 
     /// The record of an executor that is away was put or deleted.
@@ -113,7 +128,9 @@ impl Table {
 impl Record for pb::Executor {
     fn changed(tables: &mut Tables, id: &ExecutorId, new: Option<Self>) {
         tables.jobs.placement.executor_changed(*id, new.as_ref());
-        tables.fleet.changed(*id, new.map(Arc::new));
+        let new = new.map(Arc::new);
+        tables.scheduler.hosts.executor_changed(*id, new.as_ref());
+        tables.fleet.changed(*id, new);
     }
 
     fn of(tables: &Tables, id: &ExecutorId) -> Option<Self> {
@@ -182,10 +199,9 @@ pub(crate) fn register(
         || ended.0.0 != 0 && turn.records.tables().fleet.get(ended.0).is_none(),
         Mark::RegisterAfterExpiry,
     );
-    if turn.records.tables().fleet.len() >= EXECUTORS {
-        return Err(exhausted(format!(
-            "{EXECUTORS} executors are registered: that is the limit; remove some"
-        )));
+    let most = if turn.has_options() { FLEET } else { EXECUTORS };
+    if turn.records.tables().fleet.len() >= most {
+        return Err(exhausted(format!("{most} executors are registered: that is the limit; remove some")));
     }
     let drain = drain::restore_drain(turn, &request)?;
     let id = ExecutorId(turn.counters.executors.saturating_add(1));

@@ -17,9 +17,9 @@
 //! * The old members are forgotten.
 
 use super::{
-    Members, RecordKey, State, Turn, catalog, feeds, fleet,
+    Members, RecordKey, State, Turn, catalog, declared, feeds, fleet,
     hash::{Kind, digest},
-    ids, keys, participants,
+    ids, keys, participants, scheduler,
 };
 use crate::{
     codec,
@@ -178,6 +178,7 @@ impl State {
             records: &mut self.records,
             trace: Vec::new(),
             touched: BTreeSet::new(),
+            stirred: BTreeSet::new(),
         };
         for lease in leases(&turn) {
             let holder = turn.records.tables().leases.get(lease).and_then(|lease| lease.holder);
@@ -192,6 +193,10 @@ impl State {
                 None => {}
             }
             turn.delete(&RecordKey::Lease(lease));
+        }
+        if turn.has_options() {
+            declared::tend(&mut turn);
+            scheduler::hold_back(&mut turn, hold);
         }
         put_off(&mut turn, hold);
         catalog::seal_all(&mut turn);

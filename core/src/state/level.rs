@@ -3,15 +3,15 @@
 #[cfg(feature = "next-format")]
 use super::Counters;
 use super::{
-    Outcome, Turn, access, catalog, feeds, fleet, ids, keys,
-    records::{Record, Tables},
+    Outcome, Turn, access, catalog, declared, feeds, fleet, ids, keys,
+    records::{Record, RecordKey, Tables},
     store::Store,
     timestamps,
 };
 #[cfg(feature = "next-format")]
 use crate::level::FEATURE_LEVEL;
 use crate::{
-    level::{KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL},
+    level::{JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL},
     mark::{self, Mark},
     refuse::precondition,
 };
@@ -30,6 +30,9 @@ impl Record for pb::FeatureLevel {
 
 /// Sets an operator's bound. 0 = none.
 pub(crate) fn hold(turn: &mut Turn<'_>, store: &Store, most: u32) -> Outcome {
+    if let Some(refusal) = declared::objection(turn.records.tables(), most) {
+        return Err(refusal);
+    }
     if let Some(refusal) = access::change::objection(turn.records.tables(), most) {
         return Err(refusal);
     }
@@ -87,6 +90,9 @@ pub(crate) fn set(turn: &mut Turn<'_>, store: &mut Store, level: u32) {
         // Some log may still hold entries from before an earlier lowering.
         let lowered_from = old.max(record.lowered_from);
         turn.put(&(), pb::FeatureLevel { lowered_at: turn.index.0, lowered_from, ..record });
+        if level < JOBS_LEVEL && old >= JOBS_LEVEL {
+            turn.delete(&RecordKey::Placement);
+        }
         if level < USERS_LEVEL && old >= USERS_LEVEL {
             access::change::forget(turn);
         }

@@ -5,8 +5,10 @@ mod alarms;
 mod catalog;
 mod check;
 mod configuration;
+mod declared;
 mod dispatch;
 mod due;
+mod engine;
 mod feeds;
 mod figures;
 mod fleet;
@@ -22,6 +24,7 @@ mod participants;
 mod query;
 mod records;
 mod requests;
+mod scheduler;
 mod snapshot;
 mod store;
 mod tenants;
@@ -47,7 +50,7 @@ pub use crate::{
 
 use crate::{
     command::{Command, Proposal},
-    level::{FIRST_LEVEL, KEYS_LEVEL, OPERATED_LEVEL},
+    level::{FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL},
     refuse::invalid,
     trace::TraceEvent,
     types::{ClusterTime, ExecutorId, Index, JobId, LeaseId, Revision, SessionId, TaskKey, Timestamp},
@@ -126,12 +129,19 @@ pub(crate) struct Turn<'a> {
     /// Events for the log that operators read.
     pub(crate) trace: Vec<TraceEvent>,
     touched: BTreeSet<RecordKey>,
+    /// Jobs for which something may follow from what has happened to others.
+    stirred: BTreeSet<JobId>,
 }
 
 impl Turn<'_> {
     /// Whether executors can be drained and set aside, and ended jobs are deleted: see [`OPERATED_LEVEL`].
     const fn is_operated(&self) -> bool {
         *self.level >= OPERATED_LEVEL
+    }
+
+    /// Whether jobs have options and a history: see [`JOBS_LEVEL`].
+    const fn has_options(&self) -> bool {
+        *self.level >= JOBS_LEVEL
     }
 
     /// Puts a record, as a cluster at this feature level writes it.
@@ -238,6 +248,7 @@ impl State {
             records: &mut self.records,
             trace: Vec::new(),
             touched: BTreeSet::new(),
+            stirred: BTreeSet::new(),
         };
         owners::adopt(&mut turn, caller, || self.requests.lease(session?));
         let outcome = match &owner {
@@ -464,7 +475,7 @@ impl State {
     /// known, up to a limit.
     #[must_use]
     pub fn desired(&self, executor: ExecutorId, reports: &[pb::AttemptReport]) -> Vec<pb::DesiredAttempt> {
-        desired::set(self.records.tables(), executor, reports, self.time)
+        desired::set(self, executor, reports)
     }
 
     /// Those of an executor's reports that would change the state, and so are worth an entry.

@@ -3,20 +3,21 @@
 //! A new kind of record is a line in `kinds!` and an implementation of [`Record`] beside its feature.
 
 use super::{
-    Turn, access, alarms, catalog, configuration, feeds, fleet, jobs, keys, lease, members, participants,
+    Turn, access, alarms, catalog, configuration, declared, engine, feeds, fleet, jobs, keys, lease, members,
+    participants, scheduler,
     store::{Space, Store, Version},
     tenants,
 };
 use crate::{
     codec::CodecError,
     types::{
-        CollectionId, ExecutorId, JobId, LeaseId, NodeId, ParticipantId, PartitionId, Position, Revision,
-        SegmentId, TaskKey,
+        CollectionId, ExecutorId, Index, JobId, LeaseId, NodeId, ParticipantId, PartitionId, Position,
+        Revision, SegmentId, TaskKey,
     },
 };
 use bytes::Bytes;
 use core::fmt::{self, Write as _};
-use imbl::OrdSet;
+use imbl::{OrdMap, OrdSet};
 use prost::Message;
 use quorate_proto::v1 as pb;
 
@@ -53,6 +54,14 @@ pub(crate) fn index<T: Ord + Clone>(set: &mut OrdSet<T>, item: T, comes: bool) {
     }
 }
 
+/// Puts a record into a table, or removes it.
+pub(crate) fn set<K: Ord + Clone, V: Clone>(table: &mut OrdMap<K, V>, id: &K, new: Option<V>) {
+    match new {
+        Some(new) => table.insert(id.clone(), new),
+        None => table.remove(id),
+    };
+}
+
 /// The id of a record among those of its kind, as text in its key. Numbers are padded, so that keys sort as numbers do.
 trait Name: Sized {
     /// Its number of bytes, so that a key needs one allocation.
@@ -79,7 +88,7 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(NodeId, ExecutorId, LeaseId, CollectionId, PartitionId, SegmentId, ParticipantId, Position);
+numbers!(Index, NodeId, ExecutorId, LeaseId, CollectionId, PartitionId, SegmentId, ParticipantId, Position);
 
 /// A lease of keys, in hexadecimal as etcd's tools show it.
 impl Name for i64 {
@@ -150,6 +159,21 @@ impl Name for TaskKey {
     fn parse(text: &str) -> Option<Self> {
         let (job, number) = text.split_once('/')?;
         Some(Self { job: JobId::parse(job)?, number: number.parse().ok()? })
+    }
+}
+
+/// A version of a job.
+impl Name for (JobId, u32) {
+    fn length(&self) -> usize {
+        self.0.as_str().len() + 11
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        write!(key, "{}/{:010}", self.0, self.1)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        TaskKey::parse(text).map(|key| (key.job, key.number))
     }
 }
 
@@ -266,6 +290,10 @@ kinds! {
         Executor(ExecutorId) = "executors": Executor;
         /// `feeds/<number>`
         Feed(pb::Feed) = "feeds": FeedHead;
+        /// `job-types/<name>`
+        JobType(String) = "job-types": RegisteredType;
+        /// `job-versions/<job>/<version>`
+        JobVersion((JobId, u32)) = "job-versions": JobVersion;
         /// `jobs/<id>`
         Job(JobId) = "jobs": Job;
         /// `key-leases/<id>`
@@ -282,6 +310,10 @@ kinds! {
         Participant(ParticipantId) = "participants": Participant;
         /// `partitions/<id>`
         Partition(PartitionId) = "partitions": Partition;
+        /// `projects/<name>`
+        Project(String) = "projects": Project;
+        /// `resources/<serial>`
+        Resource(Index) = "resources": Resource;
         /// `roles/<name>`
         Role(String) = "roles": UserRole;
         /// `segments/<id>`
@@ -304,6 +336,8 @@ kinds! {
         Level = "level": FeatureLevel;
         /// `membership`
         Membership = "membership": Membership;
+        /// `placement`
+        Placement = "placement": PlacementCursor;
         /// `timestamps`
         Timestamps = "timestamps": TimestampBound;
         /// `~access`
@@ -335,6 +369,12 @@ pub(crate) struct Tables {
     pub(crate) fleet: fleet::Table,
     /// Jobs, tasks, and indexes over both.
     pub(crate) jobs: jobs::Table,
+    /// Versions of jobs with options, and how those jobs hang together.
+    pub(crate) declared: declared::Table,
+    /// Where their tasks may go.
+    pub(crate) scheduler: scheduler::Table,
+    /// Job types and resources.
+    pub(crate) engine: engine::Table,
     /// The masters of the cluster.
     pub(crate) members: members::Table,
     /// Alarms by member.

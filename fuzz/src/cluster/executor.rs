@@ -223,7 +223,7 @@ impl World {
                     }
                 }
             }
-            AgentOutput::Trace(_) => {}
+            AgentOutput::Trace(_) | AgentOutput::Check { .. } => {}
             AgentOutput::Stop => {
                 let idle = executor.processes.keys().all(|(of, _)| *of != run);
                 assert!(hostile || idle, "an agent stopped, and work of it runs");

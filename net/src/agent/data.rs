@@ -5,11 +5,13 @@
 //! lock                 locked as long as an executor uses it
 //! work/JOB/TASK/EPOCH  where attempts work
 //! trash/NUMBER         what is being removed
+//! attempt-output/      what attempts have written: see `logs`
+//! job-resources/       local resources: see `resources`
 //! ```
 
 use super::{
+    AgentError,
     remove::{Left, remove_tree},
-    runtime::AgentError,
 };
 use quorate_core::types::{AttemptId, JobId};
 use rustix::{
@@ -71,6 +73,14 @@ impl DataDirectory {
         self.id
     }
 
+    pub(super) fn output(&self) -> PathBuf {
+        self.path.join("attempt-output")
+    }
+
+    pub(super) fn resources(&self) -> PathBuf {
+        self.path.join("job-resources")
+    }
+
     /// The working directory of an attempt whose job names none.
     pub(super) fn of(&self, attempt: &AttemptId) -> PathBuf {
         let task = &attempt.task;
@@ -110,7 +120,7 @@ impl DataDirectory {
 }
 
 /// Logs what could not be removed.
-fn tell(left: &[Left]) {
+pub(super) fn tell(left: &[Left]) {
     for Left { path, why } in left {
         tracing::warn!(path = %path.display(), why, "a clean-up left this");
     }

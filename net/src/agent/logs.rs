@@ -1,71 +1,199 @@
-//! The output of attempts: a bounded ring buffer in memory for each, kept after the attempt has ended.
+//! The output of attempts: a file for each, which is overwritten from its start when it is full.
+//!
+//! A file is named `JOB@TASK@EPOCH`. It begins with two little-endian numbers of 64 bits: how many bytes were written in all, and how
+//! many it keeps. Nothing is synced: output outlives the executor's process, but not always its machine.
 
+use crate::rt::lock;
 use bytes::Bytes;
-use quorate_core::{limits, types::AttemptId};
+use quorate_core::{
+    limits,
+    types::{AttemptId, Epoch, JobId, TaskKey},
+};
+use quorate_proto::v1 as pb;
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    fs::{self, DirBuilder, File},
+    hash::{BuildHasher as _, RandomState},
+    io,
+    os::unix::fs::{DirBuilderExt as _, FileExt as _},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
-/// The outputs of an executor's attempts. Cloning it shares them.
+const HEADER_BYTES: u64 = 16;
+/// One part of the output, in bytes.
+const PART_BYTES: u64 = 1024 * 1024;
+const TOTAL_BYTES: u64 = limits::OUTPUT_TOTAL_BYTES as u64;
+const CHUNK_BYTES: u64 = limits::OUTPUT_CHUNK_BYTES as u64;
+
+/// The outputs of an executor's attempts. Cloning it shares them. Every method waits for the disk.
 ///
-/// An attempt keeps its newest [`output_limit_bytes`](quorate_proto::v1::JobSpecification); all together keep
-/// [`OUTPUT_TOTAL_BYTES`](limits::OUTPUT_TOTAL_BYTES), and of those that have ended the newest
-/// [`OUTPUT_ATTEMPTS`](limits::OUTPUT_ATTEMPTS).
-#[derive(Clone, Debug, Default)]
+/// An attempt keeps its newest [`output_limit_bytes`](quorate_proto::v1::JobSpecification). All together keep
+/// [`OUTPUT_TOTAL_BYTES`](limits::OUTPUT_TOTAL_BYTES), though one that runs gets 64 KiB in any case; and of those that have ended the
+/// newest [`OUTPUT_ATTEMPTS`](limits::OUTPUT_ATTEMPTS). The default is in a temporary directory, which goes with it.
+#[derive(Clone, Debug)]
 pub struct LogStore(Arc<Mutex<Logs>>);
 
 #[derive(Debug, Default)]
 struct Logs {
-    all: BTreeMap<AttemptId, Log>,
+    directory: PathBuf,
+    is_temporary: bool,
+    all: BTreeMap<AttemptId, Ring>,
     /// Attempts that have ended, the oldest first.
     ended: VecDeque<AttemptId>,
-    total: usize,
+    total: u64,
 }
 
-#[derive(Debug, Default)]
-struct Log {
-    kept: VecDeque<u8>,
-    limit: usize,
-    dropped: u64,
+/// The header of a file.
+#[derive(Clone, Copy, Debug)]
+struct Ring {
+    written: u64,
+    size: u64,
 }
 
-impl Log {
-    /// Drops the oldest bytes. Returns how many.
-    fn shorten(&mut self, length: usize) -> usize {
-        let over = self.kept.len().saturating_sub(length);
-        self.kept.drain(..over);
-        self.dropped += over as u64;
-        over
+impl Ring {
+    fn load(path: &Path) -> Option<Self> {
+        let mut header = [[0; 8]; 2];
+        File::open(path).ok()?.read_exact_at(header.as_flattened_mut(), 0).ok()?;
+        let [written, size] = header.map(u64::from_le_bytes);
+        ((1..=limits::OUTPUT_BYTES).contains(&size) && written < u64::MAX / 2)
+            .then_some(Self { written, size })
+    }
+
+    fn kept(self) -> u64 {
+        self.written.min(self.size)
+    }
+
+    /// Where a byte is in the file, and how many of so many fit between there and its end.
+    fn place(self, offset: u64, bytes: usize) -> (u64, usize) {
+        (HEADER_BYTES + offset % self.size, bytes.min((self.size - offset % self.size) as usize))
+    }
+
+    fn append(mut self, path: &Path, data: &[u8]) -> io::Result<Self> {
+        let file = File::options().write(true).create(true).truncate(false).open(path)?;
+        let kept = &data[data.len().saturating_sub(self.size as usize)..];
+        self.written += data.len() as u64;
+        let (at, fit) = self.place(self.written - kept.len() as u64, kept.len());
+        file.write_all_at(&kept[..fit], at)?;
+        file.write_all_at(&kept[fit..], HEADER_BYTES)?;
+        file.write_all_at([self.written, self.size].map(u64::to_le_bytes).as_flattened(), 0).map(|()| self)
+    }
+
+    fn read(self, path: &Path, from: u64, to: u64) -> io::Result<Vec<u8>> {
+        let mut data = vec![0; (to - from) as usize];
+        if from < to {
+            let (file, (at, fit)) = (File::open(path)?, self.place(from, data.len()));
+            file.read_exact_at(&mut data[..fit], at)?;
+            file.read_exact_at(&mut data[fit..], HEADER_BYTES)?;
+        }
+        Ok(data)
+    }
+
+    /// Where the last lines begin, but not before `first`.
+    fn tail(self, path: &Path, first: u64, mut lines: u32) -> io::Result<u64> {
+        // The end of the last line begins no further one.
+        let mut end = self.written.saturating_sub(1);
+        while lines > 0 && end > first {
+            let start = first.max(end.saturating_sub(CHUNK_BYTES));
+            for (at, _) in
+                self.read(path, start, end)?.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n')
+            {
+                lines -= 1;
+                if lines == 0 {
+                    return Ok(start + at as u64 + 1);
+                }
+            }
+            end = start;
+        }
+        Ok(if lines == 0 { self.written } else { first })
+    }
+}
+
+pub(super) fn name_of(attempt: &AttemptId) -> String {
+    format!("{}@{}@{}", attempt.task.job, attempt.task.number, attempt.epoch)
+}
+
+pub(super) fn attempt_of(name: &str) -> Option<AttemptId> {
+    let [job, number, epoch] = name.split('@').collect::<Vec<_>>()[..] else { return None };
+    Some(AttemptId {
+        task: TaskKey { job: JobId::parse(job)?, number: number.parse().ok()? },
+        epoch: Epoch(epoch.parse().ok()?),
+    })
+}
+
+impl Default for LogStore {
+    fn default() -> Self {
+        let store = Self::at(
+            std::env::temp_dir().join(format!("quorate-output-{:016x}", RandomState::new().hash_one(0))),
+        );
+        store.lock().is_temporary = true;
+        store
     }
 }
 
 impl LogStore {
+    /// With what an earlier process has left in this directory.
+    pub(super) fn at(directory: PathBuf) -> Self {
+        let files = fs::read_dir(&directory).into_iter().flatten().flatten();
+        let own = files.filter_map(|file| {
+            Some((file.metadata().ok()?.modified().ok()?, attempt_of(file.file_name().to_str()?)?))
+        });
+        let mut logs = Logs::default();
+        logs.directory = directory;
+        for (_, attempt) in own.collect::<std::collections::BTreeSet<_>>() {
+            if let Some(ring) = Ring::load(&logs.path(&attempt)) {
+                logs.total += ring.kept();
+                logs.all.insert(attempt.clone(), ring);
+                logs.ended.push_back(attempt);
+            } else {
+                logs.remove(&attempt);
+            }
+        }
+        Self(Arc::new(Mutex::new(logs)))
+    }
+
     fn lock(&self) -> MutexGuard<'_, Logs> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
+    }
+
+    /// Does something about an attempt on a thread that may wait.
+    pub(super) async fn beside<T: Default + Send + 'static>(
+        &self,
+        attempt: &AttemptId,
+        work: impl FnOnce(Self, &AttemptId) -> T + Send + 'static,
+    ) -> T {
+        let (store, attempt) = (self.clone(), attempt.clone());
+        tokio::task::spawn_blocking(move || work(store, &attempt)).await.unwrap_or_default()
     }
 
     /// Begins the output of an attempt. 0 = the default limit, 1 MiB.
     pub fn open(&self, attempt: &AttemptId, limit_bytes: u64) {
         let limit = if limit_bytes == 0 { limits::OUTPUT_BYTES_DEFAULT } else { limit_bytes };
-        let limit = usize::try_from(limit.min(limits::OUTPUT_BYTES)).unwrap_or(usize::MAX);
         let mut logs = self.lock();
-        // An earlier job with the same id may have had an attempt of this name: its output is dropped.
+        // Another cluster may have had an attempt of this name.
         logs.ended.retain(|ended| ended != attempt);
-        let former = logs.all.insert(attempt.clone(), Log { limit, ..Log::default() });
-        logs.total -= former.map_or(0, |log| log.kept.len());
+        logs.remove(attempt);
+        logs.all.insert(attempt.clone(), Ring { written: 0, size: limit.min(limits::OUTPUT_BYTES) });
+        _ = DirBuilder::new().mode(0o700).create(&logs.directory);
+        drop(logs);
+        self.append(attempt, b"");
     }
 
-    /// Adds output of an attempt. Does nothing if the attempt was not opened, or has been dropped since.
+    /// Adds output of an attempt that was opened. What the disk does not take is lost, and the task goes on.
     pub fn append(&self, attempt: &AttemptId, data: &[u8]) {
         let mut logs = self.lock();
-        let Some(log) = logs.all.get_mut(attempt) else { return };
-        let tail = &data[data.len().saturating_sub(log.limit)..];
-        log.dropped += (data.len() - tail.len()) as u64;
-        log.kept.extend(tail);
-        let dropped = log.shorten(log.limit);
-        logs.total = logs.total + tail.len() - dropped;
-        logs.trim(attempt);
+        let Some(mut ring) = logs.all.get(attempt).copied() else { return };
+        let (kept, growth) = (ring.kept(), (ring.size - ring.kept()).min(data.len() as u64));
+        while logs.total + growth > TOTAL_BYTES && logs.drop_oldest() {}
+        if growth > 0 && logs.total + growth > TOTAL_BYTES {
+            ring.size = ring.size.min(kept.max(CHUNK_BYTES));
+        }
+        match ring.append(&logs.path(attempt), data) {
+            Ok(ring) => {
+                logs.total += ring.kept() - logs.all.insert(attempt.clone(), ring).map_or(0, Ring::kept);
+            }
+            Err(error) => tracing::warn!(%attempt, %error, "output is lost"),
+        }
     }
 
     /// An attempt has ended: from now on it may be dropped for newer ones.
@@ -83,29 +211,48 @@ impl LogStore {
     #[must_use]
     pub fn read(&self, attempt: &AttemptId) -> Option<(u64, Vec<Bytes>)> {
         let logs = self.lock();
-        let log = logs.all.get(attempt)?;
-        let (first, second) = log.kept.as_slices();
-        let chunks =
-            first.chunks(limits::OUTPUT_CHUNK_BYTES).chain(second.chunks(limits::OUTPUT_CHUNK_BYTES));
-        Some((log.dropped, chunks.map(Bytes::copy_from_slice).collect()))
+        let ring = logs.all.get(attempt)?;
+        let dropped = ring.written - ring.kept();
+        let data = Bytes::from(ring.read(&logs.path(attempt), dropped, ring.written).ok()?);
+        Some((dropped, data.chunks(limits::OUTPUT_CHUNK_BYTES).map(|chunk| data.slice_ref(chunk)).collect()))
+    }
+
+    /// The output from an offset on, and of no more than the last lines.
+    pub(super) fn part(&self, attempt: &AttemptId, offset: u64, tail: Option<u32>) -> Option<pb::OutputPart> {
+        let logs = self.lock();
+        let (ring, path) = (logs.all.get(attempt)?, logs.path(attempt));
+        let first = offset.clamp(ring.written - ring.kept(), ring.written);
+        let offset = tail.map_or(Ok(first), |lines| ring.tail(&path, first, lines)).ok()?;
+        let data = ring.read(&path, offset, ring.written.min(offset + PART_BYTES)).ok()?.into();
+        Some(pb::OutputPart {
+            epoch: attempt.epoch.0,
+            offset,
+            data,
+            length: ring.written,
+            ended: logs.ended.contains(attempt),
+        })
     }
 }
 
 impl Logs {
-    fn drop_oldest(&mut self) -> bool {
-        let Some(oldest) = self.ended.pop_front() else { return false };
-        self.total -= self.all.remove(&oldest).map_or(0, |log| log.kept.len());
-        true
+    fn path(&self, attempt: &AttemptId) -> PathBuf {
+        self.directory.join(name_of(attempt))
     }
 
-    /// Keeps to the total limit: drops ended attempts first, then the oldest output of the attempt that writes.
-    fn trim(&mut self, writer: &AttemptId) {
-        while self.total > limits::OUTPUT_TOTAL_BYTES && self.drop_oldest() {}
-        let over = self.total.saturating_sub(limits::OUTPUT_TOTAL_BYTES);
-        if over > 0
-            && let Some(log) = self.all.get_mut(writer)
-        {
-            self.total -= log.shorten(log.kept.len().saturating_sub(over));
+    fn remove(&mut self, attempt: &AttemptId) {
+        self.total -= self.all.remove(attempt).map_or(0, Ring::kept);
+        _ = fs::remove_file(self.path(attempt));
+    }
+
+    fn drop_oldest(&mut self) -> bool {
+        self.ended.pop_front().map(|oldest| self.remove(&oldest)).is_some()
+    }
+}
+
+impl Drop for Logs {
+    fn drop(&mut self) {
+        if self.is_temporary {
+            _ = fs::remove_dir_all(&self.directory);
         }
     }
 }
@@ -113,7 +260,6 @@ impl Logs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::types::{Epoch, JobId, TaskKey};
 
     fn attempt(epoch: u64) -> AttemptId {
         let task = TaskKey { job: JobId::parse("j").unwrap(), number: 0 };
@@ -124,6 +270,21 @@ mod tests {
         let (dropped, chunks) = logs.read(id).unwrap();
         assert!(chunks.iter().all(|chunk| chunk.len() <= limits::OUTPUT_CHUNK_BYTES));
         (dropped, String::from_utf8(chunks.concat()).unwrap())
+    }
+
+    #[test]
+    fn another_process_reads_the_last_lines_across_the_end_of_the_file() {
+        let (before, id) = (LogStore::default(), attempt(1));
+        before.open(&id, 12);
+        before.append(&id, b"one\ntwo\n");
+        before.append(&id, b"three\nfour\n");
+        let after = LogStore::at(before.lock().directory.clone());
+        let read =
+            |offset, tail| after.part(&id, offset, tail).map(|it| (it.offset, it.data, it.ended)).unwrap();
+        assert_eq!(read(0, Some(2)), (8, "three\nfour\n".into(), true));
+        assert_eq!(read(0, Some(9)), (7, "\nthree\nfour\n".into(), true));
+        assert_eq!(read(16, None), (16, "ur\n".into(), true));
+        assert_eq!(read(0, Some(0)), read(99, None));
     }
 
     #[test]
@@ -154,7 +315,7 @@ mod tests {
         assert!(logs.read(&attempt(0)).is_some(), "it has not ended");
         assert!(logs.read(&attempt(1)).is_none() && logs.read(&attempt(2)).is_none());
         assert!(logs.read(&attempt(3)).is_some());
-        assert_eq!(logs.lock().total, limits::OUTPUT_ATTEMPTS + 1);
+        assert_eq!(logs.lock().total, limits::OUTPUT_ATTEMPTS as u64 + 1);
     }
 
     #[test]
@@ -165,7 +326,7 @@ mod tests {
         for epoch in 0..count as u64 {
             logs.open(&attempt(epoch), limits::OUTPUT_BYTES);
             logs.append(&attempt(epoch), &block);
-            assert!(logs.lock().total <= limits::OUTPUT_TOTAL_BYTES);
+            assert!(logs.lock().total <= TOTAL_BYTES + CHUNK_BYTES);
             if epoch == 0 {
                 logs.ended(&attempt(epoch));
             }

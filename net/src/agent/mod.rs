@@ -17,20 +17,32 @@
 //! by the program's name ends only the agent. Only a SIGKILL to the guard itself can leave processes behind.
 
 mod address;
+mod broker;
+mod cgroups;
 mod clock;
 mod contact;
 mod data;
+mod error;
 mod fault;
 mod guard;
+mod health;
+mod host;
+mod inputs;
 mod logs;
+mod object_store;
 mod process;
 mod remove;
+mod resources;
 mod runtime;
 mod service;
 
 pub use address::own_address;
+pub use cgroups::CgroupChoice;
 pub use clock::{now, time};
+pub use error::AgentError;
 pub use guard::run_guard;
+pub use host::HostConfig;
 pub use logs::LogStore;
+pub use object_store::ObjectStore;
 pub use remove::{Left, remove_tree};
-pub use runtime::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, run_agent, run_agent_with};
+pub use runtime::{AgentRuntimeConfig, GuardCommand, MasterLink, run_agent, run_agent_on, run_agent_with};

@@ -1,9 +1,13 @@
 //! One tokio task for each attempt: starts the guard, forwards orders, and reports what happened.
 
 use super::{
+    broker::{Broker, Pass},
+    cgroups::{self, Group},
+    clock,
     data::make_place,
     fault::{is_of_the_machine, not_started},
     guard::{Order, Report, Terms},
+    health, inputs,
     logs::LogStore,
     runtime::{Event, GuardCommand},
 };
@@ -14,13 +18,13 @@ use quorate_core::{
 };
 use quorate_proto::v1 as pb;
 use rustix::process::{Pid, Signal, kill_process_group};
-use std::{io, path::PathBuf, process::Stdio, sync::Arc, time::Duration};
+use std::{ffi::OsString, io, path::PathBuf, process::Stdio, sync::Arc, time::Duration};
 use tokio::{
     fs,
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Lines},
     process::{Child, ChildStderr, ChildStdin, ChildStdout, Command},
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
-    task::JoinHandle,
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch},
+    task::{JoinHandle, JoinSet},
     time::{Instant, sleep_until, timeout},
 };
 
@@ -29,6 +33,27 @@ const LAST_OUTPUT: Duration = Duration::from_secs(1);
 
 /// How long a start may occupy one of the permits: its command may be on a disk that hangs.
 const START_ALONE: Duration = Duration::from_secs(1);
+
+/// What a clean environment takes from that of the executor.
+const INHERITED: [&str; 3] = ["PATH", "LANG", "TZ"];
+
+/// What all attempts of an executor share.
+pub(super) struct Host {
+    pub(super) cgroup: Option<PathBuf>,
+    pub(super) secrets: Option<PathBuf>,
+    /// Variables that no task inherits.
+    pub(super) withheld: &'static [&'static str],
+    pub(super) broker: Arc<Broker>,
+}
+
+/// What is made for an attempt before it starts.
+#[derive(Default)]
+struct Setting {
+    directory: PathBuf,
+    secrets: Vec<(String, OsString)>,
+    group: Option<Group>,
+    pass: Option<Pass>,
+}
 
 /// What an attempt is started with.
 pub(super) struct Launch {
@@ -43,6 +68,9 @@ pub(super) struct Launch {
     /// The end of the executor's lease.
     pub(super) deadline: watch::Receiver<Time>,
     pub(super) orders: mpsc::Receiver<Order>,
+    /// Asks for a health check.
+    pub(super) check: Arc<Notify>,
+    pub(super) host: Arc<Host>,
     pub(super) events: mpsc::Sender<Event>,
     pub(super) logs: LogStore,
     /// Limits how many attempts start at the same time, so that the executor itself can keep its lease meanwhile.
@@ -51,9 +79,10 @@ pub(super) struct Launch {
 
 /// Runs an attempt to its end. Dropping the future closes the guard's stdin, which kills the attempt.
 pub(super) async fn supervise(mut launch: Launch) {
-    launch.logs.open(&launch.attempt, launch.specification.output_limit_bytes);
+    let limit = launch.specification.output_limit_bytes;
+    launch.logs.beside(&launch.attempt, move |logs, it| logs.open(it, limit)).await;
     let event = launch.run().await.unwrap_or_else(|event| event);
-    launch.logs.ended(&launch.attempt);
+    _ = timeout(LAST_OUTPUT, launch.logs.beside(&launch.attempt, |logs, it| logs.ended(it))).await;
     launch.say(event).await;
 }
 
@@ -83,15 +112,59 @@ impl Launch {
 
     async fn run(&mut self) -> Result<ProcessEvent, ProcessEvent> {
         // Done before taking a permit: the directory may be on a disk that hangs, and must not delay other starts.
-        let directory = self.prepare_directory().await?;
+        let setting = self.prepare().await?;
         let ends = || not_started(true, "it was told to end before it began".to_owned());
         let turn = self.turn().await.ok_or_else(ends)?;
-        let running = self.start(directory)?;
-        Ok(self.watch(running, turn).await)
+        let running = self.start(&setting)?;
+        let event = self.watch(running, turn, &setting).await;
+        let is_success = matches!(event, ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code: 0, .. });
+        let killed = setting.group.as_ref().filter(|_| !is_success).and_then(Group::out_of_memory);
+        Ok(killed.map_or(event, |message| ProcessEvent::Ended {
+            end: pb::AttemptEnd::Signaled,
+            code: Signal::KILL.as_raw(),
+            message,
+        }))
     }
 
-    fn start(&mut self, directory: PathBuf) -> Result<Running, ProcessEvent> {
-        let mut child = self.command(directory).spawn().map_err(|error| self.no_guard(&error))?;
+    async fn prepare(&self) -> Result<Setting, ProcessEvent> {
+        let mut setting = Setting { directory: self.prepare_directory().await?, ..Setting::default() };
+        let Some(options) = self.specification.options.clone() else { return Ok(setting) };
+        if let Some(job) = options.engine.clone() {
+            let pass = self.host.broker.admit(self.executor, &self.attempt, job).await;
+            setting.pass = Some(pass.map_err(|error| not_started(true, format!("its broker: {error}")))?);
+        }
+        let (host, attempt) = (self.host.clone(), self.attempt.clone());
+        let prepared = tokio::task::spawn_blocking(move || {
+            setting.secrets = inputs::provide(&options, &setting.directory, host.secrets.as_deref())?;
+            let group = host
+                .cgroup
+                .as_ref()
+                .map_or(Ok(None), |below| Group::create(below, &attempt, &options.placement().resources));
+            setting.group =
+                group.map_err(|error| not_started(true, format!("its control group: {error}")))?;
+            Ok(setting)
+        });
+        prepared.await.map_err(|error| not_started(true, error.to_string()))?
+    }
+
+    /// 0 = it has none.
+    fn port(&self) -> u32 {
+        let first = self.specification.options().first_port;
+        if first == 0 { 0 } else { first.saturating_add(self.attempt.task.number) }
+    }
+
+    fn health_check(&self, setting: &Setting) -> impl Future<Output = Option<String>> + use<> {
+        let check = self.specification.options().health.clone().unwrap_or_default();
+        let deadline = clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE;
+        let guard = (!check.argv.is_empty()).then(|| self.command(setting, &check.argv, deadline));
+        health::check(check, self.port(), guard)
+    }
+
+    fn start(&mut self, setting: &Setting) -> Result<Running, ProcessEvent> {
+        let deadline = *self.deadline.borrow_and_update();
+        let mut command = self.command(setting, &self.specification.argv, deadline);
+        command.envs(setting.group.iter().map(|group| (cgroups::VARIABLE, &group.path)));
+        let mut child = command.spawn().map_err(|error| self.no_guard(&error))?;
         let missing = || not_started(true, "a pipe to its guard is missing".to_owned());
         let orders = child.stdin.take().ok_or_else(missing)?;
         let reports = BufReader::new(child.stdout.take().ok_or_else(missing)?).lines();
@@ -129,22 +202,31 @@ impl Launch {
         not_started(!words && !directory, format!("its guard: {error}"))
     }
 
-    fn command(&mut self, directory: PathBuf) -> Command {
-        let terms = Terms { deadline: *self.deadline.borrow_and_update(), files: self.files };
+    fn command(&self, setting: &Setting, argv: &[String], deadline: Time) -> Command {
+        let terms = Terms { deadline, files: self.files };
         let task = &self.attempt.task;
         let mut command = Command::new(&self.guard.program);
         // The name in process lists. It differs from the program's, so that killing by that name does not end guards.
         command.arg0("executor:");
-        command.args(&self.guard.arguments).arg(terms.text()).args(&self.specification.argv);
+        command.args(&self.guard.arguments).arg(terms.text()).args(argv);
+        if self.specification.options.as_ref().is_some_and(|options| !options.inherit_environment) {
+            command.env_clear().env("HOME", &setting.directory);
+            command.envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        }
         // It may have been set for the command line, in the shell that started the executor.
         command.env_remove("QUORATE_PASSWORD");
+        self.host.withheld.iter().for_each(|name| _ = command.env_remove(name));
         command.envs(self.specification.environment.iter().map(|pair| (&pair.name, &pair.value)));
         command
+            .envs(setting.secrets.iter().cloned())
+            .envs(setting.pass.iter().flat_map(Pass::variables))
+            .envs((self.port() != 0).then(|| ("PORT", self.port().to_string())))
+            .env_remove(cgroups::VARIABLE)
             .env("QUORATE_JOB", task.job.as_str())
             .env("QUORATE_TASK", task.number.to_string())
             .env("QUORATE_EPOCH", self.attempt.epoch.to_string())
             .env("QUORATE_EXECUTOR", self.executor.to_string())
-            .current_dir(directory)
+            .current_dir(&setting.directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
@@ -152,7 +234,13 @@ impl Launch {
     }
 
     /// Forwards orders until the guard has reported how the attempt ended, or has died.
-    async fn watch(&mut self, mut running: Running, turn: OwnedSemaphorePermit) -> ProcessEvent {
+    async fn watch(
+        &mut self,
+        mut running: Running,
+        turn: OwnedSemaphorePermit,
+        setting: &Setting,
+    ) -> ProcessEvent {
+        let mut checks = JoinSet::new();
         let (mut process, mut turn) = (None, Some(turn));
         let turn_ends = Instant::now() + START_ALONE;
         let event = loop {
@@ -162,6 +250,8 @@ impl Launch {
                     let deadline = *self.deadline.borrow_and_update();
                     running.order(Order::Deadline(deadline)).await;
                 }
+                () = self.check.notified() => drop(checks.spawn(self.health_check(setting))),
+                Some(Ok(failure)) = checks.join_next() => self.say(ProcessEvent::Checked { failure }).await,
                 () = sleep_until(turn_ends), if turn.is_some() => drop(turn.take()),
                 line = running.reports.next_line() => {
                     drop(turn.take());
@@ -227,6 +317,7 @@ async fn keep(mut output: ChildStderr, logs: LogStore, attempt: AttemptId) {
         if length == 0 {
             return;
         }
-        logs.append(&attempt, &buffer[..length]);
+        let data = buffer[..length].to_vec();
+        logs.beside(&attempt, move |logs, it| logs.append(it, &data)).await;
     }
 }

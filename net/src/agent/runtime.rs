@@ -1,12 +1,15 @@
 //! The loop that owns an agent.
 
 use super::{
+    AgentError, HostConfig,
+    broker::Broker,
     clock,
     contact::{Contact, News},
     data::DataDirectory,
     guard::Order,
     logs::LogStore,
-    process::{Launch, supervise},
+    process::{Host, Launch, supervise},
+    resources::Storage,
     service::{Names, Service},
 };
 use crate::{
@@ -20,7 +23,10 @@ use quorate_core::{
     limits,
     types::{AttemptId, CallKey, ExecutorId, RequestKey, Time},
 };
-use quorate_proto::v1::{self as pb, client_reply, executor_service_server::ExecutorServiceServer};
+use quorate_proto::v1::{
+    self as pb, client_reply, executor_output_server::ExecutorOutputServer,
+    executor_service_server::ExecutorServiceServer,
+};
 use std::{
     collections::BTreeMap,
     ffi::OsString,
@@ -35,7 +41,7 @@ use std::{
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
-    sync::{Semaphore, mpsc, oneshot, watch},
+    sync::{Notify, Semaphore, mpsc, oneshot, watch},
     task::JoinSet,
     time::timeout,
 };
@@ -109,53 +115,6 @@ pub struct AgentRuntimeConfig {
     pub guard: GuardCommand,
 }
 
-/// Why an executor could not start or go on. The comments say what to do.
-#[derive(Debug, thiserror::Error)]
-pub enum AgentError {
-    /// Choose another address, or stop the process that uses it.
-    #[error("cannot listen on {address}: {source}")]
-    Listen {
-        /// The address.
-        address: SocketAddr,
-        /// Why.
-        source: io::Error,
-    },
-    /// Make it writable, or choose another.
-    #[error("data directory {path}: {source}", path = path.display())]
-    Data {
-        /// The directory.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// Stop the other executor, or choose another directory.
-    #[error("data directory {path} is in use by another executor", path = path.display())]
-    Locked {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// Choose a new or empty directory: files in this one would be lost.
-    #[error("data directory {path} holds {holds}, and no executor made it", path = path.display())]
-    Foreign {
-        /// The directory.
-        path: PathBuf,
-        /// The first thing in it that is not an executor's.
-        holds: String,
-    },
-    /// The system lacks something that every executor needs.
-    #[error("the system refuses what an executor needs: {source}")]
-    System {
-        /// What.
-        source: io::Error,
-    },
-    /// Correct the configuration.
-    #[error("the cluster refuses this executor: {message}")]
-    Refused {
-        /// What is wrong.
-        message: String,
-    },
-}
-
 /// What the loop receives.
 pub(super) enum Event {
     Input(AgentInput),
@@ -181,7 +140,21 @@ pub async fn run_agent<M: MasterLink>(
 /// # Errors
 /// As [`run_agent`].
 pub async fn run_agent_with<M: MasterLink>(
+    config: AgentRuntimeConfig,
+    tls: Option<Acceptor>,
+    masters: M,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), AgentError> {
+    run_agent_on(config, HostConfig::default(), tls, masters, shutdown).await
+}
+
+/// The same with resources, secrets and an object store of one's choice.
+///
+/// # Errors
+/// As [`run_agent`].
+pub async fn run_agent_on<M: MasterLink>(
     mut config: AgentRuntimeConfig,
+    host: HostConfig,
     tls: Option<Acceptor>,
     masters: M,
     shutdown: impl Future<Output = ()> + Send,
@@ -194,6 +167,13 @@ pub async fn run_agent_with<M: MasterLink>(
     let data = DataDirectory::open(&config.data)?;
     tracing::info!(directory = %config.data.display(), id = format!("{:012x}", data.id()), "data directory");
     config.agent.directory = data.id();
+    let (cgroup, labels) = host.prepare()?;
+    let withheld = if host.object_store.is_some() { super::object_store::KEYS } else { &[] };
+    config.agent.labels.retain(|own| labels.iter().all(|label| label.name != own.name));
+    config.agent.labels.extend(labels);
+    let masters = Arc::new(masters);
+    let broker =
+        Broker::new(masters.clone(), Storage { directory: data.resources(), store: host.object_store });
     let address = config.listen;
     let listener =
         TcpListener::bind(address).await.map_err(|source| AgentError::Listen { address, source })?;
@@ -204,9 +184,10 @@ pub async fn run_agent_with<M: MasterLink>(
         config.agent.address = format!("{host}:{}", bound.port());
     }
     let (events, inbox) = mpsc::channel(limits::AGENT_INPUTS);
-    let (logs, names) = (LogStore::default(), Names::default());
+    let (logs, names) = (LogStore::at(data.output()), Names::default());
     let service = Service { events: events.clone(), logs: logs.clone(), names: names.clone() };
     let server = server()
+        .add_service(ExecutorOutputServer::new(service.clone()))
         .add_service(Readable(
             ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES),
         ))
@@ -222,7 +203,8 @@ pub async fn run_agent_with<M: MasterLink>(
         contact: Contact::default(),
         removals: JoinSet::new(),
         starts: Arc::new(Semaphore::new(STARTS)),
-        masters: Arc::new(masters),
+        masters,
+        host: Arc::new(Host { cgroup, secrets: host.secrets, withheld, broker: broker.clone() }),
         events,
         deadline: watch::channel(Time(0)).0,
         running: BTreeMap::new(),
@@ -234,6 +216,7 @@ pub async fn run_agent_with<M: MasterLink>(
     };
     tokio::select! {
         result = runtime.run(inbox, check, shutdown) => result,
+        () = broker.run() => Err(AgentError::System { source: io::Error::other("the port of its broker was closed") }),
         // The listener only ends with an error.
         ended = server => Err(AgentError::Listen { address, source: ended.map_or_else(io::Error::other, |()| io::Error::other("it was closed")) }),
     }
@@ -254,7 +237,7 @@ fn check_files(slots: u32) {
 }
 
 /// A different seed for each run.
-fn random() -> io::Result<u64> {
+pub(super) fn random() -> io::Result<u64> {
     let mut bytes = [0; 8];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(u64::from_le_bytes(bytes))
@@ -273,7 +256,9 @@ struct Runtime<M> {
     masters: Arc<M>,
     events: mpsc::Sender<Event>,
     deadline: watch::Sender<Time>,
-    running: BTreeMap<AttemptId, mpsc::Sender<Order>>,
+    host: Arc<Host>,
+    /// For each attempt, where its orders go, and what asks for a health check.
+    running: BTreeMap<AttemptId, (mpsc::Sender<Order>, Arc<Notify>)>,
     calls: BTreeMap<CallKey, oneshot::Sender<pb::ExecutorCallReply>>,
     last_call: CallKey,
     logs: LogStore,
@@ -320,7 +305,7 @@ impl<M: MasterLink> Runtime<M> {
         match event {
             Event::Input(input) => {
                 if let AgentInput::Process { attempt, event } = &input
-                    && *event != ProcessEvent::Started
+                    && !matches!(event, ProcessEvent::Started | ProcessEvent::Checked { .. })
                 {
                     self.running.remove(attempt);
                 }
@@ -351,6 +336,9 @@ impl<M: MasterLink> Runtime<M> {
                 AgentOutput::Start { attempt, specification, deadline } => {
                     self.deadline.send_replace(deadline);
                     self.start(attempt, *specification);
+                }
+                AgentOutput::Check { attempt } => {
+                    _ = self.running.get(&attempt).inspect(|(_, check)| check.notify_one());
                 }
                 AgentOutput::Terminate { attempt } => self.order(&attempt, Order::Terminate),
                 AgentOutput::Kill { attempt } => self.order(&attempt, Order::Kill),
@@ -404,7 +392,8 @@ impl<M: MasterLink> Runtime<M> {
     fn start(&mut self, attempt: AttemptId, specification: pb::JobSpecification) {
         tracing::info!(%attempt, "starting");
         let (orders, inbox) = mpsc::channel(ORDERS);
-        self.running.insert(attempt.clone(), orders);
+        let check = Arc::new(Notify::new());
+        self.running.insert(attempt.clone(), (orders, check.clone()));
         let launch = Launch {
             executor: self.agent.executor().unwrap_or(ExecutorId(0)),
             directory: self.data.of(&attempt),
@@ -412,6 +401,8 @@ impl<M: MasterLink> Runtime<M> {
             files: self.files,
             deadline: self.deadline.subscribe(),
             orders: inbox,
+            check,
+            host: self.host.clone(),
             events: self.events.clone(),
             logs: self.logs.clone(),
             starts: self.starts.clone(),
@@ -422,7 +413,7 @@ impl<M: MasterLink> Runtime<M> {
     }
 
     fn order(&self, attempt: &AttemptId, order: Order) {
-        if let Some(orders) = self.running.get(attempt) {
+        if let Some((orders, _)) = self.running.get(attempt) {
             // A closed channel: the attempt has ended. A full one: it already has its orders.
             let _ = orders.try_send(order);
         }
@@ -439,6 +430,7 @@ impl<M: MasterLink> Runtime<M> {
         match event {
             AgentTrace::Registered { executor } => {
                 self.names.add(executor);
+                self.host.broker.registered(executor);
                 tracing::info!(%executor, "registered");
             }
             AgentTrace::Fenced { reason } => tracing::warn!(reason, "fenced: all work is being killed"),

@@ -8,7 +8,7 @@ use quorate_core::{
 };
 use quorate_proto::v1::{
     self as pb, RefusalCode, executor_call::Body as Call, executor_call_reply::Body as Answer,
-    executor_service_server::ExecutorService,
+    executor_output_server::ExecutorOutput, executor_service_server::ExecutorService,
 };
 use std::{
     collections::VecDeque,
@@ -35,7 +35,8 @@ impl Names {
     }
 }
 
-/// `ExecutorService`.
+/// `ExecutorService` and `ExecutorOutput`.
+#[derive(Clone)]
 pub(super) struct Service {
     pub(super) events: mpsc::Sender<Event>,
     pub(super) logs: LogStore,
@@ -46,7 +47,27 @@ fn refuse(code: RefusalCode, message: impl Into<String>) -> Status {
     status_of(&refusal(code, message))
 }
 
+fn not_kept(attempt: &AttemptId) -> Status {
+    refuse(RefusalCode::NotFound, format!("no output of {attempt} is kept here"))
+}
+
 impl Service {
+    fn attempt(&self, executor: u64, key: Option<pb::AttemptKey>) -> Result<AttemptId, Status> {
+        if !self.names.contain(ExecutorId(executor)) {
+            return Err(refuse(
+                RefusalCode::Precondition,
+                format!("executor is {executor}: this is another one"),
+            ));
+        }
+        let key = key.unwrap_or_default();
+        let wrong =
+            || refuse(RefusalCode::Invalid, format!("attempt.job is {:?}: it must be a job's id", key.job));
+        Ok(AttemptId {
+            task: TaskKey { job: JobId::parse(&key.job).ok_or_else(wrong)?, number: key.number },
+            epoch: Epoch(key.epoch),
+        })
+    }
+
     async fn call(&self, body: Call) -> Result<Answer, Status> {
         let (reply, answer) = oneshot::channel();
         let call = Box::new(pb::ExecutorCall { body: Some(body) });
@@ -91,21 +112,9 @@ impl ExecutorService for Service {
         request: Request<pb::AttemptLogsRequest>,
     ) -> Result<Response<Self::LogsStream>, Status> {
         let request = request.into_inner();
-        if !self.names.contain(ExecutorId(request.executor)) {
-            let message = format!("executor is {}: this is another one", request.executor);
-            return Err(refuse(RefusalCode::Precondition, message));
-        }
-        let key = request.attempt.unwrap_or_default();
-        let Some(job) = JobId::parse(&key.job) else {
-            return Err(refuse(
-                RefusalCode::Invalid,
-                format!("attempt.job is {:?}: it must be a job's id", key.job),
-            ));
-        };
-        let attempt = AttemptId { task: TaskKey { job, number: key.number }, epoch: Epoch(key.epoch) };
-        let Some((dropped, chunks)) = self.logs.read(&attempt) else {
-            return Err(refuse(RefusalCode::NotFound, format!("no output of {attempt} is kept here")));
-        };
+        let attempt = self.attempt(request.executor, request.attempt)?;
+        let (dropped, chunks) =
+            self.logs.beside(&attempt, |logs, it| logs.read(it)).await.ok_or_else(|| not_kept(&attempt))?;
         let mut answers: Vec<_> =
             chunks.into_iter().map(|data| Ok(pb::LogChunk { data, dropped_bytes: 0 })).collect();
         if answers.is_empty() {
@@ -115,5 +124,18 @@ impl ExecutorService for Service {
             first.dropped_bytes = dropped;
         }
         Ok(Response::new(futures::stream::iter(answers)))
+    }
+}
+
+#[tonic::async_trait]
+impl ExecutorOutput for Service {
+    async fn read(
+        &self,
+        request: Request<pb::ReadOutputRequest>,
+    ) -> Result<Response<pb::OutputPart>, Status> {
+        let pb::ReadOutputRequest { attempt, offset, tail, executor } = request.into_inner();
+        let attempt = self.attempt(executor, attempt)?;
+        let part = self.logs.beside(&attempt, move |logs, it| logs.part(it, offset, tail)).await;
+        part.map(Response::new).ok_or_else(|| not_kept(&attempt))
     }
 }

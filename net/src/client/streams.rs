@@ -10,7 +10,9 @@ use crate::{
     services::is_terminal,
 };
 use futures::{Stream, StreamExt, stream};
-use quorate_proto::v1::{self as pb, cluster_client::ClusterClient, jobs_client::JobsClient};
+use quorate_proto::v1::{
+    self as pb, cluster_client::ClusterClient, job_control_client::JobControlClient, jobs_client::JobsClient,
+};
 use std::{pin::Pin, sync::Arc};
 use tonic::{Status, Streaming};
 
@@ -59,6 +61,18 @@ impl Client {
         };
         let chunks = self.inner.with_retries(self.inner.deadline(), open).await?.into_inner();
         Ok(parts(chunks, self.inner.pick()).boxed())
+    }
+
+    /// A part of that output. To follow it, ask again from where the part ends.
+    ///
+    /// # Errors
+    /// As [`job_logs`](Self::job_logs); `Precondition` if the executor cannot be reached.
+    pub async fn read_output(&self, request: pb::ReadOutputRequest) -> Result<pb::OutputPart, ClientError> {
+        let read = |channel| {
+            let request = request.clone();
+            async move { JobControlClient::new(channel).read_output(request).await }
+        };
+        Ok(self.inner.with_retries(self.inner.deadline(), read).await?.into_inner())
     }
 
     /// A copy of the cluster's state with everything committed so far, as the bytes of a snapshot file. The file is

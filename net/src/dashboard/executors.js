@@ -29,8 +29,9 @@ function state({ executor, slots_used }) {
 /** @param {Status} status */
 const slots = ({ executor, slots_used }) => gauge(slots_used / executor.slots, `${slots_used} of ${executor.slots}`);
 
-/** @param {Executor} executor */
-const labels = (executor) => executor.labels.map(({ name, value }) => `${name}=${value}`).join(", ");
+/** Those that its operator gave it. @param {Executor} executor */
+const labels = (executor) =>
+  executor.labels.filter(({ name }) => !name.startsWith("quorate/")).map(({ name, value }) => `${name}=${value}`).join(", ");
 
 /** @param {{id: string, name: string, drain: string}} executor */
 function drainOrUndrain({ id, name, drain }) {

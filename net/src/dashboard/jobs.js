@@ -134,6 +134,7 @@ const command = (job) =>
 /** @param {Status} status */
 function progress({ job, counts }) {
   const all = Object.values(counts).reduce((sum, tasks) => sum + tasks, 0);
+  if (all === 0) return "in its runs or steps";
   const goal = job.specification.type === "JOB_TYPE_SERVICE" ? "online" : "finished";
   return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, TONES[goal]);
 }

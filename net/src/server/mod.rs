@@ -57,10 +57,10 @@ use quorate_core::{
 use quorate_proto::v1::{
     cluster_server::ClusterServer, collections_server::CollectionsServer,
     configuration_server::ConfigurationServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
-    fleet_server::FleetServer, jobs_server::JobsServer, key_value_store_server::KeyValueStoreServer,
-    participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
-    segments_server::SegmentsServer, sessions_server::SessionsServer, tenants_server::TenantsServer,
-    timestamps_server::TimestampsServer,
+    fleet_server::FleetServer, job_control_server::JobControlServer, jobs_server::JobsServer,
+    key_value_store_server::KeyValueStoreServer, participants_server::ParticipantsServer,
+    peer_server::PeerServer, requests_server::RequestsServer, segments_server::SegmentsServer,
+    sessions_server::SessionsServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
 };
 #[cfg(not(madsim))]
 use quorate_proto::{
@@ -386,6 +386,7 @@ fn services(api: Api) -> Services {
         .add_service(readable(SessionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(readable(JobControlServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(TimestampsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))

@@ -1,7 +1,7 @@
-//! The service for jobs.
+//! The services for jobs.
 
 use super::{Api, BoxStream, logs, unary, watch};
-use quorate_proto::v1::{self as pb, jobs_server::Jobs};
+use quorate_proto::v1::{self as pb, job_control_server::JobControl, jobs_server::Jobs};
 use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
@@ -24,5 +24,22 @@ impl Jobs for Api {
 
     async fn logs(&self, request: Request<pb::JobLogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
         logs::fetch(&self.of(&request), request.into_inner()).await.map(Response::new)
+    }
+}
+
+#[tonic::async_trait]
+impl JobControl for Api {
+    unary!(apply, pb::ApplyJobRequest);
+    unary!(plan, pb::PlanJobRequest);
+    unary!(control, pb::ControlJobRequest);
+    unary!(describe, pb::DescribeJobRequest);
+    unary!(change_registry, pb::ChangeRegistryRequest);
+    unary!(get_registry, pb::GetRegistryRequest);
+
+    async fn read_output(
+        &self,
+        request: Request<pb::ReadOutputRequest>,
+    ) -> Result<Response<pb::OutputPart>, Status> {
+        logs::read(&self.of(&request), request.into_inner()).await.map(Response::new)
     }
 }

@@ -2,17 +2,85 @@
 
 use super::{Api, BoxStream, is_not_found, refuse};
 use crate::{
+    dial::Connection,
     driver::executor,
     errors::{describe, refusal_of, status_of},
     limits::CALL_TIMEOUT,
     rt::timeout,
 };
 use futures::StreamExt;
-use quorate_proto::v1::{self as pb, RefusalCode};
-use tonic::Status;
+use quorate_proto::v1::{self as pb, RefusalCode, executor_output_client::ExecutorOutputClient};
+use tonic::{Code, Response, Status};
 
 /// Finds the executor and forwards its reply.
 pub(super) async fn fetch(api: &Api, request: pb::JobLogsRequest) -> Result<BoxStream<pb::LogChunk>, Status> {
+    let attempt =
+        Some(pb::AttemptKey { job: request.id.clone(), number: request.task, epoch: request.epoch });
+    let place = match api.ask(pb::LocateAttemptRequest { attempt }).await {
+        Err(unknown) if unknown.code() == Code::InvalidArgument => {
+            locate_at_older_leader(api, request).await?
+        }
+        located => located?.1,
+    };
+    let request = pb::AttemptLogsRequest { executor: place.executor, attempt: place.attempt.clone() };
+    let chunks = call(api, &place, RefusalCode::Unavailable, |channel| async {
+        executor(channel).logs(request).await
+    })
+    .await?;
+    Ok(chunks.boxed())
+}
+
+/// The same for one part.
+pub(super) async fn read(api: &Api, request: pb::ReadOutputRequest) -> Result<pb::OutputPart, Status> {
+    let (_, place) = api.ask(pb::LocateAttemptRequest { attempt: request.attempt }).await?;
+    let request =
+        pb::ReadOutputRequest { attempt: place.attempt.clone(), executor: place.executor, ..request };
+    // Not `Unavailable`: a client that reads many tasks must not try one master after the other for each.
+    match call(api, &place, RefusalCode::Precondition, |channel| async {
+        ExecutorOutputClient::new(channel).read(request).await
+    })
+    .await
+    {
+        // It is about to start.
+        Err(status) if place.held && is_not_found(&status) => {
+            Ok(pb::OutputPart { epoch: place.attempt.unwrap_or_default().epoch, ..Default::default() })
+        }
+        part => part,
+    }
+}
+
+/// `code`: that of the refusal if the executor cannot be reached.
+async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
+    api: &Api,
+    pb::AttemptPlace { executor, address, .. }: &pb::AttemptPlace,
+    code: RefusalCode,
+    ask: impl FnOnce(Connection) -> F,
+) -> Result<T, Status> {
+    let channel = api.channels.get(address).map_err(|why| refuse(RefusalCode::Precondition, why))?;
+    let away = |why: String| {
+        refuse(
+            code,
+            format!("executor {executor} at {address}, which keeps the output, cannot be reached: {why}"),
+        )
+    };
+    match timeout(CALL_TIMEOUT, ask(channel)).await {
+        Some(Ok(response)) => Ok(response.into_inner()),
+        Some(Err(status)) if status.code() == Code::Unimplemented => {
+            Err(away("its program is too old for this".into()))
+        }
+        // Converts the refusal into this release's format, whatever the executor's release is.
+        Some(Err(status)) => {
+            Err(refusal_of(&status).map_or_else(|| away(describe(&status)), |refused| status_of(&refused)))
+        }
+        None => {
+            api.channels.forget(address);
+            Err(away("no answer in time".into()))
+        }
+    }
+}
+
+/// A leader whose program is below feature level 7 cannot say where an attempt is.
+async fn locate_at_older_leader(api: &Api, request: pb::JobLogsRequest) -> Result<pb::AttemptPlace, Status> {
     let (id, number) = (request.id, request.task);
     let get = pb::GetJobRequest { id: id.clone(), tasks: true, from_task: number, limit: 1, stale: false };
     let (_, status) = api.ask(get).await?;
@@ -26,27 +94,12 @@ pub(super) async fn fetch(api: &Api, request: pb::JobLogsRequest) -> Result<BoxS
     };
     let (holder, epoch) = attempt(task, request.epoch)?;
     let address = address_of(&api.as_master(), holder).await?;
-    let channel = api.channels.get(&address).map_err(|why| refuse(RefusalCode::Precondition, why))?;
-    let key = pb::AttemptKey { job: id, number, epoch };
-    let mut client = executor(channel);
-    let opened = client.logs(pb::AttemptLogsRequest { executor: holder, attempt: Some(key) });
-    let away = |why: String| {
-        let message =
-            format!("executor {holder} at {address}, which keeps the output, cannot be reached: {why}");
-        refuse(RefusalCode::Unavailable, message)
-    };
-    match timeout(CALL_TIMEOUT, opened).await {
-        Some(Ok(response)) => Ok(response.into_inner().boxed()),
-        // Converts the refusal into this release's format, whatever the executor's release is.
-        Some(Err(status)) => Err(match refusal_of(&status) {
-            Some(refused) => status_of(&refused),
-            None => away(describe(&status)),
-        }),
-        None => {
-            api.channels.forget(&address);
-            Err(away("no answer in time".into()))
-        }
-    }
+    Ok(pb::AttemptPlace {
+        attempt: Some(pb::AttemptKey { job: id, number, epoch }),
+        executor: holder,
+        address,
+        held: false,
+    })
 }
 
 /// The executor that stores the output of an attempt, and the attempt's epoch.

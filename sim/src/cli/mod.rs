@@ -5,6 +5,7 @@
 mod output;
 
 mod bugs;
+mod fleet;
 mod golden;
 mod latency;
 mod level;
@@ -79,6 +80,8 @@ enum Command {
     Results(results::ResultArgs),
     /// Says how fast the core level is on one thread, with and without oracles.
     Speed(speed::SpeedArgs),
+    /// Says what a large fleet costs its leader, in time and memory.
+    Fleet(fleet::FleetArgs),
     /// Prints the plan of a seed as JSON.
     Plan {
         /// The seed.
@@ -190,6 +193,7 @@ pub fn main() -> ExitCode {
         Command::Bugs(args) => bugs::bugs(&args),
         Command::Marks(args) => marks::marks(&args),
         Command::Results(args) => results::results(&args),
+        Command::Fleet(args) => Ok(fleet::fleet(&args)),
         Command::Speed(args) => Ok(speed::speed(&args)),
         Command::Plan { seed, limits } => print_plan(seed, &limits),
         Command::Hash { seed, limits } => {

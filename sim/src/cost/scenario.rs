@@ -190,6 +190,7 @@ fn calm_plan(
             batch_us: Vec::new(),
         },
         executors: ExecutorsPlan {
+            offers: false,
             clocks: clocks(executors),
             slots: 4,
             heartbeat_ms: 500,

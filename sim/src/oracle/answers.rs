@@ -131,6 +131,9 @@ pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::Clien
                 | Ask::Keys(_)
                 | Ask::ChangeKeys(_)
                 | Ask::ChangeUsers(_)
+                | Ask::ApplyJob(_)
+                | Ask::ControlJob(_)
+                | Ask::ChangeRegistry(_)
         )
     );
     let of_level = |refusal: &&pb::Refusal| is_new && refusal.message.contains("is at feature level");

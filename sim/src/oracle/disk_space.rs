@@ -189,6 +189,13 @@ fn is_member(state: &State, node: NodeId) -> bool {
 fn takes_room(command: &Command) -> bool {
     match command {
         Command::Put { .. } | Command::CompareAndSet { .. } | Command::SubmitJob { .. } => true,
+        Command::Jobs { request } => match &request.body {
+            Some(Ask::ControlJob(it)) => it.action() == pb::JobAction::Run,
+            Some(Ask::Engine(it)) => {
+                matches!(super::declared::change_of(it), Some(pb::engine_change::Change::StartWorker(_)))
+            }
+            other => matches!(other, Some(Ask::ApplyJob(_))),
+        },
         Command::Keys { request, .. } => match &request.call {
             Some(Call::Txn(txn)) => txn.has(&|operation| matches!(operation, Request::RequestPut(_))),
             call => matches!(call, Some(Call::Grant(_))),

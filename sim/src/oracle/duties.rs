@@ -178,7 +178,7 @@ fn due(node: &Node, leadership: &mut Leadership, now: Time) -> Vec<Duty> {
             duties.push(Duty::Force(id.clone()));
         }
     }
-    duties.extend(placeable(state, time).map(Duty::Place));
+    duties.extend(placeable(state, time).or_else(|| super::declared::due(state, time)).map(Duty::Place));
     if state.members().is_some_and(|members| members.membership().leaves_itself()) {
         duties.push(Duty::LeaveJoint);
     }
@@ -205,6 +205,8 @@ fn placeable(state: &State, time: u64) -> Option<TaskKey> {
     }
     let most = free.values().copied().max().unwrap_or(0);
     let waits = |task: &pb::Task| task.state() == TaskState::Pending && task.not_before_ms <= time;
-    let mut first = open().filter(|(_, job)| slots(job) <= most && job.state() != JobState::Canceling);
+    let mut first = open().filter(|(_, job)| {
+        job.progress.is_none() && slots(job) <= most && job.state() != JobState::Canceling
+    });
     first.find_map(|(id, _)| state.tasks(id).find(|(_, task)| waits(task)).map(|(key, _)| key.clone()))
 }

@@ -71,6 +71,7 @@ impl Fleet {
 
     /// Checks a desired set that was made from this state.
     pub fn told(ledger: &mut Ledger, state: &State, executor: ExecutorId, beat: &pb::HeartbeatReply) {
+        super::declared::told(ledger, state, executor, beat);
         let Some(executor) = state.executor(executor).filter(|it| state.time().0 < it.drain_deadline_ms)
         else {
             return;
@@ -78,7 +79,7 @@ impl Fleet {
         let mut moving = BTreeMap::<&str, u32>::new();
         for attempt in beat.desired.iter().filter(|one| one.stop).filter_map(|one| one.attempt.as_ref()) {
             let job = JobId::parse(&attempt.job).and_then(|id| state.job(&id));
-            if job.is_some_and(|job| job.state() != JobState::Canceling) {
+            if job.is_some_and(|job| job.state() != JobState::Canceling && job.progress.is_none()) {
                 *moving.entry(&attempt.job).or_default() += 1;
             }
         }

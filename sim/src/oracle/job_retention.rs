@@ -34,6 +34,7 @@ impl JobRetention {
             }
             _ => false,
         };
-        job_ended(was) && due
+        // What becomes of runs, steps and workers is checked with their families.
+        job_ended(was) && (due || id.as_str().contains('.'))
     }
 }

@@ -221,7 +221,7 @@ impl Jobs {
         for key in &applied.touched {
             match key {
                 RecordKey::Executor(id) => self.executor(ledger, state, index, *id),
-                RecordKey::Task(key) => self.task(ledger, state, index, key),
+                RecordKey::Task(key) => self.task(ledger, state, index, key, &applied.touched),
                 _ => {}
             }
         }
@@ -319,7 +319,14 @@ impl Jobs {
         }
     }
 
-    fn task(&mut self, ledger: &mut Ledger, state: &State, index: Index, key: &TaskKey) {
+    fn task(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        index: Index,
+        key: &TaskKey,
+        touched: &[RecordKey],
+    ) {
         let Some(new) = state.task(key) else {
             self.tasks.remove(key);
             return;
@@ -354,14 +361,23 @@ impl Jobs {
             let attempt = AttemptId { task: key.clone(), epoch: Epoch(new.epoch) };
             self.claims.push(Claim::Finished(index, attempt));
         }
-        Self::tries(ledger, state, index, key, (&old, new));
+        // A job that gets another version forgets the backoffs of the last.
+        let is_switched =
+            touched.iter().any(|it| matches!(it, RecordKey::JobVersion((job, _)) if *job == key.job));
+        if !is_switched {
+            Self::tries(ledger, state, index, key, (&old, new));
+        }
         if new.moves > old.moves {
             delays::waits(ledger, state, (index, key), new, None);
         }
         self.fleet.task(ledger, state, (&old, new));
         let given_back = |task: &pb::Task| task.last_end() == AttemptEnd::Stopped;
         if old.executor != 0 && to == TaskState::Pending {
-            let twice = given_back(new) && given_back(&old) && old.last_executor == old.executor;
+            let twice = given_back(new)
+                && given_back(&old)
+                && old.last_executor == old.executor
+                && old.stopping.is_empty()
+                && !is_switched;
             let waits = new.not_before_ms >= state.time().plus_ms(REFUSED_WAIT_MS).0;
             ledger.hold(Rule::GivenBack, waits || !twice, || {
                 format!("{}; it waits until {}, at {}", told(), new.not_before_ms, state.time())
@@ -377,7 +393,7 @@ impl Jobs {
             });
             let leaves = executor.is_some_and(|executor| executor.removing || executor.drain != 0);
             ledger.hold(Rule::Removing, !leaves, || format!("{}; that executor is to leave", told()));
-            if from == TaskState::Pending {
+            if from == TaskState::Pending && !is_switched {
                 ledger.hold(Rule::Backoff, state.time().0 >= old.not_before_ms, || {
                     format!(
                         "{} at cluster time {}, and was to wait until {}",
@@ -474,14 +490,16 @@ impl Jobs {
             });
         }
         if old.is_none() && new.is_some() {
-            let asked = matches!(proposal.command, Command::SubmitJob { .. });
+            let asked = matches!(
+                proposal.command,
+                Command::SubmitJob { .. } | Command::Jobs { .. } | Command::StartRuns { .. }
+            );
             ledger.hold(Rule::OneCreate, asked, || {
                 format!("entry {index}, {:?}, makes job {id}", proposal.command)
             });
         }
         if let Some(record) = record.filter(|record| job_ended(record.state())) {
-            let tasks = record.specification.as_ref().map_or(0, |specification| specification.tasks.max(1));
-            for number in 0..tasks {
+            for number in 0..record.specification().own_tasks() {
                 let task = state.task(&TaskKey { job: id.clone(), number });
                 let holds = task.is_some_and(|task| task_ended(task.state()));
                 ledger.hold(Rule::TaskEdges, holds, || {

@@ -7,6 +7,7 @@ pub mod agent_rules;
 pub mod answers;
 mod barriers;
 pub mod contact;
+pub mod declared;
 mod delays;
 pub(crate) mod directories;
 pub mod disk_space;
@@ -234,6 +235,21 @@ rules! {
     RightNeeded = "U1 nothing is changed, read or watched without the right to it",
     RightHonoured = "U2 nobody is denied who has the right",
     SessionOwned = "U3 a session serves only its user, while that is logged in",
+    Fits = "ES14 a task runs only where its labels, resources and neighbours allow",
+    QuotaKept = "P1 no task is placed beyond the quota of its project",
+    PlacedSoon = "P2 no task waits that is due and fits somewhere",
+    PriorityKept = "P3 no task takes the room that a waiting one of a higher priority fits into",
+    Preferred = "P4 a preference and a spread are followed where there is room",
+    RollsGently = "C1 a change takes away no more tasks than it may",
+    RollsOn = "C2 a change goes on until no other version runs",
+    GoesBack = "C3 a change that fails goes back to the last good version, or halts",
+    Healthy = "C4 a task is online only after a passed check, and ends after failed ones",
+    PausedRests = "C5 what is paused or scaled away is asked to stop, and does not start",
+    AfterKept = "A1 a job begins when those before it are reached, and not sooner",
+    FamilyKept = "A2 a job ends after its children, as they did, and is deleted with them",
+    RunOnce = "A3 a schedule starts each run that is due once, by its rules",
+    EngineFenced = "ES3 only the attempt that holds a task changes something, and in order",
+    ResourceKept = "ES15 a resource goes when its owner does and not before, and its record after its data",
     Tables = "D1 rebuild(records) == tables",
     Liveness = "EL every accepted job ends and all replicas agree once faults stop",
     ChunkWanted = "R14 what is sent of a snapshot is what its follower wants",

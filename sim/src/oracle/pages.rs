@@ -18,7 +18,7 @@ const JOBS: &[u8] = b"/_frame/jobs/";
 const TASKS: &[u8] = b"/_frame/tasks/";
 
 /// The records of one kind, sorted by key.
-fn records<T: Message + Default>(state: &State, prefix: &'static [u8]) -> Vec<T> {
+pub(super) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]) -> Vec<T> {
     let (mut found, mut after) = (Vec::new(), Bytes::new());
     loop {
         let ask = pb::ListRequest {
@@ -113,7 +113,7 @@ impl Known {
             canceled: in_state(TaskState::Canceled),
         };
         pb::JobStatus {
-            job: Some(job.clone()),
+            job: Some(pb::Job { events: Vec::new(), ..job.clone() }),
             counts: Some(counts),
             index: self.index,
             ..pb::JobStatus::default()

@@ -3,6 +3,7 @@
 
 use super::{
     Jobs, Ledger, Rule,
+    declared::Declared,
     disk_space::Alarms,
     feeds::Feeds,
     keys::Keys,
@@ -86,6 +87,8 @@ pub struct Reference {
     pub keys: BTreeMap<Bytes, Vec<(Index, Option<Item>)>>,
     /// The rules for jobs, tasks and executors.
     pub jobs: Jobs,
+    /// The rules for jobs with options.
+    pub declared: Declared,
     /// Events since this list was last taken.
     pub news: Vec<TraceEvent>,
     /// The rules for members without disk space.
@@ -123,6 +126,7 @@ impl Default for Reference {
             jobs,
             news,
             alarms,
+            declared: Declared::default(),
             feeds: Feeds::default(),
             etcd: Keys::default(),
             rights: Rights::default(),
@@ -147,6 +151,7 @@ const fn errand(command: &Command) -> Option<&'static str> {
         Command::LeaveJoint => "leave",
         Command::SetLevel { .. } => "level",
         Command::FoundMembers { .. } => "found",
+        Command::StartRuns { .. } => "run",
         Command::CleanCatalog => "clean",
         _ => return None,
     })
@@ -194,6 +199,7 @@ impl Reference {
             self.sessions.clear();
         }
         self.jobs.inherit(&state);
+        self.declared.inherit(&state);
         self.feeds.inherit();
         self.etcd.inherit(&state);
         self.rights.follow_sessions(&state);
@@ -262,6 +268,7 @@ impl Reference {
         }
         self.members.applied(ledger, &self.state, entry.index, &proposal.command, first);
         self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);
+        self.declared.applied(ledger, &self.state, &proposal, &applied, first);
         self.news.extend(applied.trace);
     }
 

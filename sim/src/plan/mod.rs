@@ -22,7 +22,7 @@ pub use operation::{
     Behaviour, Expectation, InvalidRequest, JobPlan, Look, MemberAction, MemberStep, Operation,
     PlannedOperation, SeldomPlan,
 };
-pub use steps::{EtcdStep, Step, UserStep};
+pub use steps::{EtcdStep, JobStep, Step, UserStep};
 pub use validate::PlanError;
 
 use quorate_core::{
@@ -234,6 +234,9 @@ pub struct ExecutorsPlan {
     /// The time to live of the session in which an agent registers or leaves, in milliseconds; 0 = the cluster's default.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub session_ms: u64,
+    /// Whether they have labels and resources, and take tasks with options.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub offers: bool,
 }
 
 impl ExecutorsPlan {

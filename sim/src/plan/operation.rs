@@ -1,6 +1,6 @@
 //! The operations of clients. A new one needs a variant here, a line in the generator and an arm in `RequestBuilder::request`.
 
-use super::{EtcdStep, Step, UserStep};
+use super::{EtcdStep, JobStep, Step, UserStep};
 use crate::draw::{again, chance, within};
 use quorate_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
@@ -224,6 +224,13 @@ pub enum Operation {
         /// What it does.
         step: UserStep,
         /// Decides the user, the role and the keys.
+        luck: u32,
+    },
+    /// Work with jobs that have options.
+    Declare {
+        /// What it does.
+        step: JobStep,
+        /// Decides the job and its options.
         luck: u32,
     },
     /// Be another user from now on.

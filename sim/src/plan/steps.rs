@@ -107,3 +107,27 @@ pub enum UserStep {
     /// Take it away.
     Revoke,
 }
+
+/// What a user does with jobs that have options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobStep {
+    /// Set the quota and the priority of a project.
+    Project,
+    /// Register the job type.
+    Type,
+    /// Apply a service, often one that runs already.
+    Service,
+    /// Apply a batch job, which may have steps and come after others.
+    Batch,
+    /// Apply a schedule.
+    Schedule,
+    /// Apply a job with a JobMaster.
+    Engine,
+    /// Pause, resume, roll back or run one.
+    Control,
+    /// Cancel one.
+    Cancel,
+    /// Delete one.
+    Delete,
+}

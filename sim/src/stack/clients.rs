@@ -106,6 +106,8 @@ impl SimulatedClient {
                 return;
             }
             // The library does this by itself.
+            // Executors of this level offer nothing for such jobs.
+            Operation::Declare { .. } => return,
             Operation::KeepSession {} => return,
             Operation::CloseSession {} => return self.client.close().await,
             operation => match self.request_builder.request(&operation) {

@@ -358,6 +358,8 @@ impl Driver {
                 AgentOutput::Kill { attempt } => self.order(&attempt, Order::Kill),
                 AgentOutput::Extend { deadline } => self.simulation.world().extend(self.place, deadline),
                 AgentOutput::Forget { attempt } => self.simulation.world().forget(self.place, &attempt),
+                // Its executors take no tasks with options.
+                AgentOutput::Check { .. } => {}
                 AgentOutput::Trace(event) => self.trace(&event),
                 AgentOutput::Stop => {
                     let mut world = self.simulation.world();

@@ -91,6 +91,7 @@ impl Simulation {
             asked: false,
             deadline,
             behaviour,
+            hosted: None,
         };
         let starts = world.time() + within(again(luck, 4), 1, 20) * MILLISECOND;
         let running =

@@ -81,6 +81,7 @@ impl World {
             oracles.agent_rules.stepped(&mut self.ledger, (at as u8, executor.run), agent);
         }
         self.own_lease(at);
+        self.healthy_first(at);
         self.arm_agent(at);
     }
 
@@ -167,6 +168,9 @@ impl World {
             }
             AgentOutput::Start { attempt, specification, deadline } => {
                 self.start_process(at, attempt, &specification, deadline);
+            }
+            AgentOutput::Check { attempt } => {
+                self.serials_of(at, &attempt).into_iter().for_each(|serial| self.check(place, serial));
             }
             AgentOutput::Terminate { attempt } => {
                 self.line(Endpoint::Executor(place), "terminate", || attempt.to_string());
@@ -279,7 +283,7 @@ impl World {
         if executor.run != run {
             return;
         }
-        let Some(asked) = executor.asked.remove(&key) else { return };
+        let Some(asked) = executor.asked.remove(&key) else { return self.broker_answered(place, key, reply) };
         let Ok(reply) = reply.map(pb::ClientReply::decode).transpose() else {
             return self.ledger.fail(Rule::Contract, "an answer does not decode".to_owned());
         };

@@ -7,6 +7,7 @@ pub(crate) mod disks;
 mod executors;
 mod faults;
 mod guard;
+mod hosted;
 mod inputs;
 mod latency;
 mod masters;
@@ -21,6 +22,8 @@ mod settle;
 mod states;
 pub(crate) mod steps;
 mod ticks;
+
+pub use hosted::Hosted;
 
 use crate::{
     client::Client,
@@ -132,6 +135,10 @@ pub enum Event {
     AgentTimeout { executor: u8, run: u64, key: RequestKey },
     /// A process begins to run.
     ProcessUp { executor: u8, serial: u64 },
+    /// A health check of a process ends.
+    Checked { executor: u8, serial: u64 },
+    /// A JobMaster or a worker asks for something.
+    ProcessAsks { executor: u8, serial: u64 },
     /// A process has ended.
     ProcessEnd { executor: u8, serial: u64, event: ProcessEvent },
     /// The deadline of a guard.
@@ -415,6 +422,8 @@ impl World {
             Event::AgentWake { executor } => self.agent_wakes(executor),
             Event::AgentTimeout { executor, run, key } => self.agent_answered(executor, run, key, None),
             Event::ProcessUp { executor, serial } => self.process_up(executor, serial),
+            Event::Checked { executor, serial } => self.checked(executor, serial),
+            Event::ProcessAsks { executor, serial } => self.process_asks(executor, serial),
             Event::ProcessEnd { executor, serial, event } => self.process_end(executor, serial, event),
             Event::Guard { executor, serial } => self.guard_looks(executor, serial),
             Event::ClientNext { client } => self.client_next(client),
@@ -440,6 +449,8 @@ impl World {
             Event::AgentWake { executor }
             | Event::AgentTimeout { executor, .. }
             | Event::ProcessUp { executor, .. }
+            | Event::Checked { executor, .. }
+            | Event::ProcessAsks { executor, .. }
             | Event::ProcessEnd { executor, .. }
             | Event::Guard { executor, .. }
             | Event::StartAgent { executor, .. }

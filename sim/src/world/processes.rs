@@ -1,6 +1,6 @@
 //! The processes of tasks and their guards, and frozen machines.
 
-use super::{Event, MILLISECOND, World};
+use super::{Event, Hosted, MILLISECOND, World};
 use crate::{
     draw::{Purpose, again, chance, draw, within},
     executor::Process,
@@ -62,6 +62,7 @@ impl World {
             asked: false,
             deadline,
             behaviour,
+            hosted: Hosted::of(specification),
         };
         let executor = &mut self.executors[at];
         executor.processes.insert(serial, process);
@@ -116,6 +117,7 @@ impl World {
         let event = ProcessEvent::Ended { end, code, message };
         self.queue.push(ends, Event::ProcessEnd { executor: place, serial, event });
         self.tell_process(place, serial, ProcessEvent::Started);
+        self.process_asks(place, serial);
     }
 
     fn not_started(&mut self, place: u8, serial: u64, event: fn(String) -> ProcessEvent, message: String) {
@@ -131,7 +133,7 @@ impl World {
         }
     }
 
-    fn tell_process(&mut self, place: u8, serial: u64, event: ProcessEvent) {
+    pub(super) fn tell_process(&mut self, place: u8, serial: u64, event: ProcessEvent) {
         let at = usize::from(place);
         let executor = &self.executors[at];
         let Some(process) = executor.processes.get(&serial).filter(|process| process.run == executor.run)

@@ -205,6 +205,7 @@ impl World {
             self.cancel_services(&open);
             self.disarm_alarms();
             self.open_executors();
+            (0..self.executors.len() as u8).for_each(|place| self.ask_for_garbage(place));
         }
         let apart = self.differing_replicas();
         let busy = self.clients.iter().any(|client| client.busy.is_some() || !client.urgent.is_empty());
@@ -220,7 +221,7 @@ impl World {
                 self.start_agent(at as u8, self.executors[at].run);
             }
         }
-        let idle = self.unsettled_executor();
+        let idle = self.unsettled_executor().or_else(|| self.uncollected());
         let changing = self.changing().or_else(|| self.level_due()).or_else(|| self.uncleaned());
         let unsure = self
             .states_differ()
@@ -277,7 +278,7 @@ impl World {
             .max_by_key(|node| node.state().index())
     }
 
-    /// The open jobs: id, state, and whether it is a service.
+    /// The open jobs: id, state, and whether it may never end by itself.
     pub(super) fn open_jobs(&self) -> Vec<(String, pb::JobState, bool)> {
         let Some(node) = self.newest() else { return Vec::new() };
         node.state()
@@ -285,7 +286,11 @@ impl World {
             .filter(|(_, job)| !job_ended(job.state()))
             .map(|(id, job)| {
                 let kind = job.specification.as_ref().map(pb::JobSpecification::r#type);
-                (id.as_str().to_owned(), job.state(), kind == Some(pb::JobType::Service))
+                (
+                    id.as_str().to_owned(),
+                    job.state(),
+                    kind == Some(pb::JobType::Service) || job.progress.is_some(),
+                )
             })
             .collect()
     }

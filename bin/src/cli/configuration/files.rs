@@ -1,19 +1,14 @@
 //! Finds and reads the files of `quorate config load`.
 
 use super::yaml;
-use crate::config::encoding;
+use crate::config::document::text;
 use quorate_core::limits::CONFIGURATION_BYTES;
 use quorate_proto::v1 as pb;
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::Read as _,
     path::{Path, PathBuf},
 };
 use walkdir::WalkDir;
-
-/// One file, in bytes: many times what the cluster keeps, for comments and UTF-16.
-const FILE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The settings of these files and directories. Of two with the same key, the later one counts.
 pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<pb::Pair>, String> {
@@ -60,13 +55,4 @@ fn find(path: &Path) -> Result<Vec<PathBuf>, String> {
         return Err(format!("{}: there is no .yaml or .yml file below it", path.display()));
     }
     Ok(files)
-}
-
-fn text(file: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let read = File::open(file).and_then(|file| file.take(FILE_BYTES + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| format!("it cannot be read: {error}"))? as u64 > FILE_BYTES {
-        return Err(format!("it has more than {FILE_BYTES} bytes, which is the limit"));
-    }
-    encoding::decode(&bytes)
 }

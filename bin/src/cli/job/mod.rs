@@ -1,6 +1,15 @@
-//! `quorate job`: submit, list, show, watch, cancel, delete, logs.
+//! `quorate job`.
 
-use super::{Shared, job_watch};
+mod apply;
+mod fields;
+mod file;
+mod history;
+mod logs;
+mod reader;
+pub(super) mod show;
+mod watch;
+
+use super::Shared;
 use crate::{
     cluster::{self, Client},
     config::values::{milliseconds, parse_duration, parse_pair},
@@ -12,7 +21,7 @@ use futures::StreamExt as _;
 use quorate_core::{limits, types::JobId};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
-use std::{io::Write as _, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 /// Jobs or tasks per request.
 const PAGE: u32 = 1_000;
@@ -26,9 +35,12 @@ Examples:
     quorate job submit --id import --tasks 10 --max-failures 5 --backoff 2s -- ./import.sh
   Keep a service running until it is canceled:
     quorate job submit --id web --type service -- python3 -m http.server
-  See its tasks, and what the first one wrote:
+  Or describe it in a file, and change it while it runs:
+    quorate job apply web.toml --watch
+  See its tasks, what the first one wrote, and what all of them write:
     quorate job show web
     quorate job logs web --task 0
+    quorate job logs web --all --tail 10 -f
   Stop it:
     quorate job cancel web --watch
   Forget it, or whatever has ended; ended jobs go by themselves after a week:
@@ -79,18 +91,23 @@ pub(super) enum JobCommand {
         #[arg(long)]
         ended: bool,
     },
-    /// Write what an attempt of a task has written to stdout, as it is
+    /// Write what tasks have written, as it is
     #[command(after_help = EXAMPLES)]
-    Logs {
-        /// Id of the job
-        id: String,
-        /// Number of the task
-        #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-        task: u32,
-        /// Number of the attempt; 0 is the newest
-        #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-        epoch: u64,
-    },
+    Logs(logs::LogsArgs),
+    /// Say what has happened to a job and its tasks, when, and why
+    #[command(after_help = EXAMPLES)]
+    Events(Named),
+    /// Say why each task is where it is, or why it waits
+    #[command(after_help = EXAMPLES)]
+    Why(Named),
+    #[command(flatten)]
+    Declared(apply::ApplyCommand),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Named {
+    /// Id of the job
+    id: String,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -194,17 +211,20 @@ impl JobCommand {
         match self {
             Self::Submit(args) => args.run(&cluster, format).await,
             Self::List(args) => args.run(&cluster, format).await,
-            Self::Show { id } => show(&cluster, &known(id)?, format).await,
-            Self::Watch { id } => job_watch::run(&cluster, known(id)?, format).await,
+            Self::Show { id } => show::run(&cluster, &known(id)?, format).await,
+            Self::Watch { id } => watch::run(&cluster, known(id)?, format).await,
             Self::Cancel { id, force_after, watch } => {
                 let status = cluster.cancel_job(&known(id.clone())?, Some(force_after)).await?;
                 if watch {
-                    return job_watch::until_ended(&cluster, id, format).await.map(|_| ());
+                    return watch::until_ended(&cluster, id, format).await.map(|_| ());
                 }
                 report(&status, format)
             }
             Self::Delete { ids, ended } => delete(&cluster, ids, ended, format).await,
-            Self::Logs { id, task, epoch } => logs(&cluster, &known(id)?, task, epoch).await,
+            Self::Logs(args) => args.run(&cluster).await,
+            Self::Events(Named { id }) => history::events(&cluster, &known(id)?, format).await,
+            Self::Why(Named { id }) => history::why(&cluster, &known(id)?, format).await,
+            Self::Declared(command) => command.run(&cluster, format).await,
         }
     }
 }
@@ -255,7 +275,13 @@ async fn all_ended(cluster: &Client) -> Result<Vec<String>, Failure> {
     for state in [pb::JobState::Finished, pb::JobState::Failed, pb::JobState::Canceled] {
         let jobs =
             every(cluster, pb::ListJobsRequest { state: state.into(), ..Default::default() }, None).await?;
-        ended.extend(jobs.into_iter().filter_map(|status| status.job).map(|job| job.id));
+        // Runs, steps and workers go with their jobs.
+        ended.extend(
+            jobs.into_iter()
+                .filter_map(|status| status.job)
+                .filter(|job| job.progress().parent.is_empty())
+                .map(|job| job.id),
+        );
     }
     Ok(ended)
 }
@@ -322,6 +348,7 @@ impl SubmitArgs {
             }),
             stop_timeout_ms: milliseconds(self.stop_timeout).max(1),
             output_limit_bytes: 0,
+            options: None,
             keep_ms: self.keep.map_or(0, |keep| milliseconds(keep).max(1)),
         })
     }
@@ -331,7 +358,7 @@ impl SubmitArgs {
         let status = cluster.submit_job(&id, self.specification()?).await?;
         let id = status.job.as_ref().map(|job| job.id.clone()).unwrap_or_default();
         if self.watch {
-            return job_watch::run(cluster, id, format).await;
+            return watch::run(cluster, id, format).await;
         }
         report(&status, format)
     }
@@ -349,20 +376,24 @@ impl ListArgs {
             return output::json(&json!({ "jobs": jobs.iter().map(records::job).collect::<Vec<Value>>() }));
         }
         let mut table = Table::new([
-            "ID", "TYPE", "STATE", "TASKS", "PENDING", "RUNNING", "FINISHED", "FAILED", "COMMAND",
+            "ID", "TYPE", "STATE", "TASKS", "PENDING", "RUNNING", "FINISHED", "FAILED", "AGE", "NEXT",
+            "COMMAND",
         ]);
         for status in jobs {
             let (job, counts) = (status.job.unwrap_or_default(), status.counts.unwrap_or_default());
-            let specification = job.specification.unwrap_or_default();
+            let specification = job.specification();
             table.row([
-                job.id,
-                records::job_type(specification.r#type).to_owned(),
-                records::job_state(job.state).to_owned(),
-                specification.tasks.max(1).to_string(),
+                job.id.clone(),
+                records::type_of(specification).to_owned(),
+                records::phase(&job).to_owned(),
+                specification.own_tasks().to_string(),
                 counts.pending.to_string(),
                 (counts.assigned + counts.online).to_string(),
                 counts.finished.to_string(),
                 counts.failed.to_string(),
+                time::ago(job.created_wall_ms),
+                records::next_run(&job)
+                    .map_or_else(|| "-".to_owned(), |next| time::length(next.saturating_sub(time::now()))),
                 output::short(&specification.argv.join(" "), 40),
             ]);
         }
@@ -370,110 +401,9 @@ impl ListArgs {
     }
 }
 
-/// A job with all its tasks, fetched page by page.
-///
-/// # Errors
-/// An error of the cluster.
-pub(crate) async fn whole(cluster: &Client, id: &str) -> Result<pb::JobStatus, Failure> {
-    let request = |from_task| pb::GetJobRequest {
-        id: id.to_owned(),
-        tasks: true,
-        from_task,
-        limit: PAGE,
-        stale: false,
-    };
-    let mut status = cluster.get_job(request(0)).await?;
-    while let (true, Some(last)) = (status.more_tasks, status.tasks.last()) {
-        let page = cluster.get_job(request(last.number + 1)).await?;
-        status.more_tasks = page.more_tasks && !page.tasks.is_empty();
-        status.tasks.extend(page.tasks);
-        status.waiting.extend(page.waiting);
-    }
-    Ok(status)
-}
-
-async fn show(cluster: &Client, id: &str, format: Format) -> Result<(), Failure> {
-    let status = whole(cluster, id).await?;
-    if format == Format::Json {
-        return output::json(&records::job(&status));
-    }
-    report(&status, format)?;
-    let job = status.job.unwrap_or_default();
-    output::line(&format!("command: {}", job.specification.unwrap_or_default().argv.join(" ")))?;
-    let mut table = Table::new([
-        "TASK", "STATE", "SINCE", "EPOCH", "EXECUTOR", "STARTS", "FAILURES", "MOVES", "LAST END", "MESSAGE",
-    ]);
-    for task in status.tasks {
-        let executor = [task.executor, task.last_executor].into_iter().find(|id| *id != 0);
-        let end = records::attempt_end(task.last_end);
-        let end = if end.is_empty() { "-".to_owned() } else { format!("{end} {}", task.last_code) };
-        table.row([
-            task.number.to_string(),
-            records::task_state(task.state).to_owned(),
-            time::ago(task.since_wall_ms),
-            task.epoch.to_string(),
-            executor.map_or("-".to_owned(), |id| id.to_string()),
-            task.starts.to_string(),
-            task.failures_total.to_string(),
-            task.moves.to_string(),
-            end,
-            output::short(&task.last_message, 60),
-        ]);
-    }
-    table.print()?;
-    merged(status.waiting).iter().try_for_each(|waiting| output::line(&why(waiting)))
-}
-
-/// Merges the groups of waiting tasks that have the same reason but came on different pages.
-fn merged(all: Vec<pb::WaitingTasks>) -> Vec<pb::WaitingTasks> {
-    let mut merged: Vec<pb::WaitingTasks> = Vec::new();
-    for one in all {
-        match merged.iter_mut().find(|it| it.reason == one.reason) {
-            Some(same) => {
-                same.tasks.extend(one.tasks);
-                same.since_wall_ms = same.since_wall_ms.min(one.since_wall_ms);
-                same.next_ms = same.next_ms.min(one.next_ms);
-            }
-            None => merged.push(one),
-        }
-    }
-    merged
-}
-
-/// Why tasks wait, since when, and when they are tried again.
-fn why(waiting: &pb::WaitingTasks) -> String {
-    let who = match waiting.tasks[..] {
-        [one] => format!("task {one} waits"),
-        [first, .., last] => format!("{} tasks from {first} to {last} wait", waiting.tasks.len()),
-        [] => "tasks wait".to_owned(),
-    };
-    let next = match waiting.next_ms {
-        0 => "when that changes".to_owned(),
-        ms => format!("in {}", time::length(ms)),
-    };
-    format!("{who} for {}: {}; next try: {next}", time::ago(waiting.since_wall_ms), waiting.reason)
-}
-
 fn report(status: &pb::JobStatus, format: Format) -> Result<(), Failure> {
     match format {
-        Format::Table => output::line(&job_watch::sentence(status)),
+        Format::Table => output::line(&watch::sentence(status)),
         Format::Json => output::json(&records::job(status)),
     }
-}
-
-async fn logs(cluster: &Client, id: &str, task: u32, epoch: u64) -> Result<(), Failure> {
-    let mut chunks = cluster.job_logs(id, task, epoch).await?;
-    while let Some(chunk) = chunks.next().await {
-        let chunk = chunk?;
-        if chunk.dropped_bytes > 0 {
-            // Only a note: the rest of the output is printed in any case.
-            let _gone = writeln!(
-                std::io::stderr(),
-                "note: the limit dropped the first {} bytes",
-                chunk.dropped_bytes
-            );
-        }
-        output::raw(&chunk.data)?;
-    }
-    Ok(())
 }

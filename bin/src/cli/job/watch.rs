@@ -19,7 +19,8 @@ pub(super) async fn run(cluster: &Client, id: String, format: Format) -> Result<
     if job.state == i32::from(pb::JobState::Finished) {
         return Ok(());
     }
-    let why = if job.message.is_empty() { String::new() } else { format!(": {}", job.message) };
+    let why =
+        if job.message.is_empty() { String::new() } else { format!(": {}", output::harmless(&job.message)) };
     Err(Failure::refused(format!("job {} is {}{why}", job.id, records::job_state(job.state))).with_next(
         format!("`quorate job show {0}` shows its tasks, `quorate job logs {0}` what they wrote", job.id),
     ))
@@ -63,7 +64,8 @@ pub(super) fn sentence(status: &pb::JobStatus) -> String {
     let parts: Vec<String> =
         parts.iter().filter(|(_, count)| *count > 0).map(|(name, count)| format!("{count} {name}")).collect();
     let why = if job.message.is_empty() { String::new() } else { format!(" ({})", job.message) };
-    format!("job {} is {}: {}{why}", job.id, records::job_state(job.state), parts.join(", "))
+    let colon = if parts.is_empty() { "" } else { ": " };
+    output::harmless(&format!("job {} is {}{colon}{}{why}", job.id, records::phase(&job), parts.join(", ")))
 }
 
 /// Prints changes: on a terminal one line that is overwritten, otherwise a line for each change, or a JSON object for each.

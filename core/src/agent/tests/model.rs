@@ -138,7 +138,9 @@ impl Model {
                 AgentOutput::Kill { attempt } => {
                     *self.live.get_mut(&attempt).expect("what is killed must live") = true;
                 }
-                AgentOutput::Terminate { attempt } => assert!(self.live.contains_key(&attempt)),
+                AgentOutput::Terminate { attempt } | AgentOutput::Check { attempt } => {
+                    assert!(self.live.contains_key(&attempt));
+                }
                 AgentOutput::Forget { attempt } => assert!(!self.live.contains_key(&attempt)),
                 AgentOutput::Extend { deadline } => assert_eq!(deadline, self.deadline),
                 AgentOutput::Trace(_) => {}

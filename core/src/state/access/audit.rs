@@ -64,6 +64,7 @@ pub(crate) fn action(access: &Access, caller: &pb::Caller, command: &Command) ->
         Command::HoldLevel { most } => format!("hold the feature level at {most}"),
         Command::DisarmAlarm { node: Some(node) } => format!("disarm the alarm of node {node}"),
         Command::DisarmAlarm { node: None } => "disarm all alarms".to_owned(),
+        Command::Jobs { request } => jobs(request.body.as_ref()?)?,
         Command::Catalog { request, .. } => catalog(request.body.as_ref()?)?,
         _ => return None,
     })
@@ -132,6 +133,26 @@ fn users(change: &Change) -> String {
         Change::Limit(limits) => format!("set {limits:?}"),
         Change::AuditKeys(wanted) => format!("audit keys: {wanted}"),
     }
+}
+
+fn jobs(request: &Body) -> Option<String> {
+    use pb::{JobAction, change_registry_request::Change};
+    Some(match request {
+        Body::ApplyJob(it) => format!("apply job {}", it.id),
+        Body::ControlJob(it) => match it.action() {
+            JobAction::Pause => format!("pause job {}", it.id),
+            JobAction::Resume => format!("resume job {}", it.id),
+            JobAction::RollBack => format!("roll back job {}", it.id),
+            JobAction::Run | JobAction::Unspecified => format!("run job {}", it.id),
+        },
+        Body::ChangeRegistry(it) => match it.change.as_ref()? {
+            Change::SetProject(project) => format!("set {project:?}"),
+            Change::DeleteProject(name) => format!("delete project {name}"),
+            Change::SetType(it) => format!("register job type {}", it.name),
+            Change::DeleteType(name) => format!("delete job type {name}"),
+        },
+        _ => return None,
+    })
 }
 
 fn catalog(request: &Body) -> Option<String> {

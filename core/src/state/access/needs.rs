@@ -8,13 +8,13 @@ use super::{
 };
 use crate::{
     command::Command,
-    state::State,
+    state::{RecordKey, State, declared},
     types::{ExecutorId, LeaseId, SessionId},
 };
 use bytes::Bytes;
 use pb::{client_request::Body, keys_request::Call};
 use quorate_proto::{
-    etcd::{RangeRequest, TxnRequest, request_op::Request},
+    etcd::{RangeRequest, TxnRequest, prefix_end, request_op::Request},
     v1 as pb,
 };
 
@@ -31,6 +31,7 @@ impl Command {
                 | Self::ReportAttempts { .. }
                 | Self::AttemptRefused { .. }
                 | Self::Place
+                | Self::StartRuns { .. }
                 | Self::ForceCancel { .. }
                 | Self::ForgetJobs { .. }
                 | Self::FoundMembers { .. }
@@ -73,6 +74,7 @@ impl State {
             Command::CancelJob { id, .. } => {
                 rights.job(Write, id.as_str()).and(rights.job(Read, id.as_str()))
             }
+            Command::Jobs { request } if let Some(request) = &request.body => self.may_ask(caller, request),
             Command::ChangeMembers { .. }
             | Command::RefuseChange { .. }
             | Command::HoldLevel { .. }
@@ -86,7 +88,7 @@ impl State {
         }
     }
 
-    /// Whether a caller may be answered from this state, for a request that is no entry of the log.
+    /// Whether a caller may be answered from this state, for a request that is no entry of the log, or is there as it was asked.
     ///
     /// # Errors
     /// The right that is missing.
@@ -106,6 +108,20 @@ impl State {
             Body::Heartbeat(it) => self.may_execute(rights, it.executor),
             Body::ListExecutors(_) | Body::GetExecutor(_) => rights.area(Read, Area::Executors),
             Body::GetJob(it) => rights.job(Read, &it.id),
+            Body::DescribeJob(it) => rights.job(Read, &it.id),
+            Body::LocateAttempt(it) => {
+                rights.job(Read, it.attempt.as_ref().map_or("", |attempt| &attempt.job))
+            }
+            Body::PlanJob(it) => {
+                rights.job(Read, &it.id).and(may_apply(rights, &it.id, it.specification.as_ref()))
+            }
+            Body::ApplyJob(it) => may_apply(rights, &it.id, it.specification.as_ref()),
+            Body::ControlJob(it) if it.action() == pb::JobAction::RollBack => {
+                may_apply(rights, &it.id, declared::way_back(self.records.tables(), it).ok())
+            }
+            Body::ControlJob(it) => rights.job(Write, &it.id),
+            Body::GetRegistry(_) => rights.user(),
+            Body::Engine(it) => self.may_execute(rights, it.executor),
             Body::ListJobs(_) => rights.area(Read, Area::Jobs),
             Body::TransferLeader(_) => rights.area(Write, Area::Members),
             Body::AllocateTimestamps(_) => rights.area(Write, Area::Timestamps),
@@ -187,4 +203,21 @@ impl State {
     pub fn key_leases_for<'a>(&'a self, rights: &'a Rights<'_>) -> impl Iterator<Item = i64> {
         self.key_leases().map(|lease| lease.id).filter(|id| rights.lease(Read, &self.business, *id).is_ok())
     }
+}
+
+/// A job gets nothing that whoever applies it may not have.
+fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<&pb::JobSpecification>) -> Verdict {
+    rights.job(Write, id)?;
+    let Some(options) = specification.map(pb::JobSpecification::options) else { return Ok(()) };
+    if options.is_parent() {
+        let children = Area::Jobs.key(&format!("{id}."));
+        rights.keys(Write, &children, &prefix_end(&children))?;
+    }
+    let project = &options.placement().project;
+    if !project.is_empty() {
+        rights.keys(Read, &RecordKey::Project(project.clone()).public_key(), &ONE_KEY)?;
+    }
+    options.after.iter().try_for_each(|other| rights.job(Read, other))?;
+    let mut secrets = options.secrets.iter().filter(|secret| !secret.key.is_empty());
+    secrets.try_for_each(|secret| rights.keys(Read, &secret.key.clone().into(), &ONE_KEY))
 }

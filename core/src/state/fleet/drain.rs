@@ -3,7 +3,7 @@
 //! The operator's wish is in the executor's record while it is registered, and in a record of its own while it is away: so it
 //! still holds when the executor's process or machine restarts.
 
-use super::{aside, find, status};
+use super::{Table, aside, find, status};
 use crate::{
     limits::{DRAIN_DEADLINE_MS, DRAINED_EXECUTORS},
     mark::{self, Mark},
@@ -12,8 +12,9 @@ use crate::{
         Outcome, Turn,
         jobs::placement,
         records::{RecordKey, Tables},
+        scheduler::{Search, projects},
     },
-    types::{ClusterTime, ExecutorId, TaskKey},
+    types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
 use pb::{ExecutorDrain, JobType, client_reply::Body};
 use quorate_proto::v1 as pb;
@@ -37,9 +38,7 @@ pub(crate) fn drain(turn: &mut Turn<'_>, id: ExecutorId, drain: ExecutorDrain, d
             turn.put(&id, pb::DrainedExecutor { drain: drain as i32, ..away });
         }
     }
-    let fleet = &turn.records.tables().fleet;
-    let here = fleet.iter().filter(|executor| is_same(&away(executor), &machine));
-    for mut executor in here.cloned().collect::<Vec<_>>() {
+    for mut executor in registrations(&turn.records.tables().fleet, &machine) {
         executor.set_drain(drain);
         executor.drain_deadline_ms = if opened { 0 } else { turn.time.plus_ms(deadline_ms).0.max(1) };
         if opened {
@@ -51,6 +50,16 @@ pub(crate) fn drain(turn: &mut Turn<'_>, id: ExecutorId, drain: ExecutorDrain, d
     let tables = turn.records.tables();
     let executor = tables.fleet.get(id).map(|executor| status(tables, executor, false));
     Ok(Body::DrainExecutor(pb::DrainExecutorReply { executor }))
+}
+
+/// All registrations of a machine, in order.
+fn registrations(fleet: &Table, machine: &pb::DrainedExecutor) -> Vec<pb::Executor> {
+    let mut likely: Vec<_> = match machine.directory {
+        0 => fleet.iter().collect(),
+        directory => fleet.with_directory(directory).chain(fleet.with_directory(0)).collect(),
+    };
+    likely.sort_by_key(|executor| executor.id);
+    likely.into_iter().filter(|executor| is_same(&away(executor), machine)).cloned().collect()
 }
 
 /// What is remembered of an executor that is gone.
@@ -91,7 +100,7 @@ pub(crate) fn remove(turn: &mut Turn<'_>, id: ExecutorId) -> Outcome {
 /// deadline is stopped.
 pub(crate) fn moves(tables: &Tables, executor: ExecutorId, key: &TaskKey, time: ClusterTime) -> bool {
     let Some(executor) = tables.fleet.get(executor) else { return false };
-    if !matches!(executor.drain(), ExecutorDrain::Moving | ExecutorDrain::Leaving) {
+    if !is_emptied(executor) {
         return false;
     }
     if ClusterTime(executor.drain_deadline_ms) <= time {
@@ -105,9 +114,30 @@ pub(crate) fn moves(tables: &Tables, executor: ExecutorId, key: &TaskKey, time: 
     let moves = job.is_some_and(|job| job.r#type() == JobType::Service)
         && counts.pending + counts.assigned == 0
         && first == Some(key)
-        && jobs.placement.has_free_slots(jobs.need(&key.job).slots);
+        && is_next(tables, executor, &key.job);
     mark::hit_if(moves, Mark::DrainMoves);
     moves
+}
+
+fn is_emptied(executor: &pb::Executor) -> bool {
+    matches!(executor.drain(), ExecutorDrain::Moving | ExecutorDrain::Leaving)
+}
+
+/// Whether it is the turn of a service to leave this executor, and there is room for it.
+fn is_next(tables: &Tables, executor: &pb::Executor, job: &JobId) -> bool {
+    let jobs = &tables.jobs;
+    let order = |job: &JobId| jobs.demand(job).map_or(0, |demand| demand.rules.drain_order);
+    if jobs.placement.held(ExecutorId(executor.id)).any(|other| order(&other.job) < order(job)) {
+        return false;
+    }
+    let Some(demand) = jobs.demand(job) else { return jobs.placement.has_free_slots(jobs.need(job).slots) };
+    let holds_it =
+        |other: &&pb::Executor| is_emptied(other) && jobs.placement.held_of(ExecutorId(other.id), job) > 0;
+    let is_changed = |job: &pb::Job| job.progress().rollout.is_some();
+    tables.fleet.draining().find(holds_it).is_some_and(|first| first.id == executor.id)
+        && !jobs.job(job).is_some_and(is_changed)
+        && !projects::is_overdrawn(tables, demand)
+        && Search { tables, demand, job, avoid: None }.choose().is_some()
 }
 
 /// Executors that are to be removed and hold no task any more leave like all others: their heartbeats are refused, they stop
@@ -131,7 +161,7 @@ pub(crate) fn remove_empty(turn: &mut Turn<'_>) {
 pub(super) fn remember_drain(turn: &mut Turn<'_>, id: ExecutorId) {
     let fleet = &turn.records.tables().fleet;
     let Some(gone) = fleet.get(id).filter(|executor| executor.drain != 0).map(away) else { return };
-    if fleet.iter().any(|executor| executor.id != id.0 && is_same(&away(executor), &gone)) {
+    if registrations(fleet, &gone).iter().any(|executor| executor.id != id.0) {
         mark::hit(Mark::DrainBackBefore);
         return;
     }
@@ -158,7 +188,7 @@ pub(super) fn restore_drain(
     };
     let fleet = &turn.records.tables().fleet;
     // Its previous registration may not have expired yet.
-    let here = fleet.iter().filter(|executor| executor.drain != 0).map(away);
+    let here = fleet.draining().map(away);
     let known = fleet.all_drained().cloned().chain(here).filter(|known| is_same(known, &comes));
     let Some(known) = known.max_by_key(|known| known.executor) else { return Ok(ExecutorDrain::Unspecified) };
     let id = known.executor;

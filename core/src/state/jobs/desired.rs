@@ -1,10 +1,10 @@
 //! The attempts that an executor is to run.
 
 use crate::{
-    limits::{HEARTBEAT_SPECIFICATIONS, REQUEST_BYTES},
+    limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES},
     mark::{self, Mark},
-    state::{fleet, records::Tables},
-    types::{ClusterTime, ExecutorId},
+    state::{State, declared::versions, fleet},
+    types::{ExecutorId, TaskKey},
 };
 use pb::{AttemptPhase, JobState};
 use prost::Message;
@@ -14,12 +14,11 @@ use std::collections::BTreeSet;
 /// All attempts that an executor is to run. Job specifications are included for attempts that its reports do not show as
 /// started, up to a limit.
 pub(crate) fn set(
-    tables: &Tables,
+    state: &State,
     executor: ExecutorId,
     reports: &[pb::AttemptReport],
-    time: ClusterTime,
 ) -> Vec<pb::DesiredAttempt> {
-    let started = started(reports);
+    let (tables, time, started) = (state.records.tables(), state.time, started(reports));
     let (mut specifications, mut bytes) = (0, 0);
     let mut desired = Vec::new();
     for key in tables.jobs.placement.held(executor) {
@@ -27,21 +26,38 @@ pub(crate) fn set(
         let known = started.contains(&(key.job.as_str(), key.number, task.epoch));
         let tell = !known && specifications < HEARTBEAT_SPECIFICATIONS && bytes < REQUEST_BYTES;
         mark::hit_if(!known && !tell, Mark::SpecificationWaits);
+        let specification = if tell { state.launch(key) } else { None };
         if tell {
             specifications += 1;
-            bytes += job.specification.as_ref().map_or(0, Message::encoded_len);
+            bytes += specification.as_ref().map_or(0, Message::encoded_len);
         }
         desired.push(pb::DesiredAttempt {
             attempt: Some(pb::AttemptKey { job: task.job.clone(), number: task.number, epoch: task.epoch }),
-            stop: job.state() == JobState::Canceling || fleet::moves(tables, executor, key, time),
-            specification: if tell { job.specification.clone() } else { None },
+            stop: job.state() == JobState::Canceling
+                || !task.stopping.is_empty()
+                || fleet::moves(tables, executor, key, time),
+            specification,
         });
     }
     desired
 }
 
+impl State {
+    /// What the executor of a task starts: the version of its attempt, with the values of its secrets.
+    pub(crate) fn launch(&self, key: &TaskKey) -> Option<pb::JobSpecification> {
+        let mut specification =
+            versions::get(self.records.tables(), &key.job, self.task(key)?.version)?.clone();
+        for secret in specification.options.iter_mut().flat_map(|options| &mut options.secrets) {
+            let value = self.business.get(secret.key.as_bytes()).map(|item| item.value());
+            secret.value =
+                value.filter(|value| value.len() <= PAIR_VALUE_BYTES).map(bytes::Bytes::copy_from_slice);
+        }
+        Some(specification)
+    }
+}
+
 fn started(reports: &[pb::AttemptReport]) -> BTreeSet<(&str, u32, u64)> {
-    let phases = [AttemptPhase::Running, AttemptPhase::Stopping, AttemptPhase::Ended];
+    let phases = [AttemptPhase::Starting, AttemptPhase::Running, AttemptPhase::Stopping, AttemptPhase::Ended];
     let started = reports.iter().filter(|report| phases.contains(&report.phase()));
     started
         .filter_map(|report| report.attempt.as_ref())

@@ -7,6 +7,7 @@ use crate::{
     refuse::{already_exists, exhausted, not_found, precondition},
     state::{
         Outcome, Turn,
+        declared::family,
         records::{RecordKey, Tables},
     },
     trace::TraceEvent,
@@ -17,50 +18,80 @@ use quorate_proto::v1 as pb;
 
 /// Creates a job and its tasks, and places what fits.
 pub(crate) fn submit(turn: &mut Turn<'_>, id: Option<JobId>, specification: pb::JobSpecification) -> Outcome {
-    let (jobs, tasks) = turn.records.tables().jobs.sizes();
-    if jobs >= JOBS {
-        return Err(exhausted(format!("{JOBS} jobs are kept: that is the limit; delete ended ones")));
-    }
-    if tasks.saturating_add(specification.tasks as usize) > TASKS {
-        return Err(exhausted(format!(
-            "{tasks} tasks are kept, and {TASKS} is the limit; delete ended jobs"
-        )));
-    }
+    has_room(turn.records.tables(), 1, specification.tasks)?;
     let id = match id {
         Some(id) if turn.records.tables().jobs.job(&id).is_some() => {
-            mark::hit(Mark::JobExists);
-            return Err(already_exists(format!(
-                "job {id}: there is one of this id; choose another, or delete it"
-            )));
+            return Err(taken(&id));
         }
         Some(id) => id,
         None => free_id(turn)?,
     };
-    let count = specification.tasks;
+    create(turn, &id, specification, None);
+    placement::run(turn);
+    reply(turn, &id)
+}
+
+/// Whether so many more jobs and tasks can be kept.
+pub(crate) fn has_room(tables: &Tables, more_jobs: usize, more_tasks: u32) -> Result<(), pb::Refusal> {
+    let (jobs, tasks) = tables.jobs.sizes();
+    if jobs + more_jobs > JOBS {
+        return Err(exhausted(format!("{JOBS} jobs are kept: that is the limit; delete ended ones")));
+    }
+    if tasks.saturating_add(more_tasks as usize) > TASKS {
+        return Err(exhausted(format!(
+            "{tasks} tasks are kept, and {TASKS} is the limit; delete ended jobs"
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) fn taken(id: &JobId) -> pb::Refusal {
+    mark::hit(Mark::JobExists);
+    already_exists(format!("job {id}: there is one of this id; choose another, or delete it"))
+}
+
+/// Writes a job and its tasks.
+pub(crate) fn create(
+    turn: &mut Turn<'_>,
+    id: &JobId,
+    specification: pb::JobSpecification,
+    progress: Option<pb::JobProgress>,
+) {
+    let count = specification.own_tasks();
     let job = pb::Job {
         id: id.as_str().to_owned(),
         specification: Some(specification),
         state: JobState::Created as i32,
         created_wall_ms: turn.wall_ms,
         created_index: turn.index.0,
+        progress: progress.map(Box::new),
         ..Default::default()
     };
-    turn.put(&id, job);
+    turn.put(id, job);
     for number in 0..count {
         task::create(turn, &TaskKey { job: id.clone(), number });
     }
     turn.trace.push(TraceEvent::JobSubmitted { job: id.clone() });
-    placement::run(turn);
-    reply(turn, &id)
 }
 
 /// Asks for a job to be stopped. If it has ended already, the answer is the job as it is.
 pub(crate) fn cancel(turn: &mut Turn<'_>, id: &JobId, timeout_ms: u64) -> Outcome {
-    let mut job = find(turn, id)?;
+    if begin_cancel(turn, id, timeout_ms) {
+        placement::run(turn);
+    }
+    reply(turn, id)
+}
+
+/// Cancels a job with its children. Returns whether that is new.
+pub(crate) fn begin_cancel(turn: &mut Turn<'_>, id: &JobId, timeout_ms: u64) -> bool {
+    let Ok(mut job) = find(turn, id) else { return false };
+    for child in turn.records.tables().declared.open_children(id).cloned().collect::<Vec<_>>() {
+        begin_cancel(turn, &child, timeout_ms);
+    }
     if is_terminal(job.state()) {
         mark::hit_if(job.state() == JobState::Finished, Mark::CancelMeetsFinished);
         mark::hit_if(job.state() == JobState::Failed, Mark::CancelMeetsFailed);
-        return reply(turn, id);
+        return false;
     }
     let deadline = turn.time.plus_ms(timeout_ms).0.max(1);
     if job.state() == JobState::Canceling {
@@ -70,15 +101,14 @@ pub(crate) fn cancel(turn: &mut Turn<'_>, id: &JobId, timeout_ms: u64) -> Outcom
             job.cancel_deadline_ms = deadline;
             turn.put(id, job);
         }
-        return reply(turn, id);
+        return false;
     }
     job.set_state(JobState::Canceling);
     job.cancel_deadline_ms = deadline;
     turn.put(id, job);
     cancel_tasks(turn, id, |task| task.executor == 0);
     settle(turn, id);
-    placement::run(turn);
-    reply(turn, id)
+    true
 }
 
 /// Ends those of these jobs whose cancel has passed its deadline, with everything that still runs of them.
@@ -88,8 +118,8 @@ pub(crate) fn force(turn: &mut Turn<'_>, ids: &[JobId]) {
         let due = ClusterTime(job.cancel_deadline_ms) <= turn.time;
         mark::hit_if(job.state() != JobState::Canceling || !due, Mark::ForceLate);
         if job.state() == JobState::Canceling && due {
-            cancel_tasks(turn, id, |_| true);
-            settle(turn, id);
+            mark::hit_if(turn.records.tables().jobs.counts(id).finished > 0, Mark::CancelWhole);
+            abort(turn, id, JobState::Canceled, String::new());
         }
     }
     placement::run(turn);
@@ -120,7 +150,9 @@ pub(crate) fn forget(turn: &mut Turn<'_>, ids: &[JobId]) {
     }
 }
 
-fn take_out(turn: &mut Turn<'_>, id: &JobId) {
+/// Deletes a job with all that belongs to it.
+pub(crate) fn take_out(turn: &mut Turn<'_>, id: &JobId) {
+    family::take_out(turn, id);
     let tasks: Vec<_> = turn.records.tables().jobs.tasks(id, 0).map(|(key, _)| key.clone()).collect();
     for key in tasks {
         turn.delete(&RecordKey::Task(key));
@@ -130,11 +162,13 @@ fn take_out(turn: &mut Turn<'_>, id: &JobId) {
 
 /// A task of the job has been online.
 pub(crate) fn running(turn: &mut Turn<'_>, id: &JobId) {
-    if let Ok(mut job) = find(turn, id)
-        && job.state() == JobState::Created
+    if let Some(mut job) =
+        turn.records.tables().jobs.job(id).filter(|job| job.state() == JobState::Created).cloned()
     {
+        let parent = JobId::parse(&job.progress().parent);
         job.set_state(JobState::Running);
         turn.put(id, job);
+        parent.inspect(|parent| running(turn, parent));
     }
 }
 
@@ -144,21 +178,41 @@ pub(crate) fn fail(turn: &mut Turn<'_>, id: &JobId, message: String) {
         || turn.records.tables().jobs.tasks(id, 0).any(|(_, task)| super::is_held(task.state())),
         Mark::JobFailsWhole,
     );
+    abort(turn, id, JobState::Failed, message);
+}
+
+/// Ends a job and its children without waiting for what runs of them.
+fn abort(turn: &mut Turn<'_>, id: &JobId, state: JobState, message: String) {
+    for child in turn.records.tables().declared.open_children(id).cloned().collect::<Vec<_>>() {
+        abort(
+            turn,
+            &child,
+            state,
+            if message.is_empty() { String::new() } else { format!("job {id} failed") },
+        );
+    }
     cancel_tasks(turn, id, |_| true);
-    end(turn, id, JobState::Failed, message);
+    end(turn, id, state, message);
 }
 
 /// A task has changed: if none of the job's tasks is left to run, the job ends.
 pub(crate) fn settle(turn: &mut Turn<'_>, id: &JobId) {
     let Some(job) = turn.records.tables().jobs.job(id) else { return };
     let counts = turn.records.tables().jobs.counts(id);
-    if counts.pending + counts.assigned + counts.online > 0 {
+    if counts.pending + counts.assigned + counts.online > 0
+        || turn.records.tables().declared.open_children(id).next().is_some()
+    {
         return;
     }
     match job.state() {
         JobState::Canceling => {
             mark::hit_if(counts.finished > 0, Mark::CancelWhole);
             end(turn, id, JobState::Canceled, String::new());
+        }
+        JobState::Created | JobState::Running if job.options().schedule.is_some() => {}
+        // One of its steps has not finished.
+        JobState::Created | JobState::Running if !job.message.is_empty() => {
+            end(turn, id, JobState::Failed, job.message.clone());
         }
         JobState::Created | JobState::Running if counts.failed + counts.canceled == 0 => {
             end(turn, id, JobState::Finished, String::new());
@@ -174,7 +228,8 @@ pub(crate) fn settle(turn: &mut Turn<'_>, id: &JobId) {
 
 /// A job as clients see it, without its tasks.
 pub(crate) fn status(tables: &Tables, id: &JobId, index: Index) -> Option<pb::JobStatus> {
-    let job = tables.jobs.job(id)?.clone();
+    // Answers are kept in the state, and after a downgrade some masters would not know events.
+    let job = pb::Job { events: Vec::new(), ..tables.jobs.job(id)?.clone() };
     let counts = Some(tables.jobs.counts(id));
     Some(pb::JobStatus { job: Some(job), counts, index: index.0, ..Default::default() })
 }
@@ -200,7 +255,9 @@ fn end(turn: &mut Turn<'_>, id: &JobId, state: JobState, message: String) {
     job.ended_ms = turn.time.0.max(1);
     job.cancel_deadline_ms = 0;
     job.message = message;
+    job.progress.iter_mut().for_each(|progress| progress.rollout = None);
     turn.put(id, job);
+    family::ended(turn, id);
     turn.trace.push(TraceEvent::JobEnded { job: id.clone(), state });
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod backoff;
 pub(crate) mod desired;
+pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod placement;
 pub(crate) mod report;
@@ -9,8 +10,9 @@ pub(crate) mod task;
 pub(crate) mod waiting;
 
 use super::{
-    Turn,
-    records::{Record, Tables, names_itself},
+    Turn, declared,
+    records::{Record, Tables, names_itself, set},
+    scheduler::Demand,
 };
 use crate::{
     limits::{FORGOTTEN_JOBS, JOB_TASKS, JOBS_KEPT, TASKS_KEPT},
@@ -31,6 +33,8 @@ pub(crate) struct Table {
     deadlines: OrdSet<(ClusterTime, JobId)>,
     /// Ended jobs, by the time until which they are kept.
     ended: OrdSet<(ClusterTime, JobId)>,
+    /// What the tasks of jobs with options ask for: under 0 in the current version, and in replaced ones under their numbers.
+    pub(crate) demands: OrdMap<(JobId, u32), Arc<Demand>>,
     /// Which executor holds which tasks, which tasks wait, and where slots are free.
     pub(crate) placement: Placement,
     /// How many are in each state.
@@ -40,6 +44,20 @@ pub(crate) struct Table {
 
 impl Record for pb::Job {
     fn changed(tables: &mut Tables, id: &JobId, new: Option<Self>) {
+        if new.as_ref().or(tables.jobs.job(id)).is_some_and(|job| job.progress.is_some()) {
+            let demand = new.as_ref().map(|job| {
+                let known = tables
+                    .jobs
+                    .demand(id)
+                    .or_else(|| tables.jobs.demand(&JobId::parse(&job.progress().parent)?));
+                let same = known.filter(|demand| demand.is_of(job)).cloned();
+                same.unwrap_or_else(|| Demand::new(job.specification(), job.progress().executor))
+            });
+            let admitted = new.as_ref().filter(|job| declared::may_run(job)).map(|job| job.created_index);
+            tables.scheduler.queue.admit(id, demand.clone().zip(admitted));
+            set(&mut tables.jobs.demands, &(id.clone(), 0), demand);
+            tables.declared.job_changed(id, tables.jobs.job(id), new.as_ref());
+        }
         tables.jobs.job_changed(id, new.map(Arc::new));
     }
 
@@ -52,7 +70,8 @@ impl Record for pb::Job {
         self.specification.as_ref().map(|_| ()).ok_or_else(|| "it has no specification".to_owned())
     }
 
-    fn written_in(mut self, turn: &Turn<'_>, _: &JobId) -> Self {
+    fn written_in(mut self, turn: &Turn<'_>, id: &JobId) -> Self {
+        history::of_job(turn, id, &mut self);
         if !turn.is_operated() {
             self.ended_ms = 0;
             if let Some(specification) = &mut self.specification {
@@ -65,6 +84,20 @@ impl Record for pb::Job {
 
 impl Record for pb::Task {
     fn changed(tables: &mut Tables, key: &TaskKey, new: Option<Self>) {
+        let (jobs, old) = (&tables.jobs, tables.jobs.task(key));
+        let stays = old.zip(new.as_ref()).is_some_and(|(old, new)| {
+            old.executor != 0 && (old.executor, old.epoch) == (new.executor, new.epoch)
+        });
+        for (task, comes) in [(old, false), (new.as_ref(), true)] {
+            if let Some(task) = task.filter(|_| !stays) {
+                tables.scheduler.count(
+                    key,
+                    task,
+                    (jobs.need_of(key, task).slots, jobs.demand_of(key, task)),
+                    comes,
+                );
+            }
+        }
         tables.jobs.task_changed(key, new.map(Arc::new));
     }
 
@@ -78,6 +111,7 @@ impl Record for pb::Task {
     }
 
     fn written_in(mut self, turn: &Turn<'_>, key: &TaskKey) -> Self {
+        history::of_task(turn, key, &mut self);
         if turn.records.tables().jobs.task(key).is_none_or(|old| old.state != self.state) {
             self.since_wall_ms = turn.wall_ms;
         }
@@ -116,16 +150,16 @@ impl Table {
 
     /// A task's record was put or deleted.
     pub(crate) fn task_changed(&mut self, key: &TaskKey, new: Option<Arc<pb::Task>>) {
-        let need = self.need(&key.job);
         let old = self.tasks.get(key).cloned();
-        self.placement.task_changed(key, need, old.as_deref(), new.as_deref());
         let mut counts = self.counts.get(&key.job).copied().unwrap_or_default();
         if let Some(old) = &old {
+            self.placement.forget(key, self.need_of(key, old), old);
             let count = counter(&mut counts, old.state());
             *count = count.saturating_sub(1);
             self.tasks_in[old.state() as usize] -= 1;
         }
         if let Some(new) = &new {
+            self.placement.learn(key, self.need_of(key, new), new);
             *counter(&mut counts, new.state()) += 1;
             self.tasks_in[new.state() as usize] += 1;
         }
@@ -226,7 +260,24 @@ impl Table {
         Need {
             slots: specification.map_or(1, |it| it.slots_per_task.max(1)),
             created: job.map_or(0, |job| job.created_index),
+            is_plain: job.is_none_or(|job| job.progress.is_none()),
         }
+    }
+
+    /// The same in the version of a task's attempt.
+    pub(crate) fn need_of(&self, key: &TaskKey, task: &pb::Task) -> Need {
+        let need = self.need(&key.job);
+        self.demand_of(key, task).map_or(need, |demand| Need { slots: demand.slots, ..need })
+    }
+
+    /// What the next task of a job with options asks for.
+    pub(crate) fn demand(&self, job: &JobId) -> Option<&Arc<Demand>> {
+        self.demands.get(&(job.clone(), 0))
+    }
+
+    fn demand_of(&self, key: &TaskKey, task: &pb::Task) -> Option<&Demand> {
+        let current = self.demand(&key.job)?;
+        Some(self.demands.get(&(key.job.clone(), task.version)).unwrap_or(current))
     }
 }
 

@@ -1,11 +1,10 @@
-//! Decides which task runs where. It is deterministic, and spreads the load: the least loaded executor with enough free slots
-//! takes the next task.
+//! Which executor holds which tasks, and where those without options go: the least loaded executor with enough free slots takes the next.
 
 use super::task;
 use crate::{
-    limits::{PLACEMENT_TIES, PLACEMENTS},
+    limits::PLACEMENT_TIES,
     mark::{self, Mark},
-    state::{Turn, fleet},
+    state::{Turn, declared, fleet, scheduler},
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
 use imbl::{OrdMap, OrdSet};
@@ -19,6 +18,8 @@ pub(crate) struct Need {
     pub(crate) slots: u32,
     /// The index that created the job.
     pub(crate) created: u64,
+    /// The job has no options. Tasks of others wait in the [`scheduler`].
+    pub(crate) is_plain: bool,
 }
 
 /// A waiting task's place: its slots, when it may run, its job's index, its number. There is one queue for each number of
@@ -65,22 +66,6 @@ impl Placement {
             room.slots = new.map_or(0, |executor| executor.slots);
             room.closed = new.is_some_and(fleet::is_closed);
         });
-    }
-
-    /// A task's record was put or deleted.
-    pub(crate) fn task_changed(
-        &mut self,
-        key: &TaskKey,
-        need: Need,
-        old: Option<&pb::Task>,
-        new: Option<&pb::Task>,
-    ) {
-        if let Some(old) = old {
-            self.forget(key, need, old);
-        }
-        if let Some(new) = new {
-            self.learn(key, need, new);
-        }
     }
 
     /// The tasks that an executor holds, in order.
@@ -143,9 +128,9 @@ impl Placement {
 
     /// Whether the queues and sets hold a task as its record says.
     pub(crate) fn agrees(&self, key: &TaskKey, need: Need, task: &pb::Task) -> bool {
-        let waits = self.waiting.get(&place(key, need, task)) == Some(&key.job);
+        let waits = self.waiting.get(&position(key, need, task)) == Some(&key.job);
         let held = self.held.get(&ExecutorId(task.executor)).is_some_and(|held| held.contains(key));
-        waits == (task.state() == TaskState::Pending) && held == super::is_held(task.state())
+        waits == (task.state() == TaskState::Pending && need.is_plain) && held == super::is_held(task.state())
     }
 
     /// Whether an executor's tasks fit its slots, and the index has its free slots right.
@@ -180,7 +165,7 @@ impl Placement {
             .take_while(move |(_, mates, _)| !core::mem::replace(&mut over, *mates == 0))
     }
 
-    fn held_of(&self, executor: ExecutorId, job: &JobId) -> usize {
+    pub(crate) fn held_of(&self, executor: ExecutorId, job: &JobId) -> usize {
         let key = |number| TaskKey { job: job.clone(), number };
         self.held.get(&executor).map_or(0, |held| held.range(key(0)..=key(u32::MAX)).count())
     }
@@ -205,9 +190,9 @@ impl Placement {
         self.waiting.range((slots, from, 0, 0)..).next().filter(|((found, ..), _)| *found == slots)
     }
 
-    fn learn(&mut self, key: &TaskKey, need: Need, task: &pb::Task) {
-        if task.state() == TaskState::Pending {
-            self.waiting.insert(place(key, need, task), key.job.clone());
+    pub(super) fn learn(&mut self, key: &TaskKey, need: Need, task: &pb::Task) {
+        if task.state() == TaskState::Pending && need.is_plain {
+            self.waiting.insert(position(key, need, task), key.job.clone());
         }
         if super::is_held(task.state()) {
             let executor = ExecutorId(task.executor);
@@ -216,9 +201,9 @@ impl Placement {
         }
     }
 
-    fn forget(&mut self, key: &TaskKey, need: Need, task: &pb::Task) {
-        if task.state() == TaskState::Pending {
-            self.waiting.remove(&place(key, need, task));
+    pub(super) fn forget(&mut self, key: &TaskKey, need: Need, task: &pb::Task) {
+        if task.state() == TaskState::Pending && need.is_plain {
+            self.waiting.remove(&position(key, need, task));
         }
         if super::is_held(task.state()) {
             let executor = ExecutorId(task.executor);
@@ -252,28 +237,32 @@ impl Placement {
     }
 }
 
-/// Places tasks that are due and fit, up to [`PLACEMENTS`] of them.
+/// Ends every entry that changes jobs or executors: does what follows from that, and places tasks that are due and fit.
 pub(crate) fn run(turn: &mut Turn<'_>) {
     fleet::end_aside(turn);
-    for _ in 0..PLACEMENTS {
-        let jobs = &turn.records.tables().jobs;
-        let Some((key, slots)) = jobs.placement.next(turn.time) else { return };
-        let avoid = jobs.task(&key).and_then(avoided);
-        let Some(executor) = jobs.placement.choose(slots, &key.job, avoid) else { return };
-        mark::hit_when(
-            || turn.records.tables().jobs.placement.has_larger_than_room(),
-            Mark::SmallPassesLarge,
-        );
-        task::assign(turn, &key, executor);
+    if turn.has_options() {
+        declared::tend(turn);
     }
+    scheduler::run(turn);
 }
 
-// An executor that has just given a task back gets it again only if no other one can take it.
-fn avoided(task: &pb::Task) -> Option<ExecutorId> {
+/// Places a task without options, if it fits.
+pub(crate) fn place(turn: &mut Turn<'_>, key: &TaskKey, slots: u32) -> bool {
+    let jobs = &turn.records.tables().jobs;
+    let avoid = jobs.task(key).and_then(avoided);
+    let Some(executor) = jobs.placement.choose(slots, &key.job, avoid) else { return false };
+    mark::hit_when(|| jobs.placement.has_larger_than_room(), Mark::SmallPassesLarge);
+    task::assign(turn, key, executor, String::new());
+    true
+}
+
+/// An executor that has just given a task back gets it again only if no other one can take it.
+pub(crate) fn avoided(task: &pb::Task) -> Option<ExecutorId> {
     let gave_back = matches!(task.last_end(), AttemptEnd::Stopped | AttemptEnd::NotStarted);
-    gave_back.then_some(ExecutorId(task.last_executor))
+    let was_asked = task.attempts.last().is_some_and(|attempt| attempt.replaced);
+    (gave_back && !was_asked).then_some(ExecutorId(task.last_executor))
 }
 
-const fn place(key: &TaskKey, need: Need, task: &pb::Task) -> Waiting {
+const fn position(key: &TaskKey, need: Need, task: &pb::Task) -> Waiting {
     (need.slots, ClusterTime(task.not_before_ms), need.created, key.number)
 }

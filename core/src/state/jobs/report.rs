@@ -66,7 +66,10 @@ fn changes(tables: &Tables, id: ExecutorId, report: &pb::AttemptReport) -> Optio
     let new = match report.phase() {
         AttemptPhase::Running => task.state() == TaskState::Assigned,
         AttemptPhase::Ended => true,
-        AttemptPhase::Unspecified | AttemptPhase::Parked | AttemptPhase::Stopping => false,
+        AttemptPhase::Unspecified
+        | AttemptPhase::Parked
+        | AttemptPhase::Starting
+        | AttemptPhase::Stopping => false,
     };
     new.then_some(key)
 }

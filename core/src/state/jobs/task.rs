@@ -1,10 +1,18 @@
 //! The state machine of one task: pending, assigned, online, and its ends.
 
-use super::{backoff, is_ended, is_held, job};
+use super::{
+    backoff,
+    history::{self, shortened},
+    is_ended, is_held, job,
+};
 use crate::{
     limits::{EXECUTOR_UNABLE, MESSAGE_BYTES, REFUSED_WAIT_MS},
     mark::{self, Mark},
-    state::{Turn, fleet},
+    state::{
+        Turn,
+        declared::{family, rollout},
+        fleet,
+    },
     trace::TraceEvent,
     types::{AttemptId, ClusterTime, Epoch, ExecutorId, TaskKey},
 };
@@ -36,8 +44,13 @@ pub(crate) fn create(turn: &mut Turn<'_>, key: &TaskKey) {
 }
 
 /// Gives a pending task to an executor, as a new attempt.
-pub(crate) fn assign(turn: &mut Turn<'_>, key: &TaskKey, executor: ExecutorId) {
+pub(crate) fn assign(turn: &mut Turn<'_>, key: &TaskKey, executor: ExecutorId, because: String) {
     let Some(mut task) = find(turn, key) else { return };
+    let version = turn.records.tables().jobs.job(&key.job).map_or(0, |job| job.progress().version);
+    if task.version != version {
+        // What another version did says nothing about this one.
+        (task.version, task.failures) = (version, 0);
+    }
     mark::hit_if(task.failures > 0, Mark::BackoffWaited);
     mark::hit_if(task.moves > 0 && task.last_executor != executor.0, Mark::MovedPlaced);
     task.set_state(TaskState::Assigned);
@@ -46,6 +59,7 @@ pub(crate) fn assign(turn: &mut Turn<'_>, key: &TaskKey, executor: ExecutorId) {
     task.executor = executor.0;
     task.not_before_ms = 0;
     task.online_since_ms = 0;
+    history::placed(turn, &mut task, because);
     turn.trace.push(TraceEvent::TaskPlaced { attempt: attempt(key, &task), executor });
     turn.put(key, task);
 }
@@ -62,6 +76,7 @@ pub(crate) fn online(turn: &mut Turn<'_>, key: &TaskKey) {
     turn.put(key, task);
     fleet::starts_again(turn, executor);
     job::running(turn, &key.job);
+    family::may_be_whole(turn, &key.job);
 }
 
 /// An executor reports that the attempt which it holds has ended.
@@ -78,13 +93,18 @@ pub(crate) fn ended(turn: &mut Turn<'_>, key: &TaskKey, end: End) {
     let Some(job) = turn.records.tables().jobs.job(&key.job) else { return };
     let specification = job.specification.as_ref();
     let batch = specification.is_some_and(|it| it.r#type() == JobType::Batch);
-    let retry = specification.and_then(|it| it.retry).unwrap_or_default();
+    let mut retry = specification.and_then(|it| it.retry).unwrap_or_default();
+    let is_asked = !task.stopping.is_empty();
+    if job.progress().rollout.is_some() || (is_asked && !batch) {
+        // The change fails, and not the service.
+        retry.max_failures = 0;
+    }
     let state = job.state();
     let attempt = attempt(key, &task);
     let (way, code) = (end.end, end.code);
     // This says nothing about the command: another executor may be able to run it.
     let unable = way == AttemptEnd::NotStarted && code == EXECUTOR_UNABLE && turn.is_operated();
-    let again_and_again = way == AttemptEnd::Stopped && gave_back_before(&task);
+    let again_and_again = way == AttemptEnd::Stopped && gave_back_before(&task) && !is_asked;
     let online_ms =
         if task.online_since_ms == 0 { 0 } else { turn.time.0.saturating_sub(task.online_since_ms) };
     release(&mut task, end);
@@ -106,6 +126,7 @@ pub(crate) fn ended(turn: &mut Turn<'_>, key: &TaskKey, end: End) {
         mark::hit_if(way == AttemptEnd::Signaled, Mark::EndedBySignal);
         mark::hit_if(way == AttemptEnd::Exited && code == 0, Mark::ServiceEndedWell);
         failed(&mut task, &retry, way == AttemptEnd::Exited && code == 0, online_ms, turn.time);
+        rollout::task_failed(turn, key, &task);
     }
     turn.trace.push(TraceEvent::TaskEnded { attempt, finished: task.state() == TaskState::Finished });
     let failed = (task.state() == TaskState::Failed).then(|| task.last_message.clone());
@@ -179,6 +200,15 @@ pub(crate) fn cancel(turn: &mut Turn<'_>, key: &TaskKey) {
     turn.put(key, task);
 }
 
+/// Asks the attempt of a task to end, if it has one. The task waits again after that.
+pub(crate) fn stop(turn: &mut Turn<'_>, key: &TaskKey, because: &str) {
+    if let Some(task) =
+        turn.records.tables().jobs.task(key).filter(|task| is_held(task.state()) && task.stopping.is_empty())
+    {
+        turn.put(key, pb::Task { stopping: because.to_owned(), ..task.clone() });
+    }
+}
+
 fn find(turn: &Turn<'_>, key: &TaskKey) -> Option<pb::Task> {
     turn.records.tables().jobs.task(key).cloned()
 }
@@ -191,10 +221,11 @@ fn attempt(key: &TaskKey, task: &pb::Task) -> AttemptId {
 fn release(task: &mut pb::Task, end: End) {
     task.last_executor = task.executor;
     task.executor = 0;
+    (task.stopping, task.sequence) = (String::new(), 0);
     task.online_since_ms = 0;
     task.set_last_end(end.end);
     task.last_code = end.code;
-    task.last_message = shortened(end.message);
+    task.last_message = shortened(end.message, MESSAGE_BYTES);
 }
 
 fn moved(task: &mut pb::Task, not_before: ClusterTime) {
@@ -235,7 +266,16 @@ fn gave_back_before(task: &pb::Task) -> bool {
     task.last_end() == AttemptEnd::Stopped && task.last_executor == task.executor
 }
 
-pub(crate) fn describe(end: AttemptEnd, code: i32) -> String {
+/// How its last attempt ended, in words.
+pub(crate) fn last_words(task: &pb::Task) -> String {
+    if task.last_message.is_empty() {
+        describe(task.last_end(), task.last_code)
+    } else {
+        task.last_message.clone()
+    }
+}
+
+fn describe(end: AttemptEnd, code: i32) -> String {
     match end {
         AttemptEnd::Exited => format!("exit code {code}"),
         AttemptEnd::Signaled => format!("signal {code}"),
@@ -243,15 +283,4 @@ pub(crate) fn describe(end: AttemptEnd, code: i32) -> String {
         AttemptEnd::Stopped => "it was stopped".to_owned(),
         AttemptEnd::Lost | AttemptEnd::Unspecified => "how it ended is not known".to_owned(),
     }
-}
-
-fn shortened(mut message: String) -> String {
-    if message.len() > MESSAGE_BYTES {
-        let mut end = MESSAGE_BYTES;
-        while !message.is_char_boundary(end) {
-            end -= 1;
-        }
-        message.truncate(end);
-    }
-    message
 }

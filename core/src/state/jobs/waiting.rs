@@ -2,7 +2,7 @@
 
 use super::task;
 use crate::{
-    state::records::Tables,
+    state::{records::Tables, scheduler},
     types::{ClusterTime, JobId},
 };
 use pb::TaskState;
@@ -35,8 +35,7 @@ pub(crate) fn explain(
 
 /// Why a task is not tried before some time.
 fn pause(task: &pb::Task) -> String {
-    let (times, end) = (task.failures, task::describe(task.last_end(), task.last_code));
-    let message = if task.last_message.is_empty() { end } else { task.last_message.clone() };
+    let (times, message) = (task.failures, task::last_words(task));
     match times {
         0 => format!("executor {} gave it back: {message}", task.last_executor),
         1 => format!("it failed: {message}"),
@@ -46,6 +45,19 @@ fn pause(task: &pb::Task) -> String {
 
 /// Why a task that may run now is not placed, and in how many milliseconds that may change by itself; 0 = unknown.
 fn why_not_placed(tables: &Tables, id: &JobId, time: ClusterTime) -> (String, u64) {
+    if let Some((job, demand)) = tables.jobs.job(id).zip(tables.jobs.demand(id)) {
+        let restored_ms = tables.scheduler.cursor.not_before_ms.saturating_sub(time.0);
+        return match job.progress() {
+            pb::JobProgress { paused: true, .. } => ("the job is paused".to_owned(), 0),
+            pb::JobProgress { awaits, .. } if !awaits.is_empty() => {
+                (format!("it comes after {}", awaits.join(", ")), 0)
+            }
+            _ if restored_ms > 0 => {
+                ("the cluster was restored, and old tasks may still run".to_owned(), restored_ms)
+            }
+            _ => (scheduler::explain::why_not(tables, demand), 0),
+        };
+    }
     let slots = tables.jobs.need(id).slots;
     let Some(largest) = tables.fleet.iter().max_by_key(|executor| executor.slots) else {
         return ("no executor is registered".to_owned(), 0);

@@ -4,6 +4,7 @@ mod alarms;
 mod catalog;
 mod catalog_refusals;
 mod configuration;
+mod declared;
 mod feeds;
 mod fleet;
 mod golden;

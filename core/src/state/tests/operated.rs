@@ -31,12 +31,12 @@ impl World {
         }
     }
 
-    fn drain(&mut self, executor: ExecutorId, drain: Drain) -> Applied {
+    pub(super) fn drain(&mut self, executor: ExecutorId, drain: Drain) -> Applied {
         self.client(Command::DrainExecutor { executor, drain, deadline_ms: DRAIN_DEADLINE_MS.1 })
     }
 
     /// The tasks that an executor is told to stop.
-    fn stops(&self, executor: ExecutorId) -> Vec<u32> {
+    pub(super) fn stops(&self, executor: ExecutorId) -> Vec<u32> {
         let desired = self.state.desired(executor, &[]);
         let stopped = desired.into_iter().filter(|one| one.stop);
         stopped.filter_map(|one| one.attempt).map(|attempt| attempt.number).collect()
@@ -49,7 +49,7 @@ impl World {
         });
     }
 
-    fn stopped(&mut self, job: &str, number: u32) {
+    pub(super) fn stopped(&mut self, job: &str, number: u32) {
         self.report(job, number, AttemptPhase::Ended, AttemptEnd::Stopped, 0);
     }
 

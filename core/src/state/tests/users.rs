@@ -282,3 +282,24 @@ fn the_audit_log_has_keys_on_demand_and_never_their_values() {
     let (index, action) = (Index(world.index), r"put 'a\nb'".to_owned());
     assert_eq!(trace, [TraceEvent::Audit { index, caller: caller("ann").into(), action, refused: DENIED }]);
 }
+
+#[test]
+fn a_job_gets_only_what_its_user_may_have() {
+    let secrets = vec![pb::Secret { key: "db/password".into(), ..Default::default() }];
+    let placement = Some(pb::PlacementRules { project: "shop".into(), ..Default::default() });
+    for (options, right) in [
+        (pb::JobOptions { secrets, ..Default::default() }, "db/".into()),
+        (pb::JobOptions { placement, ..Default::default() }, "/_frame/projects/shop".into()),
+        (pb::JobOptions { after: vec!["db".into()], ..Default::default() }, Area::Jobs.key("db")),
+    ] {
+        let mut world = World::with_users();
+        world.permit("ann", Type::Write, Area::Jobs.key("web"));
+        let specification =
+            Some(pb::JobSpecification { options: Some(options.into()), ..Default::default() });
+        let request = pb::ApplyJobRequest { id: "web".into(), specification, ..Default::default() };
+        let asked = pb::ClientRequest { body: Some(request.clone().into()) };
+        assert_eq!(code(&world.by(caller("ann"), Command::Jobs { request: asked.into() })), DENIED);
+        world.permit("ann", Type::Read, right);
+        assert!(world.may("ann", request));
+    }
+}

@@ -6,7 +6,7 @@ mod signals;
 
 pub(crate) use protocol::{Order, Report, Terms};
 
-use super::{clock, fault::is_of_the_machine};
+use super::{cgroups, clock, fault::is_of_the_machine};
 use quorate_core::types::Time;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -86,14 +86,22 @@ struct Guard {
 impl Guard {
     fn start(terms: Terms, mut command: Command) -> Result<Self, Report> {
         let deadline = terms.deadline;
-        let (ended, timer) =
-            prepare(terms).map_err(|error| Report::Unable { message: format!("its guard: {error}") })?;
+        let unable = |error| Report::Unable { message: format!("its guard: {error}") };
+        let (ended, timer) = prepare(terms).map_err(unable)?;
         if clock::time() >= deadline {
             return Err(Report::Unable {
                 message: "its deadline had passed before it could start".to_owned(),
             });
         }
-        let child = spawn(&mut command).map_err(|error| {
+        // The task must begin in its control group, and the guard must not stay there: it would be throttled and killed with it.
+        let group = std::env::var_os(cgroups::VARIABLE).map(std::path::PathBuf::from);
+        group.as_deref().map_or(Ok(()), cgroups::join).map_err(unable)?;
+        let child = spawn(command.env_remove(cgroups::VARIABLE));
+        if let Some(Err(error)) = group.as_deref().map(cgroups::leave) {
+            descendants::kill_all(&mut |_, _| {});
+            return Err(unable(error));
+        }
+        let child = child.map_err(|error| {
             let message = format!("{}: {error}", command.get_program().to_string_lossy());
             if is_of_the_machine(&error) {
                 Report::Unable { message }

@@ -2,6 +2,7 @@
 
 mod bodies;
 mod browsers;
+mod engine;
 mod gateway;
 mod grpc;
 mod openapi;
@@ -103,6 +104,7 @@ impl Port {
         let mut count = self.metrics.begin(route, &head.headers);
         let is_open = match target {
             Some(Target::Metrics) => link.only_probes || self.security.open_metrics,
+            Some(Target::Engine) => false,
             _ => route.is_none_or(|route| route.is_open),
         };
         let admitted = match browsers::check(&head, target, link.has_tls, &self.api.node) {
@@ -114,7 +116,15 @@ impl Port {
             Err(refused) => {
                 let status = Route::status(route, refused);
                 count.code = status.code();
-                return closing(turned_away(&head.headers, status), true);
+                let is_engine = matches!(target, Some(Target::Engine));
+                return closing(
+                    if is_engine {
+                        engine::Error::from(status).page()
+                    } else {
+                        turned_away(&head.headers, status)
+                    },
+                    true,
+                );
             }
         };
         let arriving = Arriving::new(body, Arc::clone(&memory), Arc::clone(&self.metrics), route, is_grpc);
@@ -137,6 +147,7 @@ impl Port {
         let path = request.uri().path();
         Ok(match target {
             Some(Target::Json(route)) => return self.gateway(route, guest, request).await,
+            Some(Target::Engine) => self.engine(guest, request).await,
             Some(Target::Metrics) => page(
                 StatusCode::OK,
                 OPEN_METRICS,

@@ -1,6 +1,6 @@
 //! Everything that the client port answers, made from the .proto files. A call needs a login unless it is named here.
 
-use super::pages;
+use super::{engine, pages};
 use crate::services::etcd::methods::{METHODS, Method};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use quorate_core::throttle::Traffic;
@@ -9,7 +9,13 @@ use std::{collections::HashMap, sync::LazyLock};
 use tonic::service::Routes;
 use tonic_reflection::{pb as reflection, server::Builder};
 
-const OF_OTHER_PORTS: [&str; 3] = ["quorate.v1.Peer", "quorate.v1.Discovery", "quorate.v1.ExecutorService"];
+const OF_OTHER_PORTS: [&str; 5] = [
+    "quorate.v1.BrokerService",
+    "quorate.v1.ExecutorOutput",
+    "quorate.v1.Peer",
+    "quorate.v1.Discovery",
+    "quorate.v1.ExecutorService",
+];
 const OPEN: [&str; 4] = [
     "etcdserverpb.Auth.Authenticate",
     "etcdserverpb.Auth.AuthStatus",
@@ -103,6 +109,8 @@ pub(super) enum Target {
     Json(&'static Route),
     Metrics,
     OpenApi,
+    /// Anything below [`engine::ROOT`].
+    Engine,
     /// Its content type, and its text.
     File(&'static str, &'static str),
 }
@@ -119,7 +127,11 @@ impl Target {
             }
             all
         });
-        BY_PATH.get(path).copied().filter(|target| matches!(target, Self::Grpc(_)) == is_grpc)
+        BY_PATH
+            .get(path)
+            .copied()
+            .or_else(|| path.starts_with(engine::ROOT).then_some(Self::Engine))
+            .filter(|target| matches!(target, Self::Grpc(_)) == is_grpc)
     }
 
     pub(super) const fn route(self) -> Option<&'static Route> {

@@ -266,10 +266,13 @@ impl File {
                 self.old.insert(sector, self.bytes[durable].to_vec());
             }
         }
-        if end > self.bytes.len() {
-            self.bytes.resize(end, 0);
-        }
+        self.grow_to(end);
         self.bytes[offset..end].copy_from_slice(bytes);
+    }
+
+    /// Not by `resize`, which goes byte by byte in the unoptimised builds of tests.
+    fn grow_to(&mut self, length: usize) {
+        self.bytes.append(&mut vec![0; length.saturating_sub(self.bytes.len())]);
     }
 }
 
@@ -397,9 +400,7 @@ impl Disk for MemoryDisk {
     fn allocate(&self, name: &str, bytes: u64) -> Result<(), DiskError> {
         self.act("allocate", name, |inner| {
             inner.room(name, bytes)?;
-            let file = inner.file_mut(name)?;
-            let length = usize::try_from(bytes).unwrap_or(usize::MAX).max(file.bytes.len());
-            file.bytes.resize(length, 0);
+            inner.file_mut(name)?.grow_to(usize::try_from(bytes).unwrap_or(usize::MAX));
             Ok(())
         })
     }

@@ -2,6 +2,7 @@
 
 mod client_scenes;
 mod clients;
+mod declared;
 mod directories;
 mod etcd;
 mod faults;
@@ -22,7 +23,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Draws;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 17;
+pub const GENERATOR: u32 = 18;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

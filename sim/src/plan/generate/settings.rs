@@ -239,6 +239,7 @@ pub(super) fn executors(seed: u64, executors: usize, slots: u32, pace: &Pace) ->
     // three round trips, for which an agent waits a quarter of the lease.
     let ttl = ttl.max(16 * pace.round_ms);
     let mut plan = ExecutorsPlan {
+        offers: false,
         clocks: (0..executors).map(|_| clock(&mut draws, drift_ppm)).collect(),
         slots,
         heartbeat_ms: (ttl / draws.range(4, 12)).max(limits::HEARTBEAT_GAP_MS),

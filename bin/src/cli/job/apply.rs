@@ -1,0 +1,348 @@
+//! The commands for jobs that are described in files.
+
+use super::{
+    Named,
+    fields::Fields,
+    file::{self, JobFile},
+    known, show, watch,
+};
+use crate::{
+    cluster::Client,
+    failure::Failure,
+    output::{self, Format, harmless, records, time},
+};
+use clap::{Args, Subcommand};
+use pb::{JobAction, JobEffect, RefusalCode};
+use quorate_core::calendar::Calendar;
+use quorate_net::ClientError;
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+
+const LOOK: Duration = Duration::from_millis(200);
+/// Runs of a schedule that a plan names.
+const RUNS: usize = 3;
+const EXAMPLES: &str = "\
+A file is TOML, YAML or JSON. The least one:
+    id = \"hello\"
+    command = [\"echo\", \"hello\"]
+
+Examples:
+  See whether a file is right, and what it would change:
+    quorate job check web.toml
+    quorate job plan web.toml
+  Start the job or change it, and wait for that:
+    quorate job apply web.toml --watch
+  Go back to the version before:
+    quorate job rollback web --watch
+  Run a scheduled job now; let it rest for a while:
+    quorate job run nightly --watch
+    quorate job pause nightly
+    quorate job resume nightly";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ApplyCommand {
+    /// Check files, and whether the executors have what they ask for
+    #[command(after_help = EXAMPLES)]
+    Check {
+        #[command(flatten)]
+        files: Files,
+        /// Ask no cluster
+        #[arg(long)]
+        offline: bool,
+    },
+    /// Show what `apply` would change
+    #[command(after_help = EXAMPLES)]
+    Plan(Files),
+    /// Create the jobs of files, or change them; the tasks of a service are replaced a few at a time
+    #[command(after_help = EXAMPLES)]
+    Apply {
+        #[command(flatten)]
+        files: Files,
+        /// Wait until a service runs in this version, or a batch job has ended; fails otherwise
+        #[arg(long)]
+        watch: bool,
+        /// Replace running tasks although there are warnings
+        #[arg(long)]
+        force: bool,
+    },
+    /// Go back to an earlier version of a service or a schedule
+    #[command(after_help = EXAMPLES)]
+    Rollback {
+        #[command(flatten)]
+        job: Watched,
+        /// The version; `job show` lists them [default: the last good one before]
+        #[arg(long, value_name = "NUMBER")]
+        to: Option<u32>,
+    },
+    /// Stop the tasks of an applied job, and start none; a schedule starts no runs
+    #[command(after_help = EXAMPLES)]
+    Pause(Named),
+    /// Let a paused job or a halted change go on
+    #[command(after_help = EXAMPLES)]
+    Resume(Watched),
+    /// Start a run of a schedule now
+    #[command(after_help = EXAMPLES)]
+    Run(Watched),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Files {
+    /// TOML, YAML or JSON; - for stdin
+    #[arg(value_name = "FILE", required = true)]
+    paths: Vec<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Watched {
+    /// Id of the job
+    id: String,
+    /// Wait until a service runs, or a batch job has ended
+    #[arg(long)]
+    watch: bool,
+}
+
+impl ApplyCommand {
+    pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
+        let (Watched { id, watch }, action, version) = match self {
+            Self::Check { files, offline } => {
+                return check((!offline).then_some(cluster), &file::read(&files.paths)?, format).await;
+            }
+            Self::Plan(files) => {
+                return plans(cluster, &file::read(&files.paths)?)
+                    .await?
+                    .iter()
+                    .try_for_each(|it| print_plan(it, format));
+            }
+            Self::Apply { files, watch, force } => {
+                return apply(cluster, file::read(&files.paths)?, watch, force, format).await;
+            }
+            Self::Rollback { job, to } => (job, JobAction::RollBack, to.unwrap_or(0)),
+            Self::Pause(Named { id }) => (Watched { id, watch: false }, JobAction::Pause, 0),
+            Self::Resume(job) => (job, JobAction::Resume, 0),
+            Self::Run(job) => (job, JobAction::Run, 0),
+        };
+        let seen = if watch { last_event(cluster, &id).await } else { 0 };
+        let change = cluster
+            .call(pb::ControlJobRequest { request_id: None, id: known(id)?, action: action.into(), version })
+            .await?;
+        match (format, action, change.effect()) {
+            (Format::Table, JobAction::Pause, _) => output::line(&format!("job {} is paused", change.id)),
+            (Format::Table, JobAction::Resume, JobEffect::Updated) => {
+                output::line(&format!("job {} goes on", change.id))
+            }
+            _ => print_change(&change, format),
+        }?;
+        if watch { follow(cluster, change, seen, format).await } else { Ok(()) }
+    }
+}
+
+/// What each job would do, with the lines of its warnings and notes.
+async fn plans(cluster: &Client, jobs: &[JobFile]) -> Result<Vec<pb::PlanJobReply>, Failure> {
+    let mut all = Vec::new();
+    for job in jobs {
+        let is_coming = |id: &&String| {
+            jobs.iter().any(|other| other.id == **id && other.specification.options().schedule.is_none())
+        };
+        let with = job.specification.options().after.iter().filter(is_coming).cloned().collect();
+        let asked = cluster.call(pb::PlanJobRequest {
+            id: job.id.clone(),
+            specification: Some(job.specification.clone()),
+            with,
+        });
+        let mut plan = asked.await.map_err(|error| match error {
+            ClientError::Refused { code: RefusalCode::NotFound | RefusalCode::Precondition, message } => {
+                Failure::refused(job.located(&message))
+            }
+            error => error.into(),
+        })?;
+        plan.warnings.iter_mut().chain(&mut plan.notes).for_each(|text| *text = job.located(text));
+        all.push(plan);
+    }
+    Ok(all)
+}
+
+fn warn(plan: &pb::PlanJobReply) {
+    plan.warnings.iter().for_each(|text| output::note(&format!("warning: {text}")));
+    plan.notes.iter().for_each(|text| output::note(&format!("note: {text}")));
+}
+
+async fn check(cluster: Option<&Client>, jobs: &[JobFile], format: Format) -> Result<(), Failure> {
+    if let Some(cluster) = cluster {
+        let plans = plans(cluster, jobs)
+            .await
+            .map_err(|it| it.with_next("the files themselves are right; --offline checks only that"))?;
+        let warnings: Vec<_> = plans.into_iter().flat_map(|plan| plan.warnings).collect();
+        if !warnings.is_empty() {
+            return Err(Failure::refused(warnings.join("\nerror: ")));
+        }
+    }
+    jobs.iter().try_for_each(|job| match format {
+        Format::Table => output::line(&format!("{}: job {} is right", job.path.display(), job.id)),
+        Format::Json => output::json(&json!({ "id": job.id, "fields": Fields::of(&job.specification).0 })),
+    })
+}
+
+const fn word(effect: JobEffect) -> &'static str {
+    match effect {
+        JobEffect::Unspecified => "unchanged",
+        JobEffect::Created => "created",
+        JobEffect::Updated => "updated",
+        JobEffect::Rolling => "rolling",
+    }
+}
+
+fn print_change(
+    change @ pb::JobChange { id, version, .. }: &pb::JobChange,
+    format: Format,
+) -> Result<(), Failure> {
+    match (format, change.effect()) {
+        (Format::Json, effect) => {
+            output::json(&json!({ "id": id, "effect": word(effect), "version": version }))
+        }
+        (Format::Table, JobEffect::Rolling) => {
+            output::line(&format!("job {id} is rolling to version {version}"))
+        }
+        (Format::Table, effect) => output::line(&format!("job {id} is {}", word(effect))),
+    }
+}
+
+fn print_plan(plan: &pb::PlanJobReply, format: Format) -> Result<(), Failure> {
+    let (change, wanted) = (plan.change.clone().unwrap_or_default(), plan.wanted.clone().unwrap_or_default());
+    let (Fields(old), Fields(new)) =
+        (plan.current.as_deref().map(Fields::of).unwrap_or_default(), Fields::of(&wanted));
+    let keys: BTreeSet<_> =
+        old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).collect();
+    let calendar = wanted.options().schedule.as_ref().and_then(|it| Calendar::of(it).ok());
+    let runs = calendar.iter().flat_map(|it| {
+        std::iter::successors(Some(it.next(time::now())), |at| Some(it.next(*at))).map(|at| it.shown(at))
+    });
+    let runs: Vec<_> = runs.take(RUNS).collect();
+    if format == Format::Json {
+        let changes: Value = keys
+            .iter()
+            .map(|key| json!({ "key": key, "old": old.get(*key), "new": new.get(*key) }))
+            .collect();
+        return output::json(&json!({
+            "id": change.id, "effect": word(change.effect()), "version": change.version,
+            "changes": changes, "runs": runs, "warnings": plan.warnings, "notes": plan.notes,
+        }));
+    }
+    let parallel = wanted.options().update.unwrap_or_default().parallel;
+    output::line(&match change.effect() {
+        JobEffect::Rolling => format!(
+            "job {} would roll to version {}, replacing its tasks {parallel} at a time",
+            change.id, change.version
+        ),
+        JobEffect::Updated => format!("job {} would be updated, and no task replaced", change.id),
+        effect => format!("job {} would be {}", change.id, word(effect)),
+    })?;
+    for key in keys {
+        for (sign, fields) in [('-', &old), ('+', &new)] {
+            fields
+                .get(key)
+                .map_or(Ok(()), |value| output::line(&harmless(&format!("{sign} {key} = {value}"))))?;
+        }
+    }
+    runs.iter().try_for_each(|run| output::line(&format!("it runs on {run}")))?;
+    warn(plan);
+    Ok(())
+}
+
+/// Plans all before it applies one, so that a mistake in the last file changes nothing.
+async fn apply(
+    cluster: &Client,
+    jobs: Vec<JobFile>,
+    watch: bool,
+    force: bool,
+    format: Format,
+) -> Result<(), Failure> {
+    for plan in plans(cluster, &jobs).await? {
+        warn(&plan);
+        if let Some(change) =
+            plan.change.filter(|it| it.effect() == JobEffect::Rolling && !plan.warnings.is_empty() && !force)
+        {
+            let why = format!(
+                "nothing is applied: tasks of job {} would be stopped for others that may not start",
+                change.id
+            );
+            return Err(Failure::refused(why).with_next("correct the file, or give --force"));
+        }
+    }
+    let mut watched = Vec::new();
+    for JobFile { id, specification, .. } in jobs {
+        let seen = if watch { Some(last_event(cluster, &id).await) } else { None };
+        let change = cluster
+            .call(pb::ApplyJobRequest { id, specification: Some(specification), ..Default::default() })
+            .await?;
+        print_change(&change, format)?;
+        watched.extend(seen.map(|seen| (change, seen)));
+    }
+    for (change, seen) in watched {
+        follow(cluster, change, seen, format).await?;
+    }
+    Ok(())
+}
+
+/// The log index of a job's newest event; 0 for a job that is not there.
+async fn last_event(cluster: &Client, id: &str) -> u64 {
+    show::describe(cluster, id)
+        .await
+        .ok()
+        .and_then(|it| it.events.last().map(|event| event.index))
+        .unwrap_or(0)
+}
+
+/// Waits for what a change has begun, and prints the events after the index `seen`.
+async fn follow(
+    cluster: &Client,
+    pb::JobChange { id, version, .. }: pb::JobChange,
+    mut seen: u64,
+    format: Format,
+) -> Result<(), Failure> {
+    let mut shown = Vec::new();
+    loop {
+        let status =
+            cluster.call(pb::GetJobRequest { id: id.clone(), tasks: true, ..Default::default() }).await?;
+        let job = status.job.clone().unwrap_or_default();
+        if job.specification().r#type() == pb::JobType::Batch {
+            return if job.options().schedule.is_some() {
+                Ok(())
+            } else {
+                watch::run(cluster, id, format).await
+            };
+        }
+        if format == Format::Table {
+            let events = show::describe(cluster, &id).await?.events;
+            let reasons: Vec<_> =
+                status.waiting.iter().map(|it| format!("a task waits: {}", it.reason)).collect();
+            let news = events
+                .iter()
+                .filter(|it| it.index > seen)
+                .map(|it| &it.text)
+                .chain(reasons.iter().filter(|it| !shown.contains(*it)));
+            news.into_iter().try_for_each(|text| output::line(&format!("  {}", harmless(text))))?;
+            (seen, shown) = (events.last().map_or(seen, |it| it.index), reasons);
+        }
+        let counts = status.counts.unwrap_or_default();
+        let why = match (records::phase(&job), job.progress().version) {
+            ("running", now) if now == version && counts.online == job.specification().tasks => {
+                return super::report(&status, format);
+            }
+            ("created" | "running", now) if now != version && counts.assigned == 0 => {
+                format!("it is at version {now}")
+            }
+            ("created" | "running" | "rolling" | "waiting", _) => {
+                tokio::time::sleep(LOOK).await;
+                continue;
+            }
+            (phase, _) => format!("it is {phase}"),
+        };
+        let next = format!(
+            "`quorate job events {id}` says why, `quorate job logs {id} --all --attempts` what its tasks wrote"
+        );
+        return Err(
+            Failure::refused(format!("job {id} has not reached version {version}: {why}")).with_next(next)
+        );
+    }
+}

@@ -1,0 +1,315 @@
+//! Jobs in files. `docs/job-files.md` lists the keys.
+
+use super::reader::{Field, Findings, Keys};
+use crate::{
+    config::{
+        document::{self, Node, Value},
+        host::parse_amount,
+        values::{one_of, parse_size},
+    },
+    failure::Failure,
+    output::harmless,
+};
+use pb::{Comparison, JobType, Overlap};
+use quorate_core::{
+    command::{applied_specification, dependency_order},
+    limits::{
+        BACKOFF_GROWTH_PERCENT, EXECUTOR_SLOTS, JOB_TASKS, RETRY_FAILURES, RUN_HISTORY, SPECIFICATION_BYTES,
+    },
+};
+use quorate_proto::v1 as pb;
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+
+/// How the API names what a file names otherwise.
+const RENAMED: [(&str, &str); 7] = [
+    ("argv", "command"),
+    ("slots_per_task", "slots"),
+    ("working_directory", "directory"),
+    ("backoff_initial", "backoff"),
+    ("backoff_growth", "growth"),
+    ("_ms", ""),
+    ("_bytes", ""),
+];
+const PORTS: u32 = u16::MAX as u32;
+
+/// One job of a file.
+pub(super) struct JobFile {
+    pub(super) path: PathBuf,
+    pub(super) id: String,
+    pub(super) specification: pb::JobSpecification,
+    lines: BTreeMap<String, usize>,
+}
+
+impl JobFile {
+    /// A message that begins with a field of the API, in the words of the file and with its line.
+    pub(super) fn located(&self, message: &str) -> String {
+        let (field, rest) = message.split_at(message.find([' ', ':']).unwrap_or(0));
+        let key = RENAMED.iter().fold(field.to_owned(), |key, (api, file)| key.replace(api, file));
+        let mut around = std::iter::successors(Some(key.as_str()), |path| {
+            (!path.is_empty()).then(|| &path[..path.rfind(['.', '[']).unwrap_or(0)])
+        });
+        let line = around.find_map(|path| self.lines.get(path)).unwrap_or(&1);
+        let unit = if field.ends_with("_ms") { " in milliseconds" } else { "" };
+        // In a file, the default is what is left out.
+        let rest = rest.split(", or 0 for").next().unwrap_or_default();
+        harmless(&format!("{}, line {line}: {key}{unit}{rest}", self.path.display()))
+    }
+}
+
+/// The jobs of these files, checked, and each after those that it waits for.
+pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
+    let (mut jobs, mut errors) = (Vec::<JobFile>::new(), Vec::new());
+    for path in paths {
+        for node in documents(path).unwrap_or_else(|why| {
+            errors.push(format!("{}, {why}", path.display()));
+            Vec::new()
+        }) {
+            match one(path, &node) {
+                Ok(job) if jobs.iter().any(|other| other.id == job.id) => {
+                    errors.push(job.located(&format!("id is {:?}: an earlier job has it", job.id)));
+                }
+                Ok(job) => jobs.push(job),
+                Err(found) => errors.extend(found),
+            }
+        }
+    }
+    if !errors.is_empty() {
+        return Err(Failure::usage(errors.join("\nerror: ")));
+    }
+    let graph: Vec<_> =
+        jobs.iter().map(|job| (job.id.as_str(), &job.specification.options().after[..])).collect();
+    let order = dependency_order(&graph)
+        .map_err(|(at, cycle)| Failure::usage(jobs[at].located(&format!("after makes a cycle: {cycle}"))))?;
+    let mut jobs: Vec<_> = jobs.into_iter().map(Some).collect();
+    Ok(order.into_iter().filter_map(|at| jobs[at].take()).collect())
+}
+
+/// By the ending of the name; without a known one, by the first line.
+fn documents(path: &Path) -> Result<Vec<Node>, String> {
+    let text = document::text(if path == Path::new("-") { Path::new("/dev/stdin") } else { path })?
+        .replace("\r\n", "\n");
+    let first = text
+        .lines()
+        .map(str::trim)
+        .find(|line| !line.is_empty() && !line.starts_with('#'))
+        .ok_or("line 1: the file is empty")?;
+    let ending = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let all = match (ending.to_str(), first.chars().find(|it| "{[=:".contains(*it))) {
+        (Some("yaml" | "yml"), _) => document::yaml(&text)?,
+        (Some("json"), _) | (_, Some('{')) => vec![document::json(&text)?],
+        (Some("toml"), _) | (_, Some('=' | '[')) => vec![document::toml(&text)?],
+        _ => document::yaml(&text)?,
+    };
+    let jobs: Vec<_> =
+        all.into_iter().filter(|node| !matches!(&node.value, Value::Text(text) if text.is_empty())).collect();
+    if jobs.is_empty() { Err("line 1: the file has no job".to_owned()) } else { Ok(jobs) }
+}
+
+fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
+    let findings = RefCell::default();
+    let read = Field::new(String::new(), Some(node), &findings)
+        .table(|keys| (keys.get("id").text(), specification(keys, path)));
+    let (Findings { mut errors, lines }, (id, specification)) =
+        (findings.into_inner(), read.unwrap_or_default());
+    if errors.is_empty() && id.is_empty() {
+        errors.push((node.line, "id is missing: every job needs one".to_owned()));
+    }
+    errors.sort();
+    if !errors.is_empty() {
+        return Err(errors
+            .iter()
+            .map(|(line, why)| harmless(&format!("{}, line {line}: {why}", path.display())))
+            .collect());
+    }
+    let mut job = JobFile { path: path.to_owned(), id, specification, lines };
+    job.specification = applied_specification(&job.id, Some(&job.specification))
+        .map_err(|refused| vec![job.located(&refused.message)])?;
+    Ok(job)
+}
+
+fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
+    let (kind, config) = (job.get("type").text(), job.get("config"));
+    let built_in = one_of(
+        &kind,
+        "type",
+        &[("", JobType::Batch), ("batch", JobType::Batch), ("service", JobType::Service)],
+    )
+    .ok();
+    let argv = command(&job.get("command"));
+    match built_in {
+        Some(_) => config.parsed(|_| Err("only a registered type reads that".to_owned())),
+        None if !argv.is_empty() => {
+            job.get("type").fail(&format!("`{kind}` is wrong: with a command it must be batch or service"));
+        }
+        None => {}
+    }
+    let engine = built_in.is_none().then(|| pb::EngineJob {
+        r#type: kind,
+        config: config.text().into(),
+        ..Default::default()
+    });
+    pb::JobSpecification {
+        r#type: built_in.unwrap_or(JobType::Batch).into(),
+        argv,
+        tasks: job.get("tasks").count(JOB_TASKS),
+        slots_per_task: job.get("slots").count(EXECUTOR_SLOTS),
+        environment: job
+            .get("environment")
+            .entries(|name, value| pb::Pair { name: name.to_owned(), value: value.text() }),
+        working_directory: job.get("directory").text(),
+        retry: job.get("retry").table(|it| pb::RetryPolicy {
+            max_failures: it.get("max_failures").count(RETRY_FAILURES.0),
+            backoff_initial_ms: it.get("backoff").milliseconds(),
+            backoff_max_ms: it.get("backoff_max").milliseconds(),
+            backoff_growth_percent: it.get("growth_percent").count(BACKOFF_GROWTH_PERCENT.1),
+            reset_after_ms: it.get("reset_after").milliseconds(),
+        }),
+        stop_timeout_ms: job.get("stop_timeout").milliseconds(),
+        output_limit_bytes: job.get("output_limit").parsed(parse_size),
+        keep_ms: job.get("keep").milliseconds(),
+        options: Some(Box::new(pb::JobOptions { engine, ..options(job, path) })),
+    }
+}
+
+fn options(job: &Keys<'_>, path: &Path) -> pb::JobOptions {
+    pb::JobOptions {
+        placement: Some(placement(job)),
+        inherit_environment: job.get("inherit_environment").flag(),
+        files: tables(&job.get("files"), |it| file(it, path)),
+        secrets: tables(&job.get("secrets"), |it| {
+            let [variable, path, key, file] =
+                ["variable", "path", "key", "file"].map(|key| it.get(key).text());
+            pb::Secret { variable, path, key, file, value: None }
+        }),
+        first_port: job.get("first_port").count(PORTS),
+        health: job.get("health").table(|it| pb::HealthCheck {
+            http: it.get("http").text(),
+            argv: command(&it.get("command")),
+            port: it.get("port").count(PORTS),
+            interval_ms: it.get("interval").milliseconds(),
+            timeout_ms: it.get("timeout").milliseconds(),
+            start_within_ms: it.get("start_within").milliseconds(),
+            failures: it.get("failures").count(1_000),
+        }),
+        update: job.get("update").table(|it| pb::UpdatePolicy {
+            parallel: it.get("parallel").count(JOB_TASKS),
+            healthy_for_ms: it.get("healthy_for").milliseconds(),
+            deadline_ms: it.get("deadline").milliseconds(),
+            halt_on_failure: it
+                .get("on_failure")
+                .parsed(|text| one_of(text, "rule", &[("rollback", false), ("halt", true)])),
+        }),
+        schedule: job.get("schedule").table(|it| pb::Schedule {
+            cron: it.get("cron").text(),
+            time_zone: it.get("time_zone").text(),
+            skip_after_ms: it.get("skip_after").milliseconds(),
+            overlap: it.get("overlap").parsed(|text| one_of(text, "rule", &OVERLAPS)).into(),
+            history: it.get("history").count(RUN_HISTORY.0),
+        }),
+        after: job.get("after").list(Field::text),
+        steps: tables(&job.get("steps"), |it| pb::Step {
+            name: it.get("name").text(),
+            argv: command(&it.get("command")),
+            tasks: it.get("tasks").count(JOB_TASKS),
+            after: it.get("after").list(Field::text),
+            resources: resources(it),
+        }),
+        engine: None,
+    }
+}
+
+/// In the order of their numbers.
+pub(super) const OVERLAPS: [(&str, Overlap); 3] =
+    [("skip", Overlap::Unspecified), ("allow", Overlap::Allow), ("replace", Overlap::Replace)];
+
+fn placement(job: &Keys<'_>) -> pb::PlacementRules {
+    let rules = job.get("placement").table(|it| pb::PlacementRules {
+        required: it.get("required").list(|it| it.parsed(selector)),
+        preferred: it.get("preferred").list(|it| it.parsed(selector)),
+        spread: it.get("spread").text(),
+        apart: it.get("apart").list(Field::text),
+        drain_order: it.get("drain_order").signed(),
+        ..Default::default()
+    });
+    let (project, priority) = (job.get("project").text(), job.get("priority").signed());
+    pb::PlacementRules { resources: resources(job), project, priority, ..rules.unwrap_or_default() }
+}
+
+fn tables<T: Default>(field: &Field<'_>, read: impl Fn(&Keys<'_>) -> T) -> Vec<T> {
+    field.list(|item| item.table(&read).unwrap_or_default())
+}
+
+fn resources(of: &Keys<'_>) -> Vec<pb::Amount> {
+    of.get("resources").entries(|name, amount| amount.parsed(|text| parse_amount(name, text)))
+}
+
+/// A list is run as it is, and a text by a shell, as in a Dockerfile.
+fn command(field: &Field<'_>) -> Vec<String> {
+    if field.is_list() {
+        field.list(Field::text)
+    } else {
+        field.parsed(|text| Ok(["sh", "-c", text].map(str::to_owned).into()))
+    }
+}
+
+fn file(keys: &Keys<'_>, beside: &Path) -> pb::JobFile {
+    let content = keys.get("content").text();
+    let copied = keys.get("source").parsed(|source| {
+        if !content.is_empty() {
+            return Err("the file has a content as well: choose one".to_owned());
+        }
+        let (source, mut bytes) = (beside.with_file_name(source), Vec::new());
+        match File::open(&source)
+            .and_then(|file| file.take(SPECIFICATION_BYTES as u64).read_to_end(&mut bytes))
+        {
+            Ok(..SPECIFICATION_BYTES) => Ok(Some(bytes)),
+            Ok(_) => Err(format!(
+                "{} is too large: a job has at most {SPECIFICATION_BYTES} bytes",
+                source.display()
+            )),
+            Err(error) => Err(format!("{}: {error}", source.display())),
+        }
+    });
+    pb::JobFile {
+        path: keys.get("path").text(),
+        content: copied.unwrap_or(content.into()).into(),
+        executable: keys.get("executable").flag(),
+    }
+}
+
+fn selector(text: &str) -> Result<pb::Selector, String> {
+    use Comparison::{In, Matches, NotIn};
+    let wrong = || {
+        format!(
+            "`{text}` is no condition: write `zone = a`, `zone != a`, `zone in (a, b)`, `zone not in (a, b)` or `zone matches ^eu-`"
+        )
+    };
+    let (label, rest) = text.trim().split_at(text.trim().find([' ', '=', '!']).ok_or_else(wrong)?);
+    let signs = [
+        ("==", In),
+        ("=~", Matches),
+        ("=", In),
+        ("!=", NotIn),
+        ("matches ", Matches),
+        ("in", In),
+        ("not in", NotIn),
+        ("notin", NotIn),
+    ];
+    let rest = rest.trim_start();
+    let (sign, comparison) =
+        signs.into_iter().find(|(sign, _)| rest.to_ascii_lowercase().starts_with(sign)).ok_or_else(wrong)?;
+    let operand = rest[sign.len()..].trim();
+    let values: Vec<_> = match operand.strip_prefix(['(', '[']).and_then(|it| it.strip_suffix([')', ']'])) {
+        Some(list) if sign.ends_with("in") => list.split(',').collect(),
+        _ if sign.ends_with("in") || operand.is_empty() => return Err(wrong()),
+        _ => vec![operand],
+    };
+    let values = values.iter().map(|value| value.trim().trim_matches(['"', '\'']).to_owned()).collect();
+    Ok(pb::Selector { label: label.to_owned(), comparison: comparison.into(), values })
+}

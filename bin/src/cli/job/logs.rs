@@ -1,0 +1,220 @@
+//! `quorate job logs`. It follows by asking again from where it was, so a change of the leader loses and repeats nothing.
+
+use super::{known, show};
+use crate::{
+    cluster::Client,
+    failure::Failure,
+    output::{self, records},
+};
+use clap::Args;
+use futures::{StreamExt as _, stream};
+use quorate_core::limits::OUTPUT_CHUNK_BYTES;
+use quorate_net::ClientError;
+use quorate_proto::v1 as pb;
+use std::{collections::BTreeMap, time::Duration};
+
+const LOOK: Duration = Duration::from_millis(250);
+/// Attempts that are read at the same time.
+const READS: usize = 16;
+
+/// Whose output, and how much of it.
+#[derive(Debug, Args)]
+pub(crate) struct LogsArgs {
+    /// Id of the job
+    id: String,
+    /// Number of the task [default: 0; all for a job with runs, steps or workers]
+    #[arg(long, value_name = "NUMBER")]
+    task: Option<u32>,
+    /// All tasks, each line with the number of its task
+    #[arg(long, conflicts_with_all = ["task", "epoch"])]
+    all: bool,
+    /// The attempt, as `job events` names it; 0 is the newest
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    epoch: u64,
+    /// Ended attempts as well, each line with its epoch
+    #[arg(long, conflicts_with = "epoch")]
+    attempts: bool,
+    /// Only so many last lines of each
+    #[arg(long, short = 'n', value_name = "NUMBER")]
+    tail: Option<u32>,
+    /// Go on as tasks write and start again, until the job has ended
+    #[arg(long, short)]
+    follow: bool,
+}
+
+/// How far the output of one attempt is printed.
+#[derive(Default)]
+struct Source {
+    request: pb::ReadOutputRequest,
+    prefix: String,
+    /// The beginning of a line.
+    partial: Vec<u8>,
+    is_held: bool,
+    is_done: bool,
+    has_failed: bool,
+    /// Its length at the first read: without `--follow`, a task that writes fast must not keep this going.
+    first_length: Option<u64>,
+}
+
+/// By job, task and epoch.
+type Sources = BTreeMap<(String, u32, u64), Source>;
+
+impl LogsArgs {
+    pub(super) async fn run(mut self, cluster: &Client) -> Result<(), Failure> {
+        let one = pb::GetJobRequest {
+            id: known(self.id.clone())?,
+            tasks: true,
+            from_task: self.task.unwrap_or(0),
+            limit: 1,
+            stale: false,
+        };
+        let status = cluster.call(one.clone()).await?;
+        self.all |=
+            self.task.is_none() && self.epoch == 0 && status.job.is_some_and(|job| job.options().is_parent());
+        let is_plain = !(self.attempts || self.follow || self.tail.is_some());
+        if !self.all && (is_plain || status.tasks.first().is_none_or(|task| task.epoch == 0 && !self.follow))
+        {
+            return self.whole(cluster).await;
+        }
+        let (mut sources, mut is_first) = (Sources::new(), true);
+        loop {
+            let jobs = if self.all {
+                show::family(cluster, &self.id).await?
+            } else {
+                vec![cluster.call(one.clone()).await?]
+            };
+            sources = self.sources(&jobs, sources, std::mem::take(&mut is_first));
+            let is_last =
+                !self.follow || jobs[0].job.as_ref().is_some_and(|job| records::is_terminal(job.state));
+            let mut has_more = read(cluster, &mut sources, self.follow, is_last).await?;
+            while has_more && is_last {
+                has_more = read(cluster, &mut sources, self.follow, is_last).await?;
+            }
+            if is_last || (self.epoch != 0 && sources.values().all(|source| source.is_done)) {
+                let missing = sources.values().filter(|source| source.has_failed).count();
+                return if missing == 0 {
+                    Ok(())
+                } else {
+                    Err(Failure::refused(format!("the output of {missing} attempts is missing")))
+                };
+            }
+            if !has_more {
+                tokio::time::sleep(LOOK).await;
+            }
+        }
+    }
+
+    /// One attempt as a stream, which masters and executors of every release can send.
+    async fn whole(&self, cluster: &Client) -> Result<(), Failure> {
+        let mut chunks = cluster.job_logs(&self.id, self.task.unwrap_or(0), self.epoch).await?;
+        while let Some(chunk) = chunks.next().await.transpose()? {
+            if chunk.dropped_bytes > 0 {
+                output::note(&format!("note: the limit dropped the first {} bytes", chunk.dropped_bytes));
+            }
+            output::raw(&chunk.data)?;
+        }
+        Ok(())
+    }
+
+    /// The attempts that these jobs remember. Of those that began after the first look, everything is printed.
+    fn sources(&self, jobs: &[pb::JobStatus], mut known: Sources, is_first: bool) -> Sources {
+        let mut all = Sources::new();
+        for task in jobs.iter().flat_map(|status| &status.tasks) {
+            let earlier = task
+                .attempts
+                .iter()
+                .map(|it| it.epoch)
+                .filter(|epoch| self.epoch == 0 && *epoch != task.epoch);
+            let wanted = if self.epoch == 0 { task.epoch } else { self.epoch };
+            for epoch in earlier.chain([wanted]).filter(|epoch| *epoch != 0) {
+                let key = (task.job.clone(), task.number, epoch);
+                let attempt = Some(pb::AttemptKey { job: task.job.clone(), number: task.number, epoch });
+                let source = known.remove(&key).unwrap_or_else(|| Source {
+                    request: pb::ReadOutputRequest {
+                        attempt,
+                        tail: self.tail.filter(|_| is_first),
+                        ..Default::default()
+                    },
+                    prefix: self.prefix(task, epoch),
+                    is_done: is_first && !self.attempts && epoch != wanted,
+                    ..Source::default()
+                });
+                all.insert(key, Source { is_held: task.executor != 0 && epoch == task.epoch, ..source });
+            }
+        }
+        all
+    }
+
+    fn prefix(&self, task: &pb::Task, epoch: u64) -> String {
+        let child = task
+            .job
+            .strip_prefix(&format!("{}.", self.id))
+            .map(|name| format!("{name}/"))
+            .unwrap_or_default();
+        match (self.attempts, self.all) {
+            (true, _) => format!("[{child}{}@{epoch}] ", task.number),
+            (false, true) => format!("[{child}{}] ", task.number),
+            (false, false) => String::new(),
+        }
+    }
+}
+
+/// Prints one more part of each. Returns whether there is more already.
+async fn read(
+    cluster: &Client,
+    sources: &mut Sources,
+    follows: bool,
+    is_last: bool,
+) -> Result<bool, Failure> {
+    let open = sources.values_mut().filter(|source| !source.is_done);
+    let mut parts = stream::iter(open)
+        .map(|source| async { (cluster.read_output(source.request.clone()).await, source) })
+        .buffered(READS);
+    let mut has_more = false;
+    while let Some((part, source)) = parts.next().await {
+        match part {
+            Ok(part) => {
+                let dropped = part.offset.saturating_sub(source.request.offset);
+                if source.request.tail.take().is_none() && dropped > 0 {
+                    output::note(&format!("note: {}the limit dropped {dropped} bytes", source.prefix));
+                }
+                source.request.offset = part.offset + part.data.len() as u64;
+                let is_behind = source.request.offset
+                    < if follows { part.length } else { *source.first_length.get_or_insert(part.length) };
+                (source.is_done, source.has_failed) = (!is_behind && (part.ended || is_last), false);
+                has_more |= is_behind;
+                source.print(&part.data)?;
+            }
+            Err(ClientError::Refused {
+                code: pb::RefusalCode::NotFound | pb::RefusalCode::Precondition,
+                message,
+            }) => {
+                if !std::mem::replace(&mut source.has_failed, true) {
+                    output::note(&format!("note: {}{}", source.prefix, output::harmless(&message)));
+                }
+                source.is_done = is_last || !source.is_held;
+                source.print(b"")?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(has_more)
+}
+
+impl Source {
+    /// With a prefix only whole lines, so that those of two tasks do not mix.
+    fn print(&mut self, data: &[u8]) -> Result<(), Failure> {
+        if self.prefix.is_empty() {
+            return output::raw(data);
+        }
+        let mut lines = Vec::new();
+        for line in [&std::mem::take(&mut self.partial), data].concat().split_inclusive(|byte| *byte == b'\n')
+        {
+            match line.strip_suffix(b"\n") {
+                None if !self.is_done && line.len() < OUTPUT_CHUNK_BYTES => self.partial = line.to_vec(),
+                whole => lines.extend([self.prefix.as_bytes(), whole.unwrap_or(line), b"\n"].concat()),
+            }
+        }
+        output::raw(&lines)
+    }
+}

@@ -1,0 +1,183 @@
+//! Reads a job whole, and shows it.
+
+use super::{PAGE, report};
+use crate::{
+    cluster::{self, Client},
+    failure::Failure,
+    output::{self, Format, Table, harmless, records, time},
+};
+use quorate_core::calendar::Calendar;
+use quorate_proto::v1 as pb;
+use serde_json::json;
+
+/// A job with all its tasks, fetched page by page.
+///
+/// # Errors
+/// An error of the cluster.
+pub(crate) async fn whole(cluster: &Client, id: &str) -> Result<pb::JobStatus, Failure> {
+    let request = |from_task| pb::GetJobRequest {
+        id: id.to_owned(),
+        tasks: true,
+        from_task,
+        limit: PAGE,
+        stale: false,
+    };
+    let mut status = cluster.get_job(request(0)).await?;
+    while let (true, Some(last)) = (status.more_tasks, status.tasks.last()) {
+        let page = cluster.get_job(request(last.number + 1)).await?;
+        status.more_tasks = page.more_tasks && !page.tasks.is_empty();
+        status.tasks.extend(page.tasks);
+        status.waiting.extend(page.waiting);
+    }
+    Ok(status)
+}
+
+/// A job's events, versions and all its children.
+pub(super) async fn describe(cluster: &Client, id: &str) -> Result<pb::JobDescription, Failure> {
+    let ask = |after| cluster.call(pb::DescribeJobRequest { id: id.to_owned(), after });
+    let mut all = ask(String::new()).await?;
+    while let Some(last) = all.children.last().filter(|_| all.more) {
+        let page = ask(last.name.clone()).await?;
+        all.more = page.more;
+        all.children.extend(page.children);
+    }
+    Ok(all)
+}
+
+/// A job, and then its runs, steps and workers.
+pub(super) async fn family(cluster: &Client, id: &str) -> Result<Vec<pb::JobStatus>, Failure> {
+    let (mut all, mut next) = (Vec::new(), vec![id.to_owned()]);
+    while let Some(id) = next.pop() {
+        let read = async {
+            let status = whole(cluster, &id).await?;
+            if status.job.as_ref().is_some_and(|job| job.options().is_parent()) {
+                next.extend(
+                    describe(cluster, &id)
+                        .await?
+                        .children
+                        .iter()
+                        .rev()
+                        .map(|child| format!("{id}.{}", child.name)),
+                );
+            }
+            Ok(status)
+        };
+        match read.await {
+            Ok(status) => all.push(status),
+            // A child may be deleted at any time.
+            Err(_)
+                if !all.is_empty()
+                    && cluster::found(
+                        cluster.call(pb::GetJobRequest { id, ..Default::default() }).await,
+                    )?
+                    .is_none() => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(all)
+}
+
+pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<(), Failure> {
+    let status = whole(cluster, id).await?;
+    let job = status.job.clone().unwrap_or_default();
+    let more =
+        if job.progress.is_some() { describe(cluster, id).await? } else { pb::JobDescription::default() };
+    let children = more.children.iter().map(|it| {
+        [
+            format!("{id}.{}", it.name),
+            records::job_state(it.state).to_owned(),
+            String::from_utf8_lossy(&it.detail).into_owned(),
+            it.message.clone(),
+        ]
+    });
+    if format == Format::Json {
+        let mut value = records::job(&status);
+        if job.options().is_parent() {
+            value["children"] = children.map(|[id, state, detail, message]| json!({ "id": id, "state": state, "detail": detail, "message": message })).collect();
+        }
+        return output::json(&value);
+    }
+    report(&status, format)?;
+    facts(&job, &more.versions).iter().try_for_each(|fact| output::line(&harmless(fact)))?;
+    if !status.tasks.is_empty() {
+        tasks(status)?;
+    }
+    let mut table = Table::new(["JOB", "STATE", "DETAIL", "MESSAGE"]);
+    children.for_each(|cells| table.row(cells.map(|cell| format!("{cell:.80}"))));
+    if more.children.is_empty() { Ok(()) } else { table.print() }
+}
+
+fn facts(job: &pb::Job, versions: &[u32]) -> Vec<String> {
+    let (argv, progress) = (&job.specification().argv, job.progress());
+    let calendar = job.options().schedule.as_ref().and_then(|it| Calendar::of(it).ok());
+    let all = [
+        (!argv.is_empty()).then(|| format!("command: {}", argv.join(" "))),
+        (!versions.is_empty()).then(|| format!("version: {}; it also keeps {versions:?}", progress.version)),
+        progress
+            .rollout
+            .as_ref()
+            .filter(|it| !it.failure.is_empty())
+            .map(|it| format!("the change has failed: {}", it.failure)),
+        calendar
+            .zip(records::next_run(job))
+            .map(|(calendar, next)| format!("next run: {}", calendar.shown(next))),
+        (!progress.detail.is_empty())
+            .then(|| format!("detail: {}", String::from_utf8_lossy(&progress.detail))),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn tasks(status: pb::JobStatus) -> Result<(), Failure> {
+    let mut table = Table::new([
+        "TASK", "STATE", "SINCE", "EPOCH", "EXECUTOR", "STARTS", "FAILURES", "MOVES", "LAST END", "MESSAGE",
+    ]);
+    for task in status.tasks {
+        let executor = [task.executor, task.last_executor].into_iter().find(|id| *id != 0);
+        let end = records::attempt_end(task.last_end);
+        let end = if end.is_empty() { "-".to_owned() } else { format!("{end} {}", task.last_code) };
+        table.row([
+            task.number.to_string(),
+            records::task_state(task.state).to_owned(),
+            time::ago(task.since_wall_ms),
+            task.epoch.to_string(),
+            executor.map_or("-".to_owned(), |id| id.to_string()),
+            task.starts.to_string(),
+            task.failures_total.to_string(),
+            task.moves.to_string(),
+            end,
+            output::short(&task.last_message, 60),
+        ]);
+    }
+    table.print()?;
+    merged(status.waiting).iter().try_for_each(|waiting| output::line(&why(waiting)))
+}
+
+/// Merges the groups of waiting tasks that have the same reason but came on different pages.
+pub(super) fn merged(all: Vec<pb::WaitingTasks>) -> Vec<pb::WaitingTasks> {
+    let mut merged: Vec<pb::WaitingTasks> = Vec::new();
+    for one in all {
+        match merged.iter_mut().find(|it| it.reason == one.reason) {
+            Some(same) => {
+                same.tasks.extend(one.tasks);
+                same.since_wall_ms = same.since_wall_ms.min(one.since_wall_ms);
+                same.next_ms = same.next_ms.min(one.next_ms);
+            }
+            None => merged.push(one),
+        }
+    }
+    merged
+}
+
+/// Why tasks wait, since when, and when they are tried again.
+pub(super) fn why(waiting: &pb::WaitingTasks) -> String {
+    let who = match waiting.tasks[..] {
+        [one] => format!("task {one} waits"),
+        [first, .., last] => format!("{} tasks from {first} to {last} wait", waiting.tasks.len()),
+        [] => "tasks wait".to_owned(),
+    };
+    let next = match waiting.next_ms {
+        0 => "when that changes".to_owned(),
+        ms => format!("in {}", time::length(ms)),
+    };
+    format!("{who} for {}: {}; next try: {next}", time::ago(waiting.since_wall_ms), harmless(&waiting.reason))
+}

@@ -1,0 +1,70 @@
+//! `quorate job-type`: programs that plan and do the work of a job themselves.
+
+use super::{Shared, project::change};
+use crate::{
+    failure::Failure,
+    output::{self, Format, Table},
+};
+use clap::Subcommand;
+use pb::change_registry_request::Change;
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "\
+Examples:
+  Let jobs have `type = \"counter\"`; the program must be on the executors:
+    quorate job-type register counter -- /opt/jobs/counter
+    quorate job-type list";
+
+/// What can be done with job types.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum JobTypeCommand {
+    /// Register a type, or give it another command for the jobs that are applied from now on
+    #[command(after_help = EXAMPLES)]
+    Register {
+        /// Name of the type
+        name: String,
+        /// The command of its JobMaster and its workers, after `--`
+        #[arg(last = true, required = true, value_name = "COMMAND")]
+        argv: Vec<String>,
+    },
+    /// List the types
+    #[command(after_help = EXAMPLES)]
+    List,
+    /// Delete a type; its jobs go on
+    #[command(after_help = EXAMPLES)]
+    Delete {
+        /// Name of the type
+        name: String,
+    },
+}
+
+impl JobTypeCommand {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let registered = match self {
+            Self::Register { name, argv } => {
+                return change(shared, Change::SetType(pb::RegisteredType { name, argv })).await;
+            }
+            Self::Delete { name } => return change(shared, Change::DeleteType(name)).await,
+            Self::List => shared.cluster()?.call(pb::GetRegistryRequest {}).await?.types,
+        };
+        let all = ["batch", "service"]
+            .map(|name| pb::RegisteredType { name: name.to_owned(), argv: Vec::new() })
+            .into_iter()
+            .chain(registered);
+        if shared.output == Format::Json {
+            return output::json(
+                &json!({ "types": all.map(|it| json!({ "name": it.name, "argv": it.argv })).collect::<Value>() }),
+            );
+        }
+        let mut table = Table::new(["NAME", "COMMAND"]);
+        all.for_each(|it| {
+            table.row([
+                it.name,
+                if it.argv.is_empty() { "(that of each job)".to_owned() } else { it.argv.join(" ") },
+            ]);
+        });
+        table.print()
+    }
+}

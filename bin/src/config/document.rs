@@ -1,0 +1,202 @@
+//! YAML, TOML and JSON as one tree, in which a value stays as it is written, and knows its line.
+//!
+//! In a loaded document, `1.10` and `0755` would have become other numbers. Null is the empty text. YAML's `<<` merges as
+//! <https://yaml.org/type/merge.html> says.
+
+use super::{
+    encoding,
+    file::{line_of, toml_table},
+};
+use quorate_core::limits::CONFIGURATION_BYTES;
+use serde_json::value::RawValue;
+use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path};
+use toml::de::DeValue;
+use yaml_rust2::{Event, parser::Parser, scanner::TScalarStyle};
+
+/// One file, in bytes: many times what the cluster keeps, for comments and UTF-16.
+const FILE_BYTES: u64 = 16 * 1024 * 1024;
+/// Mappings and lists within each other.
+const DEPTH: usize = 64;
+/// What a file may grow to by its aliases, in bytes of memory.
+const EXPANDED_BYTES: usize = 16 * CONFIGURATION_BYTES;
+
+#[derive(Clone, serde::Serialize)]
+#[serde(transparent)]
+pub(crate) struct Node {
+    /// In a mapping, that of its key.
+    #[serde(skip)]
+    pub(crate) line: usize,
+    pub(crate) value: Value,
+}
+
+#[derive(Clone, serde::Serialize)]
+#[serde(untagged)]
+pub(crate) enum Value {
+    Text(String),
+    List(Vec<Node>),
+    Map(BTreeMap<String, Node>),
+}
+
+impl Node {
+    fn depth(&self) -> usize {
+        let below = match &self.value {
+            Value::Text(_) => None,
+            Value::List(items) => items.iter().map(Self::depth).max(),
+            Value::Map(map) => map.values().map(Self::depth).max(),
+        };
+        below.map_or(0, |depth| depth + 1)
+    }
+}
+
+struct Reader<'a> {
+    parser: Parser<std::str::Chars<'a>>,
+    /// Each with its size.
+    anchors: BTreeMap<usize, (Node, usize)>,
+    bytes: usize,
+    line: usize,
+}
+
+/// The text of a file, in any encoding that people save.
+pub(crate) fn text(file: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let read = File::open(file).and_then(|file| file.take(FILE_BYTES + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("it cannot be read: {error}"))? as u64 > FILE_BYTES {
+        return Err(format!("it has more than {FILE_BYTES} bytes, which is the limit"));
+    }
+    encoding::decode(&bytes)
+}
+
+/// All documents of a YAML file. Here and below, an error begins with its line.
+pub(crate) fn yaml(text: &str) -> Result<Vec<Node>, String> {
+    let mut reader =
+        Reader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), bytes: 0, line: 1 };
+    std::iter::from_fn(|| reader.node(0).map_err(|why| format!("line {}: {why}", reader.line)).transpose())
+        .collect()
+}
+
+pub(crate) fn toml(text: &str) -> Result<Node, String> {
+    Ok(of_toml(text, &DeValue::Table(toml_table(text)?), 0))
+}
+
+fn of_toml(text: &str, value: &DeValue<'_>, at: usize) -> Node {
+    let value = match value {
+        DeValue::String(it) => Value::Text(it.to_string()),
+        DeValue::Integer(it) => Value::Text(it.to_string()),
+        DeValue::Float(it) => Value::Text(it.to_string()),
+        DeValue::Boolean(it) => Value::Text(it.to_string()),
+        DeValue::Datetime(it) => Value::Text(it.to_string()),
+        DeValue::Array(items) => {
+            Value::List(items.iter().map(|it| of_toml(text, it.get_ref(), it.span().start)).collect())
+        }
+        DeValue::Table(table) => Value::Map(
+            table
+                .iter()
+                .map(|(key, it)| (key.get_ref().to_string(), of_toml(text, it.get_ref(), key.span().start)))
+                .collect(),
+        ),
+    };
+    Node { line: line_of(text, at), value }
+}
+
+pub(crate) fn json(text: &str) -> Result<Node, String> {
+    // Only this bounds the depth.
+    let read = serde_json::from_str::<serde_json::Value>(text).and_then(|_| of_json(text, text.trim()));
+    read.map_err(|error| format!("line {}: this is no JSON: {error}", error.line()))
+}
+
+fn of_json(text: &str, part: &str) -> serde_json::Result<Node> {
+    let below = |raw: &RawValue| of_json(text, raw.get());
+    let value = match part.as_bytes().first() {
+        Some(b'{') => {
+            let fields: BTreeMap<String, &RawValue> = serde_json::from_str(part)?;
+            Value::Map(
+                fields
+                    .into_iter()
+                    .map(|(key, raw)| below(raw).map(|node| (key, node)))
+                    .collect::<Result<_, _>>()?,
+            )
+        }
+        Some(b'[') => Value::List(
+            serde_json::from_str::<Vec<&RawValue>>(part)?.into_iter().map(below).collect::<Result<_, _>>()?,
+        ),
+        Some(b'"' | b'n') => Value::Text(serde_json::from_str::<Option<String>>(part)?.unwrap_or_default()),
+        _ => Value::Text(part.to_owned()),
+    };
+    Ok(Node { line: line_of(text, part.as_ptr().addr() - text.as_ptr().addr()), value })
+}
+
+impl Reader<'_> {
+    fn event(&mut self) -> Result<Event, String> {
+        loop {
+            let (event, at) = self.parser.next_token().map_err(|error| {
+                self.line = error.marker().line();
+                format!("this is not YAML: {}", error.info())
+            })?;
+            self.line = at.line();
+            if !matches!(event, Event::StreamStart | Event::DocumentStart | Event::DocumentEnd) {
+                return Ok(event);
+            }
+        }
+    }
+
+    /// The next node. `None` at the end of its list, mapping or file.
+    fn node(&mut self, depth: usize) -> Result<Option<Node>, String> {
+        if depth > DEPTH || self.bytes > EXPANDED_BYTES {
+            return Err(format!("it is nested deeper than {DEPTH}, or grows over {EXPANDED_BYTES} bytes"));
+        }
+        let before = self.bytes;
+        self.bytes += size_of::<Node>();
+        let (event, line) = (self.event()?, self.line);
+        let (value, anchor) = match event {
+            Event::Scalar(text, style, anchor, tag) => {
+                self.bytes += text.len();
+                let plain = style == TScalarStyle::Plain && tag.is_none();
+                let null = plain && ["~", "null", "Null", "NULL"].contains(&text.as_str());
+                (Value::Text(if null { String::new() } else { text }), anchor)
+            }
+            Event::SequenceStart(anchor, _) => {
+                let items = std::iter::from_fn(|| self.node(depth + 1).transpose());
+                (Value::List(items.collect::<Result<_, _>>()?), anchor)
+            }
+            Event::MappingStart(anchor, _) => (self.mapping(depth + 1)?, anchor),
+            Event::Alias(anchor) => {
+                let (node, bytes) =
+                    self.anchors.get(&anchor).ok_or("an alias stands inside what it names")?;
+                if depth + node.depth() > DEPTH {
+                    return Err(format!("with this alias it is nested deeper than {DEPTH}"));
+                }
+                self.bytes += bytes;
+                (node.value.clone(), 0)
+            }
+            _ => return Ok(None),
+        };
+        let node = Node { line, value };
+        if anchor > 0 {
+            self.anchors.insert(anchor, (node.clone(), self.bytes - before));
+        }
+        Ok(Some(node))
+    }
+
+    fn mapping(&mut self, depth: usize) -> Result<Value, String> {
+        let mut map = BTreeMap::new();
+        while let Some(key) = self.node(depth)? {
+            let Node { line, value: Value::Text(key) } = key else {
+                return Err("a key is a list or a mapping: it must be text".to_owned());
+            };
+            if key.is_empty() || map.contains_key(&key) {
+                return Err(format!("key {key:?} is empty, or there twice"));
+            }
+            map.extend(self.node(depth)?.map(|node| (key, Node { line, ..node })));
+        }
+        let merged = match map.remove("<<") {
+            Some(Node { value: Value::List(several), .. }) => several,
+            one => one.into_iter().collect(),
+        };
+        for other in merged {
+            let Value::Map(mut other) = other.value else { return Err("`<<` must name mappings".to_owned()) };
+            other.append(&mut map);
+            map = other;
+        }
+        Ok(Value::Map(map))
+    }
+}

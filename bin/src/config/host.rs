@@ -1,0 +1,77 @@
+//! Amounts of resources, and the settings of an executor that only jobs with options need.
+
+use super::{
+    layer::Layer,
+    values::{parse_decimal, parse_number, parse_pair, parse_size},
+};
+use crate::failure::Failure;
+use quorate_core::{
+    limits::AMOUNT,
+    offer::{CPU, MEMORY, SLOTS, shown},
+};
+use quorate_net::agent::{CgroupChoice, HostConfig, ObjectStore};
+use quorate_proto::v1 as pb;
+
+/// Also as Kubernetes writes them: `500m` of a processor, `512Mi` of memory.
+pub(crate) fn parse_amount(name: &str, text: &str) -> Result<pb::Amount, String> {
+    let (name, text) = (name.trim().to_ascii_lowercase(), text.trim());
+    let amount = match name.as_str() {
+        _ if text == "0" => 0,
+        CPU => {
+            let thousandths =
+                text.strip_suffix('m').map_or_else(|| parse_decimal(text, 1_000), |it| parse_decimal(it, 1));
+            thousandths.ok_or_else(|| format!("`{text}` is no number of processors: write 2, 0.5 or 500m"))?
+        }
+        MEMORY if text.ends_with(['i', 'I']) => parse_size(&format!("{text}B"))?,
+        // Nomad counts megabytes, and a task cannot start in so few bytes.
+        MEMORY if text.parse::<u64>().is_ok_and(|bytes| bytes < 1 << 20) => {
+            return Err(format!("`{text}` needs a unit, such as {text}MiB"));
+        }
+        MEMORY => parse_size(text)?,
+        _ => parse_number(text, 0, AMOUNT)?,
+    };
+    Ok(pb::Amount { name, amount })
+}
+
+/// `cpu=4,memory=8GiB,gpu=1`.
+pub(crate) fn parse_amounts(text: &str) -> Result<Vec<pb::Amount>, String> {
+    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+    parts.map(|part| parse_pair(part).and_then(|(name, amount)| parse_amount(&name, &amount))).collect()
+}
+
+pub(crate) fn format_amounts(amounts: &[pb::Amount]) -> String {
+    amounts
+        .iter()
+        .map(|it| format!("{}={}", it.name, shown(&it.name, it.amount)))
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+pub(super) fn resolve(layer: &Layer) -> Result<HostConfig, Failure> {
+    let mut host = HostConfig::default();
+    host.resources = layer.read("resources", Vec::new(), |text| {
+        let all = parse_amounts(text)?;
+        if all.iter().any(|it| it.name == SLOTS) {
+            Err("slots are a setting of their own".to_owned())
+        } else {
+            Ok(all)
+        }
+    })?;
+    host.cgroup =
+        layer.read("cgroup", CgroupChoice::Auto, |text| match text.to_ascii_lowercase().as_str() {
+            "auto" => Ok(CgroupChoice::Auto),
+            "off" => Ok(CgroupChoice::Off),
+            _ if text.starts_with('/') => Ok(CgroupChoice::At(text.into())),
+            _ => Err(format!(
+                "`{text}` is wrong: it must be auto, off, or a path such as /sys/fs/cgroup/quorate"
+            )),
+        })?;
+    host.secrets = layer.read("secrets_dir", None, |text| {
+        std::fs::read_dir(text)
+            .map(|_| Some(text.into()))
+            .map_err(|error| format!("{text} cannot be read: {error}"))
+    })?;
+    let region = layer.read("s3.region", "us-east-1".to_owned(), |text| Ok(text.to_owned()))?;
+    host.object_store = layer.read("s3.url", None, |url| ObjectStore::new(url, &region).map(Some))?;
+    Ok(host)
+}

@@ -1,0 +1,123 @@
+//! When a schedule comes. Only a leader asks: time zones change with the program, so its answers go into the log as facts.
+//!
+//! Patterns, and the hours that daylight saving leaves out or repeats, are as croner's README describes them.
+
+use crate::limits::CLOCK_CORRECTION_MS;
+use croner::{
+    Cron,
+    parser::{CronParser, FixedTimeRule},
+};
+use jiff::{
+    Timestamp, ZonedDateTime,
+    tz::{TimeZone, TimeZoneDatabase},
+};
+use quorate_proto::v1 as pb;
+
+/// The next run of a schedule that has no more.
+pub const NEVER: u64 = u64::MAX;
+/// What a run adds to the id of its schedule, in bytes.
+pub(crate) const RUN_SUFFIX: usize = ".20261231-235959".len();
+
+/// A pattern in a time zone. All times are Unix milliseconds.
+#[derive(Clone, Debug)]
+pub struct Calendar {
+    cron: Cron,
+    zone: TimeZone,
+}
+
+impl Calendar {
+    /// Reads a schedule.
+    ///
+    /// # Errors
+    /// The field that is wrong, and what would be right.
+    pub fn of(pb::Schedule { cron, time_zone, .. }: &pb::Schedule) -> Result<Self, String> {
+        let wrong = |why: &str| format!("schedule.cron is {cron:?}: {why}");
+        let form = "write minute, hour, day, month and weekday, such as \"30 2 * * MON-FRI\"";
+        if cron.split_whitespace().count() > 6 {
+            return Err(wrong(form));
+        }
+        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
+        let calendar = Self {
+            cron: parser.parse(cron).map_err(|error| wrong(&format!("{error}; {form}")))?,
+            zone: TimeZoneDatabase::bundled().get(time_zone).map_err(|_| {
+                format!("schedule.time_zone is {time_zone:?}: it must be a name such as \"Europe/Berlin\" or \"UTC\"")
+            })?,
+        };
+        // Without years in patterns, what comes once comes again.
+        if calendar.next(0) == NEVER { Err(wrong("that time never comes")) } else { Ok(calendar) }
+    }
+
+    /// The first run after a time.
+    #[must_use]
+    pub fn next(&self, after: u64) -> u64 {
+        self.cron.find_next_occurrence(&zoned(after, &self.zone), false).map_or(NEVER, |run| unix(&run))
+    }
+
+    /// A time as the clocks of the zone show it.
+    #[must_use]
+    pub fn shown(&self, time: u64) -> String {
+        zoned(time, &self.zone).strftime("%a %Y-%m-%d %H:%M:%S %Z").to_string()
+    }
+}
+
+fn zoned(time: u64, zone: &TimeZone) -> ZonedDateTime {
+    let second = i64::try_from(time - time % 1_000).ok().and_then(|it| Timestamp::from_millisecond(it).ok());
+    second.unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone())
+}
+
+fn unix(time: &ZonedDateTime) -> u64 {
+    time.timestamp().as_millisecond().try_into().unwrap_or(0)
+}
+
+/// What has come due for a job with a schedule, and what comes next.
+pub(crate) fn due(job: &pb::Job, now: u64) -> pb::DueRun {
+    let cursor = job.progress().cursor.unwrap_or_default();
+    let is_corrected = cursor.done_wall_ms > now.saturating_add(CLOCK_CORRECTION_MS);
+    let done_wall_ms = if is_corrected { now } else { now.max(cursor.done_wall_ms) };
+    let mut due = pb::DueRun {
+        job: job.id.clone(),
+        cursor: cursor.index,
+        done_wall_ms,
+        next_wall_ms: NEVER,
+        ..Default::default()
+    };
+    let Some(Ok(calendar)) = job.options().schedule.as_ref().map(Calendar::of) else { return due };
+    due.next_wall_ms = calendar.next(done_wall_ms);
+    let first = calendar.next(cursor.done_wall_ms);
+    if first <= now {
+        let last = calendar.cron.find_previous_occurrence(&zoned(now, &calendar.zone), true);
+        (due.first_wall_ms, due.last_wall_ms) =
+            (first, last.map_or(first, |last| unix(&last).clamp(first, now)));
+        due.name = zoned(due.last_wall_ms, &TimeZone::UTC).strftime("%Y%m%d-%H%M%S").to_string();
+    }
+    due
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn runs(cron: &str, from: &str) -> [String; 2] {
+        let schedule =
+            pb::Schedule { cron: cron.into(), time_zone: "europe/berlin".into(), ..Default::default() };
+        let calendar = Calendar::of(&schedule).unwrap();
+        let first = calendar.next(from.parse::<Timestamp>().unwrap().as_millisecond().unsigned_abs());
+        [first, calendar.next(first + 30)].map(|run| calendar.shown(run))
+    }
+
+    #[test]
+    fn a_nightly_job_runs_once_in_the_nights_in_which_the_clocks_change() {
+        assert_eq!(
+            runs("30 2 * * *", "2027-03-27T12:00Z"),
+            ["Sun 2027-03-28 03:00:00 CEST", "Mon 2027-03-29 02:30:00 CEST"]
+        );
+        assert_eq!(
+            runs("30 2 * * *", "2027-10-30T12:00Z"),
+            ["Sun 2027-10-31 02:30:00 CEST", "Mon 2027-11-01 02:30:00 CET"]
+        );
+        assert_eq!(
+            runs("30 * * * *", "2027-10-31T00:00Z"),
+            ["Sun 2027-10-31 02:30:00 CEST", "Sun 2027-10-31 02:30:00 CET"]
+        );
+    }
+}

@@ -1,0 +1,64 @@
+//! Checks what JobMasters and workers ask for, as far as that needs no state.
+
+use super::{
+    Command, jobs,
+    options::{is_relative_path, name, resources, selectors},
+    validate::{Checked, above_zero, at_most, require, value},
+};
+use crate::limits::{DETAIL_BYTES, KEY_BYTES, NAME_BYTES, OPTION_ITEMS, SPECIFICATION_BYTES};
+use pb::{engine_change::Change, engine_request::Call};
+use prost::Message;
+use quorate_proto::v1 as pb;
+
+/// `None`: it only reads.
+pub(super) fn command(request: &pb::EngineRequest) -> Checked<Option<Command>> {
+    let mut request = request.clone();
+    match &mut request.call {
+        Some(Call::Query(_) | Call::GarbageAfter(_)) => return Ok(None),
+        Some(Call::Cleaned(_)) => {}
+        Some(Call::Change(pb::EngineChange { change: Some(it) })) => {
+            above_zero("sequence", request.sequence).and(change(it))?;
+        }
+        _ => require(false, "change is missing: there is nothing asked")?,
+    }
+    Ok(Some(jobs::command(request)))
+}
+
+fn change(change: &mut Change) -> Checked<()> {
+    match change {
+        Change::StartWorker(worker) => {
+            name("name", &worker.name)?;
+            bytes("the worker with its config", worker.encoded_len(), SPECIFICATION_BYTES / 4)?;
+            at_most("opens", &worker.opens, OPTION_ITEMS)?;
+            worker.opens.iter().try_for_each(|id| resource(id))?;
+            selectors("required", &worker.required).and(resources("resources", &mut worker.resources))
+        }
+        Change::StopWorker(worker) | Change::ForgetWorker(worker) => name("name", worker),
+        Change::Detail(detail) => bytes("detail", detail.len(), DETAIL_BYTES),
+        Change::Fail(_) => Ok(()),
+        Change::OpenResource(id) | Change::PersistResource(id) | Change::RemoveResource(id) => resource(id),
+        Change::Put(entry) => value("value", &entry.value).and(key(&entry.key)),
+        Change::Delete(name) => key(name),
+    }
+}
+
+fn bytes(field: &str, bytes: usize, most: usize) -> Checked<()> {
+    require(bytes <= most, &format!("{field} has {bytes} bytes: {most} is the limit"))
+}
+
+/// The job's own prefix takes the rest.
+fn key(key: &str) -> Checked<()> {
+    require(!key.is_empty(), "key is empty: it needs a byte at least").and(bytes(
+        "key",
+        key.len(),
+        KEY_BYTES - NAME_BYTES,
+    ))
+}
+
+fn resource(id: &str) -> Checked<()> {
+    let name = id.strip_prefix("/local/").or_else(|| id.strip_prefix("/s3/"));
+    require(
+        name.is_some_and(is_relative_path),
+        &format!("resource is \"{id:.80}\": it must be /local/NAME or /s3/NAME"),
+    )
+}

@@ -1,0 +1,72 @@
+//! Checks the changes of jobs with options, of projects and of job types, as far as that needs no state.
+
+use super::{
+    Command, applied_specification,
+    options::{amounts, name, priority},
+    specification::check_argv,
+    validate::{Checked, job_id, require},
+};
+use crate::limits::PATH_BYTES;
+use pb::{
+    change_registry_request::Change, client_request::Body, engine_change::Change as Engine,
+    engine_request::Call,
+};
+use prost::Message;
+use quorate_proto::v1 as pb;
+
+pub(super) fn command(request: impl Into<Body>) -> Command {
+    Command::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
+}
+
+/// See [`Command::takes_room`].
+pub(super) fn grows(request: &pb::ClientRequest) -> bool {
+    match &request.body {
+        Some(Body::ApplyJob(_)) => true,
+        Some(Body::ControlJob(it)) => it.action() == pb::JobAction::Run,
+        Some(Body::Engine(pb::EngineRequest { call: Some(Call::Change(it)), .. })) => {
+            matches!(it.change, Some(Engine::StartWorker(_) | Engine::Put(_)))
+        }
+        _ => false,
+    }
+}
+
+pub(super) fn apply(request: &pb::ApplyJobRequest) -> Checked<Command> {
+    let specification = Some(applied_specification(&request.id, request.specification.as_ref())?);
+    Ok(command(pb::ApplyJobRequest {
+        request_id: None,
+        id: request.id.clone(),
+        specification,
+        only_new: request.only_new,
+    }))
+}
+
+pub(super) fn control(request: &pb::ControlJobRequest) -> Checked<Command> {
+    job_id(&request.id)?;
+    let right = "it must be 1 (pause), 2 (resume), 3 (roll back) or 4 (run)";
+    require(
+        request.action() != pb::JobAction::Unspecified,
+        &format!("action is {}: {right}", request.action),
+    )?;
+    Ok(command(pb::ControlJobRequest { request_id: None, ..request.clone() }))
+}
+
+pub(super) fn registry(request: &pb::ChangeRegistryRequest) -> Checked<Command> {
+    let mut change = request.change.clone();
+    match &mut change {
+        None => require(false, "change is missing: there is nothing asked"),
+        Some(Change::SetProject(it)) => {
+            name("name", &it.name).and(priority("priority", it.priority)).and(amounts("quota", &mut it.quota))
+        }
+        Some(Change::SetType(it)) => {
+            name("name", &it.name).and(check_argv("argv", &it.argv))?;
+            let is_built_in = ["batch", "service"].iter().any(|own| own.eq_ignore_ascii_case(&it.name));
+            require(!is_built_in, &format!("name is {:?}: that type is built in; choose another", it.name))?;
+            require(
+                it.encoded_len() <= PATH_BYTES,
+                &format!("argv has {} bytes: {PATH_BYTES} is the limit", it.encoded_len()),
+            )
+        }
+        Some(Change::DeleteProject(it) | Change::DeleteType(it)) => name("name", it),
+    }?;
+    Ok(command(pb::ChangeRegistryRequest { request_id: None, change }))
+}

@@ -1,0 +1,65 @@
+//! The bounds of jobs with options.
+
+/// A specification with its files and configuration, in bytes.
+pub const SPECIFICATION_BYTES: usize = 384 * 1024;
+/// The same for all runs, steps or workers of a job together: each has a copy.
+pub const FAMILY_BYTES: usize = 64 * 1024 * 1024;
+/// Items in one list of a job's options: selectors and their values, files, steps, jobs to wait for.
+pub const OPTION_ITEMS: usize = 100;
+/// Kinds of resources that a task takes, or a quota bounds.
+pub const AMOUNTS: usize = 16;
+/// The most of one resource. Sums of these do not overflow.
+pub const AMOUNT: u64 = 1 << 53;
+/// Secrets of a job.
+pub const SECRETS: usize = 32;
+/// Regular expressions in one list of selectors.
+pub const PATTERNS: usize = 8;
+/// A compiled regular expression, in bytes.
+pub const PATTERN_BYTES: usize = 64 * 1024;
+/// The longest time in a health check or an update policy, in milliseconds.
+pub const OPTION_MS: u64 = 86_400_000;
+/// Replaced versions that a job keeps, besides those that still run.
+pub const JOB_VERSIONS: usize = 10;
+/// Jobs that wait for one job.
+pub const DEPENDENTS: usize = 10_000;
+/// Events that a job keeps.
+pub const JOB_EVENTS: usize = 64;
+/// Attempts that a task remembers.
+pub const TASK_ATTEMPTS: usize = 5;
+/// The text of an event, in bytes.
+pub const EVENT_BYTES: usize = 256;
+/// Records after which an entry leaves what follows for other jobs to the next one.
+pub const TENDED_RECORDS: usize = 16 * 1024;
+
+/// Tasks with options that one entry places: each costs a search.
+pub const SEARCHED_PLACEMENTS: usize = 256;
+/// Executors without a task of the job, of which placement takes the least loaded.
+pub const PLACEMENT_CHOICES: usize = 4;
+/// Executors that placement looks at in each index to follow a preference, and values of a label that it tries for a spread.
+pub const PREFERENCE_SCAN: usize = 256;
+/// Executors that are looked at to say why a task waits.
+pub const EXPLAINED_EXECUTORS: usize = 10_000;
+/// Projects.
+pub const PROJECTS: usize = 1_000;
+/// Registered job types.
+pub const JOB_TYPES: usize = 100;
+
+/// Ended runs that a schedule keeps: the maximum, and what 0 stands for.
+pub const RUN_HISTORY: (u32, u32) = (1_000, 10);
+/// Their tasks together, which one entry may have to delete.
+pub const HISTORY_TASKS: u32 = 100_000;
+/// Runs of one schedule that have not ended.
+pub const OPEN_RUNS: usize = 16;
+/// Schedules that one entry moves on.
+pub const DUE_RUNS: usize = 16;
+/// A wall clock that goes back by more than this was wrong, and schedules follow it, as in Vixie cron; in milliseconds.
+pub const CLOCK_CORRECTION_MS: u64 = 3 * 3_600_000;
+
+/// Workers of one JobMaster, ended ones included.
+pub const WORKERS: usize = 10_000;
+/// What a JobMaster or a worker says about its work, in bytes.
+pub const DETAIL_BYTES: usize = 16 * 1024;
+/// Resources of all jobs together, garbage included.
+pub const RESOURCES: usize = 100_000;
+/// Keys of deleted jobs that one entry deletes.
+pub const SWEPT_KEYS: usize = 1_024;

@@ -1,0 +1,60 @@
+//! What an executor offers besides slots. It says so in labels, which a cluster keeps at every feature level: so an executor that
+//! registered before an upgrade of the masters need not register again.
+
+use crate::limits::AMOUNT;
+use quorate_proto::v1 as pb;
+
+/// How all these labels begin.
+pub const PREFIX: &str = "quorate/";
+/// An executor with this label knows the options of jobs. Others would ignore them, and get no such tasks.
+pub const OPTIONS: &str = "quorate/options";
+/// Why it does not enforce processors and memory; absent if it does.
+pub const UNENFORCED: &str = "quorate/unenforced";
+/// The bucket in which it keeps resources.
+pub const STORE: &str = "quorate/store";
+const AMOUNT_OF: &str = "quorate/has/";
+
+/// Thousandths of a processor.
+pub const CPU: &str = "cpu";
+/// Bytes.
+pub const MEMORY: &str = "memory";
+/// In quotas and explanations, slots are a resource like the others.
+pub const SLOTS: &str = "slots";
+
+/// The labels of an executor that knows options, and has these resources.
+#[must_use]
+pub fn labels(amounts: &[pb::Amount]) -> Vec<pb::Pair> {
+    let each = amounts
+        .iter()
+        .map(|it| pb::Pair { name: format!("{AMOUNT_OF}{}", it.name), value: it.amount.to_string() });
+    each.chain([pb::Pair { name: OPTIONS.to_owned(), value: "1".to_owned() }]).collect()
+}
+
+/// The resources in an executor's labels.
+pub fn amounts(executor: &pb::Executor) -> impl Iterator<Item = (&str, u64)> {
+    let all = executor
+        .labels
+        .iter()
+        .filter_map(|it| Some((it.name.strip_prefix(AMOUNT_OF)?, it.value.parse().ok()?)));
+    all.filter(|(name, amount)| *name != SLOTS && (1..=AMOUNT).contains(amount))
+}
+
+/// An amount as people write it.
+#[must_use]
+pub fn shown(name: &str, amount: u64) -> String {
+    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB"), (0, "B")];
+    match name {
+        CPU => format!("{}.{:03}", amount / 1_000, amount % 1_000)
+            .trim_end_matches('0')
+            .trim_end_matches('.')
+            .to_owned(),
+        MEMORY
+            if amount > 0
+                && let Some((bits, unit)) =
+                    units.iter().find(|(bits, _)| amount.trailing_zeros() >= *bits) =>
+        {
+            format!("{}{unit}", amount >> bits)
+        }
+        _ => amount.to_string(),
+    }
+}

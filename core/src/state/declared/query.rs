@@ -1,0 +1,129 @@
+//! What is read about jobs beyond their status.
+
+use super::{apply, find, has_level, linked, versions};
+use crate::{
+    command::applied_specification,
+    limits::{PAGE_ITEMS, PAIR_VALUE_BYTES},
+    refuse::{not_found, precondition},
+    state::{
+        Outcome, State,
+        jobs::job,
+        query::Page,
+        records::Tables,
+        scheduler::{Demand, explain, projects},
+    },
+    types::{ExecutorId, JobId, TaskKey},
+};
+use pb::client_reply::Body;
+use quorate_proto::v1 as pb;
+
+/// A page of a job's children, and whether there are more.
+pub(crate) fn children(
+    tables: &Tables,
+    id: &JobId,
+    after: &str,
+) -> Result<(Vec<pb::ChildJob>, bool), pb::Refusal> {
+    let (mut page, mut all) = (Page::new(PAGE_ITEMS as u32)?, Vec::new());
+    for child in linked(&tables.declared.children, id, JobId::parse(&format!("{id}.{after}"))) {
+        let Some(job) = tables.jobs.job(child) else { continue };
+        let child = pb::ChildJob {
+            name: job.id.rsplit('.').next().unwrap_or_default().to_owned(),
+            state: job.state,
+            counts: Some(tables.jobs.counts(child)),
+            message: job.message.clone(),
+            detail: job.progress().detail.clone(),
+        };
+        if !page.takes(&child) {
+            return Ok((all, true));
+        }
+        all.push(child);
+    }
+    Ok((all, false))
+}
+
+impl State {
+    pub(in crate::state) fn plan_job(&self, request: &pb::PlanJobRequest) -> Outcome {
+        let tables = self.records.tables();
+        has_level(tables, self.feature_level)?;
+        let mut wanted = applied_specification(&request.id, request.specification.as_ref())?;
+        let id = JobId::parse(&request.id).ok_or_else(|| job::missing(&request.id))?;
+        let change = Some(apply::decide(tables, &id, &mut wanted, &request.with)?);
+        let demand = Demand::new(&wanted, 0);
+        let mut warnings = explain::warnings(tables, &demand);
+        for (at, pb::Secret { key, .. }) in
+            wanted.options().secrets.iter().enumerate().filter(|(_, it)| !it.key.is_empty())
+        {
+            if self.business.get(key.as_bytes()).is_none_or(|item| item.value().len() > PAIR_VALUE_BYTES) {
+                warnings.push(format!(
+                    "secrets[{at}].key is {key:?}: there is no such key of at most {PAIR_VALUE_BYTES} bytes"
+                ));
+            }
+        }
+        let current = tables.jobs.job(&id).map(|job| Box::new(job.specification().clone()));
+        let notes = explain::unenforced(tables, &demand).into_iter().collect();
+        Ok(Body::PlanJob(pb::PlanJobReply {
+            change,
+            current,
+            wanted: Some(Box::new(wanted)),
+            warnings,
+            notes,
+        }))
+    }
+
+    pub(in crate::state) fn describe_job(&self, request: &pb::DescribeJobRequest) -> Outcome {
+        let tables = self.records.tables();
+        let (id, job) = find(tables, &request.id)?;
+        let (children, more) = children(tables, &id, &request.after)?;
+        let versions = versions::replaced(tables, &id).iter().map(|it| it.version).collect();
+        Ok(Body::DescribeJob(pb::JobDescription { events: job.events.clone(), versions, children, more }))
+    }
+
+    pub(in crate::state) fn registry(&self) -> Body {
+        let tables = self.records.tables();
+        Body::GetRegistry(pb::Registry {
+            projects: projects::all(tables),
+            types: tables.engine.types.values().cloned().collect(),
+        })
+    }
+
+    /// The output is in a data directory, whose executor may have registered again since.
+    pub(in crate::state) fn locate_attempt(&self, request: &pb::LocateAttemptRequest) -> Outcome {
+        let (tables, asked) = (self.records.tables(), request.attempt.clone().unwrap_or_default());
+        let (id, job) = find(tables, &asked.job)?;
+        let (key, tasks) = (TaskKey { job: id, number: asked.number }, job.specification().own_tasks());
+        let none = || {
+            not_found(format!(
+                "job {} has no task {}: its {tasks} tasks are numbered from 0",
+                key.job, key.number
+            ))
+        };
+        let task = tables.jobs.task(&key).ok_or_else(none)?;
+        let epoch = if asked.epoch == 0 { task.epoch } else { asked.epoch };
+        if epoch == 0 {
+            return Err(precondition(format!(
+                "task {key} has not been given to an executor yet: there is no output"
+            )));
+        }
+        if !(job.created_index..=task.epoch).contains(&epoch) {
+            return Err(not_found(format!(
+                "task {key} has no attempt {epoch}: its newest is {}",
+                task.epoch
+            )));
+        }
+        let held = epoch == task.epoch && task.executor != 0;
+        let remembered =
+            task.attempts.iter().find(|attempt| attempt.epoch == epoch).map(|it| (it.executor, it.directory));
+        let (holder, directory) =
+            remembered.unwrap_or((if held { task.executor } else { task.last_executor }, 0));
+        let newest = (directory != 0).then(|| tables.fleet.with_directory(directory).last()).flatten();
+        let gone = || not_found(format!("executor {holder}, which kept the output, is gone"));
+        let executor = newest.or_else(|| tables.fleet.get(ExecutorId(holder))).ok_or_else(gone)?;
+        let attempt = Some(pb::AttemptKey { epoch, ..asked });
+        Ok(Body::LocateAttempt(pb::AttemptPlace {
+            attempt,
+            executor: executor.id,
+            address: executor.address.clone(),
+            held,
+        }))
+    }
+}

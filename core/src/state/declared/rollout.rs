@@ -1,0 +1,184 @@
+//! Brings the tasks of a service to its current version, a few at a time.
+//!
+//! A task is *available* while it is online and not asked to stop; one of the new version only after `healthy_for`. An old task is
+//! stopped only while fewer than `parallel` are missing of the most that were available since the change began.
+
+use super::{edit, versions};
+use crate::{
+    limits::EVENT_BYTES,
+    state::{
+        RecordKey, Turn,
+        jobs::{history::shortened, is_held, task},
+    },
+    types::{JobId, TaskKey},
+};
+use pb::TaskState;
+use quorate_proto::v1 as pb;
+
+/// Gives a job another specification, and begins to replace what runs of other versions.
+pub(super) fn begin(
+    turn: &mut Turn<'_>,
+    id: &JobId,
+    change: &pb::JobChange,
+    specification: pb::JobSpecification,
+    event: String,
+) {
+    let Some(old) = turn.records.tables().jobs.job(id).map(|job| job.progress().clone()) else { return };
+    let deadline_ms = turn.time.plus_ms(specification.options().update.unwrap_or_default().deadline_ms).0;
+    let (version, tasks) = (change.version, specification.own_tasks());
+    versions::switch(turn, id, version, specification);
+    for key in (0..tasks).map(|number| TaskKey { job: id.clone(), number }) {
+        match turn.records.tables().jobs.task(&key) {
+            None => task::create(turn, &key),
+            // It waits because another version has failed.
+            Some(task) if version != old.version && task.not_before_ms > turn.time.0 => {
+                turn.put(&key, pb::Task { not_before_ms: turn.time.0, ..task.clone() });
+            }
+            Some(_) => {}
+        }
+    }
+    edit(turn, id, Some(event), |progress| {
+        if change.effect() == pb::JobEffect::Rolling {
+            let earlier = old.rollout.unwrap_or_default();
+            // A version that was still on trial is nothing to go back to.
+            let proven = if earlier.fallback == 0 { old.version } else { earlier.fallback };
+            let fallback = if proven == version { 0 } else { proven };
+            progress.rollout = Some(pb::Rollout {
+                fallback,
+                available: earlier.available,
+                deadline_ms,
+                ..Default::default()
+            });
+        } else if version != old.version {
+            progress.previous = old.version;
+        }
+    });
+}
+
+/// The tasks that a service no longer has, and that are not stopping: those that run, or the others.
+fn surplus(turn: &Turn<'_>, id: &JobId, held: bool) -> Vec<TaskKey> {
+    let jobs = &turn.records.tables().jobs;
+    let wanted = jobs.job(id).map_or(0, |job| job.specification().own_tasks());
+    let tasks =
+        jobs.tasks(id, wanted).filter(|(_, task)| task.stopping.is_empty() && is_held(task.state()) == held);
+    tasks.map(|(key, _)| key.clone()).collect()
+}
+
+pub(super) fn stop_surplus(turn: &mut Turn<'_>, id: &JobId) {
+    surplus(turn, id, true).iter().for_each(|key| task::stop(turn, key, "the job has fewer tasks now"));
+}
+
+/// Not while this entry may still go back to a version that has them.
+pub(super) fn delete_surplus(turn: &mut Turn<'_>, id: &JobId) {
+    if !turn.stirred.contains(id) {
+        surplus(turn, id, false).into_iter().for_each(|key| turn.delete(&RecordKey::Task(key)));
+    }
+}
+
+/// One failure of a version that is on trial is enough.
+pub(crate) fn task_failed(turn: &mut Turn<'_>, key: &TaskKey, task: &pb::Task) {
+    if turn.records.tables().jobs.job(&key.job).is_some_and(|job| job.progress().version == task.version) {
+        fail(turn, &key.job, || format!("task {}: {}", key.number, task::last_words(task)));
+    }
+}
+
+fn fail(turn: &mut Turn<'_>, id: &JobId, why: impl FnOnce() -> String) {
+    let Some(progress) = turn.records.tables().jobs.job(id).map(pb::Job::progress) else { return };
+    let Some(rollout) = progress.rollout.as_ref().filter(|it| it.fallback != 0 && it.failure.is_empty())
+    else {
+        return;
+    };
+    let failed = pb::Rollout { failure: shortened(why(), EVENT_BYTES), ..rollout.clone() };
+    let event = format!("version {} has failed: {}", progress.version, failed.failure);
+    edit(turn, id, Some(event), |progress| progress.rollout = Some(failed));
+    turn.stirred.insert(id.clone());
+}
+
+/// The tasks of a service, by what they mean to a change.
+#[derive(Default)]
+struct Census {
+    /// Of other versions: available ones, those that have yet to come online, and all that an executor holds.
+    serving: Vec<TaskKey>,
+    unready: Vec<TaskKey>,
+    outdated: u32,
+    /// Of the current version: available ones, and the others that an executor holds.
+    proven: u32,
+    on_trial: u32,
+    /// When the next becomes available.
+    next_ms: Option<u64>,
+}
+
+fn census(turn: &Turn<'_>, id: &JobId, version: u32, healthy_for_ms: u64) -> Census {
+    let mut census = Census::default();
+    for (key, task) in turn.records.tables().jobs.tasks(id, 0).filter(|(_, task)| is_held(task.state())) {
+        let is_up = task.state() == TaskState::Online && task.stopping.is_empty();
+        let counts_from = task.online_since_ms.saturating_add(healthy_for_ms);
+        if task.version != version {
+            census.outdated += 1;
+            if is_up { &mut census.serving } else { &mut census.unready }.push(key.clone());
+        } else if is_up && counts_from <= turn.time.0 {
+            census.proven += 1;
+        } else {
+            census.on_trial += 1;
+            census.next_ms = census.next_ms.into_iter().chain(is_up.then_some(counts_from)).min();
+        }
+    }
+    census
+}
+
+/// Takes the next step of a change. Returns when to look again; 0 = when a task changes.
+pub(super) fn advance(turn: &mut Turn<'_>, id: &JobId) -> u64 {
+    let Some(job) = turn.records.tables().jobs.job(id).filter(|job| !job.progress().paused) else { return 0 };
+    let Some(mut rollout) = job.progress().rollout.clone() else { return 0 };
+    let (policy, version, tasks) =
+        (job.options().update.unwrap_or_default(), job.progress().version, job.specification().tasks);
+    if !rollout.failure.is_empty() {
+        if !policy.halt_on_failure {
+            go_back(turn, id, rollout.fallback);
+        }
+        return 0;
+    }
+    let census = census(turn, id, version, policy.healthy_for_ms);
+    let (available, is_trial) = (census.proven + census.serving.len() as u32, rollout.fallback != 0);
+    rollout.available = rollout.available.max(available).min(tasks);
+    if census.outdated == 0
+        && (!is_trial || (census.on_trial == 0 && census.proven >= rollout.available.max(1)))
+    {
+        let event = if is_trial {
+            format!("version {version} is rolled out")
+        } else {
+            format!("back at version {version}")
+        };
+        edit(turn, id, Some(event), |progress| {
+            progress.rollout = None;
+            if is_trial {
+                progress.previous = rollout.fallback;
+            }
+        });
+        return 0;
+    }
+    if census.proven > rollout.proven {
+        (rollout.proven, rollout.deadline_ms) = (census.proven, turn.time.plus_ms(policy.deadline_ms).0);
+    }
+    let deadline = is_trial.then_some(rollout.deadline_ms);
+    if deadline.is_some_and(|deadline| deadline <= turn.time.0) {
+        fail(turn, id, || {
+            format!("no further task has become healthy within {} s", policy.deadline_ms.div_ceil(1_000))
+        });
+        return 0;
+    }
+    let spare = available.saturating_sub(rollout.available.saturating_sub(policy.parallel));
+    let because = format!("version {version} replaces it");
+    for key in census.unready.iter().chain(census.serving.iter().take(spare as usize)) {
+        task::stop(turn, key, &because);
+    }
+    edit(turn, id, None, |progress| progress.rollout = Some(rollout));
+    census.next_ms.into_iter().chain(deadline).min().unwrap_or(0)
+}
+
+fn go_back(turn: &mut Turn<'_>, id: &JobId, version: u32) {
+    let Some(specification) = versions::get(turn.records.tables(), id, version).cloned() else { return };
+    let change = pb::JobChange { version, effect: pb::JobEffect::Rolling.into(), ..Default::default() };
+    begin(turn, id, &change, specification, format!("going back to version {version}"));
+    turn.stirred.insert(id.clone());
+}

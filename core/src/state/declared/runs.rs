@@ -1,0 +1,105 @@
+//! The runs of a schedule. The leader says which times have come ([`calendar`](crate::calendar)); what follows is decided here.
+
+use super::{edit, family, find, may_run};
+use crate::{
+    limits::{CANCEL_TIMEOUT_MS, OPEN_RUNS},
+    refuse::precondition,
+    state::{
+        Turn, alarms,
+        jobs::{is_terminal, job},
+        records::Tables,
+    },
+    types::JobId,
+};
+use pb::Overlap;
+use quorate_proto::v1 as pb;
+
+/// The cursor of a schedule that is new, changed or resumed: it makes up for nothing, and repeats nothing.
+pub(super) fn from_now(turn: &Turn<'_>, old: Option<pb::ScheduleCursor>) -> pb::ScheduleCursor {
+    pb::ScheduleCursor {
+        done_wall_ms: old.map_or(0, |old| old.done_wall_ms).max(turn.wall_ms),
+        next_wall_ms: 0,
+        index: turn.index.0,
+    }
+}
+
+pub(crate) fn come_due(turn: &mut Turn<'_>, due: &pb::DueRun) {
+    let Ok((id, job)) = find(turn.records.tables(), &due.job) else { return };
+    let is_current = may_run(job) && job.progress().cursor.is_some_and(|cursor| cursor.index == due.cursor);
+    let Some(schedule) = job.options().schedule.as_ref().filter(|_| is_current) else { return };
+    let (name, late_ms) = (&due.name, turn.wall_ms.saturating_sub(due.last_wall_ms));
+    let is_missed = schedule.skip_after_ms != 0 && late_ms > schedule.skip_after_ms;
+    let event = (due.last_wall_ms != 0).then(|| {
+        let started = if is_missed {
+            Err(format!("it is {} s late", late_ms / 1_000))
+        } else if let Some(refusal) = alarms::refusal(turn.records.tables(), *turn.level) {
+            Err(refusal.message)
+        } else {
+            start(turn, &id, name).map_err(|it| it.message)
+        };
+        let others = if due.first_wall_ms < due.last_wall_ms { "; those before it were missed" } else { "" };
+        started.map_or_else(
+            |why| format!("run {name} is left out: {why}{others}"),
+            |_| format!("run {name} begins{others}"),
+        )
+    });
+    let cursor = pb::ScheduleCursor {
+        done_wall_ms: due.done_wall_ms,
+        next_wall_ms: due.next_wall_ms,
+        index: turn.index.0,
+    };
+    edit(turn, &id, event, |progress| progress.cursor = Some(cursor));
+}
+
+/// Starts a run, if the schedule's rule for earlier ones allows it.
+pub(super) fn start(turn: &mut Turn<'_>, id: &JobId, name: &str) -> Result<JobId, pb::Refusal> {
+    let tables = turn.records.tables();
+    let (_, job) = find(tables, id.as_str())?;
+    let overlap = job
+        .options()
+        .schedule
+        .as_ref()
+        .ok_or_else(|| precondition(format!("job {id} has no schedule")))?
+        .overlap();
+    let mut open: Vec<_> = tables.declared.open_children(id).cloned().collect();
+    if open.len() >= if overlap == Overlap::Unspecified { 1 } else { OPEN_RUNS } {
+        return Err(precondition(format!("{} has not ended", open[0])));
+    }
+    open.retain(|_| overlap == Overlap::Replace);
+    let run = family::child_id(id, name)?;
+    let specification = family::derived(job.specification(), |options| {
+        options.schedule = None;
+        options.after.clone_from(&job.progress().awaits);
+        options.after.extend(open.iter().map(JobId::to_string));
+        family::keep_apart(options, id, &run);
+    });
+    family::has_room(tables, &run, &specification)?;
+    let timeout_ms = CANCEL_TIMEOUT_MS.1.saturating_add(specification.stop_timeout_ms);
+    open.iter().for_each(|earlier| _ = job::begin_cancel(turn, earlier, timeout_ms));
+    family::create(turn, &run, &specification, Some(id));
+    Ok(run)
+}
+
+/// Whether a run, or a step of one, waits for an earlier run of its schedule. That may end in any way.
+pub(super) fn replaces(tables: &Tables, job: &pb::Job, other: &str) -> bool {
+    let parent = |job: &pb::Job| tables.jobs.job(&JobId::parse(&job.progress().parent)?);
+    let schedule = other.rsplit_once('.').map(|(schedule, _)| schedule);
+    let mut above = [parent(job), parent(job).and_then(parent)].into_iter().flatten();
+    above.any(|it| it.options().schedule.is_some() && Some(it.id.as_str()) == schedule)
+}
+
+/// Deletes the ended runs that a schedule has too many.
+pub(super) fn forget_old(turn: &mut Turn<'_>, id: &JobId) {
+    let tables = turn.records.tables();
+    let Some(schedule) = tables.jobs.job(id).and_then(|job| job.options().schedule.as_ref()) else { return };
+    let runs = tables.declared.children(id).filter_map(|run| Some((tables.jobs.job(run)?, run)));
+    let mut ended: Vec<_> = runs
+        .filter(|(job, _)| is_terminal(job.state()))
+        .map(|(job, run)| (job.ended_ms, run.clone()))
+        .collect();
+    ended.sort_unstable();
+    ended.truncate(ended.len().saturating_sub(schedule.history as usize));
+    // Who watches a run must be able to see how it has ended.
+    ended.retain(|(ended_ms, _)| *ended_ms < turn.time.0);
+    ended.iter().for_each(|(_, run)| job::take_out(turn, run));
+}

@@ -1,0 +1,237 @@
+//! Jobs of registered types. Their JobMaster is a task like any other, and plans workers through its executor.
+//!
+//! Every call names its attempt, and is refused once that has lost its task. So of two JobMasters of one job, the older changes nothing.
+
+pub(crate) mod metastore;
+pub(crate) mod resources;
+pub(crate) mod types;
+
+use super::{
+    State, Turn,
+    declared::{self, edit, family, find, is_active},
+    jobs::{history::shortened, is_terminal, job},
+    records::Tables,
+    store::Store,
+};
+use crate::{
+    limits::{CANCEL_TIMEOUT_MS, FAMILY_BYTES, MESSAGE_BYTES, WORKERS},
+    offer,
+    refuse::{already_exists, exhausted, invalid, precondition, stale},
+    types::{ClusterTime, ExecutorId, Index, JobId, TaskKey},
+};
+use imbl::OrdMap;
+use pb::{engine_change::Change, engine_query::Query, engine_request::Call};
+use prost::Message;
+use quorate_proto::v1 as pb;
+use std::collections::BTreeSet;
+
+type Done = Result<(), pb::Refusal>;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    pub(crate) types: OrdMap<String, pb::RegisteredType>,
+    pub(crate) resources: resources::Table,
+}
+
+/// A JobMaster or a worker that holds its task.
+struct Caller {
+    attempt: pb::AttemptKey,
+    task: TaskKey,
+    executor: ExecutorId,
+    /// The job of the JobMaster.
+    root: JobId,
+}
+
+impl Caller {
+    fn of<'a>(tables: &'a Tables, request: &pb::EngineRequest) -> Result<(Self, &'a pb::Task), pb::Refusal> {
+        let attempt = request.attempt.clone().unwrap_or_default();
+        let found = find(tables, &attempt.job).ok().and_then(|(id, job)| {
+            let key = TaskKey { job: id, number: attempt.number };
+            let holds = |task: &&pb::Task| {
+                task.executor != 0 && (task.executor, task.epoch) == (request.executor, attempt.epoch)
+            };
+            Some((tables.jobs.task(&key).filter(holds)?, root_of(job)?, key))
+        });
+        let (task, root, key) = found.ok_or_else(|| {
+            stale(format!("attempt {} of job {:.80} has lost its task", attempt.epoch, attempt.job))
+        })?;
+        Ok((Self { attempt, task: key, executor: ExecutorId(request.executor), root }, task))
+    }
+
+    fn is_master(&self) -> bool {
+        self.task.job == self.root
+    }
+
+    /// The id of a worker that the caller may decide about, and its job if there is one.
+    fn worker<'a>(
+        &self,
+        tables: &'a Tables,
+        name: &str,
+    ) -> Result<(JobId, Option<&'a pb::Job>), pb::Refusal> {
+        if !self.is_master() {
+            return Err(precondition(format!(
+                "job {} is a worker: only its JobMaster plans workers",
+                self.task.job
+            )));
+        }
+        let id = family::child_id(&self.root, name)?;
+        let job = tables.jobs.job(&id).filter(|job| job.progress().parent == self.root.as_str());
+        Ok((id, job))
+    }
+}
+
+fn root_of(job: &pb::Job) -> Option<JobId> {
+    JobId::parse(if job.options().engine.as_ref()?.worker.is_empty() {
+        &job.id
+    } else {
+        &job.progress().parent
+    })
+}
+
+pub(crate) fn change(
+    turn: &mut Turn<'_>,
+    business: &mut Store,
+    request: pb::EngineRequest,
+) -> Result<pb::EngineReply, pb::Refusal> {
+    let mut reply = pb::EngineReply::default();
+    if let Some(Call::Cleaned(serial)) = request.call {
+        resources::cleaned(turn, ExecutorId(request.executor), Index(serial));
+        return Ok(reply);
+    }
+    let (caller, task) = Caller::of(turn.records.tables(), &request)?;
+    let Some(Call::Change(pb::EngineChange { change: Some(change) })) = request.call else {
+        return Err(invalid("change is missing: there is nothing asked".to_owned()));
+    };
+    if request.sequence < task.sequence {
+        return Err(stale(format!(
+            "sequence is {}: change {} of this attempt came before it",
+            request.sequence, task.sequence
+        )));
+    }
+    turn.put(&caller.task, pb::Task { sequence: request.sequence, ..task.clone() });
+    match change {
+        Change::StartWorker(new) => start_worker(turn, &caller, new)?,
+        Change::StopWorker(name) => {
+            if let (id, Some(_)) = caller.worker(turn.records.tables(), &name)? {
+                stop_worker(turn, &id);
+            }
+        }
+        Change::ForgetWorker(name) => match caller.worker(turn.records.tables(), &name)? {
+            (id, Some(job)) if is_terminal(job.state()) => job::take_out(turn, &id),
+            (_, Some(_)) => {
+                return Err(precondition(format!("worker {name} has not ended: stop it, and wait for that")));
+            }
+            (_, None) => {}
+        },
+        Change::Detail(detail) => edit(turn, &caller.task.job, None, |progress| progress.detail = detail),
+        Change::Fail(why) => {
+            job::fail(turn, &caller.task.job, shortened(format!("it gave up: {why}"), MESSAGE_BYTES));
+        }
+        Change::OpenResource(id) => reply.resources.push(resources::open(turn, &caller, id)?),
+        Change::PersistResource(id) => resources::persist(turn, &caller, &id)?,
+        Change::RemoveResource(id) => resources::remove(turn, &caller, &id)?,
+        Change::Put(entry) => metastore::put(turn, business, &caller, &entry)?,
+        Change::Delete(key) => metastore::delete(turn, business, &caller, &key),
+    }
+    Ok(reply)
+}
+
+fn start_worker(turn: &mut Turn<'_>, caller: &Caller, new: pb::NewWorker) -> Done {
+    let tables = turn.records.tables();
+    let ((id, known), (root, master)) =
+        (caller.worker(tables, &new.name)?, find(tables, caller.root.as_str())?);
+    if let Some(known) = known.and_then(|job| job.options().engine.as_ref()) {
+        let other = || {
+            already_exists(format!(
+                "worker {} has another configuration: forget it first, or choose another name",
+                new.name
+            ))
+        };
+        return if known.config == new.config { Ok(()) } else { Err(other()) };
+    }
+    if !declared::may_run(master) {
+        return Err(precondition(format!("job {root} is paused or canceled: it gets no more workers")));
+    }
+    resources::executor_of(tables, &root, &new.opens)?;
+    let opened = new.opens.iter().filter_map(|id| tables.engine.resources.named(&root, id));
+    let buckets: BTreeSet<_> = opened.map(|it| &it.store).filter(|store| !store.is_empty()).collect();
+    let reaches = |bucket: &String| pb::Selector {
+        label: offer::STORE.to_owned(),
+        comparison: pb::Comparison::In.into(),
+        values: vec![bucket.clone()],
+    };
+    let specification = family::derived(master.specification(), |options| {
+        let required = new.required.into_iter().chain(buckets.into_iter().map(reaches));
+        options.placement.get_or_insert_default().required.extend(required);
+        family::take_resources(options, &new.resources);
+        family::keep_apart(options, &root, &id);
+        (options.after, options.health, options.first_port) = (Vec::new(), None, 0);
+        let engine = options.engine.get_or_insert_default();
+        (engine.worker, engine.config, engine.opens) = (new.name, new.config, new.opens);
+    });
+    let most = WORKERS.min(FAMILY_BYTES / specification.encoded_len());
+    if tables.declared.children(&root).take(most).count() == most {
+        return Err(exhausted(format!(
+            "job {root} has {most} workers: that is the limit for their size; forget ended ones"
+        )));
+    }
+    family::has_room(tables, &id, &specification)?;
+    family::create(turn, &id, &specification, Some(&root));
+    Ok(())
+}
+
+fn stop_worker(turn: &mut Turn<'_>, id: &JobId) {
+    if let Some(job) = turn.records.tables().jobs.job(id).filter(|job| is_active(job)) {
+        job::begin_cancel(turn, id, CANCEL_TIMEOUT_MS.1.saturating_add(job.specification().stop_timeout_ms));
+    }
+}
+
+/// Keeps a JobMaster or a worker where its local resources are, and ends the workers of a JobMaster that has finished.
+pub(crate) fn follow(turn: &mut Turn<'_>, id: &JobId) {
+    let tables = turn.records.tables();
+    let Some(job) = tables.jobs.job(id).filter(|job| is_active(job) && job.specification().own_tasks() > 0)
+    else {
+        return;
+    };
+    let Some((root, engine)) = root_of(job).zip(job.options().engine.as_ref()) else { return };
+    if tables.jobs.counts(id).finished > 0 {
+        let workers: Vec<_> = tables.declared.open_children(id).cloned().collect();
+        return workers.iter().for_each(|worker| stop_worker(turn, worker));
+    }
+    match resources::executor_of(tables, &root, &engine.opens) {
+        Ok(given) => {
+            let executor = given.or_else(|| tables.engine.resources.persisted_at(id)).unwrap_or(0);
+            edit(turn, id, None, |progress| progress.executor = executor);
+        }
+        Err(lost) => job::fail(turn, id, lost.message),
+    }
+}
+
+impl State {
+    pub(super) fn read_engine(
+        &self,
+        request: &pb::EngineRequest,
+        time: ClusterTime,
+    ) -> Result<pb::EngineReply, pb::Refusal> {
+        let (tables, mut reply) = (self.records.tables(), pb::EngineReply::default());
+        match &request.call {
+            Some(Call::GarbageAfter(serial)) => {
+                (reply.resources, reply.more) =
+                    resources::garbage(tables, ExecutorId(request.executor), Index(*serial), time)?;
+            }
+            Some(Call::Query(pb::EngineQuery { query: Some(query) })) => {
+                let root = Caller::of(tables, request)?.0.root;
+                match query {
+                    Query::Workers(after) => {
+                        (reply.workers, reply.more) = declared::children(tables, &root, after)?;
+                    }
+                    Query::Entries(range) => {
+                        (reply.entries, reply.more) = metastore::list(self, &root, range)?;
+                    }
+                }
+            }
+            _ => return Err(invalid("query is missing: there is nothing asked".to_owned())),
+        }
+        Ok(reply)
+    }
+}

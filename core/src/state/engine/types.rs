@@ -1,0 +1,50 @@
+//! The registry of job types.
+
+use crate::{
+    limits::JOB_TYPES,
+    refuse::{exhausted, not_found},
+    state::{
+        Turn,
+        records::{Record, RecordKey, Tables, names_itself, set},
+    },
+};
+use quorate_proto::v1 as pb;
+
+impl Record for pb::RegisteredType {
+    fn changed(tables: &mut Tables, name: &String, new: Option<Self>) {
+        set(&mut tables.engine.types, name, new);
+    }
+
+    fn of(tables: &Tables, name: &String) -> Option<Self> {
+        tables.engine.types.get(name).cloned()
+    }
+
+    fn fits(&self, _: &Tables, name: &String) -> Result<(), String> {
+        names_itself(self.name == *name)
+    }
+}
+
+pub(crate) fn named<'a>(tables: &'a Tables, name: &str) -> Result<&'a pb::RegisteredType, pb::Refusal> {
+    tables.engine.types.get(name).ok_or_else(|| {
+        let known: Vec<_> =
+            ["batch", "service"].into_iter().chain(tables.engine.types.keys().map(String::as_str)).collect();
+        not_found(format!("type is {name:?}: the types are {}", known.join(", ")))
+    })
+}
+
+pub(crate) fn put(turn: &mut Turn<'_>, new: pb::RegisteredType) -> Result<(), pb::Refusal> {
+    let types = &turn.records.tables().engine.types;
+    if types.len() >= JOB_TYPES && !types.contains_key(&new.name) {
+        return Err(exhausted(format!(
+            "{JOB_TYPES} job types are registered: that is the limit; delete some"
+        )));
+    }
+    turn.put(&new.name.clone(), new);
+    Ok(())
+}
+
+pub(crate) fn delete(turn: &mut Turn<'_>, name: String) -> Result<(), pb::Refusal> {
+    named(turn.records.tables(), &name)?;
+    turn.delete(&RecordKey::JobType(name));
+    Ok(())
+}

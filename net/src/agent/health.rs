@@ -1,0 +1,62 @@
+//! One health check. When checks are made, and what follows from them, is decided in the core.
+
+use super::guard::Report;
+use quorate_proto::v1 as pb;
+use std::{net::Ipv4Addr, time::Duration};
+use tokio::{
+    io::{AsyncReadExt as _, copy, sink},
+    net::TcpStream,
+    process::Command,
+};
+
+/// How much of a command's output says why it failed, in bytes.
+const SAID_BYTES: u64 = 200;
+
+/// Returns why the check has failed. `guard`: what runs its command, if it has one.
+pub(super) async fn check(check: pb::HealthCheck, own_port: u32, guard: Option<Command>) -> Option<String> {
+    let (port, limit) =
+        (if check.port == 0 { own_port } else { check.port } as u16, Duration::from_millis(check.timeout_ms));
+    let passed = async {
+        match guard {
+            Some(guard) => run(guard).await,
+            None if check.http.is_empty() => TcpStream::connect((Ipv4Addr::LOCALHOST, port))
+                .await
+                .map(drop)
+                .map_err(|error| format!("port {port}: {error}")),
+            None => {
+                let url = format!("http://127.0.0.1:{port}{}", check.http);
+                let asked = tokio::task::spawn_blocking(move || {
+                    get(&url, limit).map_err(|error| format!("GET {url}: {error}"))
+                });
+                asked.await.map_err(|error| error.to_string())?
+            }
+        }
+    };
+    tokio::time::timeout(limit, passed)
+        .await
+        .map_or_else(|_| Some(format!("no answer within {limit:?}")), Result::err)
+}
+
+fn get(url: &str, limit: Duration) -> Result<(), ureq::Error> {
+    let config = ureq::Agent::config_builder().proxy(None).max_redirects(0).timeout_global(Some(limit));
+    config.build().new_agent().get(url).call().map(drop)
+}
+
+/// Dropping the future closes the guard's stdin, which kills the command.
+async fn run(mut guard: Command) -> Result<(), String> {
+    let mut child = guard.spawn().map_err(|error| error.to_string())?;
+    let (_orders, mut said) = (child.stdin.take(), Vec::new());
+    if let Some(mut output) = child.stderr.take() {
+        _ = (&mut output).take(SAID_BYTES).read_to_end(&mut said).await;
+        _ = copy(&mut output, &mut sink()).await;
+    }
+    let reports = child.wait_with_output().await.map_err(|error| error.to_string())?.stdout;
+    match String::from_utf8_lossy(&reports).lines().last().and_then(Report::parse) {
+        Some(Report::Exited { code: 0 }) => Ok(()),
+        Some(Report::Exited { code }) => {
+            Err(format!("exit code {code} {}", String::from_utf8_lossy(&said)).trim_end().to_owned())
+        }
+        Some(Report::NotStarted { message } | Report::Unable { message }) => Err(message),
+        _ => Err("its command was killed".to_owned()),
+    }
+}

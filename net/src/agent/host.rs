@@ -1,0 +1,58 @@
+//! What an executor has for jobs with options.
+
+use super::{AgentError, CgroupChoice, ObjectStore, cgroups};
+use quorate_core::offer::{self, CPU, MEMORY};
+use quorate_proto::v1 as pb;
+use std::{io, path::PathBuf};
+
+const MIB: u64 = 1024 * 1024;
+
+/// Start with the default, and set what differs.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct HostConfig {
+    /// What tasks may take together. Processors and memory that are not named here are those of the machine.
+    pub resources: Vec<pb::Amount>,
+    /// Where these two are enforced.
+    pub cgroup: CgroupChoice,
+    /// The directory with the files that secrets refer to.
+    pub secrets: Option<PathBuf>,
+    /// Where the resources `/s3/...` are.
+    pub object_store: Option<ObjectStore>,
+}
+
+impl HostConfig {
+    /// Takes the control group over. Returns that, and the labels that tell the masters what this executor has.
+    pub(super) fn prepare(&self) -> Result<(Option<PathBuf>, Vec<pb::Pair>), AgentError> {
+        let cgroup = cgroups::prepare(&self.cgroup);
+        let processors = std::thread::available_parallelism().ok().map(|count| 1_000 * count.get() as u64);
+        let own = [(CPU, processors), (MEMORY, memory())]
+            .into_iter()
+            .filter(|(name, _)| self.resources.iter().all(|it| it.name != *name));
+        let own =
+            own.filter_map(|(name, amount)| Some(pb::Amount { name: name.to_owned(), amount: amount? }));
+        let mut labels = offer::labels(&own.chain(self.resources.iter().cloned()).collect::<Vec<_>>());
+        labels.extend(
+            self.object_store
+                .iter()
+                .map(|store| pb::Pair { name: offer::STORE.to_owned(), value: store.url().to_owned() }),
+        );
+        match (&cgroup, &self.cgroup) {
+            (Ok(group), _) => tracing::info!(cgroup = %group.display(), "processors and memory are enforced"),
+            (Err(why), CgroupChoice::At(_)) => {
+                return Err(AgentError::System { source: io::Error::other(format!("cgroup: {why}")) });
+            }
+            (Err(why), _) => {
+                tracing::info!(why, "processors and memory are counted, but not enforced");
+                labels.push(pb::Pair { name: offer::UNENFORCED.to_owned(), value: why.clone() });
+            }
+        }
+        Ok((cgroup.ok(), labels))
+    }
+}
+
+fn memory() -> Option<u64> {
+    let all = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let kib: u64 = all.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;
+    Some((kib * 1024).min(cgroups::memory_limit().unwrap_or(u64::MAX)) / MIB * MIB)
+}

@@ -1,0 +1,85 @@
+//! Reads the nested messages of a job. One that is absent reads as its default.
+
+use crate::v1 as pb;
+use core::fmt;
+use std::sync::LazyLock;
+
+macro_rules! or_default {
+    ($message:ident, $found:expr) => {{
+        static ABSENT: LazyLock<pb::$message> = LazyLock::new(Default::default);
+        $found.unwrap_or(&ABSENT)
+    }};
+}
+
+impl pb::Job {
+    /// What it runs.
+    #[must_use]
+    pub fn specification(&self) -> &pb::JobSpecification {
+        or_default!(JobSpecification, self.specification.as_ref())
+    }
+
+    /// The options of its specification.
+    #[must_use]
+    pub fn options(&self) -> &pb::JobOptions {
+        self.specification().options()
+    }
+
+    /// How far it has come.
+    #[must_use]
+    pub fn progress(&self) -> &pb::JobProgress {
+        or_default!(JobProgress, self.progress.as_deref())
+    }
+}
+
+impl pb::JobSpecification {
+    /// What it has beyond a command.
+    #[must_use]
+    pub fn options(&self) -> &pb::JobOptions {
+        or_default!(JobOptions, self.options.as_deref())
+    }
+
+    /// How many tasks the job itself has: a schedule and a job of steps have none.
+    #[must_use]
+    pub fn own_tasks(&self) -> u32 {
+        let options = self.options();
+        if options.schedule.is_none() && options.steps.is_empty() { self.tasks } else { 0 }
+    }
+}
+
+impl pb::JobOptions {
+    /// Where its tasks may run.
+    #[must_use]
+    pub fn placement(&self) -> &pb::PlacementRules {
+        or_default!(PlacementRules, self.placement.as_ref())
+    }
+
+    /// Whether the job has runs, steps or workers.
+    #[must_use]
+    pub fn is_parent(&self) -> bool {
+        self.schedule.is_some()
+            || !self.steps.is_empty()
+            || self.engine.as_ref().is_some_and(|it| it.worker.is_empty())
+    }
+}
+
+impl pb::Executor {
+    /// The value of a label.
+    #[must_use]
+    pub fn label(&self, name: &str) -> Option<&str> {
+        self.labels.iter().find(|label| label.name == name).map(|label| label.value.as_str())
+    }
+}
+
+/// As a job's file has it.
+impl fmt::Display for pb::Selector {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (label, values) = (&self.label, self.values.join(", "));
+        match (self.comparison(), self.values.len()) {
+            (pb::Comparison::Matches, _) => write!(formatter, "{label} matches {values}"),
+            (pb::Comparison::NotIn, 1) => write!(formatter, "{label} != {values}"),
+            (pb::Comparison::NotIn, _) => write!(formatter, "{label} not in ({values})"),
+            (_, 1) => write!(formatter, "{label} = {values}"),
+            _ => write!(formatter, "{label} in ({values})"),
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! `cargo sim fleet`: one real node leads a large fleet. It has no peers, disk or sockets, so the times are those of its loop.
+
+use super::ExitStatus;
+use clap::Args;
+use pb::{client_reply::Body, client_request::Body as Ask};
+use quorate_core::{
+    Config, Input, Node, Output,
+    contract::{LeaseTimes, MemberAddress, Recovered},
+    level::SHIPPED_LEVEL,
+    limits::{FLEET, TURN_INPUTS},
+    offer,
+    types::{ClusterId, ExecutorId, NodeId, Now, RequestKey, StorageId},
+};
+use quorate_proto::v1 as pb;
+use std::time::{Duration, Instant};
+
+const JOB_TASKS: u64 = 1_000;
+
+#[derive(Args)]
+pub(super) struct FleetArgs {
+    /// Executors. Ten tasks are queued for each, one is placed for each, and a tenth of them die.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=FLEET as u64))]
+    executors: u64,
+}
+
+struct Leader {
+    node: Node,
+    now: Now,
+    session: u64,
+    asked: u64,
+    /// In the node, during this phase: in all, and in its longest turn.
+    busy: Duration,
+    longest: Duration,
+}
+
+impl Leader {
+    fn new() -> Self {
+        let (timing, executor_lease, log_bytes, flow) = Default::default();
+        let members = [(NodeId(1), MemberAddress { peer: "a:1".into(), client: "a:2".into() })].into();
+        let config = Config {
+            cluster: ClusterId(1),
+            node: NodeId(1),
+            storage: StorageId(1),
+            members,
+            timing,
+            executor_lease,
+            log_bytes,
+            flow,
+            snapshot_entries: u64::MAX / 2,
+            trailing_entries: 0,
+            snapshot_rate: 0,
+            joins: false,
+            level: SHIPPED_LEVEL,
+        };
+        let (now, none) = (Now { wall_ms: 1_800_000_000_000, ..Now::default() }, Duration::ZERO);
+        let mut leader = Self {
+            node: Node::new(config, Recovered::default(), 1, now),
+            now,
+            session: 0,
+            asked: 0,
+            busy: none,
+            longest: none,
+        };
+        leader.pass(Duration::from_secs(2));
+        leader.ask([pb::OpenSessionRequest::default().into()]);
+        leader
+    }
+
+    /// Takes inputs as a driver does, and goes on until nothing is left to do at this time.
+    fn turn(&mut self, mut inputs: Vec<Input>) {
+        while let Some(last) = inputs.pop() {
+            let (start, fed) = (Instant::now(), std::mem::take(&mut inputs));
+            for input in fed {
+                self.node.feed(self.now, input);
+                self.drain(&mut inputs);
+            }
+            self.node.step(self.now, last);
+            self.drain(&mut inputs);
+            (self.busy, self.longest) = (self.busy + start.elapsed(), self.longest.max(start.elapsed()));
+            inputs.extend(
+                self.node.next_deadline().filter(|(at, _)| *at <= self.now.time).map(|_| Input::Deadline),
+            );
+        }
+    }
+
+    fn drain(&mut self, next: &mut Vec<Input>) {
+        while let Some(output) = self.node.poll_output() {
+            match output {
+                Output::Write(write) => next.push(Input::WriteDone { io: write.io }),
+                Output::Reply { reply, .. } => match reply.body {
+                    Some(Body::OpenSession(opened)) => self.session = opened.session,
+                    other => assert!(!matches!(other, Some(Body::Refusal(_))), "{other:?}"),
+                },
+                _ => {}
+            }
+        }
+    }
+
+    fn ask(&mut self, requests: impl IntoIterator<Item = Ask>) {
+        let mut inputs = Vec::new();
+        for mut body in requests {
+            self.asked += 1;
+            body.id_field_mut().into_iter().for_each(|id| {
+                *id = Some(pb::RequestId {
+                    session: self.session,
+                    sequence: self.asked,
+                    lowest_open: self.asked,
+                });
+            });
+            inputs.push(Input::Request {
+                key: RequestKey(self.asked),
+                request: Box::new(pb::ClientRequest { body: Some(body) }),
+            });
+            if inputs.len() == TURN_INPUTS {
+                self.turn(std::mem::take(&mut inputs));
+            }
+        }
+        self.turn(inputs);
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let end = self.now.time + time;
+        while self.now.time < end {
+            self.now.time = self.node.next_deadline().map_or(end, |(at, _)| at.clamp(self.now.time, end));
+            self.turn(vec![Input::Deadline]);
+        }
+    }
+
+    /// Each reports that all its tasks run.
+    fn heartbeats(&mut self, executors: impl Iterator<Item = u64>) {
+        let state = self.node.state();
+        let beats = executors.map(|executor| {
+            let running = |it: pb::DesiredAttempt| pb::AttemptReport {
+                attempt: it.attempt,
+                phase: pb::AttemptPhase::Running.into(),
+                ..Default::default()
+            };
+            let reports = state.desired(ExecutorId(executor), &[]).into_iter().map(running).collect();
+            pb::HeartbeatRequest { executor, incarnation: 1, sequence: 1, reports }
+        });
+        self.ask(beats.collect::<Vec<_>>().into_iter().map(Into::into));
+    }
+
+    fn phase(&mut self, name: &str, count: u64, work: impl FnOnce(&mut Self)) {
+        (self.busy, self.longest) = Default::default();
+        work(self);
+        let pages = std::fs::read_to_string("/proc/self/statm")
+            .ok()
+            .and_then(|it| it.split(' ').nth(1)?.parse::<usize>().ok());
+        let (mib, seconds) =
+            ((pages.unwrap_or(0) * rustix::param::page_size()) >> 20, self.busy.as_secs_f64());
+        println!(
+            "{name:<26} {count:>8} {seconds:>8.2} {:>9.0} {:>13} {mib:>6}",
+            count as f64 / seconds,
+            self.longest.as_millis()
+        );
+    }
+}
+
+fn amounts(cpu: u64, gib: u64) -> Vec<pb::Amount> {
+    [(offer::CPU, cpu), (offer::MEMORY, gib << 30)]
+        .map(|(name, amount)| pb::Amount { name: name.into(), amount })
+        .into()
+}
+
+fn executor(number: u64) -> Ask {
+    let own = [("zone", number % 4), ("rack", number / 40), ("host", number)]
+        .map(|(name, it)| pb::Pair { name: name.into(), value: it.to_string() });
+    let (name, labels) =
+        (format!("host-{number}"), [offer::labels(&amounts(8_000, 32)), own.into()].concat());
+    pb::RegisterExecutorRequest {
+        address: format!("{name}:1"),
+        name,
+        slots: 8,
+        incarnation: 1,
+        labels,
+        directory: number,
+        ..Default::default()
+    }
+    .into()
+}
+
+fn job(number: u64) -> Ask {
+    let required = vec![pb::Selector {
+        label: "zone".into(),
+        comparison: pb::Comparison::NotIn.into(),
+        values: vec![(number % 4).to_string()],
+    }];
+    let placement = pb::PlacementRules {
+        resources: amounts(1_000, 2),
+        required,
+        spread: "zone".into(),
+        project: "all".into(),
+        ..Default::default()
+    };
+    let options = Some(Box::new(pb::JobOptions { placement: Some(placement), ..Default::default() }));
+    let job = pb::JobSpecification {
+        r#type: pb::JobType::Batch.into(),
+        argv: vec!["true".into()],
+        tasks: JOB_TASKS as u32,
+        options,
+        ..Default::default()
+    };
+    pb::ApplyJobRequest { id: format!("job-{number}"), specification: Some(job), ..Default::default() }.into()
+}
+
+fn quota(slots: u64) -> [Ask; 1] {
+    let project = pb::Project {
+        name: "all".into(),
+        priority: 0,
+        quota: vec![pb::Amount { name: offer::SLOTS.into(), amount: slots }],
+    };
+    [pb::ChangeRegistryRequest {
+        request_id: None,
+        change: Some(pb::change_registry_request::Change::SetProject(project)),
+    }
+    .into()]
+}
+
+pub(super) fn fleet(&FleetArgs { executors }: &FleetArgs) -> ExitStatus {
+    let (mut leader, lease, jobs) = (Leader::new(), LeaseTimes::default(), executors * 10 / JOB_TASKS);
+    println!(
+        "{:<26} {:>8} {:>8} {:>9} {:>13} {:>6}",
+        "", "count", "seconds", "a second", "longest, ms", "MiB"
+    );
+    leader.ask(quota(0));
+    leader.phase("executors register", executors, |it| it.ask((1..=executors).map(executor)));
+    leader
+        .phase("tasks are queued", jobs * JOB_TASKS, |it| (0..jobs).for_each(|number| it.ask([job(number)])));
+    leader.phase("tasks are placed", executors, |it| it.ask(quota(executors)));
+    leader.phase("tasks come online", executors, |it| it.heartbeats(1..=executors));
+    leader.pass(lease.grace);
+    leader.phase("heartbeats", executors, |it| it.heartbeats(1..=executors));
+    leader.pass(lease.ttl);
+    leader.heartbeats((1..=executors).filter(|id| id % 10 != 0));
+    // Up to the moment at which their leases end, and no further.
+    leader.phase("executors die, tasks move", executors / 10, |it| it.pass(lease.grace));
+    let figures = leader.node.state().figures();
+    assert_eq!(
+        (figures.executors, figures.slots_used),
+        (executors - executors / 10, executors),
+        "all are noticed at once"
+    );
+    ExitStatus::Clean
+}

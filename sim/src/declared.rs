@@ -1,0 +1,244 @@
+//! The jobs with options that simulated users apply, what executors offer them, and what their JobMasters ask for.
+
+use crate::plan::{JobPlan, JobStep};
+use pb::{
+    Comparison, JobAction, change_registry_request::Change as Registry, client_request::Body as Ask,
+    engine_change::Change,
+};
+use quorate_core::{offer, random::Draws};
+use quorate_proto::v1 as pb;
+
+/// The time between two runs of every schedule.
+pub(crate) const PERIOD_MS: u64 = 2_000;
+const SERVICES: [&str; 2] = ["web", "api"];
+const BATCHES: [&str; 6] = ["load-0", "load-1", "load-2", "load-3", "load-4", "load-5"];
+const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
+const SCHEDULE: &str = "nightly";
+
+fn pick<T: Copy>(draws: &mut Draws, from: &[T]) -> T {
+    from[draws.range(0, from.len() as u64 - 1) as usize]
+}
+
+fn one_in(draws: &mut Draws, cases: u64) -> bool {
+    draws.range(1, cases) == 1
+}
+
+fn amount(name: &str, amount: u64) -> pb::Amount {
+    pb::Amount { name: name.to_owned(), amount }
+}
+
+/// The fifth executor is of an earlier release.
+pub(crate) fn labels(place: u8) -> Vec<pb::Pair> {
+    let mut all = offer::labels(&[
+        amount(offer::CPU, 2_000 + 1_000 * u64::from(place % 3)),
+        amount("gpu", (place % 2).into()),
+    ]);
+    all.retain(|it| place != 4 || it.name != offer::OPTIONS);
+    let zone = ["east-1", "west-1", "east-1", "east-2"][usize::from(place % 4)];
+    all.extend(
+        [("zone", zone), (offer::STORE, "bucket")]
+            .map(|(name, value)| pb::Pair { name: name.into(), value: value.into() }),
+    );
+    all
+}
+
+pub(crate) fn request(step: JobStep, luck: u32) -> Ask {
+    let draws = &mut Draws::new(luck.into(), 0);
+    let registry = |change| pb::ChangeRegistryRequest { request_id: None, change: Some(change) }.into();
+    let any = pick(
+        draws,
+        &[&SERVICES[..], &BATCHES, &ENGINES, &ENGINES, &[SCHEDULE, "load-0.b", "flow-0.w0"]].concat(),
+    )
+    .to_owned();
+    match step {
+        JobStep::Project => {
+            let quota =
+                vec![amount(offer::SLOTS, draws.range(1, 5)), amount(offer::CPU, 1_000 * draws.range(1, 6))];
+            registry(Registry::SetProject(pb::Project {
+                name: format!("team-{}", luck % 2),
+                priority: pick(draws, &[-1, 0, 1]),
+                quota,
+            }))
+        }
+        JobStep::Type => {
+            let program = JobPlan {
+                run_ms: [200, 2_500],
+                fail_ppm: 500_000,
+                stubborn_ppm: 200_000,
+                ..JobPlan::default()
+            };
+            registry(Registry::SetType(pb::RegisteredType { name: "flow".into(), argv: program.argv() }))
+        }
+        JobStep::Control => {
+            let action = pick(
+                draws,
+                &[
+                    JobAction::Pause,
+                    JobAction::Resume,
+                    JobAction::Resume,
+                    JobAction::Resume,
+                    JobAction::RollBack,
+                    JobAction::Run,
+                ],
+            );
+            pb::ControlJobRequest {
+                id: pick(draws, &[&any, SERVICES[0], SCHEDULE]).into(),
+                action: action.into(),
+                ..Default::default()
+            }
+            .into()
+        }
+        JobStep::Cancel => {
+            pb::CancelJobRequest { request_id: None, id: any, timeout_ms: pick(draws, &[10, 2_000]) }.into()
+        }
+        JobStep::Delete => pb::DeleteJobRequest { request_id: None, id: any }.into(),
+        JobStep::Service => service(draws),
+        JobStep::Batch => batch(pick(draws, &BATCHES), draws, None),
+        JobStep::Schedule => {
+            let (skip_after_ms, overlap) = (pick(draws, &[0, 0, 1_000]), pick(draws, &[0, 1, 2]));
+            let (cron, time_zone) = (format!("*/{} * * * * *", PERIOD_MS / 1_000), "Asia/Kathmandu".into());
+            batch(SCHEDULE, draws, Some(pb::Schedule { cron, time_zone, skip_after_ms, overlap, history: 1 }))
+        }
+        JobStep::Engine => {
+            let engine = Some(pb::EngineJob { r#type: "flow".into(), ..Default::default() });
+            apply(
+                pick(draws, &ENGINES),
+                draws,
+                &JobPlan::default(),
+                pb::JobOptions { engine, ..Default::default() },
+            )
+        }
+    }
+}
+
+fn apply(id: &str, draws: &mut Draws, plan: &JobPlan, options: pb::JobOptions) -> Ask {
+    let mut job = pb::JobSpecification { stop_timeout_ms: 300, ..plan.specification() };
+    if options.engine.is_some() || !options.steps.is_empty() {
+        (job.argv, job.tasks) = (Vec::new(), 0);
+    }
+    job.options = Some(Box::new(pb::JobOptions { placement: Some(placement(id, draws)), ..options }));
+    pb::ApplyJobRequest { id: id.to_owned(), specification: Some(job), ..Default::default() }.into()
+}
+
+fn placement(id: &str, draws: &mut Draws) -> pb::PlacementRules {
+    let mut selectors = |cases| {
+        let (comparison, values) = pick(
+            draws,
+            &[
+                (Comparison::In, "east-2 west-1"),
+                (Comparison::NotIn, "west-1"),
+                (Comparison::Matches, "^east"),
+            ],
+        );
+        let values = values.split(' ').map(str::to_owned).collect();
+        Vec::from_iter(one_in(draws, cases).then(|| pb::Selector {
+            label: "zone".into(),
+            comparison: comparison.into(),
+            values,
+        }))
+    };
+    pb::PlacementRules {
+        required: selectors(5),
+        preferred: selectors(3),
+        resources: vec![
+            amount(offer::CPU, pick(draws, &[0, 250, 500, 1_500])),
+            amount("gpu", one_in(draws, 10).into()),
+        ],
+        spread: pick(draws, &["", "zone"]).into(),
+        apart: one_in(draws, 6).then(|| pick(draws, &[id, SERVICES[0]]).to_owned()).into_iter().collect(),
+        project: pick(draws, &["", "", "", "", "team-0", "team-1"]).into(),
+        priority: pick(draws, &[0, 0, -5, 5]),
+        drain_order: pick(draws, &[0, 0, 1]),
+    }
+}
+
+/// The path of a health check says how many checks pass, after a first one that fails.
+fn service(draws: &mut Draws) -> Ask {
+    let run_ms = if one_in(draws, 6) { [20, 600] } else { [600_000; 2] };
+    let plan = JobPlan {
+        service: true,
+        tasks: pick(draws, &[3, 3, 3, 2, 4]),
+        run_ms,
+        fail_ppm: 900_000,
+        ..JobPlan::default()
+    };
+    let http = format!("/{}", pick(draws, &[0, 2, 9_999, 9_999, 9_999]));
+    let health = pb::HealthCheck {
+        http,
+        port: 80,
+        interval_ms: 150,
+        start_within_ms: 500,
+        failures: 2,
+        ..Default::default()
+    };
+    let update = pb::UpdatePolicy {
+        parallel: pick(draws, &[1, 1, 2]),
+        healthy_for_ms: pick(draws, &[20, 300]),
+        deadline_ms: pick(draws, &[400, 2_000]),
+        halt_on_failure: one_in(draws, 6),
+    };
+    let options = pb::JobOptions {
+        health: one_in(draws, 2).then_some(health),
+        update: Some(update),
+        ..Default::default()
+    };
+    apply(pick(draws, &SERVICES), draws, &plan, options)
+}
+
+fn batch(id: &str, draws: &mut Draws, schedule: Option<pb::Schedule>) -> Ask {
+    let (run_ms, tasks) = ([20, pick(draws, &[300, 300, 3_000])], draws.range(1, 5) as u32);
+    let plan = JobPlan {
+        tasks,
+        run_ms,
+        fail_ppm: pick(draws, &[0, 0, 500_000]),
+        max_failures: 2,
+        ..JobPlan::default()
+    };
+    let step = |(name, after): (&str, &[&str])| pb::Step {
+        name: name.into(),
+        argv: plan.argv(),
+        tasks: 2,
+        after: after.iter().map(|it| (*it).into()).collect(),
+        resources: Vec::new(),
+    };
+    let steps = if one_in(draws, 3) {
+        [("a", &["b", "c"][..]), ("b", &[]), ("c", &[])].map(step).into()
+    } else {
+        Vec::new()
+    };
+    let first = Some(pick(draws, &[&BATCHES[..], &SERVICES].concat()))
+        .filter(|other| *other != id && one_in(draws, 3));
+    apply(
+        id,
+        draws,
+        &plan,
+        pb::JobOptions {
+            schedule,
+            steps,
+            after: first.map(str::to_owned).into_iter().collect(),
+            ..Default::default()
+        },
+    )
+}
+
+/// What a JobMaster or a worker asks for next. It does not wait for answers, so much of it is refused.
+pub(crate) fn engine_change(luck: u64, is_master: bool) -> pb::EngineChange {
+    let draws = &mut Draws::new(luck, 0);
+    let (name, id) =
+        (format!("w{}", draws.range(0, 2)), pick(draws, &["/local/a", "/local/b", "/s3/a"]).to_owned());
+    let change = match draws.range(0, if is_master { 99 } else { 49 }) {
+        0 => Change::Fail("by chance".into()),
+        1..25 => Change::OpenResource(id),
+        25..44 => Change::PersistResource(id),
+        44..46 => Change::Detail("on my way".into()),
+        46..56 => Change::RemoveResource(id),
+        56..60 => Change::StopWorker(name),
+        60..70 => Change::ForgetWorker(name),
+        _ => Change::StartWorker(pb::NewWorker {
+            name,
+            opens: Vec::from_iter((!one_in(draws, 3)).then_some(id)),
+            ..Default::default()
+        }),
+    };
+    pb::EngineChange { change: Some(change) }
+}

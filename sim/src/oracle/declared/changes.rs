@@ -1,0 +1,127 @@
+//! Rolling changes, pauses and drains of jobs with options.
+
+use super::{Memory, Step, is_active, job};
+use crate::oracle::{Ledger, Rule};
+use pb::TaskState;
+use quorate_core::{
+    command::Command,
+    state::State,
+    types::{ExecutorId, JobId, TaskKey},
+};
+use quorate_proto::v1 as pb;
+
+pub(super) fn check(
+    ledger: &mut Ledger,
+    step: &Step<'_>,
+    (id, job): (&JobId, &pb::Job),
+    memory: &mut Memory,
+) {
+    let (progress, tasks) = (job.progress(), job.specification().own_tasks());
+    let says = || {
+        step.says(format_args!(
+            "job {id} is at {progress:?} with {:?}",
+            step.after.tasks(id).map(brief).collect::<Vec<_>>()
+        ))
+    };
+    for (key, task) in step.after.tasks(id).filter(|(key, _)| progress.paused || key.number >= tasks) {
+        ledger.hold(
+            Rule::PausedRests,
+            !task.stopping.is_empty() || (task.executor == 0 && key.number < tasks),
+            says,
+        );
+    }
+    if let Some(old) =
+        step.before.job(id).filter(|old| old.progress().rollout.as_ref().is_some_and(|it| it.fallback != 0))
+    {
+        let (tried, is_asked) =
+            (old.progress().version, matches!(step.proposal.command, Command::Jobs { .. }));
+        let has_failed = step.before.tasks(id).any(|(key, was)| {
+            was.version == tried
+                && step.after.task(key).is_some_and(|task| task.failures_total > was.failures_total)
+        });
+        let is_halted = progress.rollout.as_ref().is_some_and(|it| !it.failure.is_empty());
+        let may_stay = !has_failed
+            || (is_halted && (progress.paused || job.options().update.is_some_and(|it| it.halt_on_failure)));
+        ledger.hold(
+            Rule::GoesBack,
+            if progress.version == tried { may_stay } else { is_asked || progress.version == memory.good },
+            says,
+        );
+    }
+    match &progress.rollout {
+        None => {
+            (memory.peak, memory.good) = (0, progress.version);
+            ledger.hold(
+                Rule::RollsOn,
+                step.after.tasks(id).all(|(_, it)| it.executor == 0 || it.version == progress.version),
+                says,
+            );
+        }
+        Some(rollout) if step.has_tended && !progress.paused && rollout.failure.is_empty() => {
+            let (policy, time) = (job.options().update.unwrap_or_default(), step.after.time().0);
+            let online = || {
+                step.after
+                    .tasks(id)
+                    .filter(|(key, task)| task.state() == TaskState::Online && key.number < tasks)
+            };
+            let counts = |task: &pb::Task| {
+                task.version != progress.version || task.online_since_ms + policy.healthy_for_ms <= time
+            };
+            let available = online().filter(|(_, it)| it.stopping.is_empty() && counts(it)).count() as u32;
+            let was_up = |key| step.before.task(key).is_some_and(|old| old.stopping.is_empty());
+            let stopped = online().filter(|(key, it)| !it.stopping.is_empty() && was_up(key)).count() as u32;
+            memory.peak = memory.peak.max(available + stopped).min(tasks);
+            ledger.hold(Rule::RollsGently, stopped == 0 || available + policy.parallel >= memory.peak, says);
+            ledger.hold(Rule::RollsOn, available < step.after.tasks(id).count() as u32, says);
+            ledger.hold(Rule::GoesBack, rollout.fallback == 0 || time < rollout.deadline_ms, says);
+        }
+        Some(_) => {}
+    }
+}
+
+fn brief((_, task): (&TaskKey, &pb::Task)) -> String {
+    format!("{:?} in {} since {} {}", task.state(), task.version, task.online_since_ms, task.stopping)
+}
+
+/// Checks a desired set that was made from this state.
+pub(in crate::oracle) fn told(
+    ledger: &mut Ledger,
+    state: &State,
+    executor: ExecutorId,
+    beat: &pb::HeartbeatReply,
+) {
+    for (key, desired) in state.held(executor).zip(&beat.desired) {
+        let Some((task, own)) =
+            state.task(key).zip(state.job(&key.job).filter(|it| it.progress.is_some() && is_active(it)))
+        else {
+            continue;
+        };
+        ledger.hold(Rule::PausedRests, desired.stop || task.stopping.is_empty(), || {
+            format!("executor {executor} is not told to stop {key}")
+        });
+        let has_time = |id| state.executor(id).is_some_and(|it| state.time().0 < it.drain_deadline_ms);
+        if !desired.stop || !task.stopping.is_empty() || !has_time(executor) {
+            continue;
+        }
+        let order = |job: &pb::Job| job.options().placement().drain_order;
+        let is_first = state
+            .held(executor)
+            .filter_map(|other| job(state, other.job.as_str()))
+            .all(|other| order(other) >= order(own));
+        let sets = state
+            .executors()
+            .map(|it| ExecutorId(it.id))
+            .filter(|id| has_time(*id))
+            .flat_map(|id| state.desired(id, &[]));
+        let moves = |it: &pb::AttemptKey| {
+            it.job == own.id
+                && state
+                    .task(&TaskKey { number: it.number, ..key.clone() })
+                    .is_some_and(|it| it.stopping.is_empty())
+        };
+        let moving = sets.filter(|it| it.stop && it.attempt.as_ref().is_some_and(moves)).count();
+        ledger.hold(Rule::DrainKind, is_first && moving == 1, || {
+            format!("{key} leaves executor {executor} out of turn; {moving} of its job move")
+        });
+    }
+}

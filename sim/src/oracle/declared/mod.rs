@@ -1,0 +1,138 @@
+//! Checks jobs with options along the committed log. Everything is worked out again from the records, plainly and without an index.
+
+mod changes;
+mod engine;
+mod family;
+mod placement;
+
+pub(super) use changes::told;
+pub(super) use engine::change_of;
+
+use super::Ledger;
+use pb::JobState;
+use quorate_core::{
+    command::{Command, Proposal},
+    state::{Applied, RecordKey, State},
+    types::{JobId, TaskKey},
+};
+use quorate_proto::v1 as pb;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The state of these rules.
+#[derive(Default)]
+pub struct Declared {
+    /// After the last entry that changed anything about jobs; `None` until one has options.
+    before: Option<State>,
+    jobs: BTreeMap<JobId, Memory>,
+    engine: engine::Engine,
+}
+
+/// What is remembered of one job.
+#[derive(Default)]
+struct Memory {
+    /// The most tasks that were available during its change, and the last version that was not on trial.
+    peak: u32,
+    good: u32,
+    /// Jobs before it that were not reached yet.
+    unreached: BTreeSet<String>,
+    /// The time of its last run.
+    last_run: u64,
+}
+
+/// One entry.
+struct Step<'a> {
+    before: &'a State,
+    after: &'a State,
+    proposal: &'a Proposal,
+    touched: &'a [RecordKey],
+    /// It has done all that was due by its time.
+    has_tended: bool,
+}
+
+impl Step<'_> {
+    fn is_placed(&self, key: &TaskKey, task: &pb::Task) -> bool {
+        task.executor != 0 && self.before.task(key).is_none_or(|old| old.epoch != task.epoch)
+    }
+
+    fn says(&self, what: core::fmt::Arguments<'_>) -> String {
+        format!("entry {} at {}: {what}", self.after.index(), self.after.time())
+    }
+}
+
+fn is_active(job: &pb::Job) -> bool {
+    matches!(job.state(), JobState::Created | JobState::Running)
+}
+
+fn job<'a>(state: &'a State, id: &str) -> Option<&'a pb::Job> {
+    state.job(&JobId::parse(id)?)
+}
+
+/// A task for whose sake a leader is to propose something at this time.
+pub(super) fn due(state: &State, time: u64) -> Option<TaskKey> {
+    state.jobs().find(|(_, job)| job.progress.is_some() && is_active(job))?;
+    let woken = state.jobs().find(|(_, job)| is_active(job) && (1..=time).contains(&job.progress().wake_ms));
+    woken.map(|(id, _)| TaskKey { job: id.clone(), number: 0 }).or_else(|| placement::placeable(state, time))
+}
+
+impl Declared {
+    /// A new cluster takes over this state.
+    pub fn inherit(&mut self, state: &State) {
+        self.before.iter_mut().for_each(|before| before.clone_from(state));
+        self.jobs.retain(|id, _| state.job(id).is_some());
+    }
+
+    /// Whether a JobMaster or a worker has given this resource up.
+    #[must_use]
+    pub fn was_removed(&self, serial: u64) -> bool {
+        self.engine.removed.contains(&serial)
+    }
+
+    /// `took_effect`: it was neither refused nor a repetition.
+    pub fn applied(
+        &mut self,
+        ledger: &mut Ledger,
+        after: &State,
+        proposal: &Proposal,
+        applied: &Applied,
+        took_effect: bool,
+    ) {
+        use Command::{
+            DrainExecutor, ExpireLeases, ForceCancel, Jobs, Place, RegisterExecutor, ReportAttempts,
+            StartRuns, SubmitJob,
+        };
+        let (command, touched) = (&proposal.command, &applied.touched[..]);
+        let matters =
+            |key: &RecordKey| matches!(key, RecordKey::Job(_) | RecordKey::Task(_) | RecordKey::Executor(_));
+        if !matches!(command, Jobs { .. })
+            && (self.before.is_none() || !(touched.iter().any(matters) || *command == Place))
+        {
+            return;
+        }
+        let before = &self.before.replace(after.clone()).unwrap_or_else(|| after.clone());
+        let tends =
+            matches!(command, Place | Jobs { .. } | StartRuns { .. } | SubmitJob { .. } | ForceCancel { .. })
+                || matches!(
+                    command,
+                    ReportAttempts { .. }
+                        | RegisterExecutor { .. }
+                        | DrainExecutor { .. }
+                        | ExpireLeases { .. }
+                );
+        let step = Step { before, after, proposal, touched, has_tended: tends && took_effect };
+        self.jobs.retain(|id, _| after.job(id).is_some());
+        for (id, job) in after.jobs().filter(|(_, job)| job.progress.is_some()) {
+            let new = || Memory {
+                unreached: job.options().after.iter().cloned().collect(),
+                good: 1,
+                ..Memory::default()
+            };
+            let memory = self.jobs.entry(id.clone()).or_insert_with(new);
+            family::check(ledger, &step, (id, job), memory);
+            if is_active(job) {
+                changes::check(ledger, &step, (id, job), memory);
+            }
+        }
+        placement::check(ledger, &step);
+        self.engine.check(ledger, &step, took_effect);
+    }
+}

@@ -1,0 +1,182 @@
+//! Where tasks with options may go, by trying every executor.
+
+use super::{Step, is_active};
+use crate::oracle::{Ledger, Rule, reference::record};
+use pb::{Comparison, TaskState};
+use quorate_core::{
+    offer,
+    state::{RecordKey, State},
+    types::{ExecutorId, TaskKey},
+};
+use quorate_proto::v1 as pb;
+use std::borrow::Cow;
+
+/// A task that an executor holds, or the first of its job that waits.
+struct Claim<'a> {
+    key: &'a TaskKey,
+    task: &'a pb::Task,
+    job: &'a pb::Job,
+    specification: Cow<'a, pb::JobSpecification>,
+}
+
+impl Claim<'_> {
+    fn rules(&self) -> &pb::PlacementRules {
+        self.specification.options().placement()
+    }
+
+    fn takes(&self, name: &str) -> u64 {
+        let named = self.rules().resources.iter().find(|it| it.name == name);
+        named.map_or(if name == offer::SLOTS { self.specification.slots_per_task.into() } else { 0 }, |it| {
+            it.amount
+        })
+    }
+
+    fn project(&self, state: &State) -> pb::Project {
+        record(state, &RecordKey::Project(self.rules().project.clone())).unwrap_or_default()
+    }
+
+    fn priority(&self, state: &State) -> (i32, i32) {
+        (self.project(state).priority, self.rules().priority)
+    }
+
+    fn is_within_quota(&self, state: &State, others: &[&Self]) -> bool {
+        self.project(state).quota.iter().all(|pb::Amount { name, amount }| {
+            let used: u64 = others
+                .iter()
+                .filter(|it| it.rules().project == self.rules().project)
+                .map(|it| it.takes(name))
+                .sum();
+            self.takes(name) == 0 || used + self.takes(name) <= *amount
+        })
+    }
+
+    fn has_room(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
+        let has = |name| {
+            offer::amounts(executor)
+                .chain([(offer::SLOTS, executor.slots.into())])
+                .find(|it| it.0 == name)
+                .map_or(0, |it| it.1)
+        };
+        let there = || others.iter().filter(|it| it.task.executor == executor.id);
+        [offer::SLOTS, offer::CPU, "gpu"]
+            .into_iter()
+            .all(|name| there().map(|it| it.takes(name)).sum::<u64>() + self.takes(name) <= has(name))
+    }
+
+    fn fits(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
+        executor.label(offer::OPTIONS).is_some()
+            && (executor.drain, executor.aside_until_ms, executor.removing) == (0, 0, false)
+            && [0, executor.id].contains(&self.job.progress().executor)
+            && self.rules().required.iter().all(|it| holds(it, executor))
+            && !others
+                .iter()
+                .any(|it| it.task.executor == executor.id && self.rules().apart.contains(&it.job.id))
+            && self.has_room(executor, others)
+    }
+
+    fn is_placeable(&self, state: &State, others: &[&Self]) -> bool {
+        state.executors().any(|executor| self.fits(executor, others)) && self.is_within_quota(state, others)
+    }
+}
+
+/// The expressions of simulated jobs are all prefixes.
+fn holds(selector: &pb::Selector, executor: &pb::Executor) -> bool {
+    let value = executor.label(&selector.label).unwrap_or_default();
+    match selector.comparison() {
+        Comparison::Matches => value.starts_with(&selector.values[0][1..]),
+        comparison => selector.values.iter().any(|it| it == value) == (comparison == Comparison::In),
+    }
+}
+
+fn held(state: &State) -> Vec<Claim<'_>> {
+    let tasks = state.jobs().flat_map(|(id, job)| state.tasks(id).map(move |(key, task)| (key, task, job)));
+    let claims = tasks.filter(|(_, task, _)| task.executor != 0).map(|(key, task, job)| {
+        let replaced = || {
+            record::<pb::JobVersion>(state, &RecordKey::JobVersion((key.job.clone(), task.version)))?
+                .specification
+        };
+        let specification = if task.version == job.progress().version {
+            Cow::Borrowed(job.specification())
+        } else {
+            Cow::Owned(replaced().unwrap_or_default())
+        };
+        Claim { key, task, job, specification }
+    });
+    claims.collect()
+}
+
+fn waiting(state: &State, time: u64) -> impl Iterator<Item = Claim<'_>> {
+    let is_open =
+        record::<pb::PlacementCursor>(state, &RecordKey::Placement).is_none_or(|it| it.not_before_ms <= time);
+    let may_run = move |job: &pb::Job| {
+        is_open
+            && is_active(job)
+            && job.progress.as_ref().is_some_and(|it| !it.paused && it.awaits.is_empty())
+    };
+    state.jobs().filter(move |(_, job)| may_run(job)).filter_map(move |(id, job)| {
+        let (key, task) = state
+            .tasks(id)
+            .find(|(_, task)| task.state() == TaskState::Pending && task.not_before_ms <= time)?;
+        Some(Claim { key, task, job, specification: Cow::Borrowed(job.specification()) })
+    })
+}
+
+pub(super) fn placeable(state: &State, time: u64) -> Option<TaskKey> {
+    let mut waiting = waiting(state, time).peekable();
+    let held = waiting.peek().map(|_| held(state))?;
+    let held: Vec<_> = held.iter().collect();
+    waiting.find(|it| it.is_placeable(state, &held)).map(|it| it.key.clone())
+}
+
+pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
+    let (state, time) = (step.after, step.after.time().0);
+    if step.has_tended {
+        let left = placeable(state, time);
+        ledger
+            .hold(Rule::PlacedSoon, left.is_none(), || step.says(format_args!("task {left:?} still waits")));
+    }
+    let held = held(state);
+    let (new, old): (Vec<_>, Vec<_>) = held.iter().partition(|it| step.is_placed(it.key, it.task));
+    for placed in new.iter().filter(|it| it.job.progress.is_some()) {
+        let Some(executor) = state.executor(ExecutorId(placed.task.executor)) else { continue };
+        let says =
+            || step.says(format_args!("task {} with {:?} goes to {executor:?}", placed.key, placed.rules()));
+        let others: Vec<_> = held.iter().filter(|it| it.key != placed.key).collect();
+        // Tasks of other jobs may have come after it in this entry.
+        let earlier: Vec<_> = others
+            .iter()
+            .copied()
+            .filter(|it| it.key.job == placed.key.job || !step.is_placed(it.key, it.task))
+            .collect();
+        ledger.hold(Rule::Fits, placed.fits(executor, &earlier) && placed.has_room(executor, &others), says);
+        ledger.hold(Rule::QuotaKept, placed.is_within_quota(state, &others), says);
+        if new.len() == 1 {
+            let mut choices = state.executors().filter(|it| placed.fits(it, &old));
+            let best = choices
+                .all(|other| distaste(state, placed, executor, &old) <= distaste(state, placed, other, &old));
+            ledger.hold(Rule::Preferred, best, says);
+        }
+    }
+    for left in waiting(state, time).filter(|_| !new.is_empty()) {
+        let rightful: Vec<_> =
+            new.iter().filter(|it| it.priority(state) >= left.priority(state)).chain(&old).copied().collect();
+        ledger.hold(Rule::PriorityKept, !left.is_placeable(state, &rightful), || {
+            step.says(format_args!("task {} is passed over", left.key))
+        });
+    }
+}
+
+/// The preferences that an executor misses, and how many tasks of the job its value of the spread label has.
+fn distaste(
+    state: &State,
+    claim: &Claim<'_>,
+    executor: &pb::Executor,
+    others: &[&Claim<'_>],
+) -> (Vec<bool>, usize) {
+    let value = executor.label(&claim.rules().spread);
+    let value_of =
+        |other: &Claim<'_>| state.executor(ExecutorId(other.task.executor))?.label(&other.rules().spread);
+    let mates =
+        others.iter().filter(|it| it.key.job == claim.key.job && value.is_some() && value_of(it) == value);
+    (claim.rules().preferred.iter().map(|it| !holds(it, executor)).collect(), mates.count())
+}

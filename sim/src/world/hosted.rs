@@ -1,0 +1,182 @@
+//! What executors do for tasks with options: health checks, the calls of JobMasters and workers, and the deletion of garbage.
+
+use super::{Event, MILLISECOND, Origin, World};
+use crate::{
+    declared::engine_change,
+    draw::{Purpose, again, chance, draw, within},
+    executor::Executor,
+    network::Endpoint,
+    oracle::Rule,
+    plan::MessageKind,
+};
+use bytes::Bytes;
+use pb::{client_reply::Body, engine_request::Call};
+use prost::Message;
+use quorate_core::{
+    agent::ProcessEvent,
+    types::{ClusterTime, RequestKey},
+};
+use quorate_proto::v1 as pb;
+
+/// The keys of the broker's requests begin here, above those of the agent.
+const BROKER: u64 = 1 << 60;
+/// The share of its requests of which a copy comes much later, in parts per million.
+const LATE_PPM: u64 = 200_000;
+
+/// The part of a process that its job's options decide.
+#[derive(Clone, Debug)]
+pub struct Hosted {
+    /// With a health check: how many pass after the first, and after how many the agent must have given up.
+    health: Option<(u64, u64)>,
+    checks: u64,
+    /// With a registered type: whether it is the JobMaster.
+    is_master: Option<bool>,
+    sequence: u64,
+}
+
+impl Hosted {
+    pub(super) fn of(specification: &pb::JobSpecification) -> Option<Self> {
+        let options = specification.options.as_ref()?;
+        let health = options.health.as_ref().map(|check| match check.http[1..].parse().unwrap_or(0) {
+            0 => (0, 3 + check.start_within_ms / check.interval_ms),
+            passes => (passes, 1 + passes + u64::from(check.failures)),
+        });
+        Some(Self {
+            health,
+            checks: 0,
+            is_master: options.engine.as_ref().map(|it| it.worker.is_empty()),
+            sequence: 0,
+        })
+    }
+}
+
+fn garbage_of(executor: &Executor, call: Call) -> pb::EngineRequest {
+    pb::EngineRequest { executor: executor.id.unwrap_or_default().0, call: Some(call), ..Default::default() }
+}
+
+impl World {
+    pub(super) fn check(&mut self, place: u8, serial: u64) {
+        let takes = within(draw(self.plan.seed, Purpose::Process, &[serial, self.time]), 1, 30) * MILLISECOND;
+        self.queue.push(self.time + takes, Event::Checked { executor: place, serial });
+    }
+
+    pub(super) fn checked(&mut self, place: u8, serial: u64) {
+        let hosted =
+            self.executors[usize::from(place)].processes.get_mut(&serial).and_then(|it| it.hosted.as_mut());
+        let Some(Hosted { health: Some((passes, most)), checks, .. }) = hosted else { return };
+        let failure = (!(1..=*passes).contains(checks)).then(|| "no answer".to_owned());
+        *checks += 1;
+        self.ledger.hold(Rule::Healthy, checks <= most, || {
+            format!("machine {place} keeps process {serial}, and checks it a {checks}. time")
+        });
+        self.tell_process(place, serial, ProcessEvent::Checked { failure });
+    }
+
+    pub(super) fn healthy_first(&mut self, at: usize) {
+        let executor = &self.executors[at];
+        for process in executor.processes.values().filter(|it| it.run == executor.run) {
+            if let (Some(Hosted { health: Some((passes, _)), checks, .. }), Some(agent)) =
+                (&process.hosted, &executor.agent)
+            {
+                let is_online = agent
+                    .attempts()
+                    .any(|(id, phase)| id == process.attempt && phase == pb::AttemptPhase::Running);
+                let holds = !is_online || (*passes > 0 && *checks > 1);
+                self.ledger.hold(Rule::Healthy, holds, || {
+                    format!("{} counts as running, and has passed no check", process.attempt)
+                });
+            }
+        }
+    }
+
+    pub(super) fn process_asks(&mut self, place: u8, serial: u64) {
+        let machine = &mut self.executors[usize::from(place)];
+        let Some(process) = machine.processes.get_mut(&serial).filter(|it| it.run == machine.run) else {
+            return;
+        };
+        let Some(Hosted { is_master: Some(is_master), sequence, .. }) = &mut process.hosted else { return };
+        *sequence += 1;
+        let (luck, task) =
+            (draw(self.plan.seed, Purpose::Process, &[serial, *sequence]), &process.attempt.task);
+        let request = pb::EngineRequest {
+            executor: machine.id.unwrap_or_default().0,
+            attempt: Some(pb::AttemptKey {
+                job: task.job.to_string(),
+                number: task.number,
+                epoch: process.attempt.epoch.0,
+            }),
+            sequence: *sequence,
+            call: Some(Call::Change(engine_change(luck, *is_master))),
+        };
+        if chance(again(luck, 1), LATE_PPM) {
+            self.broker_asks(place, request.clone(), within(again(luck, 2), 50, 1_500));
+            self.ask_for_garbage(place);
+        }
+        self.broker_asks(place, request, 0);
+        self.queue.push(
+            self.time + within(again(luck, 3), 20, 200) * MILLISECOND,
+            Event::ProcessAsks { executor: place, serial },
+        );
+    }
+
+    fn broker_asks(&mut self, place: u8, request: pb::EngineRequest, delay_ms: u64) {
+        self.serial += 1;
+        self.line(Endpoint::Executor(place), "ask", || format!("{request:?}"));
+        let Executor { run, target: to, .. } = self.executors[usize::from(place)];
+        let origin = Origin::Agent { executor: place, run, key: RequestKey(BROKER + self.serial) };
+        let bytes = pb::ClientRequest { body: Some(request.into()) }.encode_to_vec().into();
+        if let Some(time) =
+            self.network.send(self.time, origin.endpoint(), Endpoint::Master(to), 1, MessageKind::Other)[0]
+        {
+            self.queue.push(time + delay_ms * MILLISECOND, Event::Request { to, origin, bytes });
+        }
+    }
+
+    pub(super) fn ask_for_garbage(&mut self, place: u8) {
+        let executor = &self.executors[usize::from(place)];
+        if self.plan.executors.offers && executor.agent.is_some() {
+            self.broker_asks(place, garbage_of(executor, Call::GarbageAfter(0)), 0);
+        }
+    }
+
+    /// Deletes what an answer names as garbage.
+    pub(super) fn broker_answered(&mut self, place: u8, key: RequestKey, reply: Option<Bytes>) {
+        let reply =
+            reply.filter(|_| key.0 > BROKER).and_then(|bytes| pb::ClientReply::decode(bytes).ok()?.body);
+        let Some(Body::Engine(reply)) = reply else { return };
+        for garbage in reply.resources.into_iter().filter(|it| it.garbage_from_ms != 0) {
+            if let Some(oracles) = &self.oracles {
+                let (creator, awake) = (
+                    garbage.creator.clone().unwrap_or_default(),
+                    self.executors.iter().filter(|it| it.freezes == 0),
+                );
+                let mut running =
+                    awake.flat_map(|it| it.processes.values()).filter(|it| !it.killed).map(|it| &it.attempt);
+                let is_used =
+                    running.any(|it| it.epoch.0 == creator.epoch && it.task.job.as_str() == creator.job);
+                let holds = !is_used || oracles.reference.declared.was_removed(garbage.serial);
+                self.ledger.hold(Rule::ResourceKept, holds, || {
+                    format!("machine {place} deletes {garbage:?}, whose creator runs")
+                });
+            }
+            self.broker_asks(
+                place,
+                garbage_of(&self.executors[usize::from(place)], Call::Cleaned(garbage.serial)),
+                0,
+            );
+        }
+    }
+
+    /// Garbage that a repaired executor can reach.
+    pub(super) fn uncollected(&self) -> Option<String> {
+        let state = self.newest().filter(|_| self.plan.executors.offers)?.state();
+        self.executors.iter().filter(|it| !it.outside).find_map(|executor| {
+            let request =
+                pb::ClientRequest { body: Some(garbage_of(executor, Call::GarbageAfter(0)).into()) };
+            let Body::Engine(reply) = state.query_at(&request, ClusterTime(u64::MAX)).body? else {
+                return None;
+            };
+            reply.resources.first().map(|garbage| format!("nobody deletes {garbage:?}"))
+        })
+    }
+}

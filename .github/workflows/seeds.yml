@@ -37,7 +37,7 @@ jobs:
       - name: Stack level
         run: cargo sim run --level stack --seeds 0..200 --junit stack.xml --keep kept.jsonl
       - name: Planted bugs
-        run: cargo planted sim bugs --gate
+        run: cargo planted sim bugs --gate && cargo planted sim-stack bugs --gate
       - name: Failover, jobs and moved tasks
         run: cargo sim latency --seeds 0..300 --check sim/golden/latency-ci.txt
       - if: always()

@@ -154,7 +154,7 @@ fn entries() -> Vec<(&'static str, Bytes)> {
 }
 
 /// The histories of later feature levels: a name, the proposals, and how many of them make the richest state.
-fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 3] {
+fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 4] {
     let numbered =
         |commands| (1..).zip(commands).map(|(number, command)| proposal(number, command)).collect();
     [

@@ -18,8 +18,11 @@ pub(crate) fn parse_amount(name: &str, text: &str) -> Result<pb::Amount, String>
     let amount = match name.as_str() {
         _ if text == "0" => 0,
         CPU => {
-            let thousandths =
-                text.strip_suffix('m').map_or_else(|| parse_decimal(text, 1_000), |it| parse_decimal(it, 1));
+            // Programs that write JSON may give it an exponent.
+            let plain = text.parse::<f64>().map_or_else(|_| text.to_owned(), |it| it.to_string());
+            let thousandths = text
+                .strip_suffix('m')
+                .map_or_else(|| parse_decimal(&plain, 1_000), |it| parse_decimal(it, 1));
             thousandths.ok_or_else(|| format!("`{text}` is no number of processors: write 2, 0.5 or 500m"))?
         }
         MEMORY if text.ends_with(['i', 'I']) => parse_size(&format!("{text}B"))?,

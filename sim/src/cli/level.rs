@@ -25,17 +25,16 @@ pub(crate) struct LevelArg {
 impl LevelArg {
     /// Whether the stack level is selected, whether this build has it or not.
     pub(crate) fn is_stack(&self) -> bool {
-        let named = if cfg!(madsim) { Named::Stack } else { Named::Core };
-        self.level.unwrap_or(named) == Named::Stack
+        // The simulated build has both programs.
+        let is_stack_program =
+            || std::env::args_os().next().is_some_and(|it| it.to_string_lossy().ends_with("-stack"));
+        self.level.map_or_else(|| cfg!(madsim) && is_stack_program(), |named| named == Named::Stack)
     }
 
     /// The selected level, if this build has it. Otherwise runs the command in the build that has it, and returns how that ended.
     pub(crate) fn here(&self) -> anyhow::Result<Result<Level, ExitStatus>> {
         #[cfg(madsim)]
-        return Ok(Ok(match self.level {
-            Some(Named::Core) => Level::Core,
-            Some(Named::Stack) | None => Level::Stack,
-        }));
+        return Ok(Ok(if self.is_stack() { Level::Stack } else { Level::Core }));
         #[cfg(not(madsim))]
         match self.level {
             Some(Named::Core) | None => Ok(Ok(Level::Core)),

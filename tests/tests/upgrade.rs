@@ -6,7 +6,7 @@ use std::{path::Path, time::Duration};
 
 const SOON: Duration = Duration::from_secs(30);
 /// The feature levels of the shipped program and of the next one.
-const NOW: u74 = 6;
+const NOW: u64 = 7;
 const NEXT: u64 = 8;
 
 /// Stops a master as a service manager does, or kills it, and starts it with another program.

@@ -101,6 +101,11 @@ impl Retry {
     /// Decides after one more failed try.
     pub(crate) fn judge(&mut self, endpoint: &str, failure: &Failure) -> Verdict {
         let verdict = self.judged(endpoint, failure);
+        // The last try has only what is left of the time, so its silence says less than the answer before it.
+        if let (Failure::NoAnswer, Some(Ok(earlier))) = (failure, self.said.get(endpoint)) {
+            self.last = format!("{}; before that it answered: {earlier}", self.last);
+            return verdict;
+        }
         let last = self.last.clone();
         let said = if self.answered.is_some() { Ok(last) } else { Err(last) };
         self.said.insert(endpoint.to_owned(), said);
@@ -277,6 +282,14 @@ mod tests {
         assert_eq!(waits[..2], [Duration::ZERO; 2]);
         assert!(waits[2..].iter().all(|wait| *wait >= BACKOFF_MIN && *wait <= BACKOFF_MAX), "{waits:?}");
         assert!(waits[19] >= BACKOFF_MAX / 2);
+    }
+
+    #[test]
+    fn a_last_try_that_is_cut_short_does_not_hide_the_answer_before_it() {
+        let mut retry = Retry::new(1, 1);
+        retry.judge("a:1", &refused(RefusalCode::Unavailable));
+        retry.judge("a:1", &Failure::NoAnswer);
+        assert_eq!(retry.give_up().to_string(), "a:1 did not answer in time; before that it answered: why");
     }
 
     #[test]

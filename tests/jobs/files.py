@@ -55,6 +55,7 @@ def test_each_mistake_is_named_with_its_line() -> None:
             ('{"id": "a",\n"command": "x",\n"retry": {\n"backoff": "soon"}}', 2, "line 4: retry.backoff"),
             (head + 'placement.required = "zoen = a"', 1, "line 3: placement.required[0]", "no executor has the label zoen"),
             (head + "resources.gpu = 1", 1, "line 3: resources.gpu is 1: the most that an executor has is 0"),
+            ('id = "a"\n[[steps]]\nname = "x"\ncommand = "true"\nresources.gpu = 1', 1, "line 5: steps[0].resources.gpu is 1"),
             (head + 'project = "none"', 1, 'line 3: project is "none"'),
             (head + 'after = "none"', 1, "line 3: after names none"),
             (head + 'secrets = [{ variable = "A", key = "none" }]', 1, "line 3: secrets[0].key"),

@@ -145,11 +145,7 @@ pub(super) fn control(turn: &mut Turn<'_>, request: &pb::ControlJobRequest) -> C
             return Ok(change(&id, JobEffect::Unspecified, version));
         }
         JobAction::RollBack => {
-            let mut to = way_back(tables, request)?.clone();
-            let tasks = job.specification().tasks;
-            if to.r#type() == JobType::Service && to.options().first_port.saturating_add(tasks) <= 1 << 16 {
-                to.tasks = tasks;
-            }
+            let to = rollout::at_scale_of(job, way_back(tables, request)?);
             return declare(turn, &id, to, "asked to go back to");
         }
         JobAction::Run => {

@@ -1,6 +1,6 @@
 //! What is read about jobs beyond their status.
 
-use super::{apply, find, has_level, linked, versions};
+use super::{apply, family, find, has_level, linked, versions};
 use crate::{
     command::applied_specification,
     limits::{PAGE_ITEMS, PAIR_VALUE_BYTES},
@@ -50,6 +50,14 @@ impl State {
         let change = Some(apply::decide(tables, &id, &mut wanted, &request.with)?);
         let demand = Demand::new(&wanted, 0);
         let mut warnings = explain::warnings(tables, &demand);
+        for (at, step) in wanted.options().steps.iter().enumerate() {
+            let own = family::derived(&wanted, |options| family::take_resources(options, &step.resources));
+            let is_own = |text: &String| {
+                step.resources.iter().any(|it| text.starts_with(&format!("resources.{} ", it.name)))
+            };
+            let found = explain::warnings(tables, &Demand::new(&own, 0)).into_iter().filter(is_own);
+            warnings.extend(found.map(|text| format!("steps[{at}].{text}")));
+        }
         for (at, pb::Secret { key, .. }) in
             wanted.options().secrets.iter().enumerate().filter(|(_, it)| !it.key.is_empty())
         {

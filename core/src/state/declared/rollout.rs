@@ -176,8 +176,20 @@ pub(super) fn advance(turn: &mut Turn<'_>, id: &JobId) -> u64 {
     census.next_ms.into_iter().chain(deadline).min().unwrap_or(0)
 }
 
+/// An earlier version of a job, with the number of tasks that the service has now.
+pub(super) fn at_scale_of(job: &pb::Job, earlier: &pb::JobSpecification) -> pb::JobSpecification {
+    let tasks = job.specification().tasks;
+    let scales = earlier.r#type() == pb::JobType::Service
+        && earlier.options().first_port.saturating_add(tasks) <= 1 << 16;
+    pb::JobSpecification { tasks: if scales { tasks } else { earlier.tasks }, ..earlier.clone() }
+}
+
 fn go_back(turn: &mut Turn<'_>, id: &JobId, version: u32) {
-    let Some(specification) = versions::get(turn.records.tables(), id, version).cloned() else { return };
+    let tables = turn.records.tables();
+    let Some((job, earlier)) = tables.jobs.job(id).zip(versions::get(tables, id, version)) else { return };
+    // Fewer tasks may be part of what has failed; more may be needed whichever version runs.
+    let mut specification = at_scale_of(job, earlier);
+    specification.tasks = specification.tasks.max(earlier.tasks);
     let change = pb::JobChange { version, effect: pb::JobEffect::Rolling.into(), ..Default::default() };
     begin(turn, id, &change, specification, format!("going back to version {version}"));
     turn.stirred.insert(id.clone());

@@ -221,8 +221,11 @@ impl Table {
         let mut tasks = 0;
         let few = |(_, id): &&(ClusterTime, JobId)| {
             let first = tasks == 0;
-            tasks +=
-                self.jobs.get(id).and_then(|job| job.specification.as_ref()).map_or(1, |it| it.tasks.max(1));
+            // A parent goes with all its children, so it gets an entry for itself.
+            let weight = |it: &pb::JobSpecification| {
+                if it.options().is_parent() { JOB_TASKS } else { it.tasks.max(1) }
+            };
+            tasks += self.jobs.get(id).and_then(|job| job.specification.as_ref()).map_or(1, weight);
             first || tasks <= JOB_TASKS
         };
         let over = self.is_over();

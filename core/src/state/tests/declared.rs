@@ -168,6 +168,17 @@ fn a_rollback_keeps_the_number_of_tasks() {
 }
 
 #[test]
+fn a_change_that_fails_never_leaves_fewer_tasks() {
+    for (asked, left) in [(4, 4), (1, 2)] {
+        let (mut world, _) = World::serving();
+        world.declare("web", service("two", asked));
+        world.later(DEADLINE_MS);
+        let job = world.job("web");
+        assert_eq!((job.progress().version, job.specification().tasks), (1, left));
+    }
+}
+
+#[test]
 fn a_schedule_waits_for_another_job_once() {
     let mut world = World::declaring();
     world.offering(1);

@@ -4,7 +4,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 // Paths from the folder of this package: the generator tells cargo to watch them, and cargo builds everything again, at each
 // call, for one that is not there.
-const FILES: [&str; 32] = [
+const FILES: [&str; 34] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -32,6 +32,8 @@ const FILES: [&str; 32] = [
     "proto/quorate/v1/job_control.proto",
     "proto/quorate/v1/engine.proto",
     "proto/quorate/v1/users.proto",
+    "proto/quorate/v1/sources.proto",
+    "proto/quorate/v1/workers.proto",
     "proto/quorate/v1/overview.proto",
     "proto/quorate/v1/envelope.proto",
     "proto/quorate/v1/executor.proto",
@@ -40,11 +42,13 @@ const FILES: [&str; 32] = [
 ];
 
 /// Large and often absent: inline they would make every request and reply larger.
-const BOXED: [&str; 4] = [
+const BOXED: [&str; 6] = [
     ".quorate.v1.JobSpecification.options",
     ".quorate.v1.Job.progress",
     ".quorate.v1.PlanJobReply.current",
     ".quorate.v1.PlanJobReply.wanted",
+    ".quorate.v1.WorkerAssignment.source",
+    ".quorate.v1.WorkerAssignment.bound",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -230,6 +230,16 @@ impl LocalCluster {
         Ok(cluster)
     }
 
+    /// Starts one more process with a data directory. It counts among the executors.
+    ///
+    /// # Errors
+    /// It cannot be started.
+    pub(crate) fn add(&mut self, directory: &Path, name: &str, arguments: &[&str]) -> Result<(), Failure> {
+        let mut process =
+            Process::new(directory, name.to_owned(), arguments.iter().map(|&it| it.to_owned()).collect());
+        process.start().map(|()| self.agents.push(process))
+    }
+
     /// All processes, masters first.
     pub(crate) fn processes(&mut self) -> impl Iterator<Item = &mut Process> {
         self.masters.iter_mut().chain(&mut self.agents)

@@ -13,6 +13,7 @@ mod init;
 mod local;
 mod output;
 mod process;
+mod worker;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

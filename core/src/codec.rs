@@ -66,6 +66,7 @@ mod tag {
     pub(super) const AS: u16 = 129;
     pub(super) const JOBS: u16 = 144;
     pub(super) const START_RUNS: u16 = 145;
+    pub(super) const SOURCES: u16 = 160;
 }
 
 /// The start of every payload.
@@ -257,6 +258,7 @@ fn encode_command(header: &Header, command: &Command) -> (u16, Vec<u8>) {
             (tag::USERS, pack(&(header, message(&request))))
         }
         Command::Jobs { request } => (tag::JOBS, pack(&(header, message(request.as_ref())))),
+        Command::Sources { request } => (tag::SOURCES, pack(&(header, message(request.as_ref())))),
         Command::StartRuns { runs } => {
             (tag::START_RUNS, pack(&(header, runs.iter().map(message).collect::<Vec<_>>())))
         }
@@ -327,7 +329,13 @@ fn decode_command(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecEr
         }
         tag::PUT..=tag::COMPARE_AND_SET => decode_keyvalue(tag, payload)?,
         tag::REGISTER_EXECUTOR..=tag::DRAIN_EXECUTOR => decode_fleet(tag, payload)?,
-        tag::SUBMIT_JOB..=tag::FORGET_JOBS | tag::JOBS | tag::START_RUNS => decode_jobs(tag, payload)?,
+        tag::SUBMIT_JOB..=tag::FORGET_JOBS | tag::START_RUNS => decode_jobs(tag, payload)?,
+        tag::JOBS | tag::SOURCES => {
+            let (header, request) = unpack(payload)?;
+            let request: Box<pb::ClientRequest> = Box::new(parse_message(request)?);
+            request.body.as_ref().ok_or_else(|| unknown(tag))?;
+            (header, if tag == tag::JOBS { Command::Jobs { request } } else { Command::Sources { request } })
+        }
         tag::CHANGE_MEMBERS..=tag::REFUSE_CHANGE => decode_members(tag, payload)?,
         tag::KEYS..=tag::COMPACT_KEYS => decode_keys(tag, payload)?,
         tag::USERS..=tag::AS => decode_users(tag, payload)?,
@@ -481,12 +489,6 @@ fn decode_jobs(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError
         tag::DELETE_JOB => {
             let (header, id): (_, String) = unpack(payload)?;
             (header, Command::DeleteJob { id: parse_job(&id)? })
-        }
-        tag::JOBS => {
-            let (header, request) = unpack(payload)?;
-            let request: pb::ClientRequest = parse_message(request)?;
-            request.body.as_ref().ok_or_else(|| unknown(tag))?;
-            (header, Command::Jobs { request: Box::new(request) })
         }
         tag::START_RUNS => {
             let (header, runs): (_, Vec<Blob>) = unpack(payload)?;

@@ -3,7 +3,8 @@
 use crate::{
     config::LeaseTimes,
     level::{
-        FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL,
+        FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, SOURCES_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL,
+        USERS_LEVEL,
     },
     types::{
         AttemptId, ClusterTime, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId,
@@ -24,6 +25,7 @@ pub(crate) mod keys;
 mod members;
 mod options;
 mod participants;
+pub(crate) mod sources;
 mod specification;
 mod users;
 mod validate;
@@ -31,6 +33,7 @@ mod validate;
 pub(crate) use catalog::row_bytes;
 pub(crate) use options::pattern;
 pub use options::{applied_specification, dependency_order, is_relative_path};
+pub use sources::{check_source, check_task};
 
 /// Names one change that a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -222,6 +225,10 @@ pub enum Command {
     StartRuns {
         runs: Vec<pb::DueRun>,
     },
+    /// A request about sources or of a worker, as it was asked; or a worker's heartbeat that has news. From feature level 7 on.
+    Sources {
+        request: Box<pb::ClientRequest>,
+    },
 }
 
 impl Command {
@@ -256,7 +263,7 @@ impl Command {
     #[must_use]
     pub fn needs_request(&self) -> bool {
         match self {
-            Self::Catalog { request, .. } | Self::Jobs { request } => {
+            Self::Catalog { request, .. } | Self::Jobs { request } | Self::Sources { request } => {
                 request.body.as_ref().is_some_and(|body| body.id_field().is_some())
             }
             Self::Keys { once, .. } => *once,
@@ -307,6 +314,7 @@ impl Command {
             Self::Catalog { request, .. } => level_of(request),
             Self::Keys { .. } | Self::ExpireKeyLeases | Self::CompactKeys { .. } => KEYS_LEVEL,
             Self::Jobs { .. } | Self::StartRuns { .. } => JOBS_LEVEL,
+            Self::Sources { .. } => SOURCES_LEVEL,
             Self::As { command, .. } if command.level() > USERS_LEVEL => command.level(),
             Self::Users { .. } | Self::As { .. } => USERS_LEVEL,
             _ => FIRST_LEVEL,
@@ -320,6 +328,7 @@ impl Command {
             Self::SubmitJob { .. } | Self::Put { .. } | Self::CompareAndSet { .. } => true,
             Self::Keys { request, .. } => keys::grows(request),
             Self::Jobs { request } => jobs::grows(request),
+            Self::Sources { request } => sources::grows(request),
             Self::Catalog { request, .. } => match &request.body {
                 Some(Body::CreateCollection(_) | Body::CreatePartition(_) | Body::CreateTenant(_)) => true,
                 Some(Body::Configure(request)) => !request.set.is_empty(),

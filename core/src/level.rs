@@ -33,6 +33,9 @@ pub const USERS_LEVEL: u32 = 6;
 /// From this level on, jobs have options and a history, and there are projects, job types and resources.
 pub const JOBS_LEVEL: u32 = 7;
 
+/// From this level on, there are the sources, workers and tasks of a data migration.
+pub const SOURCES_LEVEL: u32 = 7;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = JOBS_LEVEL;
 

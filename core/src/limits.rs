@@ -1,8 +1,10 @@
 //! Every bound, by name. A request over one is refused with an error that names it, never dropped silently.
 
 mod jobs;
+mod sources;
 
 pub use jobs::*;
+pub use sources::*;
 
 use core::time::Duration;
 

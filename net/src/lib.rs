@@ -44,6 +44,8 @@ pub mod tape;
 pub mod tls;
 #[cfg(not(madsim))]
 pub mod tokens;
+#[cfg(not(madsim))]
+pub mod worker;
 
 mod dial;
 mod driver;

@@ -234,3 +234,7 @@ pub const OBJECT_TIMEOUT: Duration = Duration::from_secs(120);
 pub const BROKER_DEADLINE: Duration = Duration::from_secs(60);
 /// How often an executor asks for resources to delete: one that has hosted a JobMaster or a worker, and another with an object store.
 pub const GARBAGE_PERIOD: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// Answers, positions and ends that wait for the loop of a migration's worker. Whoever has one more waits.
+pub const WORKER_EVENTS: usize = 1_024;
+/// How often that loop looks at the clock at least.
+pub const WORKER_LOOK: Duration = Duration::from_millis(100);

@@ -94,6 +94,7 @@ calls! {
         ApplyJob(ApplyJobRequest) => JobChange(JobChange),
         ControlJob(ControlJobRequest) => JobChange(JobChange),
         ChangeRegistry(ChangeRegistryRequest) => ChangeRegistry(ChangeRegistryReply),
+        ChangeSources(ChangeSourcesRequest) => ChangeSources(ChangeSourcesReply),
     }
     // Reads, and changes that may be applied twice.
     others {
@@ -138,6 +139,11 @@ calls! {
         LocateAttempt(LocateAttemptRequest) => LocateAttempt(AttemptPlace),
         GetRegistry(GetRegistryRequest) => GetRegistry(Registry),
         Engine(EngineRequest) => Engine(EngineReply),
+        ListSources(ListSourcesRequest) => ListSources(ListSourcesReply),
+        ListWorkers(ListWorkersRequest) => ListWorkers(ListWorkersReply),
+        RegisterWorker(RegisterWorkerRequest) => Worker(Worker),
+        WorkerHeartbeat(WorkerHeartbeatRequest) => WorkerAssignment(WorkerAssignment),
+        LeaveWorker(LeaveWorkerRequest) => LeaveWorker(LeaveWorkerReply),
     }
 }
 

@@ -6,6 +6,7 @@
 pub mod calls;
 pub mod etcd;
 mod jobs;
+mod sources;
 
 macro_rules! package {
     ($name:literal) => {

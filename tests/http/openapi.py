@@ -175,6 +175,17 @@ def collections(api: Api) -> None:
     api.call("tenants/drop", name="shop")
 
 
+def sources(api: Api) -> None:
+    worker = {"name": "one", "incarnation": "1"}
+    api.call("workers/register", ttl_ms="60000", **worker)
+    api.call("sources/change", create={"sources": [{"config": {"name": "orders", "file": {"path": "orders.log"}}, "enable_relay": True}]})
+    api.call("sources/change", start_task={"name": "copy", "sources": [{"name": "orders"}], "target": "copy"})
+    api.call("workers/heartbeat", **worker)
+    api.call("sources/list")
+    api.call("sources/list-workers")
+    api.call("workers/leave", **worker)
+
+
 def administration(api: Api) -> None:
     api.call("users/change", add_role="web")
     api.call("cluster/change-members", changes=[{"priority": {"id": "1", "priority": 1}}])
@@ -214,7 +225,7 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> Iterator[str]:
         api = Api(cluster, session, f"127.0.0.1:{closed.getsockname()[1]}")
         schemathesis.openapi.from_dict(api.description).validate()
         yield "the description is valid OpenAPI"
-        for tour in (keys, jobs, collections, administration):
+        for tour in (keys, jobs, collections, sources, administration):
             tour(api)
         assert api.routes - api.done == set(NEVER_DONE), f"these need a request that succeeds: {api.routes - api.done}"
         yield f"{len(api.done)} of {len(api.routes)} routes succeed as described"

@@ -31,6 +31,9 @@ NEEDS = {
     "write timestamps": "AllocateTimestamps AllocateIds",
     "read configuration": "GetConfiguration",
     "write configuration": "Configure",
+    "read sources": "ListSources ListWorkers",
+    "write sources": "ChangeSources",
+    "write workers": "RegisterWorker WorkerHeartbeat LeaveWorker",
 }
 NEED = collections.defaultdict(lambda: "root", {name: right for right, names in NEEDS.items() for name in names.split()})
 AREAS = {right.split()[1] for right in NEEDS if right.startswith(("read", "write"))}
@@ -58,6 +61,7 @@ VALID: dict[str, dict[str, Any]] = {
     "ApplyJob": {"specification": {"type": 1, "argv": ["true"]}},
     "ControlJob": {"action": 1},
     "ChangeRegistry": {"delete_project": "x"},
+    "ChangeSources": {"remove_worker": "none"},
     "Engine": {"cleaned": 1},
     "RegisterExecutor": {"address": "127.0.0.1:1"},
     "RegisterParticipant": {"role": 1, "address": "127.0.0.1:1"},
@@ -155,5 +159,7 @@ def test_every_method_and_route_needs_its_right_and_no_other() -> None:
         assert not paths and len(methods) > 100, paths
         assert [cluster.https(user).tries("/metrics")[0] for user in ("", "a-user")] == [401, 200]
         for path, body in (("jobs", None), ("jobs/x", None), ("executors", None), ("jobs", {"type": "x"}), ("jobs/x/cancel", {}), ("leader/resign", {})):
+            assert [cluster.https(user).tries(f"/api/v1/{path}", body)[0] for user in ("", "a-user")] == [401, 403], path
+        for path, body in (("sources", None), ("tasks/x/status", None), ("cluster/workers", None), ("tasks/x/stop", {}), ("sources/x/enable", {})):
             assert [cluster.https(user).tries(f"/api/v1/{path}", body)[0] for user in ("", "a-user")] == [401, 403], path
         print(f"{len(methods)} methods, {len(said)} calls")

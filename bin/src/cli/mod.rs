@@ -20,6 +20,7 @@ mod level;
 mod limit;
 mod lock;
 mod member;
+mod migration;
 mod pages;
 mod participant;
 mod partition;
@@ -179,6 +180,18 @@ enum Command {
     /// List and remove executors
     #[command(subcommand)]
     Executor(executor::ExecutorCommand),
+    /// Add, list and move the sources of a data migration
+    #[command(subcommand)]
+    Source(migration::SourceCommand),
+    /// Run, list and remove its workers
+    #[command(subcommand)]
+    Worker(migration::WorkerCommand),
+    /// Keep copies of sources on their workers' disks
+    #[command(subcommand)]
+    Relay(migration::RelayCommand),
+    /// Start, pause, resume and stop the tasks that copy sources
+    #[command(subcommand)]
+    Task(migration::TaskCommand),
     /// Read and write the key-value store
     #[command(subcommand)]
     Kv(kv::KvCommand),
@@ -311,6 +324,12 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Agent(args) => args.run(&shared),
         Command::Job(command) => block(shared.closing(command.run(&shared)), false),
         Command::Executor(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Source(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Relay(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Task(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Worker(command) => {
+            block_on(1 + u16::from(command.lasts()), shared.closing(command.run(&shared)))
+        }
         Command::Kv(command) => block(shared.closing(command.run(&shared)), false),
         Command::Lease(command) => block(shared.closing(command.run(&shared)), false),
         Command::Election(command) => block(shared.closing(command.run(&shared)), false),

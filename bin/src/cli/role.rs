@@ -73,9 +73,9 @@ pub(super) enum RoleCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Things {
-    /// keys, jobs, executors, agents (to be an executor), members, collections, timestamps or configuration
+    /// keys, jobs, executors, agents (to be an executor), members, collections, timestamps, configuration, sources, or workers (to be one)
     area: String,
-    /// Only the keys or jobs that begin with this
+    /// Only the keys, jobs or workers that begin with this
     prefix: Option<String>,
 }
 
@@ -89,10 +89,12 @@ impl Things {
                 return Err(Failure::usage("the prefix is empty: leave it out to name all"));
             }
             (None, prefix) => prefix.unwrap_or_default().into(),
-            (Some(Area::Jobs), Some(prefix)) => Area::Jobs.key(&prefix),
+            (Some(area @ (Area::Jobs | Area::Workers)), Some(prefix)) => area.key(&prefix),
             (Some(area), None) => area.key(""),
             (Some(_), Some(prefix)) => {
-                return Err(Failure::usage(format!("the prefix is `{prefix}`: only keys and jobs have one")));
+                return Err(Failure::usage(format!(
+                    "the prefix is `{prefix}`: only keys, jobs and workers have one"
+                )));
             }
         };
         let range = RangeRequest::prefix(prefix);

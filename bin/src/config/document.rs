@@ -66,6 +66,27 @@ pub(crate) fn text(file: &Path) -> Result<String, String> {
     encoding::decode(&bytes)
 }
 
+/// The documents of a file, or of stdin for `-`. The format goes by the ending of the name; without a known one, by the first line.
+pub(crate) fn all(path: &Path) -> Result<Vec<Node>, String> {
+    let text =
+        text(if path == Path::new("-") { Path::new("/dev/stdin") } else { path })?.replace("\r\n", "\n");
+    let first = text
+        .lines()
+        .map(str::trim)
+        .find(|line| !line.is_empty() && !line.starts_with('#'))
+        .ok_or("line 1: the file is empty")?;
+    let ending = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let all = match (ending.to_str(), first.chars().find(|it| "{[=:".contains(*it))) {
+        (Some("yaml" | "yml"), _) => yaml(&text)?,
+        (Some("json"), _) | (_, Some('{')) => vec![json(&text)?],
+        (Some("toml"), _) | (_, Some('=' | '[')) => vec![toml(&text)?],
+        _ => yaml(&text)?,
+    };
+    let all: Vec<_> =
+        all.into_iter().filter(|node| !matches!(&node.value, Value::Text(text) if text.is_empty())).collect();
+    if all.is_empty() { Err("line 1: the file is empty".to_owned()) } else { Ok(all) }
+}
+
 /// All documents of a YAML file. Here and below, an error begins with its line.
 pub(crate) fn yaml(text: &str) -> Result<Vec<Node>, String> {
     let mut reader =

@@ -14,6 +14,7 @@ pub(crate) mod layer;
 pub(crate) mod logs;
 mod paths;
 pub(crate) mod pod;
+pub(crate) mod reader;
 pub(crate) mod server;
 pub(crate) mod tls;
 pub(crate) mod values;

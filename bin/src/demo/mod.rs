@@ -3,6 +3,7 @@
 mod jobs;
 mod screen;
 mod segments;
+mod sources;
 mod summary;
 
 use crate::{
@@ -26,6 +27,8 @@ Examples:
     quorate demo
   Watch rows being written into the segments of a vector database:
     quorate demo segments
+  Watch a file being copied by workers that are killed:
+    quorate demo sources
   Check the promises in a script, and read the figures:
     quorate demo -o json | jq .figures.leader_outage_ms
   Keep the data and the logs of all processes, to look at them:
@@ -52,6 +55,9 @@ enum What {
     /// Write rows into segments, which fill, are sealed and flushed
     #[command(after_help = EXAMPLES)]
     Segments,
+    /// Copy a growing file with two workers, and kill each of them
+    #[command(after_help = EXAMPLES)]
+    Sources,
 }
 
 /// Runs the demo. SIGINT and SIGTERM end it and clean up.
@@ -91,6 +97,7 @@ async fn play(
     match what {
         What::Jobs => jobs::play(local, cluster, directory.path(), screen).await,
         What::Segments => segments::play(local, &cluster, screen).await,
+        What::Sources => sources::play(local, &cluster, directory.path(), screen).await,
     }
 }
 

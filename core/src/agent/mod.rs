@@ -17,6 +17,7 @@ mod heartbeat;
 mod session;
 #[cfg(test)]
 mod tests;
+pub mod worker;
 
 use crate::{
     config::LeaseTimes,

@@ -2,7 +2,7 @@
 
 use super::{
     Command, Expected, RequestId, alarms, catalog, configuration, engine, jobs, keys, members, participants,
-    specification, users,
+    sources, specification, users,
 };
 use crate::{
     config::LeaseTimes,
@@ -101,7 +101,13 @@ pub(super) fn request(
         Body::ControlJob(it) => jobs::control(it)?,
         Body::ChangeRegistry(it) => jobs::registry(it)?,
         Body::Engine(it) => return Ok(engine::command(it)?.map(|command| (None, command))),
+        Body::ChangeSources(it) => sources::change(it)?,
+        Body::RegisterWorker(it) => sources::register(it)?,
+        Body::LeaveWorker(it) => sources::leave(it)?,
+        Body::WorkerHeartbeat(it) => return sources::heartbeat(it).map(|()| None),
         Body::KeepSession(_)
+        | Body::ListSources(_)
+        | Body::ListWorkers(_)
         | Body::PlanJob(_)
         | Body::DescribeJob(_)
         | Body::LocateAttempt(_)

@@ -56,6 +56,8 @@ pub struct Lead {
     pub timestamps: Timestamps,
     /// The wall clock, Unix milliseconds: timestamps and schedules follow it.
     pub wall_ms: u64,
+    /// The last heartbeat of each worker of a migration, by its lease.
+    pub(crate) worker_reports: BTreeMap<LeaseId, Vec<pb::UnitReport>>,
 }
 
 /// What an internal proposal is for.
@@ -91,6 +93,8 @@ pub enum Errand {
     CompactKeys,
     /// `StartRuns`.
     Runs,
+    /// The news of one worker of a migration.
+    Worker(LeaseId),
 }
 
 impl Lead {
@@ -111,6 +115,7 @@ impl Lead {
             known_level: None,
             timestamps: Timestamps::default(),
             wall_ms: 0,
+            worker_reports: BTreeMap::new(),
         }
     }
 
@@ -161,7 +166,10 @@ impl Lead {
             match key {
                 RecordKey::Lease(id) => match state.lease(*id) {
                     Some(lease) => self.leases.grant(now, lease),
-                    None => self.leases.forget(*id),
+                    None => {
+                        self.leases.forget(*id);
+                        self.worker_reports.remove(id);
+                    }
                 },
                 RecordKey::Task(key) => self.dispatch.task_changed(state, key),
                 RecordKey::Job(id) => self.dispatch.job_changed(state, id),

@@ -26,6 +26,7 @@ mod tests;
 mod ticks;
 mod timestamps;
 mod transfers;
+mod workers;
 
 use crate::{
     contract::{Config, Input, LogPosition, Output, Reason, Recovered, StopReason},

@@ -436,6 +436,7 @@ impl Node {
                 }
                 Question::Space(request) => self.answer_on_space(request.as_ref()),
                 Question::Request(Body::Heartbeat(request)) => self.heartbeat(&request, read.heard),
+                Question::Request(Body::WorkerHeartbeat(beat)) => self.worker_heartbeat(beat, read.heard),
                 Question::Request(Body::KeepSession(request)) => self.keep_session(&request, read.heard),
                 Question::Request(Body::ListMembers(_)) => {
                     let body = Some(client_reply::Body::ListMembers(self.list_members()));
@@ -444,7 +445,8 @@ impl Node {
                 Question::Request(body) => {
                     let time =
                         self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
-                    Ok(self.state.query_at(&pb::ClientRequest { body: Some(body) }, time))
+                    Ok(self
+                        .with_positions(self.state.query_at(&pb::ClientRequest { body: Some(body) }, time)))
                 }
             };
             self.answer(read.requester, reply.unwrap_or_else(refused));

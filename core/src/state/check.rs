@@ -97,6 +97,7 @@ impl State {
             Some(Holder::Participant(holder)) => {
                 self.participant(ParticipantId(holder)).is_some_and(|it| it.lease == id.0)
             }
+            Some(Holder::Worker(_)) => self.is_worker_lease(id),
             None => false,
         };
         if kept { Ok(()) } else { Err(format!("lease {id}: its holder {:?} does not know it", lease.holder)) }

@@ -5,6 +5,7 @@ use super::{
     jobs::{job, placement, report, task},
     keys, lease, level, members,
     requests::{self, Requests},
+    sources,
     store::{Store, keyvalue},
     timestamps,
 };
@@ -68,6 +69,7 @@ pub(super) fn dispatch(
             return None;
         }
         Command::Jobs { request } => declared::change(turn, business, *request),
+        Command::Sources { request } => sources::change(turn, *request),
         Command::StartRuns { runs } => {
             runs.iter().for_each(|due| declared::runs::come_due(turn, due));
             placement::run(turn);

@@ -22,6 +22,10 @@ pub struct Figures {
     /// Growing, sealed, and flushed.
     pub segments: [u64; 3],
     pub participants: u64,
+    /// Bound, and unbound.
+    pub sources: [u64; 2],
+    /// Online, and offline.
+    pub workers: [u64; 2],
     pub keys: u64,
     pub key_leases: u64,
     pub key_status: KeyStatus,
@@ -36,6 +40,7 @@ impl State {
     pub fn figures(&self) -> Figures {
         let tables = self.records.tables();
         let mut alarms = [0; 4];
+        let [sources, workers] = tables.sources.counts();
         self.alarms().for_each(|alarm| alarms[alarm.kind() as usize] += 1);
         Figures {
             jobs: tables.jobs.jobs_in,
@@ -49,6 +54,8 @@ impl State {
             collections: tables.catalog.collections() as u64,
             segments: tables.catalog.segments_by_state().map(|count| count as u64),
             participants: tables.participants.len() as u64,
+            sources,
+            workers,
             keys: self.business.len() as u64,
             key_leases: tables.keys.leases() as u64,
             key_status: self.key_status(),

@@ -12,6 +12,7 @@
 //! * No segment gets more rows, because the old cluster may have filled it.
 //! * Proxies, writers and query nodes are refused, and register again. Each holds its barrier for one more lease, because it
 //!   may still write.
+//! * Workers of a migration are offline, and no source is bound before the longest of their leases would have ended.
 //! * Readers of feeds begin again, because they may have seen what is lost.
 //! * Leases of keys get their whole time again. If revisions are skipped, the history of keys is given up, so that watchers begin again.
 //! * The old members are forgotten.
@@ -19,7 +20,7 @@
 use super::{
     Members, RecordKey, State, Turn, catalog, declared, feeds, fleet,
     hash::{Kind, digest},
-    ids, keys, participants, scheduler,
+    ids, keys, participants, scheduler, sources,
 };
 use crate::{
     codec,
@@ -165,7 +166,7 @@ impl State {
         let revision = Revision(plus("the revision", self.business.revision().0, what.revisions)?);
         let records =
             Revision(plus("the records' revision", self.records.frame().revision().0, what.revisions)?);
-        // Nothing below grants a lease, so the counters can be raised first.
+        // First, so that a lease which is granted below has a new id.
         self.counters = counters;
         let hold = self.hold();
         let changes = self.members().map_or(0, Members::changes);
@@ -180,7 +181,9 @@ impl State {
             touched: BTreeSet::new(),
             stirred: BTreeSet::new(),
         };
-        for lease in leases(&turn) {
+        let old = leases(&turn);
+        sources::inherit(&mut turn);
+        for lease in old {
             let holder = turn.records.tables().leases.get(lease).and_then(|lease| lease.holder);
             match holder {
                 Some(Holder::Session(_)) if what.sessions => continue,
@@ -190,6 +193,7 @@ impl State {
                     participants::dismiss(&mut turn, ParticipantId(id));
                     continue;
                 }
+                Some(Holder::Worker(_)) => sources::expired(&mut turn, lease),
                 None => {}
             }
             turn.delete(&RecordKey::Lease(lease));

@@ -1,9 +1,10 @@
-//! The leases of executors, sessions and participants. Which leases exist is replicated; only the leader knows when each was last renewed.
+//! The leases of executors, sessions, participants and workers. Which leases exist is replicated; only the leader knows when each was last renewed.
 
 use super::{
     Turn, fleet, participants,
     records::{Record, RecordKey, Tables, names_itself},
     requests::Requests,
+    sources,
 };
 use crate::{
     limits::EXPIRIES,
@@ -77,9 +78,11 @@ pub(crate) fn expire(turn: &mut Turn<'_>, requests: &mut Requests, leases: &[Lea
                 requests.close(SessionId(session));
             }
             Some(Holder::Participant(id)) => turn.delete(&RecordKey::Participant(ParticipantId(id))),
+            Some(Holder::Worker(_)) => sources::expired(turn, id),
             None => {}
         }
         turn.delete(&RecordKey::Lease(id));
     }
     participants::advance(turn, None);
+    sources::settle(turn);
 }

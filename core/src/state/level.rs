@@ -5,6 +5,7 @@ use super::Counters;
 use super::{
     Outcome, Turn, access, catalog, declared, feeds, fleet, ids, keys,
     records::{Record, RecordKey, Tables},
+    sources,
     store::Store,
     timestamps,
 };
@@ -31,6 +32,9 @@ impl Record for pb::FeatureLevel {
 /// Sets an operator's bound. 0 = none.
 pub(crate) fn hold(turn: &mut Turn<'_>, store: &Store, most: u32) -> Outcome {
     if let Some(refusal) = declared::objection(turn.records.tables(), most) {
+        return Err(refusal);
+    }
+    if let Some(refusal) = sources::objection(turn.records.tables(), most) {
         return Err(refusal);
     }
     if let Some(refusal) = access::change::objection(turn.records.tables(), most) {

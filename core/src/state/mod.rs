@@ -26,6 +26,7 @@ mod records;
 mod requests;
 mod scheduler;
 mod snapshot;
+mod sources;
 mod store;
 mod tenants;
 #[cfg(test)]
@@ -39,6 +40,7 @@ pub use keys::KeyStatus;
 pub use members::Members;
 pub(crate) use participants::removed as participant_removed;
 pub use records::RecordKey;
+pub(crate) use sources::worker_offline;
 pub use store::range::Pages;
 pub(crate) use store::{Change, History, Space, Span};
 

@@ -84,6 +84,8 @@ impl State {
             Some(Request::LocateAttempt(request)) => self.locate_attempt(request),
             Some(Request::GetRegistry(_)) => Ok(self.registry()),
             Some(Request::Engine(request)) => self.read_engine(request, time).map(Reply::Engine),
+            Some(Request::ListSources(request)) => self.list_sources(request),
+            Some(Request::ListWorkers(request)) => self.list_workers(request),
             Some(Request::GetCollection(request)) => self.get_collection(request),
             Some(Request::ListCollections(request)) => self.list_collections(request),
             Some(Request::ListPartitions(request)) => self.list_partitions(request),

@@ -5,6 +5,7 @@
 use super::{
     Turn, access, alarms, catalog, configuration, declared, engine, feeds, fleet, jobs, keys, lease, members,
     participants, scheduler,
+    sources::{self, SubtaskKey},
     store::{Space, Store, Version},
     tenants,
 };
@@ -177,6 +178,20 @@ impl Name for (JobId, u32) {
     }
 }
 
+impl Name for SubtaskKey {
+    fn length(&self) -> usize {
+        self.0.len() + 1 + self.1.len()
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        write!(key, "{}/{}", self.0, self.1)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        text.split_once('/').map(|(source, task)| (source.to_owned(), task.to_owned()))
+    }
+}
+
 fn key_of(folder: &str, id: &impl Name) -> Bytes {
     let mut key = String::with_capacity(folder.len() + 1 + id.length());
     key.push_str(folder);
@@ -326,6 +341,18 @@ kinds! {
         Tenant(String) = "tenants": Tenant;
         /// `~users/<name>`
         User(String) = "~users": User;
+        /// `sources/<name>`
+        Source(String) = "sources": Source;
+        /// `workers/<name>`
+        Worker(String) = "workers": Worker;
+        /// `bounds/<source>`
+        Bound(String) = "bounds": Bound;
+        /// `bounds-by-worker/<worker>`
+        WorkerBound(String) = "bounds-by-worker": WorkerBound;
+        /// `subtasks/<source>/<task>`
+        Subtask(SubtaskKey) = "subtasks": Subtask;
+        /// `~passwords/<source>` and `~passwords/<source>/<task>`
+        Password(String) = "~passwords": UpstreamPassword;
     }
     one {
         /// `ids`
@@ -342,6 +369,8 @@ kinds! {
         Timestamps = "timestamps": TimestampBound;
         /// `~access`
         Access = "~access": AccessSettings;
+        /// `source-fence`
+        SourceFence = "source-fence": SourceFence;
     }
 }
 
@@ -375,6 +404,8 @@ pub(crate) struct Tables {
     pub(crate) scheduler: scheduler::Table,
     /// Job types and resources.
     pub(crate) engine: engine::Table,
+    /// Sources, workers, bounds and subtasks.
+    pub(crate) sources: sources::Table,
     /// The masters of the cluster.
     pub(crate) members: members::Table,
     /// Alarms by member.

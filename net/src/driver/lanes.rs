@@ -254,7 +254,9 @@ fn exhausted(name: &str, limit: usize) -> pb::Refusal {
 pub(crate) fn request_lane(request: &pb::ClientRequest) -> InputLane {
     use client_request::Body;
     match &request.body {
-        Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_)) => InputLane::KeepAlive,
+        Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_) | Body::WorkerHeartbeat(_)) => {
+            InputLane::KeepAlive
+        }
         Some(Body::Keys(call)) if call.is_keep_alive() => InputLane::KeepAlive,
         _ => InputLane::Request,
     }

@@ -60,7 +60,8 @@ use quorate_proto::v1::{
     fleet_server::FleetServer, job_control_server::JobControlServer, jobs_server::JobsServer,
     key_value_store_server::KeyValueStoreServer, participants_server::ParticipantsServer,
     peer_server::PeerServer, requests_server::RequestsServer, segments_server::SegmentsServer,
-    sessions_server::SessionsServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
+    sessions_server::SessionsServer, sources_server::SourcesServer, tenants_server::TenantsServer,
+    timestamps_server::TimestampsServer, workers_server::WorkersServer,
 };
 #[cfg(not(madsim))]
 use quorate_proto::{
@@ -391,6 +392,8 @@ fn services(api: Api) -> Services {
         .add_service(readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(ParticipantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(readable(SourcesServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(readable(WorkersServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(FeedsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(TenantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(ConfigurationServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))

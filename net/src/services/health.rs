@@ -15,13 +15,13 @@ use quorate_proto::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_server,
         collections_server, configuration_server, feeds_server, fleet_server, jobs_server,
         key_value_store_server, participants_server, requests_server, segments_server, sessions_server,
-        tenants_server, timestamps_server,
+        sources_server, tenants_server, timestamps_server, workers_server,
     },
 };
 use tonic::{Request, Response, Status};
 
 /// The names that can be asked for: the whole server, and each service of the client port.
-const SERVICES: [&str; 16] = [
+const SERVICES: [&str; 18] = [
     "",
     cluster_server::SERVICE_NAME,
     collections_server::SERVICE_NAME,
@@ -33,6 +33,8 @@ const SERVICES: [&str; 16] = [
     sessions_server::SERVICE_NAME,
     timestamps_server::SERVICE_NAME,
     participants_server::SERVICE_NAME,
+    sources_server::SERVICE_NAME,
+    workers_server::SERVICE_NAME,
     feeds_server::SERVICE_NAME,
     tenants_server::SERVICE_NAME,
     pb::users_server::SERVICE_NAME,

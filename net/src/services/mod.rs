@@ -26,6 +26,7 @@ pub(crate) mod port;
 mod released;
 mod requests;
 mod sessions;
+mod sources;
 mod timestamps;
 #[cfg(not(madsim))]
 mod users;

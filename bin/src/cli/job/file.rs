@@ -1,10 +1,10 @@
 //! Jobs in files. `docs/job-files.md` lists the keys.
 
-use super::reader::{Field, Findings, Keys};
 use crate::{
     config::{
-        document::{self, Node, Value},
+        document::{self, Node},
         host::parse_amount,
+        reader::{Field, Findings, Keys},
         values::{one_of, parse_size},
     },
     failure::Failure,
@@ -66,7 +66,7 @@ impl JobFile {
 pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
     let (mut jobs, mut errors) = (Vec::<JobFile>::new(), Vec::new());
     for path in paths {
-        for node in documents(path).unwrap_or_else(|why| {
+        for node in document::all(path).unwrap_or_else(|why| {
             errors.push(format!("{}, {why}", path.display()));
             Vec::new()
         }) {
@@ -88,27 +88,6 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
         .map_err(|(at, cycle)| Failure::usage(jobs[at].located(&format!("after makes a cycle: {cycle}"))))?;
     let mut jobs: Vec<_> = jobs.into_iter().map(Some).collect();
     Ok(order.into_iter().filter_map(|at| jobs[at].take()).collect())
-}
-
-/// By the ending of the name; without a known one, by the first line.
-fn documents(path: &Path) -> Result<Vec<Node>, String> {
-    let text = document::text(if path == Path::new("-") { Path::new("/dev/stdin") } else { path })?
-        .replace("\r\n", "\n");
-    let first = text
-        .lines()
-        .map(str::trim)
-        .find(|line| !line.is_empty() && !line.starts_with('#'))
-        .ok_or("line 1: the file is empty")?;
-    let ending = path.extension().unwrap_or_default().to_ascii_lowercase();
-    let all = match (ending.to_str(), first.chars().find(|it| "{[=:".contains(*it))) {
-        (Some("yaml" | "yml"), _) => document::yaml(&text)?,
-        (Some("json"), _) | (_, Some('{')) => vec![document::json(&text)?],
-        (Some("toml"), _) | (_, Some('=' | '[')) => vec![document::toml(&text)?],
-        _ => document::yaml(&text)?,
-    };
-    let jobs: Vec<_> =
-        all.into_iter().filter(|node| !matches!(&node.value, Value::Text(text) if text.is_empty())).collect();
-    if jobs.is_empty() { Err("line 1: the file has no job".to_owned()) } else { Ok(jobs) }
 }
 
 fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {

@@ -5,7 +5,6 @@ mod fields;
 mod file;
 mod history;
 mod logs;
-mod reader;
 pub(super) mod show;
 mod watch;
 

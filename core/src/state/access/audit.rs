@@ -65,6 +65,7 @@ pub(crate) fn action(access: &Access, caller: &pb::Caller, command: &Command) ->
         Command::DisarmAlarm { node: Some(node) } => format!("disarm the alarm of node {node}"),
         Command::DisarmAlarm { node: None } => "disarm all alarms".to_owned(),
         Command::Jobs { request } => jobs(request.body.as_ref()?)?,
+        Command::Sources { request } => sources(request.body.as_ref()?)?,
         Command::Catalog { request, .. } => catalog(request.body.as_ref()?)?,
         _ => return None,
     })
@@ -133,6 +134,42 @@ fn users(change: &Change) -> String {
         Change::Limit(limits) => format!("set {limits:?}"),
         Change::AuditKeys(wanted) => format!("audit keys: {wanted}"),
     }
+}
+
+fn sources(request: &Body) -> Option<String> {
+    use pb::change_sources_request::Change;
+    let name = |source: &pb::PutSource| source.config.as_ref().map(|it| it.name.clone()).unwrap_or_default();
+    let verb = |action: pb::StageAction| format!("{action:?}").to_lowercase();
+    let change = match request {
+        Body::ChangeSources(it) => it.change.as_ref()?,
+        Body::RegisterWorker(it) => return Some(format!("register worker {}", it.name)),
+        _ => return None,
+    };
+    Some(match change {
+        Change::Create(it) => {
+            format!("create source {}", Vec::from_iter(it.sources.iter().map(name)).join(", "))
+        }
+        Change::Update(it) => format!("update source {}", name(it)),
+        Change::Delete(it) => format!("delete source {}", it.name),
+        Change::Enable(it) => format!("{} source {}", if it.enabled { "enable" } else { "disable" }, it.name),
+        Change::Transfer(it) => format!("transfer source {} to {}", it.name, it.worker),
+        Change::Rebalance(_) => "rebalance the sources".to_owned(),
+        Change::Relay(it) => {
+            format!("{} the relay of {:?} on {:?}", verb(it.action()), it.source, it.workers)
+        }
+        Change::StartTask(it) => format!("start task {}", it.name),
+        Change::UpdateTask(it) => format!("update task {}", it.name),
+        Change::ControlTask(it) => {
+            format!(
+                "{} task {:?} of sources {:?} and workers {:?}",
+                verb(it.action()),
+                it.task,
+                it.sources,
+                it.workers
+            )
+        }
+        Change::RemoveWorker(worker) => format!("remove worker {worker}"),
+    })
 }
 
 fn jobs(request: &Body) -> Option<String> {

@@ -24,6 +24,9 @@ static ONE_KEY: Bytes = Bytes::new();
 impl Command {
     /// Whether masters propose it by themselves. Then an entry without a caller needs no right.
     pub(crate) const fn is_of_masters(&self) -> bool {
+        if let Self::Sources { request } = self {
+            return matches!(request.body, Some(Body::WorkerHeartbeat(_)));
+        }
         matches!(
             self,
             Self::CloseSession { .. }
@@ -74,7 +77,9 @@ impl State {
             Command::CancelJob { id, .. } => {
                 rights.job(Write, id.as_str()).and(rights.job(Read, id.as_str()))
             }
-            Command::Jobs { request } if let Some(request) = &request.body => self.may_ask(caller, request),
+            Command::Jobs { request } | Command::Sources { request } if let Some(request) = &request.body => {
+                self.may_ask(caller, request)
+            }
             Command::ChangeMembers { .. }
             | Command::RefuseChange { .. }
             | Command::HoldLevel { .. }
@@ -122,6 +127,13 @@ impl State {
             Body::ControlJob(it) => rights.job(Write, &it.id),
             Body::GetRegistry(_) => rights.user(),
             Body::Engine(it) => self.may_execute(rights, it.executor),
+            Body::ChangeSources(_) => rights.area(Write, Area::Sources),
+            Body::ListSources(_) | Body::ListWorkers(_) => rights.area(Read, Area::Sources),
+            Body::RegisterWorker(pb::RegisterWorkerRequest { name, .. })
+            | Body::WorkerHeartbeat(pb::WorkerHeartbeatRequest { name, .. })
+            | Body::LeaveWorker(pb::LeaveWorkerRequest { name, .. }) => {
+                rights.keys(Write, &Area::Workers.key(name), &ONE_KEY)
+            }
             Body::ListJobs(_) => rights.area(Read, Area::Jobs),
             Body::TransferLeader(_) => rights.area(Write, Area::Members),
             Body::AllocateTimestamps(_) => rights.area(Write, Area::Timestamps),

@@ -31,7 +31,7 @@ impl Mode {
 /// Quorate's own things.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Area {
-    /// Jobs with their output. Only this area can be divided, by the ids.
+    /// Jobs with their output. This can be divided by the ids.
     Jobs,
     /// Executors, as an operator lists and drains them.
     Executors,
@@ -45,11 +45,15 @@ pub enum Area {
     Timestamps,
     /// The shared configuration.
     Configuration,
+    /// The sources and tasks of a data migration, and its workers as an operator lists and removes them.
+    Sources,
+    /// To be a worker of a migration. This can be divided by the names.
+    Workers,
 }
 
 impl Area {
     /// All, in their order, with their names.
-    pub const ALL: [(&str, Self); 7] = [
+    pub const ALL: [(&str, Self); 9] = [
         ("jobs", Self::Jobs),
         ("executors", Self::Executors),
         ("agents", Self::Agents),
@@ -57,6 +61,8 @@ impl Area {
         ("collections", Self::Collections),
         ("timestamps", Self::Timestamps),
         ("configuration", Self::Configuration),
+        ("sources", Self::Sources),
+        ("workers", Self::Workers),
     ];
 
     const fn name(self) -> &'static str {

@@ -18,6 +18,7 @@ mod queries;
 mod random;
 mod sessions;
 mod snapshot;
+mod sources;
 mod statistics;
 mod ticks;
 mod users;

@@ -99,4 +99,6 @@ fn fleet(page: &mut Page, state: &Figures) {
     page.gauge("quorate_collections", "Collections", state.collections);
     page.gauges("quorate_segments", "Their segments", "state", ["growing", "sealed", "flushed"].into_iter().zip(state.segments));
     page.gauge("quorate_participants", "Proxies, writers and query nodes", state.participants);
+    page.gauges("quorate_sources", "Sources of a data migration", "state", ["bound", "unbound"].into_iter().zip(state.sources));
+    page.gauges("quorate_workers", "Its workers", "state", ["online", "offline"].into_iter().zip(state.workers));
 }

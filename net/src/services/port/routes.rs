@@ -22,7 +22,8 @@ const OPEN: [&str; 4] = [
     "grpc.health.v1.Health.Check",
     "grpc.health.v1.Health.Watch",
 ];
-const KEEP_ALIVES: [&str; 2] = ["quorate.v1.Sessions.Keep", "quorate.v1.Participants.Tick"];
+const KEEP_ALIVES: [&str; 3] =
+    ["quorate.v1.Sessions.Keep", "quorate.v1.Participants.Tick", "quorate.v1.Workers.Heartbeat"];
 const DESCRIPTORS: [&[u8]; 3] =
     [FILE_DESCRIPTOR_SET, reflection::v1::FILE_DESCRIPTOR_SET, reflection::v1alpha::FILE_DESCRIPTOR_SET];
 const COMPILED: &str = "the build has compiled the descriptors";

@@ -1,6 +1,7 @@
 //! The HTTP routes of the server master of TiFlow's dataflow engine, with its shapes and errors, for tools that were written for that.
 //! Each is one or two ordinary requests in the caller's name, and needs their rights.
 
+mod migration;
 mod shapes;
 
 pub(super) use shapes::Error;
@@ -41,11 +42,19 @@ struct Caller {
 impl Port {
     pub(super) async fn engine(&self, guest: &Arc<Guest>, request: Request<Body>) -> Response<Body> {
         let (head, body) = request.into_parts();
-        let query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes())
-            .into_owned()
-            .collect();
+        let mut query = HashMap::<String, String>::new();
+        // A list is a name that is there several times.
+        for (name, value) in url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()) {
+            query
+                .entry(name.into())
+                .and_modify(|list| *list = format!("{list},{value}"))
+                .or_insert_with(|| value.to_string());
+        }
         let caller = Caller { api: self.api.as_guest(guest), etcd: self.etcd.as_guest(guest), query };
         let path: Vec<_> = head.uri.path().trim_start_matches(ROOT).split('/').collect();
+        if migration::ROOTS.contains(&path[0]) {
+            return caller.migration(head.method.as_str(), &path, body).await;
+        }
         caller.route(head.method.as_str(), &path, body).await.unwrap_or_else(Error::page)
     }
 }
@@ -58,7 +67,7 @@ async fn object(body: Body) -> Answer {
         })?
         .to_bytes();
     let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    serde_json::from_slice(text)
+    serde_json::from_slice(if text.is_empty() { b"{}" } else { text })
         .map(Value::Object)
         .map_err(|error| Error::invalid(format!("the body is no JSON object: {error}")))
 }
@@ -128,10 +137,12 @@ impl Caller {
         self.query.get(name).map_or("", String::as_str)
     }
 
+    fn flag(&self, name: &str) -> bool {
+        ["true", "t", "1"].contains(&self.parameter(name).to_lowercase().as_str())
+    }
+
     fn shown(&self, status: pb::JobStatus) -> Value {
-        let with_config =
-            ["true", "t", "1"].contains(&self.parameter("include_config").to_lowercase().as_str());
-        shapes::job(&status.job.unwrap_or_default(), with_config)
+        shapes::job(&status.job.unwrap_or_default(), self.flag("include_config"))
     }
 
     async fn job(&self, id: &str) -> Result<pb::JobStatus, Status> {

@@ -9,21 +9,21 @@ use std::{cell::RefCell, collections::BTreeMap};
 
 /// What reading leaves behind.
 #[derive(Default)]
-pub(super) struct Findings {
-    pub(super) errors: Vec<(usize, String)>,
+pub(crate) struct Findings {
+    pub(crate) errors: Vec<(usize, String)>,
     /// By the path of each value, such as `steps[1].after`.
-    pub(super) lines: BTreeMap<String, usize>,
+    pub(crate) lines: BTreeMap<String, usize>,
 }
 
 /// A value, which may be absent. One that is absent or wrong reads as its default.
-pub(super) struct Field<'a> {
+pub(crate) struct Field<'a> {
     path: String,
     node: Option<&'a Node>,
     findings: &'a RefCell<Findings>,
 }
 
 /// The keys of a mapping. Those that nobody asks for are errors.
-pub(super) struct Keys<'a> {
+pub(crate) struct Keys<'a> {
     of: &'a Field<'a>,
     asked: RefCell<Vec<&'static str>>,
 }
@@ -34,7 +34,7 @@ fn is_same(one: &str, other: &str) -> bool {
 }
 
 impl<'a> Keys<'a> {
-    pub(super) fn get(&self, key: &'static str) -> Field<'a> {
+    pub(crate) fn get(&self, key: &'static str) -> Field<'a> {
         self.asked.borrow_mut().push(key);
         let mut found = self.of.map().filter(|(name, _)| is_same(name, key)).map(|(_, node)| node);
         let field = self.of.below(key, found.next());
@@ -44,7 +44,7 @@ impl<'a> Keys<'a> {
 }
 
 impl<'a> Field<'a> {
-    pub(super) fn new(path: String, node: Option<&'a Node>, findings: &'a RefCell<Findings>) -> Self {
+    pub(crate) fn new(path: String, node: Option<&'a Node>, findings: &'a RefCell<Findings>) -> Self {
         findings.borrow_mut().lines.extend(node.map(|node| (path.clone(), node.line)));
         Self { path, node, findings }
     }
@@ -57,7 +57,7 @@ impl<'a> Field<'a> {
         )
     }
 
-    pub(super) fn fail(&self, why: &str) {
+    pub(crate) fn fail(&self, why: &str) {
         let text = if self.path.is_empty() { why.to_owned() } else { format!("{}: {why}", self.path) };
         self.findings.borrow_mut().errors.push((self.node.map_or(1, |node| node.line), text));
     }
@@ -69,8 +69,12 @@ impl<'a> Field<'a> {
             .filter(|value| !matches!(value, Value::Text(text) if text.is_empty()))
     }
 
-    pub(super) fn is_list(&self) -> bool {
+    pub(crate) fn is_list(&self) -> bool {
         matches!(self.value(), Some(Value::List(_)))
+    }
+
+    pub(crate) fn has_keys(&self) -> bool {
+        matches!(self.value(), Some(Value::Map(_)))
     }
 
     fn map(&self) -> impl Iterator<Item = (&'a String, &'a Node)> + use<'a> {
@@ -86,7 +90,7 @@ impl<'a> Field<'a> {
     }
 
     /// A mapping with known keys.
-    pub(super) fn table<T>(&self, read: impl FnOnce(&Keys<'_>) -> T) -> Option<T> {
+    pub(crate) fn table<T>(&self, read: impl FnOnce(&Keys<'_>) -> T) -> Option<T> {
         let keys = Keys { of: self, asked: RefCell::default() };
         let read = self.is_map().then(|| read(&keys))?;
         let known = keys.asked.into_inner();
@@ -101,7 +105,7 @@ impl<'a> Field<'a> {
     }
 
     /// A mapping with any keys.
-    pub(super) fn entries<T>(&self, read: impl Fn(&str, &Self) -> T) -> Vec<T> {
+    pub(crate) fn entries<T>(&self, read: impl Fn(&str, &Self) -> T) -> Vec<T> {
         if self.is_map() {
             self.map().map(|(name, node)| read(name, &self.below(name, Some(node)))).collect()
         } else {
@@ -110,7 +114,7 @@ impl<'a> Field<'a> {
     }
 
     /// One value counts as a list of it.
-    pub(super) fn list<T>(&self, read: impl Fn(&Self) -> T) -> Vec<T> {
+    pub(crate) fn list<T>(&self, read: impl Fn(&Self) -> T) -> Vec<T> {
         let items = match self.value() {
             Some(Value::List(items)) => items.iter().collect(),
             other => Vec::from_iter(other.and(self.node)),
@@ -122,7 +126,7 @@ impl<'a> Field<'a> {
             .collect()
     }
 
-    pub(super) fn parsed<T: Default>(&self, parse: impl FnOnce(&str) -> Result<T, String>) -> T {
+    pub(crate) fn parsed<T: Default>(&self, parse: impl FnOnce(&str) -> Result<T, String>) -> T {
         let parsed = match self.value() {
             None => Ok(T::default()),
             Some(Value::Text(text)) => parse(text),
@@ -131,24 +135,24 @@ impl<'a> Field<'a> {
         parsed.inspect_err(|why| self.fail(why)).unwrap_or_default()
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.parsed(|text| Ok(text.to_owned()))
     }
 
-    pub(super) fn flag(&self) -> bool {
+    pub(crate) fn flag(&self) -> bool {
         self.parsed(parse_bool)
     }
 
     /// From 1 on: to the cluster, 0 would mean the default.
-    pub(super) fn count(&self, most: u32) -> u32 {
+    pub(crate) fn count(&self, most: u32) -> u32 {
         self.parsed(|text| parse_number(text, 1, most.into())) as u32
     }
 
-    pub(super) fn signed(&self) -> i32 {
+    pub(crate) fn signed(&self) -> i32 {
         self.parsed(|text| text.trim().parse().map_err(|_| format!("`{text}` is no whole number")))
     }
 
-    pub(super) fn milliseconds(&self) -> u64 {
+    pub(crate) fn milliseconds(&self) -> u64 {
         milliseconds(self.parsed(parse_period))
     }
 }

@@ -1,0 +1,121 @@
+//! Sources and tasks in files. `docs/sources.md` lists the keys; those of a source are DM's.
+
+use crate::{
+    config::{
+        document::{self, Node},
+        reader::{Field, Findings, Keys},
+        values::one_of,
+    },
+    failure::Failure,
+    output::harmless,
+};
+use pb::{TaskMode, source_config::Upstream};
+use quorate_core::command::{check_source, check_task};
+use quorate_proto::v1 as pb;
+use std::{cell::RefCell, path::Path};
+
+/// Fields of the API, and their keys in a file.
+const SOURCE_KEYS: [(&str, &str); 6] = [
+    ("name", "source_id"),
+    ("host", "from.host"),
+    ("port", "from.port"),
+    ("user", "from.user"),
+    ("password", "from.password"),
+    ("path", "from.path"),
+];
+
+pub(super) fn sources(path: &Path) -> Result<Vec<pb::PutSource>, Failure> {
+    all(path, |node| one(node, source, check_source, &SOURCE_KEYS))
+}
+
+pub(super) fn tasks(path: &Path) -> Result<Vec<pb::PutTask>, Failure> {
+    all(path, |node| one(node, task, check_task, &[]))
+}
+
+/// Each mistake begins with its line.
+fn all<T>(path: &Path, read: impl Fn(&Node) -> Result<T, Vec<String>>) -> Result<Vec<T>, Failure> {
+    let read =
+        document::all(path).map_err(|why| vec![why]).and_then(|nodes| nodes.iter().map(read).collect());
+    read.map_err(|errors| {
+        let each = errors.iter().map(|error| harmless(&format!("{}, {error}", path.display())));
+        Failure::usage(Vec::from_iter(each).join("\nerror: "))
+    })
+}
+
+fn one<T: Default>(
+    node: &Node,
+    read: fn(&Keys<'_>) -> T,
+    check: fn(&mut T) -> Result<(), pb::Refusal>,
+    keys: &[(&str, &str)],
+) -> Result<T, Vec<String>> {
+    let findings = RefCell::default();
+    let mut read = Field::new(String::new(), Some(node), &findings).table(read).unwrap_or_default();
+    let Findings { mut errors, lines } = findings.into_inner();
+    if let Some(refusal) = check(&mut read).err().filter(|_| errors.is_empty()) {
+        let (field, rest) = refusal.message.split_once(' ').unwrap_or_default();
+        let key = keys.iter().find(|(api, _)| *api == field).map_or(field, |(_, key)| key);
+        errors.push((lines.get(key).copied().unwrap_or(node.line), format!("{key} {rest}")));
+    }
+    errors.sort();
+    if errors.is_empty() {
+        Ok(read)
+    } else {
+        Err(errors.iter().map(|(line, why)| format!("line {line}: {why}")).collect())
+    }
+}
+
+fn source(keys: &Keys<'_>) -> pb::PutSource {
+    // DM's files name no kind.
+    let is_file = keys.get("kind").parsed(|text| one_of(text, "kind", &[("file", true), ("mysql", false)]));
+    let (flavor, enable_gtid) = if is_file {
+        Default::default()
+    } else {
+        (keys.get("flavor").text(), keys.get("enable_gtid").flag())
+    };
+    let from = keys.get("from");
+    let read = from.table(|from| {
+        if is_file {
+            return (Upstream::File(pb::FileUpstream { path: from.get("path").text() }), String::new());
+        }
+        let (host, port, user) =
+            (from.get("host").text(), from.get("port").count(u16::MAX.into()), from.get("user").text());
+        (
+            Upstream::Mysql(pb::MysqlUpstream { host, port, user, flavor, enable_gtid }),
+            from.get("password").text(),
+        )
+    });
+    if read.is_none() {
+        from.fail("it is needed: a `path` for the kind file, or `host` and `user` for the kind mysql");
+    }
+    let (upstream, password) = read.unzip();
+    pb::PutSource {
+        config: Some(pb::SourceConfig { name: keys.get("source_id").text(), upstream }),
+        password: password.unwrap_or_default(),
+        enable_relay: keys.get("enable_relay").flag(),
+        ..Default::default()
+    }
+}
+
+fn task(keys: &Keys<'_>) -> pb::PutTask {
+    let modes = [TaskMode::Incremental, TaskMode::Full, TaskMode::All].map(|mode| (mode.word(), mode));
+    let source = |field: &Field<'_>| {
+        let named = |keys: &Keys<'_>| pb::TaskSource {
+            name: keys.get("source_id").text(),
+            from: keys.get("from").text(),
+        };
+        if field.has_keys() {
+            field.table(named).unwrap_or_default()
+        } else {
+            pb::TaskSource { name: field.text(), from: String::new() }
+        }
+    };
+    pb::PutTask {
+        name: keys.get("name").text(),
+        sources: keys.get("sources").list(source),
+        mode: keys.get("task_mode").parsed(|text| one_of(text, "mode", &modes)).into(),
+        target: keys.get("target").text(),
+        config: keys.get("config").text(),
+        password: keys.get("password").text(),
+        paused: false,
+    }
+}

@@ -1,0 +1,179 @@
+//! `quorate task`: the tasks of a data migration. Those of jobs are under `quorate job`.
+
+use super::{Change, Shared, change, files, obeyed, or_dash, say, sources};
+use crate::{
+    failure::Failure,
+    output::{self, Format, Table},
+};
+use clap::{Args, Subcommand};
+use pb::{Stage, StageAction};
+use quorate_proto::v1 as pb;
+use serde_json::json;
+use std::path::PathBuf;
+
+const EXAMPLES: &str = "\
+A task copies sources to a target. It has a subtask for each source, which runs on that source's worker.
+
+Examples:
+  Start one, and see how far it is:
+    quorate task start copy.yaml
+    quorate task status copy
+  Pause all that one worker does, and let it go on:
+    quorate task pause -w worker-1
+    quorate task resume -w worker-1";
+
+/// What can be done with tasks.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(crate) enum TaskCommand {
+    /// Start the task of a file
+    #[command(after_help = EXAMPLES)]
+    Start {
+        /// YAML, TOML or JSON; - for stdin
+        file: PathBuf,
+        /// Only on these of its sources
+        #[arg(short, long = "source", value_name = "SOURCE", value_delimiter = ',')]
+        sources: Vec<String>,
+    },
+    /// Change the sources, `config` or `password` of a task that is paused
+    #[command(after_help = EXAMPLES)]
+    Update {
+        /// Its file
+        file: PathBuf,
+    },
+    /// Say what is wrong in a file, and change nothing
+    #[command(after_help = EXAMPLES)]
+    Check {
+        /// The file
+        file: PathBuf,
+    },
+    /// Pause subtasks, and wait until they have stopped writing
+    #[command(after_help = EXAMPLES)]
+    Pause(Choice),
+    /// Let subtasks go on, also after an error
+    #[command(after_help = EXAMPLES)]
+    Resume(Choice),
+    /// Stop subtasks and forget them; their targets and checkpoints stay
+    #[command(after_help = EXAMPLES)]
+    Stop(Choice),
+    /// Show what each subtask is expected to do, and does
+    #[command(after_help = EXAMPLES, visible_aliases = ["query-status", "list"])]
+    Status(Choice),
+}
+
+/// Each of these narrows it.
+#[derive(Debug, Args)]
+pub(crate) struct Choice {
+    /// Those of this task
+    task: Option<String>,
+    /// Those of these sources
+    #[arg(short, long = "source", value_name = "SOURCE", value_delimiter = ',')]
+    sources: Vec<String>,
+    /// Those on these workers
+    #[arg(short, long = "worker", value_name = "WORKER", value_delimiter = ',')]
+    workers: Vec<String>,
+}
+
+impl Choice {
+    fn task(&self) -> &str {
+        self.task.as_deref().unwrap_or_default()
+    }
+
+    fn of<'a>(&'a self, status: &'a pb::SourceStatus) -> impl Iterator<Item = &'a pb::Subtask> {
+        let is_there = self.workers.is_empty()
+            || status.bound.as_ref().is_some_and(|it| self.workers.contains(&it.worker));
+        status
+            .subtasks
+            .iter()
+            .filter(move |it| is_there && (self.sources.is_empty() || self.sources.contains(&it.source)))
+    }
+
+    async fn control(&self, shared: &Shared, action: StageAction) -> Result<(), Failure> {
+        // An empty name, as from a variable that is not set, must not mean all tasks of a source.
+        if self.task.as_ref().map_or(self.sources.is_empty() && self.workers.is_empty(), String::is_empty) {
+            return Err(Failure::usage("nothing is named: give a task, --source or --worker"));
+        }
+        let (task, sources, workers) = (self.task().to_owned(), self.sources.clone(), self.workers.clone());
+        change(shared, Change::ControlTask(pb::ControlTask { action: action.into(), task, sources, workers }))
+            .await
+    }
+}
+
+impl TaskCommand {
+    pub(crate) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        match self {
+            Self::Start { file, sources } => {
+                for mut task in files::tasks(&file)? {
+                    if let Some(other) =
+                        sources.iter().find(|name| task.sources.iter().all(|it| it.name != **name))
+                    {
+                        return Err(Failure::usage(format!(
+                            "--source is {other:?}: task {} has no such source",
+                            task.name
+                        )));
+                    }
+                    task.sources.retain(|it| sources.is_empty() || sources.contains(&it.name));
+                    change(shared, Change::StartTask(task)).await?;
+                }
+                Ok(())
+            }
+            Self::Update { file } => {
+                for task in files::tasks(&file)? {
+                    change(shared, Change::UpdateTask(task)).await?;
+                }
+                Ok(())
+            }
+            Self::Check { file } => {
+                let (tasks, cluster) = (files::tasks(&file)?, shared.cluster()?);
+                for source in tasks.iter().flat_map(|task| &task.sources) {
+                    sources(&cluster, &source.name, "").await?;
+                }
+                say(
+                    shared,
+                    None,
+                    &Vec::from_iter(
+                        tasks.iter().map(|task| format!("task {}: its file is right", task.name)),
+                    ),
+                )
+            }
+            Self::Pause(choice) => {
+                choice.control(shared, StageAction::Pause).await?;
+                let behind = |status: &pb::SourceStatus| {
+                    let runs = |it: &&pb::Subtask| {
+                        status.bound.is_some() && [Stage::New, Stage::Running].contains(&it.stage())
+                    };
+                    choice
+                        .of(status)
+                        .find(runs)
+                        .map(|it| format!("task {} on {} has not paused yet", it.task, it.source))
+                };
+                obeyed(shared, ("", choice.task()), behind).await
+            }
+            Self::Resume(choice) => choice.control(shared, StageAction::Resume).await,
+            Self::Stop(choice) => choice.control(shared, StageAction::Stop).await,
+            Self::Status(choice) => status(shared, &choice).await,
+        }
+    }
+}
+
+async fn status(shared: &Shared, choice: &Choice) -> Result<(), Failure> {
+    let mut table = Table::new(["TASK", "SOURCE", "WORKER", "EXPECTED", "STAGE", "UNIT", "POSITION", "NOTE"]);
+    let (statuses, mut all) = (sources(&shared.cluster()?, "", choice.task()).await?, Vec::new());
+    let mut rows: Vec<_> =
+        statuses.iter().flat_map(|status| choice.of(status).map(move |it| (it, status))).collect();
+    rows.sort_by_key(|(it, _)| &it.task);
+    for (it, status) in rows {
+        let (observed, worker) =
+            (it.observed.clone().unwrap_or_default(), status.bound.as_ref().map(|it| it.worker.as_str()));
+        let unit = if it.is_loading() || it.mode() == pb::TaskMode::Full { "load" } else { "sync" };
+        let (expected, stage) = (it.expected().word(), it.stage().word());
+        all.push(json!({
+            "task": it.task, "source": it.source, "worker": worker, "mode": it.mode().word(), "target": it.target, "expected": expected,
+            "stage": stage, "unit": unit, "position": observed.position, "error": observed.error, "waiting": status.waiting,
+        }));
+        let note = if it.stage() == Stage::New { &status.waiting } else { &observed.error };
+        let (worker, position) = (or_dash(worker.unwrap_or_default()), or_dash(&observed.position));
+        table.row([&it.task, &it.source, &worker, expected, stage, unit, &position, note].map(str::to_owned));
+    }
+    if shared.output == Format::Json { output::json(&json!({ "subtasks": all })) } else { table.print() }
+}

@@ -1,0 +1,124 @@
+//! `quorate worker`: runs, lists and removes the workers of a data migration.
+
+use super::{Change, PAGE, Shared, change, or_dash, pages};
+use crate::{
+    config::{
+        logs::Logs,
+        values::{milliseconds, parse_period, parse_size},
+    },
+    failure::Failure,
+    output::{self, Format, Table},
+    process,
+    worker::Copier,
+};
+use clap::{Args, Subcommand};
+use quorate_proto::v1 as pb;
+use serde_json::json;
+use std::{path::PathBuf, time::Duration};
+
+const EXAMPLES: &str = "\
+A worker has one source at a time. One more than there are sources stands by.
+
+Examples:
+  Run one; the paths of sources and targets are below /mnt/shared, which all workers see:
+    quorate worker run --name worker-1 --shared-dir /mnt/shared --data-dir /var/lib/quorate-worker
+  See all, and forget one that is gone for good:
+    quorate worker list
+    quorate worker remove worker-1";
+
+/// What can be done with workers.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(crate) enum WorkerCommand {
+    /// Run one worker until it is told to stop
+    #[command(after_help = EXAMPLES)]
+    Run(RunArgs),
+    /// List workers with their sources
+    #[command(after_help = EXAMPLES)]
+    List,
+    /// Forget a worker that is offline, with its relay and its dumps
+    #[command(after_help = EXAMPLES, visible_alias = "offline")]
+    Remove {
+        /// Its name
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RunArgs {
+    /// Its name, which stays with its data directory
+    #[arg(long)]
+    name: String,
+    /// What the paths of sources and targets are relative to
+    #[arg(long, value_name = "DIRECTORY")]
+    shared_dir: PathBuf,
+    /// For its dumps and its relay log
+    #[arg(long, value_name = "DIRECTORY")]
+    data_dir: PathBuf,
+    /// It stops its work when it has not reached the masters for so long
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_period)]
+    lease: Duration,
+    /// The same once a relay is started on it by name [default: --lease]
+    #[arg(long, value_name = "DURATION", value_parser = parse_period)]
+    relay_lease: Option<Duration>,
+    /// How much of the source its relay log keeps
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
+    relay_size: u64,
+    /// Stop when stdin is closed
+    #[arg(long, hide = true)]
+    exit_with_parent: bool,
+}
+
+impl WorkerCommand {
+    /// A worker needs more than one thread: it must stop in time, whatever its units are doing.
+    pub(crate) const fn lasts(&self) -> bool {
+        matches!(self, Self::Run(_))
+    }
+
+    pub(crate) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        match self {
+            Self::Run(args) => args.run(shared).await,
+            Self::List => list(shared).await,
+            Self::Remove { name } => change(shared, Change::RemoveWorker(name)).await,
+        }
+    }
+}
+
+impl RunArgs {
+    async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let (cluster, copier) =
+            (shared.cluster()?, Copier::new(&self.shared_dir, &self.data_dir, self.relay_size)?);
+        Logs { json: shared.output == Format::Json, level: "info".to_owned() }.start();
+        let registration = pb::RegisterWorkerRequest {
+            name: self.name,
+            address: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            incarnation: 0,
+            ttl_ms: milliseconds(self.lease),
+            relay_ttl_ms: self.relay_lease.map_or(0, milliseconds),
+        };
+        Ok(quorate_net::worker::run(
+            &cluster,
+            registration,
+            copier,
+            process::stop_signal(self.exit_with_parent)?,
+        )
+        .await?)
+    }
+}
+
+async fn list(shared: &Shared) -> Result<(), Failure> {
+    let request = |last: Option<&pb::WorkerStatus>| pb::ListWorkersRequest {
+        after: last.and_then(|it| it.worker.as_ref()).map(|it| it.name.clone()).unwrap_or_default(),
+        limit: PAGE,
+    };
+    let (mut table, mut all) = (Table::new(["WORKER", "STAGE", "SOURCE", "RELAY", "ADDRESS"]), Vec::new());
+    for status in
+        pages::all(&shared.cluster()?, request, |reply: pb::ListWorkersReply| (reply.workers, reply.more))
+            .await?
+    {
+        let (stage, it) = (status.stage().word(), status.worker.unwrap_or_default());
+        all.push(json!({ "name": it.name, "stage": stage, "source": status.source, "relay": it.relay, "address": it.address }));
+        table.row([it.name, stage.to_owned(), or_dash(&status.source), or_dash(&it.relay), it.address]);
+    }
+    if shared.output == Format::Json { output::json(&json!({ "workers": all })) } else { table.print() }
+}

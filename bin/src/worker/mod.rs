@@ -1,0 +1,234 @@
+//! The worker that comes with Quorate. It copies the lines of a file, or the changes of a MySQL server as lines of JSON, into a file
+//! below the task's target.
+
+mod binlog;
+mod columns;
+pub(crate) mod mysql;
+mod relay;
+mod target;
+mod upstream;
+
+use crate::failure::Failure;
+use quorate_net::{
+    agent::remove_tree,
+    rt::lock,
+    worker::{Migration, Trouble, Unit},
+};
+use quorate_proto::v1 as pb;
+use relay::RelayLog;
+use std::{
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use target::Target;
+use upstream::{Position, Reader, Record, Upstream};
+
+/// The folder of dumps and relay logs in the data directory. All in it is the worker's own.
+const OWN: &str = "quorate-worker";
+/// How often a file, or the relay log, is asked for more.
+const POLL: Duration = Duration::from_millis(50);
+
+type Outcome<T = ()> = Result<T, Trouble>;
+
+pub(crate) struct Copier {
+    shared: PathBuf,
+    own: PathBuf,
+    relay_bytes: u64,
+    /// With the name of its folder.
+    relay: Mutex<Option<(String, Arc<Mutex<RelayLog>>)>>,
+    _lock: File,
+}
+
+/// Runs work on a disk to its end: it is never given up halfway.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Outcome<T> + Send + 'static) -> Outcome<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+fn about(path: &Path) -> impl Fn(io::Error) -> Trouble {
+    move |error| Trouble::Passing(format!("{}: {error}", path.display()))
+}
+
+/// `None` if the unit is to stop first. Only for what writes nothing.
+async fn unless_stopped<T>(unit: &Unit, work: impl Future<Output = Outcome<T>>) -> Outcome<Option<T>> {
+    tokio::select! {
+        biased;
+        () = unit.stopped() => Ok(None),
+        done = work => done.map(Some),
+    }
+}
+
+fn relay_name(source: &pb::Source) -> String {
+    format!("relay-{}-{}", source.name(), source.version)
+}
+
+fn dump_name(subtask: &pb::Subtask) -> String {
+    format!("dump-{}-{}", subtask.source, subtask.serial)
+}
+
+impl Copier {
+    /// # Errors
+    /// A directory cannot be used, or another worker has it.
+    pub(crate) fn new(shared: &Path, data: &Path, relay_bytes: u64) -> Result<Self, Failure> {
+        let failed = |flag: &str, path: &Path, why: String| {
+            Failure::usage(format!("{flag} {}: {why}", path.display()))
+        };
+        fs::read_dir(shared).map_err(|error| failed("--shared-dir", shared, error.to_string()))?;
+        let own = data.join(OWN);
+        let opened =
+            DirBuilder::new().recursive(true).mode(0o700).create(&own).and_then(|()| File::open(&own));
+        let folder = opened.map_err(|error| failed("--data-dir", data, error.to_string()))?;
+        folder.try_lock().map_err(|_| failed("--data-dir", data, "another worker uses it".to_owned()))?;
+        Ok(Self { shared: shared.to_owned(), own, relay_bytes, relay: Mutex::new(None), _lock: folder })
+    }
+
+    async fn relay(&self, unit: &Unit, upstream: &Upstream) -> Outcome {
+        let name = relay_name(&unit.work.source);
+        let (folder, bytes) = (self.own.join(&name), self.relay_bytes);
+        let known = self.relay_log(&unit.work.source);
+        let opened = async {
+            blocking(move || RelayLog::open(folder, bytes)).await.map(|log| Arc::new(Mutex::new(log)))
+        };
+        let log = match known {
+            Some(log) => log,
+            None => match unless_stopped(unit, opened).await? {
+                Some(log) => log,
+                None => return Ok(()),
+            },
+        };
+        *lock(&self.relay) = Some((name, Arc::clone(&log)));
+        let relayed = async {
+            let end = lock(&log).end().cloned();
+            let mut at = match end {
+                Some(end) => end,
+                None => upstream.beginning("").await?,
+            };
+            let (mut reader, mut records) =
+                (upstream.read(at.clone()), vec![Record { end: at.clone(), bytes: Vec::new() }]);
+            loop {
+                let log = Arc::clone(&log);
+                at = blocking(move || lock(&log).append(records)).await?.unwrap_or(at);
+                unit.progress(at.to_string(), false).await;
+                records = reader.next().await?;
+            }
+        };
+        lock(&log).is_fed = true;
+        let ended: Outcome<Option<()>> = unless_stopped(unit, relayed).await;
+        lock(&log).is_fed = false;
+        ended.map(drop)
+    }
+
+    fn relay_log(&self, source: &pb::Source) -> Option<Arc<Mutex<RelayLog>>> {
+        lock(&self.relay).clone().filter(|(name, _)| *name == relay_name(source)).map(|(_, log)| log)
+    }
+
+    async fn subtask(&self, unit: &Unit, upstream: &Upstream, subtask: &pb::Subtask) -> Outcome {
+        if subtask.target.is_empty() {
+            return Err(Trouble::Lasting(
+                "its target is no directory: that needs a worker of your own".to_owned(),
+            ));
+        }
+        let dump = self.own.join(dump_name(subtask));
+        if subtask.is_loading() && unless_stopped(unit, upstream.dump(dump.clone())).await?.is_none() {
+            return Ok(());
+        }
+        let mut target = Target::new(&self.shared, subtask, unit);
+        let beginning = async {
+            if target.is_claimed() {
+                Ok(Position::default())
+            } else {
+                upstream.beginning(&subtask.from).await
+            }
+        };
+        let Some(beginning) = unless_stopped(unit, beginning).await? else { return Ok(()) };
+        target.claim(beginning).await?;
+        if subtask.is_loading() {
+            let (size, mut reader) =
+                (fs::metadata(&dump).map_err(about(&dump))?.len(), Reader::of_dump(dump, target.position()));
+            while target.position().offset < size {
+                unit.progress(format!("{} of {size}", target.position()), false).await;
+                let Some(records) = unless_stopped(unit, reader.next()).await? else { return Ok(()) };
+                target.append(records).await?;
+            }
+        }
+        let mut way = Way::default();
+        loop {
+            unit.progress(target.position().to_string(), true).await;
+            if subtask.mode() == pb::TaskMode::Full {
+                return Ok(());
+            }
+            let Some(records) =
+                unless_stopped(unit, self.next(unit, upstream, &target.position(), &mut way)).await?
+            else {
+                return Ok(());
+            };
+            target.append(records).await?;
+        }
+    }
+
+    /// What comes after a position: from the relay log if that has it or is about to, and otherwise from the source.
+    async fn next(
+        &self,
+        unit: &Unit,
+        upstream: &Upstream,
+        after: &Position,
+        way: &mut Way,
+    ) -> Outcome<Vec<Record>> {
+        loop {
+            if let Some(log) = self.relay_log(&unit.work.source) {
+                let (position, cursor) = (after.clone(), way.cursor.take());
+                if let Some((records, cursor)) = blocking(move || lock(&log).read(&position, cursor)).await? {
+                    *way = Way { reader: None, cursor: Some(cursor) };
+                    if !records.is_empty() {
+                        return Ok(records);
+                    }
+                    tokio::time::sleep(POLL).await;
+                    continue;
+                }
+            }
+            return way.reader.get_or_insert_with(|| upstream.read(after.clone())).next().await;
+        }
+    }
+}
+
+/// Where a subtask reads: one of the two.
+#[derive(Default)]
+struct Way {
+    reader: Option<Reader>,
+    cursor: Option<relay::Cursor>,
+}
+
+impl Migration for Copier {
+    async fn run(&self, unit: Unit) -> Outcome {
+        let upstream = Upstream::of(&unit.work, &self.shared)?;
+        match &unit.work.subtask {
+            Some(subtask) => self.subtask(&unit, &upstream, subtask).await,
+            None => self.relay(&unit, &upstream).await,
+        }
+    }
+
+    fn assigned(&self, assignment: &pb::WorkerAssignment) {
+        let relay = assignment.source.as_deref().filter(|_| assignment.relay != 0).map(relay_name);
+        lock(&self.relay).take_if(|(name, _)| relay.as_ref() != Some(name));
+        let loads = assignment.subtasks.iter().flat_map(|it| &it.subtask).filter(|it| it.is_loading());
+        let kept: Vec<_> = loads.map(dump_name).chain(relay).map(|name| self.own.join(name)).collect();
+        let is_kept = |path: &PathBuf| kept.iter().any(|it| path == it || *path == upstream::partial(it));
+        let stale: Vec<_> = fs::read_dir(&self.own)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.path())
+            .filter(|it| !is_kept(it))
+            .collect();
+        tokio::task::spawn_blocking(move || {
+            for left in
+                stale.iter().filter(|path| fs::remove_file(path).is_err()).flat_map(|path| remove_tree(path))
+            {
+                tracing::warn!("not removed: {left}");
+            }
+        });
+    }
+}

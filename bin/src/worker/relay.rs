@@ -1,0 +1,223 @@
+//! The relay log: a copy of the newest part of a source on the worker's disk, from which its subtasks read.
+//!
+//! It is a row of numbered files. A record is its length and its CRC-32C, then its position as a line of JSON, then its bytes. Each
+//! file begins with an empty record, which says where it starts. The source still has what a crash tears off, so only a file that
+//! is full is synced.
+
+use super::{
+    Outcome, about,
+    upstream::{Position, Record},
+};
+use quorate_net::worker::Trouble;
+use std::{
+    collections::BTreeMap,
+    fs::{self, File, OpenOptions},
+    io,
+    os::unix::fs::FileExt as _,
+    path::PathBuf,
+};
+
+/// The log is so many files, of which the oldest goes.
+const FILES: u64 = 16;
+const HEADER_BYTES: u64 = 8;
+/// What one read takes.
+const READ_BYTES: u64 = 4 * 1024 * 1024;
+
+/// A log, one of its files, and a place in that.
+pub(super) type Cursor = (u64, u64, u64);
+
+pub(super) struct RelayLog {
+    /// A relay that is stopped and started has a new log in the same folder.
+    id: u64,
+    folder: PathBuf,
+    file_bytes: u64,
+    /// By their numbers: where each starts in the source, and how much of it is whole.
+    files: BTreeMap<u64, (Position, u64)>,
+    end: Option<Position>,
+    /// A relay is adding to it.
+    pub(super) is_fed: bool,
+}
+
+fn encode(record: &Record) -> io::Result<Vec<u8>> {
+    let body = [&serde_json::to_vec(&record.end)?, &b"\n"[..], &record.bytes].concat();
+    let length = u32::try_from(body.len()).map_err(io::Error::other)?;
+    Ok([&length.to_le_bytes()[..], &crc32c::crc32c(&body).to_le_bytes(), &body].concat())
+}
+
+/// The record at a place, and the place after it. `None` if it is not whole.
+fn decode(file: &File, at: u64, size: u64) -> Option<(Record, u64)> {
+    let mut header = [[0; 4]; 2];
+    file.read_exact_at(header.as_flattened_mut(), at).ok()?;
+    let [length, sum] = header.map(u32::from_le_bytes);
+    let next = Some(at + HEADER_BYTES + u64::from(length)).filter(|next| *next <= size)?;
+    let mut body = vec![0; length as usize];
+    file.read_exact_at(&mut body, at + HEADER_BYTES).ok().filter(|()| crc32c::crc32c(&body) == sum)?;
+    let bytes = body.split_off(body.iter().position(|byte| *byte == b'\n')? + 1);
+    Some((Record { end: serde_json::from_slice(&body).ok()?, bytes }, next))
+}
+
+impl RelayLog {
+    pub(super) fn open(folder: PathBuf, bytes: u64) -> Outcome<Self> {
+        let mut log = Self {
+            id: quorate_net::rt::random(),
+            folder,
+            file_bytes: bytes / FILES,
+            files: BTreeMap::new(),
+            end: None,
+            is_fed: false,
+        };
+        log.recover().map_err(about(&log.folder))?;
+        Ok(log)
+    }
+
+    fn recover(&mut self) -> io::Result<()> {
+        fs::create_dir_all(&self.folder)?;
+        for item in fs::read_dir(&self.folder)? {
+            let path = item?.path();
+            let Some(number) = path.file_name().and_then(|name| name.to_str()?.parse().ok()) else {
+                continue;
+            };
+            let (file, size) = (File::open(&path)?, fs::metadata(&path)?.len());
+            match decode(&file, 0, size) {
+                Some((first, _)) => _ = self.files.insert(number, (first.end, size)),
+                None => fs::remove_file(&path)?,
+            }
+        }
+        let Some((&number, &(_, size))) = self.files.last_key_value() else { return Ok(()) };
+        let (file, mut whole) = (File::options().read(true).write(true).open(self.path(number))?, 0);
+        while let Some((record, next)) = decode(&file, whole, size) {
+            (self.end, whole) = (Some(record.end), next);
+        }
+        self.files.entry(number).and_modify(|(_, size)| *size = whole);
+        file.set_len(whole)
+    }
+
+    fn path(&self, number: u64) -> PathBuf {
+        self.folder.join(format!("{number:010}"))
+    }
+
+    pub(super) const fn end(&self) -> Option<&Position> {
+        self.end.as_ref()
+    }
+
+    /// Adds what is new of these records, and says where the log ends. The first of an empty log only says where it starts.
+    pub(super) fn append(&mut self, records: Vec<Record>) -> Outcome<Option<Position>> {
+        for record in records {
+            let start = self.end.clone().unwrap_or_else(|| record.end.clone());
+            if self.files.last_key_value().is_none_or(|(_, (_, size))| *size >= self.file_bytes) {
+                self.begin_file(start.clone()).map_err(about(&self.folder))?;
+            }
+            if let Some(record) = record.after(&start) {
+                self.write(&record).map_err(about(&self.folder))?;
+            }
+        }
+        Ok(self.end.clone())
+    }
+
+    fn begin_file(&mut self, start: Position) -> io::Result<()> {
+        let last = self.files.last_key_value().map(|(number, _)| *number);
+        last.map_or(Ok(()), |last| File::open(self.path(last))?.sync_data())?;
+        let (number, first) =
+            (last.map_or(1, |last| last + 1), encode(&Record { end: start.clone(), bytes: Vec::new() })?);
+        fs::write(self.path(number), &first)?;
+        self.files.insert(number, (start.clone(), first.len() as u64));
+        self.end = Some(start);
+        let oldest = if self.files.len() as u64 > FILES { self.files.pop_first() } else { None };
+        oldest.map_or(Ok(()), |(number, _)| fs::remove_file(self.path(number)))
+    }
+
+    fn write(&mut self, record: &Record) -> io::Result<()> {
+        let Some((&number, &(_, size))) = self.files.last_key_value() else { return Ok(()) };
+        let bytes = encode(record)?;
+        OpenOptions::new().write(true).open(self.path(number))?.write_all_at(&bytes, size)?;
+        self.files.entry(number).and_modify(|(_, size)| *size += bytes.len() as u64);
+        self.end = Some(record.end.clone());
+        Ok(())
+    }
+
+    /// What comes after a position, which may be nothing yet. `None`: the log does not have it, and is not about to.
+    pub(super) fn read(
+        &self,
+        after: &Position,
+        cursor: Option<Cursor>,
+    ) -> Outcome<Option<(Vec<Record>, Cursor)>> {
+        let holder = self.files.iter().rev().find(|(_, (start, _))| start <= after);
+        // Nobody waits for a relay that is behind.
+        let is_coming = self.end.as_ref().is_some_and(|end| end > after || (self.is_fed && end == after));
+        let Some((&number, &(_, size))) = holder.filter(|_| is_coming) else { return Ok(None) };
+        let (path, mut records, mut taken) = (self.path(number), Vec::new(), 0);
+        let file = File::open(&path).map_err(about(&path))?;
+        let mut at =
+            cursor.filter(|(log, file, _)| (*log, *file) == (self.id, number)).map_or(0, |(.., at)| at);
+        while at < size && taken < READ_BYTES {
+            let damaged = || {
+                Trouble::Lasting(format!(
+                    "{} is damaged: stop the relay, and resume the task",
+                    path.display()
+                ))
+            };
+            let (record, next) = decode(&file, at, size).ok_or_else(damaged)?;
+            if let Some(record) = record.after(after) {
+                taken += next - at;
+                records.push(record);
+            }
+            at = next;
+        }
+        Ok(Some((records, (self.id, number, at))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::Directory;
+
+    fn at(offset: u64) -> Position {
+        Position { log: String::new(), offset }
+    }
+
+    /// The bytes 0 to 199 of a source, in records of ten.
+    fn filled(directory: &Directory, bytes: u64) -> RelayLog {
+        let mut log = RelayLog::open(directory.path().join("log"), bytes).unwrap();
+        let record = |end: u8| Record { end: at(end.into()), bytes: (end.saturating_sub(10)..end).collect() };
+        log.append((0..=200).step_by(10).map(record).collect()).unwrap();
+        log
+    }
+
+    fn all_after(log: &RelayLog, mut offset: u64) -> Vec<u8> {
+        let (mut bytes, mut cursor) = (Vec::new(), None);
+        while let Some((records, next)) = log.read(&at(offset), cursor).unwrap() {
+            (offset, cursor) = (records.last().unwrap().end.offset, Some(next));
+            bytes.extend(records.into_iter().flat_map(|record| record.bytes));
+        }
+        bytes
+    }
+
+    #[test]
+    fn it_is_read_from_any_place_that_it_still_has() {
+        let directory = Directory::new(None, "quorate-relay", false).unwrap();
+        let log = filled(&directory, FILES * 40);
+        assert_eq!(all_after(&log, 45), Vec::from_iter(45..200));
+        assert!(all_after(&log, 39).is_empty(), "the oldest files are gone");
+        assert_eq!(fs::read_dir(&log.folder).unwrap().count() as u64, FILES);
+    }
+
+    #[test]
+    fn a_place_in_an_earlier_log_skips_nothing() {
+        let [one, other] = [(); 2].map(|()| Directory::new(None, "quorate-relay", false).unwrap());
+        let (_, cursor) = filled(&one, u64::MAX).read(&at(190), None).unwrap().unwrap();
+        let (records, _) = filled(&other, u64::MAX).read(&at(0), Some(cursor)).unwrap().unwrap();
+        assert_eq!(records.len(), 20);
+    }
+
+    #[test]
+    fn a_torn_record_is_cut_off() {
+        let directory = Directory::new(None, "quorate-relay", false).unwrap();
+        let path = filled(&directory, u64::MAX).path(1);
+        let mut bytes = fs::read(&path).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        fs::write(&path, bytes).unwrap();
+        assert_eq!(RelayLog::open(directory.path().join("log"), u64::MAX).unwrap().end(), Some(&at(190)));
+        assert_eq!(all_after(&filled(&directory, u64::MAX), 0), Vec::from_iter(0..200));
+    }
+}

@@ -1,0 +1,221 @@
+//! What all kinds of sources have in common: records, each with the position after it. And the kind `file`.
+
+use super::{Outcome, POLL, about, binlog, blocking, mysql::Server};
+use quorate_net::{
+    rt::Tasks,
+    worker::{Trouble, Work},
+};
+use quorate_proto::v1::source_config;
+use serde::{Deserialize, Serialize};
+use std::{
+    cmp::Ordering,
+    fmt,
+    fs::{self, File},
+    io,
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+};
+use tokio::sync::mpsc;
+
+/// What is read of a file at once. A longer line is passed on in pieces.
+const CHUNK_BYTES: u64 = 256 * 1024;
+/// Records that are read ahead, and written with one sync.
+const RECORDS: usize = 64;
+
+/// A place in a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Position {
+    /// One of a server's binary logs; empty for a file.
+    pub(super) log: String,
+    pub(super) offset: u64,
+}
+
+impl Ord for Position {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Logs are numbered, and the numbers outgrow their six digits.
+        (self.log.len(), &self.log, self.offset).cmp(&(other.log.len(), &other.log, other.offset))
+    }
+}
+
+impl PartialOrd for Position {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{}{}", self.log, if self.log.is_empty() { "" } else { ":" }, self.offset)
+    }
+}
+
+/// Some lines of a file, or one transaction.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) end: Position,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl Record {
+    /// What of it comes after a position. Two readers of a file need not cut it at the same places.
+    pub(super) fn after(mut self, position: &Position) -> Option<Self> {
+        if position.log.is_empty() {
+            let wanted =
+                usize::try_from(self.end.offset.saturating_sub(position.offset)).unwrap_or(usize::MAX);
+            self.bytes.drain(..self.bytes.len().saturating_sub(wanted));
+        }
+        (self.end > *position).then_some(self)
+    }
+}
+
+pub(super) type Sender = mpsc::Sender<Outcome<Record>>;
+
+/// Reads ahead until it is dropped.
+pub(super) struct Reader {
+    records: mpsc::Receiver<Outcome<Record>>,
+    /// It comes after the records that were read before it.
+    trouble: Option<Trouble>,
+    _task: Tasks,
+}
+
+impl Reader {
+    fn new<F: Future<Output = Outcome> + Send + 'static>(read: impl FnOnce(Sender) -> F) -> Self {
+        let ((sender, records), mut task) = (mpsc::channel(RECORDS), Tasks::default());
+        let reading = read(sender.clone());
+        task.spawn(async move {
+            if let Err(trouble) = reading.await {
+                let _gone = sender.send(Err(trouble)).await;
+            }
+        });
+        Self { records, trouble: None, _task: task }
+    }
+
+    pub(super) fn of_dump(path: PathBuf, from: Position) -> Self {
+        Self::new(|sender| follow(path, from.offset, false, sender))
+    }
+
+    /// At least one record.
+    pub(super) async fn next(&mut self) -> Outcome<Vec<Record>> {
+        let (mut read, mut records) = (Vec::new(), Vec::new());
+        self.records.recv_many(&mut read, RECORDS).await;
+        for record in read {
+            match record {
+                Ok(record) => records.push(record),
+                Err(trouble) => self.trouble = Some(trouble),
+            }
+        }
+        let ended = || Trouble::Passing("the source has closed the connection".to_owned());
+        if records.is_empty() { Err(self.trouble.take().unwrap_or_else(ended)) } else { Ok(records) }
+    }
+}
+
+pub(super) enum Upstream {
+    File(PathBuf),
+    Mysql(Server),
+}
+
+/// Where a dump is until it is whole.
+pub(super) fn partial(dump: &Path) -> PathBuf {
+    dump.with_added_extension("partial")
+}
+
+impl Upstream {
+    pub(super) fn of(work: &Work, shared: &Path) -> Outcome<Self> {
+        match work.source.upstream() {
+            Some(source_config::Upstream::File(file)) => Ok(Self::File(shared.join(&file.path))),
+            Some(source_config::Upstream::Mysql(it)) if it.enable_gtid => Err(Trouble::Lasting(
+                "enable-gtid is true: this worker follows positions; set it to false".to_owned(),
+            )),
+            Some(source_config::Upstream::Mysql(it)) => Ok(Self::Mysql(Server::new(it, &work.password))),
+            None => Err(Trouble::Lasting(
+                "this worker does not know the kind of the source: upgrade it".to_owned(),
+            )),
+        }
+    }
+
+    /// Without a `from`: the start of a file, and the present end of a server's log.
+    pub(super) async fn beginning(&self, from: &str) -> Outcome<Position> {
+        let (log, offset) = from.rsplit_once(':').unwrap_or(("", from));
+        match (self, offset.parse()) {
+            (Self::File(_), _) if from.is_empty() => Ok(Position::default()),
+            (Self::Mysql(server), _) if from.is_empty() => server.position().await,
+            (_, Ok(offset)) if log.is_empty() == matches!(self, Self::File(_)) => {
+                Ok(Position { log: log.to_owned(), offset })
+            }
+            _ => Err(Trouble::Lasting(format!(
+                "from is {from:?}: it must be a number of bytes for a file, and such as binlog.000007:4 for a server"
+            ))),
+        }
+    }
+
+    pub(super) fn read(&self, from: Position) -> Reader {
+        match self {
+            Self::File(path) => Reader::new(|sender| follow(path.clone(), from.offset, true, sender)),
+            Self::Mysql(server) => Reader::new(|sender| binlog::follow(server.clone(), from, sender)),
+        }
+    }
+
+    /// Copies all that the source has to this worker's disk, unless that was done.
+    pub(super) async fn dump(&self, to: PathBuf) -> Outcome {
+        let Self::File(source) = self else {
+            return Err(Trouble::Lasting(
+                "this worker loads no tables: use task-mode incremental".to_owned(),
+            ));
+        };
+        if to.exists() {
+            return Ok(());
+        }
+        let (source, partial) = (source.clone(), partial(&to));
+        let copy = partial.clone();
+        blocking(move || {
+            let mut from = open(&source)?;
+            // A copy that was given up may still go on: it keeps the file that it has.
+            let _absent = fs::remove_file(&copy);
+            let mut file = File::create_new(&copy).map_err(about(&copy))?;
+            io::copy(&mut from, &mut file).and_then(|_| file.sync_all()).map_err(about(&copy))
+        })
+        .await?;
+        fs::rename(&partial, &to).map_err(about(&to))
+    }
+}
+
+/// To open a pipe would wait for ever.
+fn open(path: &Path) -> Outcome<File> {
+    if !fs::metadata(path).map_err(about(path))?.is_file() {
+        return Err(Trouble::Lasting(format!("{} is no plain file", path.display())));
+    }
+    File::open(path).map_err(about(path))
+}
+
+async fn follow(path: PathBuf, mut offset: u64, whole_lines: bool, sender: Sender) -> Outcome {
+    loop {
+        let path = path.clone();
+        let bytes = blocking(move || chunk(&path, offset, whole_lines)).await?;
+        if bytes.is_empty() {
+            tokio::time::sleep(POLL).await;
+            continue;
+        }
+        offset += bytes.len() as u64;
+        sender.send(Ok(Record { end: Position { log: String::new(), offset }, bytes })).await?;
+    }
+}
+
+fn chunk(path: &Path, offset: u64, whole_lines: bool) -> Outcome<Vec<u8>> {
+    let file = open(path)?;
+    let size = file.metadata().map_err(about(path))?.len();
+    let left = size.checked_sub(offset).ok_or_else(|| {
+        Trouble::Lasting(format!(
+            "{} has {size} bytes, and {offset} were read: a source may only grow",
+            path.display()
+        ))
+    })?;
+    let mut bytes = vec![0; left.min(CHUNK_BYTES) as usize];
+    file.read_exact_at(&mut bytes, offset).map_err(about(path))?;
+    match bytes.iter().rposition(|byte| *byte == b'\n') {
+        _ if !whole_lines => {}
+        Some(last) => bytes.truncate(last + 1),
+        None if left < CHUNK_BYTES => bytes.clear(),
+        None => {}
+    }
+    Ok(bytes)
+}

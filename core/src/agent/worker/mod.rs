@@ -1,0 +1,225 @@
+//! The side of a migration's worker: it registers, sends heartbeats, runs what the last answer names, and fences itself. Driven
+//! like a [`Node`](crate::Node).
+//!
+//! One request is open at a time, and only the answer to that counts, so assignments never go back. The right to run them ends
+//! `ttl` after the heartbeat was *sent*. Whatever does not stop soon after that ends with the process: see [`WorkerOutput::Abort`].
+
+#[cfg(test)]
+mod tests;
+mod units;
+
+pub use units::{UnitEnd, UnitId, Work};
+
+use crate::{
+    limits::{UNIT_STOP_MS, WORKER_HEARTBEAT_MS, WORKER_STOP_MS, WORKER_TTL_MS},
+    types::Time,
+};
+use core::time::Duration;
+use pb::{RefusalCode, client_reply::Body as Reply, client_request::Body as Request};
+use quorate_proto::v1 as pb;
+use std::collections::VecDeque;
+use units::Units;
+
+const HEARTBEAT: Duration = Duration::from_millis(WORKER_HEARTBEAT_MS);
+/// The other half is for the process to end.
+const FENCE: Duration = Duration::from_millis(WORKER_STOP_MS / 2);
+/// The longest wait for an answer.
+const PATIENCE: Duration = Duration::from_millis(WORKER_TTL_MS.2 / 2);
+
+/// What happens to a worker.
+#[derive(Clone, Debug)]
+pub enum WorkerInput {
+    /// Its deadline has passed.
+    Deadline,
+    /// The answer to the request of this number; `None` if there will be none.
+    Answer(u64, Option<Box<Reply>>),
+    /// A unit has claimed its target, and has come so far.
+    Progress {
+        /// Which one.
+        unit: UnitId,
+        /// For people.
+        position: String,
+        /// Its load is done, and needs this worker's disk no more.
+        loaded: bool,
+    },
+    /// A unit does nothing any more.
+    Ended(UnitId, UnitEnd),
+    /// Stop everything, and leave the cluster.
+    Leave,
+}
+
+/// What the driver has to do.
+#[derive(Clone, Debug, PartialEq)]
+pub enum WorkerOutput {
+    /// Send this request to a master; the one before it is given up.
+    Ask(u64, Box<Request>),
+    /// Start a relay or a subtask. It must end with [`WorkerInput::Ended`].
+    Start(UnitId, Box<Work>),
+    /// Ask it to stop.
+    Stop(UnitId),
+    /// A unit has not stopped in time, and another worker may get its source: end the process at once.
+    Abort(String),
+    /// Nothing runs, and nothing more will happen. With a refusal if asking again would not help.
+    Done(Option<pb::Refusal>),
+}
+
+/// One process of a worker.
+#[derive(Clone, Debug)]
+pub struct Worker {
+    registration: pb::RegisterWorkerRequest,
+    is_registered: bool,
+    /// The number of the last request, and while it is open, when it was sent.
+    asked: u64,
+    sent: Option<Time>,
+    next_request: Time,
+    assignment: pb::WorkerAssignment,
+    /// `None`: it has no right to run anything.
+    leased_until: Option<Time>,
+    units: Units,
+    phase: Phase,
+    refusal: Option<pb::Refusal>,
+    outputs: VecDeque<WorkerOutput>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Serving,
+    Stopping,
+    /// It has said that it leaves.
+    Leaving,
+    Done,
+}
+
+impl Worker {
+    /// A worker that is about to register.
+    #[must_use]
+    pub fn new(registration: pb::RegisterWorkerRequest, now: Time) -> Self {
+        Self {
+            registration,
+            is_registered: false,
+            asked: 0,
+            sent: None,
+            next_request: now,
+            assignment: pb::WorkerAssignment::default(),
+            leased_until: None,
+            units: Units::default(),
+            phase: Phase::Serving,
+            refusal: None,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// The one mutation. All outputs must be taken before the next.
+    pub fn step(&mut self, now: Time, input: WorkerInput) {
+        match input {
+            _ if self.phase == Phase::Done => return,
+            WorkerInput::Answer(number, reply) if number == self.asked => {
+                if let Some(sent) = self.sent.take() {
+                    self.answered(sent, reply.map(|reply| *reply));
+                }
+            }
+            WorkerInput::Progress { unit, position, loaded } => self.units.progressed(unit, position, loaded),
+            WorkerInput::Ended(unit, end) => {
+                self.units.ended(now, unit, end);
+                self.next_request = now;
+            }
+            WorkerInput::Leave if self.phase == Phase::Serving => self.phase = Phase::Stopping,
+            WorkerInput::Deadline | WorkerInput::Answer(..) | WorkerInput::Leave => {}
+        }
+        self.leased_until.take_if(|until| *until <= now);
+        if self.sent.take_if(|sent| *sent + PATIENCE <= now).is_some() && self.phase == Phase::Leaving {
+            return self.end(WorkerOutput::Done(None));
+        }
+        self.obey(now);
+        if self.phase == Phase::Stopping && self.units.is_idle() {
+            self.leave(now);
+        } else if self.phase != Phase::Done && self.sent.is_none() && self.next_request <= now {
+            let request =
+                if self.is_registered { self.heartbeat().into() } else { self.registration.clone().into() };
+            self.ask(now, request);
+        }
+    }
+
+    /// The next thing to do.
+    pub fn poll_output(&mut self) -> Option<WorkerOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// When it needs a [`WorkerInput::Deadline`].
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Time> {
+        let request = self.sent.map_or(self.next_request, |sent| sent + PATIENCE);
+        let others = self.leased_until.into_iter().chain(self.units.next_deadline());
+        (self.phase != Phase::Done).then(|| others.fold(request, Time::min))
+    }
+
+    /// Until when its units may write.
+    #[must_use]
+    pub const fn leased_until(&self) -> Option<Time> {
+        self.leased_until
+    }
+
+    fn answered(&mut self, sent: Time, reply: Option<Reply>) {
+        match reply {
+            _ if self.phase == Phase::Leaving => self.end(WorkerOutput::Done(None)),
+            Some(Reply::Worker(_)) => (self.is_registered, self.next_request) = (true, sent),
+            Some(Reply::WorkerAssignment(assignment)) => {
+                self.leased_until = Some(sent + Duration::from_millis(assignment.ttl_ms));
+                self.assignment = assignment;
+            }
+            Some(Reply::Refusal(refusal)) => match refusal.code() {
+                RefusalCode::NotFound => (self.is_registered, self.leased_until) = (false, None),
+                // A worker that has served may get its rights back, and a cluster may not be at its level yet.
+                RefusalCode::Invalid | RefusalCode::Denied | RefusalCode::Unauthenticated
+                    if self.assignment.ttl_ms == 0 && !refusal.message.contains("feature level") =>
+                {
+                    (self.phase, self.refusal) = (Phase::Stopping, Some(refusal));
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    /// Brings what runs to what is assigned.
+    fn obey(&mut self, now: Time) {
+        let is_leased = self.leased_until.is_some();
+        let within = if is_leased { Duration::from_millis(UNIT_STOP_MS) } else { FENCE };
+        let may_run = is_leased && self.phase == Phase::Serving;
+        self.units.follow(now, &self.assignment, may_run, within, &mut self.outputs);
+        if let Some(unit) = self.units.overdue(now) {
+            self.end(WorkerOutput::Abort(format!("{unit} has not stopped in time")));
+        }
+    }
+
+    fn heartbeat(&self) -> pb::WorkerHeartbeatRequest {
+        let released =
+            self.assignment.bound.as_ref().filter(|bound| bound.releasing && !self.units.has_subtasks());
+        pb::WorkerHeartbeatRequest {
+            name: self.registration.name.clone(),
+            incarnation: self.registration.incarnation,
+            reports: self.units.reports(),
+            released: released.map_or(0, |bound| bound.epoch),
+        }
+    }
+
+    fn leave(&mut self, now: Time) {
+        if self.refusal.is_some() {
+            let refusal = self.refusal.take();
+            return self.end(WorkerOutput::Done(refusal));
+        }
+        self.phase = Phase::Leaving;
+        let (name, incarnation) = (self.registration.name.clone(), self.registration.incarnation);
+        self.ask(now, pb::LeaveWorkerRequest { name, incarnation }.into());
+    }
+
+    fn ask(&mut self, now: Time, request: Request) {
+        (self.asked, self.sent, self.next_request) = (self.asked + 1, Some(now), now + HEARTBEAT);
+        self.outputs.push_back(WorkerOutput::Ask(self.asked, Box::new(request)));
+    }
+
+    fn end(&mut self, last: WorkerOutput) {
+        (self.phase, self.leased_until) = (Phase::Done, None);
+        self.outputs.push_back(last);
+    }
+}

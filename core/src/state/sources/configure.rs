@@ -1,0 +1,122 @@
+//! Creates, changes and deletes sources.
+
+use super::{Notes, bounds, relays, subtasks};
+use crate::{
+    limits::SOURCES,
+    refuse::{already_exists, exhausted, precondition},
+    state::{Turn, records::RecordKey},
+};
+use pb::{Stage, source_config::Upstream};
+use quorate_proto::v1 as pb;
+
+fn name_of(source: &pb::PutSource) -> String {
+    source.config.as_ref().map(|config| config.name.clone()).unwrap_or_default()
+}
+
+pub(super) fn create(turn: &mut Turn<'_>, sources: Vec<pb::PutSource>) -> Notes {
+    let table = turn.sources();
+    if table.sources.len() + sources.len() > SOURCES {
+        return Err(exhausted(format!("{SOURCES} sources is the limit: delete some")));
+    }
+    for (name, worker) in sources.iter().map(|it| (name_of(it), &it.worker)) {
+        if table.sources.contains_key(&name) {
+            return Err(already_exists(format!("source {name} exists: `quorate source update` changes it")));
+        }
+        if !worker.is_empty() {
+            table.may_take(worker, &name)?;
+        }
+    }
+    let create = |new: pb::PutSource| {
+        let name = name_of(&new);
+        let source = pb::Source {
+            config: new.config,
+            version: turn.index.0,
+            disabled: new.disabled,
+            relay: if new.enable_relay { Stage::Running } else { Stage::Unspecified }.into(),
+            relay_follows: new.enable_relay,
+            relay_resumed: 0,
+            home: new.worker.clone(),
+        };
+        turn.put(&name, source);
+        turn.set_password(&name, new.password);
+        // The worker of a deleted source of this name may not have stopped yet.
+        if turn.sources().bounds.contains_key(&name) {
+            bounds::release(turn, &name, &new.worker);
+        } else if !new.worker.is_empty() {
+            bounds::bind(turn, &name, &new.worker);
+        }
+        format!("source {name} is created")
+    };
+    Ok(sources.into_iter().map(create).collect())
+}
+
+pub(super) fn update(turn: &mut Turn<'_>, new: pb::PutSource) -> Notes {
+    let (table, name) = (turn.sources(), name_of(&new));
+    let old = table.source(&name)?;
+    let is_same_account = match (old.upstream(), new.config.as_ref().and_then(|it| it.upstream.as_ref())) {
+        (Some(Upstream::Mysql(old)), Some(Upstream::Mysql(new))) => {
+            (&old.host, old.port, &old.user) == (&new.host, new.port, &new.user)
+        }
+        (Some(old), Some(new)) if old.kind() != new.kind() => {
+            let (old, new) = (old.kind(), new.kind());
+            return Err(precondition(format!(
+                "kind is {new}: source {name} is of the kind {old}, and stays so"
+            )));
+        }
+        _ => false,
+    };
+    let runs = |it: &&pb::Subtask| it.expected() == Stage::Running && it.stage() != Stage::Finished;
+    if let Some(subtask) = table.subtasks_of(&name).find(runs) {
+        return Err(precondition(format!("source {name} has the task {}: pause that first", subtask.task)));
+    }
+    if old.relay() == Stage::Running {
+        return Err(precondition(format!("source {name} has a relay: pause that first")));
+    }
+    // Otherwise whoever may change a source could have its password sent to a server of their own.
+    let password =
+        if new.password.is_empty() && is_same_account { table.password(&name) } else { new.password };
+    if old.config == new.config && password == table.password(&name) {
+        return Ok(vec![format!("source {name} is like that already")]);
+    }
+    turn.put(&name, pb::Source { config: new.config, version: turn.index.0, ..old.clone() });
+    turn.set_password(&name, password);
+    Ok(vec![format!("source {name} is updated")])
+}
+
+pub(super) fn delete(turn: &mut Turn<'_>, pb::DeleteSource { name, force }: &pb::DeleteSource) -> Notes {
+    let table = turn.sources();
+    table.source(name)?;
+    let tasks: Vec<_> = table.subtasks_of(name).map(|it| it.task.clone()).collect();
+    let relays: Vec<_> = table.relays.of(name).cloned().collect();
+    let uses = tasks
+        .iter()
+        .map(|it| format!("the task {it}"))
+        .chain(relays.iter().map(|it| format!("a relay on {it}")));
+    if let Some(first) = uses.take(usize::from(!force)).next() {
+        return Err(precondition(format!("source {name} has {first}: stop that first, or use force")));
+    }
+    for task in tasks {
+        subtasks::delete(turn, &(name.clone(), task));
+    }
+    relays.iter().for_each(|worker| relays::stop_on(turn, worker));
+    for worker in turn.sources().last.of(name).cloned().collect::<Vec<_>>() {
+        turn.edit(&worker, |it: &mut pb::Worker| it.last_source.clear());
+    }
+    bounds::release(turn, name, "");
+    turn.set_password(name, String::new());
+    turn.delete(&RecordKey::Source(name.clone()));
+    Ok(vec![format!("source {name} is deleted")])
+}
+
+/// What was paused with the source stays paused until it is resumed.
+pub(super) fn enable(turn: &mut Turn<'_>, pb::EnableSource { name, enabled }: &pb::EnableSource) -> Notes {
+    let word = if *enabled { "enabled" } else { "disabled" };
+    if turn.sources().source(name)?.disabled != *enabled {
+        return Ok(vec![format!("source {name} is {word} already")]);
+    }
+    turn.edit(name, |it: &mut pb::Source| it.disabled = !enabled);
+    let mut notes = vec![format!("source {name} is {word}")];
+    let paused: Vec<_> = turn.sources().subtasks_of(name).filter(|_| !enabled).cloned().collect();
+    notes.extend(paused.iter().map(|subtask| subtasks::pause(turn, subtask)));
+    Ok(notes)
+}

@@ -1,0 +1,103 @@
+//! What the relays of a source are expected to do. A relay either follows the bound, or runs on workers that were named.
+
+use super::Notes;
+use crate::{
+    limits::SOURCE_RELAYS,
+    refuse::{exhausted, precondition},
+    state::Turn,
+};
+use pb::{Stage, StageAction};
+use quorate_proto::v1 as pb;
+
+pub(super) fn control(turn: &mut Turn<'_>, request: &pb::ControlRelay) -> Notes {
+    let table = turn.sources();
+    let workers = request.workers.iter().map(|name| table.worker(name)).collect::<Result<Vec<_>, _>>()?;
+    let source = match workers.iter().find_map(|worker| table.relayed(worker)) {
+        Some(source) if request.source.is_empty() => source,
+        None if request.source.is_empty() => {
+            return Ok(vec!["nothing is done: there is no relay".to_owned()]);
+        }
+        _ => table.source(&request.source)?,
+    };
+    let name = source.name();
+    let mut ties = workers.iter().filter_map(|worker| table.tie(worker).map(|tie| (&worker.name, tie)));
+    if let Some((worker, (other, how))) = ties.find(|(_, (other, _))| *other != name) {
+        return Err(precondition(format!("worker {worker} {how} source {other}: it cannot relay {name}")));
+    }
+    let has_failed = table.relayers(source).flat_map(|it| &it.relay_observed).any(|it| !it.error.is_empty());
+    let (source, name, index) = (source.clone(), name.to_owned(), turn.index.0);
+    let note = match (request.action(), source.relay()) {
+        (StageAction::Start, _) => return start(turn, &source, &request.workers),
+        (_, Stage::Unspecified) => "is not there: nothing is done",
+        (StageAction::Stop, _) => return stop(turn, &source, &request.workers),
+        (StageAction::Pause, Stage::Running) => {
+            turn.edit(&name, |it: &mut pb::Source| it.set_relay(Stage::Paused));
+            "is paused"
+        }
+        (StageAction::Resume, stage) if stage == Stage::Paused || has_failed => {
+            turn.put(&name, pb::Source { relay: Stage::Running.into(), relay_resumed: index, ..source });
+            "is resumed"
+        }
+        (_, Stage::Paused) => "is Paused already: nothing is done",
+        _ => "is Running already: nothing is done",
+    };
+    Ok(vec![format!("the relay of {name} {note}")])
+}
+
+fn start(turn: &mut Turn<'_>, source: &pb::Source, workers: &[String]) -> Notes {
+    let (name, follows) = (source.name().to_owned(), workers.is_empty());
+    let named: Vec<_> = turn.sources().relays.of(&name).cloned().collect();
+    if source.relay() != Stage::Unspecified && source.relay_follows != follows {
+        let place = if follows { "on workers that were named" } else { "wherever the source is bound" };
+        return Err(precondition(format!("the relay of {name} runs {place}: stop that first")));
+    }
+    if named.len() + workers.iter().filter(|it| !named.contains(it)).count() > SOURCE_RELAYS {
+        return Err(exhausted(format!("{SOURCE_RELAYS} relays of one source is the limit: stop some")));
+    }
+    // A further relay of a paused source is paused too.
+    let stage = source.relay().max(Stage::Running);
+    turn.edit(&name, |it: &mut pb::Source| (it.relay, it.relay_follows) = (stage.into(), follows));
+    let note = |place: &str, was: bool| {
+        format!(
+            "the relay of {name}{place} {}",
+            if was { "is there already: nothing is done" } else { "is started" }
+        )
+    };
+    let mut notes = Vec::from_iter(follows.then(|| note("", source.relay_follows)));
+    for worker in workers {
+        turn.edit(worker, |it: &mut pb::Worker| it.relay.clone_from(&name));
+        super::workers::lengthen_lease(turn, worker);
+        notes.push(note(&format!(" on {worker}"), named.contains(worker)));
+    }
+    Ok(notes)
+}
+
+fn stop(turn: &mut Turn<'_>, source: &pb::Source, workers: &[String]) -> Notes {
+    let name = source.name().to_owned();
+    let all: Vec<_> = turn.sources().relayers(source).map(|it| it.name.clone()).collect();
+    let mut notes = Vec::new();
+    for worker in if workers.is_empty() { &all } else { workers } {
+        let has = all.contains(worker);
+        notes.push(format!(
+            "the relay of {name} on {worker} {}",
+            if has { "is stopped" } else { "is not there: nothing is done" }
+        ));
+        if has {
+            stop_on(turn, worker);
+        }
+    }
+    if source.relay_follows && (workers.is_empty() || workers.iter().any(|it| all.contains(it))) {
+        turn.edit(&name, |it: &mut pb::Source| (it.relay, it.relay_follows) = (0, false));
+        return Ok(vec![format!("the relay of {name} is stopped")]);
+    }
+    Ok(notes)
+}
+
+/// The expected stage goes with the last worker that was named.
+pub(super) fn stop_on(turn: &mut Turn<'_>, worker: &String) {
+    let Some(source) = turn.sources().workers.get(worker).map(|it| it.relay.clone()) else { return };
+    turn.edit(worker, |it: &mut pb::Worker| (it.relay, it.relay_observed) = (String::new(), None));
+    if turn.sources().relays.of(&source).next().is_none() {
+        turn.edit(&source, |it: &mut pb::Source| it.set_relay(Stage::Unspecified));
+    }
+}

@@ -1,0 +1,221 @@
+//! The records of sources and workers, with the indexes that let a decision cost no more than what it changes.
+
+use crate::{
+    state::records::{Record, Tables, index, names_itself, set},
+    types::LeaseId,
+};
+use core::ops::Bound::{Included, Unbounded};
+use imbl::{OrdMap, OrdSet};
+use quorate_proto::v1 as pb;
+use std::sync::Arc;
+
+/// A source, and a task.
+pub(crate) type SubtaskKey = (String, String);
+
+/// Pairs of names, each with how often it is there, to be looked up by the first.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Pairs(OrdMap<(String, String), u32>);
+
+impl Pairs {
+    /// A pair with an empty name is none.
+    fn count(&mut self, first: &str, second: &str, comes: bool) {
+        if first.is_empty() || second.is_empty() {
+            return;
+        }
+        let pair = (first.to_owned(), second.to_owned());
+        let old = self.0.get(&pair).copied().unwrap_or(0);
+        let new = if comes { old + 1 } else { old.saturating_sub(1) };
+        set(&mut self.0, &pair, Some(new).filter(|new| *new > 0));
+    }
+
+    pub(super) fn of<'a>(&'a self, first: &str) -> impl Iterator<Item = &'a String> + use<'a> {
+        let first = first.to_owned();
+        let later = self.0.range((Included((first.clone(), String::new())), Unbounded));
+        later.map_while(move |((of, second), _)| (*of == first).then_some(second))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    pub(super) sources: OrdMap<String, Arc<pb::Source>>,
+    pub(super) workers: OrdMap<String, Arc<pb::Worker>>,
+    pub(super) bounds: OrdMap<String, pb::Bound>,
+    pub(super) by_worker: OrdMap<String, pb::WorkerBound>,
+    pub(super) subtasks: OrdMap<SubtaskKey, Arc<pb::Subtask>>,
+    pub(super) passwords: OrdMap<String, pb::UpstreamPassword>,
+    pub(super) fence: pb::SourceFence,
+    /// The workers that are online.
+    pub(super) by_lease: OrdMap<LeaseId, String>,
+    /// A task, and its sources.
+    pub(super) tasks: Pairs,
+    /// A source, and the workers that relay it, that had it last, that have its dump.
+    pub(super) relays: Pairs,
+    pub(super) last: Pairs,
+    pub(super) pins: Pairs,
+    /// A worker, and the source whose dump it has, and for which it is kept free.
+    pub(super) pinned: Pairs,
+    pub(super) reserved: Pairs,
+    /// Sources that any worker may get, and workers that may get any source. After an entry, one of the two is empty.
+    pub(super) open: OrdSet<String>,
+    pub(super) free: OrdSet<String>,
+}
+
+impl Table {
+    pub(super) fn subtasks_of<'a>(&'a self, source: &str) -> impl Iterator<Item = &'a pb::Subtask> + use<'a> {
+        let source = source.to_owned();
+        let later = self.subtasks.range((Included((source.clone(), String::new())), Unbounded));
+        later.map_while(move |((of, _), subtask)| (*of == source).then_some(subtask.as_ref()))
+    }
+
+    /// The one source that a worker may have anything to do with, and why.
+    pub(super) fn tie<'a>(&'a self, worker: &'a pb::Worker) -> Option<(&'a String, &'static str)> {
+        let name = &worker.name;
+        let bound = self.by_worker.get(name).map(|bound| (&bound.source, "is bound to"));
+        bound
+            .or_else(|| self.reserved.of(name).next().map(|source| (source, "is about to get")))
+            .or_else(|| self.pinned.of(name).next().map(|source| (source, "has the dump of")))
+            .or_else(|| (!worker.relay.is_empty()).then_some((&worker.relay, "relays")))
+    }
+
+    /// The source whose relay a worker is to have.
+    pub(super) fn relayed(&self, worker: &pb::Worker) -> Option<&pb::Source> {
+        let bound = self.by_worker.get(&worker.name).and_then(|it| self.bounds.get(&it.source));
+        let follows = bound.filter(|it| !it.releasing).and_then(|it| self.sources.get(&it.source));
+        self.sources.get(&worker.relay).or_else(|| follows.filter(|it| it.relay_follows)).map(AsRef::as_ref)
+    }
+
+    /// The workers that are to relay a source.
+    pub(super) fn relayers<'a>(&'a self, source: &'a pb::Source) -> impl Iterator<Item = &'a pb::Worker> {
+        let bound = self.bounds.get(source.name()).filter(|it| source.relay_follows && !it.releasing);
+        let names = self.relays.of(source.name()).chain(bound.map(|it| &it.worker));
+        names.filter_map(|name| self.workers.get(name)).map(AsRef::as_ref)
+    }
+
+    fn reconsider(&mut self, source: &String, worker: &String) {
+        let is_open = self.sources.contains_key(source)
+            && !self.bounds.contains_key(source)
+            && self.pins.of(source).next().is_none();
+        index(&mut self.open, source.clone(), is_open);
+        let is_free = self.workers.get(worker).is_some_and(|it| it.lease != 0 && self.tie(it).is_none());
+        index(&mut self.free, worker.clone(), is_free);
+    }
+}
+
+/// The old record goes, and the new one comes.
+fn both<T>(old: Option<T>, new: Option<T>) -> impl Iterator<Item = (T, bool)> {
+    old.map(|old| (old, false)).into_iter().chain(new.map(|new| (new, true)))
+}
+
+impl Record for pb::Source {
+    fn changed(tables: &mut Tables, name: &String, new: Option<Self>) {
+        set(&mut tables.sources.sources, name, new.map(Arc::new));
+        tables.sources.reconsider(name, &String::new());
+    }
+
+    fn of(tables: &Tables, name: &String) -> Option<Self> {
+        tables.sources.sources.get(name).map(|it| it.as_ref().clone())
+    }
+
+    fn fits(&self, _: &Tables, name: &String) -> Result<(), String> {
+        names_itself(self.name() == name)
+    }
+}
+
+impl Record for pb::Worker {
+    fn changed(tables: &mut Tables, name: &String, new: Option<Self>) {
+        let (table, new) = (&mut tables.sources, new.map(Arc::new));
+        for (worker, comes) in both(table.workers.get(name).cloned(), new.clone()) {
+            table.relays.count(&worker.relay, name, comes);
+            table.last.count(&worker.last_source, name, comes);
+            set(
+                &mut table.by_lease,
+                &LeaseId(worker.lease),
+                (comes && worker.lease != 0).then(|| name.clone()),
+            );
+        }
+        set(&mut table.workers, name, new);
+        table.reconsider(&String::new(), name);
+    }
+
+    fn of(tables: &Tables, name: &String) -> Option<Self> {
+        tables.sources.workers.get(name).map(|it| it.as_ref().clone())
+    }
+
+    fn fits(&self, _: &Tables, name: &String) -> Result<(), String> {
+        names_itself(self.name == *name)
+    }
+}
+
+impl Record for pb::Bound {
+    fn changed(tables: &mut Tables, source: &String, new: Option<Self>) {
+        let table = &mut tables.sources;
+        let old = table.bounds.get(source).cloned();
+        set(&mut table.bounds, source, new.clone());
+        for (bound, comes) in both(old, new) {
+            table.reserved.count(&bound.next, source, comes);
+            table.reconsider(source, &bound.next);
+        }
+    }
+
+    fn of(tables: &Tables, source: &String) -> Option<Self> {
+        tables.sources.bounds.get(source).cloned()
+    }
+
+    fn fits(&self, _: &Tables, source: &String) -> Result<(), String> {
+        names_itself(self.source == *source)
+    }
+}
+
+impl Record for pb::WorkerBound {
+    fn changed(tables: &mut Tables, worker: &String, new: Option<Self>) {
+        set(&mut tables.sources.by_worker, worker, new);
+        tables.sources.reconsider(&String::new(), worker);
+    }
+
+    fn of(tables: &Tables, worker: &String) -> Option<Self> {
+        tables.sources.by_worker.get(worker).cloned()
+    }
+}
+
+impl Record for pb::Subtask {
+    fn changed(tables: &mut Tables, key: &SubtaskKey, new: Option<Self>) {
+        let (table, (source, task), new) = (&mut tables.sources, key, new.map(Arc::new));
+        for (subtask, comes) in both(table.subtasks.get(key).cloned(), new.clone()) {
+            table.tasks.count(task, source, comes);
+            if !subtask.load_worker.is_empty() {
+                table.pins.count(source, &subtask.load_worker, comes);
+                table.pinned.count(&subtask.load_worker, source, comes);
+                table.reconsider(source, &subtask.load_worker);
+            }
+        }
+        set(&mut table.subtasks, key, new);
+    }
+
+    fn of(tables: &Tables, key: &SubtaskKey) -> Option<Self> {
+        tables.sources.subtasks.get(key).map(|it| it.as_ref().clone())
+    }
+
+    fn fits(&self, _: &Tables, (source, task): &SubtaskKey) -> Result<(), String> {
+        names_itself(self.source == *source && self.task == *task)
+    }
+}
+
+impl Record for pb::UpstreamPassword {
+    fn changed(tables: &mut Tables, of: &String, new: Option<Self>) {
+        set(&mut tables.sources.passwords, of, new);
+    }
+
+    fn of(tables: &Tables, of: &String) -> Option<Self> {
+        tables.sources.passwords.get(of).cloned()
+    }
+}
+
+impl Record for pb::SourceFence {
+    fn changed(tables: &mut Tables, (): &(), new: Option<Self>) {
+        tables.sources.fence = new.unwrap_or_default();
+    }
+
+    fn of(tables: &Tables, (): &()) -> Option<Self> {
+        Some(tables.sources.fence)
+    }
+}

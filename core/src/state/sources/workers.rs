@@ -1,0 +1,218 @@
+//! Workers register, report, and go offline. A worker's record outlives its process: it stands for a disk with dumps and a relay log.
+
+use super::{Notes, Table, bounds, relays, subtasks};
+use crate::{
+    limits::{SOURCES, WORKER_GRACE_SHARE, WORKER_STOP_MS, WORKER_TTL_MS},
+    refuse::{already_exists, exhausted, not_found, precondition},
+    state::{State, Turn, lease, records::RecordKey},
+    types::LeaseId,
+};
+use pb::{Stage, lease::Holder};
+use quorate_proto::v1 as pb;
+
+fn grant(turn: &mut Turn<'_>, ttl_ms: u64, incarnation: u64) -> u64 {
+    lease::grant(turn, ttl_ms, WORKER_STOP_MS + ttl_ms / WORKER_GRACE_SHARE, Holder::Worker(incarnation)).0
+}
+
+pub(super) fn register(
+    turn: &mut Turn<'_>,
+    request: pb::RegisterWorkerRequest,
+) -> Result<pb::Worker, pb::Refusal> {
+    let pb::RegisterWorkerRequest { name, address, incarnation, ttl_ms, relay_ttl_ms } = request;
+    let table = turn.sources();
+    let old = match table.workers.get(&name).map(|it| it.as_ref().clone()) {
+        Some(old) if old.lease != 0 && old.incarnation == incarnation => return Ok(old),
+        Some(old) if old.lease != 0 => {
+            return Err(already_exists(format!(
+                "worker {name} is online in another process: if that has ended, the name is free when its lease ends"
+            )));
+        }
+        None if table.workers.len() >= SOURCES => {
+            return Err(exhausted(format!("{SOURCES} workers is the limit: remove some that are offline")));
+        }
+        old => old.unwrap_or_default(),
+    };
+    let lease = grant(turn, if old.relay.is_empty() { ttl_ms } else { relay_ttl_ms }, incarnation);
+    let worker = pb::Worker { name: name.clone(), address, incarnation, lease, relay_ttl_ms, ..old };
+    turn.put(&name, worker.clone());
+    Ok(worker)
+}
+
+/// Gives a worker the lease that it wants as a relay, without its being offline between. A lease never gets shorter: the worker
+/// may count on the longer one.
+pub(super) fn lengthen_lease(turn: &mut Turn<'_>, name: &String) {
+    let Some(worker) = turn.sources().workers.get(name).cloned() else { return };
+    let old = LeaseId(worker.lease);
+    if turn.records.tables().leases.get(old).is_some_and(|lease| lease.ttl_ms < worker.relay_ttl_ms) {
+        let lease = grant(turn, worker.relay_ttl_ms, worker.incarnation);
+        turn.edit(name, |it: &mut pb::Worker| it.lease = lease);
+        turn.delete(&RecordKey::Lease(old));
+    }
+}
+
+pub(super) fn leave(turn: &mut Turn<'_>, request: &pb::LeaveWorkerRequest) -> pb::LeaveWorkerReply {
+    if let Ok(lease) = turn.sources().online(&request.name, request.incarnation).map(|it| LeaseId(it.lease)) {
+        expired(turn, lease);
+        turn.delete(&RecordKey::Lease(lease));
+    }
+    pb::LeaveWorkerReply {}
+}
+
+/// The holder of this lease has stopped everything. The caller deletes the lease, and settles.
+pub(crate) fn expired(turn: &mut Turn<'_>, lease: LeaseId) {
+    let table = turn.sources();
+    if table.fence.lease == lease.0 {
+        return turn.delete(&RecordKey::SourceFence);
+    }
+    let Some(name) = table.by_lease.get(&lease).cloned() else { return };
+    let (bound, awaited) = (table.by_worker.get(&name).cloned(), table.reserved.of(&name).next().cloned());
+    turn.edit(&name, |it: &mut pb::Worker| (it.lease, it.relay_observed) = (0, None));
+    awaited.inspect(|source| bounds::release(turn, source, ""));
+    bound.inspect(|bound| bounds::unbind(turn, &bound.source));
+}
+
+/// A new cluster takes over. The old one may have bound any source to any worker since this state, so all count as offline, and
+/// nothing is bound for as long as the longest lease that is known.
+pub(crate) fn inherit(turn: &mut Turn<'_>) {
+    let tables = turn.records.tables();
+    if tables.sources.sources.is_empty() && tables.sources.workers.is_empty() {
+        return;
+    }
+    let known = tables.sources.workers.values().map(|worker| worker.relay_ttl_ms);
+    let ttl_ms = known.fold(WORKER_TTL_MS.2, u64::max);
+    let lease = grant(turn, ttl_ms, 0);
+    turn.put(&(), pb::SourceFence { lease });
+}
+
+pub(super) fn remove(turn: &mut Turn<'_>, name: &String) -> Notes {
+    let table = turn.sources();
+    if table.worker(name)?.lease != 0 {
+        return Err(precondition(format!("worker {name} is online: end its process first")));
+    }
+    let loads = table.pinned.of(name).flat_map(|source| table.subtasks_of(source));
+    let loads: Vec<_> = loads.filter(|it| it.load_worker == *name).map(subtasks::key).collect();
+    let mut notes = vec![format!("worker {name} is removed")];
+    for key in loads {
+        turn.edit(&key, |it: &mut pb::Subtask| it.load_worker.clear());
+        notes.push(format!("task {} on {} has lost its dump, and makes a new one", key.1, key.0));
+    }
+    relays::stop_on(turn, name);
+    turn.delete(&RecordKey::Worker(name.clone()));
+    Ok(notes)
+}
+
+/// What a heartbeat would change.
+#[derive(Default)]
+struct News {
+    relay: Option<pb::Observed>,
+    subtasks: Vec<pb::Subtask>,
+    /// The source that the worker has let go of.
+    released: Option<String>,
+}
+
+fn kept(report: &pb::UnitReport) -> Option<pb::Observed> {
+    report.observed.clone().map(|observed| pb::Observed { position: String::new(), ..observed })
+}
+
+impl Table {
+    fn online(&self, name: &str, incarnation: u64) -> Result<&pb::Worker, pb::Refusal> {
+        let found = self.workers.get(name).filter(|it| it.lease != 0 && it.incarnation == incarnation);
+        found.map(AsRef::as_ref).ok_or_else(|| offline(name))
+    }
+
+    /// A report counts only for the bound and the subtask that it was made under.
+    fn news(&self, worker: &pb::Worker, beat: &pb::WorkerHeartbeatRequest) -> News {
+        let mut news = News::default();
+        let bound = self.by_worker.get(&worker.name).and_then(|it| self.bounds.get(&it.source));
+        for report in &beat.reports {
+            if report.task.is_empty() {
+                let is_current = self
+                    .relayed(worker)
+                    .is_some_and(|it| it.name() == report.source && it.version == report.serial);
+                news.relay =
+                    kept(report).filter(|new| is_current && worker.relay_observed.as_ref() != Some(new));
+            } else if bound.is_some_and(|it| it.source == report.source && it.epoch == report.epoch)
+                && let Some(old) = self.subtasks.get(&(report.source.clone(), report.task.clone()))
+                && old.serial == report.serial
+                && old.stage() != Stage::Finished
+            {
+                let mut new = pb::Subtask { observed: kept(report), ..old.as_ref().clone() };
+                new.begun |= report.begun;
+                new.loaded |= report.loaded || new.stage() == Stage::Finished;
+                if new.loaded {
+                    new.load_worker.clear();
+                }
+                news.subtasks.extend((new != **old).then_some(new));
+            }
+        }
+        news.released =
+            bound.filter(|it| it.releasing && it.epoch == beat.released).map(|it| it.source.clone());
+        news
+    }
+
+    fn assignment(&self, worker: &pb::Worker, ttl_ms: u64) -> pb::WorkerAssignment {
+        let bound = self.by_worker.get(&worker.name).and_then(|it| self.bounds.get(&it.source));
+        let (active, relayed) = (bound.filter(|it| !it.releasing), self.relayed(worker));
+        let source = active.and_then(|it| self.sources.get(&it.source)).map(AsRef::as_ref).or(relayed);
+        let subtasks = active.into_iter().flat_map(|it| self.subtasks_of(&it.source));
+        let assigned = |it: &pb::Subtask| pb::AssignedSubtask {
+            subtask: Some(it.clone()),
+            password: self.password(&subtasks::password_of(&subtasks::key(it))),
+        };
+        pb::WorkerAssignment {
+            ttl_ms,
+            source: source.cloned().map(Box::new),
+            password: source.map(|it| self.password(it.name())).unwrap_or_default(),
+            relay: relayed.map_or(0, |it| it.relay),
+            bound: bound.cloned().map(Box::new),
+            subtasks: subtasks.filter(|it| it.stage() != Stage::Finished).map(assigned).collect(),
+        }
+    }
+}
+
+/// The refusal that tells a worker to register again.
+pub(crate) fn offline(name: &str) -> pb::Refusal {
+    not_found(format!("worker {name} is offline: stop its work, and register anew"))
+}
+
+/// The leader has found something new in a heartbeat. Nobody waits for the answer.
+pub(super) fn report(
+    turn: &mut Turn<'_>,
+    beat: &pb::WorkerHeartbeatRequest,
+) -> Result<pb::WorkerAssignment, pb::Refusal> {
+    let table = turn.sources();
+    let News { relay, subtasks, released } = table.news(table.online(&beat.name, beat.incarnation)?, beat);
+    if relay.is_some() {
+        turn.edit(&beat.name, |it: &mut pb::Worker| it.relay_observed = relay);
+    }
+    for subtask in subtasks {
+        turn.put(&subtasks::key(&subtask), subtask);
+    }
+    released.inspect(|source| bounds::unbind(turn, source));
+    Ok(pb::WorkerAssignment::default())
+}
+
+impl State {
+    /// For a heartbeat: the worker's lease, all that it is to do, and whether its reports are worth an entry.
+    pub(crate) fn hear_worker(
+        &self,
+        beat: &pb::WorkerHeartbeatRequest,
+    ) -> Result<(LeaseId, pb::WorkerAssignment, bool), pb::Refusal> {
+        let table = &self.records.tables().sources;
+        let worker = table.online(&beat.name, beat.incarnation)?;
+        let (lease, news) = (LeaseId(worker.lease), table.news(worker, beat));
+        let has_news = news.relay.is_some() || !news.subtasks.is_empty() || news.released.is_some();
+        Ok((lease, table.assignment(worker, self.lease(lease).map_or(0, |it| it.ttl_ms)), has_news))
+    }
+
+    /// The lease of a worker that is online.
+    pub(crate) fn worker_lease(&self, name: &str) -> Option<LeaseId> {
+        self.records.tables().sources.workers.get(name).filter(|it| it.lease != 0).map(|it| LeaseId(it.lease))
+    }
+
+    /// Whether a worker holds this lease, or a restored cluster waits for its end.
+    pub(in crate::state) fn is_worker_lease(&self, lease: LeaseId) -> bool {
+        let table = &self.records.tables().sources;
+        table.by_lease.contains_key(&lease) || table.fence.lease == lease.0
+    }
+}

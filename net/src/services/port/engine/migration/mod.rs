@@ -1,0 +1,277 @@
+//! The routes of DM's OpenAPI for sources, tasks, masters and workers, as `dm/openapi/spec/dm.yaml` of TiFlow has them (6.0.0).
+
+mod shapes;
+
+use super::{Caller, object};
+use crate::{
+    rt::lock,
+    services::port::pages::{JSON, page},
+};
+use hyper::{Response, StatusCode};
+use pb::{StageAction, change_sources_request::Change};
+use quorate_core::{limits::PAGE_ITEMS, types::NodeId};
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use tonic::{Code, Status, body::Body};
+
+/// The first parts of their paths.
+pub(super) const ROOTS: [&str; 3] = ["sources", "tasks", "cluster"];
+
+type Answer<T = (StatusCode, Option<Value>)> = Result<T, Status>;
+
+const DONE: Answer = Ok((StatusCode::OK, None));
+const DELETED: Answer = Ok((StatusCode::NO_CONTENT, None));
+
+const fn shown(value: Value) -> Answer {
+    Ok((StatusCode::OK, Some(value)))
+}
+
+fn listed(items: impl Iterator<Item = Value>) -> Answer {
+    let data: Vec<_> = items.collect();
+    shown(json!({ "total": data.len(), "data": data }))
+}
+
+impl Caller {
+    pub(super) async fn migration(&self, method: &str, path: &[&str], body: Body) -> Response<Body> {
+        let answered = async {
+            let is_bare = !["POST", "PUT"].contains(&method);
+            let body = if is_bare {
+                json!({})
+            } else {
+                object(body).await.map_err(|it| Status::invalid_argument(it.2))?
+            };
+            match path {
+                ["sources", rest @ ..] => self.source_route(method, rest, &body).await,
+                ["tasks", rest @ ..] => self.task_route(method, rest, &body).await,
+                _ => self.cluster_route(method, path).await,
+            }
+        };
+        let (code, answer) = answered.await.unwrap_or_else(|status| {
+            let code = match status.code() {
+                Code::NotFound if method == "GET" && path.len() == 2 => StatusCode::NOT_FOUND,
+                Code::Unimplemented => StatusCode::NOT_FOUND,
+                Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+                Code::PermissionDenied => StatusCode::FORBIDDEN,
+                Code::Unavailable | Code::Aborted => StatusCode::SERVICE_UNAVAILABLE,
+                _ => StatusCode::BAD_REQUEST,
+            };
+            (code, Some(json!({ "error_code": status.code() as i32, "error_msg": status.message() })))
+        });
+        page(code, JSON, answer.map(|answer| answer.to_string()).unwrap_or_default())
+    }
+
+    async fn operate(&self, change: Change) -> Answer<()> {
+        self.change(|request_id| pb::ChangeSourcesRequest { request_id, change: Some(change.clone()) })
+            .await
+            .map(drop)
+    }
+
+    async fn sources(&self, name: &str, task: &str) -> Answer<Vec<pb::SourceStatus>> {
+        let mut all = Vec::<pb::SourceStatus>::new();
+        loop {
+            let after = all.last().and_then(|it| it.source.as_ref()).map_or("", pb::Source::name).to_owned();
+            let (name, task) = (name.to_owned(), task.to_owned());
+            let page =
+                self.ask(pb::ListSourcesRequest { name, task, after, limit: PAGE_ITEMS as u32 }).await?;
+            all.extend(page.sources);
+            if !page.more {
+                return Ok(all);
+            }
+        }
+    }
+
+    async fn source(&self, name: &str) -> Answer<pb::SourceStatus> {
+        let found = self.sources(name, "").await?.pop().filter(|_| !name.is_empty());
+        found.ok_or_else(|| Status::not_found("the name of the source is empty"))
+    }
+
+    async fn source_route(&self, method: &str, path: &[&str], body: &Value) -> Answer {
+        let (name, with_status) =
+            (path.first().copied().unwrap_or_default().to_owned(), self.flag("with_status"));
+        match (method, path) {
+            ("GET", []) => {
+                let is_wanted = |it: &&pb::SourceStatus| {
+                    !self.flag("enable_relay") || it.source.as_ref().is_some_and(|source| source.relay != 0)
+                };
+                listed(
+                    self.sources("", "")
+                        .await?
+                        .iter()
+                        .filter(is_wanted)
+                        .map(|it| shapes::source(it, with_status)),
+                )
+            }
+            ("POST", []) => {
+                let new = shapes::new_source(body)?;
+                let name = new.config.as_ref().map(|it| it.name.clone()).unwrap_or_default();
+                self.operate(Change::Create(pb::PutSources { sources: vec![new] })).await?;
+                Ok((StatusCode::CREATED, Some(shapes::source(&self.source(&name).await?, false))))
+            }
+            ("GET", [_]) => shown(shapes::source(&self.source(&name).await?, with_status)),
+            ("PUT", [_]) => {
+                shapes::same_name("source.source_name", &body["source"]["source_name"], &name)?;
+                self.operate(Change::Update(shapes::new_source(body)?)).await?;
+                shown(shapes::source(&self.source(&name).await?, false))
+            }
+            ("DELETE", [_]) => self
+                .operate(Change::Delete(pb::DeleteSource { name, force: self.flag("force") }))
+                .await
+                .and(DELETED),
+            ("GET", [_, "status"]) => listed(shapes::source_statuses(&self.source(&name).await?).into_iter()),
+            ("POST", [_, verb @ ("enable" | "disable")]) => self
+                .operate(Change::Enable(pb::EnableSource { name, enabled: *verb == "enable" }))
+                .await
+                .and(DONE),
+            ("POST", [_, "transfer"]) => {
+                let worker = shapes::text(body, "worker_name")?;
+                self.operate(Change::Transfer(pb::TransferSource { name, worker })).await.and(DONE)
+            }
+            ("POST", [_, "relay", verb @ ("enable" | "disable")]) => {
+                shapes::absent(body, &["relay_binlog_name", "relay_binlog_gtid"])?;
+                let action = if *verb == "enable" { StageAction::Start } else { StageAction::Stop }.into();
+                let workers = shapes::texts(body, "worker_name_list")?;
+                self.operate(Change::Relay(pb::ControlRelay { action, source: name, workers }))
+                    .await
+                    .and(DONE)
+            }
+            _ => Err(no_route(method, "sources", path)),
+        }
+    }
+
+    /// The sources of a task, each with only that task.
+    async fn task(&self, name: &str) -> Answer<Vec<pb::SourceStatus>> {
+        if name.is_empty() {
+            return Err(Status::not_found("the name of the task is empty"));
+        }
+        self.sources("", name).await
+    }
+
+    fn named_sources(&self) -> impl Fn(&pb::Subtask) -> bool {
+        let named: BTreeSet<_> =
+            self.parameter("source_name_list").split(',').filter(|it| !it.is_empty()).collect();
+        move |subtask| named.is_empty() || named.contains(subtask.source.as_str())
+    }
+
+    async fn task_route(&self, method: &str, path: &[&str], body: &Value) -> Answer {
+        let (name, with_status) = (path.first().copied().unwrap_or_default(), self.flag("with_status"));
+        let control = |action: StageAction, sources| {
+            self.operate(Change::ControlTask(pb::ControlTask {
+                action: action.into(),
+                task: name.to_owned(),
+                sources,
+                workers: Vec::new(),
+            }))
+        };
+        let whole = |sources: &[pb::SourceStatus]| {
+            shapes::tasks(sources).values().map(|it| shapes::task(it, with_status)).next()
+        };
+        match (method, path) {
+            ("GET", []) => {
+                let (sources, is_named, stage) =
+                    (self.sources("", "").await?, self.named_sources(), self.parameter("stage"));
+                let is_wanted = |parts: &&Vec<shapes::Part<'_>>| {
+                    parts
+                        .iter()
+                        .any(|(it, _)| is_named(it) && (stage.is_empty() || shapes::stage(it) == stage))
+                };
+                listed(
+                    shapes::tasks(&sources)
+                        .values()
+                        .filter(is_wanted)
+                        .map(|it| shapes::task(it, with_status)),
+                )
+            }
+            ("POST", []) => {
+                let new = shapes::new_task(body)?;
+                let name = new.name.clone();
+                self.operate(Change::StartTask(new)).await?;
+                Ok((StatusCode::CREATED, whole(&self.task(&name).await?)))
+            }
+            ("GET", [_]) => Ok((StatusCode::OK, whole(&self.task(name).await?))),
+            ("PUT", [_]) => {
+                shapes::same_name("task.name", &body["task"]["name"], name)?;
+                self.operate(Change::UpdateTask(shapes::new_task(body)?)).await?;
+                Ok((StatusCode::OK, whole(&self.task(name).await?)))
+            }
+            ("DELETE", [_]) => {
+                let sources = self.task(name).await?;
+                let runs = |it: &pb::Subtask| {
+                    it.expected() == pb::Stage::Running && it.stage() != pb::Stage::Finished
+                };
+                if sources.iter().flat_map(|it| &it.subtasks).any(runs) && !self.flag("force") {
+                    return Err(Status::failed_precondition(format!(
+                        "task {name} is Running: stop it first, or use force"
+                    )));
+                }
+                control(StageAction::Stop, Vec::new()).await.and(DELETED)
+            }
+            ("GET", [_, "status"]) => {
+                let (sources, is_named) = (self.task(name).await?, self.named_sources());
+                listed(
+                    shapes::tasks(&sources)
+                        .values()
+                        .flatten()
+                        .filter(|(it, _)| is_named(it))
+                        .map(shapes::subtask_status),
+                )
+            }
+            ("POST", [_, verb @ ("start" | "stop")]) => {
+                shapes::absent(body, &["remove_meta", "start_time"])?;
+                let action = if *verb == "start" { StageAction::Resume } else { StageAction::Pause };
+                control(action, shapes::texts(body, "source_name_list")?).await.and(DONE)
+            }
+            _ => Err(no_route(method, "tasks", path)),
+        }
+    }
+
+    async fn cluster_route(&self, method: &str, path: &[&str]) -> Answer {
+        match (method, &path[1..]) {
+            ("GET", ["info"]) => shown(
+                json!({ "cluster_id": self.ask(pb::ListMembersRequest { stale: true }).await?.cluster }),
+            ),
+            ("GET", ["masters"]) => {
+                let members = self.ask(pb::ListMembersRequest { stale: true }).await?.members;
+                let (own, peers) = (self.api.node.identity().node, lock(&self.api.node.work().peers).clone());
+                let is_alive = |id| id == own || peers.get(&id).is_some_and(|peer| peer.connected);
+                listed(members.iter().map(|it| shapes::master(it, is_alive(NodeId(it.id)))))
+            }
+            ("DELETE", ["masters", name]) => {
+                let wrong =
+                    |_| Status::invalid_argument(format!("master {name:.80}: its name is its number"));
+                let remove = pb::MemberChange {
+                    change: Some(pb::member_change::Change::Remove(name.parse().map_err(wrong)?)),
+                };
+                self.change(|request_id| pb::ChangeMembersRequest {
+                    request_id,
+                    changes: vec![remove.clone()],
+                })
+                .await
+                .and(DELETED)
+            }
+            ("GET", ["workers"]) => {
+                let mut all = Vec::<pb::WorkerStatus>::new();
+                loop {
+                    let after = all
+                        .last()
+                        .and_then(|it| it.worker.as_ref())
+                        .map(|it| it.name.clone())
+                        .unwrap_or_default();
+                    let page = self.ask(pb::ListWorkersRequest { after, limit: PAGE_ITEMS as u32 }).await?;
+                    all.extend(page.workers);
+                    if !page.more {
+                        return listed(all.into_iter().map(shapes::worker));
+                    }
+                }
+            }
+            ("DELETE", ["workers", name]) => {
+                self.operate(Change::RemoveWorker((*name).to_owned())).await.and(DELETED)
+            }
+            (_, rest) => Err(no_route(method, "cluster", rest)),
+        }
+    }
+}
+
+fn no_route(method: &str, root: &str, rest: &[&str]) -> Status {
+    Status::unimplemented(format!("there is no route {method} {}{root}/{}", super::ROOT, rest.join("/")))
+}

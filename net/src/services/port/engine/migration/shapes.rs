@@ -1,0 +1,246 @@
+//! DM's JSON for sources, tasks, masters and workers. A `path` stands in the place of a server, in a source and in a target.
+
+use super::Answer;
+use pb::{Stage, TaskMode, source_config::Upstream};
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use tonic::Status;
+
+/// In the place of a password. Sent back, it counts as none.
+const HIDDEN: &str = "******";
+
+/// A subtask, and its worker.
+pub(super) type Part<'a> = (&'a pb::Subtask, &'a str);
+
+fn wrong(field: &str, right: &str) -> Status {
+    Status::invalid_argument(format!("{field} must be {right}"))
+}
+
+pub(super) fn text(of: &Value, field: &str) -> Answer<String> {
+    match &of[field] {
+        Value::Null => Ok(String::new()),
+        Value::String(text) => Ok(text.clone()),
+        _ => Err(wrong(field, "a string")),
+    }
+}
+
+fn list<'a>(of: &'a Value, field: &str) -> Answer<&'a [Value]> {
+    match &of[field] {
+        Value::Null => Ok(&[]),
+        Value::Array(items) => Ok(items),
+        _ => Err(wrong(field, "a list")),
+    }
+}
+
+pub(super) fn texts(of: &Value, field: &str) -> Answer<Vec<String>> {
+    list(of, field)?
+        .iter()
+        .map(|it| it.as_str().map(str::to_owned).ok_or_else(|| wrong(field, "a list of strings")))
+        .collect()
+}
+
+fn flag(of: &Value, field: &str, default: bool) -> Answer<bool> {
+    if of[field].is_null() {
+        Ok(default)
+    } else {
+        of[field].as_bool().ok_or_else(|| wrong(field, "true or false"))
+    }
+}
+
+fn number(of: &Value, field: &str) -> Answer<u32> {
+    let number = if of[field].is_null() { Some(0) } else { of[field].as_u64() };
+    number.and_then(|it| it.try_into().ok()).ok_or_else(|| wrong(field, "a whole number from 0 on"))
+}
+
+fn password(of: &Value) -> Answer<String> {
+    text(of, "password").map(|it| if it == HIDDEN { String::new() } else { it })
+}
+
+/// Fields that ask for what is not done here are refused, and not ignored.
+pub(super) fn absent(of: &Value, fields: &[&str]) -> Answer<()> {
+    let is_set = |field: &&&str| !(of[**field].is_null() || of[**field] == "" || of[**field] == false);
+    fields.iter().find(is_set).map_or(Ok(()), |field| Err(wrong(field, "left out: it is not supported")))
+}
+
+pub(super) fn same_name(field: &str, named: &Value, name: &str) -> Answer<()> {
+    if named == name { Ok(()) } else { Err(wrong(field, &format!("{name:?}, as in the path"))) }
+}
+
+pub(super) fn new_source(body: &Value) -> Answer<pb::PutSource> {
+    let (source, relay) = (&body["source"], &body["source"]["relay_config"]);
+    absent(source, &["security"]).and(absent(relay, &["relay_binlog_name", "relay_binlog_gtid"]))?;
+    let upstream = match (text(source, "path")?, text(source, "host")?) {
+        (path, host) if path.is_empty() => Upstream::Mysql(pb::MysqlUpstream {
+            host,
+            port: number(source, "port")?,
+            user: text(source, "user")?,
+            flavor: text(source, "flavor")?,
+            enable_gtid: flag(source, "enable_gtid", false)?,
+        }),
+        (path, host) if host.is_empty() => Upstream::File(pb::FileUpstream { path }),
+        _ => return Err(wrong("host", "left out beside a path: a source is of one kind")),
+    };
+    Ok(pb::PutSource {
+        config: Some(pb::SourceConfig { name: text(source, "source_name")?, upstream: Some(upstream) }),
+        password: password(source)?,
+        worker: text(body, "worker_name")?,
+        enable_relay: flag(relay, "enable_relay", false)?,
+        disabled: !flag(source, "enable", true)?,
+    })
+}
+
+pub(super) fn source(status: &pb::SourceStatus, with_status: bool) -> Value {
+    let source = status.source.clone().unwrap_or_default();
+    let mysql = if let Some(Upstream::Mysql(it)) = source.upstream() {
+        it.clone()
+    } else {
+        pb::MysqlUpstream::default()
+    };
+    let mut shown = json!({
+        "source_name": source.name(),
+        "host": mysql.host,
+        "port": mysql.port,
+        "user": mysql.user,
+        "password": HIDDEN,
+        "flavor": mysql.flavor,
+        "enable_gtid": mysql.enable_gtid,
+        "enable": !source.disabled,
+        "relay_config": { "enable_relay": source.relay_follows },
+        "task_name_list": Vec::from_iter(status.subtasks.iter().map(|it| &it.task)),
+    });
+    if let Some(Upstream::File(file)) = source.upstream() {
+        shown["path"] = file.path.as_str().into();
+    }
+    if with_status {
+        shown["status_list"] = source_statuses(status).into();
+    }
+    shown
+}
+
+/// One for the worker that has the source, and one for each other that relays it.
+pub(super) fn source_statuses(status: &pb::SourceStatus) -> Vec<Value> {
+    let bound = status.bound.as_ref().map_or("", |it| &it.worker);
+    let others = status.relays.iter().map(|it| it.name.as_str()).filter(|name| *name != bound);
+    let each = |worker: &str| {
+        let mut shown =
+            json!({ "source_name": status.source.as_ref().map(pb::Source::name), "worker_name": worker });
+        let relay = status
+            .relays
+            .iter()
+            .find(|it| it.name == worker)
+            .map(|it| it.relay_observed.clone().unwrap_or_default());
+        if let Some(relay) = &relay {
+            shown["relay_status"] = json!({
+                "stage": relay.stage().word(),
+                "master_binlog": relay.position,
+                "master_binlog_gtid": "",
+                "relay_dir": "",
+                "relay_binlog_gtid": "",
+                "relay_catch_up_master": false,
+            });
+        }
+        let error = if worker.is_empty() { status.waiting.clone() } else { relay.unwrap_or_default().error };
+        if !error.is_empty() {
+            shown["error_msg"] = error.into();
+        }
+        shown
+    };
+    [bound].into_iter().chain(others).map(each).collect()
+}
+
+/// All that the scheduler has no use for stays as the `config`, for workers of one's own.
+pub(super) fn new_task(body: &Value) -> Answer<pb::PutTask> {
+    let (task, target) = (&body["task"], &body["task"]["target_config"]);
+    absent(target, &["security"])?;
+    let word = text(task, "task_mode")?;
+    let mode =
+        [TaskMode::Incremental, TaskMode::Full, TaskMode::All].into_iter().find(|mode| mode.word() == word);
+    let source = |it: &Value| {
+        absent(it, &["binlog_gtid"])?;
+        let (file, offset) = (text(it, "binlog_name")?, number(it, "binlog_pos")?);
+        let from = if file.is_empty() { file } else { format!("{file}:{offset}") };
+        Ok(pb::TaskSource { name: text(it, "source_name")?, from })
+    };
+    let mut rest = task.clone();
+    rest.as_object_mut().map(|fields| fields.remove("status_list"));
+    rest.pointer_mut("/target_config/password").map(|password| *password = HIDDEN.into()).unwrap_or_default();
+    Ok(pb::PutTask {
+        name: text(task, "name")?,
+        sources: list(&task["source_config"], "source_conf")?.iter().map(source).collect::<Answer<_>>()?,
+        mode: mode.ok_or_else(|| wrong("task_mode", "full, incremental or all"))?.into(),
+        target: text(target, "path")?,
+        config: rest.to_string(),
+        password: password(target)?,
+        paused: true,
+    })
+}
+
+pub(super) fn tasks(sources: &[pb::SourceStatus]) -> BTreeMap<&str, Vec<Part<'_>>> {
+    let mut tasks = BTreeMap::<_, Vec<_>>::new();
+    for status in sources {
+        let worker = status.bound.as_ref().map_or("", |it| &it.worker);
+        status.subtasks.iter().for_each(|it| tasks.entry(it.task.as_str()).or_default().push((it, worker)));
+    }
+    tasks
+}
+
+pub(super) fn task(parts: &[Part<'_>], with_status: bool) -> Value {
+    let Some((first, _)) = parts.first() else { return Value::Null };
+    let given =
+        serde_json::from_str::<Value>(&first.config).ok().filter(|it| it["source_config"].is_object());
+    let mut shown = given.unwrap_or_else(|| {
+        json!({
+            "enhance_online_schema_change": false,
+            "on_duplicate": "error",
+            "target_config": { "host": "", "port": 0, "user": "", "password": HIDDEN, "path": first.target },
+            "table_migrate_rule": [],
+            "source_config": {},
+        })
+    });
+    let source = |(it, _): &Part<'_>| match it.from.rsplit_once(':') {
+        Some((file, offset)) => {
+            json!({ "source_name": it.source, "binlog_name": file, "binlog_pos": offset.parse::<u32>().ok() })
+        }
+        None => json!({ "source_name": it.source }),
+    };
+    (shown["name"], shown["task_mode"]) = (first.task.as_str().into(), first.mode().word().into());
+    shown["source_config"]["source_conf"] = parts.iter().map(source).collect();
+    if with_status {
+        shown["status_list"] = parts.iter().map(subtask_status).collect();
+    }
+    shown
+}
+
+/// This API knows three stages. It calls Stopped what is Paused elsewhere.
+pub(super) fn stage(subtask: &pb::Subtask) -> &'static str {
+    match subtask.stage() {
+        stage @ (Stage::Running | Stage::Finished) => stage.word(),
+        _ => Stage::Stopped.word(),
+    }
+}
+
+pub(super) fn subtask_status(&(subtask, worker): &Part<'_>) -> Value {
+    let observed = subtask.observed.clone().unwrap_or_default();
+    let mut shown = json!({
+        "name": subtask.task,
+        "source_name": subtask.source,
+        "worker_name": worker,
+        "stage": stage(subtask),
+        "unit": if subtask.is_loading() { "Load" } else { "Sync" },
+        "position": observed.position,
+    });
+    if !observed.error.is_empty() {
+        shown["error_msg"] = observed.error.into();
+    }
+    shown
+}
+
+pub(super) fn master(member: &pb::Member, is_alive: bool) -> Value {
+    json!({ "name": member.id.to_string(), "alive": is_alive, "leader": member.is_leader, "addr": member.client_address })
+}
+
+pub(super) fn worker(status: pb::WorkerStatus) -> Value {
+    let (stage, worker) = (status.stage().word(), status.worker.unwrap_or_default());
+    json!({ "name": worker.name, "addr": worker.address, "bound_stage": stage, "bound_source_name": status.source })
+}

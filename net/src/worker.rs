@@ -1,0 +1,207 @@
+//! Workers of a data migration. Implement [`Migration`], and [`run`] registers, sends the heartbeats, and starts and stops the relay
+//! and the subtasks as the masters decide. `examples/line_counter.rs` is a whole worker.
+
+use crate::{
+    Client, ClientError,
+    agent::time,
+    errors::refusal,
+    limits::{WORKER_EVENTS, WORKER_LOOK},
+    rt::{self, Tasks, mpsc, watch},
+};
+use futures::FutureExt as _;
+use pb::client_reply::Body as Reply;
+pub use quorate_core::agent::worker::Work;
+use quorate_core::{
+    agent::worker::{UnitEnd, UnitId, Worker, WorkerInput, WorkerOutput},
+    types::Time,
+};
+use quorate_proto::v1 as pb;
+use std::{collections::BTreeMap, panic::AssertUnwindSafe, pin::pin, sync::Arc};
+
+/// `EX_SOFTWARE` of `sysexits.h`.
+const ABORTED: i32 = 70;
+
+/// What a worker does with its source.
+pub trait Migration: Send + Sync + 'static {
+    /// Runs a relay or a subtask until [`Unit::stopped`]; `Ok` before that means that it has finished for good.
+    ///
+    /// It must not block its thread, and nothing that it has begun may write after it returns. If it takes longer than half a second to
+    /// stop after the lease has ended, the process exits with code 70: another worker is about to get the source.
+    fn run(&self, unit: Unit) -> impl Future<Output = Result<(), Trouble>> + Send;
+
+    /// The assignment has changed. What is on disk for something that it does not name can go.
+    fn assigned(&self, _: &pb::WorkerAssignment) {}
+}
+
+/// Why a unit cannot go on. Operators see the text. Any error converts to one that may pass.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// The unit begins again by itself, after 1 second to 5 minutes.
+    Passing(String),
+    /// It stays paused until it is resumed.
+    Lasting(String),
+}
+
+impl<E: std::error::Error> From<E> for Trouble {
+    fn from(error: E) -> Self {
+        Self::Passing(error.to_string())
+    }
+}
+
+/// One run of a relay or a subtask.
+#[derive(Clone, Debug)]
+pub struct Unit {
+    /// What it is to do.
+    pub work: Arc<Work>,
+    id: UnitId,
+    stop: watch::Receiver<bool>,
+    leased_until: watch::Receiver<Option<Time>>,
+    events: mpsc::Sender<WorkerInput>,
+}
+
+impl Unit {
+    /// Resolves when the unit is to stop.
+    pub async fn stopped(&self) {
+        // Without a driver it is to stop as well.
+        let _gone = self.stop.clone().wait_for(|stop| *stop).await.is_err();
+    }
+
+    /// Whether the worker holds its lease at this instant. Ask before each write; and since a process can stand still right
+    /// after that, have the target refuse a lower [`Work::epoch`] than it has seen.
+    #[must_use]
+    pub fn may_write(&self) -> bool {
+        self.leased_until.borrow().is_some_and(|until| time() < until)
+    }
+
+    /// Says how far it has come; the first time, that it has claimed its target. `loaded`: its load is done, so that the source may
+    /// go to other workers.
+    pub async fn progress(&self, position: impl Into<String>, loaded: bool) {
+        let progress = WorkerInput::Progress { unit: self.id, position: position.into(), loaded };
+        let _gone = self.events.send(progress).await;
+    }
+}
+
+/// Is a worker until `leave` resolves; then stops all units, and gives its source up. An incarnation of 0 gets a random one.
+///
+/// # Errors
+/// The masters refuse the registration for good: a field is wrong, or a right is missing.
+pub async fn run<M: Migration>(
+    client: &Client,
+    mut registration: pb::RegisterWorkerRequest,
+    migration: M,
+    leave: impl Future<Output = ()>,
+) -> Result<(), ClientError> {
+    if registration.incarnation == 0 {
+        registration.incarnation = rt::random().max(1);
+    }
+    let (events, mut inputs) = mpsc::channel(WORKER_EVENTS);
+    let mut worker = Worker::new(registration, time());
+    let mut driver = Driver {
+        client: client.clone(),
+        migration: Arc::new(migration),
+        events,
+        leased_until: watch::Sender::new(None),
+        units: BTreeMap::new(),
+        request: Tasks::default(),
+        heard: None,
+    };
+    let mut leave = pin!(leave.fuse());
+    while let Some(deadline) = worker.next_deadline() {
+        // The runtime's clock stands still while the machine sleeps.
+        let input = rt::select! {
+            Some(input) = inputs.recv() => input,
+            () = &mut leave => WorkerInput::Leave,
+            () = rt::sleep(deadline.since(time()).min(WORKER_LOOK)) => WorkerInput::Deadline,
+        };
+        driver.note(&input);
+        worker.step(time(), input);
+        if driver.leased_until.send_replace(worker.leased_until()).is_some()
+            && worker.leased_until().is_none()
+        {
+            tracing::info!("the lease has ended: nothing runs until the masters say so");
+        }
+        while let Some(output) = worker.poll_output() {
+            driver.carry_out(output)?;
+        }
+    }
+    Ok(())
+}
+
+struct Driver<M> {
+    client: Client,
+    migration: Arc<M>,
+    events: mpsc::Sender<WorkerInput>,
+    leased_until: watch::Sender<Option<Time>>,
+    units: BTreeMap<UnitId, (watch::Sender<bool>, Tasks)>,
+    /// The one that is open.
+    request: Tasks,
+    heard: Option<Reply>,
+}
+
+impl<M: Migration> Driver<M> {
+    fn note(&mut self, input: &WorkerInput) {
+        match input {
+            WorkerInput::Ended(unit, _) => _ = self.units.remove(unit),
+            WorkerInput::Answer(_, Some(reply)) if self.heard.as_ref() != Some(reply) => {
+                match self.heard.insert(reply.as_ref().clone()) {
+                    Reply::Worker(worker) => tracing::info!(name = worker.name, "registered"),
+                    Reply::WorkerAssignment(assignment) => self.migration.assigned(assignment),
+                    Reply::Refusal(refusal) => tracing::warn!("{}", refusal.message),
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn carry_out(&mut self, output: WorkerOutput) -> Result<(), ClientError> {
+        match output {
+            WorkerOutput::Ask(number, request) => {
+                let (client, events) = (self.client.clone(), self.events.clone());
+                self.request = Tasks::default();
+                self.request.spawn(async move {
+                    let reply = client.call_any(*request).await.unwrap_or_else(|error| match error {
+                        ClientError::Refused { code, message } => Reply::Refusal(refusal(code, message)),
+                        other => Reply::Refusal(refusal(pb::RefusalCode::Unavailable, other.to_string())),
+                    });
+                    let _gone = events.send(WorkerInput::Answer(number, Some(Box::new(reply)))).await;
+                });
+            }
+            WorkerOutput::Start(id, work) => self.start(id, work.into()),
+            WorkerOutput::Stop(id) => {
+                if let Some((stop, _)) = self.units.get(&id) {
+                    stop.send_replace(true);
+                }
+            }
+            WorkerOutput::Abort(why) => {
+                tracing::error!("{why}: the process ends, so that its source has one writer");
+                std::process::exit(ABORTED);
+            }
+            WorkerOutput::Done(None) => {}
+            WorkerOutput::Done(Some(it)) => {
+                return Err(ClientError::Refused { code: it.code(), message: it.message });
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, id: UnitId, work: Arc<Work>) {
+        let ((stop, stopping), mut task) = (watch::channel(false), Tasks::default());
+        let (migration, events, leased_until) =
+            (Arc::clone(&self.migration), self.events.clone(), self.leased_until.subscribe());
+        let unit = Unit { work, id, stop: stopping, leased_until, events };
+        task.spawn(async move {
+            tracing::info!(epoch = unit.work.epoch, "{} begins", unit.work);
+            let end = match AssertUnwindSafe(migration.run(unit.clone())).catch_unwind().await {
+                Ok(Ok(())) if *unit.stop.borrow() => UnitEnd::Stopped,
+                Ok(Ok(())) => UnitEnd::Finished,
+                Ok(Err(Trouble::Passing(why))) => UnitEnd::Interrupted(why),
+                Ok(Err(Trouble::Lasting(why))) => UnitEnd::Failed(why),
+                Err(_) => UnitEnd::Failed("it has panicked".to_owned()),
+            };
+            tracing::info!("{} ends: {end:?}", unit.work);
+            let _gone = unit.events.send(WorkerInput::Ended(id, end)).await;
+        });
+        self.units.insert(id, (stop, task));
+    }
+}

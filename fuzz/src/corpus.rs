@@ -154,7 +154,7 @@ fn entries() -> Vec<(&'static str, Bytes)> {
 }
 
 /// The histories of later feature levels: a name, the proposals, and how many of them make the richest state.
-fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 4] {
+fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 5] {
     let numbered =
         |commands| (1..).zip(commands).map(|(number, command)| proposal(number, command)).collect();
     [
@@ -162,6 +162,7 @@ fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 4] {
         ("keys", numbered(keys_history::commands()), usize::MAX),
         ("users", numbered(crate::users_history::commands()), usize::MAX),
         ("declared", numbered(crate::declared_history::commands()), usize::MAX),
+        ("sources", numbered(crate::sources_history::commands()), usize::MAX),
     ]
 }
 

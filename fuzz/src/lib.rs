@@ -16,6 +16,7 @@ mod keys_history;
 mod mutate;
 mod peer_message;
 mod snapshot;
+mod sources_history;
 mod tape;
 mod users_history;
 mod wal;

@@ -3,7 +3,7 @@
 use crate::{
     invalid_requests,
     oracle::{Ledger, register::Recorded, rights::is_denial},
-    plan::{ClientPlan, InvalidRequest, Look, Operation},
+    plan::{ClientPlan, InvalidRequest, Look, MigrationStep, Operation},
     requests::RequestBuilder,
     rows::SharedRows,
     users,
@@ -210,6 +210,9 @@ impl Client {
                 ..pb::ListRequest::default()
             }),
             Operation::Declare { step, luck } => crate::declared::request(*step, *luck),
+            Operation::Migrate { step, luck } => {
+                self.request_builder.migration().request(self.place, *step, *luck)?
+            }
             Operation::ChangeUsers { step, luck } => users::change(*step, *luck).into(),
             Operation::LogIn { user, password, keeps_session } => {
                 self.callers.insert(self.attempt, users::caller(user, self.index * u64::from(*password)));
@@ -401,6 +404,10 @@ const fn changes(operation: &Operation) -> bool {
             | Operation::AllocateIds { .. }
             | Operation::ListSegments {}
             | Operation::LogIn { .. }
+            | Operation::Migrate {
+                step: MigrationStep::Work { .. } | MigrationStep::Crash | MigrationStep::Leave,
+                ..
+            }
             | Operation::Look { .. }
             | Operation::TransferLeader { .. }
             | Operation::RaiseAlarm { .. }

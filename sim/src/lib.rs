@@ -19,6 +19,7 @@ pub mod invalid_requests;
 pub mod latency;
 pub mod marks;
 pub mod master;
+mod migration;
 pub mod network;
 pub mod oracle;
 pub mod plan;

@@ -119,9 +119,15 @@ impl RequestBuilder {
             | Operation::DisarmAlarm { .. }
             | Operation::ChangeUsers { .. }
             | Operation::Declare { .. }
+            | Operation::Migrate { .. }
             | Operation::LogIn { .. }
             | Operation::Invalid { .. } => return None,
         })
+    }
+
+    /// The workers of the run.
+    pub(crate) fn migration(&self) -> std::sync::MutexGuard<'_, crate::migration::Migration> {
+        self.rows.migration()
     }
 
     /// The client makes this request now.

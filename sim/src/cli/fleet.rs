@@ -7,7 +7,7 @@ use quorate_core::{
     Config, Input, Node, Output,
     contract::{LeaseTimes, MemberAddress, Recovered},
     level::SHIPPED_LEVEL,
-    limits::{FLEET, TURN_INPUTS},
+    limits::{FLEET, SOURCES, TURN_INPUTS, WORKER_STOP_MS, WORKER_TTL_MS},
     offer,
     types::{ClusterId, ExecutorId, NodeId, Now, RequestKey, StorageId},
 };
@@ -21,6 +21,9 @@ pub(super) struct FleetArgs {
     /// Executors. Ten tasks are queued for each, one is placed for each, and a tenth of them die.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=FLEET as u64))]
     executors: u64,
+    /// Instead: so many sources of a migration, each with a task and a worker. A tenth of the workers die, and as many stand by.
+    #[arg(long, conflicts_with = "executors", value_parser = clap::value_parser!(u64).range(10..=SOURCES as u64 * 9 / 10))]
+    sources: Option<u64>,
 }
 
 struct Leader {
@@ -217,12 +220,59 @@ fn quota(slots: u64) -> [Ask; 1] {
     .into()]
 }
 
-pub(super) fn fleet(&FleetArgs { executors }: &FleetArgs) -> ExitStatus {
+fn migration(mut leader: Leader, sources: u64) -> ExitStatus {
+    use pb::{change_sources_request::Change, source_config::Upstream};
+    let (workers, ttl) = (sources + sources / 10, Duration::from_millis(WORKER_TTL_MS.2));
+    let change = |change| pb::ChangeSourcesRequest { request_id: None, change: Some(change) }.into();
+    let name = |number: u64| format!("{number:05}");
+    let register = |number| {
+        pb::RegisterWorkerRequest { name: name(number), incarnation: 1, ..Default::default() }.into()
+    };
+    let beat = |number| {
+        pb::WorkerHeartbeatRequest { name: name(number), incarnation: 1, ..Default::default() }.into()
+    };
+    let source = |number| {
+        let config = pb::SourceConfig {
+            name: name(number),
+            upstream: Some(Upstream::File(pb::FileUpstream { path: name(number) })),
+        };
+        let (source, named) = (
+            pb::PutSource { config: Some(config), ..Default::default() },
+            pb::TaskSource { name: name(number), from: String::new() },
+        );
+        let task = pb::PutTask {
+            name: "copy".into(),
+            sources: vec![named],
+            target: "copy".into(),
+            ..Default::default()
+        };
+        [change(Change::Create(pb::PutSources { sources: vec![source] })), change(Change::StartTask(task))]
+    };
+    leader.phase("workers register", workers, |it| it.ask((0..workers).map(register)));
+    leader.phase("sources are bound", sources, |it| (0..sources).for_each(|number| it.ask(source(number))));
+    leader.pass(ttl / 2);
+    let living = (0..workers).filter(|number| number % 10 != 0 || *number >= sources);
+    leader.phase("heartbeats", sources, |it| it.ask(living.map(beat)));
+    leader.pass(ttl / 2 + Duration::from_millis(WORKER_STOP_MS));
+    leader.phase("workers die, sources move", sources.div_ceil(10), |it| it.pass(ttl / 4));
+    let figures = leader.node.state().figures();
+    assert_eq!(
+        (figures.workers[1], figures.sources[0]),
+        (sources.div_ceil(10), figures.workers[0]),
+        "all are noticed at once"
+    );
+    ExitStatus::Clean
+}
+
+pub(super) fn fleet(&FleetArgs { executors, sources }: &FleetArgs) -> ExitStatus {
     let (mut leader, lease, jobs) = (Leader::new(), LeaseTimes::default(), executors * 10 / JOB_TASKS);
     println!(
         "{:<26} {:>8} {:>8} {:>9} {:>13} {:>6}",
         "", "count", "seconds", "a second", "longest, ms", "MiB"
     );
+    if let Some(sources) = sources {
+        return migration(leader, sources);
+    }
     leader.ask(quota(0));
     leader.phase("executors register", executors, |it| it.ask((1..=executors).map(executor)));
     leader

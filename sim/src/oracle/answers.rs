@@ -52,6 +52,7 @@ pub fn confirmed(request: &pb::ClientRequest) -> bool {
         Some(
             Ask::KeepSession(_)
             | Ask::Heartbeat(_)
+            | Ask::WorkerHeartbeat(_)
             | Ask::ListExecutors(_)
             | Ask::GetExecutor(_)
             | Ask::ListJobs(_)
@@ -134,6 +135,9 @@ pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::Clien
                 | Ask::ApplyJob(_)
                 | Ask::ControlJob(_)
                 | Ask::ChangeRegistry(_)
+                | Ask::ChangeSources(_)
+                | Ask::RegisterWorker(_)
+                | Ask::LeaveWorker(_)
         )
     );
     let of_level = |refusal: &&pb::Refusal| is_new && refusal.message.contains("is at feature level");

@@ -196,6 +196,10 @@ fn takes_room(command: &Command) -> bool {
             }
             other => matches!(other, Some(Ask::ApplyJob(_))),
         },
+        Command::Sources { request } => {
+            use pb::change_sources_request::Change::{Create, StartTask, UpdateTask};
+            matches!(&request.body, Some(Ask::ChangeSources(it)) if matches!(it.change, Some(Create(_) | StartTask(_) | UpdateTask(_))))
+        }
         Command::Keys { request, .. } => match &request.call {
             Some(Call::Txn(txn)) => txn.has(&|operation| matches!(operation, Request::RequestPut(_))),
             call => matches!(call, Some(Call::Grant(_))),

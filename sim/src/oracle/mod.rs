@@ -31,6 +31,7 @@ pub mod register;
 pub mod retained_log;
 pub mod rights;
 mod segments;
+pub mod sources;
 pub mod timestamps;
 
 pub use agent_rules::AgentRules;
@@ -250,6 +251,19 @@ rules! {
     RunOnce = "A3 a schedule starts each run that is due once, by its rules",
     EngineFenced = "ES3 only the attempt that holds a task changes something, and in order",
     ResourceKept = "ES15 a resource goes when its owner does and not before, and its record after its data",
+    OneWriter = "DS1 no two workers run subtasks of one source at once",
+    TargetWhole = "DS1 a target has every line once, in order",
+    WorkerFenced = "DS10 a worker runs nothing a second after its lease has ended",
+    WorkerObeys = "DL3 a worker runs what it was last told, and what has failed after its pause",
+    BoundOnce = "DS2 a bound is there on both sides, under a new epoch",
+    BoundFits = "DS3 a source is bound to a worker that is online, and tied to no other",
+    BoundKept = "DS5 a bound ends when its worker has stopped, and not before",
+    BoundSoon = "DL1 no source is unbound while a worker that fits is idle",
+    BoundPreferred = "DS12 a source goes to the worker that was named, that relays it, or that had it last",
+    WorkerKept = "DS6 a worker is online until it leaves or its lease ends",
+    LoadPinned = "DS11 a load stays with the worker that has its dump",
+    SourcesWhole = "DS13 a change of sources is whole or nothing, and leaves nothing behind",
+    StageFollows = "DL3 a stage changes as it was asked or reported, and not otherwise",
     Tables = "D1 rebuild(records) == tables",
     Liveness = "EL every accepted job ends and all replicas agree once faults stop",
     ChunkWanted = "R14 what is sent of a snapshot is what its follower wants",

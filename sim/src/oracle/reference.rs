@@ -89,6 +89,7 @@ pub struct Reference {
     pub jobs: Jobs,
     /// The rules for jobs with options.
     pub declared: Declared,
+    sources: super::sources::Sources,
     /// Events since this list was last taken.
     pub news: Vec<TraceEvent>,
     /// The rules for members without disk space.
@@ -127,6 +128,7 @@ impl Default for Reference {
             news,
             alarms,
             declared: Declared::default(),
+            sources: Default::default(),
             feeds: Feeds::default(),
             etcd: Keys::default(),
             rights: Rights::default(),
@@ -200,6 +202,7 @@ impl Reference {
         }
         self.jobs.inherit(&state);
         self.declared.inherit(&state);
+        self.sources.inherit(&state);
         self.feeds.inherit();
         self.etcd.inherit(&state);
         self.rights.follow_sessions(&state);
@@ -269,6 +272,7 @@ impl Reference {
         self.members.applied(ledger, &self.state, entry.index, &proposal.command, first);
         self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);
         self.declared.applied(ledger, &self.state, &proposal, &applied, first);
+        self.sources.applied(ledger, &self.state, &proposal.command, &applied, first);
         self.news.extend(applied.trace);
     }
 

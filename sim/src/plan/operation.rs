@@ -233,6 +233,13 @@ pub enum Operation {
         /// Decides the job and its options.
         luck: u32,
     },
+    /// Act as a worker of a migration, or as its operator.
+    Migrate {
+        /// What it does.
+        step: super::MigrationStep,
+        /// Decides what it names.
+        luck: u32,
+    },
     /// Be another user from now on.
     LogIn {
         /// Empty: nobody.

@@ -131,3 +131,34 @@ pub enum JobStep {
     /// Delete one.
     Delete,
 }
+
+/// One step of a migration's worker, or of its operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MigrationStep {
+    /// Carry the request of its worker, if that has one; or start a worker.
+    Work {
+        /// The number in its name.
+        name: u8,
+        /// The lease that it asks for.
+        ttl_ms: u64,
+    },
+    /// Kill its worker.
+    Crash,
+    /// Ask its worker to leave.
+    Leave,
+    /// Create a source.
+    Source,
+    /// Update, disable, enable or delete one.
+    Configure,
+    /// Start or update a task.
+    Task,
+    /// Pause, resume or stop subtasks.
+    Control,
+    /// Start, pause, resume or stop a relay.
+    Relay,
+    /// Transfer a source, or rebalance.
+    Transfer,
+    /// Remove a worker.
+    Remove,
+}

@@ -9,7 +9,10 @@ mod participants;
 pub use participants::Participants;
 pub(crate) use participants::UNREACHED;
 
-use crate::oracle::{Ledger, Rule};
+use crate::{
+    migration::Migration,
+    oracle::{Ledger, Rule},
+};
 use quorate_core::level::TIMESTAMPS_LEVEL;
 use quorate_proto::v1::{
     self as pb, FieldType, SegmentState, client_reply::Body, client_request::Body as Ask,
@@ -26,7 +29,7 @@ pub(crate) const SEGMENT_BYTES: u64 = 65 * (TEXT_BYTES as u64 + 8);
 
 /// The rows of one run, shared by its clients.
 #[derive(Clone, Debug, Default)]
-pub struct SharedRows(Arc<Mutex<Rows>>, Arc<Mutex<Participants>>);
+pub struct SharedRows(Arc<Mutex<Rows>>, Arc<Mutex<Participants>>, Arc<Mutex<Migration>>);
 
 impl SharedRows {
     /// All rows.
@@ -37,6 +40,11 @@ impl SharedRows {
     /// The registered processes, with rows of their own.
     pub fn participants(&self) -> MutexGuard<'_, Participants> {
         self.1.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The workers of a migration, with their targets.
+    pub(crate) fn migration(&self) -> MutexGuard<'_, Migration> {
+        self.2.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

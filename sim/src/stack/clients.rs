@@ -105,9 +105,9 @@ impl SimulatedClient {
                 }
                 return;
             }
+            // Executors of this level offer nothing for such jobs, and it has no workers.
+            Operation::Declare { .. } | Operation::Migrate { .. } => return,
             // The library does this by itself.
-            // Executors of this level offer nothing for such jobs.
-            Operation::Declare { .. } => return,
             Operation::KeepSession {} => return,
             Operation::CloseSession {} => return self.client.close().await,
             operation => match self.request_builder.request(&operation) {

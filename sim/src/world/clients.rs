@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::types::Index;
-use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body};
+use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask};
 
 impl World {
     pub(super) fn client_next(&mut self, place: u8) {
@@ -30,6 +30,7 @@ impl World {
         if self.plan.masters.founders > 0 {
             self.skip_changes(place, now_ms);
         }
+        self.rows.migration().advance(&mut self.ledger);
         let client = &mut self.clients[usize::from(place)];
         match client.take(now_ms) {
             Ok(request) => {
@@ -236,6 +237,13 @@ impl World {
             answers::taken(&mut self.ledger, &busy.request, &reply);
         }
         self.mark_outcome(place, Some(&reply));
+        let asked =
+            self.clients[usize::from(place)].busy.as_ref().and_then(|busy| busy.request.body.as_ref());
+        if let (Some(Ask::RegisterWorker(_) | Ask::WorkerHeartbeat(_) | Ask::LeaveWorker(_)), Some(body)) =
+            (asked, &reply.body)
+        {
+            self.rows.migration().answered(&mut self.ledger, place, body);
+        }
         self.client_finishes(place, Some(&reply));
         let luck = draw(self.plan.seed, Purpose::Client, &[u64::from(place), attempt, 1]);
         self.client_rests(place, luck);

@@ -199,6 +199,7 @@ impl World {
         self.rows.lock().forget();
         // The operator has stopped them.
         *self.rows.participants() = Default::default();
+        *self.rows.migration() = Default::default();
         let executors = match &self.plan.core {
             Some(core) => core.executors.clone(),
             None => (0..self.executors.len() as u8).collect(),

@@ -15,6 +15,7 @@ mod repaired;
 mod scenes;
 mod settings;
 mod single_fault_scenes;
+mod sources;
 mod states;
 mod upgrades;
 mod users;
@@ -23,7 +24,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Draws;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 18;
+pub const GENERATOR: u32 = 19;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +61,7 @@ const PART_STATES: u64 = 15;
 const PART_RECOVERY: u64 = 16;
 const PART_LOG: u64 = 17;
 const PART_SINGLE_FAULT: u64 = 18;
+const PART_SOURCES: u64 = 19;
 
 /// The percentage of seeds whose cluster loses its majority at the end and is recovered.
 const RECOVERIES: u64 = 6;
@@ -138,6 +140,7 @@ pub fn generate(seed: u64, limits: &Limits) -> Plan {
         plan.faults.sort_by_key(|fault| fault.at_ms);
         states::states(&mut plan);
         plan.recovery = recovery(&plan);
+        sources::add_to(&mut plan);
         single_fault_scenes::add_to(&mut plan);
     }
     plan

@@ -1,0 +1,72 @@
+//! The requests of a migration's operator, who does not look first: many of them are refused.
+
+use crate::plan::MigrationStep as Step;
+use pb::{StageAction, change_sources_request::Change, source_config::Upstream};
+use quorate_core::random::Draws;
+use quorate_proto::v1::{self as pb, client_request::Body as Ask};
+
+pub(super) fn worker(number: u64) -> String {
+    format!("w{number}")
+}
+
+pub(super) fn request(step: Step, luck: u32) -> Option<Ask> {
+    let draws = &mut Draws::new(luck.into(), 1);
+    let (name, worker) = (format!("s{}", draws.range(0, 2)), worker(draws.range(0, 3)));
+    let (task, which, seldom) = (draws.range(0, 2), draws.range(0, 9), draws.range(0, 3) == 0);
+    let workers = Vec::from_iter((which % 2 == 0).then(|| worker.clone()));
+    let config = |name: &String| {
+        let upstream = Some(Upstream::File(pb::FileUpstream { path: format!("{}", luck % 2) }));
+        Some(pb::SourceConfig { name: name.clone(), upstream })
+    };
+    let put_task = || pb::PutTask {
+        name: format!("t{task}"),
+        sources: [name.clone(), "s3".to_owned()][..1 + usize::from(which == 0)]
+            .iter()
+            .map(|name| pb::TaskSource { name: name.clone(), from: String::new() })
+            .collect(),
+        mode: [1, 3, 2][task as usize],
+        // Two tasks want the same.
+        target: format!("target-{}", task % 2),
+        paused: seldom,
+        ..Default::default()
+    };
+    let change = match step {
+        Step::Source => {
+            let worker = if seldom { worker } else { String::new() };
+            let new = pb::PutSource {
+                config: config(&name),
+                worker,
+                enable_relay: which < 2,
+                ..Default::default()
+            };
+            let other = pb::PutSource { config: config(&"s3".to_owned()), ..Default::default() };
+            Change::Create(pb::PutSources { sources: [other, new][usize::from(which != 9)..].to_vec() })
+        }
+        Step::Configure if which < 3 => {
+            Change::Update(pb::PutSource { config: config(&name), ..Default::default() })
+        }
+        Step::Configure if which < 6 => Change::Enable(pb::EnableSource { name, enabled: which != 3 }),
+        Step::Configure => Change::Delete(pb::DeleteSource { name, force: which % 2 == 0 }),
+        Step::Task if which == 9 => Change::UpdateTask(put_task()),
+        Step::Task => Change::StartTask(put_task()),
+        Step::Control => Change::ControlTask(pb::ControlTask {
+            action: [2, 2, 3, 3, 3, 4][draws.range(0, 5) as usize],
+            task: if seldom { String::new() } else { format!("t{task}") },
+            sources: Vec::from_iter((which % 3 == 0 || (seldom && workers.is_empty())).then_some(name)),
+            workers,
+        }),
+        Step::Relay => {
+            let action = if seldom { draws.range(2, 4) as i32 } else { StageAction::Start.into() };
+            Change::Relay(pb::ControlRelay {
+                action,
+                source: name,
+                workers: if which < 8 { vec![worker] } else { Vec::new() },
+            })
+        }
+        Step::Transfer if which < 2 => Change::Rebalance(pb::Rebalance { limit: 1 }),
+        Step::Transfer => Change::Transfer(pb::TransferSource { name, worker }),
+        Step::Remove => Change::RemoveWorker(worker),
+        Step::Work { .. } | Step::Crash | Step::Leave => return None,
+    };
+    Some(pb::ChangeSourcesRequest { request_id: None, change: Some(change) }.into())
+}

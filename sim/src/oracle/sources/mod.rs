@@ -1,0 +1,125 @@
+//! Checks the scheduler of a migration along the committed log, from the stored records alone and without an index.
+
+mod bounds;
+mod stages;
+
+use super::{Ledger, Rule};
+use pb::{change_sources_request::Change, client_reply::Body, client_request::Body as Ask};
+use prost::Message;
+use quorate_core::{
+    command::Command,
+    limits::PAGE_ITEMS,
+    state::{Applied, RecordKey, State},
+};
+use quorate_proto::v1 as pb;
+use std::collections::BTreeMap;
+
+/// All records, by what follows their folders.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Picture {
+    sources: BTreeMap<String, pb::Source>,
+    workers: BTreeMap<String, pb::Worker>,
+    bounds: BTreeMap<String, pb::Bound>,
+    by_worker: BTreeMap<String, pb::WorkerBound>,
+    subtasks: BTreeMap<String, pb::Subtask>,
+    is_fenced: bool,
+}
+
+fn records<M: Message + Default>(state: &State, folder: &str) -> BTreeMap<String, M> {
+    let prefix = format!("/_frame/{folder}");
+    let list =
+        pb::ListRequest { prefix: prefix.clone().into(), limit: PAGE_ITEMS as u32, ..Default::default() };
+    let Some(Body::List(list)) = state.query(&pb::ClientRequest { body: Some(list.into()) }).body else {
+        return BTreeMap::new();
+    };
+    let record = |it: pb::KeyValue| {
+        Some((String::from_utf8_lossy(&it.key[prefix.len()..]).into_owned(), M::decode(it.value).ok()?))
+    };
+    list.items.into_iter().filter_map(record).collect()
+}
+
+impl Picture {
+    fn of(state: &State) -> Self {
+        Self {
+            sources: records(state, "sources/"),
+            workers: records(state, "workers/"),
+            bounds: records(state, "bounds/"),
+            by_worker: records(state, "bounds-by-worker/"),
+            subtasks: records(state, "subtasks/"),
+            is_fenced: !records::<pb::SourceFence>(state, "source-fence").is_empty(),
+        }
+    }
+}
+
+/// One entry that has taken effect.
+struct Step<'a> {
+    before: &'a Picture,
+    after: &'a Picture,
+    command: &'a Command,
+    ask: Option<&'a Ask>,
+    index: u64,
+}
+
+impl Step<'_> {
+    const fn change(&self) -> Option<&Change> {
+        if let Some(Ask::ChangeSources(request)) = self.ask { request.change.as_ref() } else { None }
+    }
+
+    /// The heartbeat, if it is one of the process that has this bound.
+    fn heartbeat_of(&self, bound: &pb::Bound) -> Option<&pb::WorkerHeartbeatRequest> {
+        let Some(Ask::WorkerHeartbeat(beat)) = self.ask else { return None };
+        (beat.name == bound.worker && self.before.workers.get(&beat.name)?.incarnation == beat.incarnation)
+            .then_some(beat)
+    }
+
+    fn hold(&self, ledger: &mut Ledger, rule: Rule, holds: bool, what: &dyn core::fmt::Debug) {
+        ledger.hold(rule, holds, || {
+            format!(
+                "entry {}, {:?}: {what:?}; before {:?}; after {:?}",
+                self.index, self.command, self.before, self.after
+            )
+        });
+    }
+}
+
+/// The state of these rules.
+#[derive(Default)]
+pub struct Sources(Picture);
+
+impl Sources {
+    /// A new cluster takes over this state.
+    pub fn inherit(&mut self, state: &State) {
+        self.0 = Picture::of(state);
+    }
+
+    /// `took_effect`: it was neither refused nor a repetition.
+    pub fn applied(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        command: &Command,
+        applied: &Applied,
+        took_effect: bool,
+    ) {
+        let ask = if let Command::Sources { request } = command { request.body.as_ref() } else { None };
+        let matters = |key: &RecordKey| {
+            matches!(key, RecordKey::Worker(_) | RecordKey::Bound(_) | RecordKey::SourceFence)
+        };
+        if ask.is_none() && !applied.touched.iter().any(matters) {
+            return;
+        }
+        let before = core::mem::replace(&mut self.0, Picture::of(state));
+        let step = Step { before: &before, after: &self.0, command, ask, index: state.index().0 };
+        let says_nothing = matches!(&applied.reply.body, Some(Body::ChangeSources(reply)) if !reply.changed);
+        step.hold(
+            ledger,
+            Rule::SourcesWhole,
+            (took_effect && !says_nothing) || before == self.0,
+            &applied.reply,
+        );
+        if took_effect {
+            bounds::check(ledger, &step);
+            stages::check(ledger, &step);
+        }
+    }
+}

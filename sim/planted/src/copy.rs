@@ -103,7 +103,8 @@ fn list(root: &Path, below: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if name.starts_with("target") || (name.starts_with('.') && below.as_os_str().is_empty()) {
+        let is_built = name.starts_with("target") && entry.path().is_dir();
+        if is_built || (name.starts_with('.') && below.as_os_str().is_empty()) {
             continue;
         }
         let path = below.join(&*name);

@@ -73,8 +73,8 @@ impl<'a> Field<'a> {
         matches!(self.value(), Some(Value::List(_)))
     }
 
-    pub(crate) fn has_keys(&self) -> bool {
-        matches!(self.value(), Some(Value::Map(_)))
+    pub(crate) fn has_key(&self, key: &str) -> bool {
+        self.map().any(|(name, _)| is_same(name, key))
     }
 
     fn map(&self) -> impl Iterator<Item = (&'a String, &'a Node)> + use<'a> {

@@ -66,13 +66,15 @@ fn one<T: Default>(
 
 fn source(keys: &Keys<'_>) -> pb::PutSource {
     // DM's files name no kind.
-    let is_file = keys.get("kind").parsed(|text| one_of(text, "kind", &[("file", true), ("mysql", false)]));
+    let from = keys.get("from");
+    let kind =
+        keys.get("kind").parsed(|text| one_of(text, "kind", &[("file", true), ("mysql", false)]).map(Some));
+    let is_file = kind.unwrap_or_else(|| from.has_key("path"));
     let (flavor, enable_gtid) = if is_file {
         Default::default()
     } else {
         (keys.get("flavor").text(), keys.get("enable_gtid").flag())
     };
-    let from = keys.get("from");
     let read = from.table(|from| {
         if is_file {
             return (Upstream::File(pb::FileUpstream { path: from.get("path").text() }), String::new());
@@ -103,7 +105,7 @@ fn task(keys: &Keys<'_>) -> pb::PutTask {
             name: keys.get("source_id").text(),
             from: keys.get("from").text(),
         };
-        if field.has_keys() {
+        if field.has_key("source_id") {
             field.table(named).unwrap_or_default()
         } else {
             pb::TaskSource { name: field.text(), from: String::new() }

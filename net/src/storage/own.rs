@@ -46,7 +46,9 @@ pub fn check(disk: &dyn Disk) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Whether a file with this beginning is a master's: it has the magic bytes, or its creation was interrupted.
+/// Whether a file with this beginning is a master's: it has the magic bytes, or its creation was interrupted. If that happened twice,
+/// zeros may follow a part of them.
 pub(super) fn is_marked(begin: &[u8], magic: &[u8; 8]) -> bool {
-    magic.starts_with(begin) || begin.iter().all(|&byte| byte == 0)
+    let written = begin.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
+    magic.starts_with(&begin[..written])
 }

@@ -267,3 +267,8 @@ fn survives(seed: u64, runs: usize) {
 fn a_segment_that_was_begun_but_not_noted_belongs_to_the_log() {
     survives(16_452_177_319_098_163_818, 11);
 }
+
+#[test]
+fn a_note_that_was_torn_twice_is_written_anew() {
+    survives(1_937_103_924_726_897_503, 5);
+}

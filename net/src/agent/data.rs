@@ -46,7 +46,14 @@ pub(super) struct DataDirectory {
     path: PathBuf,
     id: u64,
     trash: u64,
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for DataDirectory {
+    /// A child that is being started shares the file until its `exec`, so closing it is not enough.
+    fn drop(&mut self) {
+        let _ = flock(&self.lock, FlockOperation::Unlock);
+    }
 }
 
 impl DataDirectory {
@@ -65,7 +72,7 @@ impl DataDirectory {
         for name in [WORK, TRASH] {
             clear(&path.join(name)).map_err(failed)?;
         }
-        Ok(Self { path, id, trash: 0, _lock: lock })
+        Ok(Self { path, id, trash: 0, lock })
     }
 
     /// The id of this directory: at most 48 bits, never 0. No other directory has it.

@@ -78,9 +78,18 @@ pub fn make_directory(path: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub struct FileDisk {
     directory: PathBuf,
-    _lock: Option<File>,
+    lock: Option<File>,
     /// Files that are open for writing.
     open: Mutex<BTreeMap<String, Arc<Written>>>,
+}
+
+impl Drop for FileDisk {
+    /// A child that is being started shares the file until its `exec`, so closing it is not enough.
+    fn drop(&mut self) {
+        if let Some(lock) = &self.lock {
+            let _ = rustix::fs::flock(lock, FlockOperation::Unlock);
+        }
+    }
 }
 
 impl FileDisk {
@@ -98,7 +107,7 @@ impl FileDisk {
             .open(directory.join(LOCK))
             .map_err(|error| failed("open the lock of", &error))?;
         match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Self { directory: directory.to_owned(), _lock: Some(lock), open: Mutex::default() }),
+            Ok(()) => Ok(Self { directory: directory.to_owned(), lock: Some(lock), open: Mutex::default() }),
             Err(Errno::WOULDBLOCK) => Err(OpenError::Locked { directory: name }),
             Err(error) => Err(failed("lock", &error.into()).into()),
         }
@@ -124,13 +133,13 @@ impl FileDisk {
             Some(Err(Errno::WOULDBLOCK)) => return Err(OpenError::Locked { directory: name }),
             Some(Err(error)) => return Err(failed("lock", &error.into()).into()),
         }
-        Ok(Self { directory: directory.to_owned(), _lock: lock, open: Mutex::default() })
+        Ok(Self { directory: directory.to_owned(), lock, open: Mutex::default() })
     }
 
     /// Opens a directory without a lock, while others may change it: for reading files that are renamed once they are complete.
     #[must_use]
     pub fn unlocked(directory: &Path) -> Self {
-        Self { directory: directory.to_owned(), _lock: None, open: Mutex::default() }
+        Self { directory: directory.to_owned(), lock: None, open: Mutex::default() }
     }
 
     /// The handle for all writes and syncs of a file. It must always be the same one, because an earlier write error is

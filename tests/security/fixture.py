@@ -32,7 +32,9 @@ class Master:
         self.node, self.port, self.peer, self.probes = node, next(PORTS), next(PORTS), next(PORTS)
 
     def metrics(self) -> str:
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.probes, timeout=SOON)) as connection:
+        # From an address of its own: a limit of addresses that a test has used up would delay this request too, and count it.
+        scraper = http.client.HTTPConnection("127.0.0.1", self.probes, timeout=SOON, source_address=("127.0.0.9", 0))
+        with contextlib.closing(scraper) as connection:
             connection.request("GET", "/metrics")
             return connection.getresponse().read().decode()
 

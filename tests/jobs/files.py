@@ -1,26 +1,14 @@
 """The tour of the docs, and what is said about files."""
 
 import json
-import os
-import pathlib
-import re
 
-from fleet import PROGRAM, ROOT, elsewhere, has, started
-from members import Running, run
+from fleet import PROGRAM, ROOT, has, started, tour
+from members import run
 
 
 def test_the_tour_prints_what_its_page_shows() -> None:
-    page = (ROOT / "docs/jobs.md").read_text()
-    script, shown = ("".join(re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL)) for kind in ("sh", "text"))
-    with elsewhere(), Running(PROGRAM, "dev", "--data-dir", "dev") as dev:
-        endpoints = re.findall(r"QUORATE_ENDPOINTS=\S+", dev.says("QUORATE_ENDPOINTS="))[0]
-        pathlib.Path("quorate").symlink_to(PROGRAM)
-        try:
-            printed = run("env", endpoints, f"PATH={os.getcwd()}:{os.environ['PATH']}", "bash", "-ec", script, seconds=180).stdout
-        finally:
-            dev.process.terminate()
-            dev.process.wait()
-    has(printed, *re.split("[…\n]", shown), "rolling to version 1", " 02:30:00 CE", "job nightly is deleted")
+    printed = tour((ROOT / "docs/jobs.md").read_text())
+    has(printed, "rolling to version 1", " 02:30:00 CE", "job nightly is deleted")
     assert "hunter2" not in printed
 
 

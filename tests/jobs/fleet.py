@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import pathlib
+import re
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -61,3 +63,18 @@ def started() -> Iterator[Fleet]:
 
 def has(text: str, *parts: str) -> None:
     assert all(part in text for part in parts), f"{[part for part in parts if part not in text]} not in:\n{text}"
+
+
+def tour(page: str) -> str:
+    """Runs the `sh` blocks of a page on `quorate dev`, and finds its `text` blocks in what they print."""
+    script, shown = ("".join(re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL)) for kind in ("sh", "text"))
+    with elsewhere(), Running(PROGRAM, "dev", "--data-dir", "dev") as dev:
+        endpoints = re.findall(r"QUORATE_ENDPOINTS=\S+", dev.says("QUORATE_ENDPOINTS="))[0]
+        pathlib.Path("quorate").symlink_to(PROGRAM)
+        try:
+            printed = run("env", endpoints, f"PATH={os.getcwd()}:{os.environ['PATH']}", "bash", "-ec", script, seconds=180).stdout
+        finally:
+            dev.process.terminate()
+            dev.process.wait()
+    has(printed, *re.split("[…\n]", shown))
+    return printed

@@ -62,3 +62,14 @@ def test_a_schedule_runs_by_the_clock_and_keeps_its_last_runs() -> None:
         fleet.apply(id="tick", command=f"echo >>{pathlib.Path.cwd()}/runs; wc -l <{pathlib.Path.cwd()}/runs", schedule={"cron": "* * * * * *", "history": 2})
         fleet.start(*fleet.words, "job", "logs", "tick", "-f").says("/0] 4\n")
         assert [it["state"] for it in fleet.json("job show tick")["children"]].count("finished") == 2
+
+
+def test_placement_is_explained_and_a_quota_holds_tasks_back() -> None:
+    with started() as fleet:
+        fleet.agent("one", "--labels", "zone=a")
+        fleet.agent("two", "--labels", "zone=b")
+        fleet("project set shop --quota slots=1")
+        fleet.apply("", id="a", type="service", tasks=2, command="exec sleep 600", project="shop", placement={"required": "zone != a"})
+        has(fleet.until("job why a", "zone != a is required"), "on executor 2", "has a quota of 1 slots")
+        has(fleet("project list"), "shop", "slots=1")
+        has(fleet("project delete shop", code=1), "has the job a")

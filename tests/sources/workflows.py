@@ -6,8 +6,8 @@ import pathlib
 import re
 import signal
 
-from fleet import EXAMPLES, PROGRAM, ROOT, elsewhere, has
-from members import Running, b64, run, wait_until
+from fleet import EXAMPLES, PROGRAM, ROOT, has, tour
+from members import b64, run, wait_until
 from migration import SHORT, Migration, copied, grow, read, started
 
 
@@ -213,14 +213,4 @@ def test_the_demo_keeps_its_promises() -> None:
 
 
 def test_the_tour_prints_what_its_page_shows() -> None:
-    page = (ROOT / "docs/sources.md").read_text().split("\n## Sources")[0]
-    script, shown = ("".join(re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL)) for kind in ("sh", "text"))
-    with elsewhere(), Running(PROGRAM, "dev", "--data-dir", "dev") as dev:
-        endpoints = re.findall(r"QUORATE_ENDPOINTS=\S+", dev.says("QUORATE_ENDPOINTS="))[0]
-        pathlib.Path("quorate").symlink_to(PROGRAM)
-        try:
-            printed = run("env", endpoints, f"PATH={os.getcwd()}:{os.environ['PATH']}", "bash", "-ec", script, seconds=180).stdout
-        finally:
-            dev.process.terminate()
-            dev.process.wait()
-    has(printed, *re.split("[…\n]", shown))
+    tour((ROOT / "docs/sources.md").read_text())

@@ -268,3 +268,23 @@ fn the_keys_of_a_deleted_job_go_and_no_others() {
     world.later(60_000);
     assert_eq!(keys(&world), 1);
 }
+
+#[test]
+fn a_job_master_reads_the_records_of_its_own_family_and_no_others() {
+    let mut world = World::with_job_master();
+    world.requested(
+        world.call_of("etl", Change::StartWorker(pb::NewWorker { name: "a".into(), ..Default::default() })),
+    );
+    for stranger in ["etl.b", "etl2"] {
+        world.submit(stranger, |_| {});
+    }
+    let range = pb::MetastoreRange { store: pb::Metastore::Frame.into(), ..Default::default() };
+    let query = Call::Query(pb::EngineQuery { query: Some(pb::engine_query::Query::Entries(range)) });
+    let request = pb::EngineRequest { call: Some(query), ..world.call_of("etl", checkpoint(0)) };
+    let Some(Body::Engine(reply)) = world.state.query(&pb::ClientRequest { body: Some(request.into()) }).body
+    else {
+        panic!("it is refused");
+    };
+    let keys = Vec::from_iter(reply.entries.iter().map(|entry| entry.key.as_str()));
+    assert_eq!(keys, ["jobs/etl", "jobs/etl.a", "tasks/etl.a/0000000000", "tasks/etl/0000000000"]);
+}

@@ -460,11 +460,13 @@ impl Jobs {
         proposal: &Proposal,
         id: &JobId,
     ) {
-        if !matches!(proposal.command, Command::ForceCancel { .. }) {
+        let due = self.cancels.get(id).map_or(0, |cancel| cancel.due);
+        // A job that is not forced itself may end in the same entry, with its last child.
+        let is_forced = |jobs: &[JobId]| jobs.contains(id) || state.time().0 >= due;
+        if !matches!(&proposal.command, Command::ForceCancel { jobs } if is_forced(jobs)) {
             let created = state.job(id).map_or(0, |job| job.created_index);
             return self.claims.push(Claim::Quiet(index, id.clone(), Index(created)));
         }
-        let due = self.cancels.get(id).map_or(0, |cancel| cancel.due);
         ledger.hold(Rule::CancelWaits, state.time().0 >= due, || {
             format!(
                 "entry {index} forces the cancel of job {id} at {}; it has time until {due}",

@@ -63,6 +63,7 @@ class Secured(contextlib.ExitStack):
         return [
             *f"server --node {master.node} --members {members} --data-dir data{master.node} --listen-probes 127.0.0.1:{master.probes}".split(),
             *f"--tls-ca ca.pem --tls-cert {name}.pem --tls-key {name}-key.pem --timing-election-min 1s --timing-election-max 1500ms".split(),
+            *("--timing-disk-stall", "1400ms"),
         ]
 
     def start(self, *flags: str, program: tuple[object, ...] = (PROGRAM,)) -> None:

@@ -123,9 +123,11 @@ pub(super) fn start(turn: &mut Turn<'_>, task: &pb::PutTask) -> Notes {
     let (table, name) = (turn.sources(), &task.name);
     let has = |source: &&pb::TaskSource| table.subtasks.contains_key(&(source.name.clone(), name.clone()));
     let (old, new): (Vec<_>, Vec<_>) = task.sources.iter().partition(has);
+    // All subtasks of a task agree in these, so one stands for them.
+    let first = table.tasks.of(name).find_map(|source| table.subtasks.get(&(source.clone(), name.clone())));
     let differs =
-        |it: &&pb::Subtask| (it.mode, &it.target, &it.config) != (task.mode, &task.target, &task.config);
-    if new.is_empty() || table.task(name).is_ok_and(|all| all.iter().any(differs)) {
+        first.is_some_and(|it| (it.mode, &it.target, &it.config) != (task.mode, &task.target, &task.config));
+    if new.is_empty() || differs {
         return Err(already_exists(format!("task {name} exists: resume it, or stop it first")));
     }
     table.admits(task, &new)?;

@@ -72,7 +72,7 @@
 //! a data directory that has lost data from voting. [`node`] puts these together: it decides who answers a request, when a
 //! snapshot is written, and how much of the log is kept. [`agent`] is the executor's side, [`ticker`] that of a
 //! vector database's processes. [`tape`] records the inputs of a node, and replays them. [`watch`] turns the history of keys
-//! into the events of etcd's watches.
+//! into the events of etcd's watches. [`election`] stands alone: leadership for other programs, on any etcd.
 
 pub mod agent;
 pub mod calendar;
@@ -80,6 +80,7 @@ pub mod codec;
 pub mod command;
 pub mod config;
 pub mod contract;
+pub mod election;
 pub mod entry;
 pub mod fingerprint;
 pub mod identity;

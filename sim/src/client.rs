@@ -213,6 +213,9 @@ impl Client {
             Operation::Migrate { step, luck } => {
                 self.request_builder.migration().request(self.place, *step, *luck)?
             }
+            Operation::Elect { step, luck } => {
+                self.request_builder.election().request(self.place, *step, *luck)?
+            }
             Operation::ChangeUsers { step, luck } => users::change(*step, *luck).into(),
             Operation::LogIn { user, password, keeps_session } => {
                 self.callers.insert(self.attempt, users::caller(user, self.index * u64::from(*password)));
@@ -404,6 +407,7 @@ const fn changes(operation: &Operation) -> bool {
             | Operation::AllocateIds { .. }
             | Operation::ListSegments {}
             | Operation::LogIn { .. }
+            | Operation::Elect { .. }
             | Operation::Migrate {
                 step: MigrationStep::Work { .. } | MigrationStep::Crash | MigrationStep::Leave,
                 ..

@@ -13,6 +13,7 @@ pub mod cost;
 mod declared;
 pub mod disk;
 pub mod draw;
+mod election;
 mod etcd_client;
 pub mod executor;
 pub mod invalid_requests;

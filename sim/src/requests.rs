@@ -120,6 +120,7 @@ impl RequestBuilder {
             | Operation::ChangeUsers { .. }
             | Operation::Declare { .. }
             | Operation::Migrate { .. }
+            | Operation::Elect { .. }
             | Operation::LogIn { .. }
             | Operation::Invalid { .. } => return None,
         })
@@ -128,6 +129,11 @@ impl RequestBuilder {
     /// The workers of the run.
     pub(crate) fn migration(&self) -> std::sync::MutexGuard<'_, crate::migration::Migration> {
         self.rows.migration()
+    }
+
+    /// The members of its election.
+    pub(crate) fn election(&self) -> std::sync::MutexGuard<'_, crate::election::Election> {
+        self.rows.election()
     }
 
     /// The client makes this request now.

@@ -84,8 +84,9 @@ fn crates_depend_only_on_lower_ones() {
 }
 
 /// The modules of the core. Each may use only those before it.
-const MODULES: [&str; 28] = [
+const MODULES: [&str; 29] = [
     "types",
+    "election",
     "limits",
     "random",
     "mark",

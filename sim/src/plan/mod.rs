@@ -22,7 +22,7 @@ pub use operation::{
     Behaviour, Expectation, InvalidRequest, JobPlan, Look, MemberAction, MemberStep, Operation,
     PlannedOperation, SeldomPlan,
 };
-pub use steps::{EtcdStep, JobStep, MigrationStep, Step, UserStep};
+pub use steps::{ElectionStep, EtcdStep, JobStep, MigrationStep, Step, UserStep};
 pub use validate::PlanError;
 
 use quorate_core::{

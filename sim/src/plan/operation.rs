@@ -240,6 +240,13 @@ pub enum Operation {
         /// Decides what it names.
         luck: u32,
     },
+    /// Act as a member of an election.
+    Elect {
+        /// What it does.
+        step: super::ElectionStep,
+        /// Decides what happens to it.
+        luck: u32,
+    },
     /// Be another user from now on.
     LogIn {
         /// Empty: nobody.

@@ -162,3 +162,28 @@ pub enum MigrationStep {
     /// Remove a worker.
     Remove,
 }
+
+/// One step of a member of an election. Its process is started if it has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ElectionStep {
+    /// Carry its request, or a write of its work.
+    Work,
+    /// Make it stand still.
+    Pause {
+        /// For how long.
+        ms: u64,
+        /// Whether its clock does so too.
+        stops_clock: bool,
+    },
+    /// Kill it.
+    Crash,
+    /// End its work unasked.
+    Resign,
+    /// Ask it to end.
+    Stop,
+    /// Change which member ought to lead.
+    Prefer,
+    /// Delete the leader's key, as an operator may.
+    Delete,
+}

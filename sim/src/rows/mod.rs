@@ -10,6 +10,7 @@ pub use participants::Participants;
 pub(crate) use participants::UNREACHED;
 
 use crate::{
+    election::Election,
     migration::Migration,
     oracle::{Ledger, Rule},
 };
@@ -29,7 +30,12 @@ pub(crate) const SEGMENT_BYTES: u64 = 65 * (TEXT_BYTES as u64 + 8);
 
 /// The rows of one run, shared by its clients.
 #[derive(Clone, Debug, Default)]
-pub struct SharedRows(Arc<Mutex<Rows>>, Arc<Mutex<Participants>>, Arc<Mutex<Migration>>);
+pub struct SharedRows(
+    Arc<Mutex<Rows>>,
+    Arc<Mutex<Participants>>,
+    Arc<Mutex<Migration>>,
+    Arc<Mutex<Election>>,
+);
 
 impl SharedRows {
     /// All rows.
@@ -45,6 +51,11 @@ impl SharedRows {
     /// The workers of a migration, with their targets.
     pub(crate) fn migration(&self) -> MutexGuard<'_, Migration> {
         self.2.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The members of an election.
+    pub(crate) fn election(&self) -> MutexGuard<'_, Election> {
+        self.3.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -105,8 +105,8 @@ impl SimulatedClient {
                 }
                 return;
             }
-            // Executors of this level offer nothing for such jobs, and it has no workers.
-            Operation::Declare { .. } | Operation::Migrate { .. } => return,
+            // Executors of this level offer nothing for such jobs, and it has neither workers nor members of an election.
+            Operation::Declare { .. } | Operation::Migrate { .. } | Operation::Elect { .. } => return,
             // The library does this by itself.
             Operation::KeepSession {} => return,
             Operation::CloseSession {} => return self.client.close().await,

@@ -31,6 +31,7 @@ impl World {
             self.skip_changes(place, now_ms);
         }
         self.rows.migration().advance(&mut self.ledger);
+        self.rows.election().advance(&mut self.ledger);
         let client = &mut self.clients[usize::from(place)];
         match client.take(now_ms) {
             Ok(request) => {
@@ -243,6 +244,9 @@ impl World {
             (asked, &reply.body)
         {
             self.rows.migration().answered(&mut self.ledger, place, body);
+        }
+        if let (Some(Ask::Keys(_)), Some(body)) = (asked, &reply.body) {
+            self.rows.election().answered(&mut self.ledger, place, body);
         }
         self.client_finishes(place, Some(&reply));
         let luck = draw(self.plan.seed, Purpose::Client, &[u64::from(place), attempt, 1]);

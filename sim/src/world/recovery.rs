@@ -200,6 +200,7 @@ impl World {
         // The operator has stopped them.
         *self.rows.participants() = Default::default();
         *self.rows.migration() = Default::default();
+        *self.rows.election() = Default::default();
         let executors = match &self.plan.core {
             Some(core) => core.executors.clone(),
             None => (0..self.executors.len() as u8).collect(),

@@ -7,7 +7,7 @@ pub(super) use model::within;
 pub use watches::Watchers;
 
 use super::{Ledger, Rule, reference::refusal, rights::is_denial};
-use crate::etcd_client::FENCED;
+use crate::{election, etcd_client::FENCED};
 use model::Model;
 use quorate_core::{
     command::Command,
@@ -143,7 +143,24 @@ impl Keys {
                 format!("the holder {new:?} writes after the holder {old:?}")
             });
         }
+        self.model.events[known..].iter().for_each(|event| self.election(ledger, event));
         &self.model.events[known..]
+    }
+
+    /// What the store has accepted from the members of the election.
+    fn election(&self, ledger: &mut Ledger, event: &Event) {
+        let Some(new) = event.kv.as_ref().filter(|it| it.version > 0) else { return };
+        if new.key == election::WORK {
+            let key = self.model.keys.get(election::KEY.as_bytes());
+            let reigns = key.is_some_and(|it| it.version == 1 && new.value == it.create_revision.to_string());
+            ledger.hold(Rule::ReignFenced, reigns, || format!("{new:?} is written under {key:?}"));
+        } else if new.key == election::KEY {
+            let old = event.prev_kv.as_ref();
+            let is_kept =
+                old.is_none_or(|old| (old.version, old.lease, &old.value) == (1, new.lease, &new.value));
+            ledger
+                .hold(Rule::LeaderKeyKept, is_kept && new.lease != 0, || format!("{old:?} becomes {new:?}"));
+        }
     }
 
     /// Follows the feature level, and compares the model with the state.

@@ -4,6 +4,7 @@ mod client_scenes;
 mod clients;
 mod declared;
 mod directories;
+mod election;
 mod etcd;
 mod faults;
 mod kinds;
@@ -24,7 +25,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Draws;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 19;
+pub const GENERATOR: u32 = 20;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +63,7 @@ const PART_RECOVERY: u64 = 16;
 const PART_LOG: u64 = 17;
 const PART_SINGLE_FAULT: u64 = 18;
 const PART_SOURCES: u64 = 19;
+const PART_ELECTION: u64 = 20;
 
 /// The percentage of seeds whose cluster loses its majority at the end and is recovered.
 const RECOVERIES: u64 = 6;
@@ -141,6 +143,7 @@ pub fn generate(seed: u64, limits: &Limits) -> Plan {
         states::states(&mut plan);
         plan.recovery = recovery(&plan);
         sources::add_to(&mut plan);
+        election::add_to(&mut plan);
         single_fault_scenes::add_to(&mut plan);
     }
     plan

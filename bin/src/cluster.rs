@@ -19,8 +19,9 @@ pub(crate) use quorate_net::{
 use quorate_net::{
     ClientOptions, Credentials, RunningNode, ServerConfig, ServerError,
     agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
+    metastore::Metastore,
     rt::Listener,
-    server::{Security, start_server_with},
+    server::{Extras, Failures, Security},
     tape::TapeOptions,
 };
 use quorate_proto::v1 as pb;
@@ -106,6 +107,7 @@ impl From<ClientError> for Failure {
 pub(crate) async fn start_master(
     settings: &ServerSettings,
     security: Security,
+    metastore: Option<Metastore>,
 ) -> Result<RunningNode, Failure> {
     let config = ServerConfig {
         core: settings.core(),
@@ -117,12 +119,10 @@ pub(crate) async fn start_master(
         scrub: settings.scrub,
         tape: settings.tape.clone().map(|file| TapeOptions { file, limit: settings.tape_limit }),
     };
-    let probes = futures::future::OptionFuture::from(settings.listen_probes.as_deref().map(listen))
-        .await
-        .transpose()?;
-    let mut node = start_server_with(config, security).await?;
-    probes.into_iter().for_each(|listener| node.serve_probes(listener));
-    Ok(node)
+    let mut extras = Extras::default();
+    (extras.security, extras.probes_listen, extras.metastore) =
+        (security, settings.listen_probes.clone(), metastore);
+    Ok(quorate_net::server::start_master(config, extras).await?)
 }
 
 /// For one more port of a master.
@@ -139,10 +139,11 @@ pub(crate) async fn listen(address: &str) -> Result<Listener, Failure> {
 pub(crate) async fn run_master(
     node: RunningNode,
     settings: &ServerSettings,
+    files: std::sync::Arc<dyn storage::Disk>,
     stop: BoxFuture<'static, ()>,
 ) -> Result<(), Failure> {
     let handle = node.handle();
-    let mut run = pin!(node.run(stop));
+    let mut run = pin!(node.run_to_end(stop));
     // Until the cluster has begun, the members in the settings may be wrong and may still be corrected, so they are recorded only then.
     let begins = async {
         while handle.leader().is_none() {
@@ -154,17 +155,25 @@ pub(crate) async fn run_master(
         () = begins => None,
     };
     if handle.leader().is_some() {
-        let (known, directory) = (settings.known(), settings.data_dir.clone());
-        let kept = tokio::task::spawn_blocking(move || known.keep(&directory)).await;
+        let known = settings.known();
+        let kept = tokio::task::spawn_blocking(move || known.keep(&*files)).await;
         if let Ok(Err(error)) = kept {
             tracing::warn!(%error, "the directory cannot keep who founded the cluster: start with the same `members` again");
         }
     }
-    match ended {
+    let failures = match ended {
         Some(ended) => ended,
         None => run.await,
+    };
+    if failures.is_empty() { Ok(()) } else { Err(failures.into()) }
+}
+
+impl From<Failures> for Failure {
+    /// The first one decides the exit code.
+    fn from(failures: Failures) -> Self {
+        let message = failures.to_string();
+        Self { message, ..failures.cause.map_or_else(|| Self::refused(""), Self::from) }
     }
-    .map_err(Failure::from)
 }
 
 impl From<ServerError> for Failure {

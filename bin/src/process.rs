@@ -31,6 +31,11 @@ pub(crate) fn take_name() {
     }
 }
 
+/// Names this process for people on other machines.
+pub(crate) fn host_and_id() -> String {
+    format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id())
+}
+
 /// Resolves at SIGINT or SIGTERM, and with `parent` also when stdin is closed, which means that the parent was killed.
 ///
 /// # Errors
@@ -61,6 +66,20 @@ pub(crate) fn stop_signal(parent: bool) -> Result<BoxFuture<'static, ()>, Failur
         }
     };
     Ok(stop.boxed())
+}
+
+/// The same, but it listens from now on, whichever runtimes come and go.
+///
+/// # Errors
+/// A handler or a thread cannot be set up.
+pub(crate) fn lasting_stop_signal(parent: bool) -> Result<BoxFuture<'static, ()>, Failure> {
+    let (stop, (sender, receiver)) = (stop_signal(parent)?, oneshot::channel::<()>());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
+        runtime.block_on(stop);
+        drop(sender);
+    })?;
+    Ok(receiver.map(drop).boxed())
 }
 
 /// Resolves at SIGINT or SIGTERM. Must be polled within a runtime.

@@ -33,7 +33,8 @@ pub(crate) use simulated::{Connection, Credentials};
 
 #[cfg(not(madsim))]
 mod real {
-    use super::{Channel, Connector, Duration, endpoint};
+    use super::{Channel, Connector, Duration, Endpoint, endpoint};
+    use crate::limits::ETCD_PING;
     use base64::{Engine as _, prelude::BASE64_STANDARD};
     use tonic::{
         Request, Status,
@@ -95,11 +96,24 @@ mod real {
 
         /// Connects with its first call.
         pub(crate) fn channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
-            Ok(match &self.tls {
-                Some(tls) => endpoint("https", address, self.patience(connect))?
-                    .connect_with_connector_lazy(tls.clone()),
-                None => endpoint("http", address, connect)?.connect_lazy(),
-            })
+            Ok(self.open(self.endpoint(address, connect)?))
+        }
+
+        /// The same to a real etcd, which ends a connection that pings it often, or without a call.
+        pub(crate) fn etcd_channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
+            let endpoint = self.endpoint(address, connect)?;
+            Ok(self.open(endpoint.http2_keep_alive_interval(ETCD_PING).keep_alive_while_idle(false)))
+        }
+
+        fn endpoint(&self, address: &str, connect: Duration) -> Result<Endpoint, String> {
+            endpoint(if self.has_tls() { "https" } else { "http" }, address, self.patience(connect))
+        }
+
+        fn open(&self, endpoint: Endpoint) -> Channel {
+            match &self.tls {
+                Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
+                None => endpoint.connect_lazy(),
+            }
         }
 
         pub(crate) fn connection(&self, channel: Channel) -> Connection {

@@ -33,6 +33,8 @@ pub mod errors;
 pub mod kubernetes;
 pub mod limits;
 #[cfg(not(madsim))]
+pub mod metastore;
+#[cfg(not(madsim))]
 pub mod passwords;
 #[cfg(not(madsim))]
 pub mod ports;

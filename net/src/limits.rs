@@ -238,3 +238,16 @@ pub const GARBAGE_PERIOD: (Duration, Duration) = (Duration::from_secs(2), Durati
 pub const WORKER_EVENTS: usize = 1_024;
 /// How often that loop looks at the clock at least.
 pub const WORKER_LOOK: Duration = Duration::from_millis(100);
+
+/// The most bytes of a file in one key of a metastore. etcd takes requests of 1.5 MiB.
+pub const METASTORE_PIECE_BYTES: usize = 512 * 1024;
+/// A segment of the log there. It has a key for each sync, and etcd stands still while it deletes them.
+pub const METASTORE_SEGMENT_BYTES: u64 = 1024 * 1024;
+/// The log there between two snapshots, if the state is smaller. An etcd has 2 GiB by default, for all its users.
+pub const METASTORE_LOG_BYTES: u64 = 16 * 1024 * 1024;
+/// The keys that a start lists there at once.
+pub const METASTORE_PAGE_KEYS: i64 = 10_000;
+/// The pause before a transaction is sent there again.
+pub const METASTORE_RETRY: Duration = Duration::from_millis(100);
+/// The time between two pings to a real etcd: twice the default of its `--grpc-keepalive-min-time`.
+pub const ETCD_PING: Duration = Duration::from_secs(10);

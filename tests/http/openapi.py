@@ -43,7 +43,7 @@ class Api:
         self.description = session.get(f"{self.url}/v1/openapi.json", timeout=SOON).json()
         # The certificate is the login. Random passwords would keep most requests out.
         self.schema = schemathesis.openapi.from_dict({**self.description, "security": []})
-        self.routes = {path.removeprefix("/v1/") for path in self.description["paths"]}
+        self.routes = {path.removeprefix("/v1/") for path in self.description["paths"] if not path.startswith("/v1/data")}
         self.done: set[str] = set()
         self.sent = 0
 
@@ -205,6 +205,21 @@ def without_login(api: Api) -> None:
         api.session = root
 
 
+def data(api: Api) -> None:
+    """These have other methods than POST, and a key in the path."""
+    key = {"path_parameters": {"key": "plain"}}
+    for path, method, status, parts in [
+        ("", "POST", 200, {"body": {"k": "plain", "v": "1"}, "media_type": "application/json"}),
+        ("/{key}", "POST", 200, {**key, "body": {"v": "2"}, "media_type": "application/json"}),
+        *(("/{key}", method, status, key) for method, status in [("GET", 200), ("DELETE", 200), ("GET", 404)]),
+    ]:
+        case = api.schema[f"/v1/data{path}"][method].Case(**parts)
+        made = case.as_transport_kwargs(api.url)
+        response = api.session.request(method, made["url"], json=made.get("json"), timeout=SOON)
+        case.validate_response(response, checks=[getattr(schemathesis.checks, name) for name in CHECKS])
+        assert response.status_code == status, response.text
+
+
 def late_body(cluster: Secured) -> None:
     """Clients that pool connections send the next request on the same one, unless the answer says that it is closed."""
     for path, token, status in [("/v1/jobs/list", "wrong", 401), ("/v1/nothing", "", 404)]:
@@ -225,7 +240,7 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> Iterator[str]:
         api = Api(cluster, session, f"127.0.0.1:{closed.getsockname()[1]}")
         schemathesis.openapi.from_dict(api.description).validate()
         yield "the description is valid OpenAPI"
-        for tour in (keys, jobs, collections, sources, administration):
+        for tour in (keys, data, jobs, collections, sources, administration):
             tour(api)
         assert api.routes - api.done == set(NEVER_DONE), f"these need a request that succeeds: {api.routes - api.done}"
         yield f"{len(api.done)} of {len(api.routes)} routes succeed as described"

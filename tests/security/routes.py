@@ -156,7 +156,9 @@ def test_every_method_and_route_needs_its_right_and_no_other() -> None:
                 said.append((field.name, user, words, trial.grpc(pool.FindMethodByName("quorate.v1.Requests.Exchange"), {**batch}, user)))
         wrong = [it for it in said if "".join(re.findall("user name is empty|permission denied|by itself", it[3])[:1]) != it[2]]
         assert not wrong, "\n".join(f"{name} as {user!r}, not {words!r}: {answer[:200]}" for name, user, words, answer in wrong)
-        assert not paths and len(methods) > 100, paths
+        assert set(paths) == {"/v1/data", "/v1/data/{key}"} and len(methods) > 100, paths
+        for path, pair in (("/v1/data", {"k": "k", "v": ""}), ("/v1/data/k", {"v": ""}), ("/v1/data/k", None)):
+            assert [cluster.https(user).tries(path, pair)[0] for user in ("", "a-user", "root")] == [401, 403, 200], path
         assert [cluster.https(user).tries("/metrics")[0] for user in ("", "a-user")] == [401, 200]
         for path, body in (("jobs", None), ("jobs/x", None), ("executors", None), ("jobs", {"type": "x"}), ("jobs/x/cancel", {}), ("leader/resign", {})):
             assert [cluster.https(user).tries(f"/api/v1/{path}", body)[0] for user in ("", "a-user")] == [401, 403], path

@@ -72,9 +72,10 @@ fn crates_depend_only_on_lower_ones() {
     let allowed = [
         ("quorate-proto", &[][..]),
         ("quorate-core", &["quorate-proto"]),
-        ("quorate-net", &["quorate-core", "quorate-proto"]),
+        ("quorate-election", &["quorate-core", "quorate-proto"]),
+        ("quorate-net", &["quorate-election", "quorate-core", "quorate-proto"]),
         ("quorate-sim", &["quorate-net", "quorate-core", "quorate-proto"]),
-        ("quorate", &["quorate-net", "quorate-core", "quorate-proto"]),
+        ("quorate", &["quorate-net", "quorate-election", "quorate-core", "quorate-proto"]),
     ];
     for (package, allowed) in allowed {
         let ours = crates(package).into_iter().filter(|name| name.starts_with("quorate") && name != package);

@@ -4,6 +4,7 @@ use crate::{config::encoding, failure::Failure};
 use clap::Args;
 use quorate_net::{
     Credentials, Login,
+    metastore::EtcdAccess,
     tls::{Connector, Tls, TlsFiles},
 };
 use std::{
@@ -33,6 +34,14 @@ pub(super) struct CredentialArgs {
 
 impl CredentialArgs {
     pub(super) fn load(&self) -> Result<Credentials, Failure> {
+        let EtcdAccess { tls, login, .. } = self.access(Vec::new())?;
+        Ok(Credentials {
+            tls,
+            login: login.map(|(user, password)| Login::password(&user, &password)).unwrap_or_default(),
+        })
+    }
+
+    pub(super) fn access(&self, endpoints: Vec<String>) -> Result<EtcdAccess, Failure> {
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
         let files =
             [(&self.cacert, "QUORATE_CACERT"), (&self.cert, "QUORATE_CERT"), (&self.cert_key, "QUORATE_KEY")];
@@ -43,20 +52,20 @@ impl CredentialArgs {
             .clone()
             .or_else(|| variable("QUORATE_USER").map(|it| it.to_string_lossy().into()))
         {
-            Some(user) => Login::password(&user, &password(&user, "QUORATE_PASSWORD")?),
-            None => Login::default(),
+            Some(user) => Some((user.clone(), password(&user, "QUORATE_PASSWORD")?)),
+            None => None,
         };
-        Ok(Credentials { tls, login })
+        Ok(EtcdAccess { endpoints, tls, login })
     }
 }
 
-pub(super) fn connector([ca, cert, key]: [Option<PathBuf>; 3]) -> Result<Option<Connector>, Failure> {
+pub(crate) fn connector([ca, cert, key]: [Option<PathBuf>; 3]) -> Result<Option<Connector>, Failure> {
     let files = Some(TlsFiles { ca, cert, key, crl: None }).filter(|files| *files != TlsFiles::default());
     Ok(files.map(|files| Tls::load(files)?.connector(None)).transpose()?)
 }
 
 /// From a variable, or from the terminal.
-pub(super) fn password(user: &str, variable: &str) -> Result<String, Failure> {
+pub(crate) fn password(user: &str, variable: &str) -> Result<String, Failure> {
     if user.contains(':') {
         return Err(Failure::usage(format!(
             "the name of the user has a colon: leave the password out, and set {variable}"

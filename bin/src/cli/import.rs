@@ -53,6 +53,9 @@ pub(super) enum ImportCommand {
     /// Copy the keys and leases of a running etcd, with their revisions
     #[command(after_help = EXAMPLES)]
     Etcd(EtcdArgs),
+    /// Print the settings that stand for the configuration of a node of su225/raft
+    #[command(after_help = "Example:\n    quorate import node node-1.json > quorate.toml")]
+    Node(super::import_node::NodeArgs),
 }
 
 /// Which etcd.
@@ -146,7 +149,10 @@ async fn count(cluster: &Client, revision: i64) -> Result<(i64, i64), Failure> {
 
 impl ImportCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
-        let Self::Etcd(args) = self;
+        let args = match self {
+            Self::Etcd(args) => args,
+            Self::Node(args) => return args.run(),
+        };
         let (follow, door, target) = (args.follow, args.door(shared)?, shared.cluster()?);
         let source = door.open().await?;
         let unread = |failure: Failure| {

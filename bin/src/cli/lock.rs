@@ -109,7 +109,7 @@ impl LockArgs {
 }
 
 /// Resolves at any signal that asks this process to end. Ctrl-Z does nothing: the command would run on while the lease runs out.
-fn interruption() -> std::io::Result<impl Future<Output = ()>> {
+pub(super) fn interruption() -> std::io::Result<impl Future<Output = ()>> {
     let listen = |which: Signal| signal(SignalKind::from_raw(which.as_raw()));
     let (mut hung_up, mut quit, _) = (listen(Signal::HUP)?, listen(Signal::QUIT)?, listen(Signal::TSTP)?);
     Ok(async move {

@@ -7,11 +7,13 @@ mod bench;
 mod certs;
 mod collection;
 mod configuration;
-mod credentials;
+pub(crate) mod credentials;
+mod elect;
 mod etcd;
 mod executor;
 mod feed;
 mod import;
+mod import_node;
 mod job;
 mod job_type;
 mod kv;
@@ -31,6 +33,7 @@ mod segment;
 mod server;
 mod snapshot;
 mod snapshot_file;
+mod standby;
 mod status;
 mod tenant;
 mod tso;
@@ -119,11 +122,8 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// A client for the endpoints of the flag, the environment variable, or the default.
-    ///
-    /// # Errors
-    /// Wrong use: an endpoint is not an address.
-    pub(crate) fn cluster(&self) -> Result<Client, Failure> {
+    /// The endpoints of the flag, the environment variable, or the default.
+    fn endpoints(&self) -> Result<Vec<String>, Failure> {
         let (text, origin) = match (&self.endpoints, std::env::var("QUORATE_ENDPOINTS")) {
             (Some(text), _) => (text.clone(), "flag --endpoints"),
             (None, Ok(text)) => (text, "environment variable QUORATE_ENDPOINTS"),
@@ -132,9 +132,21 @@ impl Shared {
                 return Err(Failure::usage("environment variable QUORATE_ENDPOINTS: its value is not UTF-8"));
             }
         };
-        let endpoints = parse_endpoints(&text).map_err(|why| Failure::usage(format!("{origin}: {why}")))?;
+        parse_endpoints(&text).map_err(|why| Failure::usage(format!("{origin}: {why}")))
+    }
+
+    /// A client that needs no more than etcd's API.
+    fn etcd(&self) -> Result<quorate_election::Etcd, Failure> {
+        self.credentials.access(self.endpoints()?)?.client().map_err(Failure::usage)
+    }
+
+    /// A client for the endpoints.
+    ///
+    /// # Errors
+    /// Wrong use: an endpoint is not an address.
+    pub(crate) fn cluster(&self) -> Result<Client, Failure> {
         let cluster = cluster::client_with(
-            &endpoints,
+            &self.endpoints()?,
             self.timeout,
             self.loaded.get_or_init(|| self.credentials.load()).clone()?,
         )?;
@@ -200,10 +212,12 @@ enum Command {
     Lease(lease::LeaseCommand),
     /// Take a lock, and run a command while it is held
     Lock(lock::LockArgs),
-    /// Stand for leader, and see who leads
+    /// Run a command while this process leads, on Quorate or on any etcd
+    Elect(elect::ElectArgs),
+    /// Stand for leader beside `etcdctl elect`, and see who leads
     #[command(subcommand)]
     Election(lock::ElectionCommand),
-    /// Take over the keys of an etcd
+    /// Take over the keys of an etcd, or the configuration of a Raft node
     #[command(subcommand)]
     Import(import::ImportCommand),
     /// Create, list and drop collections of a vector database
@@ -332,6 +346,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         }
         Command::Kv(command) => block(shared.closing(command.run(&shared)), false),
         Command::Lease(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Elect(args) => block(args.run(&shared), false),
         Command::Election(command) => block(shared.closing(command.run(&shared)), false),
         Command::Import(command) => block(shared.closing(command.run(&shared)), false),
         Command::Lock(args) => block(shared.closing(args.run(&shared, bytes::Bytes::new())), false),

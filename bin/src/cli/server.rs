@@ -1,5 +1,6 @@
 //! `quorate server`: one master.
 
+use super::standby::{Standby, unless_stopped};
 use crate::{
     cluster,
     config::{
@@ -30,6 +31,8 @@ Examples:
     quorate server --config cluster.toml --node 2
   Start a master that was added to a cluster that there is:
     quorate server --node 4 --join 10.0.0.1:7701 --data-dir ./master-4
+  Start a master without a disk, whose log is in an etcd:
+    quorate server --node 1 --members 1=127.0.0.1:7702/127.0.0.1:7701 --metastore etcd://10.0.0.1:2379/quorate
   See what it would run with, as a file:
     quorate server --config cluster.toml --node 2 --print-config";
 
@@ -53,7 +56,7 @@ pub(super) struct ServerArgs {
 impl ServerArgs {
     pub(super) fn run(self) -> Result<(), Failure> {
         let layer = config::gather::<ServerRole>(self.config.as_deref(), self.settings.layer)?;
-        let mut layer = layer;
+        let (external, mut layer) = (config::metastore::resolve(&layer)?, layer);
         let (security, mut pod) = (security(&layer)?, Pod::resolve(&mut layer)?);
         let (credentials, mut joins) = (quorate_net::Credentials::from(security.to_peers.clone()), None);
         if let Some(pod) = pod.as_mut().filter(|_| !self.print_config) {
@@ -67,17 +70,29 @@ impl ServerArgs {
             let Some(found) = super::block(found, false)? else { return Ok(()) };
             joins = found;
         }
-        let begun = begun(&mut layer)?;
+        let waited = external
+            .filter(|_| !self.print_config)
+            .map(|it| Standby::wait(&layer, it, self.exit_with_parent));
+        let Some(mut standby) = waited.unwrap_or_else(|| Ok(Some(Standby::default())))? else {
+            return Ok(());
+        };
+        let metastore = standby.metastore.as_ref();
+        let directory =
+            layer.get("data_dir").map(|it| PathBuf::from(&it.text)).filter(|it| !it.as_os_str().is_empty());
+        let files = known::files(directory.as_deref().unwrap_or_else(|| Path::new("")), metastore);
+        let known = (directory.is_some() || metastore.is_some()).then(|| known::read_from(&*files)).flatten();
+        let begun = begun(&mut layer, known)?;
         if begun.is_none() && pod.is_none() && layer.get("join").is_some() {
-            joins =
-                super::block(config::join::fill(&mut layer, credentials.clone(), !self.print_config), false)?;
+            let fill = config::join::fill(&mut layer, credentials.clone(), metastore, !self.print_config);
+            let Some(told) = unless_stopped(&mut standby.stop, fill)? else { return Ok(()) };
+            joins = told;
         }
         let mut settings = ServerSettings::resolve(&layer, joins)?;
         if self.print_config {
             return output::raw(settings.to_toml().as_bytes());
         }
         let differs = match &begun {
-            Some(known) => known.compare(&settings.data_dir, &settings.members, &settings.token)?,
+            Some(known) => known.compare(Path::new(&files.location()), &settings.members, &settings.token)?,
             None => None,
         };
         let joined = begun.as_ref().filter(|_| !settings.join.is_empty()).map(|known| known.cluster);
@@ -89,25 +104,25 @@ impl ServerArgs {
         if let Some(differs) = differs {
             tracing::info!("{differs}");
         }
-        let stop = process::stop_signal(self.exit_with_parent);
+        let stop = standby.stop.take().map_or_else(|| process::stop_signal(self.exit_with_parent), Ok);
+        let metastore = standby.metastore.take();
         super::block_on(settings.threads, async move {
             let (set, mut stop) = (pod.as_ref().map(Pod::stateful_set).transpose()?, stop?);
-            let node = cluster::start_master(&settings, security).await?;
+            let node = cluster::start_master(&settings, security, metastore).await?;
             if let Some((set, pod)) = set.zip(pod) {
                 let handle = node.handle();
                 tokio::spawn(set.clone().follow(node.handle(), node.etcd()));
                 let told = stop.then(async move |()| set.leave(&handle).await).boxed();
                 stop = futures::future::select(told, pod.outdated(credentials).boxed()).map(drop).boxed();
             }
-            cluster::run_master(node, &settings, stop).await
+            cluster::run_master(node, &settings, files, stop).await
         })
     }
 }
 
 /// What the data directory knows about its cluster, if a master has started there before. The settings then need not name the members.
-fn begun(layer: &mut Layer) -> Result<Option<Known>, Failure> {
+fn begun(layer: &mut Layer, known: Option<Known>) -> Result<Option<Known>, Failure> {
     let members = layer.read("members", Members::new(), parse_members)?;
-    let known = layer.get("data_dir").and_then(|it| known::read(Path::new(&it.text)));
     if let (Some(known), true) = (&known, members.is_empty()) {
         layer.set("members", format_members(&known.members), Origin::Flag("data-dir"));
     }

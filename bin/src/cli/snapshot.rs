@@ -24,9 +24,13 @@ use quorate_core::{
     limits,
     types::{NodeId, StorageId},
 };
+use quorate_net::metastore::Metastore;
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -94,6 +98,9 @@ pub(super) struct RestoreArgs {
     /// Where to make it: empty, or not there
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<String>,
+    /// Or in this etcd, for a master in external mode
+    #[arg(long, value_name = "URL")]
+    metastore: Option<String>,
     /// Added to the revision, so that no revision is given again that the old cluster gave after the snapshot
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     bump_revision: u64,
@@ -191,6 +198,7 @@ impl RestoreArgs {
             ("members", "members", &self.members),
             ("cluster_token", "cluster-token", &self.cluster_token),
             ("data_dir", "data-dir", &self.data_dir),
+            ("metastore", "metastore", &self.metastore),
         ];
         for (name, flag, text) in given {
             if let Some(text) = text {
@@ -198,7 +206,14 @@ impl RestoreArgs {
             }
         }
         let layer = config::gather::<ServerRole>(self.config.as_deref(), flags)?;
-        for (name, flag, _) in given.into_iter().filter(|(name, ..)| *name != "cluster_token") {
+        let place = if layer.get("metastore").is_some_and(|it| !it.text.is_empty()) {
+            "metastore"
+        } else {
+            "data_dir"
+        };
+        for (name, flag, _) in
+            given.into_iter().filter(|(name, ..)| ["node", "members", place].contains(name))
+        {
             if layer.get(name).is_none_or(|setting| setting.text.is_empty()) {
                 return Err(Failure::usage(format!("{name} is missing: it says what the new master is"))
                     .with_next(format!("give --{flag}, as `quorate server` will be told")));
@@ -234,8 +249,29 @@ impl RestoreArgs {
             storage: StorageId(identity::random_id()?),
             revisions: self.bump_revision,
         };
-        let disk = FileDisk::open(&directory)?;
-        let made = restore(&disk, saved, options)?;
+        let (made, directory) = match config::metastore::resolve(&layer)? {
+            None => (restore(&FileDisk::open(&directory)?, saved, options)?, directory),
+            Some(external) => {
+                let fill = async {
+                    let busy = || {
+                        Failure::unreachable(
+                            "the metastore does not answer, or a master with this node runs on it",
+                        )
+                    };
+                    let opened = tokio::time::timeout(
+                        Duration::from_secs(2 * u64::from(external.ttl)),
+                        Metastore::open(external),
+                    );
+                    let metastore = opened.await.map_err(|_| busy())?.map_err(Failure::refused)?;
+                    let (made, location) =
+                        (restore(&*metastore.disk(), saved, options), metastore.disk().location());
+                    // Otherwise its lease ends by itself.
+                    drop(metastore.close().await);
+                    Ok((made?, location.into()))
+                };
+                super::block(fill, false)?
+            }
+        };
         let revision = self.bump_revision;
         if format == Format::Json {
             return output::json(&json!({

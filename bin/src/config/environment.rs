@@ -12,13 +12,16 @@ use crate::{
 /// The prefix of all variables of Quorate.
 const PREFIX: &str = "QUORATE_";
 /// Known variables that are not settings of a role: those of the command line, and those that tasks get.
-const OTHERS: [&str; 16] = [
+const OTHERS: [&str; 19] = [
     "QUORATE_CACERT",
     "QUORATE_CERT",
     "QUORATE_KEY",
     "QUORATE_USER",
     "QUORATE_PASSWORD",
     "QUORATE_FROM_PASSWORD",
+    "QUORATE_METASTORE_PASSWORD",
+    "QUORATE_LEADER_KEY",
+    "QUORATE_LEADER_TOKEN",
     "QUORATE_ENDPOINTS",
     "QUORATE_OUTPUT",
     "QUORATE_TIMEOUT",

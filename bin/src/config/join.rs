@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{cluster, failure::Failure};
 use quorate_core::types::{ClusterId, NodeId};
-use quorate_net::Credentials;
+use quorate_net::{Credentials, metastore::Metastore, storage::make_directory};
 use std::time::Duration;
 
 /// How long it tries.
@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) async fn fill(
     layer: &mut Layer,
     credentials: Credentials,
+    metastore: Option<&Metastore>,
     keeps: bool,
 ) -> Result<Option<ClusterId>, Failure> {
     if layer.get("join").is_none_or(|setting| setting.text.is_empty()) {
@@ -39,13 +40,17 @@ pub(crate) async fn fill(
     }
     let node = server::node(layer)?;
     let directory = server::data_dir(layer)?;
-    let known = match known::told(&directory) {
+    let disk = known::files(&directory, metastore);
+    let known = match known::told(&*disk) {
         Some(told) => told,
         None => {
             let told = ask(&endpoints, credentials, node).await?;
             if keeps {
-                let failed = |error| Failure::refused(format!("{}: {error}", directory.display()));
-                told.keep(&directory).map_err(failed)?;
+                let failed = |why: String| Failure::refused(format!("{}: {why}", disk.location()));
+                if metastore.is_none() {
+                    make_directory(&directory).map_err(|error| failed(error.to_string()))?;
+                }
+                told.keep(&*disk).map_err(|error| failed(error.to_string()))?;
             }
             told
         }

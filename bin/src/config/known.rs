@@ -6,14 +6,19 @@ use super::{
     values::{Members, format_members, parse_members},
 };
 use crate::{
-    cluster::storage::{FileDisk, Identity, lineage::Lineage, make_directory, private_file},
+    cluster::storage::{
+        Disk, DiskError, FileDisk, Identity,
+        disk::{read_all, remove_if_there},
+        lineage::Lineage,
+    },
     failure::Failure,
 };
 use quorate_core::{
     contract::MemberAddress,
     types::{ClusterId, NodeId},
 };
-use std::{fs, io, io::Write as _, path::Path};
+use quorate_net::metastore::Metastore;
+use std::{path::Path, sync::Arc};
 
 /// What a master was told when it joined.
 const JOINED: &str = "joined";
@@ -31,15 +36,23 @@ pub(crate) struct Known {
     pub(crate) joined: bool,
 }
 
+/// The files of a master, for reading what it knows. No lock is needed: they are renamed into place when they are complete.
+pub(crate) fn files(directory: &Path, metastore: Option<&Metastore>) -> Arc<dyn Disk> {
+    metastore.map_or_else(|| Arc::new(FileDisk::unlocked(directory)) as _, Metastore::disk)
+}
+
 /// Reads what the directory knows. `None`: its cluster has not begun, and the settings must name the members.
 pub(crate) fn read(directory: &Path) -> Option<Known> {
-    // No lock is needed: these files are renamed into place when they are complete.
-    let disk = FileDisk::unlocked(directory);
-    let own = Identity::load(&disk).ok()??;
-    let lineage = Lineage::load(&disk).ok()?;
+    read_from(&*files(directory, None))
+}
+
+/// The same for any files.
+pub(crate) fn read_from(disk: &dyn Disk) -> Option<Known> {
+    let own = Identity::load(disk).ok()??;
+    let lineage = Lineage::load(disk).ok()?;
     let is_own = |id: ClusterId| own.cluster == id || lineage.is_some_and(|lineage| lineage.configured == id);
     [(JOINED, true), (FOUNDED, false)].into_iter().find_map(|(file, joined)| {
-        let (cluster, members) = read_file(&directory.join(file)).filter(|(cluster, _)| is_own(*cluster))?;
+        let (cluster, members) = read_file(disk, file).filter(|(cluster, _)| is_own(*cluster))?;
         Some(Known { cluster, members, joined })
     })
 }
@@ -95,31 +108,31 @@ impl Known {
     ///
     /// # Errors
     /// The system's error.
-    pub(crate) fn keep(&self, directory: &Path) -> io::Result<()> {
-        let path = directory.join(if self.joined { JOINED } else { FOUNDED });
+    pub(crate) fn keep(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        let file = if self.joined { JOINED } else { FOUNDED };
         let text = format!("{}\n{}\n", self.cluster, format_members(&self.members));
-        if fs::read(&path).is_ok_and(|kept| kept == text.as_bytes()) {
+        if read_all(disk, file).is_ok_and(|kept| kept == text.as_bytes()) {
             return Ok(());
         }
-        make_directory(directory)?;
         // A start removes an incomplete file of this name.
-        let aside = path.with_extension("tmp");
-        let mut file = private_file().create(true).truncate(true).open(&aside)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&aside, &path)?;
-        fs::File::open(directory)?.sync_all()
+        let aside = format!("{file}.tmp");
+        remove_if_there(disk, &aside)?;
+        disk.create(&aside)?;
+        disk.append(&aside, text.as_bytes())?;
+        disk.sync(&aside)?;
+        disk.rename(&aside, file)?;
+        disk.sync_dir()
     }
 }
 
 /// What a joining master was told, whether it has started since or not.
-pub(super) fn told(directory: &Path) -> Option<Known> {
-    let (cluster, members) = read_file(&directory.join(JOINED))?;
+pub(super) fn told(disk: &dyn Disk) -> Option<Known> {
+    let (cluster, members) = read_file(disk, JOINED)?;
     Some(Known { cluster, members, joined: true })
 }
 
-fn read_file(path: &Path) -> Option<(ClusterId, Members)> {
-    let text = fs::read_to_string(path).ok()?;
+fn read_file(disk: &dyn Disk, file: &str) -> Option<(ClusterId, Members)> {
+    let text = String::from_utf8(read_all(disk, file).ok()?).ok()?;
     let (cluster, members) = text.trim_end().split_once('\n')?;
     Some((ClusterId(u64::from_str_radix(cluster, 16).ok()?), parse_members(members).ok()?))
 }
@@ -128,6 +141,7 @@ fn read_file(path: &Path) -> Option<(ClusterId, Members)> {
 mod tests {
     use super::*;
     use quorate_core::types::StorageId;
+    use std::fs;
 
     struct Directory(std::path::PathBuf);
 
@@ -136,10 +150,13 @@ mod tests {
             Self(std::env::temp_dir().join(format!("quorate-known-{name}-{}", std::process::id())))
         }
 
+        fn disk(&self) -> FileDisk {
+            FileDisk::open(&self.0).unwrap()
+        }
+
         /// Leaves the directory as after a first start in that cluster.
         fn begin(&self, cluster: ClusterId) {
-            let disk = FileDisk::open(&self.0).unwrap();
-            Identity::new(cluster, NodeId(1), StorageId(5)).store(&disk).unwrap();
+            Identity::new(cluster, NodeId(1), StorageId(5)).store(&self.disk()).unwrap();
         }
     }
 
@@ -157,14 +174,14 @@ mod tests {
     fn saved_members_are_read_back_and_malformed_files_ignored() {
         let directory = Directory::new("told");
         let known = Known { cluster: ClusterId(0x77), members: members("1=a:1/a:2,4=b:1/b:2"), joined: true };
-        known.keep(&directory.0).unwrap();
-        assert_eq!(told(&directory.0), Some(known.clone()));
+        known.keep(&directory.disk()).unwrap();
+        assert_eq!(told(&directory.disk()), Some(known.clone()));
         assert_eq!(read(&directory.0), None, "no master has begun there");
         directory.begin(ClusterId(0x77));
         assert_eq!(read(&directory.0), Some(known));
         for wrong in ["", "77", "xyz\n1=a:1/a:2\n", "77\n1=a\n"] {
             fs::write(directory.0.join(JOINED), wrong).unwrap();
-            assert_eq!(told(&directory.0), None, "{wrong:?}");
+            assert_eq!(told(&directory.disk()), None, "{wrong:?}");
         }
     }
 
@@ -175,7 +192,7 @@ mod tests {
         directory.begin(cluster_id(&first, "t"));
         assert_eq!(read(&directory.0), None, "it has not begun: the settings may still be corrected");
         let known = Known { cluster: cluster_id(&first, "t"), members: first.clone(), joined: false };
-        known.keep(&directory.0).unwrap();
+        known.keep(&directory.disk()).unwrap();
         assert_eq!(read(&directory.0), Some(known.clone()));
         assert_eq!(known.compare(&directory.0, &first, "t"), Ok(None));
         let said = known.compare(&directory.0, &edited, "t").unwrap().unwrap();

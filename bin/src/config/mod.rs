@@ -12,6 +12,7 @@ pub(crate) mod keys;
 pub(crate) mod known;
 pub(crate) mod layer;
 pub(crate) mod logs;
+pub(crate) mod metastore;
 mod paths;
 pub(crate) mod pod;
 pub(crate) mod reader;

@@ -6,6 +6,7 @@ use super::{
     known::Known,
     layer::Layer,
     logs::{self, Logs},
+    metastore,
     tls::{self, TlsSettings},
     values::{
         Members, format_duration, parse_address, parse_bool, parse_drift, parse_duration, parse_members,
@@ -34,9 +35,9 @@ pub(crate) struct ServerRole;
 const SNAPSHOT_ENTRIES: u64 = 0;
 
 /// The tables that others read, and that are printed as they were given.
-const AS_GIVEN: [&str; 3] = ["tls.", "auth.", "kubernetes."];
+const AS_GIVEN: [&str; 4] = ["tls.", "auth.", "kubernetes.", "metastore"];
 
-const fn key(
+pub(super) const fn key(
     name: &'static str,
     flag: &'static str,
     variable: &'static str,
@@ -55,6 +56,7 @@ impl Role for ServerRole {
         key("join", "join", "QUORATE_JOIN", "ADDRESSES", "Join the cluster of the masters at these client addresses, instead of founding one with `members`; `quorate member add` comes first"),
         key("cluster_token", "cluster-token", "QUORATE_CLUSTER_TOKEN", "TEXT", "Tells two clusters with the same members apart; not a secret [default: empty]"),
         key("data_dir", "data-dir", "QUORATE_DATA_DIR", "DIRECTORY", "Where the log and the snapshots are kept; a local disk"),
+        metastore::KEYS[0], metastore::KEYS[1], metastore::KEYS[2], metastore::KEYS[3], metastore::KEYS[4], metastore::KEYS[5],
         key("listen.peer", "listen-peer", "QUORATE_LISTEN_PEER", "ADDRESS", "Where to listen for other masters [default: the peer address of this member]"),
         key("listen.client", "listen-client", "QUORATE_LISTEN_CLIENT", "ADDRESS", "Where to listen for clients and executors [default: the client address of this member]"),
         key("listen.probes", "listen-probes", "QUORATE_LISTEN_PROBES", "ADDRESS", "Where to serve only probes and metrics, without TLS and without a login [default: nowhere]"),
@@ -70,7 +72,7 @@ impl Role for ServerRole {
         key("timing.heartbeat", "timing-heartbeat", "QUORATE_TIMING_HEARTBEAT", "DURATION", "Time between two heartbeats of the leader [default: 50ms]"),
         key("timing.election_min", "timing-election-min", "QUORATE_TIMING_ELECTION_MIN", "DURATION", "Shortest silence of the leader before a follower stands for election [default: 250ms]"),
         key("timing.election_max", "timing-election-max", "QUORATE_TIMING_ELECTION_MAX", "DURATION", "Longest silence of the leader before a follower stands for election [default: 450ms]"),
-        key("timing.disk_stall", "timing-disk-stall", "QUORATE_TIMING_DISK_STALL", "DURATION", "A leader whose disk completes nothing for so long steps down; no more than the longest election timeout less a heartbeat [default: 400ms, or that limit]"),
+        key("timing.disk_stall", "timing-disk-stall", "QUORATE_TIMING_DISK_STALL", "DURATION", "A leader whose disk completes nothing for so long steps down; no more than the longest election timeout less a heartbeat [default: 400ms, a longer heartbeat, or that limit]"),
         key("timing.request_timeout", "timing-request-timeout", "QUORATE_TIMING_REQUEST_TIMEOUT", "DURATION", "How long a request waits for a leader and a majority, 60s at most [default: 5s]"),
         key("timing.read_lease_drift_ppm", "timing-read-lease-drift-ppm", "QUORATE_TIMING_READ_LEASE_DRIFT_PPM", "NUMBER", "Serve reads by leader lease: how far the clocks of two masters may drift apart, in parts per million; the same on all masters, as are the election timeouts, and never on machines that are suspended; 0 = confirm every read with a majority [default: 0]"),
         key("executor.ttl", "executor-ttl", "QUORATE_EXECUTOR_TTL", "DURATION", "Lease of an executor: without contact to the leader it has ended its tasks after so long [default: 5s]"),
@@ -105,6 +107,7 @@ pub(crate) struct ServerSettings {
     /// The addresses that it asks about the cluster, as given; empty if it does not join one.
     pub(crate) join: String,
     pub(crate) token: String,
+    /// Empty in external mode.
     pub(crate) data_dir: PathBuf,
     pub(crate) listen_peer: String,
     pub(crate) listen_client: String,
@@ -144,6 +147,7 @@ pub(super) fn node(layer: &Layer) -> Result<NodeId, Failure> {
 pub(super) fn data_dir(layer: &Layer) -> Result<PathBuf, Failure> {
     match layer.get("data_dir") {
         Some(setting) if !setting.text.is_empty() => Ok(PathBuf::from(&setting.text)),
+        _ if layer.get("metastore").is_some_and(|it| !it.text.is_empty()) => Ok(PathBuf::new()),
         Some(_) | None => {
             Err(Failure::usage("data_dir is missing: a master must know where to keep its log")
                 .with_next("give --data-dir with a directory on a local disk"))
@@ -355,7 +359,7 @@ fn timing(layer: &Layer) -> Result<Timing, Failure> {
     let default = Timing::default();
     let heartbeat = layer.read("timing.heartbeat", default.heartbeat, parse_duration)?;
     let election_max = layer.read("timing.election_max", default.election_max, parse_duration)?;
-    let disk_stall = default.disk_stall.min(disk_stall_max(heartbeat, election_max));
+    let disk_stall = default.disk_stall.max(heartbeat).min(disk_stall_max(heartbeat, election_max));
     Ok(Timing {
         heartbeat,
         election_min: layer.read("timing.election_min", default.election_min, parse_duration)?,

@@ -40,7 +40,7 @@ pub use address::own_address;
 pub use cgroups::CgroupChoice;
 pub use clock::{now, time};
 pub use error::AgentError;
-pub use guard::run_guard;
+pub use guard::{Guarded, run_guard};
 pub use host::HostConfig;
 pub use logs::LogStore;
 pub use object_store::ObjectStore;

@@ -203,7 +203,7 @@ impl Launch {
     }
 
     fn command(&self, setting: &Setting, argv: &[String], deadline: Time) -> Command {
-        let terms = Terms { deadline, files: self.files };
+        let terms = Terms { deadline, files: self.files, is_attached: false };
         let task = &self.attempt.task;
         let mut command = Command::new(&self.guard.program);
         // The name in process lists. It differs from the program's, so that killing by that name does not end guards.

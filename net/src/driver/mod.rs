@@ -87,6 +87,9 @@ pub(crate) struct Outlets {
     pub(crate) diverged: Option<oneshot::Sender<String>>,
 }
 
+/// Says why the log is not this process's any more, once that is so.
+pub(crate) type Tenure = Box<dyn Fn() -> Option<&'static str> + Send>;
+
 /// Owns and drives the node.
 pub(crate) struct Driver {
     id: NodeId,
@@ -112,6 +115,8 @@ pub(crate) struct Driver {
     tape: Option<Box<dyn Recorder>>,
     /// How many events of the state there were.
     events: u64,
+    /// Asked before each step: another process may have gone on with the log, and then no answer from this state is true.
+    pub(crate) tenure: Option<Tenure>,
 }
 
 impl Driver {
@@ -141,6 +146,7 @@ impl Driver {
             stop: None,
             tape: None,
             events: 0,
+            tenure: None,
         }
     }
 
@@ -253,6 +259,10 @@ impl Driver {
         if self.stop.is_some() {
             return;
         }
+        let (input, fed) = match self.tenure.as_ref().and_then(|ended| ended()) {
+            Some(why) => (Input::WriteFailed { message: why.to_owned() }, false),
+            None => (input, fed),
+        };
         let now = self.clock.now();
         if let Some(tape) = &mut self.tape {
             tape.input(now, &input, fed);

@@ -9,6 +9,7 @@ mod connection;
 mod disk;
 #[cfg(not(madsim))]
 mod diverged;
+mod failures;
 #[cfg(not(madsim))]
 mod incoming;
 #[cfg(not(madsim))]
@@ -21,10 +22,11 @@ mod space;
 #[cfg(not(madsim))]
 mod troubles;
 
+pub use failures::Failures;
 #[cfg(not(madsim))]
 pub(crate) use incoming::{descriptors, incoming, raise_descriptors};
 #[cfg(not(madsim))]
-pub use run::{ServerConfig, run_server, start_server, start_server_with};
+pub use run::{Extras, ServerConfig, run_server, start_master, start_server, start_server_with};
 pub use scrub::round as scrub_round;
 #[cfg(not(madsim))]
 pub use scrub::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions};
@@ -36,7 +38,7 @@ use crate::services::{HealthService, OverviewService, Readable, port::Port};
 use crate::{
     dial::Credentials,
     driver::{
-        Channels, Clock, Driver, Identity, LogWriter, NodeHandle, Outlets, SnapshotFiles, WorkDone,
+        Channels, Clock, Driver, Identity, LogWriter, NodeHandle, Outlets, SnapshotFiles, Tenure, WorkDone,
         keep_snapshots, lanes, save_states, write_all,
     },
     limits::{
@@ -156,11 +158,13 @@ pub struct RunningNode {
     #[cfg_attr(madsim, allow(dead_code, reason = "simulated disks keep no such file"))]
     divergence: Option<oneshot::Receiver<String>>,
     /// Resolve when everything that uses the data directory has ended.
-    users: Vec<Finished>,
+    users: Vec<(&'static str, Finished)>,
     tape: Option<Finished>,
     servers: Tasks,
     #[cfg(not(madsim))]
     port: Arc<Port>,
+    #[cfg(not(madsim))]
+    metastore: Option<crate::metastore::Metastore>,
 }
 
 /// Starts a node.
@@ -172,6 +176,7 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
 ) -> Result<RunningNode, ServerError> {
     assemble(
         parts,
+        None,
         #[cfg(not(madsim))]
         Security::default(),
     )
@@ -179,6 +184,7 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
 
 fn assemble<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
+    tenure: Option<Tenure>,
     #[cfg(not(madsim))] security: Security,
 ) -> Result<RunningNode, ServerError> {
     #[cfg(not(madsim))]
@@ -190,7 +196,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         parts;
     config.validate()?;
     let identity = Identity { cluster: config.cluster, node: config.node, storage: config.storage };
-    let heartbeat = config.timing.heartbeat;
+    let timing = config.timing;
     let (lanes, reader) = lanes();
     let (changes, _) = broadcast::channel(WATCH_BEHIND);
     let channels = Arc::new(Channels::new(CALL_TIMEOUT, to_executors));
@@ -214,11 +220,14 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let (snapshot_work, snapshot_queue) = mpsc::unbounded_channel();
     let keeper = rt::dedicated("quorate-snapshot", keep_snapshots(snapshots, snapshot_queue, lanes.clone()));
     let mut users = Vec::new();
-    for user in [writer, saver, keeper] {
-        users.push(user.map_err(ServerError::Thread)?);
+    for (part, user) in [("the log", writer), ("saving snapshots", saver), ("sending snapshots", keeper)] {
+        users.push((part, user.map_err(ServerError::Thread)?));
     }
     if let Some(helper) = helper {
-        users.push(rt::dedicated("quorate-segments", helper.run()).map_err(ServerError::Thread)?);
+        users.push((
+            "preparing segments",
+            rt::dedicated("quorate-segments", helper.run()).map_err(ServerError::Thread)?,
+        ));
     }
 
     let mut servers = Tasks::default();
@@ -235,7 +244,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
             peers: Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone())),
             security: Arc::new(security),
         };
-        serve_ports(&mut servers, overview, [peer_listener, client_listener], &handle)
+        serve_ports(&mut servers, overview, [peer_listener, client_listener], &handle, timing.request_timeout)
     };
     let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work), to_peers);
 
@@ -250,8 +259,9 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let tape = tape.map(|tape| tape.begin(&start)).transpose().map_err(ServerError::Thread)?;
     let (recorder, tape) = tape.map_or((None, None), |(recorder, tape)| (Some(recorder), tape));
     let node = Node::new(config, recovered, seed, now);
-    let mut driver = Driver::new(identity.node, node, clock, heartbeat, reader, outlets);
+    let mut driver = Driver::new(identity.node, node, clock, timing.heartbeat, reader, outlets);
     driver.record(recorder);
+    driver.tenure = tenure;
     Ok(RunningNode {
         handle,
         driver: rt::spawn(driver.run()),
@@ -261,6 +271,8 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         servers,
         #[cfg(not(madsim))]
         port,
+        #[cfg(not(madsim))]
+        metastore: None,
     })
 }
 
@@ -279,18 +291,18 @@ impl RunningNode {
 
     /// Runs a task beside the node. It must end by itself after the node has stopped.
     #[cfg(not(madsim))]
-    fn spawn(&mut self, work: impl Future<Output = ()> + Send + 'static) {
-        self.users.push(rt::notified(work));
+    fn spawn(&mut self, part: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        self.users.push((part, rt::notified(work)));
     }
 
     /// The same for a task that blocks, on its own thread.
     #[cfg(not(madsim))]
     fn run_beside(
         &mut self,
-        name: &str,
+        name: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> Result<(), ServerError> {
-        self.users.push(rt::dedicated(name, work).map_err(ServerError::Thread)?);
+        self.users.push((name, rt::dedicated(name, work).map_err(ServerError::Thread)?));
         Ok(())
     }
 
@@ -302,23 +314,32 @@ impl RunningNode {
     }
 
     /// Waits until the tape is written, for a limited time: its disk may hang.
-    async fn finish_tape(&mut self) {
-        if let Some(tape) = self.tape.take() {
-            let _ = timeout(TAPE_FLUSH, tape).await;
-        }
+    async fn finish_tape(&mut self) -> Option<String> {
+        let written = timeout(TAPE_FLUSH, self.tape.take()?).await;
+        written.is_none().then(|| format!("the end of the tape was not written within {TAPE_FLUSH:?}"))
     }
 
     /// Stops the node, and waits until nothing uses its disk any more. Open requests get no reply.
     pub async fn shutdown(mut self) {
+        self.stop_parts().await;
+    }
+
+    /// Stops each part, whatever becomes of the others. Returns what has failed.
+    async fn stop_parts(&mut self) -> Vec<String> {
         self.driver.abort();
-        for user in self.users.drain(..) {
-            // A panicked task has ended as well.
-            let _ = user.await;
+        let mut failed = Vec::new();
+        for (part, user) in self.users.drain(..) {
+            failed.extend(user.await.err().map(|_| panicked(part)));
         }
-        self.finish_tape().await;
+        failed.extend(self.finish_tape().await);
         // Streams end by themselves after the driver; the rest is aborted after this time.
         let _ = timeout(SERVER_DRAIN, self.servers.join()).await;
+        failed
     }
+}
+
+fn panicked(part: &str) -> String {
+    format!("{part}: {}", ServerError::Panicked)
 }
 
 impl Drop for RunningNode {
@@ -347,6 +368,7 @@ fn serve_ports(
     overview: OverviewService,
     [peers, clients]: [Listener; 2],
     node: &NodeHandle,
+    request_timeout: rt::Duration,
 ) -> Arc<Port> {
     let api = &overview.api;
     let for_peers = OverviewServer::new(OverviewService { api: api.as_master(), ..overview.clone() });
@@ -355,7 +377,7 @@ fn serve_ports(
         .add_service(HealthServer::new(HealthService::new(node.clone())))
         .add_service(UsersServer::new(api.clone()))
         .add_service(OverviewServer::new(overview.clone()));
-    let port = Arc::new(Port::new(overview, services));
+    let port = Arc::new(Port::new(overview, services, request_timeout));
     servers.spawn(client_port::serve(Arc::clone(&port), clients, false, node.clone()));
     servers.spawn(Arc::clone(&port.metrics).measure_round_trips());
     port

@@ -1,13 +1,15 @@
 //! A master in production: opens its data directory and its ports, and runs until it is told to stop.
 
 use super::{
-    NodeParts, RunningNode, Security, ServerError, assemble, diverged,
+    Failures, NodeParts, RunningNode, Security, ServerError, assemble, diverged,
     incoming::raise_descriptors,
+    panicked,
     scrub::{self, ScrubOptions},
     space, troubles,
 };
 use crate::{
-    limits::{HAND_OVER, HAND_OVER_PAUSE},
+    limits::{HAND_OVER, HAND_OVER_PAUSE, METASTORE_LOG_BYTES, METASTORE_SEGMENT_BYTES},
+    metastore::Metastore,
     rt::{self, Instant, Listener, select},
     storage::{
         Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, differs,
@@ -17,7 +19,11 @@ use crate::{
     tape::{FileTape, TapeOptions, TapeSource},
     tls::Acceptor,
 };
-use quorate_core::{Config, contract::Recovered, types::StorageId};
+use quorate_core::{
+    Config,
+    contract::{LogBytes, Recovered},
+    types::StorageId,
+};
 use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body as Reply, client_request::Body as Ask};
 use std::{
     path::{Path, PathBuf},
@@ -46,6 +52,18 @@ pub struct ServerConfig {
     pub tape: Option<TapeOptions>,
 }
 
+/// What a master may have besides its configuration.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Extras {
+    /// TLS and tokens.
+    pub security: Security,
+    /// `host:port` at which it serves only probes and metrics.
+    pub probes_listen: Option<String>,
+    /// Its log and its snapshots are there, and the data directory is not used.
+    pub metastore: Option<Metastore>,
+}
+
 /// Runs a master until `shutdown` resolves, or it stops for good.
 ///
 /// # Errors
@@ -62,17 +80,34 @@ impl RunningNode {
     ///
     /// # Errors
     /// Why it stopped.
-    pub async fn run(mut self, shutdown: impl Future<Output = ()> + Send) -> Result<(), ServerError> {
-        select! {
+    pub async fn run(self, shutdown: impl Future<Output = ()> + Send) -> Result<(), ServerError> {
+        self.run_to_end(shutdown).await.cause.map_or(Ok(()), Err)
+    }
+
+    /// The same, with all that has failed.
+    pub async fn run_to_end(mut self, shutdown: impl Future<Output = ()> + Send) -> Failures {
+        let mut failures = select! {
             biased;
             () = shutdown => {
                 tracing::info!("ends as asked");
                 self.hand_over().await;
-                self.shutdown().await;
-                Ok(())
+                Failures { cause: None, others: self.stop_parts().await }
             }
-            stopped = self.stopped() => Err(stopped.map_or(ServerError::Panicked, ServerError::Stopped)),
+            stopped = &mut self.driver => {
+                let mut failures = Failures::from(stopped.map_or(ServerError::Panicked, ServerError::Stopped));
+                failures.others.extend(self.finish_tape().await);
+                // Nobody waits for the others: their disk may hang.
+                for (part, user) in &mut self.users {
+                    let has_panicked = user.try_recv() == Err(rt::oneshot::error::TryRecvError::Closed);
+                    failures.others.extend(has_panicked.then(|| panicked(part)));
+                }
+                failures
+            }
+        };
+        if let Some(metastore) = self.metastore.take() {
+            failures.others.extend(metastore.close().await.err().map(|why| format!("metastore: {why}")));
         }
+        failures
     }
 
     /// If this master leads, passes the leadership to another one, so that stopping it causes no election. If a voter does not take
@@ -120,16 +155,65 @@ pub async fn start_server(config: ServerConfig) -> Result<RunningNode, ServerErr
 /// # Errors
 /// As [`start_server`].
 pub async fn start_server_with(config: ServerConfig, security: Security) -> Result<RunningNode, ServerError> {
+    let started = start_master(config, Extras { security, ..Extras::default() }).await;
+    started.map_err(|failures| failures.cause.unwrap_or(ServerError::Panicked))
+}
+
+/// Starts a master with all its parts.
+///
+/// # Errors
+/// All that prevents the start: each port, and the data directory. Nothing was changed then.
+pub async fn start_master(config: ServerConfig, extras: Extras) -> Result<RunningNode, Failures> {
+    let Extras { security, probes_listen, metastore } = extras;
+    match (start_parts(config, security, probes_listen, metastore.as_ref()).await, metastore) {
+        (Ok(mut node), metastore) => {
+            node.metastore = metastore;
+            Ok(node)
+        }
+        (Err(failures), None) => Err(failures),
+        (Err(mut failures), Some(metastore)) => {
+            failures.others.extend(metastore.close().await.err());
+            Err(failures)
+        }
+    }
+}
+
+async fn start_parts(
+    config: ServerConfig,
+    security: Security,
+    probes_listen: Option<String>,
+    metastore: Option<&Metastore>,
+) -> Result<RunningNode, Failures> {
     let ServerConfig { mut core, data_dir, peer_listen, client_listen, insecure, space, scrub, tape } =
         config;
     // A placeholder: the directory's id is not known yet, and 0 is invalid.
     core.storage = StorageId(1);
     core.validate()?;
+    if metastore.is_some() {
+        let (LogBytes { snapshot, trailing, held }, most) = (core.log_bytes, METASTORE_LOG_BYTES);
+        core.log_bytes = LogBytes {
+            snapshot: snapshot.min(most),
+            trailing: trailing.min(most / 2),
+            held: held.min(2 * most),
+        };
+    }
     raise_descriptors();
-    let peer_listener = listen("listen.peer", &peer_listen, security.peers.clone(), insecure).await?;
-    let client_listener = listen("listen.client", &client_listen, security.clients.clone(), insecure).await?;
+    let mut failures = Failures::default();
+    let peers = failures.note(listen("listen.peer", &peer_listen, security.peers.clone(), insecure).await);
+    let clients =
+        failures.note(listen("listen.client", &client_listen, security.clients.clone(), insecure).await);
+    let probes = match probes_listen {
+        Some(address) => failures.note(listen("listen.probes", &address, None, true).await),
+        None => None,
+    };
     let identity = Identity::new(core.cluster, core.node, StorageId(rt::random().max(1)));
-    let opened = rt::blocking(move || open(&data_dir, identity)).await;
+    let external = metastore.map(Metastore::disk);
+    let (Some(peer_listener), Some(client_listener), true) = (peers, clients, failures.is_empty()) else {
+        let looked = rt::blocking(move || look_at(&data_dir, external, identity)).await;
+        failures.note(looked.unwrap_or(Ok(())).map_err(ServerError::Open));
+        return Err(failures);
+    };
+    let opened = rt::blocking(move || open(&data_dir, external, identity)).await;
     let (disk, lineage, mut log, recovered) = opened.ok_or(ServerError::Panicked)??;
     (core.cluster, core.storage) = (log.identity().cluster, log.identity().storage);
     tracing::info!(
@@ -142,15 +226,16 @@ pub async fn start_server_with(config: ServerConfig, security: Security) -> Resu
     let cold = log.snapshots();
     let parts =
         NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape };
-    let mut node = assemble(parts, security)?;
+    let mut node = assemble(parts, metastore.map(Metastore::tenure), security)?;
+    probes.into_iter().for_each(|listener| node.serve_probes(listener));
     if let Some(lineage) = lineage {
         node.handle().comes_from(lineage.from);
     }
     if let Some(found) = node.divergence() {
-        node.spawn(diverged::remember(Arc::clone(&disk), found));
+        node.spawn("noting a divergence", diverged::remember(Arc::clone(&disk), found));
     }
-    node.spawn(space::watch(disk, space, node.handle()));
-    node.spawn(troubles::tell(node.handle()));
+    node.spawn("watching disk space", space::watch(disk, space, node.handle()));
+    node.spawn("telling troubles", troubles::tell(node.handle()));
     node.run_beside("quorate-scrub", scrub::scrub(cold, scrub, node.handle()))?;
     Ok(node)
 }
@@ -163,10 +248,30 @@ fn make_tape(options: TapeOptions) -> Result<Option<Box<dyn TapeSource>>, Server
 
 type Opened = (Arc<dyn Disk>, Option<Lineage>, Storage, Recovered);
 
-fn open(data_dir: &Path, identity: Identity) -> Result<Opened, OpenError> {
-    let disk: Arc<dyn Disk> = Arc::new(FileDisk::open(data_dir)?);
+/// What would keep it from opening its files, as far as that shows without changing any.
+fn look_at(data_dir: &Path, external: Option<Arc<dyn Disk>>, identity: Identity) -> Result<(), OpenError> {
+    let disk = match external {
+        Some(disk) => disk,
+        None if matches!(data_dir.try_exists(), Ok(false)) => return Ok(()),
+        None => Arc::new(FileDisk::existing(data_dir)?),
+    };
     own::check(&*disk)?;
-    if others_may_read(data_dir) {
+    differs::check(&*disk)?;
+    // A restored cluster has another id than its settings give.
+    match (Identity::load(&*disk)?, Lineage::load(&*disk)?) {
+        (Some(found), None) => identity.check(&*disk, crate::storage::identity::FILE, &found),
+        _ => Ok(()),
+    }
+}
+
+fn open(data_dir: &Path, external: Option<Arc<dyn Disk>>, identity: Identity) -> Result<Opened, OpenError> {
+    let is_local = external.is_none();
+    let (disk, options): (Arc<dyn Disk>, _) = match external {
+        Some(disk) => (disk, StorageOptions { segment_bytes: METASTORE_SEGMENT_BYTES }),
+        None => (Arc::new(FileDisk::open(data_dir)?), StorageOptions::default()),
+    };
+    own::check(&*disk)?;
+    if is_local && others_may_read(data_dir) {
         let directory = data_dir.display();
         tracing::warn!(
             "other users of this machine can look into the data directory, which holds what clients store: `chmod go= {directory}`"
@@ -174,7 +279,7 @@ fn open(data_dir: &Path, identity: Identity) -> Result<Opened, OpenError> {
     }
     let identity = lineage::adopt(&*disk, identity)?;
     differs::check(&*disk)?;
-    let opened = Storage::open(Arc::clone(&disk), identity, StorageOptions::default());
+    let opened = Storage::open(Arc::clone(&disk), identity, options);
     if let Err(OpenError::Lost { file, what, .. }) = &opened {
         tracing::error!(%file, "the newest file of the log {what}: this master does not start");
     }

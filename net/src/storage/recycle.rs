@@ -112,6 +112,9 @@ impl Recycler {
     /// An error of the disk.
     pub fn retire(&mut self, sequence: u64) -> Result<(), DiskError> {
         let (from, to) = (file_name(sequence), spare_name(sequence));
+        if !self.disk.overwrites_cheaply() {
+            return self.disk.remove(&from);
+        }
         if self.snapshots.is_shunned(sequence) {
             return self.disk.remove(&from);
         }
@@ -181,7 +184,7 @@ impl Recycler {
                     Err(error) if error.is_full() && !whole => {}
                     allocated => allocated?,
                 }
-                if whole {
+                if whole && self.disk.overwrites_cheaply() {
                     self.fill(&file)?;
                 }
                 self.disk.sync(&file)?;

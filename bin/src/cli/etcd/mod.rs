@@ -76,7 +76,7 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
     let stop = process::stop_signal(false);
     super::block_on(settings.threads, async {
         let (others, probes) = (listen(others, tls.as_ref()).await?, listen(&probes, tls.as_ref()).await?);
-        let mut node = cluster::start_master(&settings, security).await?;
+        let mut node = cluster::start_master(&settings, security, None).await?;
         others.into_iter().for_each(|listener| node.serve_clients(listener));
         probes.into_iter().for_each(|listener| node.serve_probes(listener));
         let (etcd, name) = (node.etcd(), given.text("name").to_owned());
@@ -87,7 +87,7 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
             etcd.announce(&name, &urls, limits).await;
             tracing::info!("ready to serve client requests");
         });
-        cluster::run_master(node, &settings, stop?).await
+        cluster::run_master(node, &settings, config::known::files(&settings.data_dir, None), stop?).await
     })
 }
 

@@ -1,9 +1,11 @@
 //! The guard of one attempt: a process with one thread between the agent and the task.
 
 mod descendants;
+mod guarded;
 mod protocol;
 mod signals;
 
+pub use guarded::Guarded;
 pub(crate) use protocol::{Order, Report, Terms};
 
 use super::{cgroups, clock, fault::is_of_the_machine};
@@ -37,7 +39,8 @@ const REAP_SECONDS: i64 = 1;
 /// The deadline is in nanoseconds of `CLOCK_BOOTTIME`; FILES is how many files the task may have open. Orders arrive on stdin,
 /// reports leave on stdout, and the task writes both its outputs to the guard's stderr. The guard kills everything below it
 /// when stdin closes, when the deadline passes, when it is told to, and when the task's first process has ended; it sends its
-/// last report when nothing is left. The task inherits the guard's environment and working directory.
+/// last report when nothing is left. The task inherits the guard's environment and working directory. After `@DEADLINE`,
+/// stdin is a socket that takes the reports as well, and the task has the guard's stdout.
 ///
 /// Must run in a process of its own with one thread: it reaps every child that it has. Exit code 0 if the task was
 /// started, 1 if not, 2 if the arguments are wrong.
@@ -51,20 +54,24 @@ pub fn run_guard(arguments: &[String]) -> ExitCode {
     command.args(rest);
     match Guard::start(terms, command) {
         Ok(mut guard) => {
-            report(&Report::Started { process: guard.first.as_raw_nonzero().get() });
+            report(terms.is_attached, &Report::Started { process: guard.first.as_raw_nonzero().get() });
             guard.watch();
-            guard.finish();
+            report(terms.is_attached, &guard.finish());
             ExitCode::SUCCESS
         }
         Err(why) => {
-            report(&why);
+            report(terms.is_attached, &why);
             ExitCode::FAILURE
         }
     }
 }
 
 /// Sends one line to the agent. An error is ignored: if the agent is gone, nobody needs the report.
-fn report(report: &Report) {
+fn report(is_attached: bool, report: &Report) {
+    if is_attached {
+        _ = rustix::io::write(io::stdin(), report.line().as_bytes());
+        return;
+    }
     let mut out = io::stdout();
     let _ = out.write_all(report.line().as_bytes()).and_then(|()| out.flush());
 }
@@ -96,7 +103,7 @@ impl Guard {
         // The task must begin in its control group, and the guard must not stay there: it would be throttled and killed with it.
         let group = std::env::var_os(cgroups::VARIABLE).map(std::path::PathBuf::from);
         group.as_deref().map_or(Ok(()), cgroups::join).map_err(unable)?;
-        let child = spawn(command.env_remove(cgroups::VARIABLE));
+        let child = spawn(command.env_remove(cgroups::VARIABLE), terms.is_attached);
         if let Some(Err(error)) = group.as_deref().map(cgroups::leave) {
             descendants::kill_all(&mut |_, _| {});
             return Err(unable(error));
@@ -172,8 +179,8 @@ impl Guard {
         })
     }
 
-    /// Kills all that is left, and reports how the first process ended.
-    fn finish(&mut self) {
+    /// Kills all that is left, and says how the first process ended.
+    fn finish(&mut self) -> Report {
         let (first, status) = (self.first, &mut self.status);
         descendants::kill_all(&mut |process, how| {
             if process == first {
@@ -181,12 +188,10 @@ impl Guard {
             }
         });
         let killed = Signal::KILL.as_raw();
-        let ended =
-            self.status.map_or(Report::Signaled { signal: killed }, |status| match status.exit_status() {
-                Some(code) => Report::Exited { code },
-                None => Report::Signaled { signal: status.terminating_signal().unwrap_or(killed) },
-            });
-        report(&ended);
+        self.status.map_or(Report::Signaled { signal: killed }, |status| match status.exit_status() {
+            Some(code) => Report::Exited { code },
+            None => Report::Signaled { signal: status.terminating_signal().unwrap_or(killed) },
+        })
     }
 }
 
@@ -217,9 +222,13 @@ fn may_kill_others() -> bool {
 }
 
 /// Starts the task's first process, in a process group of its own.
-fn spawn(command: &mut Command) -> io::Result<Pid> {
+fn spawn(command: &mut Command, is_attached: bool) -> io::Result<Pid> {
     let output = || io::stderr().as_fd().try_clone_to_owned().map(Stdio::from);
-    command.process_group(0).stdin(Stdio::null()).stdout(output()?).stderr(output()?);
+    command
+        .process_group(0)
+        .stdin(Stdio::null())
+        .stdout(if is_attached { Stdio::inherit() } else { output()? })
+        .stderr(output()?);
     Ok(Pid::from_child(&command.spawn()?))
 }
 

@@ -96,20 +96,23 @@ fn short(word: &str, message: &str) -> String {
 pub(crate) struct Terms {
     pub(crate) deadline: Time,
     pub(crate) files: Option<u64>,
+    /// Written as `@` in front: the task has the guard's stdout, so reports leave on stdin.
+    pub(crate) is_attached: bool,
 }
 
 impl Terms {
     pub(crate) fn text(self) -> String {
-        let deadline = self.deadline.0;
-        self.files.map_or_else(|| deadline.to_string(), |files| format!("{deadline}/{files}"))
+        let files = self.files.map(|files| format!("/{files}")).unwrap_or_default();
+        format!("{}{}{files}", if self.is_attached { "@" } else { "" }, self.deadline.0)
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (is_attached, text) = text.strip_prefix('@').map_or((false, text), |rest| (true, rest));
         let (deadline, files) = match text.split_once('/') {
             Some((deadline, files)) => (deadline, Some(files.parse().ok()?)),
             None => (text, None),
         };
-        Some(Self { deadline: Time(deadline.parse().ok()?), files })
+        Some(Self { deadline: Time(deadline.parse().ok()?), files, is_attached })
     }
 }
 
@@ -140,9 +143,10 @@ mod tests {
 
     #[test]
     fn terms_are_parsed_as_they_were_written() {
-        for terms in
-            [Terms { deadline: Time(7), files: None }, Terms { deadline: Time(8), files: Some(1_024) }]
-        {
+        for terms in [
+            Terms { deadline: Time(7), files: None, is_attached: true },
+            Terms { deadline: Time(8), files: Some(1_024), is_attached: false },
+        ] {
             assert_eq!(Terms::parse(&terms.text()), Some(terms));
         }
         for text in ["", "soon", "7/", "/7", "7/many"] {

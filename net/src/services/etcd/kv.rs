@@ -124,7 +124,7 @@ impl Etcd {
         }
     }
 
-    pub(super) async fn txn(&self, txn: TxnRequest) -> Answer<TxnResponse> {
+    pub(in crate::services) async fn txn(&self, txn: TxnRequest) -> Answer<TxnResponse> {
         let reply = self.call(txn, Repeat::Never).await?;
         Ok(TxnResponse { header: self.header(reply.revision), ..reply.into_txn() })
     }

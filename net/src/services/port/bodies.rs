@@ -62,6 +62,8 @@ pub(super) struct Arriving {
     memory: Arc<Held>,
     metrics: Arc<Metrics>,
     route: Option<&'static Route>,
+    /// Its call needs no login.
+    is_open: bool,
     stream: Option<Unfinished>,
     bytes: usize,
 }
@@ -73,11 +75,12 @@ impl Arriving {
         metrics: Arc<Metrics>,
         route: Option<&'static Route>,
         is_grpc: bool,
+        is_open: bool,
     ) -> Self {
         let stream = route
             .filter(|route| is_grpc && (route.etcd.is_none() || route.method.is_client_streaming()))
             .map(|_| Unfinished::default());
-        Self { body, memory, metrics, route, stream, bytes: 0 }
+        Self { body, memory, metrics, route, is_open, stream, bytes: 0 }
     }
 
     fn count(&mut self, data: &[u8]) -> Result<(), Status> {
@@ -92,7 +95,7 @@ impl Arriving {
             // A stream of JSON may be endless, and no message of it is larger.
             None => (self.bytes + data.len()).min(2 * GATEWAY_REQUEST_BYTES),
         };
-        if self.bytes > OPEN_BODY_BYTES && self.route.is_none_or(|route| route.is_open) {
+        if self.bytes > OPEN_BODY_BYTES && self.is_open {
             return Err(Status::invalid_argument(format!(
                 "the request has more than {OPEN_BODY_BYTES} bytes: that is the limit of this call"
             )));

@@ -2,6 +2,7 @@
 
 mod bodies;
 mod browsers;
+mod data;
 mod engine;
 mod gateway;
 mod grpc;
@@ -16,6 +17,7 @@ use crate::{
     errors::status_of,
     guest::{Guest, Guests, Held},
     limits::CALL_BYTES,
+    rt::Duration,
     server::Security,
 };
 use bodies::{Arriving, Leaving};
@@ -42,6 +44,7 @@ pub(crate) struct Port {
     logins: Arc<Logins>,
     pub(crate) metrics: Arc<Metrics>,
     security: Arc<Security>,
+    request_timeout: Duration,
 }
 
 /// What is known of one connection.
@@ -63,7 +66,11 @@ fn is_grpc(headers: &HeaderMap) -> bool {
 }
 
 impl Port {
-    pub(crate) fn new(OverviewService { api, peers, security }: OverviewService, services: Routes) -> Self {
+    pub(crate) fn new(
+        OverviewService { api, peers, security }: OverviewService,
+        services: Routes,
+        request_timeout: Duration,
+    ) -> Self {
         let guests = Arc::new(Guests::new(Arc::clone(api.node.view())));
         let logins = Arc::new(Logins::new(api.clone(), security.tokens.clone()));
         let etcd = Arc::new(Etcd::new(
@@ -80,6 +87,7 @@ impl Port {
             logins,
             metrics,
             security,
+            request_timeout,
         }
     }
 
@@ -104,7 +112,7 @@ impl Port {
         let mut count = self.metrics.begin(route, &head.headers);
         let is_open = match target {
             Some(Target::Metrics) => link.only_probes || self.security.open_metrics,
-            Some(Target::Engine) => false,
+            Some(Target::Engine | Target::Data) => false,
             _ => route.is_none_or(|route| route.is_open),
         };
         let admitted = match browsers::check(&head, target, link.has_tls, &self.api.node) {
@@ -127,8 +135,10 @@ impl Port {
                 );
             }
         };
-        let arriving = Arriving::new(body, Arc::clone(&memory), Arc::clone(&self.metrics), route, is_grpc);
-        let is_unread = route.is_none() || head.method != Method::POST;
+        let arriving =
+            Arriving::new(body, Arc::clone(&memory), Arc::clone(&self.metrics), route, is_grpc, is_open);
+        let is_unread =
+            (route.is_none() && !matches!(target, Some(Target::Data))) || head.method != Method::POST;
         let request = Request::from_parts(head, Body::new(arriving));
         let answered = match target {
             Some(Target::Grpc(route)) => self.grpc(route, &guest, request).await,
@@ -148,6 +158,7 @@ impl Port {
         Ok(match target {
             Some(Target::Json(route)) => return self.gateway(route, guest, request).await,
             Some(Target::Engine) => self.engine(guest, request).await,
+            Some(Target::Data) => return self.data(guest, request).await,
             Some(Target::Metrics) => page(
                 StatusCode::OK,
                 OPEN_METRICS,

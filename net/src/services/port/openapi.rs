@@ -15,6 +15,7 @@ pub(super) static DESCRIPTION: LazyLock<String> = LazyLock::new(|| {
             route.json.iter().map(|path| (path.clone(), json!({ "post": schemas.operation(route) }))),
         );
     }
+    paths.extend(super::data::paths(&reference("Error")));
     let text = json!({ "type": "string" });
     let reason = json!({ "type": "string", "description": "The RefusalCode, if the cluster has refused." });
     let fields = json!({ "code": { "type": "integer", "description": "Of gRPC." }, "message": text, "error": text, "reason": reason });

@@ -1,6 +1,6 @@
 //! Everything that the client port answers, made from the .proto files. A call needs a login unless it is named here.
 
-use super::{engine, pages};
+use super::{data, engine, pages};
 use crate::services::etcd::methods::{METHODS, Method};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use quorate_core::throttle::Traffic;
@@ -112,6 +112,8 @@ pub(super) enum Target {
     OpenApi,
     /// Anything below [`engine::ROOT`].
     Engine,
+    /// `/v1/data`, and all below it.
+    Data,
     /// Its content type, and its text.
     File(&'static str, &'static str),
 }
@@ -132,6 +134,7 @@ impl Target {
             .get(path)
             .copied()
             .or_else(|| path.starts_with(engine::ROOT).then_some(Self::Engine))
+            .or_else(|| data::key_in(path).map(|_| Self::Data))
             .filter(|target| matches!(target, Self::Grpc(_)) == is_grpc)
     }
 

@@ -67,6 +67,11 @@ pub trait Disk: Send + Sync + 'static {
     /// `NotFound` if there is no such file, `StorageFull` if there is too little space.
     fn allocate(&self, name: &str, bytes: u64) -> Result<(), DiskError>;
 
+    /// Whether bytes that were written before are faster to write again than new ones. Then files are filled ahead, and reused.
+    fn overwrites_cheaply(&self) -> bool {
+        true
+    }
+
     /// Truncates a file to this size, if it is larger.
     ///
     /// # Errors

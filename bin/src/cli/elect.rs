@@ -1,0 +1,196 @@
+//! `quorate elect`: runs a command while this process leads, on Quorate or on any etcd.
+
+use super::{Shared, kv::done, lease, lock::interruption};
+use crate::{
+    config::{logs::Logs, values::parse_duration},
+    failure::Failure,
+    output, process,
+};
+use clap::Args;
+use quorate_core::{election::RETRY, types::Time};
+use quorate_election::{Config, Election, Error, Etcd, Holder, Member, Reign};
+use quorate_net::agent::{Guarded, time};
+use serde_json::json;
+use std::{pin::pin, process::ExitStatus, time::Duration};
+use tokio::time::{Instant, sleep, timeout_at};
+
+const EXAMPLES: &str = "\
+The command gets QUORATE_LEADER_KEY, and QUORATE_LEADER_TOKEN, which is higher in each later reign. When the lead is about to be lost, \
+it gets SIGTERM; before another can lead it is killed with all its children, even if this process is stopped. It is started again in the \
+next reign. When it ends by itself, or at Ctrl-C, the lead is given up. It does not read stdin.
+
+Examples:
+  Run one scheduler at a time, on Quorate or on an etcd:
+    quorate elect --endpoints 10.0.0.1:2379 --name scheduler -- ./scheduler
+  See who leads, and make it step down:
+    quorate elect --name scheduler --show
+    quorate elect --name scheduler --reset";
+
+/// How long before the end of the lease the command is killed.
+const KILL: Duration = Duration::from_millis(100);
+
+/// Campaigns.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct ElectArgs {
+    /// The name of the election; its key is NAME/members/leader
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    name: String,
+    /// What others are told about this member [default: HOST:PID]
+    #[arg(long, value_name = "TEXT")]
+    member: Option<String>,
+    /// Where others reach it
+    #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
+    advertise: String,
+    /// How long the others wait after this process has died
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = lease::parse_seconds)]
+    ttl: i64,
+    /// The time between SIGTERM and the end of the lease, half of the ttl at most [default: a fifth]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    grace: Option<Duration>,
+    /// No other process runs as this member: take over from a dead one at once
+    #[arg(long, requires = "member")]
+    reclaim: bool,
+    /// Only print who leads
+    #[arg(long, conflicts_with_all = ["command", "reset"])]
+    show: bool,
+    /// Only make the present leader step down
+    #[arg(long, conflicts_with = "command")]
+    reset: bool,
+    /// What to run while it leads
+    #[arg(last = true, value_name = "COMMAND", required_unless_present_any = ["show", "reset"])]
+    command: Vec<String>,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let (message, is_denied) = (error.to_string(), |why: &str| {
+            ["permission", "auth", "user name"].iter().any(|it| why.contains(it))
+        });
+        match error {
+            Error::Config(_) | Error::MarshalMember(_) => Self::usage(message),
+            Error::GetLeader(why) if is_denied(&why) => {
+                Self::refused(message).with_next("check --user, and its right to the key")
+            }
+            Error::GetLeader(_) | Error::ResetLeader(_) => Self::unreachable(message)
+                .with_next("check that --endpoints names the client addresses of a cluster with a majority"),
+            _ => Self::refused(message),
+        }
+    }
+}
+
+impl ElectArgs {
+    fn config(&self) -> Config {
+        let member = Member::new(self.member.clone().unwrap_or_else(process::host_and_id), &self.advertise);
+        let config = Config::new(&self.name, member).with_ttl(self.ttl.try_into().unwrap_or(u32::MAX));
+        Config { grace: self.grace.unwrap_or(config.grace), reclaims: self.reclaim, ..config }
+    }
+
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let (etcd, config) = (shared.etcd()?, self.config());
+        let leader = first_read(&etcd, &config, shared.timeout);
+        if self.command.is_empty() {
+            return self.tell(&etcd, leader.await?, shared).await;
+        }
+        let mut election = Election::join(etcd.clone(), config.clone())?;
+        // Only here does it give up: wrong endpoints are not to look like a long wait.
+        let leader = leader.await?;
+        Logs { json: false, level: "info".to_owned() }.start();
+        leader.inspect(|it| tracing::info!(leader = it.member.name, "waits"));
+        let (mut interrupted, mut is_interrupted) = (pin!(interruption()?), false);
+        let ended = loop {
+            let reign = tokio::select! {
+                () = &mut interrupted => break Ok(()),
+                reign = election.elected() => reign,
+            };
+            tracing::info!(token = reign.token(), "leads");
+            let stop = async {
+                tokio::select! {
+                    () = &mut interrupted => is_interrupted = true,
+                    () = reign.ending() => {}
+                }
+            };
+            match self.lead(&config, &reign, stop).await {
+                Ok(None) if is_interrupted => break Ok(()),
+                Ok(None) => tracing::warn!(token = reign.token(), "leads no more: the command has ended"),
+                Ok(Some(status)) if status.success() => break Ok(()),
+                Ok(Some(status)) => {
+                    break Err(Failure::refused(format!("{} has ended with {status}", self.command[0])));
+                }
+                Err(error) => break Err(Failure::refused(format!("the command cannot be run: {error}"))),
+            }
+        };
+        // What fails here is in the log, and the lease ends by itself.
+        election.stop().await;
+        ended
+    }
+
+    /// Returns when nothing of the command is left, with its status if it has ended by itself.
+    async fn lead(
+        &self,
+        config: &Config,
+        reign: &Reign,
+        stop: impl Future<Output = ()>,
+    ) -> std::io::Result<Option<ExitStatus>> {
+        let environment = [
+            ("QUORATE_LEADER_KEY", String::from_utf8_lossy(&config.key).into_owned()),
+            ("QUORATE_LEADER_TOKEN", reign.token().to_string()),
+        ];
+        let before = |until: Time| Time::default() + until.since(Time::default() + KILL);
+        let (mut until, mut stop, mut last) = (reign.until(), pin!(stop), None);
+        let mut command = Guarded::start(&self.command, &environment, before(until))?;
+        loop {
+            tokio::select! {
+                biased;
+                // Also if the guard has killed it while this process stood still.
+                ended = command.ended() => {
+                    return if last.is_some() || before(until) <= time() { Ok(None) } else { ended.map(Some) };
+                }
+                renewed = reign.renewed(until) => until = renewed,
+                () = &mut stop, if last.is_none() => {
+                    last = Some(time() + config.grace);
+                    command.terminate().await;
+                }
+            }
+            command.kill_at(before(until).min(last.unwrap_or(Time::FAR))).await;
+        }
+    }
+
+    async fn tell(&self, etcd: &Etcd, leader: Option<Holder>, shared: &Shared) -> Result<(), Failure> {
+        let nobody = || Failure::refused(format!("nobody leads {}", output::word(self.name.as_bytes())));
+        let Holder { member, token, is_deposed, .. } = leader.ok_or_else(nobody)?;
+        if self.reset {
+            etcd.reset_leader(&self.config(), token).await?;
+        }
+        let is_deposed = is_deposed || self.reset;
+        let value = json!({ "member": member.name, "endpoint": member.endpoint, "token": token, "deposed": is_deposed });
+        let at = if member.endpoint.is_empty() {
+            String::new()
+        } else {
+            format!(" at {}", output::word(member.endpoint.as_bytes()))
+        };
+        let does = if is_deposed { "is stepping down" } else { "leads" };
+        done(
+            shared.output,
+            &value,
+            &format!("{}{at} {does}, with token {token}", output::word(member.name.as_bytes())),
+        )
+    }
+}
+
+async fn first_read(etcd: &Etcd, config: &Config, patience: Duration) -> Result<Option<Holder>, Failure> {
+    let (until, mut last) = (
+        Instant::now() + patience,
+        Failure::from(Error::GetLeader(format!("no answer within {patience:?}"))),
+    );
+    while let Ok(read) = timeout_at(until, etcd.leader(config)).await {
+        match read.map_err(Failure::from) {
+            Err(failure) if failure.kind == crate::failure::Kind::Unreachable && Instant::now() < until => {
+                last = failure;
+            }
+            read => return read,
+        }
+        sleep(RETRY).await;
+    }
+    Err(last)
+}

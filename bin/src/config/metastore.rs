@@ -1,0 +1,109 @@
+//! The settings of external mode, in which a master keeps its log and its snapshots in an etcd.
+
+use super::{
+    keys::Key,
+    layer::Layer,
+    server::{key, node},
+    values::{parse_endpoints, parse_period},
+};
+use crate::{cli::credentials, failure::Failure, process};
+use quorate_core::election::TTL_SECONDS;
+use quorate_net::metastore::{EtcdAccess, MetastoreConfig};
+use std::path::PathBuf;
+
+const PREFIX: &str = "/quorate";
+const TTL: u32 = 10;
+
+#[rustfmt::skip]
+pub(super) const KEYS: [Key; 6] = [
+    key("metastore", "metastore", "QUORATE_METASTORE", "URL", "Keep the log and the snapshots in an etcd, instead of data_dir: etcd://HOST:PORT,HOST:PORT/PREFIX; without a prefix it is /quorate"),
+    key("metastore_ttl", "metastore-ttl", "QUORATE_METASTORE_TTL", "DURATION", "A master stops when that etcd is silent for about so long; another process for the same node takes over after so long [default: 10s]"),
+    key("metastore_ca", "metastore-ca", "QUORATE_METASTORE_CA", "FILE", "Use TLS to that etcd, and trust the authorities in this file"),
+    key("metastore_cert", "metastore-cert", "QUORATE_METASTORE_CERT", "FILE", "Show it this certificate"),
+    key("metastore_key", "metastore-key", "QUORATE_METASTORE_KEY", "FILE", "The private key of that"),
+    key("metastore_user", "metastore-user", "QUORATE_METASTORE_USER", "NAME", "Log in there as this user, with the password in QUORATE_METASTORE_PASSWORD"),
+];
+
+/// The endpoints and the prefix.
+pub(super) fn parse_url(text: &str) -> Result<(Vec<String>, String), String> {
+    if text.contains('@') {
+        return Err(
+            "the URL has a login: give metastore_user, and the password in QUORATE_METASTORE_PASSWORD"
+                .to_owned(),
+        );
+    }
+    let rest = text.trim().split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("etcd"));
+    let (_, rest) = rest.ok_or_else(|| {
+        format!("`{text}` is no metastore: it must be like etcd://10.0.0.1:2379,10.0.0.2:2379/quorate")
+    })?;
+    let (endpoints, prefix) =
+        rest.trim_end_matches('/').split_once('/').unwrap_or((rest.trim_end_matches('/'), &PREFIX[1..]));
+    Ok((parse_endpoints(endpoints)?, format!("/{prefix}")))
+}
+
+fn parse_ttl(text: &str) -> Result<u32, String> {
+    let seconds = u32::try_from(parse_period(text)?.as_millis().div_ceil(1_000)).ok();
+    seconds
+        .filter(|it| TTL_SECONDS.contains(it))
+        .ok_or_else(|| format!("`{text}` is too long: it must be {}s at most", TTL_SECONDS.end()))
+}
+
+/// `None`: the master has a data directory.
+///
+/// # Errors
+/// Wrong use: a setting is invalid, or one of its files is.
+pub(crate) fn resolve(layer: &Layer) -> Result<Option<MetastoreConfig>, Failure> {
+    let given = |name| layer.get(name).map(|it| it.text.clone()).filter(|text| !text.is_empty());
+    if given("metastore").is_none() {
+        let stray = KEYS.iter().find(|key| given(key.name).is_some());
+        let lacks = |key: &Key| {
+            Failure::usage(format!("{}{} is set, and metastore is not", layer.blame(key.name), key.name))
+        };
+        return stray.map_or(Ok(None), |key| Err(lacks(key)));
+    }
+    if let Some(other) = ["data_dir", "kubernetes.pod"].into_iter().find(|name| given(name).is_some()) {
+        return Err(Failure::usage(format!(
+            "{}{other} is for a master with a directory, and this one has a metastore",
+            layer.blame(other)
+        ))
+        .with_next("leave one of them out"));
+    }
+    let (endpoints, prefix) = layer.read("metastore", Default::default(), parse_url)?;
+    let tls = credentials::connector(
+        ["metastore_ca", "metastore_cert", "metastore_key"].map(|name| given(name).map(PathBuf::from)),
+    )?;
+    let login = |user: String| {
+        credentials::password(&user, "QUORATE_METASTORE_PASSWORD").map(|password| (user, password))
+    };
+    let access = EtcdAccess { endpoints, tls, login: given("metastore_user").map(login).transpose()? };
+    let ttl = layer.read("metastore_ttl", TTL, parse_ttl)?;
+    Ok(Some(MetastoreConfig { access, prefix, node: node(layer)?, process: process::host_and_id(), ttl }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_gives_endpoints_and_a_prefix_or_says_what_is_wrong() {
+        for (text, count, prefix) in [
+            ("etcd://a:1", 1, "/quorate"),
+            ("ETCD://a:1,b:2/", 2, "/quorate"),
+            ("etcd://[::1]:1/x/y/", 1, "/x/y"),
+        ] {
+            assert_eq!(
+                parse_url(text).map(|(endpoints, prefix)| (endpoints.len(), prefix)),
+                Ok((count, prefix.to_owned()))
+            );
+        }
+        for (text, words) in [
+            ("a:1", "like etcd://"),
+            ("http://a:1", "like etcd://"),
+            ("etcd://a", "port"),
+            ("etcd://u:secret@a:1", "login"),
+        ] {
+            let said = parse_url(text).unwrap_err();
+            assert!(said.contains(words) && !said.contains("secret"), "{said}");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! A member's handle.
+
+use crate::{
+    Anybody, Config, Error, Etcd, Leader, LeadershipChecker, Reign,
+    driver::{Order, View, drive},
+    now,
+};
+use futures::{Stream, stream};
+use quorate_core::election::LeaderWatcher;
+use std::pin::pin;
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::JoinHandle,
+};
+
+/// Orders that may wait for the driver.
+const ORDERS: usize = 8;
+
+/// One member of an election. Dropping it stops the member in the background.
+#[derive(Debug)]
+pub struct Election {
+    orders: mpsc::Sender<Order>,
+    view: watch::Receiver<View>,
+    driver: JoinHandle<()>,
+}
+
+/// Starts and stops what only a leader does. The two calls take turns.
+pub trait Callbacks {
+    /// Why the work could not be started.
+    type Error: std::fmt::Display;
+
+    /// The lease is renewed meanwhile. It may run for the whole reign: it is dropped when that ends. An error gives the reign up.
+    fn after_elected(&mut self, reign: &Reign) -> impl Future<Output = Result<(), Self::Error>>;
+
+    /// Stops the work, within [`Config::grace`]. The key is given up afterwards.
+    fn before_transfer(&mut self, reign: &Reign) -> impl Future<Output = ()>;
+}
+
+impl Election {
+    /// Begins to follow the election, on the present runtime. Work that blocks all threads of that keeps the lease from being renewed.
+    ///
+    /// # Errors
+    /// A setting is wrong.
+    pub fn join(etcd: Etcd, config: Config) -> Result<Self, Error> {
+        Self::join_with(etcd, config, Anybody)
+    }
+
+    /// The same with a preference for leaders.
+    ///
+    /// # Errors
+    /// A setting is wrong.
+    pub fn join_with(
+        etcd: Etcd,
+        config: Config,
+        checker: impl LeadershipChecker + Send + 'static,
+    ) -> Result<Self, Error> {
+        let (published, view) =
+            watch::channel(View { watcher: LeaderWatcher::new(config.clone(), now())?, error: None });
+        let (orders, queue) = mpsc::channel(ORDERS);
+        Ok(Self { orders, view, driver: tokio::spawn(drive(etcd, config, checker, queue, published)) })
+    }
+
+    /// Campaigns until this member leads, whatever fails meanwhile. Its last reign must be dropped before.
+    ///
+    /// # Panics
+    /// Its checker has panicked, or the runtime on which it joined has ended.
+    pub async fn elected(&mut self) -> Reign {
+        let (sender, reign) = oneshot::channel();
+        _ = self.orders.send(Order::Campaign(sender)).await;
+        reign.await.expect("the task of the election has ended")
+    }
+
+    /// Leads whenever it can, until `stop` resolves; then stops as [`Election::stop`] does.
+    pub async fn run(
+        mut self,
+        mut callbacks: impl Callbacks,
+        stop: impl Future<Output = ()>,
+    ) -> Option<Error> {
+        let (mut stop, mut is_stopped) = (pin!(stop), false);
+        while !is_stopped {
+            let reign = tokio::select! {
+                reign = self.elected() => reign,
+                () = &mut stop => break,
+            };
+            let work = async {
+                match callbacks.after_elected(&reign).await {
+                    Ok(()) => std::future::pending().await,
+                    Err(error) => tracing::warn!(%error, "the leader's work has failed: it steps down"),
+                }
+            };
+            tokio::select! {
+                biased;
+                () = reign.ending() => {}
+                () = &mut stop => is_stopped = true,
+                () = work => {}
+            }
+            callbacks.before_transfer(&reign).await;
+        }
+        self.stop().await
+    }
+
+    /// The leader as far as this member knows, from memory.
+    #[must_use]
+    pub fn leader(&self) -> Option<Leader> {
+        self.view.borrow().watcher.leader(now())
+    }
+
+    /// Each change of [`Election::leader`], beginning with the first leader that it knows. It ends when the member has stopped.
+    pub fn leaders(&self) -> impl Stream<Item = Option<Leader>> + use<> {
+        stream::unfold((self.view.clone(), None), async |(mut view, last)| {
+            let leader =
+                view.wait_for(|view| view.watcher.leader(now()) != last).await.ok()?.watcher.leader(now());
+            Some((leader.clone(), (view, leader)))
+        })
+    }
+
+    /// The leader's address did not answer, or said that it does not lead: it is forgotten, and read again.
+    pub fn doubt_leader(&self) {
+        // If the queue is full, it has such an order.
+        _ = self.orders.try_send(Order::Doubt);
+    }
+
+    /// What has failed since the key was last read.
+    #[must_use]
+    pub fn error(&self) -> Option<Error> {
+        self.view.borrow().error.clone()
+    }
+
+    /// Ends its reign, waits until that is dropped, and gives up the key. Returns what has failed at the end.
+    pub async fn stop(self) -> Option<Error> {
+        drop(self.orders);
+        _ = self.driver.await;
+        self.view.borrow().error.clone()
+    }
+}

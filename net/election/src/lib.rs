@@ -1,0 +1,48 @@
+//! Leadership for any program, on Quorate or on etcd 3.4 and later. It needs tokio, and nothing of Quorate's server.
+//!
+//! ```no_run
+//! use quorate_election::{Config, Election, Etcd, Member, etcd::{PutRequest, TxnRequest}};
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let etcd = Etcd::connect(["127.0.0.1:2379"])?;
+//! let mut election = Election::join(etcd, Config::new("scheduler", Member::new("one", "10.0.0.7:80")))?;
+//! let reign = election.elected().await;
+//! reign.guarded(TxnRequest::of(PutRequest::of("plan", "mine"))).await?;
+//! drop(reign);
+//! election.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A [`Reign`] is the right to work: stop when [`Reign::ending`] resolves, and drop it then. [`Election::run`] does that with
+//! [`Callbacks`], reign after reign. A member that only asks [`Election::leader`] never campaigns.
+//!
+//! Every decision is made by [`quorate_core::election`]; this crate carries its requests.
+
+mod client;
+mod driver;
+mod election;
+mod embedded;
+mod reign;
+
+pub use client::Etcd;
+pub use election::{Callbacks, Election};
+pub use embedded::Embedded;
+pub use quorate_core::election::{
+    Anybody, Config, Error, Holder, Leader, LeadershipChecker, Member, Preferred,
+};
+/// The messages of etcd's API.
+pub use quorate_proto::etcd;
+pub use reign::{Reign, WriteError};
+
+use quorate_core::types::Time;
+use rustix::time::{ClockId, clock_gettime};
+
+/// It goes on while the machine is suspended.
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::Monotonic;
+
+fn now() -> Time {
+    Time::default() + clock_gettime(CLOCK).try_into().unwrap_or_default()
+}

@@ -1,0 +1,88 @@
+//! The right to work as the leader.
+
+use crate::{Etcd, client::words, driver::View, now};
+use quorate_core::{election, types::Time};
+use quorate_proto::etcd::{TxnRequest, TxnResponse, response_op::Response};
+use tokio::sync::{oneshot, watch};
+use tonic::{Code, Status};
+
+/// This member leads. Dropping it says that the leader's work has stopped, and gives the key up; so share it, in an `Arc`, with all that
+/// works for the leader.
+#[derive(Debug)]
+pub struct Reign {
+    pub(crate) fence: election::Reign,
+    pub(crate) etcd: Etcd,
+    pub(crate) view: watch::Receiver<View>,
+    pub(crate) _held: oneshot::Sender<()>,
+}
+
+/// Why a guarded transaction has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// Nothing was applied.
+    #[error("this member does not lead any more")]
+    NotLeader,
+    /// etcd has refused it, and applied nothing.
+    #[error("{}", words(.0))]
+    Refused(Status),
+    /// It may have been applied, or may still be, but only within this reign.
+    #[error("{}", words(.0))]
+    Unknown(Status),
+}
+
+impl Reign {
+    /// The fencing token: each later reign has a higher one. Other stores can refuse what has a lower one than they have seen.
+    #[must_use]
+    pub const fn token(&self) -> i64 {
+        self.fence.token
+    }
+
+    /// Nobody else leads before this time, in nanoseconds of `CLOCK_BOOTTIME` on Linux. It moves on with each renewal.
+    #[must_use]
+    pub fn until(&self) -> Time {
+        self.view.borrow().watcher.reign().map_or_else(Time::default, |reign| reign.until)
+    }
+
+    /// Whether that time is still to come. The process may be paused right after this answer.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        now() < self.until()
+    }
+
+    /// Resolves when [`Reign::until`] is not this any more, with the new time.
+    pub async fn renewed(&self, from: Time) -> Time {
+        let differs = |view: &View| view.watcher.reign().is_none_or(|reign| reign.until != from);
+        let is_driven = self.view.clone().wait_for(differs).await.is_ok();
+        if is_driven { self.until() } else { std::future::pending().await }
+    }
+
+    /// Resolves when the work has to stop.
+    pub async fn ending(&self) {
+        let ends = |view: &View| !view.watcher.leader(now()).is_some_and(|leader| leader.is_local);
+        drop(self.view.clone().wait_for(ends).await);
+    }
+
+    /// Sends a transaction, once. It is applied only while this reign lasts, however long the process or the request was held up.
+    ///
+    /// # Errors
+    /// The reign is over, or etcd did not apply or did not answer it.
+    pub async fn guarded(&self, transaction: TxnRequest) -> Result<TxnResponse, WriteError> {
+        let mut answer =
+            self.etcd.txn(&self.fence.guarded(transaction)).await.map_err(|status| match status.code() {
+                Code::InvalidArgument
+                | Code::NotFound
+                | Code::OutOfRange
+                | Code::PermissionDenied
+                | Code::Unauthenticated
+                | Code::FailedPrecondition
+                | Code::ResourceExhausted => WriteError::Refused(status),
+                _ => WriteError::Unknown(status),
+            })?;
+        match answer.responses.pop().and_then(|it| it.response) {
+            Some(Response::ResponseTxn(inner)) if answer.succeeded => {
+                Ok(TxnResponse { header: answer.header, ..inner })
+            }
+            _ => Err(WriteError::NotLeader),
+        }
+    }
+}

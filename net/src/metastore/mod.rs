@@ -1,0 +1,257 @@
+//! External mode: a master's files are keys in an etcd that somebody else runs. Core, log and snapshots are the same as on a disk.
+//!
+//! What the lock of a data directory does, an election does here: of all processes for one node one leads, and the others wait. Each of
+//! its transactions is guarded by its token. A master also answers without writing, so its driver stops when the lease does.
+
+mod disk;
+#[cfg(test)]
+mod tests;
+
+use crate::{
+    Credentials,
+    agent::time,
+    limits::{CALL_TIMEOUT, METASTORE_RETRY},
+    rt::{self, mpsc, oneshot, select},
+    storage::Disk,
+    tls::Connector,
+};
+use disk::{EtcdDisk, Store};
+use quorate_core::types::NodeId;
+use quorate_election::{Config, Election, Etcd, Member, Reign, WriteError};
+use quorate_proto::etcd::{TxnRequest, TxnResponse};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+        mpsc::{SyncSender, sync_channel},
+    },
+};
+
+pub(crate) const OUSTED: &str = "its lease in the metastore has ended, and another process may have its log";
+
+/// The way to an etcd, or to a Quorate in the place of one.
+#[derive(Clone)]
+pub struct EtcdAccess {
+    /// `host:port` of its members.
+    pub endpoints: Vec<String>,
+    /// With a client certificate, if it wants one.
+    pub tls: Option<Connector>,
+    /// User and password.
+    pub login: Option<(String, String)>,
+}
+
+impl fmt::Debug for EtcdAccess {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("EtcdAccess").field("endpoints", &self.endpoints).finish_non_exhaustive()
+    }
+}
+
+impl EtcdAccess {
+    /// A client on the present runtime.
+    ///
+    /// # Errors
+    /// An endpoint is invalid.
+    pub fn client(&self) -> Result<Etcd, String> {
+        let channel = |endpoint: &String| match (endpoint.strip_prefix("https://"), &self.tls) {
+            (Some(_), None) => Err(format!("{endpoint} needs TLS: give the certificate of its authority")),
+            (address, tls) => {
+                Credentials::from(tls.clone()).etcd_channel(address.unwrap_or(endpoint), CALL_TIMEOUT)
+            }
+        };
+        let etcd = Etcd::over(self.endpoints.iter().map(channel).collect::<Result<_, _>>()?)
+            .map_err(|it| it.to_string())?;
+        Ok(self.login.iter().fold(etcd, |etcd, (name, password)| etcd.with_login(name, password)))
+    }
+}
+
+/// Where a master keeps its files.
+#[derive(Clone, Debug)]
+pub struct MetastoreConfig {
+    /// The etcd.
+    pub access: EtcdAccess,
+    /// All keys of the master begin with `PREFIX/NODE/`.
+    pub prefix: String,
+    /// The master.
+    pub node: NodeId,
+    /// Tells people which process has the files.
+    pub process: String,
+    /// How long the others wait after this process has died, in seconds. It stops if the etcd does not answer for that long.
+    pub ttl: u32,
+}
+
+/// The files of one master in an etcd, for this process alone. Dropping it lets them go.
+pub struct Metastore {
+    disk: Arc<dyn Disk>,
+    until: Arc<AtomicU64>,
+    stop: oneshot::Sender<()>,
+    ended: oneshot::Receiver<Result<(), String>>,
+}
+
+impl fmt::Debug for Metastore {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Metastore").field(&self.disk.location()).finish()
+    }
+}
+
+type Asked = (TxnRequest, SyncSender<Result<TxnResponse, String>>);
+
+/// Hands transactions to the thread that has the reign.
+struct Fenced(mpsc::Sender<Asked>);
+
+impl Store for Fenced {
+    fn guarded(&self, transaction: TxnRequest) -> Result<TxnResponse, String> {
+        let (reply, answer) = sync_channel(1);
+        // The disk has one transaction open at a time.
+        _ = self.0.try_send((transaction, reply));
+        answer.recv().unwrap_or_else(|_| Err(OUSTED.to_owned()))
+    }
+}
+
+impl Metastore {
+    /// Waits until the etcd answers, and no other process has the files.
+    ///
+    /// # Errors
+    /// A setting is wrong, or the prefix has keys that no master wrote.
+    pub async fn open(config: MetastoreConfig) -> Result<Self, String> {
+        let root = format!("{}/{}", config.prefix.trim_end_matches('/'), config.node);
+        let location =
+            format!("etcd://{}/{}", config.access.endpoints.join(","), root.trim_start_matches('/'));
+        let election = Config::new(&root, Member::new(config.process, "")).with_ttl(config.ttl);
+        let ((asks, asked), until) = (mpsc::channel(1), Arc::new(AtomicU64::new(0)));
+        let ((stop, stopped), (end, ended), (tell, elected)) =
+            (oneshot::channel(), oneshot::channel(), oneshot::channel());
+        let holder = Holder { asked, until: Arc::clone(&until), tell: Some(tell) };
+        // A runtime of its own: the lease is renewed however busy the master is.
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|it| it.to_string())?;
+        let hold = move || drop(end.send(runtime.block_on(holder.run(&config.access, election, stopped))));
+        std::thread::Builder::new()
+            .name("quorate-etcd".to_owned())
+            .spawn(hold)
+            .map_err(|it| it.to_string())?;
+        if elected.await.is_err() {
+            return Err(ended.await.ok().and_then(Result::err).unwrap_or_else(|| OUSTED.to_owned()));
+        }
+        match rt::blocking(move || EtcdDisk::open(Fenced(asks), &root, location))
+            .await
+            .unwrap_or_else(|| Err(OUSTED.to_owned()))
+        {
+            Ok(disk) => Ok(Self { disk: Arc::new(disk), until, stop, ended }),
+            Err(why) => {
+                drop(stop);
+                _ = ended.await;
+                Err(why)
+            }
+        }
+    }
+
+    /// The files.
+    #[must_use]
+    pub fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.disk)
+    }
+
+    /// Says whether the files are still its own.
+    pub(crate) fn tenure(&self) -> crate::driver::Tenure {
+        let until = Arc::clone(&self.until);
+        Box::new(move || (time().0 >= until.load(SeqCst)).then_some(OUSTED))
+    }
+
+    /// Lets the files go, so that a waiting process takes over at once.
+    ///
+    /// # Errors
+    /// That process has to wait for the lease.
+    pub async fn close(self) -> Result<(), String> {
+        drop(self.stop);
+        self.ended.await.unwrap_or(Ok(()))
+    }
+}
+
+struct Holder {
+    asked: mpsc::Receiver<Asked>,
+    /// The end of the lease, on the clock of [`time`].
+    until: Arc<AtomicU64>,
+    tell: Option<oneshot::Sender<()>>,
+}
+
+impl Holder {
+    async fn run(
+        mut self,
+        access: &EtcdAccess,
+        config: Config,
+        stop: oneshot::Receiver<()>,
+    ) -> Result<(), String> {
+        let mut election = Election::join(access.client()?, config).map_err(|it| it.to_string())?;
+        let mut reign = None;
+        select! {
+            _ = stop => {}
+            () = async { self.hold(reign.insert(standby(&mut election).await)).await } => {}
+        }
+        self.until.store(0, SeqCst);
+        drop((self, reign));
+        election.stop().await.map_or(Ok(()), |error| Err(error.to_string()))
+    }
+
+    async fn hold(&mut self, reign: &Reign) {
+        let mut until = reign.until();
+        self.until.store(until.0, SeqCst);
+        self.tell.take().map(|tell| tell.send(()));
+        let follow = async {
+            loop {
+                until = reign.renewed(until).await;
+                self.until.store(until.0, SeqCst);
+            }
+        };
+        let serve = async {
+            while let Some((transaction, reply)) = self.asked.recv().await {
+                _ = reply.send(commit(reign, transaction).await);
+            }
+        };
+        select! {
+            () = reign.ending() => {}
+            () = follow => {}
+            () = serve => {}
+        }
+    }
+}
+
+/// Campaigns, and says for whom it waits.
+async fn standby(election: &mut Election) -> Reign {
+    let leaders = election.leaders();
+    let tell = futures::StreamExt::for_each(leaders, async |leader| {
+        if let Some(leader) = leader.filter(|it| !it.is_local) {
+            tracing::info!(
+                process = leader.member.name,
+                "another process is this master: this one waits to take over"
+            );
+        }
+    });
+    select! {
+        reign = election.elected() => reign,
+        never = async { tell.await; std::future::pending().await } => never,
+    }
+}
+
+/// Tries until the outcome is known; the end of the reign ends that. The disk's transactions may arrive twice.
+async fn commit(reign: &Reign, transaction: TxnRequest) -> Result<TxnResponse, String> {
+    loop {
+        match reign.guarded(transaction.clone()).await {
+            Ok(answer) => return Ok(answer),
+            Err(WriteError::NotLeader) => return Err(OUSTED.to_owned()),
+            Err(WriteError::Refused(status)) if status.message().contains("database space exceeded") => {
+                return Err(format!(
+                    "{}: compact and defragment the etcd, then disarm its alarm",
+                    status.message()
+                ));
+            }
+            Err(WriteError::Refused(status)) if !status.message().contains("too many requests") => {
+                return Err(status.message().to_owned());
+            }
+            Err(error) => tracing::warn!(%error, "the metastore is asked again"),
+        }
+        rt::sleep(METASTORE_RETRY).await;
+    }
+}

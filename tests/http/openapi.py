@@ -208,11 +208,12 @@ def without_login(api: Api) -> None:
 def data(api: Api) -> None:
     """These have other methods than POST, and a key in the path."""
     key = {"path_parameters": {"key": "plain"}}
-    for path, method, status, parts in [
+    steps: list[tuple[str, str, int, dict[str, Any]]] = [
         ("", "POST", 200, {"body": {"k": "plain", "v": "1"}, "media_type": "application/json"}),
         ("/{key}", "POST", 200, {**key, "body": {"v": "2"}, "media_type": "application/json"}),
         *(("/{key}", method, status, key) for method, status in [("GET", 200), ("DELETE", 200), ("GET", 404)]),
-    ]:
+    ]
+    for path, method, status, parts in steps:
         case = api.schema[f"/v1/data{path}"][method].Case(**parts)
         made = case.as_transport_kwargs(api.url)
         response = api.session.request(method, made["url"], json=made.get("json"), timeout=SOON)

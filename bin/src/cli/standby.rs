@@ -33,10 +33,11 @@ impl Standby {
     ) -> Result<Option<Self>, Failure> {
         Logs::resolve(layer)?.start();
         check(layer)?;
-        let mut stop = Some(process::lasting_stop_signal(with_parent)?);
-        let opened =
-            unless_stopped(&mut stop, async { Metastore::open(config).await.map_err(Failure::refused) })?;
-        Ok(opened.map(|metastore| Self { metastore: Some(metastore), stop }))
+
+        let mut stop = process::lasting_stop_signal(with_parent)?;
+        let opening = async { Metastore::open_unless(config, &mut stop).await.map_err(Failure::refused) };
+        let opened = block(opening, false)?;
+        Ok(opened.map(|metastore| Self { metastore: Some(metastore), stop: Some(stop) }))
     }
 }
 

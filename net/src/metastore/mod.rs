@@ -114,6 +114,18 @@ impl Metastore {
     /// # Errors
     /// A setting is wrong, or the prefix has keys that no master wrote.
     pub async fn open(config: MetastoreConfig) -> Result<Self, String> {
+        let opened = Self::open_unless(config, std::future::pending()).await?;
+        Ok(opened.expect("nothing has interrupted it"))
+    }
+
+    /// Like [`open`](Self::open), but returns `None` if `interrupt` ends first. A lease that it has won by then is given up.
+    ///
+    /// # Errors
+    /// Those of [`open`](Self::open).
+    pub async fn open_unless(
+        config: MetastoreConfig,
+        interrupt: impl Future<Output = ()>,
+    ) -> Result<Option<Self>, String> {
         let root = format!("{}/{}", config.prefix.trim_end_matches('/'), config.node);
         let location =
             format!("etcd://{}/{}", config.access.endpoints.join(","), root.trim_start_matches('/'));
@@ -132,19 +144,26 @@ impl Metastore {
             .name("quorate-etcd".to_owned())
             .spawn(hold)
             .map_err(|it| it.to_string())?;
-        if elected.await.is_err() {
-            return Err(ended.await.ok().and_then(Result::err).unwrap_or_else(|| OUSTED.to_owned()));
+
+        let opening = async {
+            elected.await.ok()?;
+            rt::blocking(move || EtcdDisk::open(Fenced(asks), &root, location)).await
+        };
+        let opened = select! {
+            opened = opening => Some(opened),
+            () = interrupt => None,
+        };
+        if let Some(Some(Ok(disk))) = opened {
+            return Ok(Some(Self { disk: Arc::new(disk), until, stop, ended }));
         }
-        match rt::blocking(move || EtcdDisk::open(Fenced(asks), &root, location))
-            .await
-            .unwrap_or_else(|| Err(OUSTED.to_owned()))
-        {
-            Ok(disk) => Ok(Self { disk: Arc::new(disk), until, stop, ended }),
-            Err(why) => {
-                drop(stop);
-                _ = ended.await;
-                Err(why)
-            }
+
+        // The next process would have to wait for the lease, if this one ended before the holder has revoked it.
+        drop(stop);
+        let failure = ended.await.ok().and_then(Result::err);
+        match opened {
+            None => Ok(None),
+            Some(Some(Err(why))) => Err(why),
+            Some(_) => Err(failure.unwrap_or_else(|| OUSTED.to_owned())),
         }
     }
 

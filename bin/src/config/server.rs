@@ -21,6 +21,7 @@ use crate::{
 };
 use quorate_core::{
     contract::{Config, ConfigError, Flow, LeaseTimes, LogBytes, Timing},
+    level::{FEATURE_LEVEL, SHIPPED_LEVEL},
     limits,
     types::{ClusterId, NodeId, StorageId},
 };
@@ -30,6 +31,9 @@ use std::{fmt::Write as _, path::PathBuf, time::Duration};
 /// `quorate server`.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerRole;
+
+/// A build of the whole workspace gives the core the next format, for the simulator. Only this crate's feature lets a master use it.
+const PROGRAM_LEVEL: u32 = if cfg!(feature = "next-format") { FEATURE_LEVEL } else { SHIPPED_LEVEL };
 
 /// The default: snapshots depend on the size of the log alone.
 const SNAPSHOT_ENTRIES: u64 = 0;
@@ -268,7 +272,7 @@ impl ServerSettings {
             log_bytes: self.log_bytes(),
             flow: Flow::default(),
             snapshot_rate: self.snapshot_rate,
-            level: quorate_core::level::FEATURE_LEVEL,
+            level: PROGRAM_LEVEL,
         }
     }
 

@@ -12,6 +12,7 @@ mod elect;
 mod etcd;
 mod executor;
 mod feed;
+mod help;
 mod import;
 mod import_node;
 mod job;
@@ -21,6 +22,7 @@ mod lease;
 mod level;
 mod limit;
 mod lock;
+mod manual;
 mod member;
 mod migration;
 mod pages;
@@ -51,8 +53,11 @@ use crate::{
 pub(crate) use executor::all as all_executors;
 pub(crate) use job::show::whole as whole_job;
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand, error::ErrorKind};
-use futures::future::join_all;
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
+use futures::{
+    FutureExt as _,
+    future::{LocalBoxFuture, join_all},
+};
 use std::{
     env::VarError,
     future::Future,
@@ -79,7 +84,7 @@ Exit codes:
   2  wrong use: a flag, a key or a value is wrong
   3  no master answered in time; a change may have been made, if the error says so";
 
-/// Quorate runs jobs on a fleet of executors, and survives the crash of any of its masters.
+/// Quorate keeps a cluster's keys, locks and leaders, and runs its jobs, while machines fail.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, after_help = EXAMPLES, arg_required_else_help = true)]
 struct Cli {
@@ -195,7 +200,7 @@ enum Command {
     /// Add, list and move the sources of a data migration
     #[command(subcommand)]
     Source(migration::SourceCommand),
-    /// Run, list and remove its workers
+    /// Run, list and remove the workers of a data migration
     #[command(subcommand)]
     Worker(migration::WorkerCommand),
     /// Keep copies of sources on their workers' disks
@@ -284,6 +289,10 @@ enum Command {
     /// Measure how many requests a cluster answers, and how long they wait
     #[command(subcommand)]
     Bench(bench::BenchCommand),
+    /// Print the script that completes commands and flags in a shell
+    Completions(manual::CompletionsArgs),
+    /// Write the manual pages into a directory
+    Man(manual::ManArgs),
 }
 
 /// The hidden command that an agent starts for each attempt. Clap does not parse it, because all arguments are for the guard.
@@ -302,7 +311,8 @@ pub(crate) fn main() -> ExitCode {
     if words.first().is_some_and(|program| Path::new(program).ends_with(etcd::NAME)) {
         words.insert(1, etcd::NAME.into());
     }
-    let cli = match Cli::try_parse_from(&words) {
+    let matches = help::with_headings(Cli::command()).try_get_matches_from(&words);
+    let cli = match matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches)) {
         Ok(cli) => cli,
         Err(error) => return wrong_arguments(&error),
     };
@@ -374,6 +384,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Recover(args) => args.run(shared.output),
         Command::Wal(command) => command.run(shared.output),
         Command::Bench(command) => block_on(command.threads(), shared.closing(command.run(&shared))),
+        Command::Completions(args) => args.run(Cli::command()),
+        Command::Man(args) => args.run(Cli::command()),
     }
 }
 
@@ -384,7 +396,7 @@ fn block<T>(command: impl Future<Output = Result<T, Failure>>, threads: bool) ->
     } else {
         tokio::runtime::Builder::new_current_thread()
     };
-    finish(&mut builder, command)
+    finish(&mut builder, command.boxed_local())
 }
 
 /// Like [`block`], on this many threads.
@@ -393,12 +405,13 @@ fn block_on(threads: u16, command: impl Future<Output = Result<(), Failure>>) ->
         return block(command, false);
     }
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    finish(builder.worker_threads(usize::from(threads)), command)
+    finish(builder.worker_threads(usize::from(threads)), command.boxed_local())
 }
 
+/// The command is boxed so that the runtime's loop is compiled once, and not for each command.
 fn finish<T>(
     builder: &mut tokio::runtime::Builder,
-    command: impl Future<Output = Result<T, Failure>>,
+    command: LocalBoxFuture<'_, Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let runtime = builder
         .enable_all()

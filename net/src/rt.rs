@@ -1,6 +1,6 @@
 //! The runtime, real or simulated. No other module names its primitives.
 
-use futures::{Stream, stream};
+use futures::{FutureExt as _, Stream, stream};
 use std::{
     io,
     net::SocketAddr,
@@ -9,7 +9,7 @@ use std::{
 };
 
 pub use tokio::{
-    select, spawn,
+    select,
     sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, broadcast, mpsc, oneshot, watch},
     task::{JoinHandle, yield_now},
     time::{Duration, Instant, Sleep, sleep, sleep_until},
@@ -17,6 +17,16 @@ pub use tokio::{
 
 /// A mutex that can be held across an await.
 pub type AsyncMutex<T> = tokio::sync::Mutex<T>;
+
+/// Starts a task.
+pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    // Boxed, because tokio compiles its whole task machinery four times for each type of future.
+    tokio::spawn(future.boxed())
+}
 
 /// Runs a future for at most this long. `None`: it did not finish.
 pub async fn timeout<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
@@ -77,7 +87,7 @@ pub fn dedicated(name: &str, future: impl Future<Output = ()> + Send + 'static) 
     #[cfg(not(madsim))]
     {
         let handle = tokio::runtime::Handle::current();
-        std::thread::Builder::new().name(name.to_owned()).spawn(move || handle.block_on(work))?;
+        std::thread::Builder::new().name(name.to_owned()).spawn(move || handle.block_on(work.boxed()))?;
     }
     #[cfg(madsim)]
     {
@@ -92,7 +102,7 @@ pub fn dedicated(name: &str, future: impl Future<Output = ()> + Send + 'static) 
 pub fn leave<F: Future<Output = ()> + Send + 'static>(make: impl FnOnce() -> F) {
     #[cfg(not(madsim))]
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        runtime.spawn(make());
+        runtime.spawn(make().boxed());
     }
     // In a simulation it is dropped: the simulated process ends with its owner.
     #[cfg(madsim)]

@@ -11,23 +11,27 @@ mod runtime;
 
 #[cfg(not(madsim))]
 fn main() -> std::process::ExitCode {
+    use libtest_mimic::{Arguments, Trial};
+
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.first().map(String::as_str) {
         Some("task-guard") => return quorate_net::agent::run_guard(&arguments[1..]),
         Some("hold-a-guard") => return guard::hold(&arguments[1..]),
         _ => {}
     }
-    let named: Vec<&String> = arguments.iter().filter(|argument| !argument.starts_with('-')).collect();
-    if arguments.iter().any(|argument| argument == "--list") {
-        return std::process::ExitCode::SUCCESS;
-    }
-    for (name, test) in guard::TESTS.iter().chain(runtime::TESTS) {
-        if named.is_empty() || named.iter().any(|part| name.contains(part.as_str())) {
-            println!("test {name} ...");
+
+    let trial = |&(name, test): &(&str, fn())| {
+        Trial::test(name, move || {
             test();
-        }
-    }
+            Ok(())
+        })
+    };
+    let trials = guard::TESTS.iter().chain(runtime::TESTS).map(trial).collect();
+
+    // One after the other, because they watch short deadlines.
+    let options = Arguments { test_threads: Some(1), ..Arguments::from_args() };
+    let conclusion = libtest_mimic::run(&options, trials);
+
     let _ = std::fs::remove_dir_all(guard::own_directory());
-    println!("test result: ok");
-    std::process::ExitCode::SUCCESS
+    conclusion.exit_code()
 }

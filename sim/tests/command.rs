@@ -120,7 +120,6 @@ fn marks_are_one_line_of_json() {
     assert_eq!((table["seeds"].as_u64(), &table["marks"][0]["hits"]), (Some(2), &0.into()));
 }
 
-#[cfg(feature = "planted-bugs")]
 mod planted {
     use super::*;
     use quick_junit::{Report, TestCaseStatus};
@@ -148,6 +147,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn a_failing_seed_leaves_all_that_is_needed_to_see_it_again() {
         let scratch = Scratch::new("command");
         let run = ["run", "--bug", BUG, "--seeds", "0..12", "--jobs", "1", "--output", "json", "--all-marks"];
@@ -208,6 +208,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn a_shrunk_plan_is_one_line_of_json_and_replays_to_the_same_failure() {
         let scratch = Scratch::new("shrink-json");
         let seed = failing_seed(&scratch);
@@ -239,6 +240,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn the_table_of_shrunk_bugs_is_lines_of_json() {
         let scratch = Scratch::new("shrink-bugs-json");
         let table =
@@ -259,6 +261,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn failures_are_kept_even_if_no_plan_can_be_written() {
         let scratch = Scratch::new("no-repro");
         fs::write(scratch.file("taken"), "no directory").unwrap();
@@ -272,6 +275,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn a_stall_has_its_own_exit_code() {
         let scratch = Scratch::new("stall");
         let run = ["run", "--bug", "raft-no-such-bug", "--seeds", "0"];

@@ -6,7 +6,8 @@ use quorate_sim::{
 };
 use std::process::Command;
 
-const SEEDS: u64 = 12;
+/// A build that is not optimised is some twenty times slower.
+const SEEDS: u64 = if cfg!(debug_assertions) { 3 } else { 12 };
 
 fn limits() -> Limits {
     Limits { duration_min_ms: 3_000, duration_max_ms: 6_000, faults: true }
@@ -46,7 +47,7 @@ fn threads_change_nothing() {
 
 #[test]
 fn another_process_gives_the_same_hash() {
-    for seed in 0..4 {
+    for seed in 0..SEEDS.min(4) {
         let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim"))
             .args(["hash", &seed.to_string(), "--duration", "3..6"])
             .output()

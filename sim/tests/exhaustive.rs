@@ -1,4 +1,8 @@
 //! The exhaustive search on scopes that take seconds. The large one is for `cargo exhaustive`.
+#![cfg_attr(
+    not(feature = "planted-bugs"),
+    allow(unreachable_code, unused, reason = "`Bug` has no value here")
+)]
 #![cfg(not(madsim))]
 
 #[path = "../examples/exhaustive/model.rs"]
@@ -53,8 +57,8 @@ fn the_large_scope_is_clean_as_far_as_it_is_searched() {
 }
 
 /// The search must find bugs: otherwise a clean result would mean nothing.
-#[cfg(feature = "planted-bugs")]
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask noticed")]
 fn planted_bugs_are_found() {
     use quorate_sim::bugs::planted::Bug;
     for (scope, bug) in [

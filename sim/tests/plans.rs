@@ -3,6 +3,10 @@
 //!
 //! `QUORATE_WRITE_PLANS=1` writes the hashes of the index anew. They tell with which core a plan was made. No test fails if they differ,
 //! because every change of the core's messages changes them.
+#![cfg_attr(
+    not(feature = "planted-bugs"),
+    allow(unreachable_code, unused, reason = "`Bug` has no value here")
+)]
 
 use quorate_sim::{
     plan::Plan,
@@ -13,7 +17,6 @@ use std::{collections::BTreeSet, fs, path::PathBuf};
 
 /// A change of the core shifts the times in a run, so that a plan may miss its bug. It is still good if one of so many seeds breaks the
 /// rule.
-#[cfg(feature = "planted-bugs")]
 const SEEDS: u64 = 200;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,7 +50,6 @@ fn plan(known: &Known) -> Plan {
     Plan::read(&text).unwrap_or_else(|error| panic!("{}: {error}", known.plan))
 }
 
-#[cfg(feature = "planted-bugs")]
 fn reseeded(plan: &Plan, number: u64) -> Plan {
     Plan { seed: plan.seed.wrapping_add(number), ..plan.clone() }
 }
@@ -84,7 +86,6 @@ fn without_their_bugs_all_plans_are_clean() {
     }
 }
 
-#[cfg(feature = "planted-bugs")]
 mod planted {
     use super::*;
     use quorate_sim::bugs::planted::{Bug, plant};
@@ -107,6 +108,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn each_plan_finds_its_bug_by_its_rule() {
         keep_panics();
         let mut index = index();
@@ -129,6 +131,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn the_set_has_a_plan_of_each_layer() {
         let layers = |keys: &mut dyn Iterator<Item = &str>| -> BTreeSet<String> {
             keys.map(|key| key.split('-').next().unwrap_or_default().to_owned()).collect()

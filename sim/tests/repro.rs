@@ -1,6 +1,8 @@
 //! The files that a failure leaves are enough to replay it in another process.
-
-#![cfg(feature = "planted-bugs")]
+#![cfg_attr(
+    not(feature = "planted-bugs"),
+    allow(unreachable_code, unused, reason = "`Bug` has no value here")
+)]
 
 use quorate_sim::bugs::planted::{Bug, plant};
 use quorate_sim::{
@@ -26,6 +28,7 @@ fn options() -> Options<'static> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn a_shrunk_plan_fails_in_the_same_way_in_another_process() {
     plant(Some(Bug::named("raft-commits-old-term").unwrap()));
     let limits = Limits { duration_min_ms: 5_000, duration_max_ms: 10_000, faults: true };
@@ -71,6 +74,7 @@ fn a_shrunk_plan_fails_in_the_same_way_in_another_process() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn the_command_leaves_a_directory_and_says_how_to_replay_it() {
     let root = directory("run");
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim"))
@@ -87,6 +91,7 @@ fn the_command_leaves_a_directory_and_says_how_to_replay_it() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn a_wrong_bug_is_refused_with_those_that_there_are() {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim"))
         .args(["shrink", "0", "--bug", "no-such-bug"])

@@ -1,4 +1,4 @@
-//! Some hundred seeds with all oracles. `cargo sim run` searches more.
+//! Seeds with all oracles: fewer in a build that is not optimised. `cargo sim run` searches more.
 
 use quorate_sim::{
     oracle::Rule,
@@ -7,6 +7,16 @@ use quorate_sim::{
 };
 
 #[test]
+fn the_first_seeds_are_clean() {
+    let limits = Limits { duration_min_ms: 3_000, duration_max_ms: 6_000, faults: true };
+    let summary = run(&Job { limits, ..Job::new(0..40, 2) }, |_| ());
+
+    assert!(summary.clean(), "{:#?}", summary.failures);
+    assert_eq!(summary.marks.ran.iter().count(), 40);
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn seeds_are_clean_and_every_oracle_looks() {
     let job = Job::new(0..300, 2);
     let summary = run(&job, |_| ());
@@ -71,9 +81,18 @@ fn a_stall_that_nobody_could_prevent_is_excused_and_says_why() {
 #[test]
 fn without_faults_no_leader_falls_and_no_answer_is_lost() {
     let limits = Limits { duration_min_ms: 5_000, duration_max_ms: 8_000, faults: false };
-    let job = Job { limits, ..Job::new(0..20, 2) };
+    let seeds = if cfg!(debug_assertions) { 4 } else { 20 };
+    let job = Job { limits, ..Job::new(0..seeds, 2) };
     let summary = run(&job, |_| ());
     assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
     assert_eq!(summary.counts.get("unknown"), None, "{:?}", summary.counts);
     assert_eq!(summary.counts.get("stepped down"), None, "{:?}", summary.counts);
+}
+
+/// Stands for `stack.rs` and net's `simulated.rs`, which this build cannot compile, so that they are not left out without a word.
+#[cfg(not(madsim))]
+#[test]
+#[ignore = "needs a build for madsim: cargo xtask sim-stack"]
+fn the_tests_of_the_stack_level() {
+    panic!("this build has no stack level");
 }

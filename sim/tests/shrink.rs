@@ -1,5 +1,8 @@
 //! Plans that fail for a planted bug are made small.
-#![cfg(feature = "planted-bugs")]
+#![cfg_attr(
+    not(feature = "planted-bugs"),
+    allow(unreachable_code, unused, reason = "`Bug` has no value here")
+)]
 
 use quorate_sim::{
     bugs::planted::{Bug, current, plant},
@@ -23,6 +26,7 @@ fn options(threads: usize) -> Options<'static> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn the_same_rule_breaks_in_a_smaller_plan_on_any_number_of_threads() {
     let plan = failing(Bug::named("raft-commits-old-term").unwrap());
     let rule = run_plan(&plan, true, None).violation.unwrap().rule;
@@ -39,6 +43,7 @@ fn the_same_rule_breaks_in_a_smaller_plan_on_any_number_of_threads() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn parts_that_a_failure_does_not_need_are_made_benign() {
     let plan = failing(Bug::named("raft-vote-not-persisted").unwrap());
     let shrunk = shrink(&plan, options(2)).unwrap();
@@ -52,6 +57,7 @@ fn parts_that_a_failure_does_not_need_are_made_benign() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn a_budget_is_kept() {
     let plan = failing(Bug::named("raft-commits-old-term").unwrap());
     let none = Options { budget: Duration::ZERO, ..options(1) };

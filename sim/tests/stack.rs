@@ -169,7 +169,6 @@ fn machines_outside_the_core_stay_broken_and_an_unavoidable_stall_is_excused() {
     assert!(outcome.excused.unwrap().contains("2 are needed"));
 }
 
-#[cfg(feature = "planted-bugs")]
 mod planted {
     use super::*;
     use quorate_sim::bugs::planted::{Bug, plant};
@@ -180,6 +179,7 @@ mod planted {
     use std::{fs, time::Duration};
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn bugs_of_membership_changes_are_noticed() {
         for (bug, rule) in [
             ("raft-change-unconfirmed", Rule::ChangeKnown),
@@ -197,6 +197,7 @@ mod planted {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn a_failing_plan_is_made_small_and_leaves_its_plan_and_its_log() {
         plant(Some(Bug::named("net-done-before-write").unwrap()));
         let limits = Limits { duration_min_ms: 3_000, duration_max_ms: 5_000, faults: true };

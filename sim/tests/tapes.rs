@@ -1,4 +1,8 @@
 //! Tapes of the core level: a replay gives the same outputs, recording does not change a run, and differences are noticed.
+#![cfg_attr(
+    not(feature = "planted-bugs"),
+    allow(unreachable_code, unused, reason = "`Bug` has no value here")
+)]
 
 use quorate_sim::{
     plan::{Limits, generate},
@@ -12,6 +16,7 @@ fn limits() -> Limits {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn tapes_of_two_hundred_seeds_give_the_same_outputs() {
     let job = Job { check_tapes: true, limits: limits(), ..Job::new(0..200, 2) };
     let summary = run(&job, |_| ());
@@ -22,7 +27,8 @@ fn tapes_of_two_hundred_seeds_give_the_same_outputs() {
 
 #[test]
 fn recording_changes_nothing() {
-    for seed in 0..12 {
+    let seeds = if cfg!(debug_assertions) { 2 } else { 12 };
+    for seed in 0..seeds {
         let plan = generate(seed, &limits());
         let taped = run_taped(&plan, true, None, Some(Tapes::default()));
         assert_eq!(taped.hash, run_plan(&plan, true, None).hash, "seed {seed}");
@@ -76,8 +82,8 @@ fn a_torn_tape_replays_up_to_its_last_whole_input() {
 }
 
 /// The comparison must notice a difference: here, a node that forgets votes.
-#[cfg(feature = "planted-bugs")]
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn the_tape_of_a_healthy_run_differs_under_a_bug_and_the_first_input_is_shown() {
     use quorate_core::Input;
     use quorate_sim::bugs::planted::{Bug, plant};
@@ -99,8 +105,8 @@ fn the_tape_of_a_healthy_run_differs_under_a_bug_and_the_first_input_is_shown() 
 
 /// The tape of a node that panicked ends with the input that caused it, and its replay panics again. This is no difference: the seed fails
 /// with the panic alone, and the search continues. If the recorded node did not panic, a panic is a difference.
-#[cfg(feature = "planted-bugs")]
 #[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
 fn a_seed_that_panics_ends_no_search_that_checks_tapes() {
     use quorate_sim::bugs::planted::{Bug, plant};
     use quorate_sim::oracle::Rule;

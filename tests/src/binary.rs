@@ -6,56 +6,41 @@ use std::{
     sync::OnceLock,
 };
 
-static BINARY: OnceLock<PathBuf> = OnceLock::new();
-static NEXT: OnceLock<PathBuf> = OnceLock::new();
-static SIMULATOR: OnceLock<PathBuf> = OnceLock::new();
-
-/// The `quorate` program that `QUORATE_BIN` names; otherwise one that is built once in release mode.
+/// The program that `QUORATE_BIN` names; otherwise the `quorate` that `cargo test --workspace` builds.
+///
+/// Cargo gives that one the simulator's features of the core, where they lie idle. `cargo xtask` names one without them.
 ///
 /// # Panics
 /// If it cannot be built, or is not there.
 #[must_use]
 pub fn binary() -> &'static Path {
-    BINARY.get_or_init(|| {
-        let words = ["build", "--release", "--package", "quorate", "--bin", "quorate"];
-        let path = std::env::var_os("QUORATE_BIN").map_or_else(|| build(sources(), &words), PathBuf::from);
-        assert!(path.is_file(), "QUORATE_BIN is {}: there is no such file", path.display());
-        path
-    })
+    static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    BINARY.get_or_init(|| named("QUORATE_BIN").unwrap_or_else(|| of_the_workspace("quorate")))
 }
 
-/// The program that `QUORATE_NEXT_BIN` names; otherwise one that is built once: `quorate` with one more feature level.
-///
-/// It is built with the whole workspace and one test, like the unit tests, so that cargo uses the same features for every
-/// dependency and does not build them again.
+/// The program that `QUORATE_NEXT_BIN` names: `quorate` with one more feature level.
 ///
 /// # Panics
-/// If it cannot be built, or is not there.
+/// If it is not named, or is not there.
 #[must_use]
 pub fn next_binary() -> &'static Path {
-    NEXT.get_or_init(|| {
-        let features = "quorate/next-format,quorate-net/fault-points";
-        let words = ["build", "--workspace", "--bin", "quorate", "--test", "cli", "--features", features];
-        let path = std::env::var_os("QUORATE_NEXT_BIN").map_or_else(|| build(root(), &words), PathBuf::from);
-        assert!(path.is_file(), "QUORATE_NEXT_BIN is {}: there is no such file", path.display());
-        path
-    })
+    static NEXT: OnceLock<PathBuf> = OnceLock::new();
+    NEXT.get_or_init(|| named("QUORATE_NEXT_BIN").expect("QUORATE_NEXT_BIN is set: run `cargo xtask system`"))
 }
 
-/// The `quorate-sim` program that `QUORATE_SIM_BIN` names; otherwise the one of `cargo planted sim-fast`, built once.
+/// The program that `QUORATE_SIM_BIN` names; otherwise the `quorate-sim` that `cargo test --workspace` builds.
 ///
 /// # Panics
 /// If it cannot be built, or is not there.
 #[must_use]
 pub fn simulator() -> &'static Path {
-    SIMULATOR.get_or_init(|| {
-        let words =
-            ["planted", "build", "--profile", "sim-fast", "--package", "quorate-sim", "--bin", "quorate-sim"];
-        let path =
-            std::env::var_os("QUORATE_SIM_BIN").map_or_else(|| build(sources(), &words), PathBuf::from);
-        assert!(path.is_file(), "QUORATE_SIM_BIN is {}: there is no such file", path.display());
-        path
-    })
+    static SIMULATOR: OnceLock<PathBuf> = OnceLock::new();
+    SIMULATOR.get_or_init(|| named("QUORATE_SIM_BIN").unwrap_or_else(|| of_the_workspace("quorate-sim")))
+}
+
+/// With a test among the targets, cargo takes the features that `cargo test --workspace` has, and builds nothing again after it.
+fn of_the_workspace(program: &str) -> PathBuf {
+    build(sources(), &["build", "--quiet", "--workspace", "--bin", program, "--test", "e2e"])
 }
 
 /// The root of the original sources, even if the tests were built from the copy for planted bugs.
@@ -71,28 +56,41 @@ pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are a folder of the workspace")
 }
 
+/// The program that an environment variable names.
+fn named(variable: &str) -> Option<PathBuf> {
+    let path = sources().join(std::env::var_os(variable)?);
+    assert!(path.is_file(), "{variable} is {}: there is no such file", path.display());
+    Some(path)
+}
+
 /// Builds a program with cargo in this directory, and returns its path. The arguments must contain `--bin` and its name.
 ///
 /// # Panics
 /// If it cannot be built.
 #[must_use]
 pub fn build(directory: &Path, words: &[&str]) -> PathBuf {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let built = Command::new(cargo)
-        .args(words)
-        .args(["--message-format", "json"])
-        .current_dir(directory)
-        .stderr(Stdio::inherit())
-        .output()
-        .expect("cargo can be started");
-    assert!(built.status.success(), "`cargo {}` failed", words.join(" "));
     let name = words.iter().skip_while(|word| **word != "--bin").nth(1).expect("the words name a program");
-    let text = String::from_utf8_lossy(&built.stdout);
+
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(words).args(["--message-format", "json-render-diagnostics"]).current_dir(directory);
+
+    // Cargo has set these for the test. Build scripts watch some of them, and would run again.
+    for (variable, _) in std::env::vars_os() {
+        let text = variable.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&variable);
+        }
+    }
+
+    let built = cargo.stderr(Stdio::inherit()).output().expect("cargo can be started");
+    assert!(built.status.success(), "`cargo {}` failed", words.join(" "));
+
     let executable = |line: &str| {
         let message: serde_json::Value = serde_json::from_str(line).ok()?;
         let of = &message["target"];
         let wanted = of["name"] == *name && of["kind"][0] == "bin" && message["profile"]["test"] == false;
         wanted.then(|| message["executable"].as_str().map(PathBuf::from))?
     };
-    text.lines().find_map(executable).expect("cargo names the program that it built")
+    let messages = String::from_utf8_lossy(&built.stdout);
+    messages.lines().find_map(executable).expect("cargo names the program that it built")
 }

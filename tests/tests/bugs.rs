@@ -33,6 +33,7 @@ fn held<'a>(program: &Path, texts: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "needs a build with the features of a release: cargo xtask system"]
 fn the_shipped_program_contains_no_fault_points() {
     let keys = keys();
     let mut texts: Vec<&str> = keys.iter().map(String::as_str).collect();

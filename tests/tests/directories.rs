@@ -472,6 +472,7 @@ impl Drop for SmallDisk {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn a_full_disk_ends_a_master_and_loses_nothing() {
     let mut cluster = Cluster::prepare(Options::default());
     let id = cluster.ids()[0];

@@ -61,6 +61,7 @@ impl Drop for Mounts {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn an_executor_deletes_only_files_of_its_own() {
     need_root("to mount a directory");
     let (cluster, directory) = master();
@@ -261,6 +262,7 @@ while :; do sleep 0.1; done";
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn an_executor_can_be_the_first_process_of_a_container() {
     need_root("to make a process namespace");
     let directory = Directory::new();
@@ -299,6 +301,7 @@ fn an_executor_can_be_the_first_process_of_a_container() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze: cargo xtask system"]
 fn the_systemd_units_are_valid() {
     need("systemd-analyze", "systemd");
     let directory = Directory::new();

@@ -228,13 +228,30 @@ fn no_file_is_too_long() {
 }
 
 #[test]
-fn no_test_is_ignored() {
-    let mark = ["#[", "ignore"].concat();
-    for folder in FOLDERS {
-        for path in sources(&root().join(folder)) {
-            assert!(!code(&path).contains(&mark), "{} ignores a test", path.display());
+fn an_ignored_test_says_what_it_needs_and_which_stage_runs_it() {
+    let word = ["ign", "ore"].concat();
+    let marks = [format!("#[{word}"), format!(", {word})"), format!("{word} = ")];
+    let with_reason = format!("{word} = \"needs ");
+
+    for path in FOLDERS.iter().flat_map(|folder| sources(&root().join(folder))) {
+        for line in code(&path).lines().filter(|line| marks.iter().any(|mark| line.contains(mark))) {
+            let explains = line.contains(&with_reason) && line.contains(": cargo xtask ");
+            assert!(
+                explains,
+                "{}: {line}: the reason must be `needs WHAT: cargo xtask STAGE`",
+                path.display()
+            );
         }
     }
+}
+
+#[test]
+fn the_newest_release_in_the_changelog_has_the_version_of_the_program() {
+    let changelog = fs::read_to_string(root().join("CHANGELOG.md")).expect("the changelog can be read");
+    let mut versions = changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split_once(':'));
+
+    let newest = versions.find(|(version, _)| *version != "Unreleased");
+    assert_eq!(newest.map(|(version, _)| version), Some(env!("CARGO_PKG_VERSION")));
 }
 
 /// The texts between backticks in the tables of a page.
@@ -254,7 +271,7 @@ fn every_test_that_the_page_of_regressions_names_exists() {
             assert!(root().join(name).is_file(), "docs/regressions.md names {name}, which is no file");
             files += 1;
         } else if name.starts_with("test_") {
-            let scripts = fs::read_dir(root().join("tests/security")).expect("the folder is there");
+            let scripts = fs::read_dir(root().join("tests/python/security")).expect("the folder is there");
             let mut texts = scripts.flatten().flat_map(|file| fs::read_to_string(file.path()));
             assert!(texts.any(|text| text.contains(&format!("def {name}("))), "{name} is no test");
         } else if name.contains('_')

@@ -8,6 +8,7 @@ use std::{
 };
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn a_cut_stops_one_direction_and_unplugging_a_machine_both() {
     let network = Network::new(&["a", "b"]);
     let address = |name: &str| format!("{}:7000", network.address(name));
@@ -46,6 +47,7 @@ fn a_cut_stops_one_direction_and_unplugging_a_machine_both() {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn a_command_runs_on_its_machine() {
     let (network, directory) = (Network::new(&["a", "b"]), Directory::new());
     let listener = {

@@ -31,6 +31,7 @@ fn check(cluster: &Cluster, writer: Writer) {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn a_leader_that_is_cut_off_steps_down_and_its_followers_go_on() {
     let cluster = start(0);
     let writer = Writer::start(&cluster, "w");
@@ -45,6 +46,7 @@ fn a_leader_that_is_cut_off_steps_down_and_its_followers_go_on() {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn a_leader_cut_off_from_its_followers_only_takes_no_more_writes() {
     let cluster = start(0);
     let writer = Writer::start(&cluster, "w");
@@ -72,6 +74,7 @@ fn a_leader_cut_off_from_its_followers_only_takes_no_more_writes() {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn an_isolated_leader_with_read_leases_gives_no_stale_answer() {
     let mut cluster = Cluster::prepare(Options { network: true, ..Options::default() });
     // With these times the old leader considers itself the leader for longer than the others wait, so only the end of its lease prevents
@@ -102,6 +105,7 @@ fn an_isolated_leader_with_read_leases_gives_no_stale_answer() {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn a_leader_that_hears_but_is_not_heard_is_replaced() {
     let cluster = start(0);
     let writer = Writer::start(&cluster, "w");
@@ -120,6 +124,7 @@ fn a_leader_that_hears_but_is_not_heard_is_replaced() {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn a_leader_that_is_heard_but_hears_nothing_steps_down() {
     let cluster = start(0);
     let writer = Writer::start(&cluster, "w");
@@ -173,11 +178,13 @@ fn cut_off(cut: impl Fn(&Cluster), heal: impl Fn(&Cluster)) {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn an_executor_that_is_cut_off_ends_its_tasks_before_they_run_elsewhere() {
     cut_off(|cluster| cluster.network().unplug("agent1"), |cluster| cluster.network().plug("agent1"));
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn an_executor_that_hears_no_master_ends_its_tasks_before_they_run_elsewhere() {
     let all = |cluster: &Cluster, act: &dyn Fn(&str)| cluster.ids().into_iter().for_each(|id| act(&name(id)));
     cut_off(

@@ -39,6 +39,7 @@ fn check(cluster: &Cluster) -> usize {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn tapes_of_masters_that_were_killed_and_cut_off_replay_to_the_same_chain() {
     let options = Options { agents: 1, network: true, tapes: true, ..Options::default() };
     let mut cluster = Cluster::start(options);
@@ -72,7 +73,17 @@ fn tapes_of_masters_that_were_killed_and_cut_off_replay_to_the_same_chain() {
     written.assert_all_there(&cluster);
     cluster.ids().into_iter().for_each(|id| wait_inputs(&cluster, id, 30));
     assert_eq!(check(&cluster), 5, "each start has a tape of its own");
-    // The comparison must be able to fail: a node that does not persist its votes gives other outputs.
+}
+
+/// The comparison must be able to fail: a node that does not persist its votes gives other outputs.
+#[test]
+#[ignore = "needs planted bugs: cargo xtask noticed"]
+fn a_tape_of_a_real_master_differs_under_a_planted_bug() {
+    let cluster = Cluster::start(Options { tapes: true, ..Options::default() });
+    let writer = Writer::start(&cluster, "w");
+    cluster.ids().into_iter().for_each(|id| wait_inputs(&cluster, id, 30));
+    writer.stop().assert_all_there(&cluster);
+
     let differs = |id| replay(&cluster.tapes(id)[0], &["--bug", "raft-vote-not-persisted"]);
     let found = cluster.ids().into_iter().map(differs).find(|(code, _)| *code == Some(1));
     let (_, said) = found.expect("some master has voted");

@@ -40,6 +40,7 @@ fn wait_levels(cluster: &Cluster, expected: [u64; 3]) {
 }
 
 #[test]
+#[ignore = "needs a build with the features of a release: cargo xtask system"]
 fn a_cluster_is_upgraded_master_by_master_and_goes_back_while_clients_write_and_tasks_run() {
     let mut cluster = Cluster::start(Options { agents: 1, ..Options::default() });
     let writer = Writer::start(&cluster, "w");
@@ -103,6 +104,7 @@ fn a_cluster_is_upgraded_master_by_master_and_goes_back_while_clients_write_and_
 }
 
 #[test]
+#[ignore = "needs a build with the features of a release: cargo xtask system"]
 fn a_level_that_the_program_does_not_know_is_refused_by_its_number() {
     let cluster = Cluster::start(Options { masters: 1, ..Options::default() });
     cluster

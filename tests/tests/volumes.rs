@@ -22,6 +22,7 @@ fn repair(cluster: &mut Cluster, volumes: &BTreeMap<u64, Volume>, ids: &[u64]) {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask system"]
 fn acknowledged_writes_survive_a_shutdown_of_the_file_systems_of_all_masters() {
     let mut cluster = Cluster::prepare(Options::default());
     let volumes: BTreeMap<u64, Volume> =

@@ -17,8 +17,8 @@ use world::{Member, Step, World};
 
 /// How many commands the client submits.
 const COMMANDS: u64 = 40;
-/// How many schedules of each size are tried.
-const SCHEDULES: u32 = 100;
+/// How many schedules of each size are tried. `cargo xtask properties` tries more.
+const SCHEDULES: u32 = 25;
 
 fn step() -> impl Strategy<Value = Step> {
     let place = any::<u16>();

@@ -128,3 +128,20 @@ fn write(root: &Path, copy: &Path, file: &Path, bytes: &[u8]) -> io::Result<()> 
     }
     fs::write(&to, bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::{Places, all_bugs};
+
+    /// Only the long tests build the copy, so this is where a change of the sources learns that a bug has to follow it.
+    #[test]
+    fn every_bug_fits_the_sources() {
+        let root = Places::find().root;
+        let bugs = all_bugs(&root).unwrap();
+
+        assert!(bugs.len() > 500, "{} bugs", bugs.len());
+        if let Err(why) = super::edited(&root, &bugs) {
+            panic!("{why}");
+        }
+    }
+}

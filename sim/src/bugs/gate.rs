@@ -46,8 +46,8 @@ mod tests {
         assert!(!parse(LIST).unwrap().is_empty() && !parse(STACK_LIST).unwrap().is_empty());
     }
 
-    #[cfg(feature = "planted-bugs")]
     #[test]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn the_lists_name_bugs_of_their_level_that_there_are_each_once() {
         for (list, below) in [(LIST, false), (STACK_LIST, true)] {
             let entries = parse(list).unwrap();
@@ -55,8 +55,8 @@ mod tests {
                 entries.iter().map(|entry| entry.key.as_str()).collect();
             assert_eq!(names.len(), entries.len());
             for name in names {
-                let bug = crate::bugs::planted::Bug::named(name).unwrap_or_else(|| panic!("{name}"));
-                assert_eq!(crate::bugs::planted::layer(bug) == "net", below, "{name}");
+                let layer = crate::bugs::planted::Bug::named(name).map(crate::bugs::planted::layer);
+                assert_eq!(layer.map(|layer| layer == "net"), Some(below), "{name}");
             }
         }
     }

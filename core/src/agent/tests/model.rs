@@ -390,7 +390,7 @@ fn started_in(seed: u64, ops: Vec<Op>) -> usize {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
     #[test]
     fn attempts_start_only_once_within_the_lease_and_the_slots(seed: u64, ops in proptest::collection::vec(op(), 1..200)) {

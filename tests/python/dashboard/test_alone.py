@@ -1,0 +1,157 @@
+"""Tests that each get a new cluster of one master."""
+
+import statistics
+import time
+
+from backend import Backend, b64, until
+from playwright.sync_api import expect
+from tab import Tab
+
+
+def test_empty_and_missing_things_have_words(tab: Tab, cluster: Backend) -> None:
+    tab.expected = ["404"]
+    for route, words in {
+        "cluster": "No alarms",
+        "executors": "No executor is registered",
+        "jobs": "No jobs",
+        "segments": "No segments",
+        "keys": "No keys",
+        "leases": "No leases",
+        "jobs/none": "Not found",
+        "keys/%": "No such page",
+        "keys/bm9uZQ==": "There is no such key",
+        "leases/7": "The lease has ended",
+        "nowhere": "No such page",
+    }.items():
+        tab.go(route)
+        tab.shows(words)
+
+
+def test_a_lost_connection_is_shown_and_mended(tab: Tab, cluster: Backend) -> None:
+    tab.expected = ["net::ERR_", "503"]
+    cluster.submit("before", "true")
+    tab.go("jobs")
+    tab.shows("before")
+    expect(tab.page.get_by_role("banner")).to_contain_text("healthy")
+    cluster.kill(1)
+    expect(tab.troubles).to_contain_text("Connection lost. What you see is from")
+    tab.shot("connection-lost")
+    tab.click("Cancel")
+    tab.click("Yes, cancel")
+    expect(tab.dialog).to_contain_text("It may or may not have been done")
+    tab.click("Close")
+    cluster.start(1)
+    cluster.leader()
+    cluster.submit("afterwards", "true")
+    tab.shows("afterwards")
+    expect(tab.troubles).not_to_contain_text("Connection lost")
+
+
+def test_login_and_rights(tab: Tab, cluster: Backend) -> None:
+    def log_in(name: str, password: str) -> None:
+        tab.page.get_by_label("User").fill(name)
+        tab.page.get_by_label("Password").fill(password)
+        tab.press("Enter")
+
+    tab.expected = ["400", "401", "403"]
+    reader = "<i>reader</i>"
+    cluster.submit("guarded", "true")
+    for user, role in [("root", "root"), (reader, "readers")]:
+        cluster.call("/v3/auth/user/add", name=user, password="open sesame")
+        cluster.call("/v3/auth/role/add", name=role)
+        cluster.call("/v3/auth/user/grant", user=user, role=role)
+    jobs = {"permType": "READ", "key": b64("/_frame/jobs/"), "range_end": b64("/_frame/jobs0")}
+    cluster.call("/v3/auth/role/grant", name="readers", perm=jobs)
+    cluster.call("/v3/auth/enable")
+
+    tab.go("jobs")
+    expect(tab.page.get_by_label("User")).to_be_focused()
+    log_in(reader, "wrong")
+    tab.shows("Not logged in")
+    tab.shot("login")
+    log_in(reader, "open sesame")
+    expect(tab.page.get_by_role("banner")).to_contain_text(reader)
+    tab.click("Cancel")
+    tab.click("Yes, cancel")
+    expect(tab.dialog).to_contain_text("Not allowed")
+    tab.shot("refused")
+    tab.click("Close")
+    tab.go("keys")
+    tab.shows("Not allowed")
+    tab.go("jobs")
+    expect(tab.rows("Submitted")).to_contain_text("created")
+    expect(tab.main).not_to_contain_text("may appear late")
+
+    tab.click("Log out")
+    tab.shows("Log in")
+    assert tab.page.evaluate("sessionStorage.length + localStorage.length") == 0
+    log_in("root", "open sesame")
+    tab.act(tab.main, "Cancel", "/v1/jobs/cancel")
+    expect(tab.rows("Submitted")).to_contain_text("canceled")
+    tab.page.evaluate("sessionStorage.setItem('quorate-token', 'outdated')")
+    tab.shows("Log in")
+    expect(tab.main).not_to_contain_text("guarded")
+
+
+def test_an_alarm_is_shown_and_disarmed(tab: Tab, cluster: Backend) -> None:
+    cluster.call("/v3/maintenance/alarm", action="ACTIVATE", alarm="NOSPACE")
+    tab.go("cluster")
+    expect(tab.troubles).to_contain_text("Alarm at master 1")
+    tab.act(tab.main, "Disarm", "/v1/cluster/disarm-alarm")
+    expect(tab.outcome).to_contain_text("Disarmed 1 alarm.")
+    tab.shows("No alarms")
+
+
+def test_a_long_list_of_keys_is_read_in_parts(tab: Tab, cluster: Backend) -> None:
+    cluster.change_many("put", [{"key": b64(f"key/{number:04}")} for number in range(1100)])
+    tab.go("keys?q=1099")
+    tab.shows("Nothing matches", "Only the first 1,000")
+    tab.click("Read more")
+    tab.shows("key/1099")
+    tab.search("")
+    tab.shows("1–50 of 1,100")
+    tab.page.get_by_label("Prefix").fill("key/105")
+    expect(tab.rows("Stored")).to_have_count(10)
+
+
+def test_ten_thousand_jobs(tab: Tab, cluster: Backend) -> None:
+    def submit(numbers: range) -> None:
+        jobs = [{"id": f"job-{n:05}", "specification": {"type": "JOB_TYPE_BATCH", "argv": ["import", f"part-{n}.csv"]}} for n in numbers]
+        cluster.change_many("submit_job", jobs)
+
+    submit(range(10_000))
+    paints = []
+    for _ in range(3):
+        tab.page.goto("about:blank")
+        tab.go("cluster")
+        paints.append(until("a paint", lambda: tab.page.evaluate("performance.getEntriesByName('first-contentful-paint')[0]?.startTime")))
+        tab.shows("10,000")
+    print(f"first paint: {paints[0]:.0f} ms in a new tab, {statistics.median(paints):.0f} ms as the median of {len(paints)} loads")
+    begun = time.monotonic()
+    tab.go("jobs")
+    tab.shows("1–50 of")
+    first = time.monotonic() - begun
+    tab.shows("1–50 of 10,000")
+    print(f"10,000 jobs: the first rows after {first:.1f} s, all after {time.monotonic() - begun:.1f} s")
+    expect(tab.main).not_to_contain_text("still reading")
+    expect(tab.rows("Submitted")).to_have_count(50)
+    tab.shot("ten-thousand")
+    tab.asked.clear()
+
+    # More new jobs than fit into a batch come before the row that has the focus.
+    tab.press("j")
+    submit(range(10_000, 10_300))
+    tab.shows("of 10,300")
+    expect(tab.rows("Submitted", "job-09999")).to_be_focused()
+    tab.click("Job")
+    tab.click("Next")
+    expect(tab.rows("Submitted").first).to_contain_text("job-00050")
+    tab.search("PART-7777.")
+    expect(tab.rows("Submitted")).to_have_count(1)
+    tab.shows("job-07777")
+    # Jobs that are not on the page.
+    cluster.call("/v1/jobs/cancel", id="job-05000")
+    cluster.call("/v1/jobs/cancel", id="job-05001")
+    cluster.call("/v1/jobs/delete", id="job-05001")
+    tab.shows("all 10,299", "canceled 1")
+    assert "/v1/jobs/list" not in tab.asked, "all jobs were read again"

@@ -1,0 +1,17 @@
+"""Holds the dependencies against deny.toml, and writes the bill of materials to target/quorate.cdx.json."""
+
+import materials
+import pytest
+from members import run
+from programs import PROGRAM, ROOT, TARGET, TOOLS
+
+
+@pytest.mark.parametrize("rules", ["bans", "licenses", "sources"])
+def test_the_dependencies_are_allowed(rules):
+    deny = TOOLS / "supply-chain/bin/cargo-deny"
+    run(deny, "--manifest-path", ROOT / "Cargo.toml", "--frozen", "check", rules, seconds=300)
+
+
+def test_the_bill_of_materials_has_each_crate_of_the_program(monkeypatch):
+    monkeypatch.chdir(ROOT)
+    materials.check(TOOLS, [PROGRAM], TARGET / "quorate.cdx.json")

@@ -1,0 +1,85 @@
+"""Runs etcd's real clients against Quorate, and holds the table of docs/compatibility.md against what they did."""
+
+import os
+import pathlib
+import re
+
+import etcdctl
+import gateway
+import kubernetes
+import operations
+import pytest
+import statefulset
+import users
+from cluster import EtcdCluster
+from members import READY, Row, Running, run
+from programs import DOCS, PROGRAM, TOOLS
+
+PAGE = DOCS / "compatibility.md"
+HEAD = "| client | version | calls | passed | refused, and why |\n|---|---|---|---|---|\n"
+
+
+def crate(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
+    """Its tests know only etcd's default address. The one that needs hosts of their own is left out."""
+    results: list[tuple[str, str]] = []
+    with EtcdCluster(program, 0) as empty, Running(program, "etcd", "--data-dir", empty.place / "data", "--auth-token-ttl", 2) as etcd:
+        etcd.says(READY)
+        run(program, "--endpoints", "127.0.0.1:2379", "user", "add", "root", "--role", "root", stdin="rootpwd")
+        for tests in ("client", "namespace"):
+            said = run(tools / "etcd-client" / tests, "--include-ignored", "--skip", "test_cluster", "--test-threads=1", seconds=300).stdout
+            results += re.findall(r"^test test_(\w+) \.\.\. (\w+)", said, re.MULTILINE)
+    passed = sum(result == "ok" for _, result in results)
+    return [Row("crate `etcd-client`", "0.21.1", "its own tests, but for `test_cluster`", passed, "")]
+
+
+# Each client in the first column of the table, with the suite that makes its rows.
+SUITES = {
+    "crate `etcd-client`": crate,
+    "`etcdctl`": etcdctl.suite,
+    "`etcdctl` over TLS": users.suite,
+    "Python's `etcd3gw`": gateway.suite,
+    "JSON over HTTP": gateway.suite,
+    "an operator": operations.suite,
+    "`kube-apiserver`": kubernetes.suite,
+}
+
+
+def table():
+    """The rows of the page, each as its client and its line."""
+    lines = PAGE.read_text().split(HEAD)[1].split("\n\n")[0].splitlines()
+    return [(line.split("|")[1].strip(), line) for line in lines]
+
+
+def holds_its_rows(suite):
+    found = [f"| {' | '.join(map(str, row))} |" for row in suite(PROGRAM, TOOLS)]
+
+    def stated():
+        return [line for client, line in table() if SUITES[client] is suite]
+
+    assert found and stated()
+    if os.environ.get("ETCD_TABLE") == "--write":
+        PAGE.write_text(PAGE.read_text().replace("\n".join(stated()), "\n".join(found)))
+    assert stated() == found, "ETCD_TABLE=--write renews the table"
+
+
+def test_each_row_of_the_table_has_a_suite():
+    assert {client for client, _ in table()} == set(SUITES)
+
+
+@pytest.mark.parametrize(
+    "suite",
+    [crate, etcdctl.suite, users.suite, gateway.suite, operations.suite],
+    ids=["crate", "etcdctl", "users", "gateway", "operations"],
+)
+def test_a_client_does_what_the_table_says(suite):
+    holds_its_rows(suite)
+
+
+@pytest.mark.stage("kubernetes")
+def test_the_api_server_does_what_the_table_says():
+    holds_its_rows(kubernetes.suite)
+
+
+@pytest.mark.stage("kubernetes")
+def test_masters_follow_their_stateful_set():
+    statefulset.suite(PROGRAM, TOOLS)

@@ -1,0 +1,52 @@
+"""The tour of the docs, and what is said about files."""
+
+import json
+
+from fleet import has, started, tour
+from members import run
+from programs import PROGRAM, ROOT
+
+
+def test_the_tour_prints_what_its_page_shows() -> None:
+    printed = tour((ROOT / "docs/jobs.md").read_text())
+    has(printed, "rolling to version 1", " 02:30:00 CE", "job nightly is deleted")
+    assert "hunter2" not in printed
+
+
+def test_three_formats_say_the_same() -> None:
+    job = {"id": "a", "command": ["echo", "\U0001f600"], "environment": {"V": "1.10"}, "resources": {"cpu": 0.5, "memory": "1GiB"}}
+    texts = [
+        json.dumps(job, indent="\t"),
+        'id = "a"\r\ncommand = ["echo", "\U0001f600"]\r\nenvironment.V = 1.10\r\n[resources]\r\ncpu = 0.5\r\nmemory = "1024 MiB"',
+        "# A job\nid: a\ncommand: [echo, \U0001f600]\nenvironment: {V: 1.10}\nResources:\n  cpu: 500m\n  memory: 1Gi\nhealth:\n---\n",
+    ]
+    (fields,) = {run(PROGRAM, "-o", "json", "job", "check", "--offline", "-", stdin=text).stdout for text in texts}
+    has(fields, "cpu=0.5,memory=1GiB", "1.10")
+
+
+def test_each_mistake_is_named_with_its_line() -> None:
+    head = 'id = "a"\ncommand = "true"\n'
+    step = '[[steps]]\nname = "{}"\ncommand = "true"\nafter = "{}"\n'.format
+    with started() as fleet:
+        fleet.agent("one", "--labels", "zone=a")
+        for text, code, *words in [
+            (head + "taks = 3\nkeep = 5", 2, "line 3: taks: there is no such key; is it `tasks`?", "line 4: keep: `5` is no duration"),
+            (head + '[resources]\nmemory = "2 GB"', 2, "line 4: resources.memory: `2 GB` is wrong", "1GiB"),
+            (head + "tasks = 0", 2, "line 3: tasks: `0` is wrong"),
+            (head + 'stop_timeout = "1h"', 2, "line 3: stop_timeout in milliseconds is 3600000"),
+            (head + 'type = "servce"', 2, "line 3: type: `servce`", "batch or service"),
+            (head + '[schedule]\ncron = "0 0 30 2 *"', 2, "line 4: schedule.cron", "never comes"),
+            (head + '[schedule]\ncron = "@daily"\ntime_zone = "Berlin"', 2, "line 5: schedule.time_zone", "Europe/Berlin"),
+            (head + '[[files]]\npath = "../x"', 2, "line 4: files[0].path", "relative"),
+            (head + '[placement]\nrequired = [\n"zone = a",\n"zone matches ("]', 2, "line 6: placement.required[1]", "regular expression"),
+            ('id = "a"\n' + step("x", "y") + step("y", "x"), 2, "line 5: steps[0].after makes a cycle: x -> y -> x"),
+            ("id: a\ncommand: x\nafter: b\n---\nid: b\ncommand: x\nafter: a", 2, "line 3: after makes a cycle: a -> b -> a"),
+            ('{"id": "a",\n"command": "x",\n"retry": {\n"backoff": "soon"}}', 2, "line 4: retry.backoff"),
+            (head + 'placement.required = "zoen = a"', 1, "line 3: placement.required[0]", "no executor has the label zoen"),
+            (head + "resources.gpu = 1", 1, "line 3: resources.gpu is 1: the most that an executor has is 0"),
+            ('id = "a"\n[[steps]]\nname = "x"\ncommand = "true"\nresources.gpu = 1', 1, "line 5: steps[0].resources.gpu is 1"),
+            (head + 'project = "none"', 1, 'line 3: project is "none"'),
+            (head + 'after = "none"', 1, "line 3: after names none"),
+            (head + 'secrets = [{ variable = "A", key = "none" }]', 1, "line 3: secrets[0].key"),
+        ]:
+            has(fleet("job check -", str(text), int(str(code))), *map(str, words))

@@ -1,0 +1,135 @@
+"""Installs the Debian package into a folder, and runs it as its units say: first with the settings that it brings, then with TLS and
+logins as docs/install.md sets them up.
+"""
+
+import os
+import pathlib
+import re
+import subprocess
+import tempfile
+
+from programs import DOCS, TARGET
+
+SOON = 40
+PACKAGE = TARGET / "package/quorate.deb"
+
+
+def run(*words, **options):
+    done = subprocess.run(words, capture_output=True, text=True, timeout=120, check=False, **options)
+    assert done.returncode == 0, f"{words} ended with {done.returncode}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def install(file, root):
+    """As `dpkg --install` on a new machine, whose root is a folder."""
+    admin = root / "var/lib/dpkg"
+    for folder in (root / "etc", admin / "updates", admin / "info", admin / "triggers"):
+        folder.mkdir(parents=True, exist_ok=True)
+    (admin / "status").touch()
+    # The folder holds no system: what the package depends on is outside, and so is the shell of its scripts.
+    run("dpkg", f"--root={root}", "--force-script-chrootless", "--force-depends", "--install", file)
+
+
+def account(root, name):
+    """The options with which a process runs as a user that the package has made."""
+    user, group = re.search(rf"^{name}:[^:]*:(\d+):(\d+):", (root / "etc/passwd").read_text(), re.MULTILINE).groups()
+    return {"user": int(user), "group": int(group), "extra_groups": []}
+
+
+def unit(root, name):
+    """Starts what a unit does, as its user, with all paths below the folder."""
+    text = (root / "usr/lib/systemd/system" / f"{name}.service").read_text()
+    service = dict(re.findall(r"^(\w+)=(.*)", text, re.MULTILINE))
+    words = [f"{root}{word}" if word.startswith("/") else word for word in service["ExecStart"].split()]
+    owner, state = account(root, service["User"]), root / "var/lib" / service["StateDirectory"]
+    state.mkdir(int(service["StateDirectoryMode"], 8), exist_ok=True)
+    os.chown(state, owner["user"], owner["group"])
+    log = (root / f"{name}.log").open("w")
+    return subprocess.Popen(words, stdout=log, stderr=log, cwd=root, **owner)
+
+
+def manual(pattern):
+    """The commands of docs/install.md that match."""
+    lines = [line.split("#")[0] for line in (DOCS / "install.md").read_text().splitlines() if re.match(pattern, line)]
+    assert lines, pattern
+    return lines
+
+
+def turn_tls_on(root, certs):
+    """Returns the flags of the user root."""
+    run(root / "usr/bin/quorate", "certs", "create", certs)
+    for line in manual("install .*/etc/quorate/tls"):
+        line = re.sub(r"(?<=--group )\S+", lambda name: str(account(root, name[0])["group"]), line)
+        run(*line.replace("/etc/", f"{root}/etc/").split(), cwd=certs)
+    for file in (root / "etc/quorate").glob("*.toml"):
+        file.write_text(re.sub(r"^# (?=\[tls\]|(ca|cert|key) = )", "", file.read_text(), flags=re.MULTILINE))
+    # Tasks run as the executor's user.
+    run("test", "!", "-r", root / "etc/quorate/tls/master-key.pem", **account(root, "quorate-agent"))
+    return [f"--cacert={certs}/ca.pem", f"--cert={certs}/root.pem", f"--key={certs}/root-key.pem"]
+
+
+def runs_a_job(root, job, flags=(), first=()):
+    """`first`: commands that come before the executor starts."""
+    quorate = [root / "usr/bin/quorate", f"--timeout={SOON}s", *flags]
+    processes = [unit(root, "quorate-server")]
+    try:
+        for line in first:
+            run(*quorate, *line.split()[1:], input="the password of root\n")
+        processes.append(unit(root, "quorate-agent"))
+        run(*quorate, "job", "submit", "--id", job, "--watch", "--", "echo", "hello")
+        said = run(*quorate, "job", "logs", job)
+        assert said == "hello\n", said
+        for process in reversed(processes):
+            process.terminate()
+            assert process.wait(SOON) == 0
+    except BaseException:
+        print(*(log.read_text() for log in root.glob("*.log")))
+        raise
+    finally:
+        for process in processes:
+            process.kill()
+
+
+def test_the_package_runs_as_its_units_say():
+    with tempfile.TemporaryDirectory() as place:
+        place = pathlib.Path(place)
+        place.chmod(0o755)
+        root = place / "root"
+        file = PACKAGE
+        about = run("dpkg-deb", "--field", file)
+        for line in ("Package: quorate", "Maintainer: Quorate maintainers", "Depends: libc6"):
+            assert line in about, about
+        install(file, root)
+        users = {line.split(":")[0] for line in (root / "etc/passwd").read_text().splitlines()}
+        assert {"quorate", "quorate-agent"} <= users, users
+
+        # An upgrade keeps what somebody wrote into the settings.
+        settings = root / "etc/quorate/server.toml"
+        changed = settings.read_text() + "# mine\n"
+        settings.write_text(changed)
+        install(file, root)
+        assert settings.read_text() == changed, settings.read_text()
+
+        # The folder stands for the machine.
+        for settings in (root / "etc/quorate").glob("*.toml"):
+            settings.write_text(settings.read_text().replace('= "/', f'= "{root}/'))
+        # An upgrade replaces settings that were never changed, so these and the units must work without certificates.
+        runs_a_job(root, "plain")
+
+        flags = turn_tls_on(root, place / "certs")
+        # An upgrade leaves the certificates alone.
+        install(file, root)
+        runs_a_job(root, "secure", flags, manual("quorate (user|role|auth) "))
+
+
+def test_the_package_has_manual_pages_and_completions(tmp_path):
+    run("dpkg-deb", "--extract", PACKAGE, tmp_path)
+    share = tmp_path / "usr/share"
+
+    page = run("man", "--manpath", share / "man", "quorate-job-submit")
+    assert "--tasks" in page and "quorate job submit" in page, page
+
+    completes = f"source {share}/bash-completion/completions/quorate; COMP_WORDS=(quorate job su); COMP_CWORD=2"
+    assert run("bash", "-c", completes + '; _quorate quorate su job; echo "${COMPREPLY[@]}"') == "submit\n"
+    assert (share / "zsh/vendor-completions/_quorate").read_text().startswith("#compdef quorate")
+    assert "complete -c quorate" in (share / "fish/vendor_completions.d/quorate.fish").read_text()

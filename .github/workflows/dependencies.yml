@@ -15,15 +15,16 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 15
+    timeout-minutes: 20
+    container:
+      image: rust:1.95-bookworm
+      # The tests make a network of their own.
+      options: --privileged --init
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo apt-get update && tests/http/fetch target/http
-      - run: tests/dependencies target/http
-        env:
-          ADVISORIES: required
+      - run: .ci/run dependencies advisories
       - uses: actions/upload-artifact@v4
         with:
           name: bill-of-materials
-          path: target/http/quorate.cdx.json
+          path: target/quorate.cdx.json

@@ -1,0 +1,114 @@
+//! The builds that stages share.
+
+use crate::{
+    needs::Need,
+    shell::{Outcome, Run as _, cargo, empty_directory, root, target, words},
+    step::{Action, Load, Step},
+};
+use std::{env, path::PathBuf, process::Command};
+
+/// The commit of the last release.
+macro_rules! released_commit {
+    () => {
+        "9e87a1a"
+    };
+}
+
+/// The test command of the README.
+pub(crate) const WORKSPACE_TESTS: &str = "test --workspace --locked";
+/// Builds for madsim, in a directory of their own, because every crate is built anew for it.
+pub(crate) const SIMULATED: &str =
+    "--locked --target-dir target-sim --config target.'cfg(all())'.rustflags=['--cfg=madsim']";
+/// The crates that have a simulated build. Every command names the same ones, or cargo takes other features and builds again.
+const SIMULATED_CRATES: &str = "--profile seeds --package quorate-sim --package quorate-net";
+
+const fn build(name: &'static str, load: Load, action: fn() -> Outcome) -> Step {
+    Step { name, load, needs: &[], after: &[], action: Action::Call(action) }
+}
+
+/// The tests of the workspace, with the examples and the simulator.
+pub(crate) static TESTS: Step =
+    build("build tests", Load::Builds, || cargo(WORKSPACE_TESTS).arg("--no-run").run());
+
+/// `quorate` with the features of a release, unless the user has named a program.
+pub(crate) static SHIPPED: Step = build("build shipped", Load::Builds, || {
+    if env::var_os("QUORATE_BIN").is_some() { Ok(()) } else { variant("shipped", "--package quorate") }
+});
+
+/// `quorate` with one more feature level. Beside a test, it is made of the libraries that [`TESTS`] has built.
+pub(crate) static NEXT: Step = build("build next", Load::Builds, || {
+    variant("next", "--workspace --bin quorate --test cli --features quorate/next-format")
+});
+
+pub(crate) static TRACES: Step =
+    build("build traces", Load::Builds, || variant("traces", "--package quorate --features otel"));
+
+pub(crate) static RELEASE: Step =
+    build("build release", Load::Builds, || cargo("build --locked --release").run());
+
+/// The sources and the program of the last release.
+pub(crate) static RELEASED: Step = Step {
+    needs: &[Need::Other {
+        probe: concat!("git cat-file -e ", released_commit!()),
+        advice: "it needs the history, with the last release: run `git fetch --unshallow`",
+    }],
+    ..build("build released", Load::Builds, build_released)
+};
+
+/// The simulator on madsim, optimised. It runs the core level as well.
+pub(crate) static SIMULATOR: Step = build("build simulator", Load::Simulates, || {
+    simulated_tests("test").args(["--no-run", "--test", "*"]).run()
+});
+
+/// The same from the copy of the sources in which bugs can be planted.
+pub(crate) static PLANTED: Step =
+    build("build planted", Load::Simulates, || planted_tests().arg("--no-run").run());
+
+/// Gives a build of `quorate` a directory of its own, where no other build replaces it. What it is made of is shared.
+fn variant(name: &str, arguments: &str) -> Outcome {
+    cargo("build --locked")
+        .args(arguments.split(' '))
+        .arg("--target-dir")
+        .arg(target(name))
+        .env("CARGO_BUILD_BUILD_DIR", target(""))
+        .run()
+}
+
+pub(crate) fn shipped_program() -> PathBuf {
+    env::var_os("QUORATE_BIN").map_or_else(|| target("shipped/debug/quorate"), |named| root().join(named))
+}
+
+pub(crate) fn simulated_tests(command: &str) -> Command {
+    cargo(&format!("{command} {SIMULATED_CRATES} {SIMULATED}"))
+}
+
+/// It runs in `target/planted`, so its programs are below that, and replace none of the real sources.
+pub(crate) fn planted_tests() -> Command {
+    let mut tests = simulated_tests("planted test");
+    tests.args(["--lib", "--test", "*"]).env("CARGO_BUILD_BUILD_DIR", root().join("target-sim"));
+    tests
+}
+
+pub(crate) fn simulator(program: &str) -> PathBuf {
+    root().join("target-sim/seeds").join(program)
+}
+
+pub(crate) fn planted_simulator(program: &str) -> PathBuf {
+    root().join("target/planted/target-sim/seeds").join(program)
+}
+
+fn build_released() -> Outcome {
+    let sources = target("released/sources");
+    let archive = target("released/sources.tar");
+    empty_directory(&sources)?;
+
+    // The files get the time of the commit, so cargo builds them only once.
+    words("git", "archive --output").arg(&archive).arg(released_commit!()).run()?;
+    words("tar", "--extract --file").arg(&archive).current_dir(&sources).run()?;
+
+    let mut build = cargo("build --locked --config profile.dev.debug=false");
+    for package in ["quorate-core", "quorate-proto"] {
+        build.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=0"));
+    }
+    build.env("CARGO_TARGET_DIR", target("released")).current_dir(&sources).run()
+}

@@ -1,0 +1,210 @@
+//! Stages that only compute: linters, seeds, planted bugs, the fuzz corpus, and the released API.
+
+use crate::{
+    builds::{self, SIMULATED, planted_simulator, simulator},
+    shell::{Outcome, Run as _, at, cargo, command, counted, root, target, words},
+    suites::{self, TAPE_UNDER_A_BUG},
+    tools,
+};
+use std::{env, fs, path::Path, time::SystemTime};
+
+/// So many seeds from 0 on reach every mark.
+const SEEDS_FOR_ALL_MARKS: u64 = 20_000;
+/// The crates that programs of others are written against.
+const LIBRARIES: [&str; 5] =
+    ["quorate-proto", "quorate-core", "quorate-election", "quorate-net", "quorate-sim"];
+/// What rustdoc must write for cargo-semver-checks.
+const RUSTDOC_JSON: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
+
+/// The first failure. All checks have run by then, so one run shows all that is wrong.
+fn all(outcomes: impl IntoIterator<Item = Outcome>) -> Outcome {
+    outcomes.into_iter().collect::<Vec<_>>().into_iter().collect()
+}
+
+pub(crate) fn format() -> Outcome {
+    let ruff = tools::path("python/bin/ruff");
+    all([
+        cargo("fmt --all --check").check("rustfmt"),
+        cargo("fmt --check --manifest-path fuzz/Cargo.toml").check("rustfmt of fuzz"),
+        words(ruff, "format --check --no-cache").check("ruff format"),
+    ])
+}
+
+pub(crate) fn lint() -> Outcome {
+    let clippy = |arguments: &str| cargo(&format!("clippy --all-targets {arguments} -- --deny warnings"));
+    let python = |program: &str, arguments| words(tools::path("python/bin").join(program), arguments);
+    let node =
+        |program: &str, arguments| words(tools::path("node/node_modules/.bin").join(program), arguments);
+
+    all([
+        python("ruff", "check --no-cache").check("ruff"),
+        python("mypy", "--strict net/election/examples/plan.py --cache-dir")
+            .arg(tools::path("python/mypy"))
+            .check("mypy"),
+        node("eslint", "--config tests/javascript/eslint.config.cjs --max-warnings 0")
+            .env("NODE_PATH", tools::path("node/node_modules"))
+            .check("eslint"),
+        node("tsc", "--project tests/javascript").check("tsc"),
+        clippy("--locked --workspace --features quorate/next-format,quorate/otel").check("clippy"),
+        clippy("--locked --manifest-path fuzz/Cargo.toml")
+            .env("CARGO_TARGET_DIR", target(""))
+            .check("clippy of fuzz"),
+    ])
+}
+
+pub(crate) fn lint_simulated() -> Outcome {
+    let arguments = "--profile seeds --package quorate-sim --package quorate-net --all-targets --no-deps";
+    cargo(&format!("clippy {arguments} {SIMULATED} -- --deny warnings")).check("clippy on madsim")
+}
+
+pub(crate) fn fuzz(filter: &[String]) -> Outcome {
+    cargo("test --locked --manifest-path fuzz/Cargo.toml --lib --test replay --")
+        .args(filter)
+        .env("CARGO_TARGET_DIR", target(""))
+        .run()
+}
+
+pub(crate) fn advisories() -> Outcome {
+    words(tools::path("supply-chain/bin/cargo-deny"), "--locked check advisories").check("advisories")
+}
+
+/// A number of seeds from the environment.
+fn seeds(variable: &str, default: u64) -> Outcome<u64> {
+    let Some(text) = env::var_os(variable) else { return Ok(default) };
+    let number = text.to_str().and_then(|text| text.parse().ok()).filter(|number| *number > 0);
+    number.ok_or(format!("{variable} is {text:?}: it must be a number of seeds, such as {default}"))
+}
+
+/// Runs a program of the simulator as one check.
+fn simulate(program: &Path, arguments: &str) -> Outcome {
+    words(program, arguments).check(arguments)
+}
+
+fn core_seeds(count: u64) -> Outcome {
+    let marks = if count >= SEEDS_FOR_ALL_MARKS { " --all-marks" } else { "" };
+    simulate(&simulator("quorate-sim"), &format!("run --seeds 0..{count} --duration 5..15{marks}"))
+}
+
+fn stack_seeds(count: u64) -> Outcome {
+    simulate(&simulator("quorate-sim-stack"), &format!("run --seeds 100..{} --check-tapes", 100 + count))
+}
+
+/// Runs those integration tests of the simulated build whose names fit.
+fn simulated_tests(fits: impl Fn(&str) -> bool) -> Outcome {
+    let mut tests = builds::simulated_tests("test --no-fail-fast");
+    for folder in ["sim/tests", "net/tests"].map(|folder| root().join(folder)) {
+        for file in fs::read_dir(&folder).map_err(at(&folder))? {
+            let name = file.map_err(at(&folder))?.file_name().to_string_lossy().into_owned();
+            if let Some(name) = name.strip_suffix(".rs").filter(|name| fits(name)) {
+                tests.args(["--test", name]);
+            }
+        }
+    }
+    tests.run()
+}
+
+fn is_on_madsim(test: &str) -> bool {
+    ["stack", "simulated"].contains(&test)
+}
+
+pub(crate) fn sim() -> Outcome {
+    let count = seeds("SIM_SEEDS", 300)?;
+    let program = simulator("quorate-sim");
+
+    all([
+        simulated_tests(|name| !is_on_madsim(name)),
+        simulate(&program, "run --seeds 0..50 --check-determinism"),
+        core_seeds(count),
+        simulate(&program, "latency --seeds 0..300 --check sim/golden/latency-ci.txt"),
+        simulate(&program, "fleet --executors 1000"),
+        simulate(&program, "fleet --sources 100"),
+    ])
+}
+
+pub(crate) fn sim_stack() -> Outcome {
+    let count = seeds("SIM_STACK_SEEDS", 20)?;
+    all([simulated_tests(is_on_madsim), stack_seeds(count)])
+}
+
+pub(crate) fn long_seeds() -> Outcome {
+    all([core_seeds(SEEDS_FOR_ALL_MARKS), stack_seeds(200)])
+}
+
+/// The property tests, with many more cases than they have by themselves, and new ones each time.
+pub(crate) fn properties(filter: &[String]) -> Outcome {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let seed = env::var("PROPERTY_SEED").unwrap_or_else(|_| now.as_secs().to_string());
+    println!("to repeat this: PROPERTY_SEED={seed} cargo xtask properties");
+
+    cargo("test --locked --profile seeds --package quorate-core --lib --test differential --")
+        .args(filter)
+        .envs([("PROPTEST_RNG_SEED", seed.as_str()), ("PROPTEST_CASES", "2000")])
+        .run()
+}
+
+/// The bugs that seeds must find, and the tests of the simulator that plant one.
+pub(crate) fn gate() -> Outcome {
+    all([
+        counted("the copy runs as the sources do", same_without_bugs()),
+        builds::planted_tests().args(["--no-fail-fast", "--", "--skip", "seeds_are_clean"]).run(),
+        simulate(&planted_simulator("quorate-sim"), "bugs --gate"),
+        simulate(&planted_simulator("quorate-sim-stack"), "bugs --level stack --gate"),
+    ])
+}
+
+/// The bugs that a named test must notice, and the tests that plant one and need no madsim.
+pub(crate) fn noticed() -> Outcome {
+    let targets = ["--lib", "--test", "beside", "--test", "cluster", "--test", "exhaustive"];
+
+    all([
+        cargo("planted noticed").args(targets).check("bugs that a test notices"),
+        cargo("planted test --locked --workspace --test exhaustive planted").run(),
+        suites::end_to_end(&builds::shipped_program())
+            .args(["--ignored", TAPE_UNDER_A_BUG])
+            .env("QUORATE_SIM_BIN", planted_simulator("quorate-sim"))
+            .run(),
+    ])
+}
+
+fn same_without_bugs() -> Outcome {
+    for seed in 0..8 {
+        let hash = |program| words(program, &format!("hash {seed} --duration 3..6")).read();
+        if hash(simulator("quorate-sim"))? != hash(planted_simulator("quorate-sim"))? {
+            return Err(format!("seed {seed} runs differently where bugs can be planted, although none is"));
+        }
+    }
+    Ok(())
+}
+
+/// Holds the public items of each library against those of the last release.
+pub(crate) fn api() -> Outcome {
+    let released = describe_libraries(&target("released/sources"), "released")?;
+    let current = describe_libraries(root(), "current")?;
+
+    all(LIBRARIES.map(|library| {
+        let file = format!("{}.json", library.replace('-', "_"));
+
+        // Whatever the version numbers say, nothing may break.
+        command(tools::path("cargo-semver-checks/bin/cargo-semver-checks"))
+            .args(["semver-checks", "--release-type", "minor", "--baseline-rustdoc"])
+            .arg(released.join(&file))
+            .arg("--current-rustdoc")
+            .arg(current.join(&file))
+            .check(library)
+    }))
+}
+
+/// Has rustdoc describe the libraries of these sources. Returns the folder of the descriptions.
+fn describe_libraries(sources: &Path, name: &str) -> Outcome<std::path::PathBuf> {
+    let place = target("api").join(name);
+
+    // The format is not stable, so the toolchain must be told to write it. That builds all anew, in a directory of its own.
+    cargo("doc --locked --lib --no-deps")
+        .args(LIBRARIES.iter().flat_map(|library| ["--package", library]))
+        .envs([("RUSTC_BOOTSTRAP", "1"), ("RUSTDOCFLAGS", RUSTDOC_JSON)])
+        .env("CARGO_TARGET_DIR", &place)
+        .env("CARGO_BUILD_BUILD_DIR", target("api/build"))
+        .current_dir(sources)
+        .run()?;
+    Ok(place.join("doc"))
+}

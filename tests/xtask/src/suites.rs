@@ -1,0 +1,98 @@
+//! Stages with real processes.
+
+use crate::{
+    builds::{WORKSPACE_TESTS, planted_simulator, shipped_program},
+    dist,
+    needs::namespace_flags,
+    shell::{Outcome, Run as _, at, cargo, counted, root, target, words},
+    tools,
+};
+use std::{env, fs, path::Path, process::Command};
+
+/// The size that the program of a release stays under.
+const RELEASE_BYTES: u64 = 40_000_000;
+/// The one end-to-end test that needs the simulator with planted bugs.
+pub(crate) const TAPE_UNDER_A_BUG: &str = "differs_under_a_planted_bug";
+
+/// A leader steps down if its sync waits for what a build has written, so the files of the servers are in memory.
+const SET_UP_NAMESPACE: &str = r#"ip link set lo up && mount -t tmpfs tmpfs "$TMPDIR" && exec "$@""#;
+
+pub(crate) fn unit(filter: &[String]) -> Outcome {
+    cargo(WORKSPACE_TESTS).args(["--no-fail-fast", "--"]).args(filter).env_remove("QUORATE_BIN").run()
+}
+
+/// The end-to-end tests that [`unit`] leaves out.
+pub(crate) fn system(filter: &[String]) -> Outcome {
+    end_to_end(&shipped_program()).args(["--ignored", "--skip", TAPE_UNDER_A_BUG]).args(filter).run()
+}
+
+pub(crate) fn e2e(filter: &[String]) -> Outcome {
+    all_end_to_end(&shipped_program(), filter)
+}
+
+pub(crate) fn optimised(filter: &[String]) -> Outcome {
+    let program = target("release/quorate");
+    all_end_to_end(&program, filter)?;
+
+    let bytes = fs::metadata(&program).map_err(at(&program))?.len();
+    let too_large = format!("{} has {bytes} bytes: at most {RELEASE_BYTES} are allowed", program.display());
+    if filter.is_empty() {
+        counted("the size of the program", if bytes <= RELEASE_BYTES { Ok(()) } else { Err(too_large) })?;
+    }
+    Ok(())
+}
+
+fn all_end_to_end(program: &Path, filter: &[String]) -> Outcome {
+    end_to_end(program).args(["--include-ignored", "--skip", TAPE_UNDER_A_BUG]).args(filter).run()
+}
+
+/// Further arguments go to the test harness.
+pub(crate) fn end_to_end(program: &Path) -> Command {
+    let mut tests = cargo(WORKSPACE_TESTS);
+    tests.args(["--test", "e2e", "--"]);
+    tests.env("QUORATE_BIN", program).env("QUORATE_NEXT_BIN", target("next/debug/quorate"));
+    tests
+}
+
+pub(crate) fn pytest(stage: &str, folder: &str, filter: &[String]) -> Outcome {
+    alone_with_pytest(stage, folder)?.args(filter).run()
+}
+
+pub(crate) fn timeline(filter: &[String]) -> Outcome {
+    let simulator = planted_simulator("quorate-sim");
+    alone_with_pytest("timeline", "timeline")?.env("QUORATE_SIM_BIN", simulator).args(filter).run()
+}
+
+pub(crate) fn dependencies(filter: &[String]) -> Outcome {
+    // cargo-deny reads the crates of all systems, and has no network.
+    cargo("fetch --locked").run()?;
+    pytest("dependencies", "dependencies", filter)
+}
+
+pub(crate) fn package(filter: &[String]) -> Outcome {
+    dist::pack(&target("release/quorate"), &target("package/quorate.deb"))?;
+    pytest("package", "package", filter)
+}
+
+pub(crate) fn cgroups() -> Outcome {
+    words(root().join("tests/cgroups"), "").arg(target("release/quorate")).check("the limits of tasks")
+}
+
+/// Runs pytest in a network where nobody else has any port. What it leaves running ends with it.
+fn alone_with_pytest(stage: &str, folder: &str) -> Outcome<Command> {
+    // Only a place to mount on: all stages share it, and none sees the files of another.
+    let memory = env::temp_dir().join("quorate-tests");
+    fs::create_dir_all(&memory).map_err(at(&memory))?;
+
+    let mut pytest = words("unshare", &namespace_flags());
+    pytest
+        .args(["sh", "-c", SET_UP_NAMESPACE, "sh"])
+        .arg(tools::path("python/bin/python"))
+        .args(["-u", "-m", "pytest", "--color=no", folder, "--stage", stage])
+        .current_dir(root().join("tests/python"))
+        .env("QUORATE_BIN", shipped_program())
+        .env("TMPDIR", memory)
+        .env("PYTHONPYCACHEPREFIX", tools::path("python/cache"))
+        .env("GRPC_VERBOSITY", "NONE");
+    Ok(pytest)
+}

@@ -59,6 +59,12 @@ impl Volume {
     /// If it cannot be mounted.
     pub fn restore(&self) {
         run(Command::new("umount").arg(&self.place));
+
+        // A mount namespace that another test has made meanwhile keeps the dead file system, and the same image would bring that back.
+        let copy = self.image.with_extension("copy");
+        run(Command::new("cp").arg("--sparse=always").args([&self.image, &copy]));
+        fs::rename(&copy, &self.image).expect("an image can be replaced");
+
         self.mount();
     }
 }

@@ -51,11 +51,21 @@ def level_7():
     with Archive(7) as archive:
         # It moves with every entry of the log.
         del archive.said["config"]["position"]
-
-        next_run = archive.said["job"]["jobs"][0]["progress"]["next_run_wall_ms"]
-        if time.time() * 1000 > next_run:
-            archive.said["job"]["jobs"][0]["progress"].pop("next_run_wall_ms")
         yield archive
+
+
+def printed(archive, name):
+    """What the command of this file prints now, without what the calendar has added to the schedule since."""
+    found = archive.ask(*LEVEL_7[name].split())
+    if name != "job":
+        return found
+
+    jobs = {job["id"]: job for job in archive.said["job"]["jobs"]}
+    next_run = jobs["nightly"]["progress"]["next_run_wall_ms"]
+    if time.time() * 1000 > next_run:
+        found["jobs"] = [job for job in found["jobs"] if job["id"] in jobs]
+        found["jobs"][0]["progress"]["next_run_wall_ms"] = next_run
+    return found
 
 
 def test_level_7_starts_with_all_that_it_had(level_7):
@@ -66,12 +76,17 @@ def test_level_7_starts_with_all_that_it_had(level_7):
 
     # The sources first, since they change when the lease of their worker ends.
     for name in ["source", *sorted(LEVEL_7.keys() - {"source", "task"})]:
-        level_7.same(name, *LEVEL_7[name].split())
+        assert missing(level_7.said[name], printed(level_7, name)) is None, name
 
-    # The position of a task is stored at its target, and its worker reports it.
+    # The position of a task is stored at its target, and only a worker that runs the task reports it.
+    (subtask,) = level_7.said["task"]["subtasks"]
+    assert printed(level_7, "task") == {"subtasks": [{**subtask, "position": ""}]}
+
     shared = level_7.place / "shared-dir"
+    level_7.ask("source", "delete", "shop")
     level_7.start("worker", "--endpoints", ENDPOINT, "worker", "run", "--name", "w", "--shared-dir", shared)
-    wait_until("the task as it was", lambda: level_7.ask("task", "status") == level_7.said["task"])
+    level_7.ask("task", "resume", "copy")
+    wait_until("its position", lambda: printed(level_7, "task")["subtasks"][0]["position"] == subtask["position"])
 
 
 def test_level_7_is_restored_from_its_snapshot(level_7):
@@ -80,7 +95,7 @@ def test_level_7_is_restored_from_its_snapshot(level_7):
     level_7.master("restored")
 
     for name in LEVEL_7.keys() - PLACEMENTS:
-        level_7.same(name, *LEVEL_7[name].split())
+        assert missing(level_7.said[name], printed(level_7, name)) is None, name
 
     for name, listed, placement in [
         ("job", "jobs", {"counts"}),
@@ -88,7 +103,7 @@ def test_level_7_is_restored_from_its_snapshot(level_7):
         ("task", "subtasks", {"position", "stage", "unit", "worker", "waiting"}),
     ]:
         kept = [{key: row[key] for key in row.keys() - placement} for row in level_7.said[name][listed]]
-        assert missing(kept, level_7.ask(*LEVEL_7[name].split())[listed]) is None
+        assert missing(kept, printed(level_7, name)[listed]) is None
 
 
 def test_the_jobs_of_level_7_run_again(level_7):

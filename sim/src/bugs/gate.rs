@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
+    #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask noticed")]
     fn the_lists_name_bugs_of_their_level_that_there_are_each_once() {
         for (list, below) in [(LIST, false), (STACK_LIST, true)] {
             let entries = parse(list).unwrap();

@@ -85,7 +85,7 @@ pub(crate) fn simulated_tests(command: &str) -> Command {
 /// It runs in `target/planted`, so its programs are below that, and replace none of the real sources.
 pub(crate) fn planted_tests() -> Command {
     let mut tests = simulated_tests("planted test");
-    tests.args(["--lib", "--test", "*"]).env("CARGO_BUILD_BUILD_DIR", root().join("target-sim"));
+    tests.args(["--test", "*"]).env("CARGO_BUILD_BUILD_DIR", root().join("target-sim"));
     tests
 }
 

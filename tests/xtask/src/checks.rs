@@ -6,7 +6,11 @@ use crate::{
     suites::{self, TAPE_UNDER_A_BUG},
     tools,
 };
-use std::{env, fs, path::Path, time::SystemTime};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
 
 /// So many seeds from 0 on reach every mark.
 const SEEDS_FOR_ALL_MARKS: u64 = 20_000;
@@ -158,7 +162,7 @@ pub(crate) fn noticed() -> Outcome {
 
     all([
         cargo("planted noticed").args(targets).check("bugs that a test notices"),
-        cargo("planted test --locked --workspace --test exhaustive planted").run(),
+        cargo("planted test --locked --workspace --lib --test exhaustive -- planted_bugs bugs::gate").run(),
         suites::end_to_end(&builds::shipped_program())
             .args(["--ignored", TAPE_UNDER_A_BUG])
             .env("QUORATE_SIM_BIN", planted_simulator("quorate-sim"))
@@ -195,7 +199,7 @@ pub(crate) fn api() -> Outcome {
 }
 
 /// Has rustdoc describe the libraries of these sources. Returns the folder of the descriptions.
-fn describe_libraries(sources: &Path, name: &str) -> Outcome<std::path::PathBuf> {
+fn describe_libraries(sources: &Path, name: &str) -> Outcome<PathBuf> {
     let place = target("api").join(name);
 
     // The format is not stable, so the toolchain must be told to write it. That builds all anew, in a directory of its own.

@@ -24,7 +24,7 @@ Usage: cargo xtask [OPTION]... TIER|STAGE...
        cargo xtask dist                     makes the Debian package, fully optimised
 
 Options:
-  --install      installs missing system packages with apt-get; without it, nothing outside target/ is changed
+  --install      installs missing system packages with apt-get; without it, they are only named
   --allow-skips  a stage that this machine cannot run is named, but is no failure
 ";
 

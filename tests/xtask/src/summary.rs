@@ -6,7 +6,11 @@ use crate::{
     shell::Outcome,
     tally::Skip,
 };
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    time::Duration,
+};
 
 /// How many of a failed step's last lines are shown again, since those of other steps were between them.
 const LINES_OF_A_FAILURE: usize = 60;
@@ -49,7 +53,7 @@ pub(crate) fn print(request: &Request, reports: &Reports) -> Outcome {
 }
 
 /// The skipped tests, but for those that another stage of this run has taken.
-fn tests_that_never_ran(steps: &[Report]) -> Vec<&Skip> {
+fn tests_that_never_ran(steps: &[Report]) -> BTreeSet<&Skip> {
     let ran = |stage: &str| steps.iter().any(|report| report.step.name == stage && !report.took.is_zero());
     let skips = steps.iter().flat_map(|report| &report.tally.skips);
     skips.filter(|skip| !skip.stage().is_some_and(ran)).collect()

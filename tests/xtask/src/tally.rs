@@ -8,7 +8,7 @@ pub(crate) const PROCESSOR_SECONDS: &str = "seconds of a processor: ";
 const RUN_BY: &str = ": cargo xtask ";
 
 /// A test that did not run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Skip {
     pub(crate) test: String,
     pub(crate) reason: String,

@@ -1,5 +1,9 @@
 //! Some seeds at the stack level. `cargo sim-stack run` searches more.
 #![cfg(madsim)]
+#![cfg_attr(
+    not(feature = "planted-bugs"),
+    allow(unreachable_code, unused, reason = "`Bug` has no value here")
+)]
 
 use quorate_sim::{
     oracle::Rule,

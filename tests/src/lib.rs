@@ -2,8 +2,7 @@
 //!
 //! They use only the binary and the client library. A test starts a [`Cluster`], causes a fault, and then checks three
 //! things: that all acknowledged writes are still there ([`Writer`]), that no task ran twice at the same time
-//! ([`Truth`]), and that the command line reports what is wrong. When a test fails, the
-//! end of each process's log is printed.
+//! ([`Truth`]), and that the command line reports what is wrong. When a test fails, the end of each process's log is printed.
 
 mod binary;
 mod cli;

@@ -26,12 +26,31 @@ fn main() -> std::process::ExitCode {
             Ok(())
         })
     };
-    let trials = guard::TESTS.iter().chain(runtime::TESTS).map(trial).collect();
+    let (filters, flags) = split_filters(&arguments);
+    let options = Arguments::from_iter(["agent"].into_iter().chain(flags));
+    let fits = |name: &str, filter: &str| if options.exact { name == filter } else { name.contains(filter) };
+    let is_wanted = |name: &str| filters.is_empty() || filters.iter().any(|filter| fits(name, filter));
+
+    let tests = guard::TESTS.iter().chain(runtime::TESTS);
+    let trials = tests.filter(|(name, _)| is_wanted(name)).map(trial).collect();
 
     // One after the other, because they watch short deadlines.
-    let options = Arguments { test_threads: Some(1), ..Arguments::from_args() };
+    let options = Arguments { test_threads: Some(1), ..options };
     let conclusion = libtest_mimic::run(&options, trials);
 
     let _ = std::fs::remove_dir_all(guard::own_directory());
     conclusion.exit_code()
+}
+
+/// Separates the filters from the flags: cargo passes any number of filters to every test program, and libtest-mimic takes one.
+#[cfg(not(madsim))]
+fn split_filters(arguments: &[String]) -> (Vec<&str>, Vec<&str>) {
+    const WITH_A_VALUE: [&str; 6] = ["--skip", "--test-threads", "--format", "--color", "--logfile", "-Z"];
+
+    let mut is_value = false;
+    arguments.iter().map(String::as_str).partition(|argument| {
+        let is_filter = !is_value && !argument.starts_with('-');
+        is_value = WITH_A_VALUE.contains(argument);
+        is_filter
+    })
 }

@@ -86,7 +86,7 @@ impl From<ClientError> for Failure {
             ClientError::Refused { code: pb::RefusalCode::Denied, .. } => Self::refused(message)
                 .with_next("`quorate role list` shows your rights, and root can grant more"),
             ClientError::BadEndpoint { .. } => Self::usage(message),
-            ClientError::Refused { .. } if message == KeyError::NoSpace.text() => {
+            ClientError::Refused { .. } if KeyError::of(&message) == Some(KeyError::NoSpace) => {
                 Self::refused(message).with_next("`quorate alarm list` says what to do")
             }
             ClientError::Refused { code: pb::RefusalCode::Exhausted, .. } => {

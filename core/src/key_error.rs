@@ -1,4 +1,6 @@
 //! The errors of etcd's API. Its clients tell them apart by their exact texts (`api/v3rpc/rpctypes/error.go` in etcd).
+//!
+//! So these texts are codes, which never change, and [`KeyError::of`] decodes them.
 
 use quorate_proto::v1 as pb;
 

@@ -36,8 +36,11 @@ pub const JOBS_LEVEL: u32 = 7;
 /// From this level on, there are the sources, workers and tasks of a data migration.
 pub const SOURCES_LEVEL: u32 = 7;
 
+/// From this level on, masters tell each other why they refuse a request.
+pub const SAFEGUARDS_LEVEL: u32 = 8;
+
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = JOBS_LEVEL;
+pub const SHIPPED_LEVEL: u32 = SAFEGUARDS_LEVEL;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

@@ -92,6 +92,7 @@ fn alter(body: &mut Body, choices: &mut Choices<'_>) {
         }
         Body::Forward(forward) => number(&mut forward.id, choices),
         Body::ForwardReply(reply) => number(&mut reply.id, choices),
+        Body::ForwardRefusal(refusal) => number(&mut refusal.id, choices),
     }
 }
 

@@ -6,7 +6,10 @@ use crate::{
     limits::{CALL_BYTES, CLIENT_MEMORY, CLIENTS_MEMORY},
     rt::{self, AsyncMutex, Duration, lock},
 };
-use quorate_core::throttle::{Throttle, Traffic};
+use quorate_core::{
+    node::Refused,
+    throttle::{Throttle, Traffic},
+};
 use quorate_proto::v1::{self as pb, RefusalCode};
 use std::{
     collections::BTreeMap,
@@ -132,7 +135,7 @@ impl Guest {
     }
 
     /// Waits for the turn of one request.
-    pub(crate) async fn pace(&self, traffic: Traffic) -> Result<(), pb::Refusal> {
+    pub(crate) async fn pace(&self, traffic: Traffic) -> Result<(), Refused> {
         let wait = self.turn(traffic)?;
         if !wait.is_zero() {
             Box::pin(rt::sleep(wait)).await;
@@ -140,8 +143,8 @@ impl Guest {
         Ok(())
     }
 
-    /// Takes it, and says when it comes.
-    pub(crate) fn turn(&self, traffic: Traffic) -> Result<Duration, pb::Refusal> {
+    /// Reserves a slot of the rate limits; returns the wait.
+    pub(crate) fn turn(&self, traffic: Traffic) -> Result<Duration, Refused> {
         let turn = |longest: Duration, (throttle, limits)| {
             Some(longest.max(lock::<Throttle>(throttle).admit(
                 self.all.clock.now().time,
@@ -172,13 +175,13 @@ impl Guest {
             .unwrap_or_default()
     }
 
-    pub(crate) fn over_limit(&self, code: RefusalCode, of: &str) -> pb::Refusal {
+    pub(crate) fn over_limit(&self, code: RefusalCode, of: &str) -> Refused {
         self.all.refused.fetch_add(1, Relaxed);
         tracing::warn!(user = ?self.caller.user, address = self.caller.address, of, "a client is over its limit");
-        refusal(
-            code,
-            format!("this user or address is over its limit of {of} (`quorate limit show`); try later"),
-        )
+
+        let message =
+            format!("this user or address is over its limit of {of} (`quorate limit show`); try later");
+        if code == RefusalCode::Exhausted { Refused::busy(message) } else { refusal(code, message).into() }
     }
 
     /// Memory counts for the user; without one, for the address.
@@ -201,7 +204,7 @@ impl Guest {
     }
 
     /// Whether it may begin a call. Half of its memory is left for what is under way, and for keep-alives.
-    pub(crate) fn may_call(&self, traffic: Traffic) -> Result<(), pb::Refusal> {
+    pub(crate) fn may_call(&self, traffic: Traffic) -> Result<(), Refused> {
         if self.exceeds(if traffic == Traffic::KeepAlive { 1 } else { 2 }) {
             return Err(self.over_limit(RefusalCode::Exhausted, "memory for open calls"));
         }
@@ -209,7 +212,7 @@ impl Guest {
     }
 
     /// Whether it may have a message of this size. `code`: `Unavailable` for an answer, since its request was carried out.
-    pub(crate) fn has_room(&self, bytes: usize, code: RefusalCode) -> Result<(), pb::Refusal> {
+    pub(crate) fn has_room(&self, bytes: usize, code: RefusalCode) -> Result<(), Refused> {
         if bytes >= CALL_BYTES.0 && self.is_full() {
             return Err(self.over_limit(code, "memory for unfinished requests and unread answers"));
         }

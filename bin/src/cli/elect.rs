@@ -7,6 +7,7 @@ use crate::{
     output, process,
 };
 use clap::Args;
+use quorate_core::key_error::KeyError;
 use quorate_core::{election::RETRY, types::Time};
 use quorate_election::{Config, Election, Error, Etcd, Holder, Member, Reign};
 use quorate_net::agent::{Guarded, time};
@@ -64,9 +65,12 @@ pub(super) struct ElectArgs {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let (message, is_denied) = (error.to_string(), |why: &str| {
-            ["permission", "auth", "user name"].iter().any(|it| why.contains(it))
-        });
+        let message = error.to_string();
+        let is_denied = |why: &str| {
+            use KeyError::{AuthDisabled, Denied, InvalidToken, NoUser, WrongPassword};
+            matches!(KeyError::of(why), Some(AuthDisabled | Denied | InvalidToken | NoUser | WrongPassword))
+        };
+
         match error {
             Error::Config(_) | Error::MarshalMember(_) => Self::usage(message),
             Error::GetLeader(why) if is_denied(&why) => {

@@ -144,7 +144,7 @@ fn control(request: &pb::ControlTask) -> Checked<()> {
     if is_narrowed && request.task.is_empty() { Ok(()) } else { name("task", &request.task) }
 }
 
-pub(super) fn register(request: &pb::RegisterWorkerRequest) -> Checked<Command> {
+pub(crate) fn register(request: &pb::RegisterWorkerRequest) -> Checked<Command> {
     name("name", &request.name).and(text("address", &request.address))?;
     above_zero("incarnation", request.incarnation)?;
     let (least, most, default) = WORKER_TTL_MS;

@@ -37,11 +37,11 @@ use crate::{
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
     trace::TraceEvent,
-    types::{CallKey, Index, NodeId, Now, Term, Time},
+    types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time},
 };
 pub use news::News;
 use quorate_proto::v1 as pb;
-pub use refuse::was_not_proposed;
+pub use refuse::{Refused, was_not_proposed};
 use requests::Waiting;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -97,6 +97,8 @@ pub struct Node {
     commit_news: Option<keys::CommitNews>,
     news: News,
     outputs: VecDeque<Output>,
+    /// For the replies among the outputs of the last step.
+    refusal_reasons: BTreeMap<RequestKey, pb::RefusalReason>,
     stopped: bool,
     now: Now,
 }
@@ -152,6 +154,7 @@ impl Node {
             commit_news: None,
             news: News::new(held),
             outputs: VecDeque::new(),
+            refusal_reasons: BTreeMap::new(),
             stopped: false,
             now,
             config,
@@ -194,6 +197,8 @@ impl Node {
     }
 
     fn begin(&mut self, now: Now) {
+        self.refusal_reasons.clear();
+
         // A pause counts only once, although the driver feeds all inputs that waited during it.
         let late = now.time.since(self.next_deadline().map_or(Time::FAR, |(at, _)| at.max(self.now.time)));
         self.now = Now { time: now.time.max(self.now.time), wall_ms: now.wall_ms };

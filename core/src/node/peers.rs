@@ -75,7 +75,11 @@ impl Node {
         }
         match body {
             Body::Forward(forward) => self.forward_asked(from, forward),
-            Body::ForwardReply(reply) => self.forward_answered(from, reply),
+            Body::ForwardReply(answer) => self.forward_replied(from, answer),
+            Body::ForwardRefusal(answer) => {
+                let reason = answer.reason();
+                self.forward_answered(from, answer.id, answer.reply.unwrap_or_default(), reason);
+            }
             body => {
                 let message = wire::decode(term, body);
                 let heard = |it: &Message| !it.is_answer() || self.identity.counts(from, storage);

@@ -1,22 +1,93 @@
-//! The refusals of a node that cannot do what it is asked.
+//! The refusals of a node that cannot do what it is asked, and their reasons.
 
 use super::{Node, requests::refusal};
 use crate::{
+    key_error::KeyError,
+    level::SAFEGUARDS_LEVEL,
     mark::{self, Mark},
     raft::ProposeError,
+    types::{NodeId, RequestKey},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::v1::{self as pb, RefusalCode, RefusalReason, client_reply::Body};
 
-/// Whether a request was refused only for now, and before it reached a log: then a change without a request id may be sent again.
-/// Refusals travel between programs of different versions, which share nothing but these texts.
+/// A refusal with its reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refused {
+    /// What the client is told.
+    pub refusal: pb::Refusal,
+    /// What a program may decide by.
+    pub reason: RefusalReason,
+}
+
+impl Refused {
+    /// The refusal of a request that may be taken a moment later.
+    #[must_use]
+    pub fn busy(message: impl Into<String>) -> Self {
+        Self { refusal: refusal(RefusalCode::Exhausted, message), reason: RefusalReason::Busy }
+    }
+}
+
+impl From<pb::Refusal> for Refused {
+    fn from(refusal: pb::Refusal) -> Self {
+        Self { refusal, reason: RefusalReason::Unspecified }
+    }
+}
+
+impl From<KeyError> for Refused {
+    fn from(error: KeyError) -> Self {
+        pb::Refusal::from(error).into()
+    }
+}
+
+/// Whether the text of a refusal says that its request has reached no log. Prefer [`Node::refusal_reason`].
 #[must_use]
 pub fn was_not_proposed(refusal: &pb::Refusal) -> bool {
-    ["this node does not lead", "this node has just been elected", "leadership is being handed"]
-        .iter()
-        .any(|text| refusal.message.starts_with(text))
+    reason_in_text(refusal) == RefusalReason::NotProposed
+}
+
+/// THE FALLBACK FOR OLDER PEERS: programs below [`SAFEGUARDS_LEVEL`] send no reason, so it is read from their texts.
+///
+/// They read the texts of this program in the same way, so those must keep these words.
+pub(super) fn reason_in_text(refusal: &pb::Refusal) -> RefusalReason {
+    const NOT_PROPOSED: [&str; 3] =
+        ["this node does not lead", "this node has just been elected", "leadership is being handed"];
+
+    let text = &refusal.message;
+    match refusal.code() {
+        RefusalCode::Unavailable if NOT_PROPOSED.iter().any(|start| text.starts_with(start)) => {
+            RefusalReason::NotProposed
+        }
+        RefusalCode::Exhausted if text.contains("no more room") => RefusalReason::NoSpace,
+        RefusalCode::Exhausted if text.ends_with("later") => RefusalReason::Busy,
+        _ => RefusalReason::Unspecified,
+    }
 }
 
 impl Node {
+    /// The reason of the refusal that the last step has answered this request with.
+    #[must_use]
+    pub fn refusal_reason(&self, key: RequestKey) -> RefusalReason {
+        self.refusal_reasons.get(&key).copied().unwrap_or_default()
+    }
+
+    /// Whether both this program and a peer's know [`pb::ForwardRefusal`].
+    pub(super) fn shares_reasons_with(&self, peer: NodeId) -> bool {
+        self.peer_levels.get(&peer).is_some_and(|level| self.config.level.min(*level) >= SAFEGUARDS_LEVEL)
+    }
+
+    /// The reason of a refusal that follows from the state, before or after the entry of its request.
+    pub(super) fn reason_in_state(&self, reply: &pb::ClientReply) -> RefusalReason {
+        match &reply.body {
+            Some(Body::Refusal(refusal))
+                if refusal.code() == RefusalCode::Exhausted
+                    && self.state.no_room().as_ref() == Some(refusal) =>
+            {
+                RefusalReason::NoSpace
+            }
+            _ => RefusalReason::Unspecified,
+        }
+    }
+
     pub(super) fn unavailable(&self, why: &str) -> pb::Refusal {
         let leader = self.raft.leader().filter(|&leader| leader != self.config.node);
         let hint = match (leader, &self.alarm) {
@@ -29,23 +100,22 @@ impl Node {
             }
         };
         pb::Refusal {
-            code: pb::RefusalCode::Unavailable.into(),
+            code: RefusalCode::Unavailable.into(),
             message: hint,
             leader: leader.map_or(0, |leader| leader.0),
         }
     }
 
-    pub(super) fn not_taken(&self, error: ProposeError) -> pb::Refusal {
-        match error {
-            ProposeError::NotLeader => self.unavailable("this node does not lead"),
+    pub(super) fn not_taken(&self, error: ProposeError) -> Refused {
+        let why = match error {
             ProposeError::Full => {
                 mark::hit(Mark::ProposalNotTaken);
-                refusal(pb::RefusalCode::Exhausted, "too much waits to be committed; try again later")
+                return Refused::busy("too much waits to be committed; try again later");
             }
-            ProposeError::HandingOver(to) => {
-                self.unavailable(&format!("leadership is being handed to node {to}"))
-            }
-            ProposeError::ChangePending => self.unavailable("another change of the members is under way"),
-        }
+            ProposeError::NotLeader => "this node does not lead",
+            ProposeError::HandingOver(to) => &format!("leadership is being handed to node {to}"),
+            ProposeError::ChangePending => "another change of the members is under way",
+        };
+        self.unavailable(why).into()
     }
 }

@@ -1,6 +1,6 @@
 //! Decides who answers a request: this node from its own state, this node as the leader, or the leader that it forwards to.
 
-use super::{Node, callers::Caller};
+use super::{Node, Refused, callers::Caller, refuse::reason_in_text};
 use crate::{
     codec,
     command::{Command, Proposal, RequestId},
@@ -15,7 +15,7 @@ use crate::{
     types::{Index, NodeId, RequestKey, Term, Time},
 };
 use prost::Message as _;
-use quorate_proto::v1::{self as pb, client_reply, client_request::Body, envelope};
+use quorate_proto::v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Who gets the answer.
@@ -200,8 +200,19 @@ impl Node {
     }
 
     fn asked(&mut self, requester: Requester, caller: Caller, request: pb::ClientRequest) {
-        if let Err(refusal) = self.route(requester, caller, request) {
-            self.answer(requester, refused(refusal));
+        if let Err(why) = self.route(requester, caller, request) {
+            self.refuse_unproposed(requester, why);
+        }
+    }
+
+    /// Refuses a request that this node has neither proposed nor forwarded.
+    fn refuse_unproposed(&mut self, requester: Requester, Refused { refusal, reason }: Refused) {
+        match (reason, refusal.code()) {
+            (RefusalReason::Unspecified, pb::RefusalCode::Unavailable) => {
+                self.answer_with(requester, refused(refusal), RefusalReason::NotProposed);
+            }
+            (RefusalReason::Unspecified, _) => self.answer(requester, refused(refusal)),
+            _ => self.answer_with(requester, refused(refusal), reason),
         }
     }
 
@@ -211,13 +222,13 @@ impl Node {
         requester: Requester,
         caller: Caller,
         request: pb::ClientRequest,
-    ) -> Result<(), pb::Refusal> {
+    ) -> Result<(), Refused> {
         let bytes = request.encoded_len();
         if bytes > limits::REQUEST_BYTES {
             mark::hit(Mark::RequestTooLarge);
             let message =
                 format!("the request has {bytes} bytes; at most {} are taken", limits::REQUEST_BYTES);
-            return Err(refusal(pb::RefusalCode::Exhausted, message));
+            return Err(refusal(pb::RefusalCode::Exhausted, message).into());
         }
         if let Some(reply) = self.answer_locally(&request)? {
             let denied = request.body.and_then(|body| self.denial(&caller, &body));
@@ -226,14 +237,14 @@ impl Node {
         }
         let command = Command::from_request(&request, &self.config.executor_lease)?;
         if self.raft.points.fires(Point::RequestRefused) {
-            return Err(self.unavailable("this node takes no request at the moment"));
+            return Err(self.unavailable("this node takes no request at the moment").into());
         }
         let renews = matches!(&request.body, Some(Body::Keys(call)) if call.is_keep_alive());
         if self.waiting.count()
             >= limits::PENDING_REQUESTS + usize::from(renews) * limits::PENDING_KEEP_ALIVES
         {
             let message = format!("{} requests wait here already; try again later", limits::PENDING_REQUESTS);
-            return Err(refusal(pb::RefusalCode::Exhausted, message));
+            return Err(Refused::busy(message));
         }
         if self.raft.role() != Role::Leader {
             return self.forward(requester, &caller, request);
@@ -245,11 +256,11 @@ impl Node {
             (Some((request_id, command)), _) => self.change_for(requester, caller, request_id, command),
             (None, Some(Body::TransferLeader(ask))) => {
                 self.may_transfer(&caller, ask)?;
-                self.transfer_for(requester, ask)
+                Ok(self.transfer_for(requester, ask)?)
             }
             (None, Some(body)) => self.read_for(requester, caller, Question::Request(body)),
             (None, None) => {
-                Err(refusal(pb::RefusalCode::Invalid, "the request is empty: its body must be set"))
+                Err(refusal(pb::RefusalCode::Invalid, "the request is empty: its body must be set").into())
             }
         }
     }
@@ -259,19 +270,21 @@ impl Node {
         requester: Requester,
         caller: &Caller,
         request: pb::ClientRequest,
-    ) -> Result<(), pb::Refusal> {
+    ) -> Result<(), Refused> {
         let leader = self.raft.leader();
         let (Requester::Client(key), Some(leader)) = (requester, leader) else {
             mark::hit_if(matches!(requester, Requester::Peer { .. }), Mark::ForwardedTwice);
             mark::hit_if(matches!(requester, Requester::Client(_)), Mark::LeaderUnknown);
             // A request is forwarded only once, and only to a known leader.
-            return Err(self.unavailable("this node does not lead, and knows no leader that it could ask"));
+            return Err(self
+                .unavailable("this node does not lead, and knows no leader that it could ask")
+                .into());
         };
         // Such a change cannot be repeated, so it is not sent where it would probably be lost.
         if matches!(request.body, Some(Body::Keys(_))) && self.raft.has_lost_leader() {
-            return Err(
-                self.unavailable("this node does not lead, and has lost its connection to the leader")
-            );
+            return Err(self
+                .unavailable("this node does not lead, and has lost its connection to the leader")
+                .into());
         }
         let id = self.waiting.token();
         let opens_session = matches!(request.body, Some(Body::OpenSession(_)));
@@ -286,17 +299,33 @@ impl Node {
         Ok(())
     }
 
-    pub(super) fn forward_answered(&mut self, from: NodeId, answer: pb::ForwardReply) {
-        let Some(&Forwarded { leader, key, .. }) = self.waiting.forwarded.get(&answer.id) else {
+    pub(super) fn forward_replied(&mut self, from: NodeId, answer: pb::ForwardReply) {
+        let reply = answer.reply.unwrap_or_default();
+        let reason = match &reply.body {
+            Some(client_reply::Body::Refusal(refusal)) if !self.shares_reasons_with(from) => {
+                reason_in_text(refusal)
+            }
+            _ => RefusalReason::Unspecified,
+        };
+        self.forward_answered(from, answer.id, reply, reason);
+    }
+
+    pub(super) fn forward_answered(
+        &mut self,
+        from: NodeId,
+        id: u64,
+        reply: pb::ClientReply,
+        reason: RefusalReason,
+    ) {
+        let Some(&Forwarded { leader, key, .. }) = self.waiting.forwarded.get(&id) else {
             mark::hit(Mark::ForwardAnswerLate);
             return;
         };
         if leader == from {
             mark::hit_if(self.raft.leader() != Some(leader), Mark::ForwardAnswerOfFallen);
-            self.waiting.forwarded.remove(&answer.id);
-            let reply = answer.reply.unwrap_or_default();
+            self.waiting.forwarded.remove(&id);
             match key {
-                Some(key) => self.answer(Requester::Client(key), reply),
+                Some(key) => self.answer_with(Requester::Client(key), reply, reason),
                 None => self.close_unclaimed(&reply),
             }
         }
@@ -339,12 +368,12 @@ impl Node {
         caller: Caller,
         request: Option<RequestId>,
         command: Command,
-    ) -> Result<(), pb::Refusal> {
+    ) -> Result<(), Refused> {
         if let Some(question) = self.lacks_space(request, &command) {
             return self.read_for(requester, caller, question);
         }
         if let Some(refusal) = self.is_too_new(&command) {
-            return Err(refusal);
+            return Err(refusal.into());
         }
         let mut command = self.command_to_propose(request, command)?;
         match &mut command {
@@ -396,12 +425,7 @@ impl Node {
         }
     }
 
-    fn read_for(
-        &mut self,
-        requester: Requester,
-        caller: Caller,
-        question: Question,
-    ) -> Result<(), pb::Refusal> {
+    fn read_for(&mut self, requester: Requester, caller: Caller, question: Question) -> Result<(), Refused> {
         let token = self.waiting.token();
         self.raft.read(token).map_err(|error| self.not_taken(error))?;
         self.waiting.reads.insert(token, Read { requester, caller, question, heard: self.now.time });
@@ -429,10 +453,10 @@ impl Node {
             }
             let reply = match read.question {
                 Question::Right(request, command) => {
-                    match self.change_for(read.requester, read.caller, request, *command) {
-                        Ok(()) => continue,
-                        Err(refusal) => Err(refusal),
+                    if let Err(why) = self.change_for(read.requester, read.caller, request, *command) {
+                        self.refuse_unproposed(read.requester, why);
                     }
+                    continue;
                 }
                 Question::Space(request) => self.answer_on_space(request.as_ref()),
                 Question::Request(Body::Heartbeat(request)) => self.heartbeat(&request, read.heard),
@@ -449,7 +473,10 @@ impl Node {
                         .with_positions(self.state.query_at(&pb::ClientRequest { body: Some(body) }, time)))
                 }
             };
-            self.answer(read.requester, reply.unwrap_or_else(refused));
+            match reply {
+                Ok(reply) => self.answer(read.requester, reply),
+                Err(refusal) => self.refuse_unproposed(read.requester, refusal.into()),
+            }
         }
     }
 
@@ -537,13 +564,28 @@ impl Node {
     }
 
     pub(super) fn answer(&mut self, requester: Requester, reply: pb::ClientReply) {
+        let reason = self.reason_in_state(&reply);
+        self.answer_with(requester, reply, reason);
+    }
+
+    fn answer_with(&mut self, requester: Requester, reply: pb::ClientReply, reason: RefusalReason) {
+        let has_reason = reason != RefusalReason::Unspecified;
+
         match requester {
             Requester::Client(key) => {
+                if has_reason {
+                    self.refusal_reasons.insert(key, reason);
+                }
                 self.waiting.clients.remove(&key);
                 self.outputs.push_back(Output::Reply { key, reply: Box::new(reply) });
             }
             Requester::Peer { node, id } => {
-                let body = envelope::Body::ForwardReply(pb::ForwardReply { id, reply: Some(reply) });
+                let reply = Some(reply);
+                let body = if has_reason && self.shares_reasons_with(node) {
+                    envelope::Body::ForwardRefusal(pb::ForwardRefusal { id, reply, reason: reason.into() })
+                } else {
+                    envelope::Body::ForwardReply(pb::ForwardReply { id, reply })
+                };
                 self.send(node, Lane::Data, body);
             }
         }

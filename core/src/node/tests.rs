@@ -35,6 +35,7 @@ struct Cluster {
     missed: Vec<crate::types::LeaseId>,
     writes: BTreeMap<NodeId, Vec<Write>>,
     replies: BTreeMap<RequestKey, pb::ClientReply>,
+    reasons: BTreeMap<RequestKey, pb::RefusalReason>,
     calls: Vec<(NodeId, CallKey, pb::ExecutorCall)>,
     forwards: usize,
     now: Now,
@@ -71,6 +72,7 @@ impl Cluster {
             missed: Vec::new(),
             writes: BTreeMap::new(),
             replies: BTreeMap::new(),
+            reasons: BTreeMap::new(),
             calls: Vec::new(),
             forwards: 0,
             now,
@@ -107,7 +109,10 @@ impl Cluster {
                         Output::SaveSnapshot(snapshot) => {
                             inputs.push_back((id, Input::SnapshotSaved { at: snapshot.at }));
                         }
-                        Output::Reply { key, reply } => _ = self.replies.insert(key, *reply),
+                        Output::Reply { key, reply } => {
+                            self.replies.insert(key, *reply);
+                            self.reasons.insert(key, node.refusal_reason(key));
+                        }
                         Output::Call { key, call, .. } => self.calls.push((id, key, *call)),
                         Output::Stop(reason) => panic!("{reason}"),
                         Output::Trace(TraceEvent::LeaseMissed { lease }) => self.missed.push(lease),
@@ -161,6 +166,16 @@ impl Cluster {
         self.nodes.get_mut(&node).unwrap().step(self.now, Input::Request { key, request });
         self.settle();
         self.replies.remove(&key)?.body
+    }
+
+    /// Sends a request that must be refused, and returns the reason.
+    fn reason(&mut self, node: NodeId, request: Request) -> pb::RefusalReason {
+        let reply = self.ask(node, request);
+        let Some(Reply::Refusal(refusal)) = reply else { panic!("not refused: {reply:?}") };
+
+        let reason = self.reasons[&RequestKey(self.next_key)];
+        assert_eq!(refuse::reason_in_text(&refusal), reason, "an older peer would misread {refusal:?}");
+        reason
     }
 
     fn session(&mut self, node: NodeId) -> u64 {

@@ -158,7 +158,11 @@ pub fn decode(term: Term, body: Body) -> Option<Message> {
         Body::SnapshotReply(m) => {
             Message::SnapshotReply { index: Index(m.index), next: m.next_number, installed: m.installed }
         }
-        Body::Hello(_) | Body::Denied(_) | Body::Forward(_) | Body::ForwardReply(_) => return None,
+        Body::Hello(_)
+        | Body::Denied(_)
+        | Body::Forward(_)
+        | Body::ForwardReply(_)
+        | Body::ForwardRefusal(_) => return None,
     })
 }
 

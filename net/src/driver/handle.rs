@@ -11,6 +11,7 @@ use crate::{
 };
 use quorate_core::{
     contract::{MemberAddress, Snapshot},
+    node::Refused,
     types::{ClusterId, Index, JobId, NodeId, RequestKey, StorageId},
 };
 use quorate_proto::v1::{self as pb, client_reply};
@@ -105,7 +106,7 @@ impl NodeHandle {
     /// Whatever the node refuses; `Exhausted` for a request over `REQUEST_BYTES` or a full queue, `Unavailable` once the
     /// node has stopped.
     pub async fn request(&self, request: pb::ClientRequest) -> Result<pb::ClientReply, pb::Refusal> {
-        self.request_as(Some(Self::master()), request).await
+        self.request_as(Some(Self::master()), request).await.map_err(|refused| refused.refusal)
     }
 
     /// The caller of what a master asks for itself.
@@ -118,16 +119,16 @@ impl NodeHandle {
         &self,
         caller: Option<Arc<pb::Caller>>,
         request: pb::ClientRequest,
-    ) -> Result<pb::ClientReply, pb::Refusal> {
+    ) -> Result<pb::ClientReply, Refused> {
         let key = self.next_key();
         let (reply, answer) = oneshot::channel();
         self.0.lanes.request(key, caller, request, ReplyTo::Call(reply))?;
         let mut waiting = Waiting { lanes: &self.0.lanes, key, answered: false };
         let answer = answer.await;
         waiting.answered = true;
-        let reply = answer.map_err(|_| stopped())?;
+        let (reply, reason) = answer.map_err(|_| stopped())?;
         match reply.body {
-            Some(client_reply::Body::Refusal(refused)) => Err(refused),
+            Some(client_reply::Body::Refusal(refusal)) => Err(Refused { refusal, reason }),
             _ => Ok(reply),
         }
     }

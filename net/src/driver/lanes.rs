@@ -7,7 +7,7 @@ use crate::{
     rt::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, select},
 };
 use prost::Message;
-use quorate_core::{Input, contract::Snapshot, limits::REQUEST_BYTES, types::RequestKey};
+use quorate_core::{Input, contract::Snapshot, limits::REQUEST_BYTES, node::Refused, types::RequestKey};
 use quorate_proto::v1::{self as pb, client_reply, client_request, envelope};
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub(crate) enum Work {
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
     /// To one caller that waits for this reply.
-    Call(oneshot::Sender<pb::ClientReply>),
+    Call(oneshot::Sender<(pb::ClientReply, pb::RefusalReason)>),
     /// To a queue that takes the replies of one client's stream.
     Stream { number: u64, answers: mpsc::UnboundedSender<Answer>, memory: Option<Held> },
 }
@@ -68,15 +68,15 @@ impl ReplyTo {
     }
 
     /// Sends the reply, if the caller still waits.
-    pub(crate) fn send(self, key: RequestKey, mut reply: Box<pb::ClientReply>) {
+    pub(crate) fn send(self, key: RequestKey, mut reply: Box<pb::ClientReply>, reason: pb::RefusalReason) {
         match self {
-            Self::Call(waiting) => drop(waiting.send(*reply)),
+            Self::Call(waiting) => drop(waiting.send((*reply, reason))),
             Self::Stream { number, answers, memory } => {
                 if let Some(memory) = &memory {
                     let bytes = reply.encoded_len();
                     match memory.guest.has_room(bytes, pb::RefusalCode::Unavailable) {
                         Ok(()) => memory.resize(CALL_BYTES.1 + bytes),
-                        Err(refused) => reply.body = Some(client_reply::Body::Refusal(refused)),
+                        Err(refused) => reply.body = Some(client_reply::Body::Refusal(refused.refusal)),
                     }
                 }
                 drop(answers.send(Answer::Reply { key, number, reply, _memory: memory }));
@@ -152,12 +152,12 @@ impl Lanes {
         caller: Option<Arc<pb::Caller>>,
         mut request: pb::ClientRequest,
         reply: ReplyTo,
-    ) -> Result<(), pb::Refusal> {
+    ) -> Result<(), Refused> {
         draw_token_key(&mut request)?;
         let size = request.encoded_len();
         if size > REQUEST_BYTES {
             let message = format!("the request has {size} bytes: REQUEST_BYTES allows {REQUEST_BYTES}");
-            return Err(refusal(pb::RefusalCode::Exhausted, message));
+            return Err(refusal(pb::RefusalCode::Exhausted, message).into());
         }
         let room = self.take_room(size).ok_or_else(|| exhausted("QUEUE_BYTES", QUEUE_BYTES))?;
         let (queue, name, limit) = match request_lane(&request) {
@@ -167,7 +167,7 @@ impl Lanes {
         let work = Work::Request { key, caller, request: Box::new(request), reply };
         queue.try_send(Queued { work, _room: Some(room) }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => exhausted(name, limit),
-            mpsc::error::TrySendError::Closed(_) => stopped(),
+            mpsc::error::TrySendError::Closed(_) => stopped().into(),
         })
     }
 
@@ -246,8 +246,8 @@ pub(crate) fn stopped() -> pb::Refusal {
     refusal(pb::RefusalCode::Unavailable, "this node has stopped: ask another one")
 }
 
-fn exhausted(name: &str, limit: usize) -> pb::Refusal {
-    refusal(pb::RefusalCode::Exhausted, format!("too much waits for this node: {name} is {limit}; try later"))
+fn exhausted(name: &str, limit: usize) -> Refused {
+    Refused::busy(format!("too much waits for this node: {name} is {limit}; try later"))
 }
 
 /// Keep-alives have priority over other requests.
@@ -266,7 +266,7 @@ pub(crate) fn request_lane(request: &pb::ClientRequest) -> InputLane {
 fn peer_lane(envelope: &pb::Envelope) -> InputLane {
     use envelope::Body;
     match &envelope.body {
-        Some(Body::Append(_) | Body::SnapshotChunk(_)) => InputLane::Request,
+        Some(Body::Append(_) | Body::SnapshotChunk(_) | Body::ForwardRefusal(_)) => InputLane::Request,
         Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, request_lane),
         Some(Body::ForwardReply(forward)) => {
             use client_reply::Body as Reply;
@@ -338,7 +338,8 @@ mod tests {
             let (reply, _first) = oneshot::channel();
             lanes.request(RequestKey(1), None, put(10), ReplyTo::Call(reply)).unwrap();
             let (reply, _second) = oneshot::channel();
-            let refused = lanes.request(RequestKey(2), None, put(10), ReplyTo::Call(reply)).unwrap_err();
+            let refused =
+                lanes.request(RequestKey(2), None, put(10), ReplyTo::Call(reply)).unwrap_err().refusal;
             assert_eq!(refused.code(), pb::RefusalCode::Exhausted);
             assert!(refused.message.contains("REQUEST_QUEUE"), "{}", refused.message);
             assert!(lanes.peer(envelope(envelope::Body::Append(pb::AppendRequest::default()))).await);
@@ -354,7 +355,7 @@ mod tests {
         let (reply, _first) = oneshot::channel();
         lanes.request(RequestKey(1), None, put(900), ReplyTo::Call(reply)).unwrap();
         let (reply, _second) = oneshot::channel();
-        let refused = lanes.request(RequestKey(2), None, put(900), ReplyTo::Call(reply)).unwrap_err();
+        let refused = lanes.request(RequestKey(2), None, put(900), ReplyTo::Call(reply)).unwrap_err().refusal;
         assert!(refused.message.contains("QUEUE_BYTES"), "{}", refused.message);
         drop(reader.try_next());
         let (reply, _third) = oneshot::channel();
@@ -366,7 +367,7 @@ mod tests {
         let (lanes, reader) = lanes();
         drop(reader);
         let (reply, _answer) = oneshot::channel();
-        let refused = lanes.request(RequestKey(1), None, put(1), ReplyTo::Call(reply)).unwrap_err();
+        let refused = lanes.request(RequestKey(1), None, put(1), ReplyTo::Call(reply)).unwrap_err().refusal;
         assert_eq!(refused.code(), pb::RefusalCode::Unavailable);
     }
 

@@ -315,7 +315,7 @@ impl Driver {
                 if let Some(waiting) = self.pending.remove(&key) {
                     self.outlets.work.answered(&reply);
                     log_lines::answered(&reply);
-                    waiting.send(key, reply);
+                    waiting.send(key, reply, self.node.refusal_reason(key));
                 }
             }
             Output::Call { key, address, call } => self.call(key, address, *call),

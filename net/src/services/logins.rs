@@ -2,7 +2,6 @@
 
 use super::{Api, port::Link};
 use crate::{
-    errors::refusal,
     guest::Guest,
     limits::{CALL_BYTES, ETCD_CATCH_UP, ETCD_TIMEOUT, HASHES, KNOWN_LOGINS, WRONG_PASSWORD_PAUSE},
     passwords,
@@ -10,7 +9,7 @@ use crate::{
     tokens::{Claims, Tokens},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use quorate_core::{key_error::KeyError, state::Access, throttle::Traffic};
+use quorate_core::{key_error::KeyError, node::Refused, state::Access, throttle::Traffic};
 use quorate_proto::v1 as pb;
 use ring::digest::{Context, SHA256};
 use std::{
@@ -21,7 +20,7 @@ use std::{
     },
 };
 
-type Checked<T> = Result<T, pb::Refusal>;
+type Checked<T> = Result<T, Refused>;
 
 #[derive(Debug)]
 pub(super) struct Logins {
@@ -46,12 +45,12 @@ fn holds(access: &Access, claims: &Claims) -> bool {
     access.settings().enabled && access.rights(&caller).is_ok() && rt::wall_ms() < claims.ends_ms
 }
 
-fn is_enabled(access: &Access) -> Checked<()> {
+fn is_enabled(access: &Access) -> Result<(), pb::Refusal> {
     if access.settings().enabled { Ok(()) } else { Err(KeyError::AuthDisabled.into()) }
 }
 
-fn busy() -> pb::Refusal {
-    refusal(pb::RefusalCode::Exhausted, "too many passwords wait to be checked; try later")
+fn busy() -> Refused {
+    Refused::busy("too many passwords wait to be checked; try later")
 }
 
 /// A password counts as wrong unless its turn is taken out: a client that guesses does not wait for its refusal.
@@ -115,7 +114,7 @@ impl Logins {
                 KeyError::InvalidToken.about("it has ended, or is not of this cluster; log in again")
             })
         };
-        self.api.decide(check).await.map(Some)
+        Ok(Some(self.api.decide(check).await?))
     }
 
     fn remembered(&self, digest: &[u8]) -> Option<Claims> {
@@ -169,7 +168,7 @@ impl Logins {
         let mut guess =
             Guess { turn: Some(turn), user: name.clone(), visitor, failures: &self.wrong_passwords };
         if !self.hashing(move || passwords::matches(&password, &password_hash)).await? {
-            return Err(KeyError::WrongPassword.about("check both"));
+            return Err(KeyError::WrongPassword.about("check both").into());
         }
         let _turn = guess.turn.take();
         let claims = Claims { user: name, password_since: since, ends_ms: self.tokens.end_ms() };

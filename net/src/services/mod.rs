@@ -53,7 +53,7 @@ use crate::{
     rt::Semaphore,
 };
 use futures::Stream;
-use quorate_core::{state::NOBODY, throttle::Traffic};
+use quorate_core::{node::Refused, state::NOBODY, throttle::Traffic};
 use quorate_proto::{calls::Call, v1 as pb};
 use std::{pin::Pin, sync::Arc};
 use tonic::{Request, Response, Status};
@@ -101,7 +101,7 @@ impl Api {
     }
 
     /// Waits for the turn of a request on a stream. The port has done that for the call itself.
-    async fn pace(&self, traffic: Traffic) -> Result<(), pb::Refusal> {
+    async fn pace(&self, traffic: Traffic) -> Result<(), Refused> {
         match &self.guest {
             Some(guest) => guest.pace(traffic).await,
             None => Ok(()),
@@ -114,7 +114,7 @@ impl Api {
         request: Result<C, Status>,
         traffic: Traffic,
     ) -> Result<C::Reply, Status> {
-        self.pace(traffic).await.map_err(|refused| status_of(&refused))?;
+        self.pace(traffic).await.map_err(|refused| status_of(&refused.refusal))?;
         Ok(self.ask(request?).await?.1)
     }
 
@@ -125,7 +125,7 @@ impl Api {
             .node
             .request_as(self.caller.clone(), request)
             .await
-            .map_err(|refused| status_of(&refused))?;
+            .map_err(|refused| status_of(&refused.refusal))?;
         let answer = reply.body.and_then(C::reply);
         answer
             .map(|answer| (reply.index, answer))

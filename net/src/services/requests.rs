@@ -9,7 +9,7 @@ use crate::{
 };
 use futures::{StreamExt, stream};
 use prost::Message;
-use quorate_core::{throttle::Traffic, types::RequestKey};
+use quorate_core::{node::Refused, throttle::Traffic, types::RequestKey};
 use quorate_proto::v1::{
     self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_server::Requests,
 };
@@ -155,14 +155,14 @@ impl Open {
     fn take(
         &self,
         asked: pb::NumberedRequest,
-        admitted: Result<(), pb::Refusal>,
+        admitted: Result<(), Refused>,
         answers: &mpsc::UnboundedSender<Answer>,
     ) {
         let (number, request) = (asked.number, asked.request.unwrap_or_default());
         let (key, bytes) = (self.api.node.next_key(), CALL_BYTES.1 + request.encoded_len());
         let memory = || self.api.guest.as_ref().map(|guest| guest.hold(bytes));
         let refused = if let Err(refused) = admitted {
-            refused
+            refused.refusal
         } else if let Some(Ask::RaiseAlarm(_) | Ask::ClearAlarm(_)) = request.body {
             let message = "a master raises and clears its alarms by itself";
             refusal(pb::RefusalCode::Invalid, message)
@@ -171,7 +171,7 @@ impl Open {
             let reply = ReplyTo::Stream { number, answers: answers.clone(), memory: memory() };
             match self.api.node.lanes().request(key, self.api.caller.clone(), request, reply) {
                 Ok(()) => return,
-                Err(refused) => refused,
+                Err(refused) => refused.refusal,
             }
         };
         let reply = pb::ClientReply { index: 0, body: Some(Reply::Refusal(refused)) };

@@ -43,7 +43,7 @@ const fn kind_of(body: &Body) -> usize {
         Body::SnapshotChunk(_) => 10,
         Body::SnapshotReply(_) => 11,
         Body::Forward(_) => 12,
-        Body::ForwardReply(_) => 13,
+        Body::ForwardReply(_) | Body::ForwardRefusal(_) => 13,
         Body::TimeoutNow(_) => 14,
     }
 }

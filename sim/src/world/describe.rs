@@ -35,6 +35,10 @@ pub(crate) fn envelope(envelope: &pb::Envelope) -> String {
                 forward.reply.as_ref().map_or_else(String::new, reply)
             )
         }
+        Some(Body::ForwardRefusal(forward)) => {
+            let refusal = forward.reply.as_ref().map_or_else(String::new, reply);
+            format!("forward reply {}: {refusal} ({:?})", forward.id, forward.reason())
+        }
         Some(other) => format!("{other:?}"),
         None => "nothing".to_owned(),
     };
@@ -52,7 +56,7 @@ pub(super) const fn kind(envelope: &pb::Envelope) -> MessageKind {
         Some(Body::HeartbeatAnswer(_)) => MessageKind::HeartbeatAnswer,
         Some(Body::SnapshotChunk(_)) => MessageKind::Snapshot,
         Some(Body::SnapshotReply(_)) => MessageKind::SnapshotReply,
-        Some(Body::Forward(_) | Body::ForwardReply(_)) => MessageKind::Forward,
+        Some(Body::Forward(_) | Body::ForwardReply(_) | Body::ForwardRefusal(_)) => MessageKind::Forward,
         Some(Body::Hello(_)) => MessageKind::Hello,
         Some(Body::Denied(_) | Body::TimeoutNow(_)) | None => MessageKind::Other,
     }

@@ -303,9 +303,12 @@ impl World {
         }
         match &envelope.body {
             Some(Peer::Forward(forward)) => self.forwarded_out(at, forward),
-            Some(Peer::ForwardReply(forward)) => {
-                let from = self.masters[at].forwarded.remove(&(envelope.to, forward.id));
-                if let (Some((true, quorum, asked)), Some(reply)) = (from, &forward.reply) {
+            Some(
+                Peer::ForwardReply(pb::ForwardReply { id, reply })
+                | Peer::ForwardRefusal(pb::ForwardRefusal { id, reply, .. }),
+            ) => {
+                let from = self.masters[at].forwarded.remove(&(envelope.to, *id));
+                if let (Some((true, quorum, asked)), Some(reply)) = (from, reply) {
                     self.deposed(at, (quorum, asked), reply);
                 }
             }

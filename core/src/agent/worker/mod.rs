@@ -11,6 +11,7 @@ mod units;
 pub use units::{UnitEnd, UnitId, Work};
 
 use crate::{
+    command::sources,
     limits::{UNIT_STOP_MS, WORKER_HEARTBEAT_MS, WORKER_STOP_MS, WORKER_TTL_MS},
     types::Time,
 };
@@ -169,10 +170,12 @@ impl Worker {
             }
             Some(Reply::Refusal(refusal)) => match refusal.code() {
                 RefusalCode::NotFound => (self.is_registered, self.leased_until) = (false, None),
-                // A worker that has served may get its rights back, and a cluster may not be at its level yet.
-                RefusalCode::Invalid | RefusalCode::Denied | RefusalCode::Unauthenticated
-                    if self.assignment.ttl_ms == 0 && !refusal.message.contains("feature level") =>
-                {
+                // A worker that has served may get its rights back.
+                RefusalCode::Denied | RefusalCode::Unauthenticated if self.assignment.ttl_ms == 0 => {
+                    (self.phase, self.refusal) = (Phase::Stopping, Some(refusal));
+                }
+                // A valid registration is refused only until the cluster has reached the feature level of sources.
+                RefusalCode::Invalid if sources::register(&self.registration).is_err() => {
                     (self.phase, self.refusal) = (Phase::Stopping, Some(refusal));
                 }
                 _ => {}

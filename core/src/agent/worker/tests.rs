@@ -53,3 +53,17 @@ fn a_missing_right_ends_only_a_worker_that_has_never_served() {
     step(&mut old, WORKER_HEARTBEAT_MS, WorkerInput::Deadline);
     assert_eq!(answer(&mut old, WORKER_HEARTBEAT_MS, Reply::Refusal(denied)), []);
 }
+
+#[test]
+fn a_valid_registration_is_repeated_whatever_its_refusal_says() {
+    let refusal = pb::Refusal { code: RefusalCode::Invalid.into(), ..Default::default() };
+
+    for (name, outputs) in [("w", vec![]), ("no name", vec![WorkerOutput::Done(Some(refusal.clone()))])] {
+        let registration =
+            pb::RegisterWorkerRequest { name: name.into(), incarnation: 1, ..Default::default() };
+        let mut worker = Worker::new(registration, at(0));
+        step(&mut worker, 0, WorkerInput::Deadline);
+
+        assert_eq!(answer(&mut worker, 1, Reply::Refusal(refusal.clone())), outputs, "{name}");
+    }
+}

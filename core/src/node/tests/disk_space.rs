@@ -51,6 +51,7 @@ fn writes_are_not_proposed_until_there_is_enough_disk_space() {
     });
     let before = cluster.last(leader);
     for node in [leader, follower] {
+        assert_eq!(cluster.reason(node, swap.clone()), pb::RefusalReason::NoSpace);
         let put = cluster.put(node, session, 2, "b");
         for reply in [put, cluster.ask(node, swap.clone())] {
             let Some(Reply::Refusal(refusal)) = reply else { panic!("{reply:?}") };

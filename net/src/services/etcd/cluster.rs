@@ -86,20 +86,30 @@ impl Etcd {
         // Before the change, which may remove this master.
         let state = self.state().await?;
         let promotes = matches!(change, Change::Promote(_));
+        let peer_address = match &change {
+            Change::Add(member) | Change::Update(member) => Some(member.peer_address.clone()),
+            _ => None,
+        };
+
         let changes = vec![pb::MemberChange { change: Some(change) }];
         match self.change(|request_id| pb::ChangeMembersRequest { request_id, changes }).await {
             Ok(reply) => Ok(self.members(&state, &reply.membership.unwrap_or_default().members)),
-            Err(refusal) => Err(match refusal.code() {
+            Err(refused) => Err(match refused.refusal.code() {
                 RefusalCode::NotFound => member_not_found(),
-                RefusalCode::AlreadyExists if refusal.message.starts_with("peer") => {
+                RefusalCode::AlreadyExists if self.has_member_at(peer_address).await => {
                     Status::failed_precondition("etcdserver: Peer URLs already exists")
                 }
                 RefusalCode::Precondition if promotes => Status::failed_precondition(
                     "etcdserver: can only promote a learner member which is in sync with leader",
                 ),
-                _ => status(refusal),
+                _ => status(refused),
             }),
         }
+    }
+
+    async fn has_member_at(&self, peer_address: Option<String>) -> bool {
+        let members = self.members_after(None).await.unwrap_or_default();
+        members.iter().any(|member| Some(&member.peer_address) == peer_address.as_ref())
     }
 
     /// The members as the leader knows them, after a change if one is given.
@@ -112,9 +122,12 @@ impl Etcd {
                 request_id,
                 changes: vec![pb::MemberChange { change }],
             })
-            .await?;
+            .await
+            .map_err(|refused| refused.refusal)?;
         }
-        Ok(self.ask(&pb::ListMembersRequest { stale: false }, Repeat::Harmless).await?.members)
+
+        let listed = self.ask(&pb::ListMembersRequest { stale: false }, Repeat::Harmless).await;
+        listed.map(|reply| reply.members).map_err(|refused| refused.refusal)
     }
 
     /// Every member begins as a learner, so that one that never starts costs no majority.

@@ -108,7 +108,7 @@ impl Etcd {
             Ok(_) => Ok(MoveLeaderResponse::default()),
             Err(refusal)
                 if matches!(
-                    refusal.code(),
+                    refusal.refusal.code(),
                     RefusalCode::Unavailable | RefusalCode::Denied | RefusalCode::Unauthenticated
                 ) =>
             {

@@ -23,13 +23,13 @@ use crate::{
     limits::{ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT, LARGE_ANSWERS},
     rt::{self, Duration, Instant, Semaphore, select, timeout},
 };
-use pb::RefusalCode;
+use pb::{RefusalCode, RefusalReason};
 use prost::Message as _;
 use quorate_core::{
     key_error::KeyError,
     level::KEYS_LEVEL,
     limits::REQUEST_BYTES,
-    node::was_not_proposed,
+    node::Refused,
     state::{Rights, State},
 };
 use quorate_proto::{calls::Call, etcd::ResponseHeader, v1 as pb};
@@ -72,12 +72,19 @@ enum Repeat {
 }
 
 pub(super) fn error(error: KeyError) -> Status {
-    status(error.into())
+    status(error)
 }
 
 /// A refusal with the code and the text that etcd has for it.
-pub(super) fn status(refusal: pb::Refusal) -> Status {
-    match (KeyError::of(&refusal.message), refusal.code()) {
+pub(super) fn status(refused: impl Into<Refused>) -> Status {
+    let Refused { refusal, reason } = refused.into();
+    let known = match reason {
+        RefusalReason::NoSpace => Some(KeyError::NoSpace),
+        RefusalReason::Busy => Some(KeyError::TooManyRequests),
+        RefusalReason::NotProposed | RefusalReason::Unspecified => KeyError::of(&refusal.message),
+    };
+
+    match (known, refusal.code()) {
         (Some(KeyError::Compacted | KeyError::FutureRevision | KeyError::LeaseTooLong), _) => {
             Status::new(Code::OutOfRange, refusal.message)
         }
@@ -85,13 +92,7 @@ pub(super) fn status(refusal: pb::Refusal) -> Status {
             Status::invalid_argument(error.text())
         }
         (Some(error), code) => Status::new(grpc_code(code), error.text()),
-        (None, RefusalCode::Exhausted) if refusal.message.contains("no more room") => {
-            error(KeyError::NoSpace)
-        }
-        (None, RefusalCode::Exhausted) if refusal.message.ends_with("later") => {
-            error(KeyError::TooManyRequests)
-        }
-        (_, code) => Status::new(grpc_code(code), refusal.message),
+        (None, code) => Status::new(grpc_code(code), refusal.message),
     }
 }
 
@@ -152,11 +153,11 @@ impl Etcd {
     }
 
     /// Asks the cluster, and waits for an election if there is one: etcd's clients do not repeat a change.
-    async fn ask<C: Call + Clone>(&self, request: &C, repeat: Repeat) -> Result<C::Reply, pb::Refusal> {
+    async fn ask<C: Call + Clone>(&self, request: &C, repeat: Repeat) -> Result<C::Reply, Refused> {
         let until = Instant::now() + ETCD_TIMEOUT;
         let mut pause = ETCD_RETRY.0;
         loop {
-            let refusal = match self
+            let reason = match self
                 .api
                 .node
                 .request_as(self.api.caller.clone(), pb::ClientRequest { body: Some(request.clone().into()) })
@@ -166,15 +167,15 @@ impl Etcd {
                     self.shared.answered.fetch_max(reply.index, Relaxed);
                     return reply.body.and_then(C::reply).ok_or_else(|| KeyError::TimedOut.into());
                 }
-                Err(refusal) if refusal.code() == RefusalCode::Unavailable => refusal,
-                Err(refusal) => return Err(refusal),
+                Err(refused) if refused.refusal.code() == RefusalCode::Unavailable => refused.reason,
+                Err(refused) => return Err(refused),
             };
             let mut standing = self.api.node.view().standing.subscribe();
             if self.api.node.lanes().is_closed() || self.standing().serves_nothing {
                 return Err(KeyError::Stopped.into());
             }
             // Not "leader changed", and not "no leader": some clients take these for "not applied".
-            if repeat == Repeat::Never && !was_not_proposed(&refusal) {
+            if repeat == Repeat::Never && reason != RefusalReason::NotProposed {
                 return Err(KeyError::TimedOut.into());
             }
             if Instant::now() >= until {
@@ -265,14 +266,14 @@ impl Etcd {
     async fn change<C: Call + Clone>(
         &self,
         make: impl FnOnce(Option<pb::RequestId>) -> C,
-    ) -> Result<C::Reply, pb::Refusal> {
+    ) -> Result<C::Reply, Refused> {
         self.in_session(|id| async move { self.ask(&make(Some(id)), Repeat::Harmless).await }).await?
     }
 
     pub(super) async fn in_session<F: Future>(
         &self,
         work: impl FnOnce(pb::RequestId) -> F,
-    ) -> Result<F::Output, pb::Refusal> {
+    ) -> Result<F::Output, Refused> {
         let session = self.ask(&pb::OpenSessionRequest::default(), Repeat::Harmless).await?.session;
         // As the master, since the change may have ended the caller's login; and also if the caller leaves.
         let (master, (working, ended)) = (self.api.as_master(), rt::oneshot::channel::<()>());

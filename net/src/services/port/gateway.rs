@@ -73,7 +73,7 @@ impl Port {
                     prost::encoding::message::encode(field, &id, &mut first);
                     self.call_service(route, guest, requests(first.into()))
                 });
-                change.await.map_err(|refused| status_of(&refused))?
+                change.await.map_err(|refused| status_of(&refused.refusal))?
             }
         };
         let message = match reply? {
@@ -116,7 +116,7 @@ async fn joined(mut pieces: BoxStream<Bytes>, guest: &Arc<Guest>) -> Answer<Byte
     while let Some(piece) = pieces.try_next().await? {
         guest
             .has_room(piece.len(), quorate_proto::v1::RefusalCode::Unavailable)
-            .map_err(|refused| status_of(&refused))?;
+            .map_err(|refused| status_of(&refused.refusal))?;
         whole.extend_from_slice(&piece);
         memory.resize(whole.len());
         if whole.len() > GATEWAY_REPLY_BYTES {

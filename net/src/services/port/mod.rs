@@ -27,8 +27,7 @@ use hyper::{
     header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderValue},
 };
 use pages::{OPEN_METRICS, page};
-use quorate_core::{key_error::KeyError, throttle::Traffic};
-use quorate_proto::v1 as pb;
+use quorate_core::{key_error::KeyError, node::Refused, throttle::Traffic};
 use routes::{Route, Target};
 use std::sync::{Arc, Mutex};
 use tonic::{Status, body::Body, service::Routes};
@@ -117,7 +116,7 @@ impl Port {
         };
         let admitted = match browsers::check(&head, target, link.has_tls, &self.api.node) {
             Ok(()) => self.admit(&link, &head.headers, is_open, route).await,
-            Err(refused) => Err(refused),
+            Err(refusal) => Err(refusal.into()),
         };
         let (guest, memory) = match admitted {
             Ok(memory) => (Arc::clone(&memory.guest), Arc::new(memory)),
@@ -186,7 +185,7 @@ impl Port {
         headers: &HeaderMap,
         is_open: bool,
         route: Option<&Route>,
-    ) -> Result<Held, pb::Refusal> {
+    ) -> Result<Held, Refused> {
         let header = headers
             .get("token")
             .or_else(|| headers.get(AUTHORIZATION))
@@ -206,7 +205,7 @@ impl Port {
             if link.needs_password {
                 return Err(KeyError::NoUser.about(
                     "this cluster needs a client certificate; passwords count after `quorate auth enable`",
-                ));
+                ).into());
             }
         }
         Ok(memory)
@@ -215,11 +214,11 @@ impl Port {
 
 impl Route {
     /// A refusal in the words of the route's API.
-    fn status(route: Option<&Self>, refused: pb::Refusal) -> Status {
+    fn status(route: Option<&Self>, refused: Refused) -> Status {
         if route.is_some_and(|route| route.etcd.is_some()) {
             etcd::status(refused)
         } else {
-            status_of(&refused)
+            status_of(&refused.refusal)
         }
     }
 }

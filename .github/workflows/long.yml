@@ -22,7 +22,7 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - optimised package cgroups
+          - optimised leases package cgroups
           - bugs noticed timeline
           - seeds properties
           - kubernetes mariadb dashboard traces

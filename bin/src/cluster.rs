@@ -106,8 +106,7 @@ impl From<ClientError> for Failure {
 /// Wrong use: invalid settings. Refused: everything else that keeps it from running.
 pub(crate) async fn start_master(
     settings: &ServerSettings,
-    security: Security,
-    metastore: Option<Metastore>,
+    mut extras: Extras,
 ) -> Result<RunningNode, Failure> {
     let config = ServerConfig {
         core: settings.core(),
@@ -119,9 +118,7 @@ pub(crate) async fn start_master(
         scrub: settings.scrub,
         tape: settings.tape.clone().map(|file| TapeOptions { file, limit: settings.tape_limit }),
     };
-    let mut extras = Extras::default();
-    (extras.security, extras.probes_listen, extras.metastore) =
-        (security, settings.listen_probes.clone(), metastore);
+    extras.probes_listen.clone_from(&settings.listen_probes);
     Ok(quorate_net::server::start_master(config, extras).await?)
 }
 

@@ -2,7 +2,10 @@
 
 #[cfg(not(madsim))]
 use crate::tls::Connector;
-use crate::{limits::CONNECTION_ALIVE, rt::Duration};
+use crate::{
+    limits::{CONNECTION_ALIVE, CONNECTION_WINDOW, STREAM_WINDOW},
+    rt::Duration,
+};
 use tonic::transport::{Channel, Endpoint};
 
 fn endpoint(scheme: &str, address: &str, connect: Duration) -> Result<Endpoint, String> {
@@ -21,6 +24,8 @@ fn endpoint(scheme: &str, address: &str, connect: Duration) -> Result<Endpoint, 
         .origin(origin)
         .connect_timeout(connect)
         .tcp_nodelay(true)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_stream_window_size(STREAM_WINDOW)
         .http2_keep_alive_interval(CONNECTION_ALIVE)
         .keep_alive_timeout(CONNECTION_ALIVE)
         .keep_alive_while_idle(true))

@@ -74,8 +74,22 @@ pub const TAPE_FLUSH: Duration = Duration::from_secs(5);
 pub const DECODE_BYTES: usize = 4 * REQUEST_BYTES;
 /// The largest message that a client decodes, in bytes: a heartbeat's reply with all its job specifications.
 pub const REPLY_BYTES: usize = 32 * 1024 * 1024;
-/// Streams on one connection of a client.
-pub const STREAMS_PER_CONNECTION: u32 = 1024;
+/// Open calls on one connection. A client holds further ones back without a word, so [`CLIENT_MEMORY`], which refuses them, comes first.
+pub const STREAMS_PER_CONNECTION: u32 = 128 * 1024;
+/// Calls of one connection that are canceled before they were begun, at a time: a client may give up all at once. Also the calls that
+/// the HTTP/2 library resets by itself in the life of a connection, as it does when the body of a refused call comes late.
+pub const STREAM_RESETS: usize = STREAMS_PER_CONNECTION as usize;
+/// Unread bytes of one connection.
+///
+/// The HTTP/2 library charges each unread frame what it lacks to 256 bytes, and ends a connection that owes half of this window.
+/// gRPC sends a frame for each message, so this window must hold the charge of whole stream windows of the smallest messages.
+pub const CONNECTION_WINDOW: u32 = 64 * 1024 * 1024;
+/// Unread bytes of one call of a client: as keep-alives of 7 bytes, they are charged 9 MiB.
+pub const CLIENT_STREAM_WINDOW: u32 = 256 * 1024;
+/// Unread bytes of one call of a master, and of one answer: as messages of 16 bytes, they are charged 15 MiB.
+pub const STREAM_WINDOW: u32 = 1024 * 1024;
+/// How long a client may take to answer a ping, as in etcd. It may be paused, or have much to read before the ping.
+pub const CLIENT_SILENCE: Duration = Duration::from_secs(20);
 /// Heartbeats of one stream that wait for their replies.
 pub const HEARTBEATS_PER_STREAM: usize = 8;
 /// The shortest time between two messages of one watch.
@@ -120,7 +134,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 pub const CLIENT_CONNECT: Duration = Duration::from_secs(1);
 /// How long a client that ends waits for a master to end its session.
 pub const CLIENT_CLOSE: Duration = Duration::from_millis(500);
-/// How often an idle connection is asked whether it is alive, and how long the answer may take.
+/// How often an idle connection is asked whether it is alive, and how long the answer of a master or an executor may take.
 pub const CONNECTION_ALIVE: Duration = Duration::from_secs(3);
 /// Connections to one port at a time; further ones are closed at once. Lower if the system allows few open files.
 pub const CONNECTIONS: usize = 16 * 1024;
@@ -193,7 +207,7 @@ pub const TLS_FILE_BYTES: u64 = 4 * 1024 * 1024;
 pub const TLS_VERDICT: Duration = Duration::from_millis(250);
 /// A connection is closed if it takes no byte for this long.
 pub const WRITE_STALL: Duration = Duration::from_secs(60);
-/// The headers of one request of HTTP/1, in bytes.
+/// The headers of one request, in bytes.
 pub const HTTP_HEADER_BYTES: usize = 64 * 1024;
 /// The body of a request that needs no login, in bytes.
 pub const OPEN_BODY_BYTES: usize = 16 * 1024;
@@ -228,8 +242,12 @@ pub const SCALE_LEAVE: Duration = Duration::from_secs(20);
 pub const RESOURCE_FILE_BYTES: usize = 64 * 1024 * 1024;
 /// Files of a resource that the broker lists.
 pub const RESOURCE_FILES: usize = 100_000;
-/// One request to an object store.
+/// One request to an object store, with all its tries.
 pub const OBJECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How often it is tried...
+pub const OBJECT_TRIES: u32 = 8;
+/// ... and the longest pause after the first try. It doubles with each further one.
+pub const OBJECT_BACKOFF: Duration = Duration::from_millis(100);
 /// How long the broker tries to reach a leader for one call.
 pub const BROKER_DEADLINE: Duration = Duration::from_secs(60);
 /// How often an executor asks for resources to delete: one that has hosted a JobMaster or a worker, and another with an object store.

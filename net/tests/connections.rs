@@ -9,7 +9,7 @@ use quorate_core::{
 };
 use quorate_net::{
     Client, ClientOptions, RunningNode, ServerConfig,
-    limits::{CONNECTION_ALIVE, GREETING_WITHIN},
+    limits::{CLIENT_SILENCE, CONNECTION_ALIVE, GREETING_WITHIN},
     ports::ReservedPort,
     rt::{Duration, Instant, timeout},
     start_server,
@@ -138,6 +138,6 @@ async fn a_request_whose_headers_never_end_is_given_up_with_its_connection() {
     stuck.write_all(GREETING).await.unwrap();
     // A frame of a hundred bytes, of which ten arrive. The client does not answer the server's pings either.
     stuck.write_all(b"\0\0\x64\x01\x04\0\0\0\x010123456789").await.unwrap();
-    ended(stuck, CONNECTION_ALIVE * 2).await;
+    ended(stuck, CONNECTION_ALIVE + CLIENT_SILENCE).await;
     alone.works().await;
 }

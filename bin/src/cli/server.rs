@@ -105,10 +105,14 @@ impl ServerArgs {
             tracing::info!("{differs}");
         }
         let stop = standby.stop.take().map_or_else(|| process::stop_signal(self.exit_with_parent), Ok);
-        let metastore = standby.metastore.take();
+
+        let mut extras = quorate_net::server::Extras::default();
+        extras.security = security;
+        extras.metastore = standby.metastore.take();
+
         super::block_on(settings.threads, async move {
             let (set, mut stop) = (pod.as_ref().map(Pod::stateful_set).transpose()?, stop?);
-            let node = cluster::start_master(&settings, security, metastore).await?;
+            let node = cluster::start_master(&settings, extras).await?;
             if let Some((set, pod)) = set.zip(pod) {
                 let handle = node.handle();
                 tokio::spawn(set.clone().follow(node.handle(), node.etcd()));

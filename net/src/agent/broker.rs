@@ -8,7 +8,7 @@ use crate::{
     errors::status_of,
     limits::{BROKER_DEADLINE, CALL_TIMEOUT, GARBAGE_PERIOD, RESOURCE_FILE_BYTES},
     rt::{Listener, lock},
-    server::{incoming, server},
+    server::{PortLimits, serve_grpc},
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use pb::{
@@ -38,7 +38,10 @@ use tokio::{
     sync::{Notify, OnceCell},
     time::{sleep, timeout},
 };
-use tonic::{Request, Response, Status, service::interceptor::InterceptedService};
+use tonic::{
+    Request, Response, Status,
+    service::{Routes, interceptor::InterceptedService},
+};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -138,11 +141,15 @@ impl Broker {
         let check = move |request: Request<()>| broker.hosted(&request).map(|_| request);
         let service =
             BrokerServiceServer::from_arc(Arc::clone(&self)).max_decoding_message_size(MESSAGE_BYTES);
-        let served = server()
-            .add_service(InterceptedService::new(service, check))
-            .serve_with_incoming(incoming(Listener(listener, None), None));
+        let services = Routes::new(InterceptedService::new(service, check));
+        let served = serve_grpc(
+            services,
+            Listener(listener, None),
+            PortLimits::CLIENTS,
+            Box::pin(std::future::pending()),
+        );
         tokio::select! {
-            _ = served => {}
+            () = served => {}
             () = self.collect_garbage(often) => {}
         }
     }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     rt::Listener,
-    server::{descriptors, incoming, raise_descriptors, server},
+    server::{PortLimits, descriptors, raise_descriptors, serve_grpc},
     services::Readable,
     tls::Acceptor,
 };
@@ -186,12 +186,11 @@ pub async fn run_agent_on<M: MasterLink>(
     let (events, inbox) = mpsc::channel(limits::AGENT_INPUTS);
     let (logs, names) = (LogStore::at(data.output()), Names::default());
     let service = Service { events: events.clone(), logs: logs.clone(), names: names.clone() };
-    let server = server()
-        .add_service(ExecutorOutputServer::new(service.clone()))
-        .add_service(Readable(
-            ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES),
-        ))
-        .serve_with_incoming(incoming(Listener(listener, tls), None));
+    let services = tonic::service::Routes::new(ExecutorOutputServer::new(service.clone())).add_service(
+        Readable(ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES)),
+    );
+    let server =
+        serve_grpc(services, Listener(listener, tls), PortLimits::MASTERS, Box::pin(std::future::pending()));
     let seed = random().map_err(|source| AgentError::System { source })?;
     let check = config.agent.lease.check;
     let agent = Agent::new(config.agent.clone(), seed, clock::now());
@@ -217,8 +216,7 @@ pub async fn run_agent_on<M: MasterLink>(
     tokio::select! {
         result = runtime.run(inbox, check, shutdown) => result,
         () = broker.run() => Err(AgentError::System { source: io::Error::other("the port of its broker was closed") }),
-        // The listener only ends with an error.
-        ended = server => Err(AgentError::Listen { address, source: ended.map_or_else(io::Error::other, |()| io::Error::other("it was closed")) }),
+        () = server => Err(AgentError::Listen { address, source: io::Error::other("it was closed") }),
     }
 }
 

@@ -1,6 +1,6 @@
 //! One accepted connection, with or without TLS. It ends if it does not begin, takes no bytes for long, or loses its certificate.
 
-use super::authority::Mender;
+use super::{authority::Mender, http::Limit};
 use crate::{
     guest::{Guest, Visit},
     limits::{GREETING_BYTES, GREETING_WITHIN, WRITE_STALL},
@@ -9,12 +9,12 @@ use crate::{
 };
 use std::{
     io,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::transport::server::Connected;
 
 pub(super) trait Socket: AsyncRead + AsyncWrite + Send + 'static {}
 
@@ -22,6 +22,7 @@ impl<T: AsyncRead + AsyncWrite + Send + 'static> Socket for T {}
 
 /// Its part of the limits of its port, and of its address.
 pub(super) struct Place {
+    pub(super) from: SocketAddr,
     pub(super) _permit: OwnedSemaphorePermit,
     pub(super) visit: Option<Visit>,
 }
@@ -33,7 +34,8 @@ pub(crate) struct Incoming {
     /// The deadline of a write that waits.
     stall: Option<Pin<Box<Sleep>>>,
     authority: Mender,
-    /// The handshake has agreed on that.
+    pub(super) from: SocketAddr,
+    /// The handshake has agreed on that, or the port has nothing else.
     pub(super) is_http2: bool,
     pub(super) certificate: Option<Admitted>,
     place: Place,
@@ -48,10 +50,15 @@ impl Incoming {
             greeting,
             stall: None,
             authority: Mender::default(),
+            from: place.from,
             is_http2: false,
             certificate: None,
             place,
         }
+    }
+
+    pub(super) fn with_only_http2(self) -> Self {
+        Self { is_http2: true, ..self }
     }
 
     /// Who calls, unless a call names a user itself.
@@ -75,6 +82,7 @@ impl Incoming {
             return Poll::Ready(written);
         }
         ready!(self.stall.get_or_insert_with(|| Box::pin(rt::sleep(WRITE_STALL))).as_mut().poll(context));
+        Limit::WriteStall.report(self.from);
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }
@@ -86,12 +94,16 @@ impl AsyncRead for Incoming {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        if self.greeting.as_mut().is_some_and(|(_, until)| until.as_mut().poll(context).is_ready()) {
+        self.certificate.as_mut().map(Admitted::check).transpose()?;
+
+        // The socket comes first: the deadline may have passed while this process stood still.
+        if self.stream.as_mut().poll_read(context, buffer)?.is_pending() {
+            let Some((_, until)) = &mut self.greeting else { return Poll::Pending };
+            ready!(until.as_mut().poll(context));
             let text = format!("its greeting did not come within {GREETING_WITHIN:?}");
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
         }
-        self.certificate.as_mut().map(Admitted::check).transpose()?;
-        ready!(self.stream.as_mut().poll_read(context, buffer))?;
+
         let came = &mut buffer.filled_mut()[before..];
         self.authority.mend(came);
         self.greeting.take_if(|(left, _)| {
@@ -130,10 +142,4 @@ impl AsyncWrite for Incoming {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.write(context, |stream, context| stream.poll_shutdown(context))
     }
-}
-
-impl Connected for Incoming {
-    type ConnectInfo = ();
-
-    fn connect_info(&self) {}
 }

@@ -3,7 +3,10 @@
 //! The server checks regularly whether an HTTP/2 connection is alive, but only once HTTP/2 has begun on it. Without a deadline
 //! a client could open connections, send nothing, and hold their descriptors forever.
 
-use super::connection::{Incoming, Place};
+use super::{
+    connection::{Incoming, Place},
+    http::{self, Handler, PortLimits},
+};
 use crate::{
     guest::Guests,
     limits::{CONNECTIONS, CONNECTIONS_MIN, GREETING_WITHIN, OWN_DESCRIPTORS},
@@ -12,11 +15,8 @@ use crate::{
     tls::Acceptor,
 };
 use futures::{Stream, StreamExt, future::ready};
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
-    convert::Infallible,
     io,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
@@ -79,7 +79,7 @@ fn at_most(
                 tracing::warn!(%from, limit, "one connection too many, in all or of its address, is closed");
                 return Ok(None);
             };
-            let place = Place { _permit, visit };
+            let place = Place { from, _permit, visit };
             let Some(tls) = tls else { return Ok(Some(Incoming::new(stream, place))) };
             let greeted = rt::timeout(GREETING_WITHIN, Box::pin(handshake(stream, place, &tls)))
                 .await
@@ -124,12 +124,9 @@ async fn handshake(stream: TcpStream, place: Place, tls: &Acceptor) -> io::Resul
 /// For a moment, answers each call with the reason why there will be no other answer.
 fn turn_away(stream: Incoming, why: String) -> io::Error {
     let status = Status::failed_precondition(&why);
-    let service =
-        service_fn(move |request| ready(Ok::<_, Infallible>(turned_away(request.headers(), status.clone()))));
-    let connection = super::client_port::http(stream.is_http2)
-        .serve_connection(TokioIo::new(stream), service)
-        .into_owned();
-    rt::spawn(rt::timeout(GREETING_WITHIN, connection));
+    let handler = Handler::new(move |request| ready(turned_away(request.headers(), status.clone())));
+
+    rt::spawn(rt::timeout(GREETING_WITHIN, http::connection(stream, PortLimits::CLIENTS, handler)));
     io::Error::other(why)
 }
 

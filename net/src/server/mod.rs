@@ -11,6 +11,8 @@ mod disk;
 mod diverged;
 mod failures;
 #[cfg(not(madsim))]
+mod http;
+#[cfg(not(madsim))]
 mod incoming;
 #[cfg(not(madsim))]
 mod run;
@@ -24,7 +26,11 @@ mod troubles;
 
 pub use failures::Failures;
 #[cfg(not(madsim))]
-pub(crate) use incoming::{descriptors, incoming, raise_descriptors};
+pub(crate) use http::{Limit, PortLimits, serve_grpc};
+#[cfg(not(madsim))]
+use incoming::incoming;
+#[cfg(not(madsim))]
+pub(crate) use incoming::{descriptors, raise_descriptors};
 #[cfg(not(madsim))]
 pub use run::{Extras, ServerConfig, run_server, start_master, start_server, start_server_with};
 pub use scrub::round as scrub_round;
@@ -42,8 +48,8 @@ use crate::{
         keep_snapshots, lanes, save_states, write_all,
     },
     limits::{
-        BATCH_BYTES, CALL_TIMEOUT, CONNECTION_ALIVE, DECODE_BYTES, SAVE_RETRY, SERVER_DRAIN,
-        STREAM_DECODE_BYTES, STREAMS_PER_CONNECTION, TAPE_FLUSH, WATCH_BEHIND,
+        BATCH_BYTES, CALL_TIMEOUT, DECODE_BYTES, SAVE_RETRY, SERVER_DRAIN, STREAM_DECODE_BYTES, TAPE_FLUSH,
+        WATCH_BEHIND,
     },
     peers::{Directory, Links},
     rt::{self, Finished, JoinHandle, Listener, Tasks, broadcast, mpsc, oneshot, timeout},
@@ -76,7 +82,6 @@ use std::{
     path::PathBuf,
     sync::{Arc, atomic::AtomicU64},
 };
-use tonic::transport::{self, Server};
 
 /// Why a server did not start, or ended. The comments say what to do.
 #[derive(Debug, thiserror::Error)]
@@ -164,6 +169,8 @@ pub struct RunningNode {
     #[cfg(not(madsim))]
     port: Arc<Port>,
     #[cfg(not(madsim))]
+    client_limits: PortLimits,
+    #[cfg(not(madsim))]
     metastore: Option<crate::metastore::Metastore>,
 }
 
@@ -179,6 +186,8 @@ pub fn start_node<L: LogWriter, S: SnapshotFiles>(
         None,
         #[cfg(not(madsim))]
         Security::default(),
+        #[cfg(not(madsim))]
+        PortLimits::CLIENTS,
     )
 }
 
@@ -186,6 +195,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
     tenure: Option<Tenure>,
     #[cfg(not(madsim))] security: Security,
+    #[cfg(not(madsim))] client_limits: PortLimits,
 ) -> Result<RunningNode, ServerError> {
     #[cfg(not(madsim))]
     let [to_peers, to_executors] =
@@ -234,8 +244,8 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let api = Api::new(handle.clone(), Arc::clone(&channels));
     #[cfg(madsim)]
     {
-        servers.spawn(serve("peers", peer_services(&api, &handle), peer_listener, handle.clone()));
-        servers.spawn(serve("clients", services(api), client_listener, handle.clone()));
+        servers.spawn(serve(peer_services(&api, &handle), peer_listener, handle.clone()));
+        servers.spawn(serve(services(api), client_listener, handle.clone()));
     }
     #[cfg(not(madsim))]
     let port = {
@@ -244,7 +254,15 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
             peers: Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone())),
             security: Arc::new(security),
         };
-        serve_ports(&mut servers, overview, [peer_listener, client_listener], &handle, timing.request_timeout)
+        let port = open_port(&mut servers, overview, peer_listener, &handle, timing.request_timeout);
+        servers.spawn(client_port::serve(
+            Arc::clone(&port),
+            client_listener,
+            client_limits,
+            false,
+            handle.clone(),
+        ));
+        port
     };
     let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work), to_peers);
 
@@ -271,6 +289,8 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         servers,
         #[cfg(not(madsim))]
         port,
+        #[cfg(not(madsim))]
+        client_limits,
         #[cfg(not(madsim))]
         metastore: None,
     })
@@ -348,37 +368,28 @@ impl Drop for RunningNode {
     }
 }
 
-/// A server that closes dead connections, and bounds the concurrent requests of each.
-pub(crate) fn server() -> Server {
-    Server::builder()
-        .tcp_nodelay(true)
-        .http2_keepalive_interval(Some(CONNECTION_ALIVE))
-        .http2_keepalive_timeout(Some(CONNECTION_ALIVE))
-        .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
-}
-
-fn peer_services(api: &Api, node: &NodeHandle) -> transport::server::Router {
+fn peer_services(api: &Api, node: &NodeHandle) -> Services {
     let peers = PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES);
-    server().add_service(peers).add_service(DiscoveryServer::new(api.as_master()))
+    no_services().add_service(peers).add_service(DiscoveryServer::new(api.as_master()))
 }
 
+/// Serves the peers, and returns what the client ports share.
 #[cfg(not(madsim))]
-fn serve_ports(
+fn open_port(
     servers: &mut Tasks,
     overview: OverviewService,
-    [peers, clients]: [Listener; 2],
+    peers: Listener,
     node: &NodeHandle,
     request_timeout: rt::Duration,
 ) -> Arc<Port> {
     let api = &overview.api;
     let for_peers = OverviewServer::new(OverviewService { api: api.as_master(), ..overview.clone() });
-    servers.spawn(serve("peers", peer_services(api, node).add_service(for_peers), peers, node.clone()));
+    servers.spawn(serve(peer_services(api, node).add_service(for_peers), peers, node.clone()));
     let services = services(api.clone())
         .add_service(HealthServer::new(HealthService::new(node.clone())))
         .add_service(UsersServer::new(api.clone()))
         .add_service(OverviewServer::new(overview.clone()));
     let port = Arc::new(Port::new(overview, services, request_timeout));
-    servers.spawn(client_port::serve(Arc::clone(&port), clients, false, node.clone()));
     servers.spawn(Arc::clone(&port.metrics).measure_round_trips());
     port
 }
@@ -394,17 +405,24 @@ const fn readable<S>(service: S) -> Readable<S> {
 }
 
 #[cfg(madsim)]
-type Services = transport::server::Router;
+type Services = tonic::transport::server::Router;
 #[cfg(not(madsim))]
 type Services = tonic::service::Routes;
 
+#[cfg(madsim)]
+fn no_services() -> tonic::transport::Server {
+    tonic::transport::Server::builder()
+}
+
+#[cfg(not(madsim))]
+fn no_services() -> Services {
+    Services::default()
+}
+
 /// Quorate's own services for clients.
 fn services(api: Api) -> Services {
-    #[cfg(madsim)]
-    let mut none = server();
-    #[cfg(not(madsim))]
-    let none = Services::default();
-    none.add_service(RequestsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES))
+    no_services()
+        .add_service(RequestsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES))
         .add_service(readable(KeyValueStoreServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(SessionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(readable(FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
@@ -422,13 +440,14 @@ fn services(api: Api) -> Services {
         .add_service(readable(ClusterServer::new(api).max_decoding_message_size(DECODE_BYTES)))
 }
 
-async fn serve(whom: &str, router: transport::server::Router, listener: Listener, node: NodeHandle) {
-    let stopped = async move { node.stopped().await };
-    #[cfg(not(madsim))]
-    let ended = router.serve_with_incoming_shutdown(incoming(listener, None), stopped).await;
-    #[cfg(madsim)]
-    let ended = router.serve_with_shutdown(listener.0, stopped).await;
-    if let Err(error) = ended {
-        tracing::error!(whom, %error, "a port is served no more");
+#[cfg(not(madsim))]
+async fn serve(services: Services, listener: Listener, node: NodeHandle) {
+    serve_grpc(services, listener, PortLimits::MASTERS, Box::pin(node.stopped())).await;
+}
+
+#[cfg(madsim)]
+async fn serve(services: Services, listener: Listener, node: NodeHandle) {
+    if let Err(error) = services.serve_with_shutdown(listener.0, node.stopped()).await {
+        tracing::error!(%error, "a port is served no more");
     }
 }

@@ -1,14 +1,16 @@
 //! A master in production: opens its data directory and its ports, and runs until it is told to stop.
 
 use super::{
-    Failures, NodeParts, RunningNode, Security, ServerError, assemble, diverged,
+    Failures, NodeParts, PortLimits, RunningNode, Security, ServerError, assemble, diverged,
     incoming::raise_descriptors,
     panicked,
     scrub::{self, ScrubOptions},
     space, troubles,
 };
 use crate::{
-    limits::{HAND_OVER, HAND_OVER_PAUSE, METASTORE_LOG_BYTES, METASTORE_SEGMENT_BYTES},
+    limits::{
+        HAND_OVER, HAND_OVER_PAUSE, METASTORE_LOG_BYTES, METASTORE_SEGMENT_BYTES, STREAMS_PER_CONNECTION,
+    },
     metastore::Metastore,
     rt::{self, Instant, Listener, select},
     storage::{
@@ -26,6 +28,7 @@ use quorate_core::{
 };
 use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body as Reply, client_request::Body as Ask};
 use std::{
+    num::NonZeroU32,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -62,6 +65,8 @@ pub struct Extras {
     pub probes_listen: Option<String>,
     /// Its log and its snapshots are there, and the data directory is not used.
     pub metastore: Option<Metastore>,
+    /// Open calls on one connection of a client. The default, and the most: [`STREAMS_PER_CONNECTION`].
+    pub max_streams: Option<NonZeroU32>,
 }
 
 /// Runs a master until `shutdown` resolves, or it stops for good.
@@ -164,8 +169,11 @@ pub async fn start_server_with(config: ServerConfig, security: Security) -> Resu
 /// # Errors
 /// All that prevents the start: each port, and the data directory. Nothing was changed then.
 pub async fn start_master(config: ServerConfig, extras: Extras) -> Result<RunningNode, Failures> {
-    let Extras { security, probes_listen, metastore } = extras;
-    match (start_parts(config, security, probes_listen, metastore.as_ref()).await, metastore) {
+    let Extras { security, probes_listen, metastore, max_streams } = extras;
+    let mut limits = PortLimits::CLIENTS;
+    limits.streams = max_streams.map_or(limits.streams, |most| most.get().min(STREAMS_PER_CONNECTION));
+
+    match (start_parts(config, security, limits, probes_listen, metastore.as_ref()).await, metastore) {
         (Ok(mut node), metastore) => {
             node.metastore = metastore;
             Ok(node)
@@ -181,6 +189,7 @@ pub async fn start_master(config: ServerConfig, extras: Extras) -> Result<Runnin
 async fn start_parts(
     config: ServerConfig,
     security: Security,
+    client_limits: PortLimits,
     probes_listen: Option<String>,
     metastore: Option<&Metastore>,
 ) -> Result<RunningNode, Failures> {
@@ -226,7 +235,7 @@ async fn start_parts(
     let cold = log.snapshots();
     let parts =
         NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape };
-    let mut node = assemble(parts, metastore.map(Metastore::tenure), security)?;
+    let mut node = assemble(parts, metastore.map(Metastore::tenure), security, client_limits)?;
     probes.into_iter().for_each(|listener| node.serve_probes(listener));
     if let Some(lineage) = lineage {
         node.handle().comes_from(lineage.from);

@@ -14,7 +14,6 @@ from cluster import Cluster, EtcdCluster
 from members import PATIENT, PORTS, SOON, b64, run
 from programs import PROGRAM, TOOLS
 
-GO = TOOLS / "go"
 ETCD, ETCDCTL = TOOLS / "etcd/usr/bin/etcd", TOOLS / "etcd/usr/bin/etcdctl"
 KEY = "scheduler/members/leader"
 

@@ -3,15 +3,15 @@
 import base64
 import json
 import os
-import pathlib
 import re
 import signal
 import sys
 import textwrap
 
+from golang import build_go
 from members import SOON, Running, run, wait_until
 from programs import EXAMPLES, PROGRAM, ROOT
-from stores import ETCDCTL, GO, KEY, Cable, Store, both
+from stores import ETCDCTL, KEY, Cable, Store, both
 
 SOURCES = ROOT / "net/election/examples"
 
@@ -84,16 +84,6 @@ def test_an_embedded_leader_follows_that_of_etcd() -> None:
         wait_until("the copy beside the new leader works", lambda: works(store)[1] == heir.name)
 
 
-def build_go() -> pathlib.Path:
-    # Debian has the client of etcd 3.4, whose path has changed since.
-    (GO / "plan.go").write_text((SOURCES / "plan.go").read_text().replace("etcd/client/v3", "etcd/clientv3"))
-    go = next((GO / "usr/lib").glob("go-*"))
-    settings = {"GOROOT": go, "GOPATH": GO / "usr/share/gocode", "GOCACHE": GO / "cache", "GO111MODULE": "off", "CGO_ENABLED": 0}
-    command = ["env", *(f"{name}={value}" for name, value in settings.items()), go / "bin/go"]
-    run(*command, "build", "-o", GO / "plan", GO / "plan.go", seconds=10 * SOON)
-    return GO / "plan"
-
-
 def test_the_programs_of_the_page_exclude_each_other_and_are_fenced() -> None:
     page = (ROOT / "docs/election.md").read_text()
     for language, end in (("rust", "rs"), ("go", "go"), ("python", "py")):
@@ -101,7 +91,7 @@ def test_the_programs_of_the_page_exclude_each_other_and_are_fenced() -> None:
         source = (SOURCES / f"plan.{end}").read_text()
         assert len(lines.splitlines()) <= 10 and any(textwrap.indent(lines, by) in source for by in ("", "\t", "    ")), language
     os.environ["no_proxy"] = "127.0.0.1"
-    programs: dict[str, list[object]] = {"rust": [EXAMPLES / "plan"], "go": [build_go()], "python": [sys.executable, "-B", SOURCES / "plan.py"]}
+    programs: dict[str, list[object]] = {"rust": [EXAMPLES / "plan"], "go": [build_go(SOURCES / "plan.go")], "python": [sys.executable, "-B", SOURCES / "plan.py"]}
     for program in both():
         with Store(program) as store:
             waiting = {name: store.start(*words, store.address, name) for name, words in programs.items()}

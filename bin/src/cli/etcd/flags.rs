@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path};
 
 /// The settings that have an effect, each with its default and its meaning.
 #[rustfmt::skip]
-pub(super) const HONOURED: [(&str, &str, &str); 38] = [
+pub(super) const HONOURED: [(&str, &str, &str); 39] = [
     ("name", "default", "this member's name"),
     ("data-dir", "", "where the log and the snapshots are kept [NAME.etcd]"),
     ("config-file", "", "read all settings from this YAML file instead"),
@@ -23,6 +23,7 @@ pub(super) const HONOURED: [(&str, &str, &str); 38] = [
     ("election-timeout", "", "milliseconds [250, or 10 heartbeats if those are set]"),
     ("quota-backend-bytes", "0", "keys and their history; 0 = 2 GiB, below 0 = no quota"),
     ("max-txn-ops", "128", "operations of one transaction"),
+    ("max-concurrent-streams", "131072", "open calls on one connection"),
     ("auto-compaction-mode", "periodic", "or `revision`"),
     ("auto-compaction-retention", "0", "a duration, hours, or revisions; 0 = until a client compacts"),
     ("watch-progress-notify-interval", "10m", "how often quiet watches hear the revision"),
@@ -61,7 +62,7 @@ const REFUSED: [(&str, &str); 4] = [
 /// The beginnings of etcd's other names. They tune what Quorate does not have, or decides by itself.
 const IGNORED: &str = "backend- bcrypt-cost bootstrap-defrag cipher-suites client-cert-file client-key-file compact- compaction- corrupt-check cors \
     debug discovery- distributed-tracing downgrade-check enable- feature-gates grpc-keepalive- host-whitelist initial-election-tick \
-    log-output log-package log-rotation logger max-concurrent-streams max-learners max-request-bytes max-snapshots max-wals memory-mlock \
+    log-output log-package log-rotation logger max-learners max-request-bytes max-snapshots max-wals memory-mlock \
     metrics peer-skip- pre-vote proxy- raft- self-signed- snapshot- socket-reuse- strict-reconfig-check tls- unsafe-no-fsync \
     v2-deprecation wal-dir warning-";
 

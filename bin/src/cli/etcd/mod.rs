@@ -18,9 +18,12 @@ use crate::{
 use flags::{Given, HONOURED};
 use pb::key_limits::History;
 use quorate_core::limits::TXN_OPERATIONS;
-use quorate_net::{Credentials, ETCD_VERSION, address_of_url, rt::Listener, tls::Acceptor};
+use quorate_net::{
+    Credentials, ETCD_VERSION, address_of_url, limits::STREAMS_PER_CONNECTION, rt::Listener, server::Extras,
+    tls::Acceptor,
+};
 use quorate_proto::v1 as pb;
-use std::{path::Path, time::Duration};
+use std::{num::NonZeroU32, path::Path, time::Duration};
 
 /// The name of the command, and of the program that runs nothing else.
 pub(super) const NAME: &str = "etcd";
@@ -73,10 +76,15 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
         );
     }
     security::warning(&given).inspect(|text| tracing::warn!("{text}"));
+
+    let mut extras = Extras::default();
+    extras.security = security;
+    extras.max_streams = max_streams(&given)?;
+
     let stop = process::stop_signal(false);
     super::block_on(settings.threads, async {
         let (others, probes) = (listen(others, tls.as_ref()).await?, listen(&probes, tls.as_ref()).await?);
-        let mut node = cluster::start_master(&settings, security, None).await?;
+        let mut node = cluster::start_master(&settings, extras).await?;
         others.into_iter().for_each(|listener| node.serve_clients(listener));
         probes.into_iter().for_each(|listener| node.serve_probes(listener));
         let (etcd, name) = (node.etcd(), given.text("name").to_owned());
@@ -124,6 +132,19 @@ async fn listen(addresses: &[(String, bool)], tls: Option<&Acceptor>) -> Result<
         Ok(cluster::listen(address).await?.with_tls(tls.filter(|_| *has_tls).cloned()))
     };
     futures::future::try_join_all(addresses.iter().map(&bind)).await
+}
+
+/// `None` for 0, which etcd takes for no limit.
+fn max_streams(given: &Given) -> Result<Option<NonZeroU32>, Failure> {
+    let most = given.parse("max-concurrent-streams", |text| parse_number(text, 0, u32::MAX.into()))? as u32;
+
+    // etcd's default is the highest number.
+    if (STREAMS_PER_CONNECTION + 1..u32::MAX).contains(&most) {
+        tracing::warn!(
+            "max-concurrent-streams is {most}: a connection takes at most {STREAMS_PER_CONNECTION}"
+        );
+    }
+    Ok(NonZeroU32::new(most))
 }
 
 fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {

@@ -14,7 +14,7 @@ use crate::{
     guest::Guests,
     limits::{CALL_TIMEOUT, ROUND_TRIP_PERIOD},
     rt::{self, Instant, lock, timeout},
-    server::{Security, descriptors},
+    server::{Limit, Security, descriptors},
 };
 use prometheus_client::{
     encoding::text::encode,
@@ -166,6 +166,8 @@ impl Metrics {
         page.gauge("quorate_client_memory_bytes", "Their unfinished requests and unread answers", memory as u64);
         page.counter("quorate_limit_delays", "Requests that waited for the rate of their user or address", guests.slowed.load(Relaxed));
         page.counter("quorate_limit_refusals", "Refusals for a limit of rate, memory or connections", guests.refused.load(Relaxed));
+        let reached = Limit::ALL.map(|limit| (limit.name(), limit.times_reached()));
+        page.counters("quorate_connection_limits", "Connections that have reached a limit, at any port", "limit", reached);
         page.counter("quorate_wrong_passwords", "Logins that failed", logins.wrong_passwords.load(Relaxed));
         let ends = security.acceptors().map(|(port, it)| (port, it.tls.ends().unsigned_abs()));
         page.gauges("quorate_certificate_expiry_timestamp_seconds", "When a certificate, or its authority, expires", "port", ends);

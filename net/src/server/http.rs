@@ -1,0 +1,240 @@
+//! Serves HTTP/2 and HTTP/1 at every port, with one set of limits, and reports the connections that reach one.
+//!
+//! tonic's server is not used: it keeps a silent connection of HTTP/1 for ever, and does not say why a connection has ended.
+
+use super::{connection::Incoming, incoming};
+use crate::{
+    limits::{
+        ACCEPT_RETRY, CLIENT_SILENCE, CLIENT_STREAM_WINDOW, CONNECTION_ALIVE, CONNECTION_WINDOW,
+        HTTP_HEADER_BYTES, HTTP_IDLE, STREAM_RESETS, STREAM_WINDOW, STREAMS_PER_CONNECTION,
+    },
+    rt::{self, Duration, Listener, select},
+};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
+use hyper::{Request, Response, body, rt::Executor, service::Service};
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    server::{
+        conn::auto::{Builder, Connection},
+        graceful::GracefulShutdown,
+    },
+};
+use std::{
+    convert::Infallible,
+    error::Error,
+    io, iter,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+    },
+};
+use tonic::{body::Body, service::Routes};
+
+/// The limits that differ between ports.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PortLimits {
+    /// Open calls on one connection.
+    pub(crate) streams: u32,
+    /// Unread bytes of one call.
+    stream_window: u32,
+    /// How long the answer to a ping may take.
+    silence: Duration,
+}
+
+impl PortLimits {
+    /// For the programs of users, which may stand still for a while.
+    pub(crate) const CLIENTS: Self = Self {
+        streams: STREAMS_PER_CONNECTION,
+        stream_window: CLIENT_STREAM_WINDOW,
+        silence: CLIENT_SILENCE,
+    };
+    /// For masters, which connect again at once.
+    pub(crate) const MASTERS: Self =
+        Self { streams: STREAMS_PER_CONNECTION, stream_window: STREAM_WINDOW, silence: CONNECTION_ALIVE };
+}
+
+/// A limit that a connection can reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    /// Its client holds further calls back.
+    Streams,
+    /// A guard of the HTTP/2 library has ended it.
+    Frames,
+    /// It was ended, because a ping got no answer.
+    Silence,
+    /// It was ended, because it took no bytes.
+    WriteStall,
+}
+
+/// How often each [`Limit`] was reached in this process.
+static REACHED: [AtomicU64; Limit::ALL.len()] = [const { AtomicU64::new(0) }; Limit::ALL.len()];
+
+impl Limit {
+    pub(crate) const ALL: [Self; 4] = [Self::Streams, Self::Frames, Self::Silence, Self::WriteStall];
+
+    /// Its label in the metrics.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Streams => "streams",
+            Self::Frames => "frames",
+            Self::Silence => "silence",
+            Self::WriteStall => "write_stall",
+        }
+    }
+
+    pub(crate) fn times_reached(self) -> u64 {
+        REACHED[self as usize].load(Relaxed)
+    }
+
+    pub(super) fn report(self, from: SocketAddr) {
+        let what = match self {
+            Self::Streams => "has as many open calls as it may: its client holds further ones back",
+            Self::Frames => "is closed: it has too many unread small frames, empty frames or reset calls",
+            Self::Silence => "is closed: a ping got no answer",
+            Self::WriteStall => "is closed: its client reads nothing",
+        };
+
+        REACHED[self as usize].fetch_add(1, Relaxed);
+        tracing::warn!(%from, limit = self.name(), "a connection {what}");
+    }
+
+    /// The limit for which the libraries have ended a connection with this error, if any.
+    fn behind(error: &(dyn Error + 'static)) -> Option<Self> {
+        iter::successors(Some(error), |error| (*error).source()).find_map(|cause| {
+            let is_guard =
+                |it: &h2::Error| it.is_library() && it.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM);
+            // The other timeout of hyper is that of an idle connection of HTTP/1, which has no cause.
+            let is_ping = |it: &hyper::Error| it.is_timeout() && it.source().is_some();
+
+            if cause.downcast_ref().is_some_and(is_guard) {
+                Some(Self::Frames)
+            } else {
+                cause.downcast_ref().is_some_and(is_ping).then_some(Self::Silence)
+            }
+        })
+    }
+}
+
+type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+/// Answers the requests of one connection. It is boxed, so that the server is compiled once for all ports.
+pub(super) struct Handler(Box<dyn Fn(Request<body::Incoming>) -> Answering + Send>);
+
+impl Handler {
+    pub(super) fn new<F>(answer: impl Fn(Request<body::Incoming>) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Response<Body>> + Send + 'static,
+    {
+        Self(Box::new(move |request| answer(request).map(Ok).boxed()))
+    }
+}
+
+impl Service<Request<body::Incoming>> for Handler {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Answering;
+
+    fn call(&self, request: Request<body::Incoming>) -> Answering {
+        (self.0)(request)
+    }
+}
+
+/// Runs the calls of one HTTP/2 connection, and counts them.
+#[derive(Clone)]
+pub(super) struct Calls {
+    open: Arc<AtomicU32>,
+    most: u32,
+    from: SocketAddr,
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Calls {
+    fn execute(&self, call: F) {
+        let open = Arc::clone(&self.open);
+        if open.fetch_add(1, Relaxed) + 1 == self.most {
+            Limit::Streams.report(self.from);
+        }
+        tokio::spawn(call.map(move |()| open.fetch_sub(1, Relaxed)));
+    }
+}
+
+/// Serves one connection when it is polled.
+pub(super) fn connection(
+    stream: Incoming,
+    limits: PortLimits,
+    handler: Handler,
+) -> Connection<'static, TokioIo<Incoming>, Handler, Calls> {
+    let mut builder = Builder::new(Calls { open: Arc::default(), most: limits.streams, from: stream.from });
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HTTP_IDLE).max_buf_size(HTTP_HEADER_BYTES);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(CONNECTION_ALIVE)
+        .keep_alive_timeout(limits.silence)
+        .max_header_list_size(HTTP_HEADER_BYTES as u32)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_stream_window_size(limits.stream_window)
+        .max_concurrent_streams(limits.streams)
+        .max_pending_accept_reset_streams(STREAM_RESETS)
+        .max_local_error_reset_streams(STREAM_RESETS);
+
+    // Then the server speaks first, which tells the client that its certificate is taken.
+    let builder = if stream.is_http2 { builder.http2_only() } else { builder };
+    builder.serve_connection(TokioIo::new(stream), handler).into_owned()
+}
+
+/// Serves connections until `stop` resolves, and waits for their end. One that gets no handler is closed.
+pub(super) async fn serve(
+    mut connections: BoxStream<'static, io::Result<Incoming>>,
+    limits: PortLimits,
+    handler_of: &(dyn Fn(&Incoming) -> Option<Handler> + Sync),
+    stop: BoxFuture<'_, ()>,
+) {
+    let open = GracefulShutdown::new();
+    let accept = async {
+        while let Some(accepted) = connections.next().await {
+            let stream = match accepted {
+                Ok(stream) => stream,
+                Err(error) => {
+                    tracing::debug!(%error, "a connection is not accepted");
+                    rt::sleep(ACCEPT_RETRY).await;
+                    continue;
+                }
+            };
+            let Some(handler) = handler_of(&stream) else { continue };
+
+            let from = stream.from;
+            rt::spawn(open.watch(connection(stream, limits, handler)).map(move |ended| {
+                if let Some(limit) = ended.err().and_then(|error| Limit::behind(&*error)) {
+                    limit.report(from);
+                }
+            }));
+        }
+    };
+
+    select! {
+        () = accept => {}
+        () = stop => {}
+    }
+    drop(connections);
+    open.shutdown().await;
+}
+
+/// Serves a port that has only gRPC, until `stop` resolves.
+pub(crate) async fn serve_grpc(
+    services: Routes,
+    listener: Listener,
+    limits: PortLimits,
+    stop: BoxFuture<'_, ()>,
+) {
+    let services = services.prepare();
+    let handler_of = |_: &Incoming| {
+        let services = services.clone();
+        Some(Handler::new(move |request| {
+            tonic::codegen::Service::call(&mut services.clone(), request).map(|Ok(response)| response)
+        }))
+    };
+
+    let connections = incoming(listener, None).map(|accepted| accepted.map(Incoming::with_only_http2));
+    serve(connections.boxed(), limits, &handler_of, stop).await;
+}

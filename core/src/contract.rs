@@ -244,7 +244,7 @@ pub enum Output {
 pub enum StopReason {
     /// After a failed write, the content of the disk is unknown.
     #[error(
-        "a write to the log failed ({message}): nothing after it can be trusted; replace the disk, then start again"
+        "a write to the log failed ({message}): nothing after it can be trusted; repair or replace what holds the log, then start again"
     )]
     WriteFailed {
         /// What the disk said.

@@ -26,9 +26,41 @@ pub struct Reign {
 
 impl Reign {
     /// The transaction, applied only while this reign lasts. If the result has succeeded, its one response is the transaction's.
+    ///
+    /// Most versions of etcd do not hold a nested put against their quota: prefer [`Reign::fenced`].
     #[must_use]
     pub fn guarded(&self, transaction: TxnRequest) -> TxnRequest {
-        TxnRequest { compare: vec![unchanged(&self.key, self.token)], ..TxnRequest::of(transaction) }
+        TxnRequest { compare: vec![self.lasts()], ..TxnRequest::of(transaction) }
+    }
+
+    /// The transaction, applied only while this reign lasts, with its `success` at the top, where etcd counts it against the quota.
+    /// [`Reign::outcome`] reads the answer.
+    #[must_use]
+    pub fn fenced(&self, TxnRequest { mut compare, success, failure }: TxnRequest) -> TxnRequest {
+        compare.push(self.lasts());
+
+        // Any comparison may have failed, so this one is made again.
+        let failure = TxnRequest { compare: vec![self.lasts()], success: failure, failure: Vec::new() };
+        TxnRequest { compare, success, failure: vec![failure.into()] }
+    }
+
+    /// The answer to the transaction that was [`fenced`](Self::fenced). `None`: the reign is over, and nothing was applied.
+    #[must_use]
+    pub fn outcome(mut answer: TxnResponse) -> Option<TxnResponse> {
+        if answer.succeeded {
+            return Some(answer);
+        }
+
+        match answer.responses.pop()?.response? {
+            Response::ResponseTxn(failure) if failure.succeeded => {
+                Some(TxnResponse { responses: failure.responses, ..answer })
+            }
+            _ => None,
+        }
+    }
+
+    fn lasts(&self) -> Compare {
+        unchanged(&self.key, self.token)
     }
 }
 

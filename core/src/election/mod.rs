@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Two things keep leaders apart. **The lease**: a leader counts it from when it asked, less the drift of the clocks, and is told to stop
-//! [`Config::grace`] before its end. That holds while its clock runs. **The token**: a write in [`Reign::guarded`] is applied only while
+//! [`Config::grace`] before its end. That holds while its clock runs. **The token**: a write in [`Reign::fenced`] is applied only while
 //! the key is as the leader made it. That always holds.
 
 mod error;

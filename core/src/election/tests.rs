@@ -150,3 +150,16 @@ fn a_wrong_setting_is_named() {
         assert!(said.contains(words), "{said}");
     }
 }
+
+#[test]
+fn the_answer_to_a_fenced_transaction_is_that_of_its_own_branches() {
+    let answer = |succeeded, responses| TxnResponse { header: None, succeeded, responses };
+    let read = || vec![ResponseOp { response: Some(Response::ResponseRange(RangeResponse::default())) }];
+    let failed = |lasts, responses| {
+        answer(false, vec![ResponseOp { response: Some(Response::ResponseTxn(answer(lasts, responses))) }])
+    };
+
+    assert_eq!(Reign::outcome(answer(true, read())), Some(answer(true, read())));
+    assert_eq!(Reign::outcome(failed(true, read())), Some(answer(false, read())));
+    assert_eq!(Reign::outcome(failed(false, Vec::new())), None);
+}

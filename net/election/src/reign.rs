@@ -1,8 +1,8 @@
 //! The right to work as the leader.
 
 use crate::{Etcd, client::words, driver::View, now};
-use quorate_core::{election, types::Time};
-use quorate_proto::etcd::{TxnRequest, TxnResponse, response_op::Response};
+use quorate_core::{election, key_error::KeyError, types::Time};
+use quorate_proto::etcd::{TxnRequest, TxnResponse};
 use tokio::sync::{oneshot, watch};
 use tonic::{Code, Status};
 
@@ -25,7 +25,8 @@ pub enum WriteError {
     /// etcd has refused it, and applied nothing.
     #[error("{}", words(.0))]
     Refused(Status),
-    /// It may have been applied, or may still be, but only within this reign.
+    /// It may have been applied, or may still be, but only within this reign. That includes "database space exceeded": etcd applies
+    /// the transaction that fills it.
     #[error("{}", words(.0))]
     Unknown(Status),
 }
@@ -67,22 +68,23 @@ impl Reign {
     /// # Errors
     /// The reign is over, or etcd did not apply or did not answer it.
     pub async fn guarded(&self, transaction: TxnRequest) -> Result<TxnResponse, WriteError> {
-        let mut answer =
-            self.etcd.txn(&self.fence.guarded(transaction)).await.map_err(|status| match status.code() {
-                Code::InvalidArgument
-                | Code::NotFound
-                | Code::OutOfRange
-                | Code::PermissionDenied
-                | Code::Unauthenticated
-                | Code::FailedPrecondition
-                | Code::ResourceExhausted => WriteError::Refused(status),
-                _ => WriteError::Unknown(status),
-            })?;
-        match answer.responses.pop().and_then(|it| it.response) {
-            Some(Response::ResponseTxn(inner)) if answer.succeeded => {
-                Ok(TxnResponse { header: answer.header, ..inner })
-            }
-            _ => Err(WriteError::NotLeader),
+        let answer = self.etcd.txn(&self.fence.fenced(transaction)).await.map_err(WriteError::of)?;
+        election::Reign::outcome(answer).ok_or(WriteError::NotLeader)
+    }
+}
+
+impl WriteError {
+    fn of(status: Status) -> Self {
+        match status.code() {
+            _ if KeyError::of(status.message()) == Some(KeyError::NoSpace) => Self::Unknown(status),
+            Code::InvalidArgument
+            | Code::NotFound
+            | Code::OutOfRange
+            | Code::PermissionDenied
+            | Code::Unauthenticated
+            | Code::FailedPrecondition
+            | Code::ResourceExhausted => Self::Refused(status),
+            _ => Self::Unknown(status),
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     tls::Connector,
 };
 use disk::{EtcdDisk, Store};
-use quorate_core::types::NodeId;
+use quorate_core::{key_error::KeyError, types::NodeId};
 use quorate_election::{Config, Election, Etcd, Member, Reign, WriteError};
 use quorate_proto::etcd::{TxnRequest, TxnResponse};
 use std::{
@@ -29,6 +29,7 @@ use std::{
 };
 
 pub(crate) const OUSTED: &str = "its lease in the metastore has ended, and another process may have its log";
+const FULL: &str = "the etcd is full: run `etcdctl compact`, `etcdctl defrag` and `etcdctl alarm disarm`, or raise its --quota-backend-bytes";
 
 /// The way to an etcd, or to a Quorate in the place of one.
 #[derive(Clone)]
@@ -260,13 +261,12 @@ async fn commit(reign: &Reign, transaction: TxnRequest) -> Result<TxnResponse, S
         match reign.guarded(transaction.clone()).await {
             Ok(answer) => return Ok(answer),
             Err(WriteError::NotLeader) => return Err(OUSTED.to_owned()),
-            Err(WriteError::Refused(status)) if status.message().contains("database space exceeded") => {
-                return Err(format!(
-                    "{}: compact and defragment the etcd, then disarm its alarm",
-                    status.message()
-                ));
+            Err(WriteError::Unknown(status)) if KeyError::of(status.message()) == Some(KeyError::NoSpace) => {
+                return Err(FULL.to_owned());
             }
-            Err(WriteError::Refused(status)) if !status.message().contains("too many requests") => {
+            Err(WriteError::Refused(status))
+                if KeyError::of(status.message()) != Some(KeyError::TooManyRequests) =>
+            {
                 return Err(status.message().to_owned());
             }
             Err(error) => tracing::warn!(%error, "the metastore is asked again"),

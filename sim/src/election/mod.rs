@@ -121,8 +121,7 @@ impl Election {
                     }
                     let reign =
                         process.watcher.reign().filter(|reign| process.clock.local(now) < reign.until);
-                    let next = reign
-                        .map(|it| it.guarded(TxnRequest::of(PutRequest::of(WORK, it.token.to_string()))));
+                    let next = reign.map(|it| it.fenced(work(it.token, luck)));
                     return core::mem::replace(&mut process.write, next).and_then(keys);
                 };
                 process.carried = Some(number);
@@ -329,4 +328,15 @@ impl Election {
             _ => {}
         }
     }
+}
+
+/// The write of a leader, in either branch of its transaction.
+fn work(token: i64, luck: u32) -> TxnRequest {
+    let put = PutRequest::of(WORK, token.to_string());
+    if luck.is_multiple_of(2) {
+        return TxnRequest::of(put);
+    }
+
+    let never = quorate_proto::etcd::Compare::created(WORK, -1);
+    TxnRequest { compare: vec![never], success: Vec::new(), failure: vec![put.into()] }
 }

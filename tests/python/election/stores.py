@@ -21,10 +21,10 @@ KEY = "scheduler/members/leader"
 class Store(Cluster):
     """A cluster with etcd's API, and the processes that end with it. They work in a directory of their own."""
 
-    def __init__(self, program: pathlib.Path = ETCD, size: int = 1) -> None:
+    def __init__(self, program: pathlib.Path = ETCD, size: int = 1, flags: tuple[object, ...] = ()) -> None:
         super().__init__(0)
         self.work_inside()
-        self.cluster = self.enter_context(EtcdCluster(program, size, *PATIENT))
+        self.cluster = self.enter_context(EtcdCluster(program, size, *PATIENT, *flags))
         self.first = self.cluster.members[0]
         self.address = f"127.0.0.1:{self.first.port}"
 

@@ -121,3 +121,24 @@ def test_a_standby_is_checked_before_it_waits_and_lets_go_when_it_is_stopped() -
         joining.process.terminate()
         assert joining.process.wait(SOON) == 0, joining.output()
         assert not store.get("/q/4/members/leader")
+
+
+def test_a_master_stops_at_the_quota_of_its_etcd_and_loses_nothing() -> None:
+    quota = 4 << 20
+    with Store(flags=("--quota-backend-bytes", quota)) as store:
+        master = Member("1")
+        start(store, master, "--members", listed([master]))
+        quorate(master, "kv", "put", "first", "kept")
+
+        value = json.dumps({"k": "large", "v": "x" * 100_000})
+        puts = next((count for count in range(200) if master.request("/v1/data", value)[0] != 200), None)
+        assert puts is not None, "20 MB were written"
+        assert master.running.process.wait(SOON) == 1
+        assert "the etcd is full: run `etcdctl compact`" in master.running.output()
+        assert "disk" not in master.running.output().splitlines()[-1]
+
+        store.first.running.kill()
+        store.cluster.start(store.first, "--quota-backend-bytes", 20 * quota).says("ready to serve")
+        store.etcdctl("alarm", "disarm")
+        start(store, master)
+        assert quorate(master, "kv", "get", "first") == "kept"

@@ -242,7 +242,7 @@ pub const SCALE_LEAVE: Duration = Duration::from_secs(20);
 pub const RESOURCE_FILE_BYTES: usize = 64 * 1024 * 1024;
 /// Files of a resource that the broker lists.
 pub const RESOURCE_FILES: usize = 100_000;
-/// One request to an object store, with all its tries.
+/// One try of a request to an object store. No further one begins this long after the first.
 pub const OBJECT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often it is tried...
 pub const OBJECT_TRIES: u32 = 8;

@@ -19,9 +19,8 @@ pub(crate) use quorate_net::{
 use quorate_net::{
     ClientOptions, Credentials, RunningNode, ServerConfig, ServerError,
     agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
-    metastore::Metastore,
     rt::Listener,
-    server::{Extras, Failures, Security},
+    server::{Extras, Failures},
     tape::TapeOptions,
 };
 use quorate_proto::v1 as pb;
@@ -226,15 +225,11 @@ pub(crate) async fn run_executor(
         data: settings.data_dir.clone(),
         guard: GuardCommand::current()?,
     };
-    quorate_net::agent::run_agent_on(
-        config,
-        settings.host.clone(),
-        tls,
-        Masters(client, settings.endpoints.join(",")),
-        stop,
-    )
-    .await
-    .map_err(Failure::from)
+    let masters = Masters(client.clone(), settings.endpoints.join(","));
+    tokio::select! {
+        ended = quorate_net::agent::run_agent_on(config, settings.host.clone(), tls, masters, stop) => Ok(ended?),
+        never = client.follow_members() => match never {},
+    }
 }
 
 fn resolve(address: &str) -> Result<SocketAddr, Failure> {

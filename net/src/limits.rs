@@ -132,6 +132,8 @@ pub const CHANNELS: usize = 256;
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a client waits for a connection.
 pub const CLIENT_CONNECT: Duration = Duration::from_secs(1);
+/// How often an executor or a worker asks for the members.
+pub const MEMBERS_PERIOD: Duration = Duration::from_secs(30);
 /// How long a client that ends waits for a master to end its session.
 pub const CLIENT_CLOSE: Duration = Duration::from_millis(500);
 /// How often an idle connection is asked whether it is alive, and how long the answer of a master or an executor may take.
@@ -256,6 +258,8 @@ pub const GARBAGE_PERIOD: (Duration, Duration) = (Duration::from_secs(2), Durati
 pub const WORKER_EVENTS: usize = 1_024;
 /// How often that loop looks at the clock at least.
 pub const WORKER_LOOK: Duration = Duration::from_millis(100);
+/// How long DM's route that starts a task waits until the workers have fixed where it begins.
+pub const TASK_BEGINNING: Duration = Duration::from_secs(5);
 
 /// The most bytes of a file in one key of a metastore. etcd takes requests of 1.5 MiB.
 pub const METASTORE_PIECE_BYTES: usize = 512 * 1024;

@@ -16,6 +16,7 @@ use quorate_core::{
     types::Time,
 };
 use quorate_proto::v1 as pb;
+use serde_json::Value;
 use std::{collections::BTreeMap, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 
 /// `EX_SOFTWARE` of `sysexits.h`.
@@ -46,6 +47,32 @@ impl<E: std::error::Error> From<E> for Trouble {
     fn from(error: E) -> Self {
         Self::Passing(error.to_string())
     }
+}
+
+/// Why a task of DM's OpenAPI cannot be written to a directory, if it has a rule that chooses, renames or filters.
+#[must_use]
+pub fn rule_for_tables(task: &Value) -> Option<String> {
+    let is_empty = |it: &Value| match it {
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(|it| it.is_null() || it == ""),
+        other => other.is_null() || other == "",
+    };
+    let is_any = |pattern: &Value| is_empty(pattern) || pattern == "*";
+    let copies_all = |rule: &Value| {
+        is_any(&rule["source"]["schema"]) && is_any(&rule["source"]["table"]) && is_empty(&rule["target"])
+    };
+
+    let rules = &task["table_migrate_rule"];
+    let field = if !is_empty(rules) && !rules.as_array().is_some_and(|rules| rules.iter().all(copies_all)) {
+        "table_migrate_rule"
+    } else if !is_empty(&task["binlog_filter_rule"]) {
+        "binlog_filter_rule"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{field} must be left out beside a path as the target: that gets every change of every table"
+    ))
 }
 
 /// One run of a relay or a subtask.
@@ -106,10 +133,12 @@ pub async fn run<M: Migration>(
         heard: None,
     };
     let mut leave = pin!(leave.fuse());
+    let mut members = pin!(client.follow_members());
     while let Some(deadline) = worker.next_deadline() {
         // The runtime's clock stands still while the machine sleeps.
         let input = rt::select! {
             Some(input) = inputs.recv() => input,
+            never = &mut members => match never {},
             () = &mut leave => WorkerInput::Leave,
             () = rt::sleep(deadline.since(time()).min(WORKER_LOOK)) => WorkerInput::Deadline,
         };

@@ -44,10 +44,26 @@ impl pb::Subtask {
         self.observed.as_ref().map_or(Stage::New, pb::Observed::stage)
     }
 
+    /// See [`pb::SourceStatus::lacks_beginning`].
+    #[must_use]
+    pub fn lacks_beginning_in(&self, source: &pb::Source) -> bool {
+        let is_server = matches!(source.upstream(), Some(pb::source_config::Upstream::Mysql(_)));
+        let follows = self.mode() <= pb::TaskMode::Incremental && self.expected() == Stage::Running;
+        is_server && follows && self.from.is_empty() && !self.begun
+    }
+
     /// Whether its load is still to be done.
     #[must_use]
     pub fn is_loading(&self) -> bool {
         matches!(self.mode(), pb::TaskMode::Full | pb::TaskMode::All) && !self.loaded
+    }
+}
+
+impl pb::SourceStatus {
+    /// Whether a subtask of it is to begin at the end of a server's log, and no worker has looked yet where that is.
+    #[must_use]
+    pub fn lacks_beginning(&self, subtask: &pb::Subtask) -> bool {
+        self.source.as_ref().is_some_and(|source| subtask.lacks_beginning_in(source))
     }
 }
 

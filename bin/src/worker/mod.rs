@@ -2,11 +2,14 @@
 //! below the task's target.
 
 mod binlog;
-mod columns;
+mod config;
+mod file;
 pub(crate) mod mysql;
 mod relay;
 mod target;
 mod upstream;
+
+pub(crate) use config::Skip;
 
 use crate::failure::Failure;
 use quorate_net::{
@@ -107,7 +110,7 @@ impl Copier {
                 None => upstream.beginning("").await?,
             };
             let (mut reader, mut records) =
-                (upstream.read(at.clone()), vec![Record { end: at.clone(), bytes: Vec::new() }]);
+                (upstream.read(at.clone(), None), vec![Record { end: at.clone(), bytes: Vec::new() }]);
             loop {
                 let log = Arc::clone(&log);
                 at = blocking(move || lock(&log).append(records)).await?.unwrap_or(at);
@@ -131,6 +134,8 @@ impl Copier {
                 "its target is no directory: that needs a worker of your own".to_owned(),
             ));
         }
+        let skip = Skip::of(subtask)?;
+
         let dump = self.own.join(dump_name(subtask));
         if subtask.is_loading() && unless_stopped(unit, upstream.dump(dump.clone())).await?.is_none() {
             return Ok(());
@@ -145,6 +150,20 @@ impl Copier {
         };
         let Some(beginning) = unless_stopped(unit, beginning).await? else { return Ok(()) };
         target.claim(beginning).await?;
+
+        let skip =
+            skip.filter(|order| order.at == target.position().to_string() && !target.has_obeyed(order));
+        if let Some(order @ Skip { at, to: Some(to), .. }) = &skip {
+            let Some(end) = unless_stopped(unit, upstream.beginning(to)).await? else { return Ok(()) };
+            tracing::warn!(from = at, to, "{} goes on elsewhere, as an operator has said", unit.work);
+            let bytes = if end.log.is_empty() {
+                Vec::new()
+            } else {
+                binlog::skipped(at, to, "an operator has said so")
+            };
+            target.jump(Record { end, bytes }, order).await?;
+        }
+
         if subtask.is_loading() {
             let (size, mut reader) =
                 (fs::metadata(&dump).map_err(about(&dump))?.len(), Reader::of_dump(dump, target.position()));
@@ -154,7 +173,7 @@ impl Copier {
                 target.append(records).await?;
             }
         }
-        let mut way = Way::default();
+        let mut way = Way { skip: skip.map(|order| order.at), ..Way::default() };
         loop {
             unit.progress(target.position().to_string(), true).await;
             if subtask.mode() == pb::TaskMode::Full {
@@ -178,10 +197,12 @@ impl Copier {
         way: &mut Way,
     ) -> Outcome<Vec<Record>> {
         loop {
-            if let Some(log) = self.relay_log(&unit.work.source) {
+            if let Some(log) = self.relay_log(&unit.work.source)
+                && (way.cursor.is_some() || has_same_file(upstream, &log, after).await)
+            {
                 let (position, cursor) = (after.clone(), way.cursor.take());
                 if let Some((records, cursor)) = blocking(move || lock(&log).read(&position, cursor)).await? {
-                    *way = Way { reader: None, cursor: Some(cursor) };
+                    (way.reader, way.cursor) = (None, Some(cursor));
                     if !records.is_empty() {
                         return Ok(records);
                     }
@@ -189,14 +210,26 @@ impl Copier {
                     continue;
                 }
             }
-            return way.reader.get_or_insert_with(|| upstream.read(after.clone())).next().await;
+            return way
+                .reader
+                .get_or_insert_with(|| upstream.read(after.clone(), way.skip.clone()))
+                .next()
+                .await;
         }
     }
 }
 
-/// Where a subtask reads: one of the two.
+/// False if a file was replaced after the relay or the subtask has read from it: then their offsets do not mean the same.
+async fn has_same_file(upstream: &Upstream, log: &Mutex<RelayLog>, after: &Position) -> bool {
+    let end = lock(log).end().cloned().unwrap_or_default();
+    !upstream.was_replaced(end).await && !upstream.was_replaced(after.clone()).await
+}
+
+/// Where a subtask reads: the source, or the relay log.
 #[derive(Default)]
 struct Way {
+    /// The position of a transaction that is left out if it cannot be copied.
+    skip: Option<String>,
     reader: Option<Reader>,
     cursor: Option<relay::Cursor>,
 }

@@ -157,6 +157,9 @@ impl RelayLog {
                 ))
             };
             let (record, next) = decode(&file, at, size).ok_or_else(damaged)?;
+            if record.end.contradicts(after) {
+                return Ok(None);
+            }
             if let Some(record) = record.after(after) {
                 taken += next - at;
                 records.push(record);
@@ -173,7 +176,7 @@ mod tests {
     use crate::local::Directory;
 
     fn at(offset: u64) -> Position {
-        Position { log: String::new(), offset }
+        Position { offset, ..Position::default() }
     }
 
     /// The bytes 0 to 199 of a source, in records of ten.
@@ -208,6 +211,21 @@ mod tests {
         let (_, cursor) = filled(&one, u64::MAX).read(&at(190), None).unwrap().unwrap();
         let (records, _) = filled(&other, u64::MAX).read(&at(0), Some(cursor)).unwrap().unwrap();
         assert_eq!(records.len(), 20);
+    }
+
+    #[test]
+    fn the_log_of_another_server_is_not_read() {
+        let of = |server: &str, offset| Position {
+            log: "binlog.1".into(),
+            offset,
+            fingerprint: Some(server.into()),
+        };
+        let directory = Directory::new(None, "quorate-relay", false).unwrap();
+        let mut log = RelayLog::open(directory.path().join("log"), u64::MAX).unwrap();
+        log.append([4, 100].map(|offset| Record { end: of("one", offset), bytes: vec![1] }).into()).unwrap();
+
+        assert!(log.read(&of("one", 4), None).unwrap().is_some());
+        assert!(log.read(&of("other", 4), None).unwrap().is_none());
     }
 
     #[test]

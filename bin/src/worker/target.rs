@@ -5,7 +5,7 @@
 //! and only if the checkpoint is the one that was left: a worker that wakes up after it has lost the source writes nothing.
 
 use super::{
-    Outcome, about, blocking,
+    Outcome, Skip, about, blocking,
     upstream::{Position, Record},
 };
 use quorate_net::worker::{Trouble, Unit};
@@ -22,11 +22,14 @@ use std::{
 struct Checkpoint {
     version: u32,
     task: String,
-    /// The file or the server that the position is of.
+    /// The address of the file or the server that the position is of. It counts only if the position has no fingerprint.
     origin: String,
     epoch: u64,
     bytes: u64,
     position: Position,
+    /// The id of the last order to skip that has moved the position.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    skipped: Option<u64>,
 }
 
 const VERSION: u32 = 1;
@@ -78,7 +81,18 @@ impl Target {
 
     pub(super) async fn append(&mut self, records: Vec<Record>) -> Outcome {
         let this = self.clone();
-        self.checkpoint = blocking(move || this.write(records)).await?;
+        self.checkpoint = blocking(move || this.write(records, this.checkpoint.skipped)).await?;
+        Ok(())
+    }
+
+    pub(super) fn has_obeyed(&self, order: &Skip) -> bool {
+        self.checkpoint.skipped == Some(order.id)
+    }
+
+    /// Appends a record whose end may be anywhere, because an operator has said so.
+    pub(super) async fn jump(&mut self, record: Record, order: &Skip) -> Outcome {
+        let (this, id) = (self.clone(), order.id);
+        self.checkpoint = blocking(move || this.write(vec![record], Some(id))).await?;
         Ok(())
     }
 
@@ -111,35 +125,38 @@ impl Target {
                 .map_err(about(&self.directory))?;
         }
         let (file, size) = self.locked(is_new)?;
-        let checkpoint =
-            match self.read()? {
-                None if !is_new => return Err(self.gone()),
-                None if size > 0 => return Err(self.foreign()),
-                None => Checkpoint { position: beginning, ..self.checkpoint.clone() },
-                Some(found) if found.task != self.checkpoint.task => {
-                    return Err(self.lasting(&format!("is that of task {}: choose another", found.task)));
-                }
-                Some(found) if found.origin != self.checkpoint.origin => {
-                    return Err(self.lasting(&format!(
+        let checkpoint = match self.read()? {
+            None if !is_new => return Err(self.gone()),
+            None if size > 0 => return Err(self.foreign()),
+            None => Checkpoint { position: beginning, ..self.checkpoint.clone() },
+            Some(found) if found.task != self.checkpoint.task => {
+                return Err(self.lasting(&format!("is that of task {}: choose another", found.task)));
+            }
+            Some(found) if found.origin != self.checkpoint.origin && found.position.fingerprint.is_none() => {
+                return Err(self.lasting(&format!(
                     "is a copy of {}: choose another; or if {} has the same data, make it the `origin` in {}",
-                    found.origin, self.checkpoint.origin, self.checkpoint_file.display()
+                    found.origin,
+                    self.checkpoint.origin,
+                    self.checkpoint_file.display()
                 )));
-                }
-                Some(found) if found.epoch > self.checkpoint.epoch => return Err(self.fenced(&found)),
-                Some(found) if found.bytes > size => return Err(self.gone()),
-                Some(found) => Checkpoint { epoch: self.checkpoint.epoch, ..found },
-            };
+            }
+            Some(found) if found.epoch > self.checkpoint.epoch => return Err(self.fenced(&found)),
+            Some(found) if found.bytes > size => return Err(self.gone()),
+            Some(found) => {
+                Checkpoint { epoch: self.checkpoint.epoch, origin: self.checkpoint.origin.clone(), ..found }
+            }
+        };
         self.save(&checkpoint)?;
         File::open(&self.directory).and_then(|it| it.sync_all()).map_err(about(&self.directory))?;
         file.set_len(checkpoint.bytes).map_err(about(&self.file))?;
         Ok(checkpoint)
     }
 
-    fn write(&self, records: Vec<Record>) -> Outcome<Checkpoint> {
+    fn write(&self, records: Vec<Record>, skipped: Option<u64>) -> Outcome<Checkpoint> {
         let (file, size) = self.locked(false)?;
         let mut checkpoint = match self.read()? {
             Some(found) if found.epoch > self.checkpoint.epoch => return Err(self.fenced(&found)),
-            Some(found) if found == self.checkpoint && found.bytes <= size => found,
+            Some(found) if found == self.checkpoint && found.bytes <= size => Checkpoint { skipped, ..found },
             _ => return Err(self.gone()),
         };
         for Record { end, bytes } in records {

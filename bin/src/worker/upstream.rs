@@ -1,6 +1,6 @@
-//! What all kinds of sources have in common: records, each with the position after it. And the kind `file`.
+//! What all kinds of sources have in common: records, each with the position after it.
 
-use super::{Outcome, POLL, about, binlog, blocking, mysql::Server};
+use super::{Outcome, about, binlog, blocking, file, mysql::Server};
 use quorate_net::{
     rt::Tasks,
     worker::{Trouble, Work},
@@ -12,23 +12,40 @@ use std::{
     fmt,
     fs::{self, File},
     io,
-    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 use tokio::sync::mpsc;
 
-/// What is read of a file at once. A longer line is passed on in pieces.
-const CHUNK_BYTES: u64 = 256 * 1024;
 /// Records that are read ahead, and written with one sync.
 const RECORDS: usize = 64;
 
-/// A place in a source.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A place in a source. Comparisons leave out the fingerprint.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Position {
     /// One of a server's binary logs; empty for a file.
     pub(super) log: String,
     pub(super) offset: u64,
+    /// Tells this log or file from another one at the same address. Checkpoints of version 0.2.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fingerprint: Option<String>,
 }
+
+impl Position {
+    /// Whether both name the same log, and mean different ones.
+    pub(super) fn contradicts(&self, other: &Self) -> bool {
+        let differ =
+            self.fingerprint.as_ref().zip(other.fingerprint.as_ref()).is_some_and(|(one, two)| one != two);
+        differ && self.log == other.log && !self.log.is_empty()
+    }
+}
+
+impl PartialEq for Position {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Position {}
 
 impl Ord for Position {
     fn cmp(&self, other: &Self) -> Ordering {
@@ -91,7 +108,7 @@ impl Reader {
     }
 
     pub(super) fn of_dump(path: PathBuf, from: Position) -> Self {
-        Self::new(|sender| follow(path, from.offset, false, sender))
+        Self::new(|sender| file::follow(path, from, false, sender))
     }
 
     /// At least one record.
@@ -123,9 +140,6 @@ impl Upstream {
     pub(super) fn of(work: &Work, shared: &Path) -> Outcome<Self> {
         match work.source.upstream() {
             Some(source_config::Upstream::File(file)) => Ok(Self::File(shared.join(&file.path))),
-            Some(source_config::Upstream::Mysql(it)) if it.enable_gtid => Err(Trouble::Lasting(
-                "enable-gtid is true: this worker follows positions; set it to false".to_owned(),
-            )),
             Some(source_config::Upstream::Mysql(it)) => Ok(Self::Mysql(Server::new(it, &work.password))),
             None => Err(Trouble::Lasting(
                 "this worker does not know the kind of the source: upgrade it".to_owned(),
@@ -136,22 +150,42 @@ impl Upstream {
     /// Without a `from`: the start of a file, and the present end of a server's log.
     pub(super) async fn beginning(&self, from: &str) -> Outcome<Position> {
         let (log, offset) = from.rsplit_once(':').unwrap_or(("", from));
-        match (self, offset.parse()) {
-            (Self::File(_), _) if from.is_empty() => Ok(Position::default()),
-            (Self::Mysql(server), _) if from.is_empty() => server.position().await,
+        let position = match (self, offset.parse()) {
+            (Self::File(_), _) if from.is_empty() => Position::default(),
+            (Self::Mysql(server), _) if from.is_empty() => server.position().await?,
             (_, Ok(offset)) if log.is_empty() == matches!(self, Self::File(_)) => {
-                Ok(Position { log: log.to_owned(), offset })
+                Position { log: log.to_owned(), offset, fingerprint: None }
             }
-            _ => Err(Trouble::Lasting(format!(
-                "from is {from:?}: it must be a number of bytes for a file, and such as binlog.000007:4 for a server"
-            ))),
+            _ => {
+                return Err(Trouble::Lasting(format!(
+                    "the position is {from:?}: it must be a number of bytes for a file, and such as binlog.000007:4 for a server"
+                )));
+            }
+        };
+        self.identify(position).await
+    }
+
+    /// Checks that the source has this position, and returns it with its fingerprint.
+    async fn identify(&self, position: Position) -> Outcome<Position> {
+        match self {
+            Self::File(path) => {
+                let path = path.clone();
+                blocking(move || file::identify(&path, &position)).await
+            }
+            Self::Mysql(server) => Ok(server.log(&position).await?.1),
         }
     }
 
-    pub(super) fn read(&self, from: Position) -> Reader {
+    /// Whether it is a file that has been replaced since this position was read.
+    pub(super) async fn was_replaced(&self, position: Position) -> bool {
+        matches!(self, Self::File(_)) && matches!(self.identify(position).await, Err(Trouble::Lasting(_)))
+    }
+
+    /// `skip`: the position of a transaction that is left out if it cannot be copied.
+    pub(super) fn read(&self, from: Position, skip: Option<String>) -> Reader {
         match self {
-            Self::File(path) => Reader::new(|sender| follow(path.clone(), from.offset, true, sender)),
-            Self::Mysql(server) => Reader::new(|sender| binlog::follow(server.clone(), from, sender)),
+            Self::File(path) => Reader::new(|sender| file::follow(path.clone(), from, true, sender)),
+            Self::Mysql(server) => Reader::new(|sender| binlog::follow(server.clone(), from, skip, sender)),
         }
     }
 
@@ -168,7 +202,7 @@ impl Upstream {
         let (source, partial) = (source.clone(), partial(&to));
         let copy = partial.clone();
         blocking(move || {
-            let mut from = open(&source)?;
+            let mut from = file::open(&source)?;
             // A copy that was given up may still go on: it keeps the file that it has.
             let _absent = fs::remove_file(&copy);
             let mut file = File::create_new(&copy).map_err(about(&copy))?;
@@ -177,45 +211,4 @@ impl Upstream {
         .await?;
         fs::rename(&partial, &to).map_err(about(&to))
     }
-}
-
-/// To open a pipe would wait for ever.
-fn open(path: &Path) -> Outcome<File> {
-    if !fs::metadata(path).map_err(about(path))?.is_file() {
-        return Err(Trouble::Lasting(format!("{} is no plain file", path.display())));
-    }
-    File::open(path).map_err(about(path))
-}
-
-async fn follow(path: PathBuf, mut offset: u64, whole_lines: bool, sender: Sender) -> Outcome {
-    loop {
-        let path = path.clone();
-        let bytes = blocking(move || chunk(&path, offset, whole_lines)).await?;
-        if bytes.is_empty() {
-            tokio::time::sleep(POLL).await;
-            continue;
-        }
-        offset += bytes.len() as u64;
-        sender.send(Ok(Record { end: Position { log: String::new(), offset }, bytes })).await?;
-    }
-}
-
-fn chunk(path: &Path, offset: u64, whole_lines: bool) -> Outcome<Vec<u8>> {
-    let file = open(path)?;
-    let size = file.metadata().map_err(about(path))?.len();
-    let left = size.checked_sub(offset).ok_or_else(|| {
-        Trouble::Lasting(format!(
-            "{} has {size} bytes, and {offset} were read: a source may only grow",
-            path.display()
-        ))
-    })?;
-    let mut bytes = vec![0; left.min(CHUNK_BYTES) as usize];
-    file.read_exact_at(&mut bytes, offset).map_err(about(path))?;
-    match bytes.iter().rposition(|byte| *byte == b'\n') {
-        _ if !whole_lines => {}
-        Some(last) => bytes.truncate(last + 1),
-        None if left < CHUNK_BYTES => bytes.clear(),
-        None => {}
-    }
-    Ok(bytes)
 }

@@ -52,7 +52,7 @@ pub use crate::{
 
 use crate::{
     command::{Command, Proposal},
-    level::{FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL},
+    level::{FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, SAFEGUARDS_LEVEL},
     refuse::invalid,
     trace::TraceEvent,
     types::{ClusterTime, ExecutorId, Index, JobId, LeaseId, Revision, SessionId, TaskKey, Timestamp},
@@ -144,6 +144,11 @@ impl Turn<'_> {
     /// Whether jobs have options and a history: see [`JOBS_LEVEL`].
     const fn has_options(&self) -> bool {
         *self.level >= JOBS_LEVEL
+    }
+
+    /// See [`SAFEGUARDS_LEVEL`].
+    const fn has_safeguards(&self) -> bool {
+        *self.level >= SAFEGUARDS_LEVEL
     }
 
     /// Puts a record, as a cluster at this feature level writes it.

@@ -6,11 +6,14 @@ use super::{
 use crate::{
     dial::Credentials,
     driver::Channels,
-    limits::{CLIENT_CLOSE, CLIENT_CONNECT},
+    limits::{CLIENT_CLOSE, CLIENT_CONNECT, MEMBERS_PERIOD},
     rt::{self, AsyncMutex, Duration, lock, timeout},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask};
-use std::sync::{Arc, Mutex, Weak, atomic::AtomicU64};
+use std::{
+    convert::Infallible,
+    sync::{Arc, Mutex, Weak, atomic::AtomicU64},
+};
 
 impl Client {
     /// Connects to a cluster at `host:port` of one or more of its masters, and waits until one that knows a leader answers. `None`
@@ -90,6 +93,21 @@ impl Client {
     #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
         lock(&self.inner.endpoints).list().to_vec()
+    }
+
+    /// Asks for the members again and again, so that the client goes on with them if all its endpoints fail. Never returns.
+    pub async fn follow_members(&self) -> Infallible {
+        loop {
+            let pause = match self.known_members().await {
+                Ok(reply) => {
+                    let members = reply.members.into_iter().map(|member| (member.id, member.client_address));
+                    lock(&self.inner.endpoints).fall_back_on(members);
+                    MEMBERS_PERIOD
+                }
+                Err(_) => CLIENT_CONNECT,
+            };
+            rt::sleep(pause).await;
+        }
     }
 
     /// Ends the session, so that the cluster need not keep it; the next change opens another. Gives up after

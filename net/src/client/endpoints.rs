@@ -1,7 +1,7 @@
 //! Chooses the master to ask: the leader if it was named, otherwise the one that answered last, or the next in the list.
 
 use super::ClientError;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The masters that a client knows.
 #[derive(Debug)]
@@ -14,6 +14,8 @@ pub(crate) struct Endpoints {
     preferred: Option<String>,
     /// Client addresses of the members, as a node named them.
     members: BTreeMap<u64, String>,
+    /// Members that were not given, in the order in which they are tried.
+    spare: VecDeque<String>,
 }
 
 impl Endpoints {
@@ -24,7 +26,7 @@ impl Endpoints {
             let why = "is missing: name at least one host:port".to_owned();
             return Err(ClientError::BadEndpoint { endpoint: String::new(), why });
         };
-        Ok(Self { list, current, preferred: None, members: BTreeMap::new() })
+        Ok(Self { list, current, preferred: None, members: BTreeMap::new(), spare: VecDeque::new() })
     }
 
     /// The endpoint to ask now.
@@ -56,8 +58,20 @@ impl Endpoints {
             self.preferred = None;
             if self.list.get(self.current).is_some_and(|listed| listed == endpoint) {
                 self.current = (self.current + 1) % self.list.len();
+
+                // Only one in each round: behind a load balancer, the members' own addresses may lead nowhere.
+                if self.current == 0 && !self.spare.is_empty() {
+                    self.preferred = self.spare.front().cloned();
+                    self.spare.rotate_left(1);
+                }
             }
         }
+    }
+
+    /// Takes the members' client addresses, to fall back on when all endpoints have failed.
+    pub(crate) fn fall_back_on(&mut self, members: impl Iterator<Item = (u64, String)>) {
+        self.learn(members);
+        self.spare = self.members.values().filter(|address| !self.list.contains(address)).cloned().collect();
     }
 
     /// Takes the leader that a node named. Returns false if its address is not known.
@@ -101,6 +115,19 @@ pub(crate) fn parse(endpoint: &str) -> Result<String, ClientError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_are_tried_in_turn_between_the_rounds_of_the_endpoints() {
+        let mut endpoints = Endpoints::new(&["a:1".to_owned()], 0).unwrap();
+        endpoints.fall_back_on((1..).zip(["a:1", "b:1", "c:1"].map(str::to_owned)));
+
+        let tried = [(); 6].map(|()| {
+            let picked = endpoints.pick();
+            endpoints.failed(&picked);
+            picked
+        });
+        assert_eq!(tried, ["a:1", "b:1", "a:1", "c:1", "a:1", "b:1"]);
+    }
 
     fn three() -> Endpoints {
         Endpoints::new(&["a:1".into(), "http://b:2".into(), "c:3/".into()], 0).unwrap()

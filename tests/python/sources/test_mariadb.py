@@ -1,36 +1,12 @@
 """A real MariaDB as the source."""
 
 import json
-import os
 
 import pytest
+from databases import MariaDb
 from fleet import has
-from members import PORTS, run, wait_until
-from migration import SHORT, Migration, read, started
-from programs import TOOLS
-
-DEBIAN = TOOLS / "mariadb"
-LIBRARIES = ("env", "LD_LIBRARY_PATH=" + ":".join(str(it) for it in DEBIAN.glob("**/lib/*-linux-gnu")))
-
-
-class MariaDb:
-    def __init__(self, cluster: Migration) -> None:
-        self.cluster, self.port = cluster, next(PORTS)
-        self.place = ("--no-defaults", f"--basedir={DEBIAN}/usr", f"--datadir={os.getcwd()}/db", "--innodb-log-file-size=4M")
-        run(*LIBRARIES, DEBIAN / "usr/bin/mariadb-install-db", *self.place, "--skip-test-db", "--skip-name-resolve", seconds=180)
-        self.start()
-
-    def start(self) -> None:
-        flags = f"--user=root --bind-address=127.0.0.1 --port={self.port} --socket=socket --skip-name-resolve --server-id=1 --log-bin=binlog"
-        log = "--binlog-format=ROW --binlog-row-metadata=FULL"
-        self.server = self.cluster.start(*LIBRARIES, DEBIAN / "usr/sbin/mariadbd", *self.place, *flags.split(), *log.split())
-        self.server.says("ready for connections")
-
-    def __call__(self, sql: str) -> None:
-        run(*LIBRARIES, DEBIAN / "usr/bin/mariadb", "--no-defaults", "--socket=db/socket", "--default-character-set=utf8mb4", stdin=sql)
-
-    def file(self, password: str = "secret", **keys: object) -> str:
-        return json.dumps({"source-id": "db", "from": {"host": "127.0.0.1", "port": self.port, "user": "dm", "password": password}, **keys})
+from members import wait_until
+from migration import SHORT, read, started
 
 
 @pytest.mark.stage("mariadb")
@@ -96,4 +72,4 @@ def test_a_server_is_checked_and_its_rows_come_once_over_crashes() -> None:
         odd = {"id": 400, "m": -1, "y": "0000", "t": "-100:02:03", "d": "2020-01-02", "dt": "2020-01-02 00:00:00", "s": 2, "b": 257}
         assert [json.loads(line)["after"] for line in read("t/db").splitlines()[-2:]] == [{"id": 402}, odd], read("t/db")[-600:]
         db("INSERT INTO shop.odd (t) VALUES ('-00:00:01.50')")
-        cluster.row("task status t", stage="Paused", error="odd.t has a negative time")
+        wait_until("a negative time with a fraction", lambda: b'"t":"-00:00:01.500000"' in read("t/db"))

@@ -86,8 +86,10 @@ def test_a_target_that_is_gone_or_not_ours_pauses_its_task() -> None:
         cluster("task stop -s s")
         cluster("source update -", json.dumps({"source-id": "s", "kind": "file", "from": {"path": "in/s"}}))
         has(cluster.task("in", "s", code=1), "the file of the source itself")
+        os.mkdir("in")
+        pathlib.Path("in/s").write_bytes(b"another file\n" * 1000)
         cluster.task("t", "s")
-        cluster.row("task status t", stage="Paused", error="is a copy of s.log")
+        cluster.row("task status t", stage="Paused", error="go on in this one")
 
 
 def test_a_target_refuses_an_older_epoch() -> None:
@@ -109,7 +111,8 @@ def test_a_password_reaches_only_the_worker() -> None:
         worker = cluster.worker("w")
         account = {"host": "127.0.0.1", "port": 9, "user": "u"}
         said = cluster("source create -", json.dumps({"source-id": "db", "from": {**account, "password": PASSWORD}}))
-        said += cluster.task("t", "db", password=PASSWORD)
+        said += cluster.task("t", "db", password=PASSWORD, code=1)
+        has(said, "task t on db has not begun")
         cluster.row("task status", error="u@127.0.0.1:9")
         said += "".join(cluster(line) + cluster(f"-o json {line}") for line in ("source list", "task status", "kv list /_frame/"))
         said += json.dumps([cluster.http("GET", f"/api/v1/{path}?with_status=true") for path in ("sources", "tasks")])

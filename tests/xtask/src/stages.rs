@@ -11,8 +11,8 @@ use crate::{
     },
     suites,
     tools::{
-        BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, MARIADB, MINIO, NODE, PROMETHEUS,
-        PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN,
+        BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, MARIADB, MINIO, MYSQL, NODE,
+        PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN,
     },
 };
 
@@ -104,8 +104,8 @@ pub(crate) static STAGES: [Stage; 33] = [
         step: Step { name: "kubernetes", load: Waits, needs: &[Need::Root, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &KUBERNETES], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "etcd's Go client keeps 100,000 leases through a stall and a change of leader",
         step: Step { name: "leases", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &GO], action: Pytest("etcd") } },
-    Stage { tier: LONG, about: "a migration from a real MariaDB",
-        step: Step { name: "mariadb", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &MARIADB], action: Pytest("sources") } },
+    Stage { tier: LONG, about: "a migration from a real MariaDB and a real MySQL",
+        step: Step { name: "mariadb", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &MARIADB, &MYSQL], action: Pytest("sources") } },
     Stage { tier: LONG, about: "the dashboard in a real browser",
         step: Step { name: "dashboard", load: Waits, needs: &[Need::Namespaces, IP, CHROMIUM], after: &[&SHIPPED, &PYTHON], action: Pytest("dashboard") } },
     Stage { tier: LONG, about: "the simulator's timelines in a real browser",

@@ -37,6 +37,7 @@ tool!(BUF, "buf", CONDA, Source::Conda("buf=1.66"));
 tool!(HTTP_CLIENTS, "http-clients", CONDA, Source::Conda("grpcurl=1.9.3 jq=1.8 curl=8"));
 tool!(KUBERNETES, "kubernetes", CONDA, Source::Conda("kubernetes-server=1.34 kubernetes-client=1.34"));
 tool!(MINIO, "minio", CONDA, Source::Conda("minio-server=2025.01"));
+tool!(MYSQL, "mysql", CONDA, Source::Conda("mysql-server=9.6 mysql-client=9.6"));
 tool!(SUPPLY_CHAIN, "supply-chain", CONDA, Source::Conda("cargo-deny=0.19.0 syft=1.44.0"));
 
 tool!(CARGO_DEB, "cargo-deb", &[], Source::Crate("cargo-deb@3.8.0"));

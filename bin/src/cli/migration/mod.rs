@@ -1,6 +1,7 @@
 //! `quorate source`, `worker`, `relay` and `task`: a data migration. The verbs of `dmctl` are aliases.
 
 mod files;
+mod skip;
 mod source;
 mod task;
 mod worker;
@@ -59,7 +60,7 @@ async fn obeyed(
     let (cluster, deadline) = (shared.cluster()?, Instant::now() + shared.timeout);
     while let Some(what) = sources(&cluster, name, task).await?.iter().find_map(&behind) {
         if Instant::now() > deadline {
-            return Err(Failure::refused(what)
+            return Err(Failure::refused(output::harmless(&what))
                 .with_next("the change is made; `quorate task status` shows when it is obeyed"));
         }
         tokio::time::sleep(POLL).await;

@@ -113,6 +113,11 @@ impl SourceFiles {
         for (config, password) in sources.iter().filter_map(|it| Some((it.config.as_ref()?, &it.password))) {
             let found = match &config.upstream {
                 Some(Upstream::Mysql(server)) if self.connect => Server::new(server, password).check().await,
+                Some(Upstream::Mysql(server)) if server.enable_gtid => {
+                    let warning = "enable-gtid needs a worker of your own: the one that comes with Quorate pauses its tasks";
+                    output::stderr::note(&format!("warning: source {}: {warning}", config.name));
+                    Ok("its file is right".to_owned())
+                }
                 _ => Ok("its file is right".to_owned()),
             };
             let said = |what: String| output::harmless(&format!("source {}: {what}", config.name));

@@ -1,6 +1,10 @@
 //! `quorate task`: the tasks of a data migration. Those of jobs are under `quorate job`.
 
-use super::{Change, Shared, change, files, obeyed, or_dash, say, sources};
+use super::{
+    Change, Shared, change, files, obeyed, or_dash, say,
+    skip::{SKIP_EXAMPLES, SkipArgs},
+    sources,
+};
 use crate::{
     failure::Failure,
     output::{self, Format, Table},
@@ -26,7 +30,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum TaskCommand {
-    /// Start the task of a file
+    /// Start the task of a file, and wait until it is fixed where it begins
     #[command(after_help = EXAMPLES)]
     Start {
         /// YAML, TOML or JSON; - for stdin
@@ -53,6 +57,9 @@ pub(crate) enum TaskCommand {
     /// Let subtasks go on, also after an error
     #[command(after_help = EXAMPLES)]
     Resume(Choice),
+    /// Let a subtask that an error has paused go on, without what it cannot copy
+    #[command(after_help = SKIP_EXAMPLES)]
+    Skip(SkipArgs),
     /// Stop subtasks and forget them; their targets and checkpoints stay
     #[command(after_help = EXAMPLES)]
     Stop(Choice),
@@ -97,6 +104,24 @@ impl Choice {
         change(shared, Change::ControlTask(pb::ControlTask { action: action.into(), task, sources, workers }))
             .await
     }
+
+    /// Waits until the workers have fixed where these subtasks begin, so that all that is committed afterwards is copied.
+    ///
+    /// A subtask without a worker is not waited for: the cluster's answer has said so. Nor is one for a worker of one's own.
+    async fn wait_for_beginnings(&self, shared: &Shared) -> Result<(), Failure> {
+        let behind = |status: &pb::SourceStatus| {
+            let is_open = |it: &&pb::Subtask| status.lacks_beginning(it) && !it.target.is_empty();
+            let subtask = self.of(status).find(is_open).filter(|_| status.bound.is_some())?;
+
+            let error = subtask.observed.as_ref().map(|it| it.error.as_str()).filter(|it| !it.is_empty());
+            let why = error.map(|error| format!(" ({error})")).unwrap_or_default();
+            Some(format!(
+                "task {} on {} has not begun{why}: what the server commits until it does is not copied",
+                subtask.task, subtask.source
+            ))
+        };
+        obeyed(shared, ("", self.task()), behind).await
+    }
 }
 
 impl TaskCommand {
@@ -113,7 +138,14 @@ impl TaskCommand {
                         )));
                     }
                     task.sources.retain(|it| sources.is_empty() || sources.contains(&it.name));
+
+                    let choice = Choice {
+                        task: Some(task.name.clone()),
+                        sources: sources.clone(),
+                        workers: Vec::new(),
+                    };
                     change(shared, Change::StartTask(task)).await?;
+                    choice.wait_for_beginnings(shared).await?;
                 }
                 Ok(())
             }
@@ -149,7 +181,11 @@ impl TaskCommand {
                 };
                 obeyed(shared, ("", choice.task()), behind).await
             }
-            Self::Resume(choice) => choice.control(shared, StageAction::Resume).await,
+            Self::Resume(choice) => {
+                choice.control(shared, StageAction::Resume).await?;
+                choice.wait_for_beginnings(shared).await
+            }
+            Self::Skip(arguments) => arguments.run(shared).await,
             Self::Stop(choice) => choice.control(shared, StageAction::Stop).await,
             Self::Status(choice) => status(shared, &choice).await,
         }

@@ -25,6 +25,20 @@ fn note(subtask: &pb::Subtask, what: &str) -> String {
     format!("task {} on {} {what}", subtask.task, subtask.source)
 }
 
+/// The note for a subtask that is to run. It warns if what the source commits now may not be copied.
+fn note_of_start(turn: &Turn<'_>, subtask: &pb::Subtask, what: &str) -> String {
+    let source = turn.sources().sources.get(&subtask.source);
+    if turn.has_safeguards() && source.is_some_and(|source| subtask.lacks_beginning_in(source)) {
+        return note(
+            subtask,
+            &format!(
+                "{what}; without a checkpoint, it begins where the log ends when its worker first connects"
+            ),
+        );
+    }
+    note(subtask, what)
+}
+
 impl Table {
     /// The subtasks of a task, which must have some.
     pub(super) fn task(&self, task: &str) -> Result<Vec<&pb::Subtask>, pb::Refusal> {
@@ -108,7 +122,7 @@ fn create(turn: &mut Turn<'_>, task: &pb::PutTask, source: &pb::TaskSource, expe
         _ if turn.sources().bounds.contains_key(&source.name) => "is started",
         _ => "is started, and waits for a worker",
     };
-    let (key, note) = (key(&subtask), note(&subtask, what));
+    let (key, note) = (key(&subtask), note_of_start(turn, &subtask, what));
     turn.put(&key, subtask);
     turn.set_password(&password_of(&key), task.password.clone());
     note
@@ -236,8 +250,10 @@ fn resume(turn: &mut Turn<'_>, subtask: &pb::Subtask) -> String {
         (Stage::Finished, _) => note(subtask, "is Finished: nothing is done"),
         (Stage::Paused, _) | (_, Stage::Paused) => {
             let (expected, resumed) = (Stage::Running.into(), turn.index.0);
-            turn.put(&key(subtask), pb::Subtask { expected, resumed, ..subtask.clone() });
-            note(subtask, "is resumed")
+            let subtask = pb::Subtask { expected, resumed, ..subtask.clone() };
+            let note = note_of_start(turn, &subtask, "is resumed");
+            turn.put(&key(&subtask), subtask);
+            note
         }
         _ => note(subtask, "is Running already: nothing is done"),
     }

@@ -130,7 +130,10 @@ impl Caller {
         &self,
         request: impl FnOnce(Option<pb::RequestId>) -> C,
     ) -> Result<C::Reply, Status> {
-        self.etcd.in_session(|id| self.ask(request(Some(id)))).await.map_err(|refused| status_of(&refused.refusal))?
+        self.etcd
+            .in_session(|id| self.ask(request(Some(id))))
+            .await
+            .map_err(|refused| status_of(&refused.refusal))?
     }
 
     fn parameter(&self, name: &str) -> &str {

@@ -4,7 +4,8 @@ mod shapes;
 
 use super::{Caller, object};
 use crate::{
-    rt::lock,
+    limits::{TASK_BEGINNING, WATCH_PERIOD},
+    rt::{self, Instant, lock},
     services::port::pages::{JSON, page},
 };
 use hyper::{Response, StatusCode};
@@ -219,9 +220,32 @@ impl Caller {
             ("POST", [_, verb @ ("start" | "stop")]) => {
                 shapes::absent(body, &["remove_meta", "start_time"])?;
                 let action = if *verb == "start" { StageAction::Resume } else { StageAction::Pause };
-                control(action, shapes::texts(body, "source_name_list")?).await.and(DONE)
+                control(action, shapes::texts(body, "source_name_list")?).await?;
+                if action == StageAction::Resume { self.begun(name).await } else { DONE }
             }
             _ => Err(no_route(method, "tasks", path)),
+        }
+    }
+
+    /// Waits until the workers have fixed where a task begins in the logs of its servers. Otherwise the answer says that they have not.
+    async fn begun(&self, task: &str) -> Answer {
+        let until = Instant::now() + TASK_BEGINNING;
+        loop {
+            let sources = self.task(task).await?;
+            let is_open =
+                |status: &&pb::SourceStatus| status.subtasks.iter().any(|it| status.lacks_beginning(it));
+            let open = Vec::from_iter(sources.iter().filter(is_open));
+
+            if open.is_empty() {
+                return DONE;
+            }
+            if Instant::now() >= until || open.iter().all(|it| it.bound.is_none()) {
+                let names = Vec::from_iter(open.iter().flat_map(|it| &it.source).map(pb::Source::name));
+                let warning =
+                    "it has not begun on these sources: what they commit until it does is not copied";
+                return shown(json!({ "warning": warning, "source_name_list": names }));
+            }
+            rt::sleep(WATCH_PERIOD).await;
         }
     }
 

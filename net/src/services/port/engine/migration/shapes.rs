@@ -153,6 +153,11 @@ pub(super) fn source_statuses(status: &pb::SourceStatus) -> Vec<Value> {
 pub(super) fn new_task(body: &Value) -> Answer<pb::PutTask> {
     let (task, target) = (&body["task"], &body["task"]["target_config"]);
     absent(target, &["security"])?;
+    let path = text(target, "path")?;
+    if let Some(why) = crate::worker::rule_for_tables(task).filter(|_| !path.is_empty()) {
+        return Err(Status::invalid_argument(why));
+    }
+
     let word = text(task, "task_mode")?;
     let mode =
         [TaskMode::Incremental, TaskMode::Full, TaskMode::All].into_iter().find(|mode| mode.word() == word);
@@ -169,7 +174,7 @@ pub(super) fn new_task(body: &Value) -> Answer<pb::PutTask> {
         name: text(task, "name")?,
         sources: list(&task["source_config"], "source_conf")?.iter().map(source).collect::<Answer<_>>()?,
         mode: mode.ok_or_else(|| wrong("task_mode", "full, incremental or all"))?.into(),
-        target: text(target, "path")?,
+        target: path,
         config: rest.to_string(),
         password: password(target)?,
         paused: true,

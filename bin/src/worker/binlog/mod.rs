@@ -1,0 +1,239 @@
+//! Turns a binary log into lines of JSON, one for each changed row and each statement. A record is one transaction, so that a
+//! checkpoint is never inside one.
+//!
+//! An event is understood, or is known to change no data. At any other the reader stops, unless an operator has said to skip its
+//! transaction.
+
+mod bytes;
+mod charsets;
+mod jsonb;
+mod rows;
+mod table;
+mod transaction;
+mod value;
+
+use super::{
+    Outcome,
+    mysql::{Log, Server},
+    upstream::{Position, Record, Sender},
+};
+use charsets::Charsets;
+use mysql_async::binlog::{
+    BinlogChecksumAlg,
+    events::{Event, RotateEvent},
+};
+use quorate_net::worker::Trouble;
+use rows::Format;
+use serde_json::json;
+use transaction::{Transaction, Unread, XA};
+
+/// The types of events: `Log_event_type` in the sources of both servers. From 160 on they are MariaDB's own.
+mod event {
+    pub(super) const QUERY: u8 = 2;
+    pub(super) const ROTATE: u8 = 4;
+    pub(super) const FORMAT_DESCRIPTION: u8 = 15;
+    pub(super) const XID: u8 = 16;
+    pub(super) const TABLE_MAP: u8 = 19;
+    pub(super) const INCIDENT: u8 = 26;
+    pub(super) const XA_PREPARE: u8 = 38;
+    pub(super) const PARTIAL_UPDATE_ROWS: u8 = 39;
+    pub(super) const TRANSACTION_PAYLOAD: u8 = 40;
+    pub(super) const MARIADB_GTID: u8 = 162;
+    pub(super) const QUERY_COMPRESSED: u8 = 165;
+
+    /// GTID, ANONYMOUS_GTID, GTID_TAGGED_LOG, and that of MariaDB: each begins a transaction.
+    pub(super) const GTIDS: [u8; 4] = [33, 34, 42, MARIADB_GTID];
+    /// HEARTBEAT, in both versions. They are in no file.
+    pub(super) const HEARTBEATS: [u8; 2] = [27, 41];
+    /// STOP, IGNORABLE, ROWS_QUERY, PREVIOUS_GTIDS, TRANSACTION_CONTEXT, VIEW_CHANGE, ANNOTATE_ROWS, BINLOG_CHECKPOINT, GTID_LIST and
+    /// START_ENCRYPTION.
+    pub(super) const HARMLESS: [u8; 10] = [3, 28, 29, 35, 36, 37, 160, 161, 163, 164];
+    /// INTVAR, APPEND_BLOCK, DELETE_FILE, RAND, USER_VAR, BEGIN_LOAD_QUERY and EXECUTE_LOAD_QUERY: what a statement works with.
+    pub(super) const OF_STATEMENTS: [u8; 7] = [5, 9, 11, 13, 14, 17, 18];
+}
+
+/// Where the first event of a log is.
+const FIRST_OFFSET: u64 = 4;
+
+struct Reader {
+    log: Log,
+    charsets: Charsets,
+    sender: Sender,
+    /// The position of the transaction that is left out if it cannot be copied.
+    skip: Option<String>,
+    /// The end of the last record, and so the beginning of the transaction.
+    begun: Position,
+    /// The end of the last event.
+    offset: u64,
+    /// The log that a rotation has named.
+    next_log: Option<String>,
+    transaction: Transaction,
+}
+
+pub(super) async fn follow(server: Server, from: Position, skip: Option<String>, sender: Sender) -> Outcome {
+    let charsets = Charsets::of(&server).await?;
+    let (log, begun) = server.log(&from).await?;
+    let offset = begun.offset;
+
+    let mut reader = Reader {
+        log,
+        charsets,
+        sender,
+        skip,
+        begun,
+        offset,
+        next_log: None,
+        transaction: Transaction::default(),
+    };
+    while let Some(event) = reader.log.next().await? {
+        reader.take(&event).await?;
+    }
+    Ok(())
+}
+
+impl Reader {
+    async fn take(&mut self, event: &Event) -> Outcome {
+        let kind = event.header().event_type_raw();
+        if event::HEARTBEATS.contains(&kind) {
+            return Ok(());
+        }
+
+        let is_intact = self.transaction.is_unpacked || has_right_checksum(event);
+        if is_intact && [event::ROTATE, event::FORMAT_DESCRIPTION].contains(&kind) {
+            return self.change_log(event).await;
+        }
+        if event::GTIDS.contains(&kind) && self.transaction.is_open {
+            self.transaction.fail("it has no end".to_owned());
+            self.finish().await?;
+        }
+        self.advance(event)?;
+
+        let read = if is_intact {
+            self.read(kind, event).await
+        } else {
+            Err(format!("an event of type {kind} has a wrong checksum").into())
+        };
+        let is_end = match read {
+            Ok(is_end) => is_end,
+            Err(Unread::Server(trouble)) => return Err(trouble),
+            Err(Unread::Event(why)) => {
+                self.transaction.fail(why);
+                !self.transaction.is_open || [event::XID, event::XA_PREPARE].contains(&kind)
+            }
+        };
+        if is_end { self.finish().await } else { Ok(()) }
+    }
+
+    /// Moves to the end of an event, if that names one.
+    fn advance(&mut self, event: &Event) -> Outcome {
+        let end = u64::from(event.header().log_pos());
+        if end == 0 || self.transaction.is_unpacked {
+            return Ok(());
+        }
+
+        if end < self.offset {
+            return Err(Trouble::Lasting(format!("{} has over 4 GiB, where positions end", self.begun.log)));
+        }
+        self.offset = end;
+        Ok(())
+    }
+
+    /// Returns whether the event ends its transaction.
+    async fn read(&mut self, kind: u8, event: &Event) -> Result<bool, Unread> {
+        /// In the flags of MariaDB's GTID, which follow its sequence number and domain: one statement, without `COMMIT`.
+        const STANDALONE: u8 = 1;
+
+        let transaction = &mut self.transaction;
+        let not_understood = |why: &str| Err(why.to_owned().into());
+
+        match kind {
+            event::XID => return Ok(true),
+            event::QUERY | event::QUERY_COMPRESSED => {
+                return transaction
+                    .statement(event, kind == event::QUERY_COMPRESSED, &mut self.charsets)
+                    .await;
+            }
+            event::TABLE_MAP => transaction.table(event, self.log.flavor)?,
+            _ if let Some(format) = Format::of(kind) => {
+                transaction.rows(event, format, &mut self.charsets).await?
+            }
+
+            event::MARIADB_GTID => {
+                transaction.is_open = event.data().get(12).is_some_and(|it| it & STANDALONE == 0)
+            }
+            // The library yields its events next, or none if it cannot unpack them: then the transaction has no end.
+            event::TRANSACTION_PAYLOAD => (transaction.is_open, transaction.is_unpacked) = (true, true),
+            _ if event::GTIDS.contains(&kind) || event::HARMLESS.contains(&kind) => {}
+
+            event::XA_PREPARE => return not_understood(XA),
+            event::INCIDENT => {
+                return not_understood("the server says that its log lacks changes here (an INCIDENT event)");
+            }
+            event::PARTIAL_UPDATE_ROWS => {
+                return not_understood(
+                    "it has only the changed part of a JSON value: binlog_row_value_options must be empty",
+                );
+            }
+            _ if event::OF_STATEMENTS.contains(&kind) => {
+                return not_understood(
+                    "it has a statement in the place of rows: binlog_format must be ROW in every session",
+                );
+            }
+            _ => {
+                return not_understood(&format!(
+                    "it has an event of type {kind}, which this worker does not know"
+                ));
+            }
+        }
+        Ok(false)
+    }
+
+    /// A rotation names the next log, whose description follows.
+    async fn change_log(&mut self, event: &Event) -> Outcome {
+        // What is open at the end of a log was cut off by a crash, and rolled back. A payload is whole, so it was not.
+        if self.transaction.is_unpacked {
+            self.transaction.fail("its compressed events cannot be unpacked".to_owned());
+            self.finish().await?;
+        }
+        self.transaction = Transaction::default();
+
+        if event.header().event_type_raw() == event::ROTATE {
+            self.next_log = Some(event.read_event::<RotateEvent<'_>>()?.name().into_owned());
+        } else if let Some(log) = self.next_log.take() {
+            self.offset = FIRST_OFFSET;
+            self.begun = Position { log, offset: FIRST_OFFSET, fingerprint: Some(Log::fingerprint(event)) };
+            self.sender.send(Ok(Record { end: self.begun.clone(), bytes: Vec::new() })).await?;
+        }
+        Ok(())
+    }
+
+    /// Passes the transaction on.
+    async fn finish(&mut self) -> Outcome {
+        let end = Position { offset: self.offset, ..self.begun.clone() };
+        let begun = std::mem::replace(&mut self.begun, end.clone()).to_string();
+        let mut transaction = std::mem::take(&mut self.transaction);
+
+        if let Some(why) = transaction.problem.take() {
+            if self.skip.as_ref() != Some(&begun) {
+                return Err(Trouble::Lasting(format!(
+                    "the transaction at {begun} cannot be copied: {why}; `quorate task skip` leaves it out"
+                )));
+            }
+            tracing::warn!(from = begun, to = %end, why, "a transaction is skipped");
+            transaction.lines = skipped(&begun, &end.to_string(), &why);
+        }
+
+        Ok(self.sender.send(Ok(Record { end, bytes: transaction.lines })).await?)
+    }
+}
+
+/// The line that stands in the target for a part of the log that is left out.
+pub(super) fn skipped(from: &str, to: &str, why: &str) -> Vec<u8> {
+    format!("{}\n", json!({ "type": "skipped", "from": from, "to": to, "why": why })).into_bytes()
+}
+
+fn has_right_checksum(event: &Event) -> bool {
+    let crc = BinlogChecksumAlg::BINLOG_CHECKSUM_ALG_CRC32;
+    let has_one = event.footer().get_checksum_alg() == Ok(Some(crc));
+    !has_one || event.checksum() == Some(event.calc_checksum(crc).to_le_bytes())
+}

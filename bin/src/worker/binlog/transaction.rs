@@ -1,0 +1,186 @@
+//! Collects the events of one transaction as lines of JSON.
+
+use super::{
+    bytes::{Input, inflate},
+    charsets::Charsets,
+    rows::{Change, Format, Rows},
+    table::Table,
+    value::{Cell, binary},
+};
+use crate::worker::mysql::Flavor;
+use mysql_async::binlog::{
+    StatusVarKey,
+    events::{Event, QueryEvent, StatusVarVal},
+};
+use quorate_net::worker::Trouble;
+use serde_json::{Map, Value, json};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+
+/// The lines of one transaction.
+const TRANSACTION_BYTES: usize = 256 * 1024 * 1024;
+pub(super) const XA: &str = "it is an XA transaction, which may yet be rolled back";
+
+/// Why an event adds nothing to its transaction.
+pub(super) enum Unread {
+    /// The event is not understood.
+    Event(String),
+    /// The server does not answer a question about it.
+    Server(Trouble),
+}
+
+impl From<String> for Unread {
+    fn from(why: String) -> Self {
+        Self::Event(why)
+    }
+}
+
+impl From<Trouble> for Unread {
+    fn from(trouble: Trouble) -> Self {
+        Self::Server(trouble)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Transaction {
+    /// It lasts until an event ends it. Otherwise it ends with its first statement.
+    pub(super) is_open: bool,
+    /// Its events come out of one of MySQL's compressed payloads, and have neither positions nor checksums.
+    pub(super) is_unpacked: bool,
+    /// Why it cannot be copied. Its further events are only looked at to find its end.
+    pub(super) problem: Option<String>,
+    pub(super) lines: Vec<u8>,
+    tables: BTreeMap<u64, Arc<Table>>,
+    /// By their names: how long the lines were.
+    savepoints: BTreeMap<String, usize>,
+}
+
+impl Transaction {
+    pub(super) fn fail(&mut self, why: String) {
+        self.problem.get_or_insert(why);
+        self.lines = Vec::new();
+    }
+
+    fn add(&mut self, line: &Value) {
+        if self.problem.is_some() {
+            return;
+        }
+
+        self.lines.extend(line.to_string().as_bytes());
+        self.lines.push(b'\n');
+        if self.lines.len() > TRANSACTION_BYTES {
+            self.fail(format!("it has over {TRANSACTION_BYTES} bytes as JSON, which is the limit"));
+        }
+    }
+
+    pub(super) fn table(&mut self, event: &Event, flavor: Flavor) -> Result<(), Unread> {
+        let table = Table::read(event.data(), flavor)?;
+        self.tables.insert(table.id, Arc::new(table));
+        Ok(())
+    }
+
+    pub(super) async fn rows(
+        &mut self,
+        event: &Event,
+        format: Format,
+        charsets: &mut Charsets,
+    ) -> Result<(), Unread> {
+        let rows = Rows::read(event.data(), format)?;
+        let mut input = Input(&rows.images);
+
+        // MariaDB may end a statement with an event that has neither rows nor a table.
+        if input.is_empty() {
+            return Ok(());
+        }
+        let inside = || "its beginning is missing: a task must begin between two transactions".to_owned();
+        let table = Arc::clone(self.tables.get(&rows.table_id).ok_or_else(inside)?);
+
+        while !input.is_empty() && self.problem.is_none() {
+            let left = input.0.len();
+
+            let mut line =
+                json!({ "type": kind(format.change), "schema": table.schema, "table": table.name });
+            for (key, present) in [("before", rows.before), ("after", rows.after)] {
+                line[key] = match present {
+                    Some(present) => decoded(rows.image(&table, present, &mut input)?, charsets).await?,
+                    None => Value::Null,
+                };
+            }
+
+            if input.0.len() == left {
+                return Err(format!("a row of {}.{} has no columns", table.schema, table.name).into());
+            }
+            self.add(&line);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the statement ends the transaction, or is one by itself.
+    pub(super) async fn statement(
+        &mut self,
+        event: &Event,
+        is_compressed: bool,
+        charsets: &mut Charsets,
+    ) -> Result<bool, Unread> {
+        let event: QueryEvent<'_> = event.read_event().map_err(|error| error.to_string())?;
+        let bytes =
+            if is_compressed { Cow::from(inflate(event.query_raw())?) } else { event.query_raw().into() };
+
+        match String::from_utf8_lossy(&bytes).trim() {
+            "BEGIN" => self.is_open = true,
+            "COMMIT" => return Ok(true),
+            // Undone rows stay in the log if a table without transactions was changed too. That change is logged apart.
+            "ROLLBACK" => {
+                self.lines.clear();
+                return Ok(true);
+            }
+            query if let Some(name) = query.strip_prefix("SAVEPOINT ") => {
+                self.savepoints.insert(name.to_lowercase(), self.lines.len());
+            }
+            query if let Some(name) = query.strip_prefix("ROLLBACK TO ") => {
+                let length = self.savepoints.get(&name.to_lowercase());
+                self.lines.truncate(*length.ok_or_else(|| format!("it has no savepoint {name}"))?);
+            }
+            query if query.starts_with("XA ") => {
+                self.is_open |= query.starts_with("XA START");
+                return Err(XA.to_owned().into());
+            }
+            _ => {
+                let query = match client_collation(&event) {
+                    Some(collation) => charsets.decode(collation, bytes.trim_ascii()).await?,
+                    None => binary(bytes.trim_ascii()),
+                };
+                self.add(&json!({ "type": "statement", "schema": event.schema(), "query": query }));
+                return Ok(!self.is_open);
+            }
+        }
+        Ok(false)
+    }
+}
+
+const fn kind(change: Change) -> &'static str {
+    match change {
+        Change::Insert => "insert",
+        Change::Update => "update",
+        Change::Delete => "delete",
+    }
+}
+
+async fn decoded(cells: Vec<(&str, Cell<'_>)>, charsets: &mut Charsets) -> Result<Value, Trouble> {
+    let mut columns = Map::new();
+    for (name, cell) in cells {
+        let value = match cell {
+            Cell::Ready(value) => value,
+            Cell::Text { collation, bytes } => charsets.decode(collation, &bytes).await?,
+        };
+        columns.insert(name.to_owned(), value);
+    }
+    Ok(columns.into())
+}
+
+/// A statement is in the character set of the client that has sent it.
+fn client_collation(event: &QueryEvent<'_>) -> Option<usize> {
+    match event.status_vars().get_status_var(StatusVarKey::Charset)?.get_value() {
+        Ok(StatusVarVal::Charset { charset_client, .. }) => Some(charset_client.into()),
+        _ => None,
+    }
+}

@@ -60,6 +60,46 @@ impl Calendar {
     }
 }
 
+/// A line of a crontab in croner's words, which differ in two things. Stored patterns are in these, so they keep their times.
+///
+/// * `0/5` is `0-59/5`.
+/// * If day or weekday begins with `*`, both must hold, which a `+` before the weekday says. Otherwise either is enough.
+pub(crate) fn from_crontab(line: &str) -> String {
+    const HIGHEST: [u32; 6] = [59, 59, 23, 31, 12, 6];
+
+    let written = Vec::from_iter(line.split_whitespace());
+    let Some(highest) = HIGHEST
+        .len()
+        .checked_sub(written.len())
+        .filter(|left_out| *left_out <= 1)
+        .map(|left_out| &HIGHEST[left_out..])
+    else {
+        return line.to_owned();
+    };
+    let mut fields =
+        Vec::from_iter(written.iter().zip(highest).map(|(field, highest)| with_ranges(field, *highest)));
+
+    if let [.., day, _, weekday] = &mut fields[..] {
+        let is_any = |field: &str| ["*", "?"].contains(&field);
+        let has_star = day.starts_with('*') || weekday.starts_with('*');
+        if has_star && !is_any(day) && !is_any(weekday) && !weekday.starts_with('+') {
+            weekday.insert(0, '+');
+        }
+    }
+    if fields == written { line.to_owned() } else { fields.join(" ") }
+}
+
+/// A field in which each step that has only a start goes on to the highest value.
+fn with_ranges(field: &str, highest: u32) -> String {
+    let item = |item: &str| match item.split_once('/') {
+        Some((start, step)) if !start.is_empty() && start.chars().all(|it| it.is_ascii_alphanumeric()) => {
+            format!("{start}-{highest}/{step}")
+        }
+        _ => item.to_owned(),
+    };
+    Vec::from_iter(field.split(',').map(item)).join(",")
+}
+
 fn zoned(time: u64, zone: &TimeZone) -> ZonedDateTime {
     let second = i64::try_from(time - time % 1_000).ok().and_then(|it| Timestamp::from_millisecond(it).ok());
     second.unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone())
@@ -103,6 +143,26 @@ mod tests {
         let calendar = Calendar::of(&schedule).unwrap();
         let first = calendar.next(from.parse::<Timestamp>().unwrap().as_millisecond().unsigned_abs());
         [first, calendar.next(first + 30)].map(|run| calendar.shown(run))
+    }
+
+    #[test]
+    fn lines_mean_what_they_do_in_a_crontab() {
+        for (line, days) in [
+            ("0/5 * * * *", ["Fri 2027-01-01 13:05", "Fri 2027-01-01 13:10"]),
+            ("0 16 */2 * SAT", ["Sat 2027-01-09 16:00", "Sat 2027-01-23 16:00"]),
+            ("0 16 5 * */2", ["Tue 2027-01-05 16:00", "Sat 2027-06-05 16:00"]),
+            ("0 16 5 * SAT", ["Sat 2027-01-02 16:00", "Tue 2027-01-05 16:00"]),
+            ("0 16 * FEB/3 MON/2", ["Mon 2027-02-01 16:00", "Wed 2027-02-03 16:00"]),
+        ] {
+            let pattern = from_crontab(line);
+            assert_eq!(from_crontab(&pattern), pattern);
+            assert_eq!(runs(&pattern, "2027-01-01T12:00Z").map(|run| run[..20].to_owned()), days, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_stored_pattern_keeps_its_times() {
+        assert_eq!(runs("0 16 */2 * SAT", "2027-01-01T12:00Z")[0], "Fri 2027-01-01 16:00:00 CET");
     }
 
     #[test]

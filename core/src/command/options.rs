@@ -6,7 +6,7 @@ use super::{
     validate::{Checked, at_most, job_id, number, require},
 };
 use crate::{
-    calendar::{Calendar, RUN_SUFFIX},
+    calendar::{self, Calendar, RUN_SUFFIX},
     limits::{
         AMOUNT, AMOUNTS, FAMILY_BYTES, FRAME_PREFIX, HISTORY_TASKS, JOB_TASKS, KEY_BYTES, NAME_BYTES,
         OPEN_RUNS, OPTION_ITEMS, OPTION_MS, PATTERN_BYTES, PATTERNS, PRIORITIES, RUN_HISTORY, SECRETS,
@@ -273,6 +273,7 @@ fn schedule(schedule: &mut pb::Schedule, tasks: u32) -> Checked<()> {
     if schedule.time_zone.is_empty() {
         schedule.time_zone = "UTC".to_owned();
     }
+    schedule.cron = calendar::from_crontab(&schedule.cron);
     let bytes = schedule.cron.len() + schedule.time_zone.len();
     require(bytes <= NAME_BYTES, &format!("schedule has {bytes} bytes: {NAME_BYTES} is the limit"))?;
     Calendar::of(schedule).map_err(invalid)?;

@@ -68,7 +68,15 @@ impl State {
             }
         }
         let current = tables.jobs.job(&id).map(|job| Box::new(job.specification().clone()));
-        let notes = explain::unenforced(tables, &demand).into_iter().collect();
+        let with_seconds =
+            wanted.options().schedule.as_ref().filter(|it| it.cron.split_whitespace().count() == 6);
+        let seconds = with_seconds.map(|it| {
+            format!(
+                "schedule.cron is {:?}: of six fields the first is the second, and none is the year",
+                it.cron
+            )
+        });
+        let notes = explain::unenforced(tables, &demand).into_iter().chain(seconds).collect();
         Ok(Body::PlanJob(pb::PlanJobReply {
             change,
             current,

@@ -13,12 +13,19 @@ use tokio::{
 const SAID_BYTES: u64 = 200;
 
 /// Returns why the check has failed. `guard`: what runs its command, if it has one.
-pub(super) async fn check(check: pb::HealthCheck, own_port: u32, guard: Option<Command>) -> Option<String> {
+///
+/// The reason goes into the job's events. So the output of a command that has secrets is left out: it may quote them in any form.
+pub(super) async fn check(
+    check: pb::HealthCheck,
+    own_port: u32,
+    guard: Option<Command>,
+    has_secrets: bool,
+) -> Option<String> {
     let (port, limit) =
         (if check.port == 0 { own_port } else { check.port } as u16, Duration::from_millis(check.timeout_ms));
     let passed = async {
         match guard {
-            Some(guard) => run(guard).await,
+            Some(guard) => run(guard, has_secrets).await,
             None if check.http.is_empty() => TcpStream::connect((Ipv4Addr::LOCALHOST, port))
                 .await
                 .map(drop)
@@ -43,7 +50,7 @@ fn get(url: &str, limit: Duration) -> Result<(), ureq::Error> {
 }
 
 /// Dropping the future closes the guard's stdin, which kills the command.
-async fn run(mut guard: Command) -> Result<(), String> {
+async fn run(mut guard: Command, has_secrets: bool) -> Result<(), String> {
     let mut child = guard.spawn().map_err(|error| error.to_string())?;
     let (_orders, mut said) = (child.stdin.take(), Vec::new());
     if let Some(mut output) = child.stderr.take() {
@@ -53,6 +60,9 @@ async fn run(mut guard: Command) -> Result<(), String> {
     let reports = child.wait_with_output().await.map_err(|error| error.to_string())?.stdout;
     match String::from_utf8_lossy(&reports).lines().last().and_then(Report::parse) {
         Some(Report::Exited { code: 0 }) => Ok(()),
+        Some(Report::Exited { code }) if has_secrets && !said.is_empty() => {
+            Err(format!("exit code {code} (its output is not shown, because the job has secrets)"))
+        }
         Some(Report::Exited { code }) => {
             Err(format!("exit code {code} {}", String::from_utf8_lossy(&said)).trim_end().to_owned())
         }

@@ -157,7 +157,7 @@ impl Launch {
         let check = self.specification.options().health.clone().unwrap_or_default();
         let deadline = clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE;
         let guard = (!check.argv.is_empty()).then(|| self.command(setting, &check.argv, deadline));
-        health::check(check, self.port(), guard)
+        health::check(check, self.port(), guard, !self.specification.options().secrets.is_empty())
     }
 
     fn start(&mut self, setting: &Setting) -> Result<Running, ProcessEvent> {

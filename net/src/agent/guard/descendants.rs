@@ -27,6 +27,17 @@ pub(super) fn reap(seen: &mut impl FnMut(Pid, WaitStatus)) -> bool {
     }
 }
 
+/// Sends SIGTERM to the process groups of all children, but for those that are `asked` already, and adds them to these.
+pub(super) fn terminate_groups(asked: &mut Vec<Pid>) {
+    let own_group = getpgrp();
+    for group in children().into_iter().filter_map(|child| getpgid(Some(child)).ok()) {
+        if group != own_group && !asked.contains(&group) {
+            let _ = kill_process_group(group, Signal::TERM);
+            asked.push(group);
+        }
+    }
+}
+
 /// Kills and reaps until no descendant is left. Blocks while the kernel cannot end a process: that one still counts as running.
 pub(super) fn kill_all(seen: &mut impl FnMut(Pid, WaitStatus)) {
     let own_group = getpgrp();

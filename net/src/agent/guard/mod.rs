@@ -38,8 +38,8 @@ const REAP_SECONDS: i64 = 1;
 ///
 /// The deadline is in nanoseconds of `CLOCK_BOOTTIME`; FILES is how many files the task may have open. Orders arrive on stdin,
 /// reports leave on stdout, and the task writes both its outputs to the guard's stderr. The guard kills everything below it
-/// when stdin closes, when the deadline passes, when it is told to, and when the task's first process has ended; it sends its
-/// last report when nothing is left. The task inherits the guard's environment and working directory. After `@DEADLINE`,
+/// when stdin closes, when the deadline passes, when it is told to, and when the task's first process has ended without being
+/// asked to; it sends its last report when nothing is left. The task inherits the guard's environment and working directory. After `@DEADLINE`,
 /// stdin is a socket that takes the reports as well, and the task has the guard's stdout.
 ///
 /// Must run in a process of its own with one thread: it reaps every child that it has. Exit code 0 if the task was
@@ -86,6 +86,8 @@ struct Guard {
     /// Readable when the deadline has passed.
     timer: OwnedFd,
     deadline: Time,
+    /// The process groups that were asked to end.
+    terminated: Vec<Pid>,
     /// The first bytes of an order that has not arrived completely.
     partial: Vec<u8>,
 }
@@ -116,16 +118,31 @@ impl Guard {
                 Report::NotStarted { message }
             }
         })?;
-        Ok(Self { first: child, status: None, ended, timer, deadline, partial: Vec::new() })
+        Ok(Self {
+            first: child,
+            status: None,
+            ended,
+            timer,
+            deadline,
+            terminated: Vec::new(),
+            partial: Vec::new(),
+        })
     }
 
     /// Returns when everything is to be killed.
     fn watch(&mut self) {
         loop {
-            self.reap();
-            if self.status.is_some() || clock::time() >= self.deadline {
+            // A shell ends at once when it is asked to, and leaves the program that it runs behind. So after that order every
+            // process has its time.
+            let any_left = self.reap();
+            let is_asked = !self.terminated.is_empty();
+            if !any_left || (self.status.is_some() && !is_asked) || clock::time() >= self.deadline {
                 return;
             }
+            if is_asked {
+                descendants::terminate_groups(&mut self.terminated);
+            }
+
             let stdin = io::stdin();
             let mut ready = [
                 PollFd::new(&stdin, PollFlags::IN),
@@ -162,8 +179,11 @@ impl Guard {
                 set_timer(&self.timer, deadline).is_ok()
             }
             Some(Order::Terminate) => {
-                // The first process is not reaped yet, so its process group id cannot have been reused.
-                let _ = kill_process_group(self.first, Signal::TERM);
+                // While the first process is not reaped, its process group id cannot have been reused.
+                if self.status.is_none() {
+                    let _ = kill_process_group(self.first, Signal::TERM);
+                    self.terminated.push(self.first);
+                }
                 true
             }
             Some(Order::Kill) | None => false,

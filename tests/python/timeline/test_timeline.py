@@ -118,9 +118,9 @@ class Browser:
         self.frame()
 
     def log(self):
-        # Only this test reads pixels back.
+        # Only this test reads pixels back, and the browser's start page is not ours.
         entries = [entry["message"] for entry in self.post("/se/log", {"type": "browser"})]
-        return [entry for entry in entries if "getImageData" not in entry]
+        return [entry for entry in entries if "getImageData" not in entry and not entry.startswith("chrome://")]
 
     def picture(self, path):
         path.write_bytes(base64.b64decode(self.call("GET", f"/session/{self.session}/screenshot")))

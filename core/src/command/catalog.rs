@@ -50,13 +50,13 @@ pub(super) fn drop_collection(request: &pb::DropCollectionRequest) -> Checked<pb
 
 pub(super) fn create_partition(request: &pb::CreatePartitionRequest) -> Checked<pb::CreatePartitionRequest> {
     name("collection", &request.collection)?;
-    name("name", &request.name)?;
+    partition_name("name", &request.name)?;
     Ok(request.clone())
 }
 
 pub(super) fn drop_partition(request: &pb::DropPartitionRequest) -> Checked<pb::DropPartitionRequest> {
     name("collection", &request.collection)?;
-    name("name", &request.name)?;
+    partition_name("name", &request.name)?;
     Ok(request.clone())
 }
 
@@ -78,7 +78,7 @@ pub(super) fn define(request: &pb::DefineRequest) -> Checked<Command> {
 pub(super) fn seal(request: &pb::SealSegmentsRequest) -> Checked<Command> {
     name("collection", &request.collection)?;
     if !request.partition.is_empty() {
-        name("partition", &request.partition)?;
+        partition_name("partition", &request.partition)?;
     }
     Ok(command(request.clone()))
 }
@@ -116,6 +116,17 @@ pub(super) fn name(field: &str, name: &str) -> Checked<()> {
     let shown: String = name.chars().take(80).collect();
     Err(invalid(format!(
         "{field} is {shown:?}: it must have 1 to {CATALOG_NAME_CHARACTERS} letters, digits or \"_\", and not begin with a digit"
+    )))
+}
+
+/// As in Milvus, the name of a partition may begin with a digit: many are years or days.
+fn partition_name(field: &str, partition: &str) -> Checked<()> {
+    let is_word = partition.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_');
+    if is_word && (1..=CATALOG_NAME_CHARACTERS).contains(&partition.len()) {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "{field} is \"{partition:.80}\": it must have 1 to {CATALOG_NAME_CHARACTERS} letters, digits or \"_\""
     )))
 }
 

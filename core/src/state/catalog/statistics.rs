@@ -58,6 +58,7 @@ pub(super) fn report(turn: &mut Turn<'_>, request: &pb::ReportStatisticsRequest)
     }
     let of = tables.catalog.collection(collection)?;
     let full = of.segment_rows.saturating_mul(row_bytes(&of.fields)).saturating_mul(SEALED_PERCENT) / 100;
+    let most_rows = if turn.has_safeguards() { of.segment_rows } else { u64::MAX };
     let indexes = merged(&tables.catalog, node, of, &request.indexes)?;
     if indexes != node.indexes {
         turn.put(&ParticipantId(participant), pb::Participant { indexes, ..node.clone() });
@@ -67,6 +68,10 @@ pub(super) fn report(turn: &mut Turn<'_>, request: &pb::ReportStatisticsRequest)
         let &pb::SegmentUsage { segment, memory_bytes, rows, .. } = usage;
         let id = SegmentId(segment);
         match reported(&turn.records.tables().catalog, collection, id) {
+            Ok(_) if rows > most_rows => {
+                let refusal = invalid(format!("rows is {rows}: segment {segment} holds at most {most_rows}"));
+                reply.refused.push(pb::RefusedSegment { segment, refusal: Some(refusal) });
+            }
             Ok(old) => {
                 if memory_bytes > full && old.state() == SegmentState::Growing {
                     mark::hit(Mark::SegmentOutgrown);

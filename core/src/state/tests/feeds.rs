@@ -73,7 +73,7 @@ fn a_definition_behind_the_last_one_or_behind_the_tick_is_refused_after_a_restar
     world.ticks(proxy, 20);
     refused(world.ask(define(partition("p"), 999), now), Stale, "the proxies' tick");
     refused(world.ask(define(partition("p"), 60_001), now), Invalid, "no higher one was given");
-    refused(world.ask(define(partition("1"), 1_000), now), Invalid, "name is");
+    refused(world.ask(define(partition("a b"), 1_000), now), Invalid, "name is");
     refused(world.ask(pb::DefineRequest::default(), now), Invalid, "timestamp is 0");
     refused(world.ask(pb::DefineRequest { timestamp: 1, ..Default::default() }, now), Invalid, "is missing");
     world.call(define(partition("p"), 1_000), now);

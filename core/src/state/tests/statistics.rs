@@ -68,6 +68,22 @@ fn a_segment_is_sealed_above_three_quarters_of_its_size_in_memory_and_waits_for_
 }
 
 #[test]
+fn more_rows_than_a_segment_holds_are_refused() {
+    let mut world = World::with_ticks();
+    world.internal(Command::SetLevel { level: crate::level::SAFEGUARDS_LEVEL });
+    let participant = world.joins(QueryNode);
+    let collection = world.call(photos(), at(0));
+    let segment = world.room(collection.id, 1, 0).0[0].0;
+
+    for (rows, refused) in [(collection.segment_rows, 0), (collection.segment_rows + 1, 1)] {
+        let segments = vec![pb::SegmentUsage { segment, rows, recently_modified: true, memory_bytes: 1 }];
+        let report = Report { participant, collection: collection.id, segments, indexes: Vec::new() };
+        assert_eq!(world.call(report, at(0)).refused.len(), refused);
+    }
+    assert_eq!(world.statistics(collection.id).segments[0].rows, collection.segment_rows);
+}
+
+#[test]
 fn statistics_of_unknown_closed_and_foreign_segments_are_refused_one_by_one() {
     let mut world = World::with_ticks();
     let (node, own) = (world.joins(QueryNode), world.photos());

@@ -36,7 +36,8 @@ pub const JOBS_LEVEL: u32 = 7;
 /// From this level on, there are the sources, workers and tasks of a data migration.
 pub const SOURCES_LEVEL: u32 = 7;
 
-/// From this level on, masters tell each other why they refuse a request.
+/// From this level on, masters tell each other why they refuse a request, and jobs have safeguards: reservations, careful
+/// drains, a verdict on a service's first version, and a refusal to delete what a running job needs.
 pub const SAFEGUARDS_LEVEL: u32 = 8;
 
 /// The newest feature level that shipped programs know.

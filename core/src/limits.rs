@@ -196,6 +196,8 @@ pub const EXECUTOR_NAME_CHARACTERS: usize = 63;
 pub const SESSION_TTL_MS: (u64, u64, u64) = (1_000, 3_600_000, 60_000);
 /// How long a cancel may take before it is forced, in milliseconds: the maximum, and what 0 stands for.
 pub const CANCEL_TIMEOUT_MS: (u64, u64) = (3_600_000, 10_000);
+/// How much longer than a job's stop timeout a cancel waits by default: the time to tell its executors, and to hear from them.
+pub const CANCEL_MARGIN_MS: u64 = 5_000;
 /// How long a task may take to end, in milliseconds: the maximum, and what 0 stands for.
 pub const STOP_TIMEOUT_MS: (u64, u64) = (300_000, 5_000);
 /// Kept output of one attempt when the request names none, in bytes.

@@ -31,6 +31,20 @@ impl pb::Job {
     }
 }
 
+impl pb::JobProgress {
+    /// The change from one version to another that is under way.
+    #[must_use]
+    pub fn change(&self) -> Option<&pb::Rollout> {
+        self.rollout.as_ref().filter(|it| it.fallback != self.version)
+    }
+
+    /// The trial of a service's first version, until it has passed.
+    #[must_use]
+    pub fn trial(&self) -> Option<&pb::Rollout> {
+        self.rollout.as_ref().filter(|it| it.fallback == self.version)
+    }
+}
+
 impl pb::JobSpecification {
     /// What it has beyond a command.
     #[must_use]

@@ -235,7 +235,12 @@ impl Node {
             self.answer(requester, denied.unwrap_or(reply));
             return Ok(());
         }
-        let command = Command::from_request(&request, &self.config.executor_lease)?;
+        let mut command = Command::from_request(&request, &self.config.executor_lease)?;
+        if let Some((_, Command::CancelJob { id, timeout_ms })) = &mut command
+            && matches!(&request.body, Some(Body::CancelJob(cancel)) if cancel.timeout_ms == 0)
+        {
+            *timeout_ms = self.state().cancel_timeout_ms(id);
+        }
         if self.raft.points.fires(Point::RequestRefused) {
             return Err(self.unavailable("this node takes no request at the moment").into());
         }

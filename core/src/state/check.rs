@@ -83,6 +83,7 @@ impl State {
             RecordKey::Job(id) => check_job(tables, id),
             RecordKey::Lease(id) => self.check_lease(*id),
             RecordKey::Task(key) => check_task(tables, key),
+            RecordKey::Reservation(key) => check_reservation(tables, key),
             _ => Ok(()),
         }
     }
@@ -110,10 +111,9 @@ fn check_executor(tables: &Tables, id: ExecutorId) -> Result<(), String> {
         let holds = placement.held(id).next().is_some();
         return if holds { Err(format!("executor {id} is gone, and holds tasks")) } else { Ok(()) };
     };
-    let used = placement
-        .held(id)
-        .filter_map(|key| Some(tables.jobs.need_of(key, tables.jobs.task(key)?).slots))
-        .sum();
+    let held =
+        placement.held(id).filter_map(|key| Some(tables.jobs.need_of(key, tables.jobs.task(key)?).slots));
+    let used = held.chain(tables.jobs.reservations.on(id).map(|(_, it)| it.slots)).sum();
     if !placement.slots_agree(executor, used) {
         return Err(format!(
             "executor {id}: {used} of {} slots are used, and its room is not known so",
@@ -182,4 +182,18 @@ fn check_task(tables: &Tables, key: &TaskKey) -> Result<(), String> {
         return Err(format!("task {key} is {:?}, and its job has ended", task.state()));
     }
     Ok(())
+}
+
+fn check_reservation(tables: &Tables, key: &TaskKey) -> Result<(), String> {
+    let Some(reservation) = tables.jobs.reservations.get(key) else { return Ok(()) };
+    if tables.fleet.get(ExecutorId(reservation.executor)).is_none() {
+        return Err(format!("task {key} has room on executor {}, which is not there", reservation.executor));
+    }
+
+    let waits =
+        |task: &pb::Task| task.state() == TaskState::Pending && task.not_before_ms == reservation.until_ms;
+    if reservation.epoch == 0 && !tables.jobs.task(key).is_some_and(waits) {
+        return Err(format!("task {key} has room for the end of a backoff, and is in none"));
+    }
+    check_executor(tables, ExecutorId(reservation.executor))
 }

@@ -1,10 +1,10 @@
 //! What a leader has to propose at a given time.
 
-use super::State;
+use super::{State, declared::versions};
 use crate::{
     calendar,
     level::OPERATED_LEVEL,
-    limits::DUE_RUNS,
+    limits::{CANCEL_MARGIN_MS, CANCEL_TIMEOUT_MS, DUE_RUNS},
     types::{ClusterTime, JobId},
 };
 use quorate_proto::v1 as pb;
@@ -24,6 +24,7 @@ impl State {
         let wakes = [
             tables.fleet.next_wake(self.time),
             tables.scheduler.next_due(),
+            tables.jobs.reservations.next_due(),
             tables.declared.next_wake(),
             tables.engine.resources.next_sweep(),
         ];
@@ -63,6 +64,17 @@ impl State {
         } else {
             self.records.tables().jobs.next_forgettable(self.time)
         }
+    }
+
+    /// How long a cancel waits for a job unless it says otherwise: for longer than any of its tasks may take to stop.
+    pub(crate) fn cancel_timeout_ms(&self, id: &JobId) -> u64 {
+        let tables = self.records.tables();
+        let running = tables.jobs.tasks(id, 0).filter(|(_, task)| task.executor != 0);
+        let versions = running.filter_map(|(_, task)| versions::get(tables, id, task.version));
+
+        let stop_ms =
+            versions.chain(self.job(id).map(pb::Job::specification)).map(|it| it.stop_timeout_ms).max();
+        stop_ms.unwrap_or(0).saturating_add(CANCEL_MARGIN_MS).max(CANCEL_TIMEOUT_MS.1)
     }
 
     /// Jobs whose cancel is to be forced at this time: as many as one entry takes, the most overdue first.

@@ -2,13 +2,15 @@
 
 mod aside;
 mod drain;
+mod moving;
 
 pub(crate) use aside::{end_aside, set_aside, starts_again};
-pub(crate) use drain::{drain, forget_operators, moves, remove, remove_empty, without_operators};
+pub(crate) use drain::{drain, forget_operators, remove, remove_empty, without_operators};
+pub(crate) use moving::{moves, settles_ms, why_it_stays};
 
 use super::{
     Outcome, Turn,
-    jobs::task,
+    jobs::{reservations, task},
     lease,
     records::{Record, RecordKey, Tables, index, names_itself},
 };
@@ -249,6 +251,7 @@ pub(crate) fn gone(turn: &mut Turn<'_>, id: ExecutorId, lost: bool) {
     for key in &held {
         task::executor_gone(turn, key, lost);
     }
+    reservations::release_on(turn, id);
     drain::remember_drain(turn, id);
     turn.delete(&RecordKey::Executor(id));
     turn.trace.push(TraceEvent::ExecutorGone { executor: id, lost });

@@ -3,7 +3,9 @@
 #[cfg(feature = "next-format")]
 use super::Counters;
 use super::{
-    Outcome, Turn, access, catalog, declared, feeds, fleet, ids, keys,
+    Outcome, Turn, access, catalog, declared, feeds, fleet, ids,
+    jobs::{placement, reservations},
+    keys,
     records::{Record, RecordKey, Tables},
     sources,
     store::Store,
@@ -12,7 +14,9 @@ use super::{
 #[cfg(feature = "next-format")]
 use crate::level::FEATURE_LEVEL;
 use crate::{
-    level::{JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL},
+    level::{
+        JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, SAFEGUARDS_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL,
+    },
     mark::{self, Mark},
     refuse::precondition,
 };
@@ -94,6 +98,11 @@ pub(crate) fn set(turn: &mut Turn<'_>, store: &mut Store, level: u32) {
         // Some log may still hold entries from before an earlier lowering.
         let lowered_from = old.max(record.lowered_from);
         turn.put(&(), pb::FeatureLevel { lowered_at: turn.index.0, lowered_from, ..record });
+        if level < SAFEGUARDS_LEVEL && old >= SAFEGUARDS_LEVEL {
+            reservations::release_all(turn);
+            declared::trial::end_all(turn);
+            placement::run(turn);
+        }
         if level < JOBS_LEVEL && old >= JOBS_LEVEL {
             turn.delete(&RecordKey::Placement);
         }

@@ -190,7 +190,7 @@ impl State {
                 }
                 status.tasks.push(task.clone());
             }
-            status.waiting = waiting::explain(tables, &id, &status.tasks, time);
+            status.waiting = waiting::explain(self, &id, &status.tasks, time);
         }
         Ok(Reply::Job(status))
     }

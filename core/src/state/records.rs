@@ -353,6 +353,8 @@ kinds! {
         Subtask(SubtaskKey) = "subtasks": Subtask;
         /// `~passwords/<source>` and `~passwords/<source>/<task>`
         Password(String) = "~passwords": UpstreamPassword;
+        /// `reservations/<job>/<number>`
+        Reservation(TaskKey) = "reservations": Reservation;
     }
     one {
         /// `ids`

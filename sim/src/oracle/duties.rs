@@ -203,6 +203,12 @@ fn placeable(state: &State, time: u64) -> Option<TaskKey> {
             }
         }
     }
+    for reservation in super::pages::reservations(state) {
+        if (1..=time).contains(&reservation.until_ms) {
+            return Some(TaskKey { job: JobId::parse(&reservation.job)?, number: reservation.number });
+        }
+        free.entry(reservation.executor).and_modify(|left| *left = left.saturating_sub(reservation.slots));
+    }
     let most = free.values().copied().max().unwrap_or(0);
     let waits = |task: &pb::Task| task.state() == TaskState::Pending && task.not_before_ms <= time;
     let mut first = open().filter(|(_, job)| {

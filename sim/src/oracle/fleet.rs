@@ -76,10 +76,16 @@ impl Fleet {
         else {
             return;
         };
+        let is_held = |attempt: &pb::AttemptKey| {
+            let mut tasks = state.held(ExecutorId(executor.id)).filter_map(|key| state.task(key));
+            tasks.any(|it| (&it.job, it.number, it.epoch) == (&attempt.job, attempt.number, attempt.epoch))
+        };
         let mut moving = BTreeMap::<&str, u32>::new();
         for attempt in beat.desired.iter().filter(|one| one.stop).filter_map(|one| one.attempt.as_ref()) {
             let job = JobId::parse(&attempt.job).and_then(|id| state.job(&id));
-            if job.is_some_and(|job| job.state() != JobState::Canceling && job.progress.is_none()) {
+            if job.is_some_and(|job| job.state() != JobState::Canceling && job.progress.is_none())
+                && is_held(attempt)
+            {
                 *moving.entry(&attempt.job).or_default() += 1;
             }
         }

@@ -1,9 +1,13 @@
 //! Checks jobs, tasks and executors along the committed log, as far as that is possible without knowing what really runs.
 
-use super::{Ledger, Rule, delays, fleet::Fleet, job_retention::JobRetention, reference::refusal};
+use super::{
+    Ledger, Rule, delays, fleet::Fleet, job_retention::JobRetention, reference::refusal,
+    reservations::Backoffs,
+};
 use quorate_core::{
     command::{Command, Proposal},
     contract::LogPosition,
+    level::SAFEGUARDS_LEVEL,
     limits::REFUSED_WAIT_MS,
     state::{Applied, RecordKey, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, SessionId, TaskKey, Term},
@@ -77,6 +81,9 @@ pub struct Jobs {
     pub departed: Vec<ExecutorId>,
     /// The rules for drained executors, and for those that cannot start tasks.
     pub fleet: Fleet,
+    /// The entry from which on the cluster has been at [`SAFEGUARDS_LEVEL`] or above.
+    pub safeguarded_since: Option<Index>,
+    backoffs: Backoffs,
     tasks: BTreeMap<TaskKey, pb::Task>,
     /// Requests that were refused because the job existed.
     told: BTreeSet<(SessionId, u64)>,
@@ -164,6 +171,7 @@ impl Jobs {
             canceling(id)
         });
         (self.leadership, self.ends_at, self.time) = (Leadership::default(), None, state.time().0);
+        self.safeguarded_since = None;
         self.claims.clear();
         self.departed.clear();
         self.fleet.inherit(state);
@@ -180,6 +188,9 @@ impl Jobs {
         took_effect: bool,
     ) {
         let index = at.index;
+        let is_safeguarded = state.feature_level() >= SAFEGUARDS_LEVEL;
+        self.safeguarded_since = is_safeguarded.then(|| self.safeguarded_since.unwrap_or(index));
+
         if took_effect && let Command::SubmitJob { id: Some(id), .. } = &proposal.command {
             let before = self.job_now(id.as_str());
             ledger.hold(Rule::OneCreate, before.is_none(), || {
@@ -204,7 +215,10 @@ impl Jobs {
             let before = self.job_now(id.as_str());
             let holds = match refusal.code() {
                 pb::RefusalCode::NotFound => before.is_none(),
-                pb::RefusalCode::Precondition => before.is_some_and(|state| !job_ended(state)),
+                pb::RefusalCode::Precondition => {
+                    let parent = state.job(id).and_then(|job| self.job_now(&job.progress().parent));
+                    before.into_iter().chain(parent).any(|state| !job_ended(state))
+                }
                 _ => true,
             };
             ledger.hold(Rule::DeleteTaken, holds, || {
@@ -233,6 +247,7 @@ impl Jobs {
         if took_effect && refusal(&applied.reply).is_none() {
             self.accepted(ledger, state, index, &proposal.command);
         }
+        self.backoffs.applied(ledger, state, &proposal.command, !applied.touched.is_empty());
         self.overdue(ledger, state.time().0, at, &proposal.command);
     }
 
@@ -371,6 +386,7 @@ impl Jobs {
             delays::waits(ledger, state, (index, key), new, None);
         }
         self.fleet.task(ledger, state, (&old, new));
+        self.backoffs.task_changed(key, &old, new);
         let given_back = |task: &pb::Task| task.last_end() == AttemptEnd::Stopped;
         if old.executor != 0 && to == TaskState::Pending {
             let twice = given_back(new)
@@ -391,9 +407,11 @@ impl Jobs {
             ledger.hold(Rule::TaskEdges, executor.is_some(), || {
                 format!("{}; there is no such executor", told())
             });
-            let leaves = executor.is_some_and(|executor| executor.removing || executor.drain != 0);
+            let is_pinned = state.job(&key.job).is_some_and(|job| job.progress().executor != 0);
+            let leaves = executor.is_some_and(|it| it.removing || (it.drain != 0 && !is_pinned));
             ledger.hold(Rule::Removing, !leaves, || format!("{}; that executor is to leave", told()));
-            if from == TaskState::Pending && !is_switched {
+            // The longest wait is that for the job's id, which has no time.
+            if from == TaskState::Pending && !is_switched && old.not_before_ms != u64::MAX {
                 ledger.hold(Rule::Backoff, state.time().0 >= old.not_before_ms, || {
                     format!(
                         "{} at cluster time {}, and was to wait until {}",

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 const DRAINED: &[u8] = b"/_frame/drained/";
 const EXECUTORS: &[u8] = b"/_frame/executors/";
 const JOBS: &[u8] = b"/_frame/jobs/";
+const RESERVATIONS: &[u8] = b"/_frame/reservations/";
 const TASKS: &[u8] = b"/_frame/tasks/";
 
 /// The records of one kind, sorted by key.
@@ -35,6 +36,11 @@ pub(super) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]
             None => return found,
         }
     }
+}
+
+/// The room that is taken on executors although no task is held there.
+pub(super) fn reservations(state: &State) -> Vec<pb::Reservation> {
+    records(state, RESERVATIONS)
 }
 
 /// The first page of these items, and whether there are more.
@@ -64,6 +70,7 @@ struct Known {
     drained: Vec<pb::DrainedExecutor>,
     jobs: BTreeMap<String, pb::Job>,
     tasks: Vec<pb::Task>,
+    reservations: Vec<pb::Reservation>,
     index: u64,
 }
 
@@ -78,6 +85,7 @@ impl Known {
             drained: records(state, DRAINED),
             jobs: jobs.into_iter().map(|job| (job.id.clone(), job)).collect(),
             tasks,
+            reservations: reservations(state),
             index: state.index().0,
         }
     }
@@ -92,9 +100,10 @@ impl Known {
             number: task.number,
             epoch: task.epoch,
         };
+        let reserved = self.reservations.iter().filter(|it| it.executor == executor.id).map(|it| it.slots);
         pb::ExecutorStatus {
             executor: Some(executor.clone()),
-            slots_used: held().filter_map(slots).sum(),
+            slots_used: held().filter_map(slots).chain(reserved).sum(),
             attempts: held().filter(|_| attempts).map(attempt).collect(),
         }
     }
@@ -134,8 +143,12 @@ impl Known {
         waiting.sort_unstable();
         let known = self.job_with_tasks(ask);
         let pending = |status: &pb::JobStatus| {
-            let tasks = status.tasks.iter().filter(|task| task.state() == TaskState::Pending);
-            tasks.map(|task| task.number).collect::<Vec<_>>() == waiting
+            let is_drained = |id| self.executors.iter().any(|it| it.id == id && it.drain != 0);
+            let waits = |task: &&pb::Task| {
+                task.state() == TaskState::Pending
+                    || (is_drained(task.executor) && waiting.contains(&task.number))
+            };
+            status.tasks.iter().filter(waits).map(|task| task.number).collect::<Vec<_>>() == waiting
         };
         known.as_ref() == Some(&rest) && known.is_some_and(|known| pending(&known))
     }
@@ -230,7 +243,14 @@ mod tests {
             task
         };
         let executors = [1, 2].map(|id| pb::Executor { id, ..pb::Executor::default() }).into();
-        Known { executors, drained: Vec::new(), jobs, tasks: (0..3).map(task).collect(), index: 9 }
+        Known {
+            executors,
+            drained: Vec::new(),
+            jobs,
+            tasks: (0..3).map(task).collect(),
+            reservations: Vec::new(),
+            index: 9,
+        }
     }
 
     #[test]

@@ -87,6 +87,21 @@ impl ProcessRules {
         self.one(ledger, &task);
     }
 
+    /// Checks a process that has just come up against those of other jobs with its id. `since`: the entry from which on the
+    /// feature level has promised that.
+    pub fn has_its_id(&self, ledger: &mut Ledger, serial: u64, since: Option<Index>) {
+        let Some(since) = since else { return };
+        let counts = |runs: &&RunningProcess| {
+            runs.attempt.epoch > self.orphans.max(Epoch(since.0)) && !self.frozen.contains(&runs.machine)
+        };
+        let Some(new) = self.runs.get(&serial).filter(counts) else { return };
+
+        let is_namesake =
+            |it: &&RunningProcess| it.attempt.task.job == new.attempt.task.job && it.created != new.created;
+        let other = self.runs.values().filter(counts).find(is_namesake);
+        ledger.hold(Rule::IdFree, other.is_none(), || format!("{new:?} runs beside {other:?}"));
+    }
+
     /// The command of an attempt ended by itself.
     pub fn exited(&mut self, attempt: &AttemptId, code: i32) {
         self.exits.insert(attempt.clone(), code);

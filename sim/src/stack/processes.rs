@@ -178,6 +178,11 @@ impl World {
         let (executor, slots) = (self.executors[at].id, self.plan.executors.slots);
         let seen = ProcessReport { serial, machine: at as u8, executor, slots };
         self.process_rules.up(&mut self.ledger, seen, &attempt, created);
+        self.process_rules.has_its_id(
+            &mut self.ledger,
+            serial,
+            self.commits.reference.jobs.safeguarded_since,
+        );
         self.tell_agent(serial, ProcessEvent::Started);
     }
 

@@ -113,6 +113,11 @@ impl World {
             let seen =
                 ProcessReport { serial, machine: place, executor: id, slots: self.plan.executors.slots };
             oracles.process_rules.up(&mut self.ledger, seen, &attempt, created);
+            oracles.process_rules.has_its_id(
+                &mut self.ledger,
+                serial,
+                oracles.reference.jobs.safeguarded_since,
+            );
         }
         let event = ProcessEvent::Ended { end, code, message };
         self.queue.push(ends, Event::ProcessEnd { executor: place, serial, event });

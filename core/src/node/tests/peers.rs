@@ -139,7 +139,7 @@ fn a_late_answer_of_a_former_leader_to_a_read_is_dropped() {
         id: id.unwrap(),
         reply: Some(pb::ClientReply { index: 1, body: Some(Reply::Get(stale)) }),
     };
-    cluster.nodes.get_mut(&follower).unwrap().forward_answered(old, reply);
+    cluster.nodes.get_mut(&follower).unwrap().forward_replied(old, reply);
     cluster.settle();
     assert!(
         cluster.replies.is_empty(),

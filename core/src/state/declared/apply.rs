@@ -64,7 +64,7 @@ pub(super) fn decide(
     job::has_room(tables, 0, wanted.own_tasks().saturating_sub(current.own_tasks()))?;
     let new = versions::number(tables, id, version, wanted);
     let has_begun =
-        job.progress().rollout.is_some() || tables.jobs.tasks(id, 0).any(|(_, task)| task.epoch != 0);
+        job.progress().change().is_some() || tables.jobs.tasks(id, 0).any(|(_, task)| task.epoch != 0);
     Ok(change(id, if new != version && has_begun { JobEffect::Rolling } else { JobEffect::Updated }, new))
 }
 
@@ -120,8 +120,8 @@ pub(crate) fn way_back<'a>(
     request: &pb::ControlJobRequest,
 ) -> Result<&'a pb::JobSpecification, pb::Refusal> {
     let (id, job) = find(tables, &request.id)?;
-    let pb::JobProgress { version, previous, ref rollout, .. } = *job.progress();
-    let before = [request.version, rollout.as_ref().map_or(0, |it| it.fallback), previous];
+    let pb::JobProgress { version, previous, .. } = *job.progress();
+    let before = [request.version, job.progress().change().map_or(0, |it| it.fallback), previous];
     before.into_iter().find(|version| *version != 0).and_then(|to| versions::get(tables, &id, to)).ok_or_else(
         || {
             let kept: Vec<_> = versions::replaced(tables, &id).iter().map(|it| it.version).collect();

@@ -1,6 +1,6 @@
 //! How jobs hang together: children, and jobs that come after others. A parent ends after its children, and is deleted with them.
 
-use super::{edit, find, is_active, runs, versions};
+use super::{edit, find, is_active, runs, trial, versions};
 use crate::{
     limits::{DEPENDENTS, JOB_KEEP_MS, TENDED_RECORDS},
     refuse::{exhausted, invalid},
@@ -75,6 +75,7 @@ pub(crate) fn create(
         parent: parent.map(JobId::to_string).unwrap_or_default(),
         awaits: if steps(specification).is_empty() { options.after.clone() } else { Vec::new() },
         cursor: options.schedule.as_ref().map(|_| runs::from_now(turn, None)),
+        rollout: trial::of_new(turn, specification),
         ..Default::default()
     };
     job::create(turn, id, specification.clone(), Some(progress));
@@ -178,6 +179,13 @@ pub(super) fn pause(turn: &mut Turn<'_>, id: &JobId, paused: bool) {
     });
     tasks.iter().for_each(|key| task::stop(turn, key, "the job is paused"));
     children.iter().for_each(|child| pause(turn, child, paused));
+}
+
+/// The job that has not ended and still needs this one, as its step or its worker. A schedule does not need its past runs.
+pub(crate) fn needed_by(tables: &Tables, child: &pb::Job) -> Option<JobId> {
+    let id = JobId::parse(&child.progress().parent)?;
+    let parent = tables.jobs.job(&id)?;
+    (!is_terminal(parent.state()) && parent.options().schedule.is_none()).then_some(id)
 }
 
 /// Deletes what belongs to a job that is about to be deleted.

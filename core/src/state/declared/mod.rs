@@ -8,13 +8,14 @@ pub(crate) mod family;
 mod query;
 pub(crate) mod rollout;
 pub(crate) mod runs;
+pub(crate) mod trial;
 pub(crate) mod versions;
 
 pub(crate) use apply::way_back;
 pub(crate) use query::children;
 
 use super::{
-    Outcome, Turn, engine,
+    Outcome, Turn, engine, fleet,
     jobs::{history, is_terminal, job, placement},
     level::is_below,
     records::{RecordKey, Tables, index},
@@ -29,7 +30,9 @@ use crate::{
 };
 use core::ops::Bound::{Excluded, Unbounded};
 use imbl::{OrdMap, OrdSet};
-use pb::{JobState, change_registry_request::Change, client_reply::Body as Reply, client_request::Body};
+use pb::{
+    JobState, JobType, change_registry_request::Change, client_reply::Body as Reply, client_request::Body,
+};
 use quorate_proto::v1 as pb;
 use std::sync::Arc;
 
@@ -205,7 +208,7 @@ pub(crate) fn tend(turn: &mut Turn<'_>) {
             runs::forget_old(turn, &id);
             rollout::stop_surplus(turn, &id);
             family::may_be_whole(turn, &id);
-            let wake_ms = if is_done { rollout::advance(turn, &id) } else { turn.time.next().0 };
+            let wake_ms = if is_done { advance(turn, &id) } else { turn.time.next().0 };
             edit(turn, &id, None, |progress| progress.wake_ms = wake_ms);
             rollout::delete_surplus(turn, &id);
             engine::follow(turn, &id);
@@ -213,4 +216,23 @@ pub(crate) fn tend(turn: &mut Turn<'_>) {
         job::settle(turn, &id);
     }
     engine::resources::lose_with_attempts(turn);
+}
+
+/// Takes the next step of a job's change or trial. Returns when to look again; 0 = when a task changes.
+fn advance(turn: &mut Turn<'_>, id: &JobId) -> u64 {
+    let wake_ms = rollout::advance(turn, id);
+
+    // A drain waits for the time at which the tasks have settled, and cluster time passes only with entries.
+    let tables = turn.records.tables();
+    let is_whole = |job: &pb::Job| {
+        job.specification().r#type() == JobType::Service
+            && tables.jobs.counts(id).online >= job.specification().tasks
+    };
+    let settles_ms = if turn.has_safeguards() && tables.jobs.job(id).is_some_and(is_whole) {
+        fleet::settles_ms(tables, id)
+    } else {
+        0
+    };
+
+    if settles_ms > turn.time.0 && (wake_ms == 0 || settles_ms < wake_ms) { settles_ms } else { wake_ms }
 }

@@ -3,12 +3,12 @@
 //! A task is *available* while it is online and not asked to stop; one of the new version only after `healthy_for`. An old task is
 //! stopped only while fewer than `parallel` are missing of the most that were available since the change began.
 
-use super::{edit, versions};
+use super::{edit, trial, versions};
 use crate::{
     limits::EVENT_BYTES,
     state::{
         RecordKey, Turn,
-        jobs::{history::shortened, is_held, task},
+        jobs::{history::shortened, is_held, reservations::UNTIL_ID_IS_FREE, task},
     },
     types::{JobId, TaskKey},
 };
@@ -31,7 +31,10 @@ pub(super) fn begin(
         match turn.records.tables().jobs.task(&key) {
             None => task::create(turn, &key),
             // It waits because another version has failed.
-            Some(task) if version != old.version && task.not_before_ms > turn.time.0 => {
+            Some(task)
+                if version != old.version
+                    && (turn.time.next().0..UNTIL_ID_IS_FREE).contains(&task.not_before_ms) =>
+            {
                 turn.put(&key, pb::Task { not_before_ms: turn.time.0, ..task.clone() });
             }
             Some(_) => {}
@@ -39,7 +42,7 @@ pub(super) fn begin(
     }
     edit(turn, id, Some(event), |progress| {
         if change.effect() == pb::JobEffect::Rolling {
-            let earlier = old.rollout.unwrap_or_default();
+            let earlier = old.change().cloned().unwrap_or_default();
             // A version that was still on trial is nothing to go back to.
             let proven = if earlier.fallback == 0 { old.version } else { earlier.fallback };
             let fallback = if proven == version { 0 } else { proven };
@@ -49,8 +52,14 @@ pub(super) fn begin(
                 deadline_ms,
                 ..Default::default()
             });
-        } else if version != old.version {
+            return;
+        }
+
+        if version != old.version {
             progress.previous = old.version;
+        }
+        if old.trial().is_some() {
+            progress.rollout = Some(trial::anew(version));
         }
     });
 }
@@ -82,6 +91,12 @@ pub(crate) fn task_failed(turn: &mut Turn<'_>, key: &TaskKey, task: &pb::Task) {
     }
 }
 
+pub(super) fn miss_deadline(turn: &mut Turn<'_>, id: &JobId, policy: &pb::UpdatePolicy) {
+    fail(turn, id, || {
+        format!("no further task has become healthy within {} s", policy.deadline_ms.div_ceil(1_000))
+    });
+}
+
 fn fail(turn: &mut Turn<'_>, id: &JobId, why: impl FnOnce() -> String) {
     let Some(progress) = turn.records.tables().jobs.job(id).map(pb::Job::progress) else { return };
     let Some(rollout) = progress.rollout.as_ref().filter(|it| it.fallback != 0 && it.failure.is_empty())
@@ -96,19 +111,19 @@ fn fail(turn: &mut Turn<'_>, id: &JobId, why: impl FnOnce() -> String) {
 
 /// The tasks of a service, by what they mean to a change.
 #[derive(Default)]
-struct Census {
+pub(super) struct Census {
     /// Of other versions: available ones, those that have yet to come online, and all that an executor holds.
     serving: Vec<TaskKey>,
     unready: Vec<TaskKey>,
     outdated: u32,
     /// Of the current version: available ones, and the others that an executor holds.
-    proven: u32,
+    pub(super) proven: u32,
     on_trial: u32,
     /// When the next becomes available.
-    next_ms: Option<u64>,
+    pub(super) next_ms: Option<u64>,
 }
 
-fn census(turn: &Turn<'_>, id: &JobId, version: u32, healthy_for_ms: u64) -> Census {
+pub(super) fn census(turn: &Turn<'_>, id: &JobId, version: u32, healthy_for_ms: u64) -> Census {
     let mut census = Census::default();
     for (key, task) in turn.records.tables().jobs.tasks(id, 0).filter(|(_, task)| is_held(task.state())) {
         let is_up = task.state() == TaskState::Online && task.stopping.is_empty();
@@ -130,6 +145,10 @@ fn census(turn: &Turn<'_>, id: &JobId, version: u32, healthy_for_ms: u64) -> Cen
 pub(super) fn advance(turn: &mut Turn<'_>, id: &JobId) -> u64 {
     let Some(job) = turn.records.tables().jobs.job(id).filter(|job| !job.progress().paused) else { return 0 };
     let Some(mut rollout) = job.progress().rollout.clone() else { return 0 };
+    if job.progress().trial().is_some() {
+        return trial::advance(turn, id, rollout);
+    }
+
     let (policy, version, tasks) =
         (job.options().update.unwrap_or_default(), job.progress().version, job.specification().tasks);
     if !rollout.failure.is_empty() {
@@ -162,9 +181,7 @@ pub(super) fn advance(turn: &mut Turn<'_>, id: &JobId) -> u64 {
     }
     let deadline = is_trial.then_some(rollout.deadline_ms);
     if deadline.is_some_and(|deadline| deadline <= turn.time.0) {
-        fail(turn, id, || {
-            format!("no further task has become healthy within {} s", policy.deadline_ms.div_ceil(1_000))
-        });
+        miss_deadline(turn, id, &policy);
         return 0;
     }
     let spare = available.saturating_sub(rollout.available.saturating_sub(policy.parallel));

@@ -2,9 +2,10 @@
 
 use crate::{
     limits::JOB_TYPES,
-    refuse::{exhausted, not_found},
+    refuse::{exhausted, not_found, precondition},
     state::{
         Turn,
+        jobs::is_terminal,
         records::{Record, RecordKey, Tables, names_itself, set},
     },
 };
@@ -44,7 +45,18 @@ pub(crate) fn put(turn: &mut Turn<'_>, new: pb::RegisteredType) -> Result<(), pb
 }
 
 pub(crate) fn delete(turn: &mut Turn<'_>, name: String) -> Result<(), pb::Refusal> {
-    named(turn.records.tables(), &name)?;
+    let tables = turn.records.tables();
+    named(tables, &name)?;
+
+    let uses_it = |job: &pb::Job| {
+        !is_terminal(job.state()) && job.options().engine.as_ref().is_some_and(|it| it.r#type == name)
+    };
+    if turn.has_safeguards()
+        && let Some((id, _)) = tables.jobs.jobs().find(|(_, job)| uses_it(job))
+    {
+        return Err(precondition(format!("job type {name} has the job {id}: cancel that first")));
+    }
+
     turn.delete(&RecordKey::JobType(name));
     Ok(())
 }

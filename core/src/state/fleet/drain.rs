@@ -8,15 +8,10 @@ use crate::{
     limits::{DRAIN_DEADLINE_MS, DRAINED_EXECUTORS},
     mark::{self, Mark},
     refuse::precondition,
-    state::{
-        Outcome, Turn,
-        jobs::placement,
-        records::{RecordKey, Tables},
-        scheduler::{Search, projects},
-    },
-    types::{ClusterTime, ExecutorId, JobId, TaskKey},
+    state::{Outcome, Turn, jobs::placement, records::RecordKey},
+    types::ExecutorId,
 };
-use pb::{ExecutorDrain, JobType, client_reply::Body};
+use pb::{ExecutorDrain, client_reply::Body};
 use quorate_proto::v1 as pb;
 
 /// An operator drains an executor, or lets it take tasks again. In the second case it is no longer set aside either.
@@ -95,60 +90,17 @@ pub(crate) fn remove(turn: &mut Turn<'_>, id: ExecutorId) -> Outcome {
     Ok(Body::RemoveExecutor(pb::RemoveExecutorReply {}))
 }
 
-/// Whether a drained executor should stop this task, which it holds. A service's tasks move one by one, each when the others
-/// run and another executor has free slots, so that the service lacks it only for the time of a start. Whatever is left at the
-/// deadline is stopped.
-pub(crate) fn moves(tables: &Tables, executor: ExecutorId, key: &TaskKey, time: ClusterTime) -> bool {
-    let Some(executor) = tables.fleet.get(executor) else { return false };
-    if !is_emptied(executor) {
-        return false;
-    }
-    if ClusterTime(executor.drain_deadline_ms) <= time {
-        mark::hit(Mark::DrainOver);
-        return true;
-    }
-    let jobs = &tables.jobs;
-    let job = jobs.job(&key.job).and_then(|job| job.specification.as_ref());
-    let counts = jobs.counts(&key.job);
-    let first = jobs.placement.held(ExecutorId(executor.id)).find(|held| held.job == key.job);
-    let moves = job.is_some_and(|job| job.r#type() == JobType::Service)
-        && counts.pending + counts.assigned == 0
-        && first == Some(key)
-        && is_next(tables, executor, &key.job);
-    mark::hit_if(moves, Mark::DrainMoves);
-    moves
-}
-
-fn is_emptied(executor: &pb::Executor) -> bool {
-    matches!(executor.drain(), ExecutorDrain::Moving | ExecutorDrain::Leaving)
-}
-
-/// Whether it is the turn of a service to leave this executor, and there is room for it.
-fn is_next(tables: &Tables, executor: &pb::Executor, job: &JobId) -> bool {
-    let jobs = &tables.jobs;
-    let order = |job: &JobId| jobs.demand(job).map_or(0, |demand| demand.rules.drain_order);
-    if jobs.placement.held(ExecutorId(executor.id)).any(|other| order(&other.job) < order(job)) {
-        return false;
-    }
-    let Some(demand) = jobs.demand(job) else { return jobs.placement.has_free_slots(jobs.need(job).slots) };
-    let holds_it =
-        |other: &&pb::Executor| is_emptied(other) && jobs.placement.held_of(ExecutorId(other.id), job) > 0;
-    let is_changed = |job: &pb::Job| job.progress().rollout.is_some();
-    tables.fleet.draining().find(holds_it).is_some_and(|first| first.id == executor.id)
-        && !jobs.job(job).is_some_and(is_changed)
-        && !projects::is_overdrawn(tables, demand)
-        && Search { tables, demand, job, avoid: None }.choose().is_some()
-}
-
 /// Executors that are to be removed and hold no task any more leave like all others: their heartbeats are refused, they stop
 /// whatever the cluster may have given up on already, and their leases expire.
 pub(crate) fn remove_empty(turn: &mut Turn<'_>) {
     let tables = turn.records.tables();
-    let changed = |key: &RecordKey| matches!(key, RecordKey::Task(_) | RecordKey::Executor(_));
+    let changed = |key: &RecordKey| {
+        matches!(key, RecordKey::Task(_) | RecordKey::Executor(_) | RecordKey::Reservation(_))
+    };
     if tables.fleet.leaving.is_empty() || !turn.touched.iter().any(changed) {
         return;
     }
-    let empty = |id: &&ExecutorId| tables.jobs.placement.held(**id).next().is_none();
+    let empty = |id: &&ExecutorId| tables.jobs.placement.used(**id) == 0;
     for id in tables.fleet.leaving.iter().filter(empty).copied().collect::<Vec<_>>() {
         mark::hit(Mark::DrainLeft);
         if let Some(executor) = turn.records.tables().fleet.get(id).cloned() {

@@ -3,7 +3,7 @@
 use crate::{
     limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES},
     mark::{self, Mark},
-    state::{State, declared::versions, fleet},
+    state::{State, declared::versions, fleet, records::Tables},
     types::{ExecutorId, TaskKey},
 };
 use pb::{AttemptPhase, JobState};
@@ -18,7 +18,8 @@ pub(crate) fn set(
     executor: ExecutorId,
     reports: &[pb::AttemptReport],
 ) -> Vec<pb::DesiredAttempt> {
-    let (tables, time, started) = (state.records.tables(), state.time, started(reports));
+    let tables = state.records.tables();
+    let started = started(reports);
     let (mut specifications, mut bytes) = (0, 0);
     let mut desired = Vec::new();
     for key in tables.jobs.placement.held(executor) {
@@ -35,11 +36,33 @@ pub(crate) fn set(
             attempt: Some(pb::AttemptKey { job: task.job.clone(), number: task.number, epoch: task.epoch }),
             stop: job.state() == JobState::Canceling
                 || !task.stopping.is_empty()
-                || fleet::moves(tables, executor, key, time),
+                || fleet::moves(state, executor, key),
             specification,
         });
     }
+
+    desired.extend(ending(tables, executor, reports));
     desired
+}
+
+/// The attempts of ended jobs whose end the executor has yet to report. It reports only what a set names, and kills what a set
+/// leaves out: so a forced attempt is left out for as long as it is seen alive.
+fn ending(tables: &Tables, executor: ExecutorId, reports: &[pb::AttemptReport]) -> Vec<pb::DesiredAttempt> {
+    let is_alive = |attempt: &pb::AttemptKey| {
+        reports.iter().any(|it| it.attempt.as_ref() == Some(attempt) && it.phase() != AttemptPhase::Ended)
+    };
+
+    let ending = tables.jobs.reservations.on(executor).filter(|(_, it)| it.epoch != 0);
+    let named = ending.filter_map(|(_, it)| {
+        let attempt = pb::AttemptKey { job: it.job.clone(), number: it.number, epoch: it.epoch };
+        let is_to_be_killed = it.forced && is_alive(&attempt);
+        (!is_to_be_killed).then_some(pb::DesiredAttempt {
+            attempt: Some(attempt),
+            stop: true,
+            specification: None,
+        })
+    });
+    named.collect()
 }
 
 impl State {

@@ -131,11 +131,23 @@ pub(crate) fn delete(turn: &mut Turn<'_>, id: &JobId) -> Outcome {
     let ended = is_terminal(job.state());
     if !ended {
         mark::hit(Mark::DeleteTooSoon);
-        let state = job.state().as_str_name();
+        let state = match job.state() {
+            // Answers are part of the state, so their words are those of the feature level.
+            state if !turn.has_safeguards() => format!("in state {}", state.as_str_name()),
+            JobState::Canceling => "being canceled".to_owned(),
+            JobState::Running => "running".to_owned(),
+            _ => "waiting to run".to_owned(),
+        };
         return Err(precondition(format!(
-            "job {id} is in state {state}: only an ended job can be deleted; cancel it"
+            "job {id} is {state}: only an ended job can be deleted; cancel it"
         )));
     }
+    if let Some(parent) = family::needed_by(turn.records.tables(), &job).filter(|_| turn.has_safeguards()) {
+        return Err(precondition(format!(
+            "job {id} is a part of job {parent}, which has not ended: it is deleted with that"
+        )));
+    }
+
     take_out(turn, id);
     Ok(Body::DeleteJob(pb::DeleteJobReply {}))
 }

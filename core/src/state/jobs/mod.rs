@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod placement;
 pub(crate) mod report;
+pub(crate) mod reservations;
 pub(crate) mod task;
 pub(crate) mod waiting;
 
@@ -37,6 +38,7 @@ pub(crate) struct Table {
     pub(crate) demands: OrdMap<(JobId, u32), Arc<Demand>>,
     /// Which executor holds which tasks, which tasks wait, and where slots are free.
     pub(crate) placement: Placement,
+    pub(crate) reservations: reservations::Table,
     /// How many are in each state.
     pub(crate) jobs_in: [u64; 7],
     pub(crate) tasks_in: [u64; 7],

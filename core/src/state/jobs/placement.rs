@@ -1,6 +1,6 @@
 //! Which executor holds which tasks, and where those without options go: the least loaded executor with enough free slots takes the next.
 
-use super::task;
+use super::{reservations, task};
 use crate::{
     limits::PLACEMENT_TIES,
     mark::{self, Mark},
@@ -73,7 +73,14 @@ impl Placement {
         self.held.get(&executor).into_iter().flat_map(OrdSet::iter)
     }
 
-    /// The slots that an executor's tasks take.
+    /// The slots of a reservation are taken, or given back.
+    pub(super) fn reserve(&mut self, executor: ExecutorId, slots: u32, comes: bool) {
+        self.change_slots(executor, |room| {
+            room.used = if comes { room.used.saturating_add(slots) } else { room.used.saturating_sub(slots) };
+        });
+    }
+
+    /// The slots that an executor's tasks and reservations take.
     pub(crate) fn used(&self, executor: ExecutorId) -> u32 {
         self.executors.get(&executor).map_or(0, |room| room.used)
     }
@@ -92,6 +99,7 @@ impl Placement {
         queues
             .filter_map(|((slots, ..), _)| self.first_due(*slots, time.next()))
             .map(|((_, due, ..), _)| *due)
+            .filter(|due| due.0 != reservations::UNTIL_ID_IS_FREE)
             .min()
     }
 
@@ -243,7 +251,13 @@ pub(crate) fn run(turn: &mut Turn<'_>) {
     if turn.has_options() {
         declared::tend(turn);
     }
-    scheduler::run(turn);
+
+    reservations::release_useless(turn);
+    if reservations::place_due(turn) {
+        scheduler::run(turn);
+    } else {
+        scheduler::postpone(turn);
+    }
 }
 
 /// Places a task without options, if it fits.

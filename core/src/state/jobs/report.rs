@@ -1,7 +1,7 @@
 //! Executors' reports on the attempts that they hold.
 
 use super::{
-    placement,
+    placement, reservations,
     task::{self, End},
 };
 use crate::{
@@ -26,6 +26,10 @@ pub(crate) fn apply(
         return;
     }
     for report in reports {
+        if let Some(key) = reservations::ended_by(turn.records.tables(), id, &report) {
+            reservations::release(turn, &key);
+            continue;
+        }
         let Some(key) = changes(turn.records.tables(), id, &report) else {
             mark::hit(Mark::ReportOutdated);
             continue;
@@ -48,7 +52,9 @@ pub(crate) fn news(tables: &Tables, id: ExecutorId, reports: &[pb::AttemptReport
         bytes += report.encoded_len() + 16;
         bytes <= REQUEST_BYTES
     };
-    let new = reports.iter().filter(|report| changes(tables, id, report).is_some());
+    let new = reports.iter().filter(|report| {
+        changes(tables, id, report).or_else(|| reservations::ended_by(tables, id, report)).is_some()
+    });
     new.take_while(fits).cloned().collect()
 }
 

@@ -4,6 +4,7 @@ use super::{
     backoff,
     history::{self, shortened},
     is_ended, is_held, job,
+    reservations::{self, UNTIL_ID_IS_FREE},
 };
 use crate::{
     limits::{EXECUTOR_UNABLE, MESSAGE_BYTES, REFUSED_WAIT_MS},
@@ -30,14 +31,15 @@ pub(crate) struct End {
     pub(crate) message: String,
 }
 
-/// Creates a task, which may run from now on.
+/// Creates a task, which may run as soon as nothing of an earlier job with its id does.
 pub(crate) fn create(turn: &mut Turn<'_>, key: &TaskKey) {
+    let is_free = turn.records.tables().jobs.reservations.first_ending(&key.job).is_none();
     let task = pb::Task {
         job: key.job.as_str().to_owned(),
         number: key.number,
         state: TaskState::Pending as i32,
         // So that tasks are placed in the order in which they came, also among those that waited after a failure.
-        not_before_ms: turn.time.0,
+        not_before_ms: if is_free { turn.time.0 } else { UNTIL_ID_IS_FREE },
         ..Default::default()
     };
     turn.put(key, task);
@@ -95,7 +97,7 @@ pub(crate) fn ended(turn: &mut Turn<'_>, key: &TaskKey, end: End) {
     let batch = specification.is_some_and(|it| it.r#type() == JobType::Batch);
     let mut retry = specification.and_then(|it| it.retry).unwrap_or_default();
     let is_asked = !task.stopping.is_empty();
-    if job.progress().rollout.is_some() || (is_asked && !batch) {
+    if job.progress().change().is_some() || (is_asked && !batch) {
         // The change fails, and not the service.
         retry.max_failures = 0;
     }
@@ -108,6 +110,8 @@ pub(crate) fn ended(turn: &mut Turn<'_>, key: &TaskKey, end: End) {
     let online_ms =
         if task.online_since_ms == 0 { 0 } else { turn.time.0.saturating_sub(task.online_since_ms) };
     release(&mut task, end);
+
+    let mut backs_off = false;
     if state == JobState::Canceling {
         mark::hit_if(way == AttemptEnd::Exited && code == 0, Mark::CancelMeetsSuccess);
         task.set_state(TaskState::Canceled);
@@ -127,6 +131,7 @@ pub(crate) fn ended(turn: &mut Turn<'_>, key: &TaskKey, end: End) {
         mark::hit_if(way == AttemptEnd::Exited && code == 0, Mark::ServiceEndedWell);
         failed(&mut task, &retry, way == AttemptEnd::Exited && code == 0, online_ms, turn.time);
         rollout::task_failed(turn, key, &task);
+        backs_off = true;
     }
     turn.trace.push(TraceEvent::TaskEnded { attempt, finished: task.state() == TaskState::Finished });
     let failed = (task.state() == TaskState::Failed).then(|| task.last_message.clone());
@@ -134,6 +139,10 @@ pub(crate) fn ended(turn: &mut Turn<'_>, key: &TaskKey, end: End) {
         fleet::set_aside(turn, ExecutorId(task.last_executor), &task.last_message);
     }
     turn.put(key, task);
+    if backs_off {
+        reservations::keep_through_backoff(turn, key);
+    }
+
     match failed {
         Some(message) => job::fail(turn, &key.job, format!("task {} failed: {message}", key.number)),
         None => job::settle(turn, &key.job),
@@ -192,6 +201,10 @@ pub(crate) fn cancel(turn: &mut Turn<'_>, key: &TaskKey) {
     let Some(mut task) = find(turn, key).filter(|task| !is_ended(task.state())) else { return };
     if is_held(task.state()) {
         mark::hit(Mark::CanceledHeld);
+        let job = turn.records.tables().jobs.job(&key.job);
+        let is_overdue = job.is_some_and(|job| (1..=turn.time.0).contains(&job.cancel_deadline_ms));
+        reservations::keep_while_ending(turn, key, &task, is_overdue);
+
         turn.trace.push(TraceEvent::TaskEnded { attempt: attempt(key, &task), finished: false });
         release(&mut task, End { end: AttemptEnd::Stopped, code: 0, message: "its job ended".to_owned() });
     }

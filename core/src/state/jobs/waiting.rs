@@ -1,29 +1,40 @@
 //! Explains to clients why tasks of a job wait.
 
-use super::task;
+use super::{reservations::UNTIL_ID_IS_FREE, task};
 use crate::{
-    state::{records::Tables, scheduler},
-    types::{ClusterTime, JobId},
+    state::{State, fleet, records::Tables, scheduler},
+    types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
 use pb::TaskState;
 use quorate_proto::v1 as pb;
 
-/// Those of these tasks that wait: why, since when, and when they are tried next. Tasks with the same reason are listed
-/// together.
+/// Those of these tasks that wait, to be placed or to leave a drained executor: why, since when, and when they are tried next.
+/// Tasks with the same reason are listed together.
 pub(crate) fn explain(
-    tables: &Tables,
+    state: &State,
     id: &JobId,
     tasks: &[pb::Task],
     time: ClusterTime,
 ) -> Vec<pb::WaitingTasks> {
-    let mut all: Vec<pb::WaitingTasks> = Vec::new();
+    let tables = state.records.tables();
     let created = tables.jobs.job(id).map_or(0, |job| job.created_wall_ms);
+    let mut all: Vec<pb::WaitingTasks> = Vec::new();
     let mut room = None;
-    for task in tasks.iter().filter(|task| task.state() == TaskState::Pending) {
-        let (reason, next_ms) = match ClusterTime(task.not_before_ms) {
-            due if due > time => (pause(task), due.0 - time.0),
+
+    for task in tasks {
+        let (reason, next_ms) = match task.not_before_ms {
+            _ if task.state() != TaskState::Pending => {
+                let key = TaskKey { job: id.clone(), number: task.number };
+                let Some(reason) = fleet::why_it_stays(state, ExecutorId(task.executor), &key) else {
+                    continue;
+                };
+                (reason, 0)
+            }
+            UNTIL_ID_IS_FREE => (earlier_job(tables, id), 0),
+            due if due > time.0 => (pause(task), due - time.0),
             _ => room.get_or_insert_with(|| why_not_placed(tables, id, time)).clone(),
         };
+
         let since_wall_ms = if task.since_wall_ms == 0 { created } else { task.since_wall_ms };
         match all.iter_mut().find(|it| (&it.reason, it.next_ms) == (&reason, next_ms)) {
             Some(same) => same.tasks.push(task.number),
@@ -31,6 +42,11 @@ pub(crate) fn explain(
         }
     }
     all
+}
+
+fn earlier_job(tables: &Tables, id: &JobId) -> String {
+    let executor = tables.jobs.reservations.first_ending(id).map_or(0, |it| it.executor);
+    format!("a task of an earlier job {id} may still run on executor {executor}")
 }
 
 /// Why a task is not tried before some time.
@@ -69,7 +85,7 @@ fn why_not_placed(tables: &Tables, id: &JobId, time: ClusterTime) -> (String, u6
     let fitting = || tables.fleet.iter().filter(|executor| executor.slots >= slots);
     let aside = || fitting().filter(|executor| executor.aside_until_ms != 0);
     let first = aside().min_by_key(|executor| executor.aside_until_ms);
-    let closed = fitting().filter(|executor| crate::state::fleet::is_closed(executor)).count();
+    let closed = fitting().filter(|executor| fleet::is_closed(executor)).count();
     let next_ms = first.map_or(0, |executor| executor.aside_until_ms.saturating_sub(time.0).max(1));
     let broken = first.map_or_else(String::new, |executor| {
         format!("; {} is set aside: {}", executor.name, executor.unable_message)
@@ -82,5 +98,6 @@ fn why_not_placed(tables: &Tables, id: &JobId, time: ClusterTime) -> (String, u6
         1 => "no other task waits".to_owned(),
         tasks => format!("{tasks} tasks wait in all"),
     };
-    (format!("no executor has {slots} free slots; {waiting}{broken}"), next_ms)
+    let room = if slots == 1 { "a free slot".to_owned() } else { format!("{slots} free slots") };
+    (format!("no executor has {room}; {waiting}{broken}"), next_ms)
 }

@@ -15,7 +15,7 @@ pub(crate) use search::Search;
 
 use super::{
     Turn,
-    jobs::{is_held, placement, task},
+    jobs::{is_held, placement, reservations::UNTIL_ID_IS_FREE, task},
     records::{Record, RecordKey, Tables},
 };
 use crate::{
@@ -94,13 +94,7 @@ impl Table {
             _ if !is_held(task.state()) => {}
             None => self.hosts.charge(executor, &[(SLOTS, slots.into())], comes),
             Some(demand) => {
-                let amounts: Vec<_> = demand.amounts().collect();
-                self.hosts.charge(executor, &amounts, comes);
-                if !demand.rules.project.is_empty() {
-                    amounts.iter().for_each(|(name, amount)| {
-                        self.used.add(&demand.rules.project, name, *amount, comes);
-                    });
-                }
+                self.charge(executor, &demand.rules.project, &Vec::from_iter(demand.amounts()), comes);
                 if let Some(value) =
                     self.hosts.get(executor).and_then(|host| host.record.label(&demand.rules.spread))
                 {
@@ -110,12 +104,27 @@ impl Table {
         }
     }
 
+    /// Counts a reservation, or takes it back.
+    pub(crate) fn reserve(&mut self, reservation: &pb::Reservation, comes: bool) {
+        let resources = reservation.resources.iter().map(|it| (it.name.as_str(), it.amount));
+        let amounts = Vec::from_iter(resources.chain([(SLOTS, reservation.slots.into())]));
+        self.charge(ExecutorId(reservation.executor), &reservation.project, &amounts, comes);
+    }
+
+    fn charge(&mut self, executor: ExecutorId, project: &str, amounts: &[(&str, u64)], comes: bool) {
+        self.hosts.charge(executor, amounts, comes);
+        if !project.is_empty() {
+            amounts.iter().for_each(|(name, amount)| self.used.add(project, name, *amount, comes));
+        }
+    }
+
     /// When there is something to try that no entry has tried.
     pub(crate) fn next_due(&self) -> Option<ClusterTime> {
         let from = if self.cursor.unfinished { 0 } else { self.cursor.tried_before_ms };
         self.queue
             .due_from(ClusterTime(from))
             .next()
+            .filter(|(due, _)| due.0 != UNTIL_ID_IS_FREE)
             .map(|(due, _)| due.max(ClusterTime(self.cursor.not_before_ms)))
     }
 }
@@ -166,6 +175,12 @@ pub(crate) fn run(turn: &mut Turn<'_>) {
     }
 }
 
+/// Leaves all placing to the next entry, which searches for every line.
+pub(crate) fn postpone(turn: &mut Turn<'_>) {
+    let cursor = turn.records.tables().scheduler.cursor;
+    turn.put(&(), pb::PlacementCursor { unfinished: true, ..cursor });
+}
+
 /// A line whose first task is due.
 fn ranked(turn: &Turn<'_>, demand: Arc<Demand>) -> Option<(Rank, Arc<Demand>)> {
     let tables = turn.records.tables();
@@ -173,14 +188,17 @@ fn ranked(turn: &Turn<'_>, demand: Arc<Demand>) -> Option<(Rank, Arc<Demand>)> {
     Some(((Reverse(projects::priority(tables, &demand)), head.clone()), demand))
 }
 
-fn place(turn: &mut Turn<'_>, key: &TaskKey, demand: &Demand) -> bool {
+/// Places a task with options, if it fits.
+pub(crate) fn place(turn: &mut Turn<'_>, key: &TaskKey, demand: &Demand) -> bool {
     let tables = turn.records.tables();
     if projects::exceeded(tables, demand).is_some() {
         return false;
     }
     let search =
         Search { tables, demand, job: &key.job, avoid: tables.jobs.task(key).and_then(placement::avoided) };
-    search.choose().map(|(executor, reasons)| task::assign(turn, key, executor, reasons)).is_some()
+    let chosen =
+        search.choose().or_else(|| search.choose_draining(turn.time).filter(|_| turn.has_safeguards()));
+    chosen.map(|(executor, reasons)| task::assign(turn, key, executor, reasons)).is_some()
 }
 
 /// The lines for which this entry may have made a difference.
@@ -198,6 +216,7 @@ fn worth_a_search(turn: &Turn<'_>) -> BTreeSet<Arc<Demand>> {
         match key {
             RecordKey::Executor(id) => _ = freed.insert(*id),
             RecordKey::Project(_) => all = true,
+            RecordKey::Reservation(key) => all |= tables.jobs.reservations.get(key).is_none(),
             RecordKey::Job(id) => worth.extend(tables.jobs.demand(id).cloned()),
             RecordKey::Task(key) => match tables.jobs.task(key) {
                 None => all = true,
@@ -214,10 +233,10 @@ fn worth_a_search(turn: &Turn<'_>) -> BTreeSet<Arc<Demand>> {
     }
     if all || !freed.is_empty() {
         let fits_there = |demand: &Demand| {
-            freed
-                .iter()
-                .filter_map(|id| hosts.get(*id))
-                .any(|host| search::obstacle(tables, demand, host).is_none())
+            let mut there = freed.iter().filter_map(|id| hosts.get(*id));
+            there.any(|host| {
+                demand.pinned == Some(host.id()) || search::obstacle(tables, demand, host).is_none()
+            })
         };
         // Its quota may have been freed somewhere else.
         let has_quota = |demand: &Demand| !projects::quota(tables, demand).is_empty();

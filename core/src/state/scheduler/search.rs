@@ -11,7 +11,7 @@ use crate::{
     limits::{PLACEMENT_CHOICES, PLACEMENT_TIES, PREFERENCE_SCAN},
     offer,
     state::{fleet, records::Tables},
-    types::{ExecutorId, JobId},
+    types::{ClusterTime, ExecutorId, JobId},
 };
 use pb::Comparison;
 use quorate_proto::v1 as pb;
@@ -38,6 +38,10 @@ pub(super) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> 
     if fleet::is_closed(&host.record) {
         return Some(Obstacle::Closed);
     }
+    lack_of_room(tables, demand, host)
+}
+
+fn lack_of_room<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<Obstacle<'a>> {
     if let Some((name, amount)) = demand.amounts().find(|(name, amount)| host.has(name).1 < *amount) {
         return Some(Obstacle::Lacks(name, amount));
     }
@@ -85,6 +89,22 @@ impl<'a> Search<'a> {
         }
         reasons.push(format!("it was {} % full", best.load() / 10));
         Some((best.id(), reasons.join("; ")))
+    }
+
+    /// The executor that has the task's local resources, while it is drained and still runs something. The drain may wait for
+    /// a JobMaster that waits for this task.
+    pub(super) fn choose_draining(&self, time: ClusterTime) -> Option<(ExecutorId, String)> {
+        let Self { tables, demand, .. } = *self;
+        let host = tables.scheduler.hosts.get(demand.pinned?)?;
+        let executor = &host.record;
+
+        let takes_it = time.0 < executor.drain_deadline_ms
+            && executor.aside_until_ms == 0
+            && !executor.removing
+            && tables.jobs.placement.held(host.id()).next().is_some()
+            && demand.required.iter().all(|condition| condition.holds(executor))
+            && lack_of_room(tables, demand, host).is_none();
+        takes_it.then(|| (host.id(), "its local resources are there".to_owned()))
     }
 
     /// An executor whose value of the label has fewer tasks of the job than that of `best`, if one has room.

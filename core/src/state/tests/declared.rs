@@ -8,10 +8,10 @@ use crate::{
 };
 use pb::{client_request::Body as Ask, engine_change::Change, engine_request::Call};
 
-const HEALTHY_FOR_MS: u64 = 100;
-const DEADLINE_MS: u64 = 1_000;
+pub(super) const HEALTHY_FOR_MS: u64 = 100;
+pub(super) const DEADLINE_MS: u64 = 1_000;
 
-fn service(command: &str, tasks: u32) -> pb::JobSpecification {
+pub(super) fn service(command: &str, tasks: u32) -> pb::JobSpecification {
     let update =
         pb::UpdatePolicy { healthy_for_ms: HEALTHY_FOR_MS, deadline_ms: DEADLINE_MS, ..Default::default() };
     let options = Some(pb::JobOptions { update: Some(update), ..Default::default() }.into());
@@ -25,13 +25,13 @@ fn service(command: &str, tasks: u32) -> pb::JobSpecification {
 }
 
 impl World {
-    fn declaring() -> Self {
+    pub(super) fn declaring() -> Self {
         let mut world = Self::new();
         world.internal(Command::SetLevel { level: JOBS_LEVEL });
         world
     }
 
-    fn offering(&mut self, slots: u32) -> ExecutorId {
+    pub(super) fn offering(&mut self, slots: u32) -> ExecutorId {
         let request = pb::RegisterExecutorRequest {
             slots,
             incarnation: 7,
@@ -45,13 +45,13 @@ impl World {
         }
     }
 
-    fn requested(&mut self, request: impl Into<Ask>) -> Option<RefusalCode> {
+    pub(super) fn requested(&mut self, request: impl Into<Ask>) -> Option<RefusalCode> {
         let request = pb::ClientRequest { body: Some(request.into()) };
         let (_, command) = Command::from_request(&request, &LeaseTimes::default()).unwrap().unwrap();
         code(&self.client(command))
     }
 
-    fn declare(&mut self, id: &str, specification: pb::JobSpecification) {
+    pub(super) fn declare(&mut self, id: &str, specification: pb::JobSpecification) {
         let (request_id, specification) = (Some(any_id()), Some(specification));
         assert_eq!(
             self.requested(pb::ApplyJobRequest { request_id, id: id.into(), specification, only_new: false }),
@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Lets time pass, and proposes what a leader would.
-    fn later(&mut self, ms: u64) {
+    pub(super) fn later(&mut self, ms: u64) {
         self.time += ms;
         for _ in 0..10 {
             if !self.state.can_place(ClusterTime(self.time)) {
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// The service web, with two tasks online on a full executor.
-    fn serving() -> (Self, ExecutorId) {
+    pub(super) fn serving() -> (Self, ExecutorId) {
         let mut world = Self::declaring();
         let executor = world.offering(2);
         world.declare("web", service("one", 2));
@@ -81,7 +81,7 @@ impl World {
     }
 
     /// The job etl of a registered type, whose JobMaster runs.
-    fn with_job_master() -> Self {
+    pub(super) fn with_job_master() -> Self {
         let mut world = Self::declaring();
         world.offering(4);
         let change = pb::change_registry_request::Change::SetType(pb::RegisteredType {
@@ -99,7 +99,7 @@ impl World {
         world
     }
 
-    fn call_of(&self, job: &str, change: Change) -> pb::EngineRequest {
+    pub(super) fn call_of(&self, job: &str, change: Change) -> pb::EngineRequest {
         let task = self.task(job, 0);
         pb::EngineRequest {
             executor: task.executor,

@@ -16,6 +16,7 @@ mod members;
 mod operated;
 mod queries;
 mod random;
+mod safeguards;
 mod sessions;
 mod snapshot;
 mod sources;

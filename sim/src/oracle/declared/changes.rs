@@ -5,6 +5,7 @@ use crate::oracle::{Ledger, Rule};
 use pb::TaskState;
 use quorate_core::{
     command::Command,
+    level::SAFEGUARDS_LEVEL,
     state::State,
     types::{ExecutorId, JobId, TaskKey},
 };
@@ -30,15 +31,13 @@ pub(super) fn check(
             says,
         );
     }
+    ledger.hold(Rule::FirstJudged, is_judged(step, id, job), says);
     if let Some(old) =
-        step.before.job(id).filter(|old| old.progress().rollout.as_ref().is_some_and(|it| it.fallback != 0))
+        step.before.job(id).filter(|old| old.progress().change().is_some_and(|it| it.fallback != 0))
     {
         let (tried, is_asked) =
             (old.progress().version, matches!(step.proposal.command, Command::Jobs { .. }));
-        let has_failed = step.before.tasks(id).any(|(key, was)| {
-            was.version == tried
-                && step.after.task(key).is_some_and(|task| task.failures_total > was.failures_total)
-        });
+        let has_failed = has_failed(step, id, tried);
         let is_halted = progress.rollout.as_ref().is_some_and(|it| !it.failure.is_empty());
         let may_stay = !has_failed
             || (is_halted && (progress.paused || job.options().update.is_some_and(|it| it.halt_on_failure)));
@@ -48,7 +47,7 @@ pub(super) fn check(
             says,
         );
     }
-    match &progress.rollout {
+    match progress.change() {
         None => {
             (memory.peak, memory.good) = (0, progress.version);
             ledger.hold(
@@ -79,6 +78,42 @@ pub(super) fn check(
     }
 }
 
+/// Whether a task of this version has failed in the entry.
+fn has_failed(step: &Step<'_>, id: &JobId, version: u32) -> bool {
+    step.before.tasks(id).any(|(key, was)| {
+        was.version == version
+            && step.after.task(key).is_some_and(|task| task.failures_total > was.failures_total)
+    })
+}
+
+/// Whether a task has been online for its job's `healthy_for`.
+fn is_proven(state: &State, job: &pb::Job, task: &pb::Task) -> bool {
+    let healthy_for_ms = job.options().update.unwrap_or_default().healthy_for_ms;
+    task.state() == TaskState::Online && task.online_since_ms + healthy_for_ms <= state.time().0
+}
+
+/// Whether the entry has left the trial of a service's first version as it should be.
+fn is_judged(step: &Step<'_>, id: &JobId, job: &pb::Job) -> bool {
+    let progress = job.progress();
+    if step.after.feature_level() < SAFEGUARDS_LEVEL || job.specification().r#type() != pb::JobType::Service {
+        return progress.trial().is_none();
+    }
+
+    let proven = step.after.tasks(id).filter(|(_, task)| is_proven(step.after, job, task)).count();
+    let is_new = step.before.job(id).is_none_or(|old| old.created_index != job.created_index);
+    let was_on_trial = step.before.job(id).is_some_and(|old| old.progress().trial().is_some());
+    match progress.trial() {
+        None if is_new => job.created_index != step.after.index().0,
+        None => !was_on_trial || progress.change().is_some() || proven >= job.specification().tasks as usize,
+        Some(trial) if trial.failure.is_empty() => {
+            let counts_time = step.has_tended && !progress.paused && progress.awaits.is_empty();
+            !has_failed(step, id, progress.version)
+                && (!counts_time || step.after.time().0 < trial.deadline_ms)
+        }
+        Some(_) => true,
+    }
+}
+
 fn brief((_, task): (&TaskKey, &pb::Task)) -> String {
     format!("{:?} in {} since {} {}", task.state(), task.version, task.online_since_ms, task.stopping)
 }
@@ -103,6 +138,16 @@ pub(in crate::oracle) fn told(
         if !desired.stop || !task.stopping.is_empty() || !has_time(executor) {
             continue;
         }
+        let is_emptied = |it: &pb::Executor| it.drain != 0 && it.drain() != pb::ExecutorDrain::Closed;
+        let mut staying = state
+            .tasks(&key.job)
+            .filter(|(_, it)| !state.executor(ExecutorId(it.executor)).is_some_and(is_emptied));
+        let is_careful =
+            state.feature_level() < SAFEGUARDS_LEVEL || staying.all(|(_, it)| is_proven(state, own, it));
+        ledger.hold(Rule::DrainCareful, is_careful, || {
+            format!("{key} leaves executor {executor} before the others have settled")
+        });
+
         let order = |job: &pb::Job| job.options().placement().drain_order;
         let is_first = state
             .held(executor)
@@ -117,7 +162,7 @@ pub(in crate::oracle) fn told(
             it.job == own.id
                 && state
                     .task(&TaskKey { number: it.number, ..key.clone() })
-                    .is_some_and(|it| it.stopping.is_empty())
+                    .is_some_and(|task| task.stopping.is_empty() && task.epoch == it.epoch)
         };
         let moving = sets.filter(|it| it.stop && it.attempt.as_ref().is_some_and(moves)).count();
         ledger.hold(Rule::DrainKind, is_first && moving == 1, || {

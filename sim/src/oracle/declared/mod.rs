@@ -101,8 +101,12 @@ impl Declared {
             StartRuns, SubmitJob,
         };
         let (command, touched) = (&proposal.command, &applied.touched[..]);
-        let matters =
-            |key: &RecordKey| matches!(key, RecordKey::Job(_) | RecordKey::Task(_) | RecordKey::Executor(_));
+        let matters = |key: &RecordKey| {
+            matches!(
+                key,
+                RecordKey::Job(_) | RecordKey::Task(_) | RecordKey::Executor(_) | RecordKey::Reservation(_)
+            )
+        };
         if !matches!(command, Jobs { .. })
             && (self.before.is_none() || !(touched.iter().any(matters) || *command == Place))
         {

@@ -1,7 +1,7 @@
 //! Where tasks with options may go, by trying every executor.
 
 use super::{Step, is_active};
-use crate::oracle::{Ledger, Rule, reference::record};
+use crate::oracle::{Ledger, Rule, pages::reservations, reference::record};
 use pb::{Comparison, TaskState};
 use quorate_core::{
     offer,
@@ -17,6 +17,17 @@ struct Claim<'a> {
     task: &'a pb::Task,
     job: &'a pb::Job,
     specification: Cow<'a, pb::JobSpecification>,
+    /// All reservations of the state.
+    reserved: &'a [pb::Reservation],
+}
+
+/// How much of a resource some reservations take.
+fn reserved<'a>(reservations: impl Iterator<Item = &'a pb::Reservation>, name: &str) -> u64 {
+    let takes = |it: &pb::Reservation| match name {
+        offer::SLOTS => it.slots.into(),
+        _ => it.resources.iter().find(|resource| resource.name == name).map_or(0, |resource| resource.amount),
+    };
+    reservations.map(takes).sum()
 }
 
 impl Claim<'_> {
@@ -46,7 +57,9 @@ impl Claim<'_> {
                 .filter(|it| it.rules().project == self.rules().project)
                 .map(|it| it.takes(name))
                 .sum();
-            self.takes(name) == 0 || used + self.takes(name) <= *amount
+            let reserved =
+                reserved(self.reserved.iter().filter(|it| it.project == self.rules().project), name);
+            self.takes(name) == 0 || used + reserved + self.takes(name) <= *amount
         })
     }
 
@@ -58,9 +71,10 @@ impl Claim<'_> {
                 .map_or(0, |it| it.1)
         };
         let there = || others.iter().filter(|it| it.task.executor == executor.id);
-        [offer::SLOTS, offer::CPU, "gpu"]
-            .into_iter()
-            .all(|name| there().map(|it| it.takes(name)).sum::<u64>() + self.takes(name) <= has(name))
+        [offer::SLOTS, offer::CPU, "gpu"].into_iter().all(|name| {
+            let reserved = reserved(self.reserved.iter().filter(|it| it.executor == executor.id), name);
+            there().map(|it| it.takes(name)).sum::<u64>() + reserved + self.takes(name) <= has(name)
+        })
     }
 
     fn fits(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
@@ -88,7 +102,7 @@ fn holds(selector: &pb::Selector, executor: &pb::Executor) -> bool {
     }
 }
 
-fn held(state: &State) -> Vec<Claim<'_>> {
+fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Claim<'a>> {
     let tasks = state.jobs().flat_map(|(id, job)| state.tasks(id).map(move |(key, task)| (key, task, job)));
     let claims = tasks.filter(|(_, task, _)| task.executor != 0).map(|(key, task, job)| {
         let replaced = || {
@@ -100,12 +114,16 @@ fn held(state: &State) -> Vec<Claim<'_>> {
         } else {
             Cow::Owned(replaced().unwrap_or_default())
         };
-        Claim { key, task, job, specification }
+        Claim { key, task, job, specification, reserved }
     });
     claims.collect()
 }
 
-fn waiting(state: &State, time: u64) -> impl Iterator<Item = Claim<'_>> {
+fn waiting<'a>(
+    state: &'a State,
+    reserved: &'a [pb::Reservation],
+    time: u64,
+) -> impl Iterator<Item = Claim<'a>> {
     let is_open =
         record::<pb::PlacementCursor>(state, &RecordKey::Placement).is_none_or(|it| it.not_before_ms <= time);
     let may_run = move |job: &pb::Job| {
@@ -117,13 +135,14 @@ fn waiting(state: &State, time: u64) -> impl Iterator<Item = Claim<'_>> {
         let (key, task) = state
             .tasks(id)
             .find(|(_, task)| task.state() == TaskState::Pending && task.not_before_ms <= time)?;
-        Some(Claim { key, task, job, specification: Cow::Borrowed(job.specification()) })
+        Some(Claim { key, task, job, specification: Cow::Borrowed(job.specification()), reserved })
     })
 }
 
 pub(super) fn placeable(state: &State, time: u64) -> Option<TaskKey> {
-    let mut waiting = waiting(state, time).peekable();
-    let held = waiting.peek().map(|_| held(state))?;
+    let reserved = reservations(state);
+    let mut waiting = waiting(state, &reserved, time).peekable();
+    let held = waiting.peek().map(|_| held(state, &reserved))?;
     let held: Vec<_> = held.iter().collect();
     waiting.find(|it| it.is_placeable(state, &held)).map(|it| it.key.clone())
 }
@@ -135,7 +154,8 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         ledger
             .hold(Rule::PlacedSoon, left.is_none(), || step.says(format_args!("task {left:?} still waits")));
     }
-    let held = held(state);
+    let reserved = reservations(state);
+    let held = held(state, &reserved);
     let (new, old): (Vec<_>, Vec<_>) = held.iter().partition(|it| step.is_placed(it.key, it.task));
     for placed in new.iter().filter(|it| it.job.progress.is_some()) {
         let Some(executor) = state.executor(ExecutorId(placed.task.executor)) else { continue };
@@ -148,7 +168,10 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             .copied()
             .filter(|it| it.key.job == placed.key.job || !step.is_placed(it.key, it.task))
             .collect();
-        ledger.hold(Rule::Fits, placed.fits(executor, &earlier) && placed.has_room(executor, &others), says);
+        // A drain lets a task come to its local resources.
+        let is_pinned = placed.job.progress().executor != 0 && time < executor.drain_deadline_ms;
+        let opened = pb::Executor { drain: if is_pinned { 0 } else { executor.drain }, ..executor.clone() };
+        ledger.hold(Rule::Fits, placed.fits(&opened, &earlier) && placed.has_room(executor, &others), says);
         ledger.hold(Rule::QuotaKept, placed.is_within_quota(state, &others), says);
         if new.len() == 1 {
             let mut choices = state.executors().filter(|it| placed.fits(it, &old));
@@ -157,9 +180,12 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             ledger.hold(Rule::Preferred, best, says);
         }
     }
-    for left in waiting(state, time).filter(|_| !new.is_empty()) {
-        let rightful: Vec<_> =
-            new.iter().filter(|it| it.priority(state) >= left.priority(state)).chain(&old).copied().collect();
+    let had_room = |it: &Claim<'_>| {
+        record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()
+    };
+    for left in waiting(state, &reserved, time).filter(|_| !new.is_empty()) {
+        let is_rightful = |it: &&&Claim<'_>| it.priority(state) >= left.priority(state) || had_room(it);
+        let rightful: Vec<_> = new.iter().filter(is_rightful).chain(&old).copied().collect();
         ledger.hold(Rule::PriorityKept, !left.is_placeable(state, &rightful), || {
             step.says(format_args!("task {} is passed over", left.key))
         });

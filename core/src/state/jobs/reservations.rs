@@ -1,0 +1,228 @@
+//! Room on an executor that is taken although no task is held there. There are two kinds:
+//!
+//! * A failed task of a service keeps its place through its backoff, so that it does not queue behind batch tasks.
+//! * An attempt whose job has ended keeps its place until its executor reports its end, or is gone. Until then the job's id is
+//!   not free: the tasks of a new job with that id wait.
+
+use super::placement;
+use crate::{
+    limits::SEARCHED_PLACEMENTS,
+    state::{
+        Turn, declared, fleet,
+        records::{Record, RecordKey, Tables, index, names_itself, set},
+        scheduler,
+    },
+    types::{ClusterTime, ExecutorId, JobId, TaskKey},
+};
+use imbl::{OrdMap, OrdSet};
+use pb::{AttemptPhase, JobType, TaskState};
+use quorate_proto::v1 as pb;
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The `not_before_ms` of a task that waits for its job's id to be free.
+pub(crate) const UNTIL_ID_IS_FREE: u64 = u64::MAX;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    all: OrdMap<TaskKey, Arc<pb::Reservation>>,
+    by_executor: OrdMap<ExecutorId, OrdSet<TaskKey>>,
+    /// Those of backoffs, by their ends.
+    backoffs: OrdSet<(ClusterTime, TaskKey)>,
+    /// Those of attempts that may still run.
+    ending: OrdSet<TaskKey>,
+}
+
+impl Record for pb::Reservation {
+    fn changed(tables: &mut Tables, key: &TaskKey, new: Option<Self>) {
+        let old = tables.jobs.reservations.all.get(key).cloned();
+
+        for (reservation, comes) in [(old.as_deref(), false), (new.as_ref(), true)] {
+            let Some(reservation) = reservation else { continue };
+            tables.jobs.reservations.list(key, reservation, comes);
+            tables.jobs.placement.reserve(ExecutorId(reservation.executor), reservation.slots, comes);
+            tables.scheduler.reserve(reservation, comes);
+        }
+        set(&mut tables.jobs.reservations.all, key, new.map(Arc::new));
+    }
+
+    fn of(tables: &Tables, key: &TaskKey) -> Option<Self> {
+        tables.jobs.reservations.get(key).cloned()
+    }
+
+    fn fits(&self, tables: &Tables, key: &TaskKey) -> Result<(), String> {
+        names_itself(self.job == key.job.as_str() && self.number == key.number)?;
+        let executor = tables.fleet.get(ExecutorId(self.executor));
+        executor.map(|_| ()).ok_or_else(|| "there is no such executor".to_owned())
+    }
+}
+
+impl Table {
+    fn list(&mut self, key: &TaskKey, reservation: &pb::Reservation, comes: bool) {
+        let executor = ExecutorId(reservation.executor);
+        let keys = self.by_executor.entry(executor).or_default();
+        index(keys, key.clone(), comes);
+        if keys.is_empty() {
+            self.by_executor.remove(&executor);
+        }
+
+        if reservation.epoch == 0 {
+            index(&mut self.backoffs, (ClusterTime(reservation.until_ms), key.clone()), comes);
+        } else {
+            index(&mut self.ending, key.clone(), comes);
+        }
+    }
+
+    pub(crate) fn get(&self, key: &TaskKey) -> Option<&pb::Reservation> {
+        self.all.get(key).map(Arc::as_ref)
+    }
+
+    pub(crate) fn on(&self, executor: ExecutorId) -> impl Iterator<Item = (&TaskKey, &pb::Reservation)> {
+        let keys = self.by_executor.get(&executor).into_iter().flatten();
+        keys.filter_map(|key| Some((key, self.get(key)?)))
+    }
+
+    /// The first attempt of an ended job with this id that may still run.
+    pub(crate) fn first_ending(&self, job: &JobId) -> Option<&pb::Reservation> {
+        self.get(self.ending.range(keys_of(job)).next()?)
+    }
+
+    /// When the next backoff ends.
+    pub(crate) fn next_due(&self) -> Option<ClusterTime> {
+        self.backoffs.get_min().map(|(until, _)| *until)
+    }
+}
+
+fn keys_of(job: &JobId) -> core::ops::RangeInclusive<TaskKey> {
+    let key = |number| TaskKey { job: job.clone(), number };
+    key(0)..=key(u32::MAX)
+}
+
+/// The room that the attempt of a task takes, or took last.
+fn room_of(tables: &Tables, key: &TaskKey, task: &pb::Task, executor: u64) -> pb::Reservation {
+    let rules = tables.jobs.demand_of(key, task).map(|demand| &demand.rules);
+    pb::Reservation {
+        job: task.job.clone(),
+        number: task.number,
+        executor,
+        slots: tables.jobs.need_of(key, task).slots,
+        resources: rules.map(|it| it.resources.clone()).unwrap_or_default(),
+        project: rules.map(|it| it.project.clone()).unwrap_or_default(),
+        ..Default::default()
+    }
+}
+
+/// Keeps the place of a task that has just failed, if it is one of a service and waits for its next attempt.
+pub(super) fn keep_through_backoff(turn: &mut Turn<'_>, key: &TaskKey) {
+    let tables = turn.records.tables();
+    let Some(task) = tables.jobs.task(key).filter(|_| turn.has_safeguards()) else { return };
+
+    let reservation =
+        pb::Reservation { until_ms: task.not_before_ms, ..room_of(tables, key, task, task.last_executor) };
+    if is_of_use(tables, key, &reservation) {
+        turn.put(key, reservation);
+    }
+}
+
+/// Whether the task of a backoff's reservation could start in it when the backoff ends.
+fn is_of_use(tables: &Tables, key: &TaskKey, reservation: &pb::Reservation) -> bool {
+    let Some((job, task)) = tables.jobs.job(&key.job).zip(tables.jobs.task(key)) else { return false };
+    let executor = tables.fleet.get(ExecutorId(reservation.executor));
+
+    job.specification().r#type() == JobType::Service
+        && declared::may_run(job)
+        && task.state() == TaskState::Pending
+        && task.not_before_ms == reservation.until_ms
+        && task.version == job.progress().version
+        && executor.is_some_and(|executor| !fleet::is_closed(executor))
+}
+
+/// Keeps the place of an attempt that its job has just given up. `task`: the record as it was while it was held.
+pub(super) fn keep_while_ending(turn: &mut Turn<'_>, key: &TaskKey, task: &pb::Task, forced: bool) {
+    if turn.has_safeguards() {
+        let room = room_of(turn.records.tables(), key, task, task.executor);
+        turn.put(key, pb::Reservation { epoch: task.epoch, forced, ..room });
+    }
+}
+
+/// The reservation that a report ends: that of an attempt which has ended on this executor.
+pub(super) fn ended_by(tables: &Tables, executor: ExecutorId, report: &pb::AttemptReport) -> Option<TaskKey> {
+    let attempt =
+        report.attempt.as_ref().filter(|it| report.phase() == AttemptPhase::Ended && it.epoch != 0)?;
+    let key = TaskKey { job: JobId::parse(&attempt.job)?, number: attempt.number };
+
+    let reservation = tables.jobs.reservations.get(&key)?;
+    (reservation.executor == executor.0 && reservation.epoch == attempt.epoch).then_some(key)
+}
+
+/// Deletes a reservation. With the last attempt of an ended job, its id becomes free.
+pub(super) fn release(turn: &mut Turn<'_>, key: &TaskKey) {
+    let was_ending = turn.records.tables().jobs.reservations.ending.contains(key);
+    turn.delete(&RecordKey::Reservation(key.clone()));
+
+    let jobs = &turn.records.tables().jobs;
+    if !was_ending || jobs.reservations.first_ending(&key.job).is_some() {
+        return;
+    }
+    let waiting = jobs.tasks(&key.job, 0).filter(|(_, task)| task.not_before_ms == UNTIL_ID_IS_FREE);
+    for (key, task) in Vec::from_iter(waiting.map(|(key, task)| (key.clone(), task.clone()))) {
+        turn.put(&key, pb::Task { not_before_ms: turn.time.0, ..task });
+    }
+}
+
+/// Releases all that is reserved on an executor that is gone.
+pub(crate) fn release_on(turn: &mut Turn<'_>, executor: ExecutorId) {
+    let keys = turn.records.tables().jobs.reservations.on(executor).map(|(key, _)| key.clone());
+    Vec::from_iter(keys).iter().for_each(|key| release(turn, key));
+}
+
+/// The feature level was lowered to one without reservations.
+pub(crate) fn release_all(turn: &mut Turn<'_>) {
+    let keys = Vec::from_iter(turn.records.tables().jobs.reservations.all.keys().cloned());
+    keys.iter().for_each(|key| release(turn, key));
+}
+
+/// Releases the reservations of backoffs that this entry has made useless.
+pub(super) fn release_useless(turn: &mut Turn<'_>) {
+    let tables = turn.records.tables();
+    let table = &tables.jobs.reservations;
+    if table.backoffs.is_empty() {
+        return;
+    }
+
+    let mut affected = BTreeSet::new();
+    for changed in &turn.touched {
+        match changed {
+            RecordKey::Executor(id) => affected.extend(table.on(*id).map(|(key, _)| key)),
+            RecordKey::Job(id) => affected.extend(table.all.range(keys_of(id)).map(|(key, _)| key)),
+            RecordKey::Task(key) => _ = affected.insert(key),
+            _ => {}
+        }
+    }
+
+    let is_useless =
+        |key: &&TaskKey| table.get(key).is_some_and(|it| it.epoch == 0 && !is_of_use(tables, key, it));
+    let useless = Vec::from_iter(affected.into_iter().filter(is_useless).cloned());
+    useless.iter().for_each(|key| release(turn, key));
+}
+
+/// Places the tasks whose backoff is over, before any other can take their room. Returns false if some are left to the next
+/// entry.
+pub(super) fn place_due(turn: &mut Turn<'_>) -> bool {
+    let due = |turn: &Turn<'_>| {
+        let (until, key) = turn.records.tables().jobs.reservations.backoffs.get_min()?;
+        (*until <= turn.time).then(|| key.clone())
+    };
+
+    for _ in 0..SEARCHED_PLACEMENTS {
+        let Some(key) = due(turn) else { break };
+        release(turn, &key);
+
+        // A task that a lowered quota or a new neighbour keeps out waits like any other.
+        let jobs = &turn.records.tables().jobs;
+        match jobs.demand(&key.job).cloned() {
+            Some(demand) => scheduler::place(turn, &key, &demand),
+            None => placement::place(turn, &key, jobs.need(&key.job).slots),
+        };
+    }
+    due(turn).is_none()
+}

@@ -11,12 +11,14 @@ use clap::{Args, Subcommand};
 use quorate_core::{limits::DRAIN_DEADLINE_MS, offer};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// Executors per request.
 const PAGE: u32 = 1_000;
 /// How often a draining executor is checked.
 const LOOK: Duration = Duration::from_millis(500);
+/// Jobs of which it is said why they stay on a draining executor.
+const EXPLAINED_JOBS: usize = 16;
 const EXAMPLES: &str = "\
 Examples:
   See which executors are registered, and how busy they are:
@@ -90,7 +92,12 @@ impl ExecutorCommand {
         let cluster = shared.cluster()?;
         match self {
             Self::List => list(&cluster, shared.output).await,
-            Self::Show { executor } => show(&cluster.get_executor(executor).await?, shared.output),
+            Self::Show { executor } => {
+                let status = cluster.get_executor(executor).await?;
+                show(&status, shared.output)?;
+                let reasons = hindrances(&cluster, &status, shared.output).await;
+                reasons.iter().try_for_each(|reason| output::line(reason))
+            }
             Self::Drain(args) => args.run(&cluster, shared.output).await,
             Self::Undrain { executor } => {
                 let open = pb::ExecutorDrain::Unspecified;
@@ -135,12 +142,19 @@ impl DrainArgs {
         let id = self.executor;
         let drain = if self.keep_running { pb::ExecutorDrain::Closed } else { pb::ExecutorDrain::Moving };
         let mut status = cluster.drain_executor(id, drain, check(self.deadline)?).await?;
+        let mut told = BTreeSet::new();
         while let Some(executor) = status.as_ref().filter(|executor| self.wait && executor.slots_used > 0) {
             if executor.executor.as_ref().is_some_and(|executor| executor.drain() != drain) {
                 return Err(Failure::refused(format!(
                     "executor {id} is not drained any more: somebody said otherwise"
                 )));
             }
+            for reason in hindrances(cluster, executor, format).await {
+                if told.insert(reason.clone()) {
+                    output::note(&reason);
+                }
+            }
+
             tokio::time::sleep(LOOK).await;
             // An executor that left or was lost runs nothing.
             status = cluster::found(cluster.get_executor(id).await)?;
@@ -160,6 +174,31 @@ impl DrainArgs {
             )),
         }
     }
+}
+
+/// What keeps tasks on an executor that is being emptied, in lines for people. Jobs that cannot be read are left out.
+async fn hindrances(cluster: &Client, status: &pb::ExecutorStatus, format: Format) -> Vec<String> {
+    if format != Format::Table || status.executor.as_ref().is_none_or(|it| it.drain == 0) {
+        return Vec::new();
+    }
+
+    let mut firsts = status.attempts.clone();
+    firsts.dedup_by(|next, first| next.job == first.job);
+    let mut lines = Vec::new();
+    for attempt in firsts.into_iter().take(EXPLAINED_JOBS) {
+        let ask = pb::GetJobRequest {
+            id: attempt.job.clone(),
+            tasks: true,
+            from_task: attempt.number,
+            limit: 1,
+            stale: false,
+        };
+        let waiting = cluster.call(ask).await.map(|status| status.waiting).unwrap_or_default();
+        lines.extend(waiting.iter().map(|it| {
+            output::harmless(&format!("task {} of {}: {}", attempt.number, attempt.job, it.reason))
+        }));
+    }
+    lines
 }
 
 /// All executors, fetched page by page.
@@ -197,8 +236,8 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
     }
     let mut table = Table::new(["ID", "NAME", "ADDRESS", "SLOTS", "USED", "LABELS", "STATE"]);
     for status in executors {
+        let state = records::executor_state(&status).to_owned();
         let executor = status.executor.unwrap_or_default();
-        let state = records::executor_state(&executor).to_owned();
         let labels: Vec<String> = records::own_labels(&executor)
             .iter()
             .map(|pair| format!("{}={}", pair.name, pair.value))
@@ -257,7 +296,7 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
                 format!("; {times} times in a row it could not start a task: {}", executor.unable_message)
             }
         };
-        output::line(&format!("it is {}{why}", records::executor_state(&executor)))?;
+        output::line(&format!("it is {}{why}", records::executor_state(status)))?;
     }
     if status.attempts.is_empty() {
         return Ok(());

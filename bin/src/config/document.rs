@@ -8,6 +8,7 @@ use super::{
     file::{line_of, toml_table},
 };
 use quorate_core::limits::CONFIGURATION_BYTES;
+use serde::Deserializer as _;
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path};
 use toml::de::DeValue;
@@ -79,6 +80,7 @@ pub(crate) fn all(path: &Path) -> Result<Vec<Node>, String> {
     let all = match (ending.to_str(), first.chars().find(|it| "{[=:".contains(*it))) {
         (Some("yaml" | "yml"), _) => yaml(&text)?,
         (Some("json"), _) | (_, Some('{')) => vec![json(&text)?],
+        (Some(""), Some('[')) if let Ok(list) = json(&text) => vec![list],
         (Some("toml"), _) | (_, Some('=' | '[')) => vec![toml(&text)?],
         _ => yaml(&text)?,
     };
@@ -121,26 +123,52 @@ fn of_toml(text: &str, value: &DeValue<'_>, at: usize) -> Node {
 
 pub(crate) fn json(text: &str) -> Result<Node, String> {
     // Only this bounds the depth.
-    let read = serde_json::from_str::<serde_json::Value>(text).and_then(|_| of_json(text, text.trim()));
-    read.map_err(|error| format!("line {}: this is no JSON: {error}", error.line()))
+    serde_json::from_str::<serde_json::Value>(text).map_err(|error| no_json(&error))?;
+    of_json(text, text.trim())
 }
 
-fn of_json(text: &str, part: &str) -> serde_json::Result<Node> {
-    let below = |raw: &RawValue| of_json(text, raw.get());
+fn no_json(error: &serde_json::Error) -> String {
+    format!("line {}: this is no JSON: {error}", error.line())
+}
+
+/// The members of a JSON object, in their order and with keys that come twice.
+struct Members;
+
+impl<'a> serde::de::Visitor<'a> for Members {
+    type Value = Vec<(String, &'a RawValue)>;
+
+    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: serde::de::MapAccess<'a>>(self, mut object: A) -> Result<Self::Value, A::Error> {
+        std::iter::from_fn(|| object.next_entry().transpose()).collect()
+    }
+}
+
+fn of_json(text: &str, part: &str) -> Result<Node, String> {
+    let wrong = |error| no_json(&error);
     let value = match part.as_bytes().first() {
         Some(b'{') => {
-            let fields: BTreeMap<String, &RawValue> = serde_json::from_str(part)?;
-            Value::Map(
-                fields
-                    .into_iter()
-                    .map(|(key, raw)| below(raw).map(|node| (key, node)))
-                    .collect::<Result<_, _>>()?,
-            )
+            let mut map = BTreeMap::new();
+            for (key, raw) in
+                serde_json::Deserializer::from_str(part).deserialize_map(Members).map_err(wrong)?
+            {
+                let node = of_json(text, raw.get())?;
+                if map.contains_key(&key) {
+                    return Err(format!("line {}: key {key:?} is there twice", node.line));
+                }
+                map.insert(key, node);
+            }
+            Value::Map(map)
         }
-        Some(b'[') => Value::List(
-            serde_json::from_str::<Vec<&RawValue>>(part)?.into_iter().map(below).collect::<Result<_, _>>()?,
-        ),
-        Some(b'"' | b'n') => Value::Text(serde_json::from_str::<Option<String>>(part)?.unwrap_or_default()),
+        Some(b'[') => {
+            let items: Vec<&RawValue> = serde_json::from_str(part).map_err(wrong)?;
+            Value::List(items.into_iter().map(|raw| of_json(text, raw.get())).collect::<Result<_, _>>()?)
+        }
+        Some(b'"' | b'n') => {
+            Value::Text(serde_json::from_str::<Option<String>>(part).map_err(wrong)?.unwrap_or_default())
+        }
         _ => Value::Text(part.to_owned()),
     };
     Ok(Node { line: line_of(text, part.as_ptr().addr() - text.as_ptr().addr()), value })

@@ -73,6 +73,10 @@ impl<'a> Field<'a> {
         matches!(self.value(), Some(Value::List(_)))
     }
 
+    pub(crate) fn is_text(&self) -> bool {
+        matches!(self.value(), Some(Value::Text(_)))
+    }
+
     pub(crate) fn has_key(&self, key: &str) -> bool {
         self.map().any(|(name, _)| is_same(name, key))
     }

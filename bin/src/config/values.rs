@@ -9,13 +9,17 @@ pub(crate) type Members = BTreeMap<NodeId, MemberAddress>;
 /// The units that are written, the smallest first.
 const UNITS: [(&str, u64); 5] =
     [("us", 1), ("ms", 1_000), ("s", 1_000_000), ("m", 60_000_000), ("h", 3_600_000_000)];
+/// Units that are only read.
+const LONG_UNITS: [(&str, u64); 2] = [("d", 86_400_000_000), ("w", 604_800_000_000)];
 /// Other names of the units that are accepted.
-const UNIT_NAMES: [(&str, &[&str]); 5] = [
+const UNIT_NAMES: [(&str, &[&str]); 7] = [
     ("us", &["\u{b5}s", "\u{3bc}s", "usec", "microseconds"]),
     ("ms", &["msec", "millisecond", "milliseconds"]),
     ("s", &["sec", "secs", "second", "seconds"]),
     ("m", &["min", "mins", "minute", "minutes"]),
     ("h", &["hr", "hrs", "hour", "hours"]),
+    ("d", &["day", "days"]),
+    ("w", &["week", "weeks"]),
 ];
 const MEMBER_FORM: &str = "1=host:peerport/host:clientport,2=...";
 
@@ -26,7 +30,7 @@ const MEMBER_FORM: &str = "1=host:peerport/host:clientport,2=...";
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || {
         format!(
-            "`{text}` is no duration: write a number with a unit (us, ms, s, m, h), such as 500ms, 5s or 2m"
+            "`{text}` is no duration: write a number with a unit (us, ms, s, m, h, d, w), such as 500ms, 5s or 2m"
         )
     };
     let lower = text.trim().to_lowercase();
@@ -43,7 +47,8 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
         let (unit, behind) = behind.split_at(letters);
         let named = |(_, names): &&(&str, &[&str])| names.contains(&unit);
         let unit = UNIT_NAMES.iter().find(named).map_or(unit, |(short, _)| short);
-        let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(wrong)?;
+        let (_, factor) =
+            UNITS.iter().chain(&LONG_UNITS).find(|(name, _)| *name == unit).ok_or_else(wrong)?;
         let part = parse_decimal(number, *factor).ok_or_else(wrong)?;
         sum = sum.checked_add(part).ok_or_else(wrong)?;
         rest = behind.trim_start();

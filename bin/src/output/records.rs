@@ -93,8 +93,13 @@ pub(crate) fn phase(job: &pb::Job) -> &'static str {
         _ if is_terminal(job.state) || job.state() == pb::JobState::Canceling => job_state(job.state),
         pb::JobProgress { paused: true, .. } => "paused",
         pb::JobProgress { cursor: Some(_), .. } => "scheduled",
-        pb::JobProgress { rollout: Some(rollout), .. } if rollout.failure.is_empty() => "rolling",
-        pb::JobProgress { rollout: Some(_), .. } => "halted",
+        progress if let Some(change) = progress.change() => {
+            if change.failure.is_empty() {
+                "rolling"
+            } else {
+                "halted"
+            }
+        }
         pb::JobProgress { awaits, .. } if !awaits.is_empty() => "waiting",
         _ => job_state(job.state),
     }
@@ -132,7 +137,7 @@ pub(crate) fn job(status: &pb::JobStatus) -> Value {
         value["progress"] = json!({
             "version": progress.version,
             "paused": progress.paused,
-            "rolling": progress.rollout.is_some(),
+            "rolling": progress.change().is_some(),
             "awaits": progress.awaits,
             "parent": progress.parent,
             "next_run_wall_ms": next_run(&job),
@@ -206,7 +211,7 @@ pub(crate) fn executor(status: &pb::ExecutorStatus) -> Value {
         "unenforced": executor.label(offer::UNENFORCED),
         "incarnation": hex(executor.incarnation),
         "registered_wall_ms": executor.registered_wall_ms,
-        "state": executor_state(&executor),
+        "state": executor_state(status),
         "unable": executor.unable,
         "unable_message": executor.unable_message,
         "attempts": attempts,
@@ -224,10 +229,12 @@ pub(crate) fn away(away: &pb::DrainedExecutor) -> Value {
 }
 
 /// Whether an executor takes tasks, and otherwise why not.
-pub(crate) fn executor_state(executor: &pb::Executor) -> &'static str {
+pub(crate) fn executor_state(status: &pb::ExecutorStatus) -> &'static str {
+    let Some(executor) = &status.executor else { return "unknown" };
     match executor.drain() {
         _ if executor.removing => "leaving",
         pb::ExecutorDrain::Leaving => "leaving",
+        pb::ExecutorDrain::Moving if status.slots_used > 0 => "draining",
         pb::ExecutorDrain::Closed | pb::ExecutorDrain::Moving => "drained",
         pb::ExecutorDrain::Unspecified if executor.aside_until_ms != 0 => "set aside",
         pb::ExecutorDrain::Unspecified => "ready",

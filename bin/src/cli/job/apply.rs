@@ -172,6 +172,8 @@ async fn check(cluster: Option<&Client>, jobs: &[JobFile], format: Format) -> Re
         let plans = plans(cluster, jobs)
             .await
             .map_err(|it| it.with_next("the files themselves are right; --offline checks only that"))?;
+        plans.iter().flat_map(|plan| &plan.notes).for_each(|text| output::note(&format!("note: {text}")));
+
         let warnings: Vec<_> = plans.into_iter().flat_map(|plan| plan.warnings).collect();
         if !warnings.is_empty() {
             return Err(Failure::refused(warnings.join("\nerror: ")));
@@ -325,8 +327,14 @@ async fn follow(
             (seen, shown) = (events.last().map_or(seen, |it| it.index), reasons);
         }
         let counts = status.counts.unwrap_or_default();
+        let trial = job.progress().trial();
         let why = match (records::phase(&job), job.progress().version) {
-            ("running", now) if now == version && counts.online == job.specification().tasks => {
+            ("created" | "running", _) if let Some(failed) = trial.filter(|it| !it.failure.is_empty()) => {
+                harmless(&failed.failure)
+            }
+            ("running", now)
+                if now == version && trial.is_none() && counts.online == job.specification().tasks =>
+            {
                 return super::report(&status, format);
             }
             ("created" | "running", now) if now != version && counts.assigned == 0 => {

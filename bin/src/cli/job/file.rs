@@ -1,16 +1,17 @@
 //! Jobs in files. `docs/job-files.md` lists the keys.
 
+use super::selector;
 use crate::{
     config::{
-        document::{self, Node},
+        document::{self, Node, Value},
         host::parse_amount,
         reader::{Field, Findings, Keys},
-        values::{one_of, parse_size},
+        values::{one_of, parse_number, parse_size},
     },
     failure::Failure,
     output::harmless,
 };
-use pb::{Comparison, JobType, Overlap};
+use pb::{JobType, Overlap};
 use quorate_core::{
     command::{applied_specification, dependency_order},
     limits::{
@@ -66,10 +67,12 @@ impl JobFile {
 pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
     let (mut jobs, mut errors) = (Vec::<JobFile>::new(), Vec::new());
     for path in paths {
-        for node in document::all(path).unwrap_or_else(|why| {
+        let documents = document::all(path).unwrap_or_else(|why| {
             errors.push(format!("{}, {why}", path.display()));
             Vec::new()
-        }) {
+        });
+
+        for node in documents.into_iter().flat_map(jobs_in) {
             match one(path, &node) {
                 Ok(job) if jobs.iter().any(|other| other.id == job.id) => {
                     errors.push(job.located(&format!("id is {:?}: an earlier job has it", job.id)));
@@ -78,6 +81,9 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
                 Err(found) => errors.extend(found),
             }
         }
+    }
+    if errors.is_empty() && jobs.is_empty() {
+        errors.push("there is no job: the files have only keys that begin with x-".to_owned());
     }
     if !errors.is_empty() {
         return Err(Failure::usage(errors.join("\nerror: ")));
@@ -88,6 +94,22 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
         .map_err(|(at, cycle)| Failure::usage(jobs[at].located(&format!("after makes a cycle: {cycle}"))))?;
     let mut jobs: Vec<_> = jobs.into_iter().map(Some).collect();
     Ok(order.into_iter().filter_map(|at| jobs[at].take()).collect())
+}
+
+/// The jobs of a document, which is one job or a list. Keys that begin with `x-` hold YAML's anchors, as in a Compose file.
+fn jobs_in(document: Node) -> Vec<Node> {
+    let mut jobs = match document.value {
+        Value::List(jobs) if !jobs.is_empty() => jobs,
+        _ => vec![document],
+    };
+
+    jobs.retain_mut(|job| {
+        let Value::Map(keys) = &mut job.value else { return true };
+        let had_keys = !keys.is_empty();
+        keys.retain(|key, _| !key.starts_with("x-"));
+        !had_keys || !keys.is_empty()
+    });
+    jobs
 }
 
 fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
@@ -136,7 +158,7 @@ fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
     pb::JobSpecification {
         r#type: built_in.unwrap_or(JobType::Batch).into(),
         argv,
-        tasks: job.get("tasks").count(JOB_TASKS),
+        tasks: tasks(&job.get("tasks")),
         slots_per_task: job.get("slots").count(EXECUTOR_SLOTS),
         environment: job
             .get("environment")
@@ -184,13 +206,7 @@ fn options(job: &Keys<'_>, path: &Path) -> pb::JobOptions {
                 .get("on_failure")
                 .parsed(|text| one_of(text, "rule", &[("rollback", false), ("halt", true)])),
         }),
-        schedule: job.get("schedule").table(|it| pb::Schedule {
-            cron: it.get("cron").text(),
-            time_zone: it.get("time_zone").text(),
-            skip_after_ms: it.get("skip_after").milliseconds(),
-            overlap: it.get("overlap").parsed(|text| one_of(text, "rule", &OVERLAPS)).into(),
-            history: it.get("history").count(RUN_HISTORY.0),
-        }),
+        schedule: schedule(&job.get("schedule")),
         after: job.get("after").list(Field::text),
         steps: tables(&job.get("steps"), |it| pb::Step {
             name: it.get("name").text(),
@@ -203,14 +219,39 @@ fn options(job: &Keys<'_>, path: &Path) -> pb::JobOptions {
     }
 }
 
+fn tasks(field: &Field<'_>) -> u32 {
+    field.parsed(|text| match text.trim() {
+        "0" => {
+            Err("a job has at least one task; `quorate job pause` stops them all, and keeps the job"
+                .to_owned())
+        }
+        _ => parse_number(text, 1, JOB_TASKS.into()),
+    }) as u32
+}
+
+/// A text stands for a table with only `cron`.
+fn schedule(field: &Field<'_>) -> Option<pb::Schedule> {
+    if field.is_text() {
+        return Some(pb::Schedule { cron: field.text(), ..Default::default() });
+    }
+
+    field.table(|it| pb::Schedule {
+        cron: it.get("cron").text(),
+        time_zone: it.get("time_zone").text(),
+        skip_after_ms: it.get("skip_after").milliseconds(),
+        overlap: it.get("overlap").parsed(|text| one_of(text, "rule", &OVERLAPS)).into(),
+        history: it.get("history").count(RUN_HISTORY.0),
+    })
+}
+
 /// In the order of their numbers.
 pub(super) const OVERLAPS: [(&str, Overlap); 3] =
     [("skip", Overlap::Unspecified), ("allow", Overlap::Allow), ("replace", Overlap::Replace)];
 
 fn placement(job: &Keys<'_>) -> pb::PlacementRules {
     let rules = job.get("placement").table(|it| pb::PlacementRules {
-        required: it.get("required").list(|it| it.parsed(selector)),
-        preferred: it.get("preferred").list(|it| it.parsed(selector)),
+        required: it.get("required").list(|it| it.parsed(selector::parse)).concat(),
+        preferred: it.get("preferred").list(|it| it.parsed(selector::parse)).concat(),
         spread: it.get("spread").text(),
         apart: it.get("apart").list(Field::text),
         drain_order: it.get("drain_order").signed(),
@@ -260,35 +301,4 @@ fn file(keys: &Keys<'_>, beside: &Path) -> pb::JobFile {
         content: copied.unwrap_or(content.into()).into(),
         executable: keys.get("executable").flag(),
     }
-}
-
-fn selector(text: &str) -> Result<pb::Selector, String> {
-    use Comparison::{In, Matches, NotIn};
-    let wrong = || {
-        format!(
-            "`{text}` is no condition: write `zone = a`, `zone != a`, `zone in (a, b)`, `zone not in (a, b)` or `zone matches ^eu-`"
-        )
-    };
-    let (label, rest) = text.trim().split_at(text.trim().find([' ', '=', '!']).ok_or_else(wrong)?);
-    let signs = [
-        ("==", In),
-        ("=~", Matches),
-        ("=", In),
-        ("!=", NotIn),
-        ("matches ", Matches),
-        ("in", In),
-        ("not in", NotIn),
-        ("notin", NotIn),
-    ];
-    let rest = rest.trim_start();
-    let (sign, comparison) =
-        signs.into_iter().find(|(sign, _)| rest.to_ascii_lowercase().starts_with(sign)).ok_or_else(wrong)?;
-    let operand = rest[sign.len()..].trim();
-    let values: Vec<_> = match operand.strip_prefix(['(', '[']).and_then(|it| it.strip_suffix([')', ']'])) {
-        Some(list) if sign.ends_with("in") => list.split(',').collect(),
-        _ if sign.ends_with("in") || operand.is_empty() => return Err(wrong()),
-        _ => vec![operand],
-    };
-    let values = values.iter().map(|value| value.trim().trim_matches(['"', '\'']).to_owned()).collect();
-    Ok(pb::Selector { label: label.to_owned(), comparison: comparison.into(), values })
 }

@@ -5,6 +5,7 @@ mod fields;
 mod file;
 mod history;
 mod logs;
+mod selector;
 pub(super) mod show;
 mod watch;
 
@@ -68,15 +69,16 @@ pub(super) enum JobCommand {
         /// Id of the job
         id: String,
     },
-    /// Stop a job and its tasks
+    /// Stop jobs and their tasks
     #[command(after_help = EXAMPLES)]
     Cancel {
-        /// Id of the job
-        id: String,
-        /// How long the tasks may take before they are given up
-        #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
-        force_after: Duration,
-        /// Wait until it has ended
+        /// Ids of the jobs
+        #[arg(value_name = "ID", required = true)]
+        ids: Vec<String>,
+        /// How long the tasks may take before they are killed [default: 5s more than the job's stop timeout, at least 10s]
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        force_after: Option<Duration>,
+        /// Wait until they have ended
         #[arg(long)]
         watch: bool,
     },
@@ -212,12 +214,8 @@ impl JobCommand {
             Self::List(args) => args.run(&cluster, format).await,
             Self::Show { id } => show::run(&cluster, &known(id)?, format).await,
             Self::Watch { id } => watch::run(&cluster, known(id)?, format).await,
-            Self::Cancel { id, force_after, watch } => {
-                let status = cluster.cancel_job(&known(id.clone())?, Some(force_after)).await?;
-                if watch {
-                    return watch::until_ended(&cluster, id, format).await.map(|_| ());
-                }
-                report(&status, format)
+            Self::Cancel { ids, force_after, watch } => {
+                cancel(&cluster, ids, force_after, watch, format).await
             }
             Self::Delete { ids, ended } => delete(&cluster, ids, ended, format).await,
             Self::Logs(args) => args.run(&cluster).await,
@@ -226,6 +224,31 @@ impl JobCommand {
             Self::Declared(command) => command.run(&cluster, format).await,
         }
     }
+}
+
+/// Cancels these jobs, and prints each. Tries all of them, then returns the first error.
+async fn cancel(
+    cluster: &Client,
+    ids: Vec<String>,
+    force_after: Option<Duration>,
+    watch: bool,
+    format: Format,
+) -> Result<(), Failure> {
+    let ids: Vec<_> = ids.into_iter().map(known).collect::<Result<_, _>>()?;
+    let mut canceled = Vec::new();
+    let mut outcome = Ok(());
+
+    for id in ids {
+        match cluster.cancel_job(&id, force_after).await {
+            Ok(_) if watch => canceled.push(id),
+            Ok(status) => report(&status, format)?,
+            Err(error) => outcome = outcome.and(Err(error.into())),
+        }
+    }
+    for id in canceled {
+        watch::until_ended(cluster, id, format).await?;
+    }
+    outcome
 }
 
 /// Deletes these jobs, or all that have ended, and prints each. Tries all of them, then returns the first error.

@@ -117,7 +117,7 @@ fn facts(job: &pb::Job, versions: &[u32]) -> Vec<String> {
             .rollout
             .as_ref()
             .filter(|it| !it.failure.is_empty())
-            .map(|it| format!("the change has failed: {}", it.failure)),
+            .map(|it| format!("version {} has failed: {}", progress.version, it.failure)),
         calendar
             .zip(records::next_run(job))
             .map(|(calendar, next)| format!("next run: {}", calendar.shown(next))),

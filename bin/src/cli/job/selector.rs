@@ -1,0 +1,150 @@
+//! Conditions on labels, as job files write them: Kubernetes' selectors, and `matches`.
+
+use pb::Comparison::{self, In, Matches, NotIn};
+use quorate_proto::v1 as pb;
+
+/// A sign stands before those that it begins with.
+const SIGNS: [(&str, Comparison); 8] = [
+    ("==", In),
+    ("=~", Matches),
+    ("=", In),
+    ("!=", NotIn),
+    ("matches ", Matches),
+    ("in", In),
+    ("not in", NotIn),
+    ("notin", NotIn),
+];
+const FORMS: &str = "write `zone = a`, `zone != a`, `zone in (a, b)`, `zone not in (a, b)`, `zone matches ^eu-` or `zone`, \
+                     and commas between conditions";
+const QUOTES: [char; 2] = ['"', '\''];
+
+/// The conditions of one text, which has commas between them.
+pub(super) fn parse(text: &str) -> Result<Vec<pb::Selector>, String> {
+    let mut selectors = Vec::new();
+    let mut rest = Some(text);
+    while let Some(part) = rest {
+        let (selector, behind) =
+            first(part.trim()).map_err(|why| format!("`{text}` is no condition: {why}"))?;
+        selectors.push(selector);
+        rest = behind;
+    }
+    Ok(selectors)
+}
+
+/// The first condition of a text, and what follows its comma.
+fn first(text: &str) -> Result<(pb::Selector, Option<&str>), String> {
+    if text.starts_with('!') {
+        return Err("the lack of a label cannot be asked for; `zone not in (a, b)` holds without the label"
+            .to_owned());
+    }
+    let (label, rest) = text.split_at(text.find([' ', '=', '!', ',']).unwrap_or(text.len()));
+    if label.is_empty() || label.contains(['<', '>', '(', ')', '&', '|', ';']) {
+        return Err(FORMS.to_owned());
+    }
+    let selector = |comparison: Comparison, values| pb::Selector {
+        label: label.to_owned(),
+        comparison: comparison.into(),
+        values,
+    };
+
+    let rest = rest.trim_start();
+    if rest.is_empty() || rest.starts_with(',') {
+        return Ok((selector(Matches, vec!["^".to_owned()]), rest.strip_prefix(',')));
+    }
+
+    let (sign, comparison) =
+        SIGNS.into_iter().find(|(sign, _)| rest.to_ascii_lowercase().starts_with(sign)).ok_or(FORMS)?;
+    let rest = rest[sign.len()..].trim_start();
+    if comparison == Matches && !rest.is_empty() {
+        // An expression may have commas, so it goes to the end.
+        return Ok((selector(Matches, vec![rest.trim_matches(QUOTES).to_owned()]), None));
+    }
+
+    let (operand, behind) = split_at_comma(rest);
+    let mut list = match operand.strip_prefix(['(', '[']).and_then(|it| it.strip_suffix([')', ']'])) {
+        Some(list) if sign.ends_with("in") => Some(list),
+        None if !sign.ends_with("in") => Some(operand),
+        _ => return Err(FORMS.to_owned()),
+    };
+    let mut values = Vec::new();
+    while let Some((item, others)) = list.map(split_at_comma) {
+        values.push(value(item, comparison)?);
+        list = others;
+    }
+    Ok((selector(comparison, values), behind))
+}
+
+/// Splits a text at its first comma outside brackets and quotes.
+fn split_at_comma(text: &str) -> (&str, Option<&str>) {
+    let mut closers = Vec::new();
+    for (at, letter) in text.char_indices() {
+        match (letter, closers.last()) {
+            (_, Some(closer)) if letter == *closer => _ = closers.pop(),
+            (_, Some('"' | '\'')) => {}
+            (',', None) => return (text[..at].trim(), Some(&text[at + 1..])),
+            ('"' | '\'', _) => closers.push(letter),
+            ('(', _) => closers.push(')'),
+            ('[', _) => closers.push(']'),
+            _ => {}
+        }
+    }
+    (text.trim(), None)
+}
+
+/// One value. What looks like more than that is refused: `!=` would hold for it on every executor.
+fn value(text: &str, comparison: Comparison) -> Result<String, String> {
+    let unquoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote).filter(|it| !it.contains(quote));
+    if let Some(value) = QUOTES.into_iter().find_map(unquoted) {
+        return Ok(value.to_owned());
+    }
+
+    let is_operator =
+        |word: &str| word.contains('=') || ["and", "or"].contains(&word.to_ascii_lowercase().as_str());
+    let is_phrase = text.contains(char::is_whitespace)
+        && (comparison == NotIn || text.split_whitespace().any(is_operator));
+    if text.is_empty() || is_phrase || text.contains(['!', '<', '>', '(', ')', '[', ']', '&', '|', ';', '"'])
+    {
+        return Err(format!("`{text}` is not one value, unless it is in quotes; {FORMS}"));
+    }
+    Ok(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_selectors_of_kubernetes_are_read() {
+        for (text, read) in [
+            ("zone!=a,disk=ssd", "zone != a; disk = ssd"),
+            ("zone in (a, c), disk in (ssd)", "zone in (a, c); disk = ssd"),
+            ("zone notin (a,b),gpu", "zone not in (a, b); gpu matches ^"),
+            ("rack == row 7, host matches ^db-[0-9]{1,2}$", "rack = row 7; host matches ^db-[0-9]{1,2}$"),
+            ("team != 'a, b'", "team != a, b"),
+        ] {
+            assert_eq!(Vec::from_iter(parse(text).unwrap().iter().map(ToString::to_string)).join("; "), read);
+        }
+    }
+
+    #[test]
+    fn anything_else_is_refused() {
+        for text in [
+            "zone != a and disk = ssd",
+            "zone = a OR b",
+            "zone != a b",
+            "zone!=a;disk=ssd",
+            "zone != a && disk = ssd",
+            "zone != (a, b)",
+            "zone != 'a' and disk != 'b'",
+            "zone notin (a) disk in (b)",
+            "zone in a",
+            "zone = a,",
+            "zone =",
+            "cores > 4",
+            "cores>4",
+            "!gpu",
+        ] {
+            parse(text).expect_err(text);
+        }
+    }
+}

@@ -99,6 +99,17 @@ mod real {
             self.tls.is_some()
         }
 
+        /// Resolves when the certificates that are in use now have been replaced.
+        pub(crate) fn renewal(&self) -> impl Future<Output = ()> + use<> {
+            let renewal = self.tls.as_ref().map(Connector::renewal);
+            async move {
+                match renewal {
+                    Some(renewal) => renewal.await,
+                    None => core::future::pending().await,
+                }
+            }
+        }
+
         /// Connects with its first call.
         pub(crate) fn channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
             Ok(self.open(self.endpoint(address, connect)?))
@@ -144,6 +155,10 @@ mod simulated {
 
         pub(crate) fn channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
             Ok(endpoint("http", address, connect)?.connect_lazy())
+        }
+
+        pub(crate) fn renewal(&self) -> impl Future<Output = ()> + use<> {
+            core::future::pending()
         }
 
         pub(crate) const fn connection(&self, channel: Channel) -> Connection {

@@ -203,6 +203,10 @@ pub const GATEWAY_INLINE_BYTES: usize = 64 * 1024;
 
 /// How often certificate files are read again. They count once they were the same twice in a row.
 pub const TLS_RELOAD: Duration = Duration::from_millis(500);
+/// How long a connection may go on after its authority was removed from these files, to finish its calls.
+pub const TLS_GRACE: Duration = Duration::from_secs(5);
+/// How long before its expiry a certificate is warned of, and how often.
+pub const TLS_WARNING: (Duration, Duration) = (Duration::from_hours(30 * 24), Duration::from_hours(24));
 /// One such file, in bytes.
 pub const TLS_FILE_BYTES: u64 = 4 * 1024 * 1024;
 /// How long a client waits to hear whether its certificate is taken, before it goes on without knowing.

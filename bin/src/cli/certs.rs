@@ -8,6 +8,7 @@ use crate::{
     output::Format,
 };
 use clap::{Args, Subcommand, ValueEnum};
+use quorate_net::tls::hosts_in;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType,
     ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth},
@@ -19,7 +20,7 @@ use std::{
     io::{self, Write as _},
     net::IpAddr,
     os::unix::fs::OpenOptionsExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -31,11 +32,12 @@ Examples:
     quorate certs create certs --hosts 10.0.0.1,10.0.0.2,10.0.0.3
   Make one for another user:
     quorate certs issue certs ann
-  Renew that of the masters:
-    quorate certs issue certs master --for master --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --renew";
+  Renew that of the masters, with the hosts that it has:
+    quorate certs issue certs master --renew";
 
 /// The name of the authority's files.
 const CA: &str = "ca";
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const CA_DAYS: u16 = 3_650;
 /// A certificate is valid from so long ago, for clocks that are behind.
 const BACKDATED: Duration = Duration::from_hours(1);
@@ -54,10 +56,10 @@ pub(super) enum CertsCommand {
         /// Its common name, which is its user, and the name of its files
         #[arg(value_parser = name)]
         name: String,
-        /// Whose it is
-        #[arg(long = "for", value_enum, ignore_case = true, default_value = "user")]
-        kind: Kind,
-        /// Replace the files of this name
+        /// Whose it is [default: user]
+        #[arg(long = "for", value_enum, ignore_case = true)]
+        kind: Option<Kind>,
+        /// Replace the files of this name; it keeps its kind, and its hosts and domain unless these are given
         #[arg(long)]
         renew: bool,
     },
@@ -80,9 +82,9 @@ pub(super) struct Set {
     /// For how long a certificate is valid; the authority is for ten years
     #[arg(long, value_name = "NUMBER", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=CA_DAYS.into()))]
     days: u16,
-    /// The setting tls.domain of the cluster
-    #[arg(long, value_name = "NAME", default_value = DOMAIN, value_parser = host)]
-    domain: String,
+    /// The setting tls.domain of the cluster [default: quorate]
+    #[arg(long, value_name = "NAME", value_parser = host)]
+    domain: Option<String>,
 }
 
 fn host(text: &str) -> Result<String, String> {
@@ -156,7 +158,57 @@ impl Set {
         self.write(CA, &key, &params.self_signed(&key)?)
     }
 
-    fn issue(&self, name: &str, kind: Kind) -> Result<(), Failure> {
+    /// The DNS names and addresses of a new certificate.
+    fn hosts_of(&self, kind: Kind) -> Vec<String> {
+        let domain = self.domain.as_deref().unwrap_or(DOMAIN);
+        match kind {
+            Kind::Master => {
+                [&[format!("master.{domain}")][..], &LOOPBACK.map(str::to_owned), &self.hosts].concat()
+            }
+            Kind::Executor => vec![format!("executor.{domain}")],
+            Kind::User => Vec::new(),
+        }
+    }
+
+    /// The kind and the hosts of a certificate that replaces another: those of the old one, but for what is given anew.
+    fn renewed(&self, old: &Path, given: Option<Kind>) -> Result<(Kind, Vec<String>), Failure> {
+        let mut hosts = match (hosts_in(old), given) {
+            (Ok(hosts), _) => hosts,
+            (Err(_), Some(kind)) => return Ok((kind, self.hosts_of(kind))),
+            (Err(error), None) => {
+                return Err(Failure::refused(error.to_string()).with_next("say whose it is, with --for"));
+            }
+        };
+
+        let is_named = |kind| hosts.first().is_some_and(|first| first.starts_with(kind));
+        let (kind, word) = match () {
+            () if is_named("master.") => (Kind::Master, "master"),
+            () if is_named("executor.") => (Kind::Executor, "executor"),
+            () if hosts.is_empty() => (Kind::User, "user"),
+            // It was made elsewhere.
+            () => (given.unwrap_or(Kind::Master), ""),
+        };
+        if given.is_some_and(|given| given != kind) {
+            let message =
+                format!("{} is the certificate of a {word}, and a renewal keeps that", old.display());
+            return Err(Failure::usage(message).with_next("leave --for out, or remove its files first"));
+        }
+
+        let mut new = self.hosts_of(kind);
+        if !word.is_empty() && !hosts.is_empty() {
+            let own_name = hosts.remove(0);
+            if self.domain.is_none() {
+                new[0] = own_name;
+            }
+        }
+        if self.hosts.is_empty() {
+            hosts.retain(|host| !new.contains(host));
+            new.append(&mut hosts);
+        }
+        Ok((kind, new))
+    }
+
+    fn issue(&self, name: &str, kind: Kind, hosts: Vec<String>) -> Result<(), Failure> {
         let [ca_key, ca] = self.files(CA).map(|path| {
             fs::read_to_string(&path).map_err(|error| {
                 Failure::refused(format!("{} cannot be read: {error}", path.display()))
@@ -164,12 +216,6 @@ impl Set {
             })
         });
         let issuer = Issuer::from_ca_cert_pem(&ca?, KeyPair::from_pem(&ca_key?)?)?;
-        let loopback = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-        let hosts = match kind {
-            Kind::Master => [&[format!("master.{}", self.domain)][..], &loopback, &self.hosts].concat(),
-            Kind::Executor => vec![format!("executor.{}", self.domain)],
-            Kind::User => Vec::new(),
-        };
         let (mut params, key) = (subject(name, hosts, self.days)?, KeyPair::generate()?);
         (params.is_ca, params.use_authority_key_identifier_extension) = (IsCa::ExplicitNoCa, true);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -181,33 +227,49 @@ impl Set {
 
 impl CertsCommand {
     pub(super) fn run(self, format: Format) -> Result<(), Failure> {
-        let (set, wanted, renew) = match &self {
-            Self::Create(set) => (
-                set,
-                vec![
-                    (CA, None),
-                    ("master", Some(Kind::Master)),
-                    ("executor", Some(Kind::Executor)),
-                    ("root", Some(Kind::User)),
-                ],
-                false,
-            ),
-            Self::Issue { set, kind: Kind::User | Kind::Executor, .. } if !set.hosts.is_empty() => {
-                return Err(Failure::usage(
-                    "--hosts is given: only the certificate of a master has hosts, with --for master",
-                ));
+        const FIRST: [(&str, Kind); 3] =
+            [("master", Kind::Master), ("executor", Kind::Executor), ("root", Kind::User)];
+
+        let files = match &self {
+            Self::Create(set) => {
+                let files = Vec::from_iter(
+                    [CA].into_iter().chain(FIRST.map(|(name, _)| name)).flat_map(|name| set.files(name)),
+                );
+                refuse_existing(&files)?;
+
+                set.make_authority()?;
+                FIRST.into_iter().try_for_each(|(name, kind)| set.issue(name, kind, set.hosts_of(kind)))?;
+                files
             }
-            Self::Issue { set, name, kind, renew } => (set, vec![(name.as_str(), Some(*kind))], *renew),
+            Self::Issue { set, name, kind, renew } => {
+                let files = set.files(name);
+                let [_, certificate] = &files;
+                let (kind, hosts) = match kind.unwrap_or(Kind::User) {
+                    _ if *renew && certificate.exists() => set.renewed(certificate, *kind)?,
+                    kind => (kind, set.hosts_of(kind)),
+                };
+                if kind != Kind::Master && !set.hosts.is_empty() {
+                    return Err(Failure::usage(
+                        "--hosts is given: only the certificate of a master has hosts, with --for master",
+                    ));
+                }
+                if !renew {
+                    refuse_existing(&files)?;
+                }
+
+                set.issue(name, kind, hosts)?;
+                files.into()
+            }
         };
-        let files: Vec<_> = wanted.iter().flat_map(|(name, _)| set.files(name)).collect();
-        if let Some(there) = files.iter().find(|file| !renew && file.symlink_metadata().is_ok()) {
-            return Err(Failure::refused(format!("{} exists already, and nothing was written", there.display()))
-                .with_next("`quorate certs issue --renew` replaces one certificate; a new authority needs a new directory"));
-        }
-        wanted.into_iter().try_for_each(|(name, kind)| {
-            kind.map_or_else(|| set.make_authority(), |kind| set.issue(name, kind))
-        })?;
+
         let files: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();
         done(format, &json!({ "files": files }), &files.join("\n"))
     }
+}
+
+fn refuse_existing(files: &[PathBuf]) -> Result<(), Failure> {
+    let Some(there) = files.iter().find(|file| file.symlink_metadata().is_ok()) else { return Ok(()) };
+    Err(Failure::refused(format!("{} exists already, and nothing was written", there.display())).with_next(
+        "`quorate certs issue --renew` replaces one certificate; a new authority needs a new directory",
+    ))
 }

@@ -26,8 +26,13 @@ pub(super) const KEYS: [Key; 5] = [
 
 impl From<TlsError> for Failure {
     fn from(error: TlsError) -> Self {
-        Self::usage(error.to_string())
+        failure(&error, error.to_string())
     }
+}
+
+/// Wrong use, unless it ends by itself: the units start a process again after every exit code but that of wrong use.
+fn failure(error: &TlsError, message: String) -> Failure {
+    if error.passes() { Failure::refused(message) } else { Failure::usage(message) }
 }
 
 /// The files of a master or an executor.
@@ -62,12 +67,17 @@ impl TlsSettings {
     /// With the name of masters.
     fn load(&self, kind: &str) -> Result<(Tls, String), Failure> {
         let tls = Tls::load(self.files.clone())?;
-        tls.check_own(&format!("{kind}.{}", self.domain)).map_err(|why| {
-            Failure::usage(format!(
-                "tls.cert is {}: {why}",
-                self.files.cert.clone().unwrap_or_default().display()
+        let name = format!("{kind}.{}", self.domain);
+
+        // An executor that cannot serve still runs tasks, which it learns of by its heartbeats.
+        let as_server =
+            tls.check_own_as_server(&name).or_else(|why| if kind == "master" { Err(why) } else { Ok(()) });
+        tls.check_own(&name).and(as_server).map_err(|why| {
+            let message =
+                format!("tls.cert is {}: {why}", self.files.cert.clone().unwrap_or_default().display());
+            failure(&why, message).with_next(format!(
+                "use one from `quorate certs issue --for {kind}`, and its ca.pem as tls.ca"
             ))
-            .with_next(format!("use one from `quorate certs issue --for {kind}`, and its ca.pem as tls.ca"))
         })?;
         Ok((tls, format!("master.{}", self.domain)))
     }

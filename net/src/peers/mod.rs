@@ -14,10 +14,15 @@ use crate::{
     problem_log::ProblemLog,
     rt::{self, Instant, select, timeout},
 };
-use futures::stream;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    channel::oneshot,
+    future::{self, BoxFuture, Either},
+    stream,
+};
 use quorate_core::{Input, types::NodeId};
 use quorate_proto::v1::{self as pb, peer_client::PeerClient};
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 use tonic::{Request, Status, Streaming};
 
 /// The connection to one peer.
@@ -31,6 +36,15 @@ pub(crate) struct Link {
     pub(crate) work: Arc<WorkDone>,
 }
 
+/// An open stream to a peer.
+struct Exchange {
+    answers: Streaming<pb::PeerBatch>,
+    /// Dropping it ends the messages to the peer, which then ends its answers.
+    sending: oneshot::Sender<()>,
+    /// Resolves when the certificates with which it was opened are replaced.
+    renewal: BoxFuture<'static, ()>,
+}
+
 impl Link {
     /// Keeps a stream open until the driver ends.
     pub(crate) async fn run(self) {
@@ -39,7 +53,7 @@ impl Link {
         loop {
             let opened = Instant::now();
             let why = match self.open().await {
-                Ok(answers) => {
+                Ok(exchange) => {
                     tracing::debug!(peer = %self.peer, address = %self.address, "a stream to a peer is open");
                     if let Some(so_long) = away.is_over(Instant::now()) {
                         tracing::info!(peer = %self.peer, for_s = so_long.as_secs(), "a peer is back");
@@ -49,7 +63,7 @@ impl Link {
                     }
                     self.outbox.set_flows(true);
                     self.work.peer(self.peer, |it| it.connected = true);
-                    let why = self.listen(answers).await;
+                    let why = self.keep(exchange).await;
                     self.outbox.set_flows(false);
                     if !self.lanes.control(Input::PeerLost(self.peer)).await {
                         return;
@@ -82,7 +96,38 @@ impl Link {
         }
     }
 
-    async fn open(&self) -> Result<Streaming<pb::PeerBatch>, Status> {
+    /// Runs until the peer is lost.
+    ///
+    /// After new certificates, a new stream takes over before the old one ends. Otherwise the removal of the old authority would
+    /// break the stream, and the changes that were forwarded on it would have no known outcome.
+    async fn keep(&self, mut exchange: Exchange) -> Status {
+        loop {
+            let Exchange { answers, sending, renewal } = exchange;
+            let successor = async {
+                renewal.await;
+                loop {
+                    match self.open().await {
+                        Ok(successor) => return successor,
+                        Err(_) => rt::sleep(PEER_BACKOFF_MAX).await,
+                    }
+                }
+            };
+
+            let listening = pin!(self.listen(answers));
+            match future::select(listening, pin!(successor)).await {
+                Either::Left((why, _)) => return why,
+                Either::Right((successor, listening)) => {
+                    drop(sending);
+                    timeout(PEER_SILENCE, listening).await;
+                    exchange = successor;
+                }
+            }
+        }
+    }
+
+    async fn open(&self) -> Result<Exchange, Status> {
+        let renewal = self.credentials.renewal().boxed();
+        let (sending, replaced) = oneshot::channel();
         let channel =
             self.credentials.channel(&self.address, PEER_CONNECT).map_err(Status::invalid_argument)?;
         let opening = async {
@@ -95,7 +140,8 @@ impl Link {
                 Some((batch, (outbox, work)))
             });
             let mut client = PeerClient::new(channel).max_decoding_message_size(BATCH_BYTES);
-            client.exchange(Request::new(batches)).await.map(tonic::Response::into_inner)
+            let answers = client.exchange(Request::new(batches.take_until(replaced))).await?.into_inner();
+            Ok(Exchange { answers, sending, renewal })
         };
         timeout(self.credentials.patience(PEER_CONNECT), opening)
             .await

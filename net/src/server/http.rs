@@ -14,10 +14,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStre
 use hyper::{Request, Response, body, rt::Executor, service::Service};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
-    server::{
-        conn::auto::{Builder, Connection},
-        graceful::GracefulShutdown,
-    },
+    server::conn::auto::{Builder, Connection},
 };
 use std::{
     convert::Infallible,
@@ -190,7 +187,8 @@ pub(super) async fn serve(
     handler_of: &(dyn Fn(&Incoming) -> Option<Handler> + Sync),
     stop: BoxFuture<'_, ()>,
 ) {
-    let open = GracefulShutdown::new();
+    // Each open connection has a receiver.
+    let stopping = tokio::sync::watch::Sender::new(());
     let accept = async {
         while let Some(accepted) = connections.next().await {
             let stream = match accepted {
@@ -203,12 +201,7 @@ pub(super) async fn serve(
             };
             let Some(handler) = handler_of(&stream) else { continue };
 
-            let from = stream.from;
-            rt::spawn(open.watch(connection(stream, limits, handler)).map(move |ended| {
-                if let Some(limit) = ended.err().and_then(|error| Limit::behind(&*error)) {
-                    limit.report(from);
-                }
-            }));
+            rt::spawn(run(stream, limits, handler, stopping.subscribe()));
         }
     };
 
@@ -217,7 +210,36 @@ pub(super) async fn serve(
         () = stop => {}
     }
     drop(connections);
-    open.shutdown().await;
+    stopping.send_replace(());
+    stopping.closed().await;
+}
+
+/// Serves one connection. When the port stops, or the client's authority is removed, it takes no further calls.
+async fn run(
+    stream: Incoming,
+    limits: PortLimits,
+    handler: Handler,
+    mut stopping: tokio::sync::watch::Receiver<()>,
+) {
+    let from = stream.from;
+    let distrusted = stream.certificate.as_ref().map(|it| Arc::clone(&it.distrusted)).unwrap_or_default();
+    let mut connection = std::pin::pin!(connection(stream, limits, handler));
+
+    let ended = select! {
+        ended = connection.as_mut() => Some(ended),
+        _ = stopping.changed() => None,
+        () = distrusted.notified() => None,
+    };
+    let ended = if let Some(ended) = ended {
+        ended
+    } else {
+        connection.as_mut().graceful_shutdown();
+        connection.await
+    };
+
+    if let Some(limit) = ended.err().and_then(|error| Limit::behind(&*error)) {
+        limit.report(from);
+    }
 }
 
 /// Serves a port that has only gRPC, until `stop` resolves.

@@ -12,7 +12,10 @@ use crate::{
     limits::{CONNECTIONS, CONNECTIONS_MIN, GREETING_WITHIN, OWN_DESCRIPTORS},
     rt::{self, Listener, Semaphore},
     services::port::turned_away,
-    tls::Acceptor,
+    tls::{
+        Acceptor,
+        words::{self, Side},
+    },
 };
 use futures::{Stream, StreamExt, future::ready};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -86,6 +89,9 @@ fn at_most(
                 .unwrap_or(Ok(None));
             tls.refused.fetch_add(greeted.is_err().into(), Relaxed);
             Ok(greeted
+                .map_err(|error| {
+                    words::of_handshake(&error, Side::Client).unwrap_or_else(|| error.to_string())
+                })
                 .inspect_err(|why| tracing::warn!(%from, %why, "a client's TLS is refused"))
                 .unwrap_or(None))
         }

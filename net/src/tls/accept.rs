@@ -1,17 +1,11 @@
 //! The server's side of a handshake: who is let in.
 
-use super::{Material, Tls, TlsError};
-use rustls::{
-    client::verify_server_name,
-    pki_types::{CertificateDer, ServerName, UnixTime},
-    server::ParsedCertificate,
-};
+use super::{Material, Tls, TlsError, own::is_for};
+use crate::rt::Notify;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::{
     io,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::AtomicU64},
 };
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
@@ -45,16 +39,12 @@ pub struct Acceptor {
 pub(crate) struct Admitted {
     /// Empty if it has none.
     pub(crate) common_name: String,
+    /// Notified when its authority is removed: the connection has little time left, and should take no more calls.
+    pub(crate) distrusted: Arc<Notify>,
     chain: Vec<CertificateDer<'static>>,
     at: UnixTime,
     by: Arc<Material>,
     tls: Tls,
-}
-
-fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let (certificate, host) = (ParsedCertificate::try_from(certificate), ServerName::try_from(host));
-    certificate
-        .is_ok_and(|certificate| host.is_ok_and(|host| verify_server_name(&certificate, &host).is_ok()))
 }
 
 /// Of several, the last one, as for Go and so for etcd.
@@ -72,30 +62,14 @@ impl Tls {
     pub fn acceptor(&self, demand: Demand) -> Result<Acceptor, TlsError> {
         let material = self.current();
         if material.servers.is_none() {
-            return Err(TlsError("a port with TLS needs a certificate and its key".to_owned()));
+            return Err(TlsError::new("a port with TLS needs a certificate and its key".to_owned()));
         }
         if material.client.is_none() && demand != Demand::Nothing {
-            return Err(TlsError(
+            return Err(TlsError::new(
                 "certificates of clients cannot be checked without that of their authority".to_owned(),
             ));
         }
         Ok(Acceptor { tls: self.clone(), demand, refused: Arc::default() })
-    }
-
-    /// Whether others with the same authorities would take its own certificate for this host.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn check_own(&self, host: &str) -> Result<(), TlsError> {
-        let material = self.current();
-        let own =
-            material.own.as_ref().and_then(|own| own.cert.split_first()).filter(|(own, _)| is_for(own, host));
-        let (own, rest) =
-            own.ok_or_else(|| TlsError(format!("the certificate lacks the DNS name {host}")))?;
-        let verified = material.verifier.verify_client_cert(own, rest, UnixTime::now());
-        verified.map(drop).map_err(|error| {
-            TlsError(format!("the authority does not vouch for the certificate as a client's: {error}"))
-        })
     }
 }
 
@@ -123,6 +97,7 @@ impl Acceptor {
             stream,
             name.map(|common_name| Admitted {
                 common_name,
+                distrusted: Arc::default(),
                 chain,
                 at: UnixTime::now(),
                 by,
@@ -150,14 +125,16 @@ impl Admitted {
     /// Fails once the certificate is revoked, or its authority is gone from the files. That it expires ends no connection: its owner has
     /// renewed it long before, and would lose calls.
     pub(crate) fn check(&mut self) -> io::Result<()> {
-        if self.by.replaced.load(Relaxed) {
-            let newer = self.tls.current();
-            newer
-                .verifier
-                .verify_client_cert(&self.chain[0], &self.chain[1..], self.at)
-                .map_err(io::Error::other)?;
-            self.by = newer;
+        if self.by.replaced.get().is_none() {
+            return Ok(());
         }
+
+        let newer = self.tls.current();
+        if let Err(objection) = newer.verifier.verify_client_cert(&self.chain[0], &self.chain[1..], self.at) {
+            self.distrusted.notify_one();
+            return self.by.tolerate(objection);
+        }
+        self.by = newer;
         Ok(())
     }
 }

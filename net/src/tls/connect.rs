@@ -1,20 +1,22 @@
-//! The client's side of a handshake, and words for the ways in which it fails.
+//! The client's side of a handshake.
 
-use super::{Material, Tls, TlsError};
-use crate::{limits::TLS_VERDICT, rt::timeout};
+use super::{
+    Material, Tls, TlsError,
+    words::{self, Side},
+};
+use crate::{
+    limits::{TLS_RELOAD, TLS_VERDICT},
+    rt::{sleep, timeout},
+};
 use futures::{FutureExt as _, future::BoxFuture};
 use hyper::Uri;
 use hyper_util::rt::TokioIo;
-use rustls::{
-    AlertDescription as Alert, CertificateError,
-    client::danger::ServerCertVerifier as _,
-    pki_types::{ServerName, UnixTime},
-};
+use rustls::pki_types::{ServerName, UnixTime};
 use std::{
     error::Error,
     io,
     pin::Pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     task::{Context, Poll},
 };
 use tokio::{
@@ -37,8 +39,9 @@ impl Tls {
     /// # Errors
     /// The files name no authority.
     pub fn connector(&self, name: Option<String>) -> Result<Connector, TlsError> {
-        let missing =
-            || TlsError("a server's certificate cannot be checked without that of its authority".to_owned());
+        let missing = || {
+            TlsError::new("a server's certificate cannot be checked without that of its authority".to_owned())
+        };
         self.current().client.as_ref().map(|_| Connector { tls: self.clone(), name }).ok_or_else(missing)
     }
 }
@@ -48,27 +51,17 @@ pub(crate) fn is_refused(status: &tonic::Status) -> bool {
     std::iter::successors(status.source(), |error| (*error).source()).any(|error| error.is::<TlsError>())
 }
 
-fn explained(error: &io::Error) -> Option<String> {
-    let error: &rustls::Error = error.get_ref()?.downcast_ref()?;
-    let words = match error {
-        rustls::Error::InvalidMessage(_) => "the server does not speak TLS",
-        rustls::Error::InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => "the server's certificate is of another authority",
-        rustls::Error::AlertReceived(Alert::CertificateRequired) => "the server wants a client certificate",
-        rustls::Error::AlertReceived(Alert::CertificateExpired) => {
-            "the server finds the client certificate expired"
-        }
-        rustls::Error::AlertReceived(Alert::CertificateRevoked) => "the client certificate is revoked",
-        rustls::Error::AlertReceived(Alert::UnknownCA | Alert::DecryptError) => {
-            "the client certificate is of another authority"
-        }
-        _ => return Some(error.to_string()),
-    };
-    Some(words.to_owned())
-}
-
 impl Connector {
+    /// Resolves when the files that are in use now have been replaced.
+    pub(crate) fn renewal(&self) -> impl Future<Output = ()> + use<> {
+        let material = self.tls.current();
+        async move {
+            while material.replaced.get().is_none() {
+                sleep(TLS_RELOAD).await;
+            }
+        }
+    }
+
     async fn handshake(&self, address: &str) -> io::Result<Outgoing> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(self.name.as_deref().unwrap_or(host).to_owned())
@@ -98,9 +91,9 @@ impl Service<Uri> for Connector {
         async move {
             let address = uri.authority().map_or("", |authority| authority.as_str());
             connector.handshake(address).await.map(TokioIo::new).map_err(|error| {
-                let Some(why) = explained(&error) else { return error.into() };
+                let Some(why) = words::of_handshake(&error, Side::Server) else { return error.into() };
                 tracing::warn!(address, why, "TLS to a server fails");
-                TlsError(format!("TLS: {why}")).into()
+                TlsError::new(format!("TLS: {why}")).into()
             })
         }
         .boxed()
@@ -119,13 +112,15 @@ pub struct Outgoing {
 
 impl Outgoing {
     fn trusted(&mut self) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
-        if self.by.replaced.load(Relaxed) {
+        if self.by.replaced.get().is_some() {
             let (newer, chain) =
                 (self.tls.current(), self.stream.get_ref().1.peer_certificates().unwrap_or_default());
             let ((_, verifier), (own, rest)) =
                 newer.client.as_ref().zip(chain.split_first()).ok_or(io::ErrorKind::Unsupported)?;
-            verifier.verify_server_cert(own, rest, &self.name, &[], self.at).map_err(io::Error::other)?;
-            self.by = newer;
+            match verifier.verify_server_cert(own, rest, &self.name, &[], self.at) {
+                Ok(_) => self.by = newer,
+                Err(objection) => self.by.tolerate(objection)?,
+            }
         }
         Ok(Pin::new(&mut self.stream))
     }

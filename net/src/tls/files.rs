@@ -1,10 +1,14 @@
 //! Reads certificates and keys as PEM (RFC 7468), and makes rustls' settings of them.
 
-use super::TlsError;
+use super::{
+    TlsError, own,
+    revoked::{Revoked, Unrevoked},
+    words,
+};
 use crate::limits::TLS_FILE_BYTES;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
-    client::WebPkiServerVerifier,
+    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
@@ -13,10 +17,15 @@ use rustls::{
 use std::{
     fmt::Display,
     io::Read as _,
-    path::PathBuf,
-    sync::{Arc, atomic::AtomicBool},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    time::Instant,
 };
-use x509_parser::{certificate::Validity, parse_x509_certificate, time::ASN1Time};
+use x509_parser::{
+    certificate::{Validity, X509Certificate},
+    parse_x509_certificate,
+    time::ASN1Time,
+};
 
 /// Where the certificates of a process are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +57,17 @@ impl TlsFiles {
     }
 }
 
+/// The DNS names and IP addresses of the first certificate in a file.
+///
+/// # Errors
+/// The file cannot be read, or has no certificate.
+pub fn hosts_in(path: &Path) -> Result<Vec<String>, TlsError> {
+    let file = File::read(path.to_owned())?;
+    let certificate = file.all("CERTIFICATE")?.swap_remove(0);
+    file.parse(&certificate)?;
+    Ok(own::hosts(&certificate))
+}
+
 impl File {
     fn read(path: PathBuf) -> Result<Self, TlsError> {
         let mut file = Self { path, bytes: Vec::new() };
@@ -61,7 +81,7 @@ impl File {
     }
 
     fn wrong(&self, why: impl Display) -> TlsError {
-        TlsError(format!("{} {why}", self.path.display()))
+        TlsError::new(format!("{} {why}", self.path.display()))
     }
 
     /// At least one. PEM is ASCII, so all else is dropped: the marks and zeros of other encodings, and what editors put around lines.
@@ -86,10 +106,11 @@ impl File {
         }
     }
 
-    fn validity(&self, certificate: &CertificateDer<'_>) -> Result<Validity, TlsError> {
-        let parsed = parse_x509_certificate(certificate)
-            .map_err(|error| self.wrong(format_args!("has a damaged certificate: {error}")))?;
-        Ok(parsed.1.validity().clone())
+    fn parse<'a>(&self, certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, TlsError> {
+        let parsed = parse_x509_certificate(certificate);
+        parsed
+            .map(|(_, parsed)| parsed)
+            .map_err(|error| self.wrong(format_args!("has a damaged certificate: {error}")))
     }
 }
 
@@ -99,88 +120,104 @@ pub(super) struct Material {
     /// For ports at which a client certificate is optional, and required. `None`: it has no certificate of its own.
     pub(super) servers: Option<[Arc<ServerConfig>; 2]>,
     /// `None`: it has no authorities.
-    pub(super) client: Option<(Arc<ClientConfig>, Arc<WebPkiServerVerifier>)>,
+    pub(super) client: Option<(Arc<ClientConfig>, Arc<dyn ServerCertVerifier>)>,
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
     pub(super) own: Option<Arc<CertifiedKey>>,
+    /// When the first certificate expires that a handshake needs, in Unix seconds, and for how many seconds that was made.
     pub(super) ends: i64,
-    pub(super) replaced: AtomicBool,
+    pub(super) lifetime: i64,
+    /// When newer files took its place.
+    pub(super) replaced: OnceLock<Instant>,
 }
 
-fn identity(
-    cert: &File,
-    key: &File,
-    provider: &CryptoProvider,
-) -> Result<(Arc<CertifiedKey>, i64), TlsError> {
+fn identity(cert: &File, key: &File, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, TlsError> {
     let chain: Vec<CertificateDer<'_>> = cert.all("CERTIFICATE")?;
-    let Validity { not_before, not_after } = cert.validity(&chain[0])?;
+    let Validity { not_before, not_after } = *cert.parse(&chain[0])?.validity();
     if not_after < ASN1Time::now() {
         return Err(cert.wrong(format_args!("has expired on {not_after}: renew it")));
     }
     if not_before > ASN1Time::now() {
-        return Err(
-            cert.wrong(format_args!("is valid only from {not_before} on: check this machine's clock"))
-        );
+        let path = cert.path.display();
+        return Err(TlsError::too_early(format!(
+            "{path} is valid only from {not_before} on: check this machine's clock"
+        )));
     }
     let private: PrivateKeyDer<'_> = key.all("PRIVATE KEY")?.swap_remove(0);
     let own = CertifiedKey::from_der(chain, private, provider).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
             key.wrong(format_args!("is not the key of {}", cert.path.display()))
         }
-        rustls::Error::InvalidCertificate(why) => {
-            cert.wrong(format_args!("cannot be used ({why}): it must be of X.509 version 3"))
-        }
+        rustls::Error::InvalidCertificate(why) => cert.wrong(words::of_certificate(&why)),
         _ => key.wrong(
             "cannot be used: it must be RSA of 2048 to 4096 bits, ECDSA on P-256 or P-384, or Ed25519",
         ),
     })?;
-    Ok((Arc::new(own), not_after.timestamp()))
+    Ok(Arc::new(own))
 }
 
-fn authorities(ca: &File) -> Result<(Arc<RootCertStore>, i64), TlsError> {
-    let (mut roots, mut ends) = (RootCertStore::empty(), 0);
+fn authorities(ca: &File) -> Result<Arc<RootCertStore>, TlsError> {
+    let mut roots = RootCertStore::empty();
     for certificate in ca.all("CERTIFICATE")? {
-        ends = ends.max(ca.validity(&certificate)?.not_after.timestamp());
+        ca.parse(&certificate)?;
         roots.add(certificate).map_err(|error| ca.wrong(format_args!("cannot be used: {error}")))?;
     }
-    Ok((Arc::new(roots), ends))
+    Ok(Arc::new(roots))
 }
 
-fn revoked(crl: &File) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+/// The validity of the certificate that expires first: of its own chain, and of the authority above that.
+fn first_to_expire(cert: Option<&File>, ca: Option<&File>) -> Option<Validity> {
+    let read = |file: Option<&File>| file.and_then(|it| it.all("CERTIFICATE").ok()).unwrap_or_default();
+    let files: [Vec<CertificateDer<'_>>; 2] = [read(cert), read(ca)];
+    let [chain, authorities] = files
+        .each_ref()
+        .map(|all| Vec::from_iter(all.iter().filter_map(|it| Some(parse_x509_certificate(it).ok()?.1))));
+
+    // If none is above its own, they are those of others, and the last one to expire counts.
+    let is_above = |it: &X509Certificate<'_>| chain.last().is_some_and(|last| last.issuer() == it.subject());
+    let authority = authorities.iter().max_by_key(|it| (is_above(it), it.validity().not_after));
+    chain.iter().chain(authority).map(|it| it.validity().clone()).min_by_key(|it| it.not_after)
+}
+
+fn revoked(crl: &File) -> Result<Revoked, TlsError> {
     /// What DER begins with, in which etcd takes this file as well.
     const SEQUENCE: u8 = 0x30;
-    if crl.bytes.first() == Some(&SEQUENCE) {
-        Ok(vec![crl.bytes.clone().into()])
+    let lists: Vec<CertificateRevocationListDer<'_>> = if crl.bytes.first() == Some(&SEQUENCE) {
+        vec![crl.bytes.clone().into()]
     } else {
-        crl.all("X509 CRL")
+        crl.all("X509 CRL")?
+    };
+
+    let mut revoked = Revoked::default();
+    for list in lists {
+        revoked.add(&list).map_err(|why| crl.wrong(format_args!("has a damaged list: {why}")))?;
     }
+    Ok(revoked)
 }
 
 impl Material {
     pub(super) fn of([ca, cert, key, crl]: &Contents) -> Result<Self, TlsError> {
         #[allow(deprecated, reason = "it has no post-quantum key exchange, but builds in seconds")]
         let provider = Arc::new(ring::default_provider());
-        let (own, own_ends) = match (cert, key) {
+        let own = match (cert, key) {
             (Some(cert), Some(key)) => Some(identity(cert, key, &provider)?),
             (None, None) => None,
             (Some(one), None) | (None, Some(one)) => {
                 return Err(one.wrong("is given alone: a certificate and its key go together"));
             }
-        }
-        .unzip();
-        let (roots, roots_end) = ca.as_ref().map(authorities).transpose()?.unzip();
-        let lists = crl.as_ref().map(revoked).transpose()?.unwrap_or_default();
-        let bad_list = |error| {
-            TlsError(format!(
-                "the list of revoked certificates cannot be used ({error}): it must be of version 2"
-            ))
         };
-        let failed = |error: rustls::Error| TlsError(error.to_string());
+        let roots = ca.as_ref().map(authorities).transpose()?;
+        let revoked = Arc::new(crl.as_ref().map(revoked).transpose()?.unwrap_or_default());
+        let first_to_expire = first_to_expire(cert.as_ref(), ca.as_ref());
+
+        let unusable = |error: rustls::server::VerifierBuilderError| TlsError::new(error.to_string());
+        let failed = |error: rustls::Error| TlsError::new(error.to_string());
         let shown = own.clone().map(|own| Arc::new(SingleCertAndKey::from(own)));
         let verifier = |optional: bool| {
             let Some(roots) = roots.clone() else { return Ok(WebPkiClientVerifier::no_client_auth()) };
             let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
-            let builder = builder.with_crls(lists.clone()).allow_unknown_revocation_status();
-            if optional { builder.allow_unauthenticated() } else { builder }.build().map_err(bad_list)
+            let verifier =
+                if optional { builder.allow_unauthenticated() } else { builder }.build().map_err(unusable)?;
+            Ok(Arc::new(Unrevoked { revoked: Arc::clone(&revoked), verifier }) as Arc<dyn ClientCertVerifier>)
         };
         let server = |optional, shown: &Arc<SingleCertAndKey>| {
             let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -195,15 +232,13 @@ impl Material {
         };
         let client = |roots| {
             let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-            let servers = servers
-                .with_crls(lists.clone())
-                .allow_unknown_revocation_status()
-                .build()
-                .map_err(bad_list)?;
+            let verifier: Arc<dyn ServerCertVerifier> = servers.build().map_err(unusable)?;
+            let servers: Arc<dyn ServerCertVerifier> =
+                Arc::new(Unrevoked { revoked: Arc::clone(&revoked), verifier });
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions()
                 .map_err(failed)?;
-            let builder = builder.with_webpki_verifier(Arc::clone(&servers));
+            let builder = builder.dangerous().with_custom_certificate_verifier(Arc::clone(&servers));
             let mut config = match shown.clone() {
                 Some(shown) => builder.with_client_cert_resolver(shown),
                 None => builder.with_no_client_auth(),
@@ -219,8 +254,9 @@ impl Material {
             client: roots.clone().map(client).transpose()?,
             verifier: verifier(false)?,
             own,
-            ends: own_ends.into_iter().chain(roots_end).min().unwrap_or(0),
-            replaced: AtomicBool::new(false),
+            ends: first_to_expire.as_ref().map_or(0, |it| it.not_after.timestamp()),
+            lifetime: first_to_expire.map_or(0, |it| it.not_after.timestamp() - it.not_before.timestamp()),
+            replaced: OnceLock::new(),
         })
     }
 }

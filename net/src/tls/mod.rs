@@ -3,24 +3,67 @@
 mod accept;
 mod connect;
 mod files;
+mod own;
+mod revoked;
+pub(crate) mod words;
 
 pub(crate) use accept::Admitted;
 pub use accept::{Acceptor, Demand};
 pub(crate) use connect::is_refused;
 pub use connect::{Connector, Outgoing};
-pub use files::TlsFiles;
+pub use files::{TlsFiles, hosts_in};
 
-use crate::{limits::TLS_RELOAD, rt::lock};
-use files::{Contents, Material};
-use std::sync::{
-    Arc, Mutex, Weak,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use crate::{
+    limits::{TLS_GRACE, TLS_RELOAD, TLS_WARNING},
+    rt::{self, lock},
 };
+use files::{Contents, Material};
+use own::Purpose;
+use rustls::CertificateError;
+use std::{
+    io,
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
+use x509_parser::time::ASN1Time;
 
 /// What is wrong with a certificate, and what would be right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct TlsError(String);
+#[error("{text}")]
+pub struct TlsError {
+    text: String,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    TooEarly,
+    Revoked,
+    Other,
+}
+
+impl TlsError {
+    const fn new(text: String) -> Self {
+        Self { text, cause: Cause::Other }
+    }
+
+    const fn too_early(text: String) -> Self {
+        Self { text, cause: Cause::TooEarly }
+    }
+
+    const fn revoked(text: String) -> Self {
+        Self { text, cause: Cause::Revoked }
+    }
+
+    /// Whether it ends by itself: the certificate is not valid yet, as while a machine's clock is behind after its boot.
+    #[must_use]
+    pub fn passes(&self) -> bool {
+        self.cause == Cause::TooEarly
+    }
+}
 
 /// The certificates of a process. Clones are cheap.
 #[derive(Clone, Debug)]
@@ -29,6 +72,8 @@ pub struct Tls(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     current: Mutex<Arc<Material>>,
+    /// What its own certificate was found fit for, and its successors must be.
+    purposes: Mutex<Vec<Purpose>>,
     /// The files have changed, and cannot be used.
     stale: AtomicBool,
 }
@@ -42,6 +87,7 @@ impl Tls {
         let contents = files.read()?;
         let shared = Arc::new(Shared {
             current: Mutex::new(Arc::new(Material::of(&contents)?)),
+            purposes: Mutex::default(),
             stale: AtomicBool::new(false),
         });
         let weak = Arc::downgrade(&shared);
@@ -49,14 +95,39 @@ impl Tls {
         let follower = std::thread::Builder::new()
             .name("quorate-tls".to_owned())
             .spawn(move || follow(&files, contents, &weak));
-        follower.map(|_| Self(shared)).map_err(|error| TlsError(format!("cannot start a thread: {error}")))
+        follower
+            .map(|_| Self(shared))
+            .map_err(|error| TlsError::new(format!("cannot start a thread: {error}")))
     }
 
     fn current(&self) -> Arc<Material> {
         Arc::clone(&lock(&self.0.current))
     }
 
-    /// When its own certificate or the last of its authorities expires, whichever is first, in Unix seconds.
+    /// Whether others with the same authorities would take its own certificate as that of a client with this DNS name. If so,
+    /// files with which they would not are no longer taken.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check_own(&self, host: &str) -> Result<(), TlsError> {
+        self.require(Purpose::Client(host.to_owned()))
+    }
+
+    /// The same for a server.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check_own_as_server(&self, host: &str) -> Result<(), TlsError> {
+        self.require(Purpose::Server(host.to_owned()))
+    }
+
+    fn require(&self, purpose: Purpose) -> Result<(), TlsError> {
+        self.current().check(&purpose)?;
+        lock(&self.0.purposes).push(purpose);
+        Ok(())
+    }
+
+    /// When the first certificate expires that a handshake needs, in Unix seconds: its own, or that of an authority above it.
     pub(crate) fn ends(&self) -> i64 {
         self.current().ends
     }
@@ -66,24 +137,89 @@ impl Tls {
     }
 }
 
+impl Material {
+    /// Judges a connection that was made with these files, and that newer ones refuse.
+    ///
+    /// A revocation ends it at once. Without its authority it may go on for [`TLS_GRACE`], to finish its calls.
+    fn tolerate(&self, objection: rustls::Error) -> io::Result<()> {
+        let is_revoked = objection == CertificateError::Revoked.into();
+        if is_revoked || self.replaced.get().is_none_or(|at| at.elapsed() >= TLS_GRACE) {
+            return Err(io::Error::other(objection));
+        }
+        Ok(())
+    }
+}
+
+impl Shared {
+    /// Puts changed files into use, unless a start would refuse them.
+    fn take(&self, contents: &Contents) -> Result<(), TlsError> {
+        let new = Arc::new(Material::of(contents)?);
+        let old = Arc::clone(&lock(&self.current));
+
+        match lock(&self.purposes).iter().try_for_each(|purpose| new.check(purpose)) {
+            // The list may revoke others too, and must count.
+            Err(error) if error.cause == Cause::Revoked && new.chain() == old.chain() => {
+                tracing::error!("its own certificate is revoked: nobody will accept it");
+            }
+            verdict => verdict?,
+        }
+
+        let hosts = |material: &Material| material.chain().first().map(own::hosts).unwrap_or_default();
+        let kept = hosts(&new);
+        let lost = Vec::from_iter(hosts(&old).into_iter().filter(|host| !kept.contains(host)));
+        if !lost.is_empty() {
+            tracing::warn!(
+                hosts = lost.join(","),
+                "the new certificate lacks hosts of the old: clients that use them are shut out"
+            );
+        }
+
+        *lock(&self.current) = new;
+        old.replaced.get_or_init(Instant::now);
+        tracing::info!("the new certificates are in use");
+        Ok(())
+    }
+
+    /// Warns if a certificate that a handshake needs expires soon. Returns whether it has.
+    fn warn_of_expiry(&self) -> bool {
+        let material = Arc::clone(&lock(&self.current));
+        let left = material.ends - (rt::wall_ms() / 1_000).cast_signed();
+
+        // A certificate that lives for hours is always near its end.
+        let is_near = left < TLS_WARNING.0.as_secs().cast_signed().min(material.lifetime / 5);
+        let at =
+            ASN1Time::from_timestamp(material.ends).ok().filter(|_| is_near && material.servers.is_some());
+        at.inspect(
+            |at| tracing::warn!(%at, "its certificate, or that of an authority above it, expires: renew it"),
+        )
+        .is_some()
+    }
+}
+
 fn follow(files: &TlsFiles, mut in_use: Contents, shared: &Weak<Shared>) {
-    let (mut last, mut said) = (Ok(in_use.clone()), None);
+    let mut last = Ok(in_use.clone());
+    let mut said = None;
+    let mut warned: Option<Instant> = None;
+
     loop {
         std::thread::sleep(TLS_RELOAD);
         let (Some(shared), read) = (shared.upgrade(), files.read()) else { return };
+        if warned.is_none_or(|at| at.elapsed() >= TLS_WARNING.1) && shared.warn_of_expiry() {
+            warned = Some(Instant::now());
+        }
+
         // A list of certificates that is still being written may look complete.
         if std::mem::replace(&mut last, read.clone()) != read {
             continue;
         }
         let taken = read.and_then(|contents| {
             if contents != in_use {
-                let material = Arc::new(Material::of(&contents)?);
-                std::mem::replace(&mut *lock(&shared.current), material).replaced.store(true, Relaxed);
+                shared.take(&contents)?;
                 in_use = contents;
-                tracing::info!("the new certificates are in use");
             }
             Ok(())
         });
+
         shared.stale.store(taken.is_err(), Relaxed);
         if let Some(error) = taken.as_ref().err().filter(|error| said.as_ref() != Some(*error)) {
             tracing::warn!(%error, "the old certificates stay in use");

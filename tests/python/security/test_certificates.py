@@ -56,6 +56,8 @@ def test_a_master_does_not_start_with_a_bad_certificate() -> None:
             "missing": "missing.pem cannot be read",
         }.items():
             refused(words, PROGRAM, *cluster.server(cluster.first, name))
+        # The units start a master again, unless it ends with 2.
+        assert [run(PROGRAM, *cluster.server(cluster.first, name), check=False).returncode for name in ("early", "expired")] == [1, 2]
         before = load("ca")
         refused("ca", PROGRAM, "certs", "create", ".")
         assert load("ca") == before and not pathlib.Path("m1").exists()

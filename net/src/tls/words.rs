@@ -1,0 +1,79 @@
+//! Why a handshake fails, in words for operators. rustls' own texts are names from its source.
+
+use rustls::{AlertDescription as Alert, CertificateError, Error};
+use std::io;
+use x509_parser::time::ASN1Time;
+
+/// The other side of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Side {
+    Client,
+    Server,
+}
+
+/// Why a handshake with this side has failed, if the cause is one of TLS.
+pub(crate) fn of_handshake(error: &io::Error, other: Side) -> Option<String> {
+    let (other, others_certificate, own_certificate) = match other {
+        Side::Server => ("the server", "the server's certificate", "the client certificate"),
+        Side::Client => ("the client", "the client certificate", "the server's certificate"),
+    };
+
+    Some(match error.get_ref()?.downcast_ref()? {
+        Error::InvalidMessage(_) => format!("{other} does not speak TLS"),
+        Error::InvalidCertificate(flaw) => format!("{others_certificate} {}", of_certificate(flaw)),
+        Error::NoCertificatesPresented => format!("{other} shows no certificate"),
+        Error::PeerIncompatible(_)
+        | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => {
+            format!("{other} has no version or cipher in common with this side, which takes TLS 1.2 and 1.3")
+        }
+        Error::NoApplicationProtocol | Error::AlertReceived(Alert::NoApplicationProtocol) => {
+            format!("{other} does not speak HTTP/2")
+        }
+        Error::AlertReceived(Alert::CertificateRequired) => format!("{other} wants a client certificate"),
+        Error::AlertReceived(Alert::CertificateExpired) => {
+            format!("{other} finds {own_certificate} expired, or not valid yet")
+        }
+        Error::AlertReceived(Alert::CertificateRevoked) => format!("{own_certificate} is revoked"),
+        Error::AlertReceived(Alert::UnknownCA | Alert::DecryptError) => {
+            format!("{own_certificate} is of another authority")
+        }
+        Error::AlertReceived(
+            Alert::BadCertificate | Alert::UnsupportedCertificate | Alert::CertificateUnknown,
+        ) => {
+            format!("{other} refuses {own_certificate}, for its names or its use; {other}'s log says more")
+        }
+        error => error.to_string(),
+    })
+}
+
+/// What is wrong with a certificate: the rest of a sentence that begins with it.
+pub(super) fn of_certificate(flaw: &CertificateError) -> String {
+    let date = |seconds: u64| {
+        let time = i64::try_from(seconds).ok().and_then(|it| ASN1Time::from_timestamp(it).ok());
+        time.map(|it| it.to_string()).unwrap_or_default()
+    };
+
+    match flaw {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => "is of another authority".to_owned(),
+        CertificateError::Revoked => "is revoked".to_owned(),
+        CertificateError::ExpiredContext { not_after, .. } => format!("has expired on {}", date(not_after.as_secs())),
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            format!("is valid only from {} on: check the clocks", date(not_before.as_secs()))
+        }
+        CertificateError::NotValidForNameContext { expected, .. } => {
+            format!("is not for {}: use a name that it has, or renew it with this one", expected.to_str())
+        }
+        CertificateError::InvalidPurposeContext { required, .. } => format!("lacks the extended key usage for {required}"),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "has a signature that is not taken: use RSA or ECDSA on P-256 or P-384 with SHA-256 or SHA-384, or Ed25519".to_owned()
+        }
+        CertificateError::BadEncoding => "is damaged".to_owned(),
+        CertificateError::Other(other) => match other.0.downcast_ref() {
+            Some(webpki::Error::CaUsedAsEndEntity) => "is that of an authority: it needs basicConstraints=CA:FALSE".to_owned(),
+            Some(webpki::Error::UnsupportedCertVersion) => "must be of X.509 version 3".to_owned(),
+            _ => format!("cannot be used: {:.200}", other.to_string()),
+        },
+        flaw => format!("cannot be used: {:.200}", flaw.to_string()),
+    }
+}

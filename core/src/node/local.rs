@@ -11,6 +11,7 @@ impl Node {
     /// What any node answers by itself: about itself, and reads that may be stale.
     pub(super) fn answer_locally(
         &self,
+        caller: &pb::Caller,
         request: &pb::ClientRequest,
     ) -> Result<Option<pb::ClientReply>, pb::Refusal> {
         let body = match &request.body {
@@ -31,20 +32,26 @@ impl Node {
                 Body::Get(pb::GetRequest { stale: true, .. })
                 | Body::List(pb::ListRequest { stale: true, .. }),
             )
-            | Some(Body::GetJob(pb::GetJobRequest { stale: true, .. })) => return self.read_stale(request),
+            | Some(Body::GetJob(pb::GetJobRequest { stale: true, .. })) => {
+                return self.read_stale(caller, request);
+            }
             Some(Body::Keys(call)) if call.is_serializable() => {
                 keys::check(call, false)?;
-                return self.read_stale(request);
+                return self.read_stale(caller, request);
             }
             _ => return Ok(None),
         };
         Ok(Some(pb::ClientReply { index: self.state.index().0, body: Some(body) }))
     }
 
-    fn read_stale(&self, request: &pb::ClientRequest) -> Result<Option<pb::ClientReply>, pb::Refusal> {
+    fn read_stale(
+        &self,
+        caller: &pb::Caller,
+        request: &pb::ClientRequest,
+    ) -> Result<Option<pb::ClientReply>, pb::Refusal> {
         mark::hit_if(self.alarm.is_some(), Mark::ReadAlarmed);
         match &self.alarm {
-            None => Ok(Some(self.state.query(request))),
+            None => Ok(Some(self.state.query_as(caller, request, self.state.time()))),
             Some(alarm) => Err(refusal(pb::RefusalCode::Unavailable, alarm.clone())),
         }
     }

@@ -230,7 +230,7 @@ impl Node {
                 format!("the request has {bytes} bytes; at most {} are taken", limits::REQUEST_BYTES);
             return Err(refusal(pb::RefusalCode::Exhausted, message).into());
         }
-        if let Some(reply) = self.answer_locally(&request)? {
+        if let Some(reply) = self.answer_locally(&caller, &request)? {
             let denied = request.body.and_then(|body| self.denial(&caller, &body));
             self.answer(requester, denied.unwrap_or(reply));
             return Ok(());
@@ -474,8 +474,11 @@ impl Node {
                 Question::Request(body) => {
                     let time =
                         self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
-                    Ok(self
-                        .with_positions(self.state.query_at(&pb::ClientRequest { body: Some(body) }, time)))
+                    Ok(self.with_positions(self.state.query_as(
+                        &read.caller,
+                        &pb::ClientRequest { body: Some(body) },
+                        time,
+                    )))
                 }
             };
             match reply {

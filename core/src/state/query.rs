@@ -1,9 +1,9 @@
 //! Requests that only read.
 
 use super::{
-    State, fleet,
+    RecordKey, Rights, State, fleet,
     jobs::{job, waiting},
-    store::{Store, keyvalue::key_value, range::Budget},
+    store::{Space, Store, keyvalue::key_value, range::Budget},
 };
 use crate::{
     limits::{
@@ -72,17 +72,39 @@ impl State {
     /// The same, with waiting times counted from this cluster time.
     #[must_use]
     pub fn query_at(&self, request: &pb::ClientRequest, time: ClusterTime) -> pb::ClientReply {
+        self.query_with(self.access().all_rights(), request, time)
+    }
+
+    /// The same for a caller who [may ask](Self::may_ask): lists have only what it may read.
+    pub(crate) fn query_as(
+        &self,
+        caller: &pb::Caller,
+        request: &pb::ClientRequest,
+        time: ClusterTime,
+    ) -> pb::ClientReply {
+        match self.access().rights(caller) {
+            Ok(rights) => self.query_with(rights, request, time),
+            Err(refusal) => self.reply(Err(refusal)),
+        }
+    }
+
+    fn query_with(
+        &self,
+        rights: Rights<'_>,
+        request: &pb::ClientRequest,
+        time: ClusterTime,
+    ) -> pb::ClientReply {
         let outcome = match &request.body {
             Some(Request::Get(request)) => self.get(request),
-            Some(Request::List(request)) => self.list(request),
+            Some(Request::List(request)) => self.list(&rights.for_prefix(&request.prefix), request),
             Some(Request::ListExecutors(request)) => self.list_executors(request),
             Some(Request::GetExecutor(request)) => self.get_executor(request),
             Some(Request::GetJob(request)) => self.get_job(request, time),
-            Some(Request::ListJobs(request)) => self.list_jobs(request),
+            Some(Request::ListJobs(request)) => self.list_jobs(&rights, request),
             Some(Request::PlanJob(request)) => self.plan_job(request),
             Some(Request::DescribeJob(request)) => self.describe_job(request),
             Some(Request::LocateAttempt(request)) => self.locate_attempt(request),
-            Some(Request::GetRegistry(_)) => Ok(self.registry()),
+            Some(Request::GetRegistry(_)) => Ok(self.registry(&rights)),
             Some(Request::Engine(request)) => self.read_engine(request, time).map(Reply::Engine),
             Some(Request::ListSources(request)) => self.list_sources(request),
             Some(Request::ListWorkers(request)) => self.list_workers(request),
@@ -129,7 +151,7 @@ impl State {
         Ok(Reply::Get(pb::GetReply { revision: store.revision().0, item }))
     }
 
-    fn list(&self, request: &pb::ListRequest) -> Result<Reply, pb::Refusal> {
+    fn list(&self, rights: &Rights<'_>, request: &pb::ListRequest) -> Result<Reply, pb::Refusal> {
         let mut page = Page::new(request.limit)?;
         let (store, lacks, prefix) = self.space(&request.prefix);
         let mut reply = pb::ListReply { revision: store.revision().0, items: Vec::new(), more: false };
@@ -139,7 +161,10 @@ impl State {
             // It is after all keys of the records.
             None => return Ok(Reply::List(reply)),
         };
-        let later = store.from(after.unwrap_or(prefix)).skip_while(|item| Some(item.key()) == after);
+        let space = if lacks.is_empty() { Space::Business } else { Space::Frame };
+        let later = rights
+            .readable(store, space, after.unwrap_or(prefix))
+            .skip_while(|item| Some(item.key()) == after);
         let later = later.take_while(|item| !is_secret(lacks, item.key()));
         for item in later.take_while(|item| item.key().starts_with(prefix)) {
             let item = key_value(item, lacks, request.keys_only);
@@ -195,7 +220,7 @@ impl State {
         Ok(Reply::Job(status))
     }
 
-    fn list_jobs(&self, request: &pb::ListJobsRequest) -> Result<Reply, pb::Refusal> {
+    fn list_jobs(&self, rights: &Rights<'_>, request: &pb::ListJobsRequest) -> Result<Reply, pb::Refusal> {
         let mut page = Page::new(request.limit)?;
         let wanted = Filter::new(request)?;
         let after = match request.after.as_str() {
@@ -206,13 +231,20 @@ impl State {
         };
         let tables = self.records.tables();
         let mut reply = pb::ListJobsReply::default();
-        for (scanned, (id, job)) in tables.jobs.jobs_after(after).enumerate() {
+
+        // By the keys of the records, because rights are to those. `next` must name no job of others.
+        let from = after.map_or_else(|| "jobs/".to_owned(), |after| format!("jobs/{after}\0"));
+        let ids = rights.readable(self.records.frame(), Space::Frame, from.as_bytes()).map_while(|item| {
+            let Some(RecordKey::Job(id)) = RecordKey::parse(item.key()) else { return None };
+            Some((tables.jobs.job(&id)?, id))
+        });
+        for (scanned, (job, id)) in ids.enumerate() {
             if scanned == JOBS_SCANNED {
                 reply.more = true;
                 break;
             }
             if wanted.takes(job)
-                && let Some(status) = job::status(tables, id, self.index())
+                && let Some(status) = job::status(tables, &id, self.index())
             {
                 if !page.takes(&status) {
                     reply.more = true;

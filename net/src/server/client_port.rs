@@ -33,6 +33,9 @@ pub(super) async fn serve(
             proven: Mutex::default(),
             has_tls: demand.is_some(),
             needs_password: demand == Some(Demand::CertificateOrPassword) && stream.certificate.is_none(),
+            may_be_master: stream.certificate.as_ref().is_some_and(|shown| {
+                port.security.peers.as_ref().is_none_or(|peers| peers.objection(shown).is_none())
+            }),
             only_probes,
         });
         let port = Arc::clone(&port);

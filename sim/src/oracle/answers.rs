@@ -241,7 +241,11 @@ impl Answers {
             return;
         }
         if reference.index() == index {
-            pages::check(ledger, &reference.state, request, reply);
+            let is_filtered =
+                matches!(request.body, Some(Ask::ListJobs(_))) && reference.rights.are_enabled(index);
+            if !is_filtered {
+                pages::check(ledger, &reference.state, request, reply);
+            }
         }
         match (&request.body, &reply.body) {
             (Some(Ask::Get(ask)), Some(Body::Get(got))) => {
@@ -282,7 +286,7 @@ impl Answers {
                     self.job(ledger, reference, status, index);
                 }
                 let all = ask.after.is_empty() && ask.state == 0 && ask.r#type == 0 && !list.more;
-                if !all {
+                if !all || reference.rights.are_enabled(index) {
                     return;
                 }
                 let said: BTreeSet<&str> =

@@ -188,6 +188,11 @@ impl Rights {
         self.0.entry(index).or_insert(model)
     }
 
+    /// Whether lists may leave out what their callers may not read.
+    pub(super) fn are_enabled(&self, index: Index) -> bool {
+        self.at(index).enabled
+    }
+
     pub(super) fn may_watch(&self, index: Index, caller: &pb::Caller, key: &Bytes, end: &Bytes) -> bool {
         self.at(index).allows(caller, None, || Some(vec![(Type::Read, key.clone(), end.clone())]))
     }
@@ -256,6 +261,31 @@ impl Reference {
         let (index @ Index(1..), Some(ask)) = (Index(reply.index), &request.body) else { return };
         let (model, id) = (self.rights.at(index), request_id(request));
         let told = || format!("{} of {caller:?} is answered {}; {model:?}", brief(request), short(reply));
+        if let Some(Body::ListJobs(list)) = &reply.body {
+            let may_read = |id: &&str| {
+                model.allows(caller, None, || {
+                    Some(vec![one(Type::Read, &format!("/_frame/jobs/{id}").into())])
+                })
+            };
+            let listed =
+                BTreeSet::from_iter(list.jobs.iter().filter_map(|it| Some(it.job.as_ref()?.id.as_str())));
+            ledger.hold(Rule::RightNeeded, listed.iter().all(may_read), told);
+
+            let is_whole = *ask == Ask::ListJobs(pb::ListJobsRequest::default()) && !list.more;
+            let there = self
+                .jobs
+                .history
+                .keys()
+                .map(String::as_str)
+                .filter(|id| self.jobs.job_at(id, index).is_some());
+            ledger.hold(
+                Rule::RightHonoured,
+                !is_whole || there.filter(may_read).all(|id| listed.contains(id)),
+                told,
+            );
+            return;
+        }
+
         let allowed =
             || model.allows(caller, id.map(|it| it.session), || Needs(&self.etcd, index).of_request(ask));
         if is_denial(reply) {

@@ -8,13 +8,14 @@ use super::{
 };
 use crate::{
     command::Command,
+    level::SAFEGUARDS_LEVEL,
     state::{RecordKey, State, declared},
     types::{ExecutorId, LeaseId, SessionId},
 };
 use bytes::Bytes;
 use pb::{client_request::Body, keys_request::Call};
 use quorate_proto::{
-    etcd::{RangeRequest, TxnRequest, prefix_end, request_op::Request},
+    etcd::{TxnRequest, prefix_end, request_op::Request},
     v1 as pb,
 };
 
@@ -89,8 +90,24 @@ impl State {
                 Some(Body::AllocateIds(_)) => rights.area(Write, Area::Timestamps),
                 _ => rights.area(Write, Area::Collections),
             },
+            Command::Users { change } if self.is_own_password(caller, change) => rights.user(),
             _ => rights.root(),
         }
+    }
+
+    /// Whether a user who has logged in with a password only replaces that.
+    ///
+    /// A certificate does not suffice, because the password would outlive its revocation. The hash keeps its parameters, because
+    /// they say how much memory and time each login costs a master.
+    fn is_own_password(&self, caller: &pb::Caller, change: &pb::change_users_request::Change) -> bool {
+        let pb::change_users_request::Change::SetPassword(new) = change else { return false };
+        let Ok(user) = self.access().user(&caller.user) else { return false };
+        let parameters = |hash: &str| hash.rsplitn(3, '$').nth(2).map(str::to_owned);
+
+        self.feature_level() >= SAFEGUARDS_LEVEL
+            && new.user == caller.user
+            && caller.password_since != 0
+            && parameters(&new.hash).is_some_and(|new| parameters(&user.password_hash) == Some(new))
     }
 
     /// Whether a caller may be answered from this state, for a request that is no entry of the log, or is there as it was asked.
@@ -105,10 +122,7 @@ impl State {
             Body::Status(_) | Body::GetLeader(_) | Body::ListMembers(_) => Ok(()),
             Body::KeepSession(it) => self.owns_session(rights, SessionId(it.session)),
             Body::Get(it) => rights.keys(Read, &it.key, &ONE_KEY),
-            Body::List(it) => {
-                let all = RangeRequest::prefix(it.prefix.clone());
-                rights.keys(Read, &all.key, &all.range_end)
-            }
+            Body::List(it) => rights.some_keys(Read, &it.prefix),
             Body::Keys(it) => self.may_call(rights, it),
             Body::Heartbeat(it) => self.may_execute(rights, it.executor),
             Body::ListExecutors(_) | Body::GetExecutor(_) => rights.area(Read, Area::Executors),
@@ -134,7 +148,7 @@ impl State {
             | Body::LeaveWorker(pb::LeaveWorkerRequest { name, .. }) => {
                 rights.keys(Write, &Area::Workers.key(name), &ONE_KEY)
             }
-            Body::ListJobs(_) => rights.area(Read, Area::Jobs),
+            Body::ListJobs(_) => rights.part_of(Read, Area::Jobs),
             Body::TransferLeader(_) => rights.area(Write, Area::Members),
             Body::AllocateTimestamps(_) => rights.area(Write, Area::Timestamps),
             Body::GetConfiguration(_) => rights.area(Read, Area::Configuration),

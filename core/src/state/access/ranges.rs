@@ -27,6 +27,14 @@ impl Ranges {
         ranges
     }
 
+    /// The first key from this one on that a range has.
+    pub(super) fn first_from<'a>(&'a self, space: Space, key: &'a [u8]) -> Option<&'a [u8]> {
+        let ranges = &self.0[space as usize];
+        let next =
+            || ranges.get(ranges.partition_point(|(start, _)| **start <= *key)).map(|(start, _)| &**start);
+        self.end_from(space, key).map(|_| key).or_else(next)
+    }
+
     /// The end of the range that has this key.
     pub(super) fn end_from(&self, space: Space, key: &[u8]) -> Option<&End> {
         let ranges = &self.0[space as usize];

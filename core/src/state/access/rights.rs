@@ -5,11 +5,14 @@ use super::{Access, audit::shown, is_root};
 use crate::{
     key_error::KeyError,
     limits::FRAME_PREFIX,
-    state::store::{End, Space, Span, Store},
+    state::store::{End, Space, Span, Store, Version},
 };
 use bytes::Bytes;
 use core::fmt::Display;
-use quorate_proto::{etcd::prefix_end, v1 as pb};
+use quorate_proto::{
+    etcd::{RangeRequest, prefix_end},
+    v1 as pb,
+};
 
 pub(super) type Verdict = Result<(), pb::Refusal>;
 
@@ -87,6 +90,11 @@ pub struct Rights<'a> {
 }
 
 impl Access {
+    /// The rights of the masters themselves.
+    pub(in crate::state) const fn all_rights(&self) -> Rights<'_> {
+        Rights { access: self, name: "", user: None, unlimited: true }
+    }
+
     /// Until authentication is enabled, everybody has all rights.
     ///
     /// # Errors
@@ -150,11 +158,60 @@ impl Rights<'_> {
     }
 
     /// All keys of a range, whether they exist or not.
-    pub(super) fn keys(&self, mode: Mode, key: &Bytes, end: &Bytes) -> Verdict {
+    pub(in crate::state) fn keys(&self, mode: Mode, key: &Bytes, end: &Bytes) -> Verdict {
         self.require(
             || self.covers(mode, &Span::of(key, end)),
             || format!("may not {} {}", mode.verb(), shown(key, end)),
         )
+    }
+
+    /// At least one key with this prefix, for a list of those that may be read.
+    pub(in crate::state) fn some_keys(&self, mode: Mode, prefix: &Bytes) -> Verdict {
+        let all = RangeRequest::prefix(prefix.clone());
+        let span = Span::of(&all.key, &all.range_end);
+        let has_some = || {
+            self.covers(mode, &span)
+                || self.first_from(mode, span.space, &span.start).is_some_and(|key| span.reaches(key))
+        };
+        self.require(has_some, || format!("may not {} {}", mode.verb(), shown(&all.key, &all.range_end)))
+    }
+
+    /// At least one thing of an area.
+    pub(in crate::state) fn part_of(&self, mode: Mode, area: Area) -> Verdict {
+        self.some_keys(mode, &area.key("")).or_else(|_| self.area(mode, area))
+    }
+
+    /// The keys of a store that may be read, from this one on. It leaps over the others, however many there are.
+    pub(in crate::state) fn readable<'a>(
+        &'a self,
+        store: &'a Store,
+        space: Space,
+        from: &[u8],
+    ) -> impl Iterator<Item = &'a Version> + use<'a> {
+        let mut items = store.from(from);
+        core::iter::from_fn(move || {
+            loop {
+                let item = items.next()?;
+                if self.unlimited {
+                    return Some(item);
+                }
+                match self.first_from(Mode::Read, space, item.key())? {
+                    first if first == item.key() => return Some(item),
+                    first => items = store.from(first),
+                }
+            }
+        })
+    }
+
+    fn first_from<'a>(&'a self, mode: Mode, space: Space, key: &'a [u8]) -> Option<&'a [u8]> {
+        let roles = self.user?.roles.iter().filter_map(|name| self.access.roles.get(name));
+        roles.filter_map(|role| role.ranges[mode as usize].first_from(space, key)).min()
+    }
+
+    /// The same caller without limits, if it may read all keys with this prefix anyway, such as the public records.
+    pub(in crate::state) fn for_prefix(self, prefix: &Bytes) -> Self {
+        let all = RangeRequest::prefix(prefix.clone());
+        Self { unlimited: self.covers(Mode::Read, &Span::of(&all.key, &all.range_end)), ..self }
     }
 
     /// All keys that a lease has. It looks at one key in each range of the roles, so that a put costs the same with any number.

@@ -6,7 +6,7 @@ use crate::{
     limits::{PAGE_ITEMS, PAIR_VALUE_BYTES},
     refuse::{not_found, precondition},
     state::{
-        Outcome, State,
+        Area, Mode, Outcome, RecordKey, Rights, State,
         jobs::job,
         query::Page,
         records::Tables,
@@ -94,11 +94,19 @@ impl State {
         Ok(Body::DescribeJob(pb::JobDescription { events: job.events.clone(), versions, children, more }))
     }
 
-    pub(in crate::state) fn registry(&self) -> Body {
+    /// The projects that a caller may read, and the job types if it may apply or read some job.
+    pub(in crate::state) fn registry(&self, rights: &Rights<'_>) -> Body {
         let tables = self.records.tables();
+        let may_read = |status: &pb::ProjectStatus| {
+            let name = status.project.as_ref().map(|it| it.name.clone()).unwrap_or_default();
+            rights.keys(Mode::Read, &RecordKey::Project(name).public_key(), &bytes::Bytes::new()).is_ok()
+        };
+        let has_jobs =
+            [Mode::Read, Mode::Write].into_iter().any(|mode| rights.part_of(mode, Area::Jobs).is_ok());
+
         Body::GetRegistry(pb::Registry {
-            projects: projects::all(tables),
-            types: tables.engine.types.values().cloned().collect(),
+            projects: projects::all(tables).into_iter().filter(may_read).collect(),
+            types: tables.engine.types.values().filter(|_| has_jobs).cloned().collect(),
         })
     }
 

@@ -186,12 +186,6 @@ impl Table {
         self.jobs.iter().map(|(id, job)| (id, job.as_ref()))
     }
 
-    /// Jobs after an id, in order; all without one.
-    pub(crate) fn jobs_after(&self, id: Option<JobId>) -> impl Iterator<Item = (&JobId, &pb::Job)> {
-        let from = id.map_or(core::ops::Bound::Unbounded, core::ops::Bound::Excluded);
-        self.jobs.range((from, core::ops::Bound::Unbounded)).map(|(id, job)| (id, job.as_ref()))
-    }
-
     /// One task.
     pub(crate) fn task(&self, key: &TaskKey) -> Option<&pb::Task> {
         self.tasks.get(key).map(Arc::as_ref)

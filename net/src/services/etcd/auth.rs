@@ -38,7 +38,8 @@ impl Etcd {
     }
 
     async fn hashed(&self, user: String, password: Option<String>, given_hash: &str) -> Answer<pb::Password> {
-        self.permit(|rights| rights.root()).await?;
+        self.permit(|rights| if user == self.api.caller().user { rights.user() } else { rights.root() })
+            .await?;
         if !given_hash.is_empty() {
             return Err(Status::invalid_argument(
                 "hashedPassword is set: Quorate has no bcrypt, so send the password",

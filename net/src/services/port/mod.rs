@@ -42,7 +42,7 @@ pub(crate) struct Port {
     pub(crate) guests: Arc<Guests>,
     logins: Arc<Logins>,
     pub(crate) metrics: Arc<Metrics>,
-    security: Arc<Security>,
+    pub(crate) security: Arc<Security>,
     request_timeout: Duration,
 }
 
@@ -56,6 +56,8 @@ pub(crate) struct Link {
     pub(crate) has_tls: bool,
     /// It has no certificate, at a port that wants a password then.
     pub(crate) needs_password: bool,
+    /// Its certificate needs no user: a master that joins asks for the members with it.
+    pub(crate) may_be_master: bool,
     /// Its port has only probes and metrics, for everybody.
     pub(crate) only_probes: bool,
 }
@@ -207,6 +209,9 @@ impl Port {
                     "this cluster needs a client certificate; passwords count after `quorate auth enable`",
                 ).into());
             }
+        } else if !is_open && guest.caller.password_since == 0 && !link.may_be_master {
+            // A certificate outlives its user.
+            self.api.decide(|access| access.rights(&guest.caller)?.user()).await?;
         }
         Ok(memory)
     }

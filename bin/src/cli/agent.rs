@@ -1,6 +1,6 @@
 //! `quorate agent`: one executor.
 
-use super::{ENDPOINT_DEFAULT, Shared};
+use super::{ENDPOINT_DEFAULT, Shared, kv::done};
 use crate::{
     cluster,
     config::{
@@ -8,11 +8,13 @@ use crate::{
         agent::{AgentRole, AgentSettings},
         keys::{self, Flags},
         layer::Origin,
+        tls::TlsSettings,
     },
     failure::Failure,
     process,
 };
 use clap::Args;
+use serde_json::json;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -32,6 +34,9 @@ pub(super) struct AgentArgs {
     /// Read settings from this TOML file [env: QUORATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Check the settings and the certificates, and do not start
+    #[arg(long)]
+    check: bool,
     /// Stop when stdin is closed
     #[arg(long, hide = true)]
     exit_with_parent: bool,
@@ -47,6 +52,11 @@ impl AgentArgs {
         }
         let layer = config::gather::<AgentRole>(self.config.as_deref(), flags)?;
         let settings = AgentSettings::resolve(&layer, ENDPOINT_DEFAULT)?;
+        if self.check {
+            settings.tls.as_ref().map(TlsSettings::of_executor).transpose()?;
+            return done(shared.output, &json!({ "checked": true }), "the settings are right");
+        }
+
         settings.logs.start();
         let stop = process::stop_signal(self.exit_with_parent);
         super::block(async move { cluster::run_executor(&settings, stop?).await }, true)

@@ -152,7 +152,9 @@ impl MemberCommand {
         };
         let cluster = shared.cluster()?;
         let endpoints = cluster.endpoints().join(",");
-        let next: Vec<String> = changes.iter().filter_map(|change| next(change, &endpoints)).collect();
+        let has_tls = shared.credentials.load()?.tls.is_some();
+        let next: Vec<String> =
+            changes.iter().filter_map(|change| next(change, &endpoints, has_tls)).collect();
         let change = |change| pb::MemberChange { change: Some(change) };
         let made = cluster.change_members(changes.into_iter().map(change).collect()).await?;
         // The change is made, even if the list cannot be fetched now: the master that was asked may have been removed.
@@ -167,11 +169,12 @@ impl MemberCommand {
 }
 
 /// What the operator has to do after a change, as in `docs/operations.md`.
-fn next(change: &Change, endpoints: &str) -> Option<String> {
+fn next(change: &Change, endpoints: &str, has_tls: bool) -> Option<String> {
+    let tls = if has_tls { " --tls-ca ca.pem --tls-cert master.pem --tls-key master-key.pem" } else { "" };
     let begin = |id: u64| {
         format!(
-            "start it with an empty directory: quorate server --node {id} --join {endpoints} --data-dir DIRECTORY; then: \
-             quorate member promote {id}"
+            "start it with an empty directory: quorate server --node {id} --join {endpoints} --data-dir DIRECTORY{tls} \
+             (or with join = \"{endpoints}\" in its settings); then: quorate member promote {id}"
         )
     };
     match change {
@@ -181,7 +184,7 @@ fn next(change: &Change, endpoints: &str) -> Option<String> {
             Some(format!("stop master {id}, and destroy its data directory: the cluster hears it no more"))
         }
         Change::Update(member) => Some(format!(
-            "start master {} there, with the settings that it had, and --listen-peer and --listen-client for its new addresses",
+            "start master {} there, with its new addresses among the members of its settings",
             member.id
         )),
         _ => None,

@@ -5,7 +5,12 @@ use crate::{
         Disk, FileDisk, Identity, OpenError, differs, heir,
         survivor::{Survivor, SurvivorError, examine},
     },
-    config::identity::random_id,
+    config::{
+        self,
+        identity::random_id,
+        layer::Layer,
+        server::{self, ServerRole},
+    },
     failure::Failure,
     output::{self, Format, records},
 };
@@ -37,12 +42,15 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct RecoverArgs {
+    /// Read node and data directory from this TOML file, as `quorate server` does [env: QUORATE_CONFIG]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Data directory of a master that does not run
     #[arg(long, value_name = "DIRECTORY")]
-    data_dir: PathBuf,
+    data_dir: Option<PathBuf>,
     /// Id of the master whose directory it is
     #[arg(long, visible_alias = "id", value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
-    node: u64,
+    node: Option<u64>,
     /// Go on without the others, for good
     #[arg(long)]
     force_new_cluster: bool,
@@ -80,27 +88,40 @@ impl From<SurvivorError> for Failure {
 }
 
 impl RecoverArgs {
+    /// The node and its directory: by the flags, and otherwise by the settings of the master.
+    fn master(&self) -> Result<(u64, PathBuf), Failure> {
+        if let (Some(node), Some(directory)) = (self.node, &self.data_dir) {
+            return Ok((node, directory.clone()));
+        }
+
+        let layer = config::gather::<ServerRole>(self.config.as_deref(), Layer::default())?;
+        let node = self.node.map_or_else(|| server::node(&layer).map(|node| node.0), Ok)?;
+        let directory = self.data_dir.clone().map_or_else(|| server::data_dir(&layer), Ok)?;
+        Ok((node, directory))
+    }
+
     pub(super) fn run(self, format: Format) -> Result<(), Failure> {
+        let (node, directory) = self.master()?;
         if !self.force_new_cluster && !self.dry_run {
             let message = "--force-new-cluster is missing: without it, a cluster is never given up";
             return Err(Failure::usage(message).with_next("give --dry-run to see what would be lost"));
         }
-        let disk: Arc<dyn Disk> = Arc::new(FileDisk::existing(&self.data_dir).map_err(SurvivorError::from)?);
+        let disk: Arc<dyn Disk> = Arc::new(FileDisk::existing(&directory).map_err(SurvivorError::from)?);
         if !self.dry_run && heir::finish(&*disk).map_err(SurvivorError::from)? {
-            return self.finished(&*disk, format);
+            return finished(&directory, &*disk, format);
         }
         let survivor = examine(&disk)?;
         let found = survivor.identity.node.0;
-        if found != self.node {
+        if found != node {
             return Err(Failure::refused(format!(
                 "--node is {}, but {} is the directory of node {found}",
-                self.node,
-                self.data_dir.display()
+                node,
+                directory.display()
             ))
             .with_next("correct one of both"));
         }
         if self.dry_run {
-            return self.report(&survivor, None, format);
+            return report(&directory, &survivor, None, format);
         }
         if let Err(unfit) = survivor.check()
             && !(self.not_a_voter && unfit.may_insist())
@@ -108,29 +129,14 @@ impl RecoverArgs {
             return Err(SurvivorError::Unfit(unfit).into());
         }
         differs::check(&*disk).map_err(SurvivorError::from)?;
-        self.confirm(&survivor, format)?;
+        self.confirm(&directory, &survivor, format)?;
         let storage = StorageId(random_id()?);
         let made = survivor.clone().recover(&*disk, storage, self.not_a_voter)?;
-        self.report(&survivor, Some(made), format)
-    }
-
-    /// An earlier call was interrupted after its decision, and opening the directory has completed it.
-    fn finished(&self, disk: &dyn Disk, format: Format) -> Result<(), Failure> {
-        let made = Identity::load(disk)?.ok_or_else(|| Failure::refused("the directory is of nobody"))?;
-        let (cluster, node) = (records::hex(made.cluster.0), made.node);
-        match format {
-            Format::Json => output::json(
-                &json!({ "node": node.0, "recovered": { "cluster": cluster, "finished": true } }),
-            ),
-            Format::Table => output::line(&format!(
-                "{}: what was cut off is done: node {node} is of the new cluster {cluster}",
-                self.data_dir.display()
-            )),
-        }
+        report(&directory, &survivor, Some(made), format)
     }
 
     /// Continues only if the user says yes.
-    fn confirm(&self, survivor: &Survivor, format: Format) -> Result<(), Failure> {
+    fn confirm(&self, directory: &Path, survivor: &Survivor, format: Format) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
@@ -141,38 +147,58 @@ impl RecoverArgs {
         if format == Format::Json || !std::io::stdin().is_terminal() {
             return refused("this cannot be undone, and nobody said yes");
         }
-        let text = describe(&self.data_dir, survivor).join("\n");
+        let text = describe(directory, survivor).join("\n");
         // If stderr is closed, no answer will come.
         let _gone = write!(std::io::stderr().lock(), "{text}\n\nThis cannot be undone. Type yes to go on: ");
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer)?;
         if answer.trim() == "yes" { Ok(()) } else { refused("the answer was not yes") }
     }
+}
 
-    fn report(&self, survivor: &Survivor, made: Option<Identity>, format: Format) -> Result<(), Failure> {
-        if format == Format::Json {
-            return output::json(&as_json(survivor, made));
+/// An earlier call was interrupted after its decision, and opening the directory has completed it.
+fn finished(directory: &Path, disk: &dyn Disk, format: Format) -> Result<(), Failure> {
+    let made = Identity::load(disk)?.ok_or_else(|| Failure::refused("the directory is of nobody"))?;
+    let (cluster, node) = (records::hex(made.cluster.0), made.node);
+    match format {
+        Format::Json => {
+            output::json(&json!({ "node": node.0, "recovered": { "cluster": cluster, "finished": true } }))
         }
-        let mut lines = describe(&self.data_dir, survivor);
-        match made {
-            Some(made) => {
-                let (node, cluster) = (made.node, records::hex(made.cluster.0));
-                lines.push(format!("done: node {node} is the only member of the new cluster {cluster}"));
-                lines.push(
+        Format::Table => output::line(&format!(
+            "{}: what was cut off is done: node {node} is of the new cluster {cluster}",
+            directory.display()
+        )),
+    }
+}
+
+fn report(
+    directory: &Path,
+    survivor: &Survivor,
+    made: Option<Identity>,
+    format: Format,
+) -> Result<(), Failure> {
+    if format == Format::Json {
+        return output::json(&as_json(survivor, made));
+    }
+    let mut lines = describe(directory, survivor);
+    match made {
+        Some(made) => {
+            let (node, cluster) = (made.node, records::hex(made.cluster.0));
+            lines.push(format!("done: node {node} is the only member of the new cluster {cluster}"));
+            lines.push(
                     "next: start it as before, with the settings that it had; what belongs to the old cluster is refused \
                      from now on"
                         .to_owned(),
                 );
-                if !survivor.knows_own_address() {
-                    lines.push(format!(
-                        "then say where it is: quorate member update {node} --peer HOST:PORT --client HOST:PORT"
-                    ));
-                }
+            if !survivor.knows_own_address() {
+                lines.push(format!(
+                    "then say where it is: quorate member update {node} --peer HOST:PORT --client HOST:PORT"
+                ));
             }
-            None => lines.push("nothing was changed".to_owned()),
         }
-        output::line(&lines.join("\n"))
+        None => lines.push("nothing was changed".to_owned()),
     }
+    output::line(&lines.join("\n"))
 }
 
 fn member(record: &pb::MemberRecord) -> String {

@@ -10,13 +10,14 @@ use crate::{
         layer::{Layer, Origin},
         pod::Pod,
         server::{ServerRole, ServerSettings, security},
-        values::{Members, format_members, parse_members},
+        values::{Members, format_members, parse_members, parse_number},
     },
     failure::Failure,
     output, process,
 };
 use clap::Args;
 use futures::FutureExt as _;
+use quorate_core::types::NodeId;
 use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
@@ -92,7 +93,7 @@ impl ServerArgs {
             return output::raw(settings.to_toml().as_bytes());
         }
         let differs = match &begun {
-            Some(known) => known.compare(Path::new(&files.location()), &settings.members, &settings.token)?,
+            Some(known) => known.compare(&files, &settings.members, &settings.token)?,
             None => None,
         };
         let joined = begun.as_ref().filter(|_| !settings.join.is_empty()).map(|known| known.cluster);
@@ -127,7 +128,11 @@ impl ServerArgs {
 /// What the data directory knows about its cluster, if a master has started there before. The settings then need not name the members.
 fn begun(layer: &mut Layer, known: Option<Known>) -> Result<Option<Known>, Failure> {
     let members = layer.read("members", Members::new(), parse_members)?;
-    if let (Some(known), true) = (&known, members.is_empty()) {
+
+    // A master that has joined may have a copy of the founders' settings, which does not name it.
+    let node = layer.read("node", None, |text| parse_number(text, 1, u64::MAX).map(|id| Some(NodeId(id))))?;
+    let is_left_out = node.is_some_and(|node| !members.contains_key(&node));
+    if let Some(known) = known.as_ref().filter(|known| members.is_empty() || (known.joined && is_left_out)) {
         layer.set("members", format_members(&known.members), Origin::Flag("data-dir"));
     }
     Ok(known)

@@ -51,7 +51,12 @@ pub(super) async fn ask_everybody(cluster: &Client) -> Vec<Answer> {
     if answers.iter().all(|answer| answer.status.is_err()) {
         return answers;
     }
-    let others = cluster.members().await.map(|reply| reply.members).unwrap_or_default();
+
+    // Without a leader, only what a master knows by itself comes before the timeout.
+    let has_leader =
+        answers.iter().any(|answer| answer.status.as_ref().is_ok_and(|status| status.leader != 0));
+    let members = if has_leader { cluster.members().await } else { cluster.known_members().await };
+    let others = members.map(|reply| reply.members).unwrap_or_default();
     let known =
         |id| answers.iter().any(|answer| answer.status.as_ref().is_ok_and(|status| status.node == id));
     let others = others.into_iter().filter(|member| !known(member.id)).map(|member| member.client_address);

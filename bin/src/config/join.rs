@@ -16,10 +16,11 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// If the settings say that this master joins a cluster, fetches and sets the members, and returns the cluster's id. Otherwise
-/// does nothing. `keeps`: also stores the answer in the data directory.
+/// does nothing. Members in the settings count for nothing then: a replaced master has those of the founders in its
+/// file. `keeps`: also stores the answer in the data directory.
 ///
 /// # Errors
-/// Wrong use: members are set as well, an address is invalid, or node or directory is missing. Refused: no member answers, or
+/// Wrong use: an address is invalid, or node or directory is missing. Refused: no member answers, or
 /// the node is not a member.
 pub(crate) async fn fill(
     layer: &mut Layer,
@@ -31,13 +32,6 @@ pub(crate) async fn fill(
         return Ok(None);
     }
     let endpoints = layer.read("join", Vec::new(), parse_endpoints)?;
-    if layer.get("members").is_some() {
-        let blame = layer.blame("members");
-        return Err(Failure::usage(format!(
-            "{blame}members are given, and join as well: a master founds a cluster or joins one"
-        ))
-        .with_next("leave one of them out"));
-    }
     let node = server::node(layer)?;
     let directory = server::data_dir(layer)?;
     let disk = known::files(&directory, metastore);

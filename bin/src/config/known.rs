@@ -10,6 +10,7 @@ use crate::{
         Disk, DiskError, FileDisk, Identity,
         disk::{read_all, remove_if_there},
         lineage::Lineage,
+        survivor::examine,
     },
     failure::Failure,
 };
@@ -75,11 +76,11 @@ impl Known {
     /// Refused: the token differs, or none of the members in the settings is known.
     pub(crate) fn compare(
         &self,
-        directory: &Path,
+        files: &Arc<dyn Disk>,
         members: &Members,
         token: &str,
     ) -> Result<Option<String>, Failure> {
-        let (place, known) = (directory.display(), format_members(&self.members));
+        let (place, known) = (files.location(), format_members(&self.members));
         if !self.joined && cluster_id(&self.members, token) != self.cluster {
             return Err(Failure::refused(format!(
                 "{place} is the data directory of another cluster: its cluster is {}, and has another cluster_token than `{token}`",
@@ -88,7 +89,7 @@ impl Known {
             .with_next("give the token that the cluster was founded with, or choose another directory"));
         }
         let common = |(node, address): (&NodeId, _)| self.members.get(node) == Some(address);
-        if !members.iter().any(common) {
+        if !members.iter().any(common) && !has_moved_to(files, members) {
             return Err(Failure::refused(format!(
                 "{place} is the data directory of another cluster: its cluster is {}, with the masters {known}, and the settings name \
                  none of these",
@@ -123,6 +124,18 @@ impl Known {
         disk.rename(&aside, file)?;
         disk.sync_dir()
     }
+}
+
+/// Whether the log has one of these members at its addresses: `member update` may have moved all that the cluster began with.
+/// Reads the whole directory.
+fn has_moved_to(files: &Arc<dyn Disk>, members: &Members) -> bool {
+    let Ok(survivor) = examine(files) else { return false };
+    let present = survivor.held.state.members();
+
+    members.iter().any(|(node, address)| {
+        let record = present.and_then(|present| present.get(*node));
+        record.is_some_and(|it| it.peer_address == address.peer && it.client_address == address.client)
+    })
 }
 
 /// What a joining master was told, whether it has started since or not.
@@ -194,12 +207,12 @@ mod tests {
         let known = Known { cluster: cluster_id(&first, "t"), members: first.clone(), joined: false };
         known.keep(&directory.disk()).unwrap();
         assert_eq!(read(&directory.0), Some(known.clone()));
-        assert_eq!(known.compare(&directory.0, &first, "t"), Ok(None));
-        let said = known.compare(&directory.0, &edited, "t").unwrap().unwrap();
+        assert_eq!(known.compare(&files(&directory.0, None), &first, "t"), Ok(None));
+        let said = known.compare(&files(&directory.0, None), &edited, "t").unwrap().unwrap();
         assert!(said.contains("1=a:1/a:2") && said.contains("quorate member"), "{said}");
         for (list, token, part) in [("1=a:1/a:2", "u", "cluster_token"), ("1=z:1/z:2", "t", "none of these")]
         {
-            let failure = known.compare(&directory.0, &members(list), token).unwrap_err();
+            let failure = known.compare(&files(&directory.0, None), &members(list), token).unwrap_err();
             assert!(failure.message.contains(part), "{failure}");
         }
     }

@@ -136,7 +136,7 @@ pub(crate) struct ServerSettings {
 ///
 /// # Errors
 /// Wrong use: it is missing or invalid.
-pub(super) fn node(layer: &Layer) -> Result<NodeId, Failure> {
+pub(crate) fn node(layer: &Layer) -> Result<NodeId, Failure> {
     if layer.get("node").is_none() {
         return Err(Failure::usage("node is missing: a master must know which of the members it is")
             .with_next("give --node with the id of one member"));
@@ -148,7 +148,7 @@ pub(super) fn node(layer: &Layer) -> Result<NodeId, Failure> {
 ///
 /// # Errors
 /// Wrong use: it is missing.
-pub(super) fn data_dir(layer: &Layer) -> Result<PathBuf, Failure> {
+pub(crate) fn data_dir(layer: &Layer) -> Result<PathBuf, Failure> {
     match layer.get("data_dir") {
         Some(setting) if !setting.text.is_empty() => Ok(PathBuf::from(&setting.text)),
         _ if layer.get("metastore").is_some_and(|it| !it.text.is_empty()) => Ok(PathBuf::new()),

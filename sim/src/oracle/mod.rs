@@ -166,7 +166,6 @@ rules! {
     LeaseTrue = "L2 a leader answers on its own only while a majority has promised to elect nobody else",
     PromiseKept = "L2 a voter keeps its promise to elect nobody else",
     OneAttemptRuns = "ES2 at most one attempt of a task runs",
-    IdFree = "ES2 no task of a job runs beside one of an earlier job with its id",
     OldEndsFirst = "ES2 an attempt starts only when the older ones of its task have ended",
     CallCurrent = "ES3 a call leaves only for what the task is given to",
     CallOfOther = "ES3 a call to another registration is refused",
@@ -189,7 +188,6 @@ rules! {
     Removing = "ES11 nothing is given to an executor that is to leave",
     Drained = "ES11 what an operator wants of an executor holds until he says otherwise, also when it comes back",
     DrainKind = "ES11 a drained executor gives up one task of a service at a time, until its time is over",
-    DrainCareful = "ES11 a drained executor gives up a task when the others have been healthy for long enough",
     Unable = "ES12 what an executor cannot do is no failure of its task, and it gets nothing for a while",
     LeaseStaysLost = "ES12 a keep-alive is refused once the end of its lease is proposed",
     SetBounded = "ES13 a set brings no more specifications than it may",
@@ -206,7 +204,6 @@ rules! {
     StopObeyed = "EL5 what is to stop is stopped",
     SlotsKept = "ES14 an executor runs no more than it has slots for",
     Backoff = "ES17 a failed task waits its backoff",
-    PlaceKept = "ES17 a failed task of a service keeps its place through its backoff",
     WaitsNoLonger = "ES17 a task waits no longer than it has to before it runs again",
     Tries = "ES17 a task fails for good with its last try",
     TimestampOnce = "T1 no timestamp is given twice",
@@ -248,7 +245,6 @@ rules! {
     RollsGently = "C1 a change takes away no more tasks than it may",
     RollsOn = "C2 a change goes on until no other version runs",
     GoesBack = "C3 a change that fails goes back to the last good version, or halts",
-    FirstJudged = "C3 the first version of a service is judged like later ones",
     Healthy = "C4 a task is online only after a passed check, and ends after failed ones",
     PausedRests = "C5 what is paused or scaled away is asked to stop, and does not start",
     AfterKept = "A1 a job begins when those before it are reached, and not sooner",
@@ -286,6 +282,10 @@ rules! {
     Contract = "contract: what comes out fits what went in",
     Stopped = "a node stops only when its disk failed",
     Panic = "no panic",
+    IdFree = "ES2 no task of a job runs beside one of an earlier job with its id",
+    DrainCareful = "ES11 a drained executor gives up a task when the others have been healthy for long enough",
+    PlaceKept = "ES17 a failed task of a service keeps its place through its backoff",
+    FirstJudged = "C3 the first version of a service is judged like later ones",
 }
 
 impl Rule {

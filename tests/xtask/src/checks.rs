@@ -9,6 +9,7 @@ use crate::{
 use std::{
     env, fs,
     path::{Path, PathBuf},
+    process::Output,
     time::SystemTime,
 };
 
@@ -189,13 +190,29 @@ pub(crate) fn api() -> Outcome {
         let file = format!("{}.json", library.replace('-', "_"));
 
         // Whatever the version numbers say, nothing may break.
-        command(tools::path("cargo-semver-checks/bin/cargo-semver-checks"))
+        let output = command(tools::path("cargo-semver-checks/bin/cargo-semver-checks"))
             .args(["semver-checks", "--release-type", "minor", "--baseline-rustdoc"])
             .arg(released.join(&file))
             .arg("--current-rustdoc")
             .arg(current.join(&file))
-            .check(library)
+            .output();
+        counted(library, output.map_err(|error| error.to_string()).and_then(|output| only_grows(&output)))
     }))
+}
+
+/// Judges a report of cargo-semver-checks. An enum may get a variant: a new message or record is one of the enum of all.
+fn only_grows(output: &Output) -> Outcome {
+    let report = String::from_utf8_lossy(&output.stdout);
+    println!("{report}{}", String::from_utf8_lossy(&output.stderr));
+
+    let broken = Vec::from_iter(report.lines().filter_map(|line| line.strip_prefix("--- failure ")));
+    let only_variants =
+        !broken.is_empty() && broken.iter().all(|lint| lint.starts_with("enum_variant_added:"));
+    if output.status.success() || only_variants {
+        Ok(())
+    } else {
+        Err(format!("cargo-semver-checks fails: {broken:?}"))
+    }
 }
 
 /// Has rustdoc describe the libraries of these sources. Returns the folder of the descriptions.

@@ -25,7 +25,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Draws;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 20;
+pub const GENERATOR: u32 = 21;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -24,6 +24,11 @@ def test_three_formats_say_the_same() -> None:
     has(fields, "cpu=0.5,memory=1GiB", "1.10")
 
 
+def test_a_list_of_jobs_shares_an_anchor() -> None:
+    text = "- x-base: &base {command: 'true', schedule: '@daily', keep: 7d}\n- {id: a, <<: *base}\n- {id: b, <<: *base}\n"
+    has(run(PROGRAM, "job", "check", "--offline", "-", stdin=text).stdout, "job a is right", "job b is right")
+
+
 def test_each_mistake_is_named_with_its_line() -> None:
     head = 'id = "a"\ncommand = "true"\n'
     step = '[[steps]]\nname = "{}"\ncommand = "true"\nafter = "{}"\n'.format
@@ -32,7 +37,7 @@ def test_each_mistake_is_named_with_its_line() -> None:
         for text, code, *words in [
             (head + "taks = 3\nkeep = 5", 2, "line 3: taks: there is no such key; is it `tasks`?", "line 4: keep: `5` is no duration"),
             (head + '[resources]\nmemory = "2 GB"', 2, "line 4: resources.memory: `2 GB` is wrong", "1GiB"),
-            (head + "tasks = 0", 2, "line 3: tasks: `0` is wrong"),
+            (head + "tasks = 0", 2, "line 3: tasks: a job has at least one task", "job pause"),
             (head + 'stop_timeout = "1h"', 2, "line 3: stop_timeout in milliseconds is 3600000"),
             (head + 'type = "servce"', 2, "line 3: type: `servce`", "batch or service"),
             (head + '[schedule]\ncron = "0 0 30 2 *"', 2, "line 4: schedule.cron", "never comes"),
@@ -42,6 +47,8 @@ def test_each_mistake_is_named_with_its_line() -> None:
             ('id = "a"\n' + step("x", "y") + step("y", "x"), 2, "line 5: steps[0].after makes a cycle: x -> y -> x"),
             ("id: a\ncommand: x\nafter: b\n---\nid: b\ncommand: x\nafter: a", 2, "line 3: after makes a cycle: a -> b -> a"),
             ('{"id": "a",\n"command": "x",\n"retry": {\n"backoff": "soon"}}', 2, "line 4: retry.backoff"),
+            ('{"id": "a",\n"command": "x",\n"id": "b"}', 2, 'line 3: key "id" is there twice'),
+            (head + 'placement.required = "zone != a and disk = ssd"', 2, "line 3: placement.required[0]", "is not one value"),
             (head + 'placement.required = "zoen = a"', 1, "line 3: placement.required[0]", "no executor has the label zoen"),
             (head + "resources.gpu = 1", 1, "line 3: resources.gpu is 1: the most that an executor has is 0"),
             ('id = "a"\n[[steps]]\nname = "x"\ncommand = "true"\nresources.gpu = 1', 1, "line 5: steps[0].resources.gpu is 1"),

@@ -55,7 +55,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 33] = [
+pub(crate) static STAGES: [Stage; 34] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -102,6 +102,8 @@ pub(crate) static STAGES: [Stage; 33] = [
         step: Step { name: "properties", load: Builds, needs: &[], after: &[], action: Filtered(checks::properties) } },
     Stage { tier: LONG, about: "Kubernetes' API server on Quorate, and Quorate as a StatefulSet",
         step: Step { name: "kubernetes", load: Waits, needs: &[Need::Root, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &KUBERNETES], action: Pytest("etcd") } },
+    Stage { tier: LONG, about: "the runbooks, on the cluster of install.md",
+        step: Step { name: "runbooks", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&SHIPPED, &PYTHON], action: Pytest("runbooks") } },
     Stage { tier: LONG, about: "etcd's Go client keeps 100,000 leases through a stall and a change of leader",
         step: Step { name: "leases", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &GO], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "a migration from a real MariaDB and a real MySQL",

@@ -86,7 +86,9 @@ def test_the_late_bodies_of_refused_calls_end_no_connection(cluster):
 def test_large_headers_are_taken(cluster):
     with Connection(cluster.members[0].port) as connection:
         connection.send(call(1, RANGE, baggage="x" * 40_000), message(1, KEY, END_STREAM))
-        assert next(it for it in connection.frames() if it.stream == 1 and (it.kind == DATA or it.flags & 1)).kind == DATA
+        assert (
+            next(it for it in connection.frames() if it.stream == 1 and (it.kind == DATA or it.flags & 1)).kind == DATA
+        )
 
 
 def test_a_client_may_stand_still_for_seconds_after_a_ping(cluster):

@@ -1,5 +1,6 @@
 """Every key of a job file, by its effect on real processes."""
 
+import itertools
 import json
 import os
 import pathlib
@@ -39,7 +40,10 @@ def here(name: str) -> pathlib.Path:
 
 def lines(name: str, count: int) -> list[str]:
     """The lines of a file, when it has so many."""
-    return wait_until(f"{count} lines of {name}", lambda: found if here(name).exists() and len(found := here(name).read_text().splitlines()) >= count else None)
+    return wait_until(
+        f"{count} lines of {name}",
+        lambda: found if here(name).exists() and len(found := here(name).read_text().splitlines()) >= count else None,
+    )
 
 
 def note(text: str) -> str:
@@ -57,14 +61,27 @@ def test_each_key_has_a_test() -> None:
     keys |= set(keys_in('{"zzzzzz": 1}')) - set(tables)
 
     # test_tasks.py has secrets and the inherited environment, and test_engine.py the config of a job type.
-    elsewhere = {"inherit_environment", "config", "schedule.history", *(key for key in keys if key.startswith("secrets."))}
+    elsewhere = {
+        "inherit_environment",
+        "config",
+        "schedule.history",
+        *(key for key in keys if key.startswith("secrets.")),
+    }
     assert keys - elsewhere == SHOWN
 
 
 @shows("id type command tasks environment directory first_port output_limit")
 def test_what_a_task_starts_with(fleet: Fleet) -> None:
     command = 'seq 100000; echo "$QUORATE_JOB $PORT $V $PWD"'
-    fleet.apply(id="a", tasks=2, command=command, environment={"V": "v"}, directory=str(here("")), first_port=9000, output_limit="4KiB")
+    fleet.apply(
+        id="a",
+        tasks=2,
+        command=command,
+        environment={"V": "v"},
+        directory=str(here("")),
+        first_port=9000,
+        output_limit="4KiB",
+    )
 
     output = fleet("job logs a --task 1")
     assert output.endswith(f"a 9001 v {here('')}\n") and len(output) <= 4096
@@ -73,7 +90,14 @@ def test_what_a_task_starts_with(fleet: Fleet) -> None:
 @shows("files.path files.content files.source files.executable")
 def test_files(fleet: Fleet) -> None:
     here("beside").write_text("copied")
-    fleet.apply(id="a", command=["bin/run"], files=[{"path": "bin/run", "content": "#!/bin/sh\ncat data", "executable": True}, {"path": "data", "source": "beside"}])
+    fleet.apply(
+        id="a",
+        command=["bin/run"],
+        files=[
+            {"path": "bin/run", "content": "#!/bin/sh\ncat data", "executable": True},
+            {"path": "data", "source": "beside"},
+        ],
+    )
     assert fleet("job logs a") == "copied"
 
 
@@ -108,7 +132,13 @@ def test_where_tasks_run(fleet: Fleet) -> None:
     fleet.agent("three", "--labels", "zone=a,disk=ssd")
 
     def executors(name: str, tasks: int, **placement: object) -> list[str]:
-        fleet.apply(id=name, tasks=tasks, command=f"echo $QUORATE_EXECUTOR >>{here(name)}; exec sleep 600", placement=placement, **SERVICE)
+        fleet.apply(
+            id=name,
+            tasks=tasks,
+            command=f"echo $QUORATE_EXECUTOR >>{here(name)}; exec sleep 600",
+            placement=placement,
+            **SERVICE,
+        )
         return sorted(lines(name, tasks))
 
     assert executors("spread", 4, spread="zone").count("2") == 2
@@ -120,9 +150,19 @@ def test_where_tasks_run(fleet: Fleet) -> None:
 @shows("placement.drain_order")
 def test_the_lower_drain_order_moves_first(fleet: Fleet) -> None:
     for name, order in (("a", 2), ("b", 1)):
-        fleet.apply(id=name, command=f"trap '{note(name)}; exit' TERM; sleep 600 & wait", placement={"drain_order": order}, **SERVICE)
+        fleet.apply(
+            id=name,
+            command=f"trap '{note(name)}; exit' TERM; sleep 600 & wait",
+            placement={"drain_order": order},
+            **SERVICE,
+        )
     fleet("executor drain 1")
-    has(fleet("executor show 1") + fleet("job why b"), "it is draining", "whose drain_order is lower", "it cannot move: no executor fits")
+    has(
+        fleet("executor show 1") + fleet("job why b"),
+        "it is draining",
+        "whose drain_order is lower",
+        "it cannot move: no executor fits",
+    )
 
     fleet.agent("two")
     fleet("executor drain 1 --wait")
@@ -135,13 +175,18 @@ def test_retries(fleet: Fleet) -> None:
     fleet.apply(code=1, id="a", command=f"{note('$(date +%s%3N)')}; exit 1", retry=retry)
 
     starts = [int(line) for line in lines("log", 4)]
-    waits = [later - earlier for earlier, later in zip(starts, starts[1:], strict=False)]
+    waits = [later - earlier for earlier, later in itertools.pairwise(starts)]
     assert len(waits) == 3 and waits[0] >= 100 and waits[1] >= 1000 and 1200 <= waits[2] < 10_000
 
 
 @shows("retry.reset_after")
 def test_failures_are_forgotten_after_a_long_run(fleet: Fleet) -> None:
-    fleet.apply("", id="a", command=f"{note('ran')}; sleep 1; exit 1", retry={"max_failures": 2, "backoff": "1ms", "reset_after": "1ms"})
+    fleet.apply(
+        "",
+        id="a",
+        command=f"{note('ran')}; sleep 1; exit 1",
+        retry={"max_failures": 2, "backoff": "1ms", "reset_after": "1ms"},
+    )
     lines("log", 3)
 
 
@@ -152,7 +197,14 @@ def test_every_process_has_its_time_whoever_ends_it(fleet: Fleet, ender: str) ->
     seconds = 11 if ender == "cancel" else 1
     here("slow").write_text(f"trap 'sleep {seconds}; {note('clean')}; exit' TERM\n{note('up')}\nsleep 600 & wait")
     fails = f"until [ -e {here('fail')} ]; do sleep 0.05; done; exit 1"
-    fleet.apply("", id="a", tasks=2, command=f"[ $QUORATE_TASK = 0 ] && {{ {fails}; }}; sh {here('slow')}; true", stop_timeout="30s", retry=ONCE)
+    fleet.apply(
+        "",
+        id="a",
+        tasks=2,
+        command=f"[ $QUORATE_TASK = 0 ] && {{ {fails}; }}; sh {here('slow')}; true",
+        stop_timeout="30s",
+        retry=ONCE,
+    )
     lines("log", 1)
 
     if ender == "cancel":
@@ -163,7 +215,9 @@ def test_every_process_has_its_time_whoever_ends_it(fleet: Fleet, ender: str) ->
 
 
 def test_a_process_that_stays_is_killed_after_its_time(fleet: Fleet) -> None:
-    fleet.apply(id="a", command=f"sh -c \"trap '' TERM; {note('up')}; sleep 600\"; true", stop_timeout="200ms", **SERVICE)
+    fleet.apply(
+        id="a", command=f"sh -c \"trap '' TERM; {note('up')}; sleep 600\"; true", stop_timeout="200ms", **SERVICE
+    )
     fleet.apply(id="b", command="exec sleep 600", **SERVICE)
     lines("log", 1)
     assert fleet("job cancel a b --watch --force-after 50s").count("is canceled") == 2
@@ -188,14 +242,27 @@ def test_checks_that_fail(fleet: Fleet) -> None:
 
     fleet("kv put password hunter2")
     passes_once = {"command": f"mkdir {here('once')} || {{ echo $P >&2; exit 1; }}", "interval": "50ms", "failures": 5}
-    fleet.apply("", id="b", command="exec sleep 600", health=passes_once, secrets=[{"variable": "P", "key": "password"}], **SERVICE)
+    fleet.apply(
+        "",
+        id="b",
+        command="exec sleep 600",
+        health=passes_once,
+        secrets=[{"variable": "P", "key": "password"}],
+        **SERVICE,
+    )
     assert "hunter2" not in fleet.until("job events b", "5 health checks failed in a row") + fleet("job show b")
 
 
 @shows("update.parallel update.healthy_for")
 def test_a_change_replaces_so_many_and_waits(fleet: Fleet) -> None:
     fleet.apply(id="a", tasks=3, command="exec sleep 600", **SERVICE)
-    fleet.apply(id="a", type="service", tasks=3, command=f"{note('$(date +%s%3N)')}; exec sleep 600", update={"parallel": 2, "healthy_for": "3s"})
+    fleet.apply(
+        id="a",
+        type="service",
+        tasks=3,
+        command=f"{note('$(date +%s%3N)')}; exec sleep 600",
+        update={"parallel": 2, "healthy_for": "3s"},
+    )
 
     first, second, third = (int(line) for line in lines("log", 3))
     assert second - first < 3000 <= third - first
@@ -206,12 +273,23 @@ def test_a_change_replaces_so_many_and_waits(fleet: Fleet) -> None:
 def test_a_change_that_misses_its_deadline(fleet: Fleet, rule: str, starts: list[str]) -> None:
     fleet.apply(id="a", command=f"{note('old')}; exec sleep 600", **SERVICE)
     update = {**QUICK, "deadline": "3s", "on_failure": rule}
-    fleet.apply(code=1, id="a", type="service", command=f"{note('new')}; exec sleep 600", health={"command": "false"}, update=update)
+    fleet.apply(
+        code=1,
+        id="a",
+        type="service",
+        command=f"{note('new')}; exec sleep 600",
+        health={"command": "false"},
+        update=update,
+    )
     assert lines("log", len(starts)) == starts
 
 
 def test_a_first_version_that_dies_fails_its_watch(fleet: Fleet) -> None:
-    has(fleet.apply(code=1, id="a", type="service", command="sleep 0.5; exit 3"), "has not reached version 1", "exit code 3")
+    has(
+        fleet.apply(code=1, id="a", type="service", command="sleep 0.5; exit 3"),
+        "has not reached version 1",
+        "exit code 3",
+    )
 
 
 @shows("schedule.cron schedule.time_zone")
@@ -248,8 +326,16 @@ def test_a_run_that_is_late(fleet: Fleet) -> None:
 
 @shows("after steps.name steps.command steps.tasks steps.after steps.resources")
 def test_steps_and_jobs_come_in_their_order(fleet: Fleet) -> None:
-    first = {"name": "first", "tasks": 2, "resources": {"gpu": 1}, "command": f"{note('in')}; sleep 0.2; {note('$QUORATE_JOB')}"}
-    jobs = [{"id": "b", "command": note("b"), "after": "a"}, {"id": "a", "steps": [{"name": "second", "command": note("second"), "after": "first"}, first]}]
+    first = {
+        "name": "first",
+        "tasks": 2,
+        "resources": {"gpu": 1},
+        "command": f"{note('in')}; sleep 0.2; {note('$QUORATE_JOB')}",
+    }
+    jobs = [
+        {"id": "b", "command": note("b"), "after": "a"},
+        {"id": "a", "steps": [{"name": "second", "command": note("second"), "after": "first"}, first]},
+    ]
     fleet("job apply - --watch", stdin=json.dumps(jobs))
     assert lines("log", 6) == ["in", "a.first", "in", "a.first", "second", "b"]
 

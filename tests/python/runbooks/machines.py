@@ -29,7 +29,11 @@ PATIENT = '[timing]\nelection_min = "1s"\nelection_max = "1500ms"\ndisk_stall = 
 
 def commands(start: str) -> list[str]:
     """The commands of install.md that begin so, without the program's name."""
-    lines = [line.split("#")[0].removeprefix("quorate ") for line in INSTALL.splitlines() if re.match(f"quorate ({start})", line)]
+    lines = [
+        line.split("#")[0].removeprefix("quorate ")
+        for line in INSTALL.splitlines()
+        if re.match(f"quorate ({start})", line)
+    ]
     assert lines, start
     return lines
 
@@ -98,7 +102,9 @@ class Installed(Cluster):
         self.machines = {node: self.machine(node) for node in (1, 2, 3)}
 
     def machine(self, node: int, name: str = "") -> Machine:
-        return Machine(self, name or f"machine-{node}", "master", SERVER.replace("node = 1", f"node = {node}") + PATIENT)
+        return Machine(
+            self, name or f"machine-{node}", "master", SERVER.replace("node = 1", f"node = {node}") + PATIENT
+        )
 
     def executor(self, name: str = "executor", port: int = 7800) -> Machine:
         machine = Machine(self, name, "executor", AGENT.replace(":7800", f":{port}"))

@@ -52,6 +52,7 @@ def test_masters_move_to_other_addresses_even_the_last_one() -> None:
 
 def test_leadership_is_moved_and_preferred() -> None:
     with installed() as cluster:
+
         def leader() -> int:
             return next(member["id"] for member in cluster.json("member list")["members"] if member["is_leader"])
 

@@ -22,14 +22,18 @@ def names(certificate: str) -> str:
 @contextlib.contextmanager
 def writing(address: str, authorities: str) -> Iterator[list[int]]:
     """Writes over etcd's API, whose changes are never sent again. Yields the statuses so far."""
-    connection = http.client.HTTPSConnection(address, 7701, timeout=SOON, context=ssl.create_default_context(cafile=authorities))
+    connection = http.client.HTTPSConnection(
+        address, 7701, timeout=SOON, context=ssl.create_default_context(cafile=authorities)
+    )
     statuses: list[int] = []
     done = threading.Event()
 
     def write() -> None:
         statuses.append(0)
         while not done.wait(0.005):
-            connection.request("POST", "/v3/kv/put", '{"key": "aw=="}', {"Authorization": f"Basic {b64('root:secret')}"})
+            connection.request(
+                "POST", "/v3/kv/put", '{"key": "aw=="}', {"Authorization": f"Basic {b64('root:secret')}"}
+            )
             response = connection.getresponse()
             response.read()
             statuses.append(response.status)
@@ -46,7 +50,12 @@ def writing(address: str, authorities: str) -> Iterator[list[int]]:
 
 def add_team(cluster: Installed) -> str:
     """Returns the flags of the user ann."""
-    for line in ("role add web", "role grant web readwrite keys web/", "role grant web readwrite jobs web-", "user add ann --role web"):
+    for line in (
+        "role add web",
+        "role grant web readwrite keys web/",
+        "role grant web readwrite jobs web-",
+        "user add ann --role web",
+    ):
         cluster.as_written(line)
     cluster.as_written("certs issue certs ann")
     return "--cert certs/ann.pem --key certs/ann-key.pem"
@@ -74,9 +83,11 @@ def test_a_renewal_keeps_kind_and_names_and_a_wrong_file_is_not_taken() -> None:
 def test_a_certificate_is_revoked_with_openssl() -> None:
     with installed() as cluster:
         ann = add_team(cluster)
-        pathlib.Path("ca.cnf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=index.txt\ndefault_md=sha256\ndefault_crl_days=30\n")
+        pathlib.Path("ca.cnf").write_text(
+            "[ca]\ndefault_ca=own\n[own]\ndatabase=index.txt\ndefault_md=sha256\ndefault_crl_days=30\n"
+        )
         pathlib.Path("index.txt").touch()
-        authority = "openssl ca -config ca.cnf -cert certs/ca.pem -keyfile certs/ca-key.pem".split()
+        authority = ["openssl", "ca", "-config", "ca.cnf", "-cert", "certs/ca.pem", "-keyfile", "certs/ca-key.pem"]
         run(*authority, "-revoke", "certs/ann.pem")
         run(*authority, "-gencrl", "-out", "crl.pem")
 
@@ -130,7 +141,9 @@ def test_a_team_sees_what_is_its_own_and_a_deleted_user_nothing() -> None:
 
         cluster("user delete ann")
         for line in ("job list", "status", "member list", "user list"):
-            wait_until(f"the refusal of {line}", lambda line=line: "no such user" in cluster.tries(f"{line} {ann}").stderr)
+            wait_until(
+                f"the refusal of {line}", lambda line=line: "no such user" in cluster.tries(f"{line} {ann}").stderr
+            )
 
 
 def test_a_user_changes_the_own_password_and_no_other() -> None:

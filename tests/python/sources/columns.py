@@ -8,7 +8,9 @@ import uuid
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-LETTERS = "az AZ09 ?\\~[{'\"\0\t\n äÜß§€ñåœ łčőğış Ωπ Жяїґ שלום سلام ไทย აბ Աբ 学校你好國語 ひらカナｶﾅ¥‾①㈱ 한글 😀𠀋 ÿ\x81"
+LETTERS = (
+    "az AZ09 ?\\~[{'\"\0\t\n äÜß§€ñåœ łčőğış Ωπ Жяїґ שלום سلام ไทย აბ Աբ 学校你好國語 ひらカナｶﾅ¥‾①㈱ 한글 😀𠀋 ÿ\x81"
+)
 
 
 class Column(NamedTuple):

@@ -10,10 +10,18 @@ from programs import TOOLS
 
 DEBIAN, CONDA = TOOLS / "mariadb", TOOLS / "mysql"
 LIBRARIES = ("env", "LD_LIBRARY_PATH=" + ":".join(str(it) for it in DEBIAN.glob("**/lib/*-linux-gnu")))
-FLAGS = (
-    "--user=root --bind-address=127.0.0.1 --socket=socket --skip-name-resolve --server-id=1 --log-bin=binlog "
-    "--binlog-format=ROW --binlog-row-metadata=FULL --innodb-flush-log-at-trx-commit=0 --sync-binlog=0"
-).split()
+FLAGS = [
+    "--user=root",
+    "--bind-address=127.0.0.1",
+    "--socket=socket",
+    "--skip-name-resolve",
+    "--server-id=1",
+    "--log-bin=binlog",
+    "--binlog-format=ROW",
+    "--binlog-row-metadata=FULL",
+    "--innodb-flush-log-at-trx-commit=0",
+    "--sync-binlog=0",
+]
 
 
 class Database:

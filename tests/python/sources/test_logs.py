@@ -44,7 +44,9 @@ def test_what_is_committed_after_the_start_is_copied(cluster):
         assert inserted(db.copied(f"t{number}")) == [number]
 
     task = {"name": "dm", "task_mode": "incremental", "target_config": {"path": "dm"}}
-    cluster.http("POST", "/api/v1/tasks", {"task": task | {"source_config": {"source_conf": [{"source_name": "db"}]}}}, 201)
+    cluster.http(
+        "POST", "/api/v1/tasks", {"task": task | {"source_config": {"source_conf": [{"source_name": "db"}]}}}, 201
+    )
     assert cluster.http("POST", "/api/v1/tasks/dm/start", {}) is None
     db("INSERT INTO s.t (id) VALUES (9)")
     assert inserted(db.copied("dm")) == [9]

@@ -36,6 +36,7 @@ fn the_commands_of_the_page_of_collections_work_as_they_stand_there() {
             "float_vector:128",
             "photos is dropped",
             "_default",
+            "segments: 0; rows: 0",
             "summer is dropped",
             "partition summer of collection",
             "rows-0,rows-1",
@@ -68,6 +69,7 @@ fn wrong_collections_are_refused_by_what_is_wrong() {
     cli.run(&["collection", "create", "there", key[0], key[1]]).ok();
     cli.run(&["collection", "create", "there", key[0], key[1]]).refused(1, &["there", "choose another"]);
     cli.run(&["collection", "create", "a-b", key[0], key[1]]).refused(1, &["name", "a-b"]);
+    cli.run(&["partition", "create", "there", "2020"]).ok();
     cli.run(&["collection", "create", "c", "--field", "v:float_vector:4"])
         .refused(1, &["0 are primary keys"]);
     cli.run(&["collection", "create", "c", "--field", "id:int65"]).refused(2, &["int65", "int64"]);

@@ -5,6 +5,7 @@ use super::{
     feed::WatchArgs,
     pages::{self, PAGE},
     partition,
+    segment::Totals,
 };
 use crate::{
     cluster::Client,
@@ -45,7 +46,7 @@ pub(super) enum CollectionCommand {
     /// List all collections
     #[command(after_help = EXAMPLES)]
     List,
-    /// Show a collection and its fields
+    /// Show a collection, its fields, and how many segments and rows it has
     #[command(after_help = EXAMPLES)]
     Show {
         /// Its name
@@ -120,7 +121,12 @@ impl CollectionCommand {
             Self::Watch(watch) => watch.run(&cluster, pb::Feed::Definitions, shared.output, definition).await,
             Self::Show { name } => {
                 let collection = cluster.call(pb::GetCollectionRequest { name, id: 0 }).await?;
-                if json { output::json(&catalog::collection(&collection)) } else { show(&collection) }
+                let totals = Totals::of(&cluster, collection.id, None).await?;
+                if json {
+                    return totals.print_in(catalog::collection(&collection));
+                }
+                show(&collection)?;
+                totals.print()
             }
             Self::Drop { name } => {
                 let request = pb::DropCollectionRequest { request_id: None, name: name.clone() };

@@ -4,6 +4,7 @@ use super::{
     Shared,
     collection::EXAMPLES,
     pages::{self, PAGE},
+    segment::Totals,
 };
 use crate::{
     failure::Failure,
@@ -32,7 +33,7 @@ pub(super) enum PartitionCommand {
         /// Name of the collection
         collection: String,
     },
-    /// Show one partition
+    /// Show one partition, and how many segments and rows it has
     #[command(after_help = EXAMPLES)]
     Show {
         /// The name of the collection
@@ -78,7 +79,12 @@ impl PartitionCommand {
             }
             Self::Show { collection, name } => {
                 let one = cluster.call(pb::GetPartitionRequest { collection, name }).await?;
-                if json { output::json(&to_json(&one)) } else { print(vec![one]) }
+                let totals = Totals::of(&cluster, one.collection, Some(one.id)).await?;
+                if json {
+                    return totals.print_in(to_json(&one));
+                }
+                print(vec![one])?;
+                totals.print()
             }
             Self::Drop { collection, name } => {
                 let request = pb::DropPartitionRequest { request_id: None, collection, name: name.clone() };

@@ -11,6 +11,8 @@ mod upstream;
 
 pub(crate) use config::Skip;
 
+pub(crate) use binlog::CAN_BE_SKIPPED;
+
 use crate::failure::Failure;
 use quorate_net::{
     agent::remove_tree,

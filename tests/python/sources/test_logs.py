@@ -83,6 +83,8 @@ def test_what_cannot_be_copied_pauses_the_task_and_can_be_skipped(kind, cluster)
     db("CREATE TABLE s.j (j JSON); INSERT INTO s.j VALUES (JSON_OBJECT('a', 1, 'b', REPEAT('x', 200)))")
     unreadable = {
         "XA transaction": "XA START 'x'; INSERT INTO s.j VALUES ('1'); XA END 'x'; XA COMMIT 'x' ONE PHASE",
+        "binlog_format must be ROW": "SET binlog_format = STATEMENT; INSERT INTO s.j VALUES (CONCAT(CONNECTION_ID()))",
+        "with variables": "SET binlog_format = STATEMENT, @a = 7; CREATE TABLE s.made AS SELECT @a a",
         "in the place of rows": "SET binlog_format = STATEMENT, @a = '2'; INSERT INTO s.j VALUES (@a)",
     }
     if kind is MySql:
@@ -123,6 +125,55 @@ def test_a_damaged_log_pauses_the_task(kind, cluster):
     cluster("task resume t")
     skip(cluster, "wrong checksum")
     assert inserted(db.copied()) == [2]
+
+
+@on_both
+def test_a_log_that_is_reset_under_the_worker_pauses_the_task(kind, cluster):
+    db = following(kind, cluster)
+    db.copied()
+
+    # A log is known by the second in which it was begun.
+    db("DO SLEEP(1); " + ("RESET MASTER" if kind is MariaDb else "RESET BINARY LOGS AND GTIDS"))
+    db("INSERT INTO s.t (id) VALUES (1); FLUSH LOGS; INSERT INTO s.t (id) VALUES (2)")
+    cluster.row("task status t", stage="Paused")
+    has(cluster("task skip t", code=1), "has not paused at a transaction")
+    assert '"id":2' not in pathlib.Path("t/db").read_text()
+
+
+@on_both
+def test_a_restart_a_table_in_memory_and_a_copy_of_a_table_pause_nothing(kind, cluster):
+    db = following(kind, cluster)
+    db(
+        "CREATE TABLE s.m (id INT) ENGINE = MEMORY; INSERT INTO s.m VALUES (1); CREATE TABLE s.c AS SELECT * FROM s.m"
+    )
+    db.copied()
+    db("SHUTDOWN")
+    db.server.process.wait()
+    db.start()
+
+    db("SELECT * FROM s.m; INSERT INTO s.t (id) VALUES (1)")
+    cluster("task resume t")
+    cluster.row("task status t", stage="Running")
+    assert inserted(db.copied()) == [1]
+
+
+def test_an_alter_in_two_phases_is_copied_once_if_it_succeeds(cluster):
+    db = following(MariaDb, cluster)
+    db("INSERT INTO s.t VALUES (1, 'a'), (2, 'a'); SET binlog_alter_two_phase = 1; ALTER TABLE s.t ADD b INT")
+    with pytest.raises(AssertionError, match="Duplicate"):
+        db("SET binlog_alter_two_phase = 1; ALTER TABLE s.t ADD UNIQUE (note(1))")
+
+    assert [line["query"] for line in db.copied() if "ALTER" in line.get("query", "")] == ["ALTER TABLE s.t ADD b INT"]
+
+
+def test_a_task_does_not_begin_inside_a_transaction(cluster):
+    db = following(MariaDb, cluster)
+    db("BEGIN; INSERT INTO s.t (id) VALUES (1); INSERT INTO s.t (id) VALUES (2); COMMIT")
+    log, offset, *_ = [event for event in db("SHOW BINLOG EVENTS") if event[2] == "Table_map"][-1]
+
+    late = {"name": "late", "sources": [{"source-id": "db", "from": f"{log}:{offset}"}], "target": "late"}
+    cluster("task start -", json.dumps(late))
+    cluster.row("task status late", stage="Paused", error="its beginning is missing")
 
 
 def test_another_server_at_the_same_address_is_not_read_at_the_old_offset(cluster):

@@ -89,6 +89,11 @@ impl SkipArgs {
         });
 
         match (stuck.next(), stuck.next()) {
+            // The order would stay, and skip whatever comes to that position later.
+            (Some((subtask, _)), None) if self.to.is_none() && !is_at_a_transaction(subtask) => {
+                Err(Failure::refused(format!("task {} has not paused at a transaction", self.task))
+                    .with_next("`quorate task status` shows its error; --to names where it goes on"))
+            }
             (Some(one), None) => Ok(one),
             (Some(_), Some(_)) => {
                 Err(Failure::usage(format!("several sources of task {} have paused", self.task))
@@ -100,4 +105,8 @@ impl SkipArgs {
             }
         }
     }
+}
+
+fn is_at_a_transaction(subtask: &pb::Subtask) -> bool {
+    subtask.observed.as_ref().is_some_and(|it| it.error.contains(crate::worker::CAN_BE_SKIPPED))
 }

@@ -25,7 +25,7 @@ use mysql_async::binlog::{
 use quorate_net::worker::Trouble;
 use rows::Format;
 use serde_json::json;
-use transaction::{Transaction, Unread, XA};
+use transaction::{STATEMENT, Transaction, Unread, XA};
 
 /// The types of events: `Log_event_type` in the sources of both servers. From 160 on they are MariaDB's own.
 mod event {
@@ -55,8 +55,16 @@ mod event {
 /// Where the first event of a log is.
 const FIRST_OFFSET: u64 = 4;
 
+/// After so many heartbeats in a row, the reader looks whether the log is still the one that it waits for.
+const IDLE_HEARTBEATS: u32 = 6;
+/// Ends the error of a transaction that can be skipped, and is how `quorate task skip` knows one.
+pub(crate) const CAN_BE_SKIPPED: &str = "`quorate task skip` leaves it out";
+
 struct Reader {
+    server: Server,
     log: Log,
+    /// Heartbeats since the last event.
+    heartbeats: u32,
     charsets: Charsets,
     sender: Sender,
     /// The position of the transaction that is left out if it cannot be copied.
@@ -76,7 +84,9 @@ pub(super) async fn follow(server: Server, from: Position, skip: Option<String>,
     let offset = begun.offset;
 
     let mut reader = Reader {
+        server,
         log,
+        heartbeats: 0,
         charsets,
         sender,
         skip,
@@ -95,8 +105,9 @@ impl Reader {
     async fn take(&mut self, event: &Event) -> Outcome {
         let kind = event.header().event_type_raw();
         if event::HEARTBEATS.contains(&kind) {
-            return Ok(());
+            return self.idle().await;
         }
+        self.heartbeats = 0;
 
         let is_intact = self.transaction.is_unpacked || has_right_checksum(event);
         if is_intact && [event::ROTATE, event::FORMAT_DESCRIPTION].contains(&kind) {
@@ -118,10 +129,23 @@ impl Reader {
             Err(Unread::Server(trouble)) => return Err(trouble),
             Err(Unread::Event(why)) => {
                 self.transaction.fail(why);
-                !self.transaction.is_open || [event::XID, event::XA_PREPARE].contains(&kind)
+                let is_alone = !self.transaction.is_open && !event::OF_STATEMENTS.contains(&kind);
+                is_alone || [event::XID, event::XA_PREPARE].contains(&kind)
             }
         };
         if is_end { self.finish().await } else { Ok(()) }
+    }
+
+    /// A server whose log is reset may go on waiting at the end of the deleted file, and send nothing but heartbeats.
+    async fn idle(&mut self) -> Outcome {
+        self.heartbeats += 1;
+        if self.heartbeats.is_multiple_of(IDLE_HEARTBEATS) {
+            let end = self.server.position().await?;
+            if (&end.log, end.offset) != (&self.begun.log, self.offset) {
+                self.server.log(&self.begun).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Moves to the end of an event, if that names one.
@@ -140,9 +164,6 @@ impl Reader {
 
     /// Returns whether the event ends its transaction.
     async fn read(&mut self, kind: u8, event: &Event) -> Result<bool, Unread> {
-        /// In the flags of MariaDB's GTID, which follow its sequence number and domain: one statement, without `COMMIT`.
-        const STANDALONE: u8 = 1;
-
         let transaction = &mut self.transaction;
         let not_understood = |why: &str| Err(why.to_owned().into());
 
@@ -155,12 +176,10 @@ impl Reader {
             }
             event::TABLE_MAP => transaction.table(event, self.log.flavor)?,
             _ if let Some(format) = Format::of(kind) => {
-                transaction.rows(event, format, &mut self.charsets).await?
+                transaction.rows(event, format, &mut self.charsets).await?;
             }
 
-            event::MARIADB_GTID => {
-                transaction.is_open = event.data().get(12).is_some_and(|it| it & STANDALONE == 0)
-            }
+            event::MARIADB_GTID => transaction.begin_in_mariadb(event.data()),
             // The library yields its events next, or none if it cannot unpack them: then the transaction has no end.
             event::TRANSACTION_PAYLOAD => (transaction.is_open, transaction.is_unpacked) = (true, true),
             _ if event::GTIDS.contains(&kind) || event::HARMLESS.contains(&kind) => {}
@@ -175,9 +194,7 @@ impl Reader {
                 );
             }
             _ if event::OF_STATEMENTS.contains(&kind) => {
-                return not_understood(
-                    "it has a statement in the place of rows: binlog_format must be ROW in every session",
-                );
+                return not_understood(STATEMENT);
             }
             _ => {
                 return not_understood(&format!(
@@ -198,6 +215,10 @@ impl Reader {
         self.transaction = Transaction::default();
 
         if event.header().event_type_raw() == event::ROTATE {
+            // No rotation has ended the last log: the server was restarted, or that log was reset and another has its name.
+            if event.header().log_pos() == 0 && self.next_log.is_none() {
+                self.server.log(&self.begun).await?;
+            }
             self.next_log = Some(event.read_event::<RotateEvent<'_>>()?.name().into_owned());
         } else if let Some(log) = self.next_log.take() {
             self.offset = FIRST_OFFSET;
@@ -216,7 +237,7 @@ impl Reader {
         if let Some(why) = transaction.problem.take() {
             if self.skip.as_ref() != Some(&begun) {
                 return Err(Trouble::Lasting(format!(
-                    "the transaction at {begun} cannot be copied: {why}; `quorate task skip` leaves it out"
+                    "the transaction at {begun} cannot be copied: {why}; {CAN_BE_SKIPPED}"
                 )));
             }
             tracing::warn!(from = begun, to = %end, why, "a transaction is skipped");

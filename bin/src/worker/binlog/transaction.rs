@@ -19,6 +19,8 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 /// The lines of one transaction.
 const TRANSACTION_BYTES: usize = 256 * 1024 * 1024;
 pub(super) const XA: &str = "it is an XA transaction, which may yet be rolled back";
+pub(super) const STATEMENT: &str = "it has a statement in the place of rows, or one with variables: binlog_format must be ROW in every session";
+const INSIDE: &str = "its beginning is missing: a task must begin between two transactions";
 
 /// Why an event adds nothing to its transaction.
 pub(super) enum Unread {
@@ -49,6 +51,8 @@ pub(super) struct Transaction {
     /// Why it cannot be copied. Its further events are only looked at to find its end.
     pub(super) problem: Option<String>,
     pub(super) lines: Vec<u8>,
+    /// It is the start of an `ALTER` that MariaDB logs in two phases, or its rollback.
+    is_void: bool,
     tables: BTreeMap<u64, Arc<Table>>,
     /// By their names: how long the lines were.
     savepoints: BTreeMap<String, usize>,
@@ -60,8 +64,29 @@ impl Transaction {
         self.lines = Vec::new();
     }
 
+    /// Reads the flags of MariaDB's GTID, which follow its sequence number and domain.
+    pub(super) fn begin_in_mariadb(&mut self, gtid: &[u8]) {
+        /// One statement, without `COMMIT`.
+        const STANDALONE: u8 = 1;
+        /// Eight more bytes follow.
+        const GROUP_COMMIT: u8 = 2;
+        const OF_XA: u8 = 64 | 128;
+        /// In the extra flags, which come next.
+        const START_OR_ROLLBACK_OF_ALTER: u8 = 2 | 8;
+
+        let flags = gtid.get(12).copied().unwrap_or(STANDALONE);
+        let extra = gtid.get(if flags & GROUP_COMMIT == 0 { 13 } else { 21 }).filter(|_| flags & OF_XA == 0);
+        self.is_open = flags & STANDALONE == 0;
+        self.is_void = extra.is_some_and(|extra| extra & START_OR_ROLLBACK_OF_ALTER != 0);
+    }
+
+    /// Rows come only inside a transaction. If none is open, the reader has begun in the middle of one.
+    fn require_open(&mut self) -> Result<(), Unread> {
+        if std::mem::replace(&mut self.is_open, true) { Ok(()) } else { Err(INSIDE.to_owned().into()) }
+    }
+
     fn add(&mut self, line: &Value) {
-        if self.problem.is_some() {
+        if self.problem.is_some() || self.is_void {
             return;
         }
 
@@ -73,6 +98,7 @@ impl Transaction {
     }
 
     pub(super) fn table(&mut self, event: &Event, flavor: Flavor) -> Result<(), Unread> {
+        self.require_open()?;
         let table = Table::read(event.data(), flavor)?;
         self.tables.insert(table.id, Arc::new(table));
         Ok(())
@@ -84,6 +110,7 @@ impl Transaction {
         format: Format,
         charsets: &mut Charsets,
     ) -> Result<(), Unread> {
+        self.require_open()?;
         let rows = Rows::read(event.data(), format)?;
         let mut input = Input(&rows.images);
 
@@ -91,8 +118,7 @@ impl Transaction {
         if input.is_empty() {
             return Ok(());
         }
-        let inside = || "its beginning is missing: a task must begin between two transactions".to_owned();
-        let table = Arc::clone(self.tables.get(&rows.table_id).ok_or_else(inside)?);
+        let table = Arc::clone(self.tables.get(&rows.table_id).ok_or_else(|| INSIDE.to_owned())?);
 
         while !input.is_empty() && self.problem.is_none() {
             let left = input.0.len();
@@ -134,16 +160,30 @@ impl Transaction {
                 return Ok(true);
             }
             query if let Some(name) = query.strip_prefix("SAVEPOINT ") => {
-                self.savepoints.insert(name.to_lowercase(), self.lines.len());
+                self.savepoints.insert(savepoint(name), self.lines.len());
             }
             query if let Some(name) = query.strip_prefix("ROLLBACK TO ") => {
-                let length = self.savepoints.get(&name.to_lowercase());
+                // The server takes é for e.
+                if !name.is_ascii() || !self.savepoints.keys().all(|name| name.is_ascii()) {
+                    return Err("it rolls back to a savepoint, and not all their names are ASCII"
+                        .to_owned()
+                        .into());
+                }
+                let length = self.savepoints.get(&savepoint(name));
                 self.lines.truncate(*length.ok_or_else(|| format!("it has no savepoint {name}"))?);
             }
             query if query.starts_with("XA ") => {
                 self.is_open |= query.starts_with("XA START");
                 return Err(XA.to_owned().into());
             }
+            _ if event.error_code() != 0 && !self.is_void => {
+                return Err(format!(
+                    "it has a statement that failed halfway, with error {}",
+                    event.error_code()
+                )
+                .into());
+            }
+            query if self.is_open && !is_definition(query) => return Err(STATEMENT.to_owned().into()),
             _ => {
                 let query = match client_collation(&event) {
                     Some(collation) => charsets.decode(collation, bytes.trim_ascii()).await?,
@@ -155,6 +195,19 @@ impl Transaction {
         }
         Ok(false)
     }
+}
+
+/// The name of a savepoint, as the server compares it.
+fn savepoint(name: &str) -> String {
+    name.trim_matches(['`', '"']).to_lowercase()
+}
+
+/// Whether a statement is one that a server writes among rows: for `CREATE … SELECT`, for temporary tables, and to empty a table in
+/// memory after a restart. What any other has done depends on the session that ran it.
+fn is_definition(query: &str) -> bool {
+    let first = query.split(|letter: char| !letter.is_ascii_alphabetic()).next().unwrap_or_default();
+    ["CREATE", "DROP", "TRUNCATE"].iter().any(|word| first.eq_ignore_ascii_case(word))
+        || query.ends_with("/* generated by server, implicitly emptying in-memory table */")
 }
 
 const fn kind(change: Change) -> &'static str {

@@ -7,8 +7,9 @@ use crate::{
     failure::Failure,
     output::Format,
 };
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand, ValueEnum};
-use quorate_net::tls::hosts_in;
+use quorate_net::tls::Subject;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType,
     ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth},
@@ -70,6 +71,26 @@ pub(super) enum Kind {
     User,
     Master,
     Executor,
+}
+
+impl Kind {
+    /// What stands before the domain in the DNS name that marks this kind.
+    const fn prefix(self) -> Option<&'static str> {
+        match self {
+            Self::User => None,
+            Self::Master => Some("master."),
+            Self::Executor => Some("executor."),
+        }
+    }
+}
+
+/// Whom a certificate is made for.
+struct Holder {
+    kind: Kind,
+    /// Its common name.
+    user: String,
+    hosts: Vec<String>,
+    serves: bool,
 }
 
 #[derive(Debug, Args)]
@@ -158,69 +179,107 @@ impl Set {
         self.write(CA, &key, &params.self_signed(&key)?)
     }
 
-    /// The DNS names and addresses of a new certificate.
-    fn hosts_of(&self, kind: Kind) -> Vec<String> {
-        let domain = self.domain.as_deref().unwrap_or(DOMAIN);
-        match kind {
-            Kind::Master => {
-                [&[format!("master.{domain}")][..], &LOOPBACK.map(str::to_owned), &self.hosts].concat()
-            }
-            Kind::Executor => vec![format!("executor.{domain}")],
-            Kind::User => Vec::new(),
+    /// Whom a new certificate is for.
+    fn holder(&self, name: &str, kind: Kind) -> Holder {
+        let own_name =
+            kind.prefix().map(|prefix| format!("{prefix}{}", self.domain.as_deref().unwrap_or(DOMAIN)));
+        let addresses = LOOPBACK
+            .map(str::to_owned)
+            .into_iter()
+            .chain(self.hosts.clone())
+            .filter(|_| kind == Kind::Master);
+
+        Holder {
+            kind,
+            user: name.to_owned(),
+            hosts: own_name.into_iter().chain(addresses).collect(),
+            serves: kind != Kind::User,
         }
     }
 
-    /// The kind and the hosts of a certificate that replaces another: those of the old one, but for what is given anew.
-    fn renewed(&self, old: &Path, given: Option<Kind>) -> Result<(Kind, Vec<String>), Failure> {
-        let mut hosts = match (hosts_in(old), given) {
-            (Ok(hosts), _) => hosts,
-            (Err(_), Some(kind)) => return Ok((kind, self.hosts_of(kind))),
+    /// Whom a certificate is for that replaces another: the same, but for the hosts and the domain if these are given.
+    fn renewed(&self, name: &str, path: &Path, given: Option<Kind>) -> Result<Holder, Failure> {
+        let old = match (Subject::of_file(path), given) {
+            (Ok(old), _) => old,
+            (Err(_), Some(kind)) => return Ok(self.holder(name, kind)),
+            (Err(_), None)
+                if !path.exists() && !name.starts_with("master") && !name.starts_with("executor") =>
+            {
+                return Ok(self.holder(name, Kind::User));
+            }
             (Err(error), None) => {
                 return Err(Failure::refused(error.to_string()).with_next("say whose it is, with --for"));
             }
         };
 
-        let is_named = |kind| hosts.first().is_some_and(|first| first.starts_with(kind));
-        let (kind, word) = match () {
-            () if is_named("master.") => (Kind::Master, "master"),
-            () if is_named("executor.") => (Kind::Executor, "executor"),
-            () if hosts.is_empty() => (Kind::User, "user"),
-            // It was made elsewhere.
-            () => (given.unwrap_or(Kind::Master), ""),
-        };
+        let is_own_name =
+            |kind: Kind, host: &String| kind.prefix().is_some_and(|prefix| host.starts_with(prefix));
+        let is_of = |kind: &Kind| old.serves && old.hosts.iter().any(|host| is_own_name(*kind, host));
+        let kind = given.into_iter().chain([Kind::Master, Kind::Executor]).find(is_of).unwrap_or(Kind::User);
         if given.is_some_and(|given| given != kind) {
-            let message =
-                format!("{} is the certificate of a {word}, and a renewal keeps that", old.display());
+            let message = format!(
+                "{} is a certificate of another kind than --for says, and a renewal keeps that",
+                path.display()
+            );
             return Err(Failure::usage(message).with_next("leave --for out, or remove its files first"));
         }
 
-        let mut new = self.hosts_of(kind);
-        if !word.is_empty() && !hosts.is_empty() {
-            let own_name = hosts.remove(0);
-            if self.domain.is_none() {
-                new[0] = own_name;
-            }
+        // The first host of a new one is its own name, which it gets only for a domain that is given.
+        let mut hosts = old.hosts.clone();
+        let mut new = self.holder(name, kind).hosts.into_iter();
+        if let Some(own_name) =
+            new.next().filter(|own_name| self.domain.is_some() && !hosts.contains(own_name))
+        {
+            hosts.retain(|host| !is_own_name(kind, host));
+            hosts.insert(0, own_name);
         }
-        if self.hosts.is_empty() {
-            hosts.retain(|host| !new.contains(host));
-            new.append(&mut hosts);
+        if !self.hosts.is_empty() {
+            hosts.retain(|host| is_own_name(kind, host));
+            hosts.extend(new);
         }
-        Ok((kind, new))
+        Ok(Holder {
+            kind,
+            user: old.common_name.unwrap_or_else(|| name.to_owned()),
+            hosts,
+            serves: old.serves,
+        })
     }
 
-    fn issue(&self, name: &str, kind: Kind, hosts: Vec<String>) -> Result<(), Failure> {
-        let [ca_key, ca] = self.files(CA).map(|path| {
+    /// The authority whose key is here. While authorities change, its file has several.
+    fn issuer(&self) -> Result<Issuer<'static, KeyPair>, Failure> {
+        const END: &str = "-----END CERTIFICATE-----";
+        let [key, all] = self.files(CA).map(|path| {
             fs::read_to_string(&path).map_err(|error| {
                 Failure::refused(format!("{} cannot be read: {error}", path.display()))
                     .with_next("name the directory of `quorate certs create`")
             })
         });
-        let issuer = Issuer::from_ca_cert_pem(&ca?, KeyPair::from_pem(&ca_key?)?)?;
-        let (mut params, key) = (subject(name, hosts, self.days)?, KeyPair::generate()?);
+        let (key, all) = (KeyPair::from_pem(&key?)?, all?);
+
+        let has_key = |certificate: &&str| {
+            let lines = certificate.lines().map(str::trim).skip_while(|line| !line.starts_with("-----BEGIN"));
+            let bytes =
+                BASE64_STANDARD.decode(String::from_iter(lines.filter(|line| !line.starts_with("-----"))));
+            bytes.is_ok_and(|bytes| {
+                bytes.windows(key.public_key_raw().len()).any(|part| part == key.public_key_raw())
+            })
+        };
+        let own = all.split_inclusive(END).find(has_key).ok_or_else(|| {
+            Failure::refused(format!(
+                "ca-key.pem in {} is the key of no certificate in ca.pem",
+                self.directory.display()
+            ))
+        })?;
+        Ok(Issuer::from_ca_cert_pem(own, key)?)
+    }
+
+    fn issue(&self, name: &str, holder: Holder) -> Result<(), Failure> {
+        let issuer = self.issuer()?;
+        let (mut params, key) = (subject(&holder.user, holder.hosts, self.days)?, KeyPair::generate()?);
         (params.is_ca, params.use_authority_key_identifier_extension) = (IsCa::ExplicitNoCa, true);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
-            if kind == Kind::User { vec![ClientAuth] } else { vec![ClientAuth, ServerAuth] };
+            if holder.serves { vec![ClientAuth, ServerAuth] } else { vec![ClientAuth] };
         self.write(name, &key, &params.signed_by(&key, &issuer)?)
     }
 }
@@ -238,17 +297,18 @@ impl CertsCommand {
                 refuse_existing(&files)?;
 
                 set.make_authority()?;
-                FIRST.into_iter().try_for_each(|(name, kind)| set.issue(name, kind, set.hosts_of(kind)))?;
+                FIRST.into_iter().try_for_each(|(name, kind)| set.issue(name, set.holder(name, kind)))?;
                 files
             }
             Self::Issue { set, name, kind, renew } => {
                 let files = set.files(name);
                 let [_, certificate] = &files;
-                let (kind, hosts) = match kind.unwrap_or(Kind::User) {
-                    _ if *renew && certificate.exists() => set.renewed(certificate, *kind)?,
-                    kind => (kind, set.hosts_of(kind)),
+                let holder = if *renew {
+                    set.renewed(name, certificate, *kind)?
+                } else {
+                    set.holder(name, kind.unwrap_or(Kind::User))
                 };
-                if kind != Kind::Master && !set.hosts.is_empty() {
+                if holder.kind != Kind::Master && !set.hosts.is_empty() {
                     return Err(Failure::usage(
                         "--hosts is given: only the certificate of a master has hosts, with --for master",
                     ));
@@ -257,7 +317,7 @@ impl CertsCommand {
                     refuse_existing(&files)?;
                 }
 
-                set.issue(name, kind, hosts)?;
+                set.issue(name, holder)?;
                 files.into()
             }
         };

@@ -37,6 +37,8 @@ pub(crate) async fn fill(
     let disk = known::files(&directory, metastore);
     let known = match known::told(&*disk) {
         Some(told) => told,
+        // A restored directory founds its cluster, although its settings may be those of a master that once joined.
+        None if layer.get("members").is_some() && known::is_restored(&*disk) => return Ok(None),
         None => {
             let told = ask(&endpoints, credentials, node).await?;
             if keeps {

@@ -138,6 +138,11 @@ fn has_moved_to(files: &Arc<dyn Disk>, members: &Members) -> bool {
     })
 }
 
+/// Whether a directory was made from a backup.
+pub(super) fn is_restored(disk: &dyn Disk) -> bool {
+    Lineage::load(disk).is_ok_and(|lineage| lineage.is_some())
+}
+
 /// What a joining master was told, whether it has started since or not.
 pub(super) fn told(disk: &dyn Disk) -> Option<Known> {
     let (cluster, members) = read_file(disk, JOINED)?;

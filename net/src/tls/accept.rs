@@ -1,6 +1,9 @@
 //! The server's side of a handshake: who is let in.
 
-use super::{Material, Tls, TlsError, own::is_for};
+use super::{
+    Material, Tls, TlsError,
+    own::{common_name, is_for},
+};
 use crate::rt::Notify;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::{
@@ -45,13 +48,6 @@ pub(crate) struct Admitted {
     at: UnixTime,
     by: Arc<Material>,
     tls: Tls,
-}
-
-/// Of several, the last one, as for Go and so for etcd.
-fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    let name = parsed.subject().iter_common_name().last()?.as_str().ok()?;
-    (name.len() <= quorate_core::limits::USER_NAME_BYTES).then(|| name.to_owned())
 }
 
 impl Tls {

@@ -55,17 +55,38 @@ impl TlsFiles {
             [&self.ca, &self.cert, &self.key, &self.crl].map(|path| path.clone().map(File::read).transpose());
         Ok([ca?, cert?, key?, crl?])
     }
+
+    /// These contents with the list of revoked certificates as it is now.
+    pub(super) fn with_present_list(&self, [ca, cert, key, _]: Contents) -> Result<Contents, TlsError> {
+        Ok([ca, cert, key, self.crl.clone().map(File::read).transpose()?])
+    }
 }
 
-/// The DNS names and IP addresses of the first certificate in a file.
-///
-/// # Errors
-/// The file cannot be read, or has no certificate.
-pub fn hosts_in(path: &Path) -> Result<Vec<String>, TlsError> {
-    let file = File::read(path.to_owned())?;
-    let certificate = file.all("CERTIFICATE")?.swap_remove(0);
-    file.parse(&certificate)?;
-    Ok(own::hosts(&certificate))
+/// Whom a certificate is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Subject {
+    /// Its user.
+    pub common_name: Option<String>,
+    /// Its DNS names and IP addresses.
+    pub hosts: Vec<String>,
+    /// Whether a server may show it.
+    pub serves: bool,
+}
+
+impl Subject {
+    /// That of the first certificate in a file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or has no certificate.
+    pub fn of_file(path: &Path) -> Result<Self, TlsError> {
+        let file = File::read(path.to_owned())?;
+        let certificate = file.all("CERTIFICATE")?.swap_remove(0);
+        let parsed = file.parse(&certificate)?;
+
+        let serves = parsed.extended_key_usage().is_ok_and(|uses| uses.is_none_or(|it| it.value.server_auth));
+        Ok(Self { common_name: own::common_name(&certificate), hosts: own::hosts(&certificate), serves })
+    }
 }
 
 impl File {
@@ -110,7 +131,7 @@ impl File {
         let parsed = parse_x509_certificate(certificate);
         parsed
             .map(|(_, parsed)| parsed)
-            .map_err(|error| self.wrong(format_args!("has a damaged certificate: {error}")))
+            .map_err(|_| self.wrong("has a damaged certificate, or something else under that heading"))
     }
 }
 
@@ -189,7 +210,9 @@ fn revoked(crl: &File) -> Result<Revoked, TlsError> {
 
     let mut revoked = Revoked::default();
     for list in lists {
-        revoked.add(&list).map_err(|why| crl.wrong(format_args!("has a damaged list: {why}")))?;
+        revoked
+            .add(&list)
+            .ok_or_else(|| crl.wrong("has a damaged list, or something else under that heading"))?;
     }
     Ok(revoked)
 }

@@ -11,7 +11,7 @@ pub(crate) use accept::Admitted;
 pub use accept::{Acceptor, Demand};
 pub(crate) use connect::is_refused;
 pub use connect::{Connector, Outgoing};
-pub use files::{TlsFiles, hosts_in};
+pub use files::{Subject, TlsFiles};
 
 use crate::{
     limits::{TLS_GRACE, TLS_RELOAD, TLS_WARNING},
@@ -176,7 +176,6 @@ impl Shared {
 
         *lock(&self.current) = new;
         old.replaced.get_or_init(Instant::now);
-        tracing::info!("the new certificates are in use");
         Ok(())
     }
 
@@ -216,9 +215,20 @@ fn follow(files: &TlsFiles, mut in_use: Contents, shared: &Weak<Shared>) {
             if contents != in_use {
                 shared.take(&contents)?;
                 in_use = contents;
+                tracing::info!("the new certificates are in use");
             }
             Ok(())
         });
+
+        // A revocation must not wait until the other files are right again.
+        if taken.is_err()
+            && let Ok(contents) = files.with_present_list(in_use.clone())
+            && contents != in_use
+            && shared.take(&contents).is_ok()
+        {
+            in_use = contents;
+            tracing::info!("the new list of revoked certificates is in use");
+        }
 
         shared.stale.store(taken.is_err(), Relaxed);
         if let Some(error) = taken.as_ref().err().filter(|error| said.as_ref() != Some(*error)) {

@@ -25,6 +25,13 @@ pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
         .is_ok_and(|certificate| host.is_ok_and(|host| verify_server_name(&certificate, &host).is_ok()))
 }
 
+/// Of several, the last one, as for Go and so for etcd.
+pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, parsed) = parse_x509_certificate(certificate).ok()?;
+    let name = parsed.subject().iter_common_name().last()?.as_str().ok()?;
+    (name.len() <= quorate_core::limits::USER_NAME_BYTES).then(|| name.to_owned())
+}
+
 /// The DNS names and IP addresses of a certificate.
 pub(super) fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
     let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return Vec::new() };

@@ -17,12 +17,12 @@ use x509_parser::{parse_x509_certificate, parse_x509_crl};
 pub(super) struct Revoked(BTreeSet<(Vec<u8>, Vec<u8>)>);
 
 impl Revoked {
-    /// Adds a list in DER.
-    pub(super) fn add(&mut self, list: &[u8]) -> Result<(), String> {
-        let (_, list) = parse_x509_crl(list).map_err(|error| error.to_string())?;
+    /// Adds a list in DER. `None`: it is none.
+    pub(super) fn add(&mut self, list: &[u8]) -> Option<()> {
+        let (_, list) = parse_x509_crl(list).ok()?;
         let serials = list.iter_revoked_certificates().map(|it| it.serial().to_bytes_be());
         self.0.extend(serials.map(|serial| (list.issuer().as_raw().to_vec(), serial)));
-        Ok(())
+        Some(())
     }
 
     fn check(&self, own: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), Error> {

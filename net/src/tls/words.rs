@@ -34,7 +34,10 @@ pub(crate) fn of_handshake(error: &io::Error, other: Side) -> Option<String> {
             format!("{other} finds {own_certificate} expired, or not valid yet")
         }
         Error::AlertReceived(Alert::CertificateRevoked) => format!("{own_certificate} is revoked"),
-        Error::AlertReceived(Alert::UnknownCA | Alert::DecryptError) => {
+        Error::AlertReceived(Alert::DecryptError) => {
+            format!("{own_certificate} is of another authority, or has a signature that is not taken")
+        }
+        Error::AlertReceived(Alert::UnknownCA) => {
             format!("{own_certificate} is of another authority")
         }
         Error::AlertReceived(
@@ -72,6 +75,9 @@ pub(super) fn of_certificate(flaw: &CertificateError) -> String {
         CertificateError::Other(other) => match other.0.downcast_ref() {
             Some(webpki::Error::CaUsedAsEndEntity) => "is that of an authority: it needs basicConstraints=CA:FALSE".to_owned(),
             Some(webpki::Error::UnsupportedCertVersion) => "must be of X.509 version 3".to_owned(),
+            Some(webpki::Error::EndEntityUsedAsCa) => "is signed with a certificate that is not that of an authority".to_owned(),
+            Some(webpki::Error::UnsupportedCriticalExtension) => "has a critical extension that is not known here".to_owned(),
+            Some(webpki::Error::PathLenConstraintViolated | webpki::Error::NameConstraintViolation) => "is outside what its authority may sign".to_owned(),
             _ => format!("cannot be used: {:.200}", other.to_string()),
         },
         flaw => format!("cannot be used: {:.200}", flaw.to_string()),

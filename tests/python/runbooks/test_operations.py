@@ -104,6 +104,7 @@ def test_a_backup_becomes_a_new_cluster_with_its_logins() -> None:
         cluster.executor()
         cluster.as_written("snapshot save backup.snapshot")
         cluster.as_written("snapshot status backup.snapshot")
+        cluster.machines[3].edit("node = 3", 'node = 3\njoin = "10.0.0.1:7701"')
 
         for machine in cluster.machines.values():
             machine.stop()

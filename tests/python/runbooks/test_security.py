@@ -80,6 +80,26 @@ def test_a_renewal_keeps_kind_and_names_and_a_wrong_file_is_not_taken() -> None:
         assert cluster.holds_its_key()
 
 
+def test_a_renewal_gives_no_certificate_more_than_it_had() -> None:
+    with Installed() as cluster:
+        cluster("certs create old")
+        pathlib.Path("certs/ca.pem").write_text(
+            "".join(pathlib.Path(it, "ca.pem").read_text() for it in ("old", "certs"))
+        )
+
+        for hosts in ("DNS:bob.example.com", "DNS:host1, DNS:executor.quorate", "DNS:db1.example.com, DNS:master.prod"):
+            make = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=bob -keyout certs/own-key.pem -out certs/own.pem"
+            run(*make.split(), "-addext", f"subjectAltName={hosts}")
+            cluster("certs issue certs own --renew")
+
+            assert names("certs/own.pem").endswith(f" {hosts}\n")
+            assert "CN = bob" in run("openssl", "x509", "-in", "certs/own.pem", "-noout", "-subject").stdout.replace(
+                "CN=", "CN = "
+            )
+            run("openssl", "verify", "-CAfile", "certs/ca.pem", "certs/own.pem")
+        assert "--for" in cluster.tries("certs issue certs master2 --renew").stderr
+
+
 def test_a_certificate_is_revoked_with_openssl() -> None:
     with installed() as cluster:
         ann = add_team(cluster)

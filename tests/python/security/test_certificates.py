@@ -138,6 +138,9 @@ def test_a_revoked_user_and_a_revoked_leader_lose_their_connections() -> None:
         cluster.first = next(it for it in cluster.masters if it is not leader)
         ann = cluster.https("ann")
         assert ann(*PUT)
+        # A renewal that is refused holds up no revocation.
+        copy("root", f"master{cluster.first.node}")
+        cluster.first.running.says("the old certificates stay in use")
         revoke("ann", f"master{leader.node}")
         wait_until("the end of her connection", lambda: ann.tries("/livez")[0] == 0)
         refused("the client certificate is revoked", *cluster.words("kv get k", "ann"))

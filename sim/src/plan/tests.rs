@@ -338,5 +338,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (20, 0x2350_b02d_15e9_6336), "{made:x?}");
+    assert_eq!(made, (21, 0), "{made:x?}");
 }

@@ -8,7 +8,12 @@ use crate::{
     limits::EVENT_BYTES,
     state::{
         RecordKey, Turn,
-        jobs::{history::shortened, is_held, reservations::UNTIL_ID_IS_FREE, task},
+        jobs::{
+            history::shortened,
+            is_held,
+            reservations::{self, UNTIL_ID_IS_FREE},
+            task,
+        },
     },
     types::{JobId, TaskKey},
 };
@@ -35,7 +40,7 @@ pub(super) fn begin(
                 if version != old.version
                     && (turn.time.next().0..UNTIL_ID_IS_FREE).contains(&task.not_before_ms) =>
             {
-                turn.put(&key, pb::Task { not_before_ms: turn.time.0, ..task.clone() });
+                reservations::end_backoff(turn, &key, task.clone());
             }
             Some(_) => {}
         }
@@ -43,7 +48,12 @@ pub(super) fn begin(
     edit(turn, id, Some(event), |progress| {
         if change.effect() == pb::JobEffect::Rolling {
             let earlier = old.change().cloned().unwrap_or_default();
-            // A version that was still on trial is nothing to go back to.
+            if old.trial().is_some() {
+                // So that the way back knows a first version that has not passed: no other is its own predecessor.
+                progress.previous = old.version;
+            }
+
+            // A later version that was still on trial is nothing to go back to.
             let proven = if earlier.fallback == 0 { old.version } else { earlier.fallback };
             let fallback = if proven == version { 0 } else { proven };
             progress.rollout = Some(pb::Rollout {
@@ -168,12 +178,19 @@ pub(super) fn advance(turn: &mut Turn<'_>, id: &JobId) -> u64 {
         } else {
             format!("back at version {version}")
         };
+        let has_trials = turn.has_safeguards();
         edit(turn, id, Some(event), |progress| {
             progress.rollout = None;
             if is_trial {
                 progress.previous = rollout.fallback;
+            } else if has_trials && progress.previous == version {
+                progress.previous = 0;
+                progress.rollout = Some(trial::anew(version));
             }
         });
+        if has_trials {
+            turn.stirred.insert(id.clone());
+        }
         return 0;
     }
     if census.proven > rollout.proven {

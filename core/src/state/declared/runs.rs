@@ -6,7 +6,7 @@ use crate::{
     refuse::precondition,
     state::{
         Turn, alarms,
-        jobs::{is_terminal, job},
+        jobs::{is_terminal, job, reservations},
         records::Tables,
     },
     types::JobId,
@@ -65,6 +65,12 @@ pub(super) fn start(turn: &mut Turn<'_>, id: &JobId, name: &str) -> Result<JobId
     if open.len() >= if overlap == Overlap::Unspecified { 1 } else { OPEN_RUNS } {
         return Err(precondition(format!("{} has not ended", open[0])));
     }
+    if overlap == Overlap::Unspecified
+        && let Some(stopping) = reservations::ending_below(tables, id).first()
+    {
+        return Err(precondition(format!("task {stopping} has not stopped")));
+    }
+
     open.retain(|_| overlap == Overlap::Replace);
     let run = family::child_id(id, name)?;
     let specification = family::derived(job.specification(), |options| {
@@ -76,6 +82,9 @@ pub(super) fn start(turn: &mut Turn<'_>, id: &JobId, name: &str) -> Result<JobId
     family::has_room(tables, &run, &specification)?;
     let timeout_ms = CANCEL_TIMEOUT_MS.1.saturating_add(specification.stop_timeout_ms);
     open.iter().for_each(|earlier| _ = job::begin_cancel(turn, earlier, timeout_ms));
+    if overlap == Overlap::Replace {
+        reservations::kill_ending(turn, id, turn.time);
+    }
     family::create(turn, &run, &specification, Some(id));
     Ok(run)
 }

@@ -17,11 +17,11 @@ use pb::{ExecutorDrain, JobType};
 use quorate_proto::v1 as pb;
 
 /// What keeps a task on an executor that is being emptied.
-enum Hindrance<'a> {
+enum Hindrance {
     Batch,
     OthersNotOnline,
     AnotherTaskFirst,
-    AnotherJobFirst(&'a JobId),
+    AnotherJobFirst,
     Change,
     OthersNotSettled,
     NoRoom,
@@ -49,7 +49,8 @@ pub(crate) fn why_it_stays(state: &State, id: ExecutorId, key: &TaskKey) -> Opti
         Hindrance::Batch => "it may run to its end, until the drain's deadline".to_owned(),
         Hindrance::OthersNotOnline => "it waits until all tasks of the job are online".to_owned(),
         Hindrance::AnotherTaskFirst => "it waits for another task of the job to move".to_owned(),
-        Hindrance::AnotherJobFirst(job) => format!("it waits for job {job}, whose drain_order is lower"),
+        // Its id is not for everybody who may read this job.
+        Hindrance::AnotherJobFirst => "it waits for another job, whose drain_order is lower".to_owned(),
         Hindrance::Change => "it waits for the end of the job's change".to_owned(),
         Hindrance::OthersNotSettled => {
             "it waits until the job's other tasks have been healthy for long enough".to_owned()
@@ -66,7 +67,7 @@ fn is_emptied(executor: &pb::Executor) -> bool {
     matches!(executor.drain(), ExecutorDrain::Moving | ExecutorDrain::Leaving)
 }
 
-fn hindrance<'a>(state: &'a State, executor: ExecutorId, key: &TaskKey) -> Option<Hindrance<'a>> {
+fn hindrance(state: &State, executor: ExecutorId, key: &TaskKey) -> Option<Hindrance> {
     let tables = state.records.tables();
     let jobs = &tables.jobs;
     let Some(job) = jobs.job(&key.job).filter(|job| job.specification().r#type() == JobType::Service) else {
@@ -81,8 +82,8 @@ fn hindrance<'a>(state: &'a State, executor: ExecutorId, key: &TaskKey) -> Optio
         return Some(Hindrance::AnotherTaskFirst);
     }
     let order = |job: &JobId| jobs.demand(job).map_or(0, |demand| demand.rules.drain_order);
-    if let Some(first) = jobs.placement.held(executor).find(|other| order(&other.job) < order(&key.job)) {
-        return Some(Hindrance::AnotherJobFirst(&first.job));
+    if jobs.placement.held(executor).any(|other| order(&other.job) < order(&key.job)) {
+        return Some(Hindrance::AnotherJobFirst);
     }
     let Some(demand) = jobs.demand(&key.job) else {
         return (!jobs.placement.has_free_slots(jobs.need(&key.job).slots)).then_some(Hindrance::NoRoom);

@@ -1,6 +1,6 @@
 //! The state machine of a job: created, running, and its ends.
 
-use super::{is_ended, is_terminal, placement, task};
+use super::{is_ended, is_terminal, placement, reservations, task};
 use crate::{
     limits::{EXPIRIES, FORGOTTEN_JOBS, JOB_ID_TRIES, JOBS, TASKS},
     mark::{self, Mark},
@@ -76,6 +76,7 @@ pub(crate) fn create(
 
 /// Asks for a job to be stopped. If it has ended already, the answer is the job as it is.
 pub(crate) fn cancel(turn: &mut Turn<'_>, id: &JobId, timeout_ms: u64) -> Outcome {
+    reservations::kill_ending(turn, id, turn.time.plus_ms(timeout_ms));
     if begin_cancel(turn, id, timeout_ms) {
         placement::run(turn);
     }

@@ -252,6 +252,7 @@ pub(crate) fn run(turn: &mut Turn<'_>) {
         declared::tend(turn);
     }
 
+    reservations::force_due(turn);
     reservations::release_useless(turn);
     if reservations::place_due(turn) {
         scheduler::run(turn);

@@ -6,7 +6,7 @@
 
 use super::placement;
 use crate::{
-    limits::SEARCHED_PLACEMENTS,
+    limits::{EXPIRIES, SEARCHED_PLACEMENTS},
     state::{
         Turn, declared, fleet,
         records::{Record, RecordKey, Tables, index, names_itself, set},
@@ -30,6 +30,8 @@ pub(crate) struct Table {
     backoffs: OrdSet<(ClusterTime, TaskKey)>,
     /// Those of attempts that may still run.
     ending: OrdSet<TaskKey>,
+    /// Those of them that a cancel will force, by that time.
+    cancels: OrdSet<(ClusterTime, TaskKey)>,
 }
 
 impl Record for pb::Reservation {
@@ -70,6 +72,9 @@ impl Table {
         } else {
             index(&mut self.ending, key.clone(), comes);
         }
+        if reservation.epoch != 0 && reservation.until_ms != 0 {
+            index(&mut self.cancels, (ClusterTime(reservation.until_ms), key.clone()), comes);
+        }
     }
 
     pub(crate) fn get(&self, key: &TaskKey) -> Option<&pb::Reservation> {
@@ -86,9 +91,14 @@ impl Table {
         self.get(self.ending.range(keys_of(job)).next()?)
     }
 
-    /// When the next backoff ends.
+    /// Whether a job has room on an executor.
+    pub(crate) fn has_any(&self, executor: ExecutorId, job: &JobId) -> bool {
+        self.by_executor.get(&executor).is_some_and(|keys| keys.range(keys_of(job)).next().is_some())
+    }
+
+    /// When the next backoff ends, or the next attempt is to be killed.
     pub(crate) fn next_due(&self) -> Option<ClusterTime> {
-        self.backoffs.get_min().map(|(until, _)| *until)
+        [&self.backoffs, &self.cancels].into_iter().filter_map(|due| Some(due.get_min()?.0)).min()
     }
 }
 
@@ -123,6 +133,16 @@ pub(super) fn keep_through_backoff(turn: &mut Turn<'_>, key: &TaskKey) {
     }
 }
 
+/// Ends the backoff of a task now. It keeps its place until it is placed, later in this entry.
+pub(crate) fn end_backoff(turn: &mut Turn<'_>, key: &TaskKey, task: pb::Task) {
+    let now = turn.time.0;
+    turn.put(key, pb::Task { not_before_ms: now, ..task });
+
+    if let Some(kept) = turn.records.tables().jobs.reservations.get(key).filter(|it| it.epoch == 0).cloned() {
+        turn.put(key, pb::Reservation { until_ms: now, ..kept });
+    }
+}
+
 /// Whether the task of a backoff's reservation could start in it when the backoff ends.
 fn is_of_use(tables: &Tables, key: &TaskKey, reservation: &pb::Reservation) -> bool {
     let Some((job, task)) = tables.jobs.job(&key.job).zip(tables.jobs.task(key)) else { return false };
@@ -132,7 +152,6 @@ fn is_of_use(tables: &Tables, key: &TaskKey, reservation: &pb::Reservation) -> b
         && declared::may_run(job)
         && task.state() == TaskState::Pending
         && task.not_before_ms == reservation.until_ms
-        && task.version == job.progress().version
         && executor.is_some_and(|executor| !fleet::is_closed(executor))
 }
 
@@ -141,6 +160,40 @@ pub(super) fn keep_while_ending(turn: &mut Turn<'_>, key: &TaskKey, task: &pb::T
     if turn.has_safeguards() {
         let room = room_of(turn.records.tables(), key, task, task.executor);
         turn.put(key, pb::Reservation { epoch: task.epoch, forced, ..room });
+    }
+}
+
+/// The attempts that may still run of a job and of its children, although these have ended.
+pub(crate) fn ending_below(tables: &Tables, id: &JobId) -> Vec<TaskKey> {
+    let ending = &tables.jobs.reservations.ending;
+    if ending.is_empty() {
+        return Vec::new();
+    }
+
+    let of_children = tables.declared.children(id).flat_map(|child| ending_below(tables, child));
+    ending.range(keys_of(id)).cloned().chain(of_children).collect()
+}
+
+/// Has those attempts killed at this time, unless that comes sooner already.
+pub(crate) fn kill_ending(turn: &mut Turn<'_>, id: &JobId, at: ClusterTime) {
+    for key in ending_below(turn.records.tables(), id) {
+        let is_later = |it: &&pb::Reservation| !it.forced && !(1..=at.0).contains(&it.until_ms);
+        if let Some(reservation) = turn.records.tables().jobs.reservations.get(&key).filter(is_later).cloned()
+        {
+            turn.put(&key, pb::Reservation { until_ms: at.0.max(1), ..reservation });
+        }
+    }
+}
+
+/// Forces the attempts whose time to be killed has come.
+pub(super) fn force_due(turn: &mut Turn<'_>) {
+    let table = &turn.records.tables().jobs.reservations;
+    let due = table.cancels.iter().take_while(|(at, _)| *at <= turn.time).take(EXPIRIES);
+
+    for (key, reservation) in
+        Vec::from_iter(due.filter_map(|(_, key)| Some((key.clone(), table.get(key)?.clone()))))
+    {
+        turn.put(&key, pb::Reservation { forced: true, until_ms: 0, ..reservation });
     }
 }
 

@@ -45,7 +45,10 @@ fn lack_of_room<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<
     if let Some((name, amount)) = demand.amounts().find(|(name, amount)| host.has(name).1 < *amount) {
         return Some(Obstacle::Lacks(name, amount));
     }
-    demand.apart.iter().find(|job| tables.jobs.placement.held_of(host.id(), job) > 0).map(Obstacle::Beside)
+    let is_there = |job: &&JobId| {
+        tables.jobs.placement.held_of(host.id(), job) > 0 || tables.jobs.reservations.has_any(host.id(), job)
+    };
+    demand.apart.iter().find(is_there).map(Obstacle::Beside)
 }
 
 /// The search for one task.

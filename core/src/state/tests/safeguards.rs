@@ -272,3 +272,68 @@ fn what_a_running_job_needs_is_not_deleted() {
     world.exits("etl", 0, 0);
     assert_eq!(delete_both(&mut world), [None; 2]);
 }
+
+#[test]
+fn a_service_keeps_its_place_through_a_failed_change_and_from_a_job_that_keeps_apart() {
+    let (world, executor) = World::serving();
+    let mut world = world.safeguarded();
+    world.submit("batch", |_| {});
+    world.later(1);
+
+    world.declare("web", service("two", 2));
+    world.stopped("web", 0);
+    world.exits("web", 0, 1);
+    assert_eq!((world.job("web").progress().version, world.executors_of("web")), (1, vec![executor.0; 2]));
+
+    let mut world = World::declaring().safeguarded();
+    world.offering(2);
+    world.declare("web", service("one", 1));
+    let mut shy = service("one", 1);
+    shy.options.get_or_insert_default().placement.get_or_insert_default().apart = vec!["web".into()];
+    world.declare("shy", shy);
+    world.exits("web", 0, 1);
+    assert_eq!(world.executors_of("shy"), [0]);
+}
+
+#[test]
+fn a_first_version_that_has_not_passed_is_on_trial_again_after_a_way_back() {
+    let mut world = World::declaring().safeguarded();
+    world.offering(1);
+    world.declare("web", service("one", 1));
+    world.exits("web", 0, 1);
+
+    world.declare("web", service("two", 1));
+    world.exits("web", 0, 1);
+    assert_eq!((world.job("web").progress().version, world.trial("web")), (1, Some(String::new())));
+}
+
+#[test]
+fn a_run_is_skipped_while_a_task_of_a_failed_one_stops_and_a_cancel_kills_that() {
+    let mut world = World::declaring().safeguarded();
+    let executor = world.offering(4);
+    let schedule = Some(pb::Schedule { cron: "@daily".into(), ..Default::default() });
+    let options = Some(pb::JobOptions { schedule, ..Default::default() }.into());
+    let retry = Some(pb::RetryPolicy { max_failures: 1, ..Default::default() });
+    world.declare(
+        "daily",
+        pb::JobSpecification { r#type: JobType::Batch.into(), options, retry, ..service("one", 2) },
+    );
+
+    let run = pb::ControlJobRequest {
+        request_id: Some(any_id()),
+        id: "daily".into(),
+        action: pb::JobAction::Run.into(),
+        version: 0,
+    };
+    assert_eq!(world.requested(run.clone()), None);
+    let first = format!("daily.run-{:x}", world.index);
+    let stopping = [report_of(&world.task(&first, 1), AttemptPhase::Stopping)];
+    world.exits(&first, 0, 1);
+    assert_eq!(world.requested(run), Some(RefusalCode::Precondition));
+
+    world.cancel("daily", 10);
+    world.later(9);
+    assert_eq!(world.state.desired(executor, &stopping).len(), 1);
+    world.later(1);
+    assert_eq!(world.state.desired(executor, &stopping), []);
+}

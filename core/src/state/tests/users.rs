@@ -164,11 +164,33 @@ fn the_right_to_all_keys_is_none_to_jobs_or_records() {
         !world.may("ann", job("web"))
             && !world.may("ann", pb::GetRequest { key: Area::Jobs.key("web"), stale: false })
     );
-    assert!(
-        world.may("bob", job("web-1"))
-            && !world.may("bob", job("db"))
-            && !world.may("bob", pb::ListJobsRequest::default())
-    );
+    assert!(world.may("bob", job("web-1")) && !world.may("bob", job("db")));
+    assert!(!world.may("ann", pb::ListJobsRequest::default()));
+}
+
+#[test]
+fn pages_of_a_list_name_only_what_their_caller_may_read() {
+    let mut world = World::with_users();
+    for name in ["a", "db", "other", "web-1", "web-2", "zoo"] {
+        let specification = pb::JobSpecification { tasks: 1, ..Default::default() };
+        world.by(caller(ROOT), Command::SubmitJob { id: Some(id(name)), specification });
+        world.by(caller(ROOT), put(name, "v"));
+    }
+    for prefix in ["db", "web"] {
+        world.permit("bob", Type::Read, Area::Jobs.key(prefix));
+        world.permit("bob", Type::Read, prefix);
+    }
+    let ask = |body| {
+        world.state.query_as(&caller("bob"), &pb::ClientRequest { body: Some(body) }, world.state.time()).body
+    };
+
+    for (after, next) in [("", "db"), ("db", "web-1"), ("web-1", "")] {
+        let request = pb::ListJobsRequest { after: after.into(), limit: 1, ..Default::default() };
+        let Some(Body::ListJobs(page)) = ask(request.into()) else { panic!("it is refused") };
+        assert_eq!((page.jobs.len(), page.next.as_str()), (1, next));
+    }
+    let Some(Body::List(keys)) = ask(pb::ListRequest::default().into()) else { panic!("it is refused") };
+    assert_eq!(Vec::from_iter(keys.items.iter().map(|it| &it.key)), ["db", "web-1", "web-2"]);
 }
 
 #[test]

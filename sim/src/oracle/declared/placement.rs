@@ -85,6 +85,10 @@ impl Claim<'_> {
             && !others
                 .iter()
                 .any(|it| it.task.executor == executor.id && self.rules().apart.contains(&it.job.id))
+            && !self
+                .reserved
+                .iter()
+                .any(|it| it.executor == executor.id && self.rules().apart.contains(&it.job))
             && self.has_room(executor, others)
     }
 
@@ -180,8 +184,12 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             ledger.hold(Rule::Preferred, best, says);
         }
     }
+    // A task of a service may fail, keep its place, and get it back from a rollback in one entry.
     let had_room = |it: &Claim<'_>| {
-        record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()
+        let has_failed =
+            step.before.task(it.key).is_some_and(|old| old.executor != 0 && old.version != it.task.version);
+        has_failed
+            || record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()
     };
     for left in waiting(state, &reserved, time).filter(|_| !new.is_empty()) {
         let is_rightful = |it: &&&Claim<'_>| it.priority(state) >= left.priority(state) || had_room(it);

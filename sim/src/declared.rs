@@ -93,6 +93,7 @@ pub(crate) fn request(step: JobStep, luck: u32) -> Ask {
         }
         JobStep::Delete => pb::DeleteJobRequest { request_id: None, id: any }.into(),
         JobStep::Service => service(draws),
+        JobStep::Steady => steady(),
         JobStep::Batch => batch(pick(draws, &BATCHES), draws, None),
         JobStep::Schedule => {
             let (skip_after_ms, overlap) = (pick(draws, &[0, 0, 1_000]), pick(draws, &[0, 1, 2]));
@@ -183,6 +184,16 @@ fn service(draws: &mut Draws) -> Ask {
         ..Default::default()
     };
     apply(pick(draws, &SERVICES), draws, &plan, options)
+}
+
+/// Its `healthy_for` outlasts a heartbeat, so that a drain has to wait for it.
+fn steady() -> Ask {
+    let plan = JobPlan { service: true, tasks: 3, run_ms: [600_000; 2], ..JobPlan::default() };
+    let update = Some(pb::UpdatePolicy { healthy_for_ms: 1_500, ..Default::default() });
+    let options = Some(Box::new(pb::JobOptions { update, ..Default::default() }));
+
+    let specification = Some(pb::JobSpecification { stop_timeout_ms: 300, options, ..plan.specification() });
+    pb::ApplyJobRequest { id: "steady".to_owned(), specification, ..Default::default() }.into()
 }
 
 fn batch(id: &str, draws: &mut Draws, schedule: Option<pb::Schedule>) -> Ask {

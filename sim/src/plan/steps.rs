@@ -130,6 +130,8 @@ pub enum JobStep {
     Cancel,
     /// Delete one.
     Delete,
+    /// Applies a service that fits anywhere, for a drain to move.
+    Steady,
 }
 
 /// One step of a migration's worker, or of its operator.

@@ -1,7 +1,7 @@
 //! `quorate task skip`: puts an order into the `config` of a task, which its worker obeys.
 
 use super::{Change, Shared, say, sources};
-use crate::{failure::Failure, worker::Skip};
+use crate::{failure::Failure, worker::CAN_BE_SKIPPED, worker::Skip};
 use clap::Args;
 use pb::{Stage, StageAction};
 use quorate_proto::v1 as pb;
@@ -41,6 +41,11 @@ impl SkipArgs {
                 stuck.source
             ))
             .with_next("say with --to at which byte the task goes on"));
+        }
+        // The order would stay, and skip whatever comes to that position later.
+        if self.to.is_none() && !stuck.observed.as_ref().is_some_and(|it| it.error.contains(CAN_BE_SKIPPED)) {
+            return Err(Failure::refused(format!("task {} has not paused at a transaction", self.task))
+                .with_next("`quorate task status` shows its error; --to names where it goes on"));
         }
 
         let order = Skip { id: quorate_net::rt::random(), at: at.to_owned(), to: self.to.clone() };
@@ -89,11 +94,6 @@ impl SkipArgs {
         });
 
         match (stuck.next(), stuck.next()) {
-            // The order would stay, and skip whatever comes to that position later.
-            (Some((subtask, _)), None) if self.to.is_none() && !is_at_a_transaction(subtask) => {
-                Err(Failure::refused(format!("task {} has not paused at a transaction", self.task))
-                    .with_next("`quorate task status` shows its error; --to names where it goes on"))
-            }
             (Some(one), None) => Ok(one),
             (Some(_), Some(_)) => {
                 Err(Failure::usage(format!("several sources of task {} have paused", self.task))
@@ -105,8 +105,4 @@ impl SkipArgs {
             }
         }
     }
-}
-
-fn is_at_a_transaction(subtask: &pb::Subtask) -> bool {
-    subtask.observed.as_ref().is_some_and(|it| it.error.contains(crate::worker::CAN_BE_SKIPPED))
 }

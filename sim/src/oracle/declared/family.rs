@@ -3,7 +3,7 @@
 use super::{Memory, Step, is_active, job as find};
 use crate::{
     declared::PERIOD_MS,
-    oracle::{Ledger, Rule, jobs::job_ended},
+    oracle::{Ledger, Rule, jobs::job_ended, pages::reservations},
 };
 use pb::{JobState, JobType, Overlap, TaskState};
 use quorate_core::{
@@ -89,6 +89,15 @@ fn runs(
     let Some(due) = runs.iter().find(|due| due.job == job.id && was != cursor) else { return };
     let (run, name) = (wall_ms - wall_ms % PERIOD_MS, format!("{id}.{}", due.name));
     let open = children(step.before, id).filter(|it| !job_ended(it.state())).count();
+    let is_stopping = |it: &pb::Reservation| {
+        let parent = |job: &str| find(step.before, job).map(|job| job.progress().parent.as_str());
+        it.epoch != 0
+            && core::iter::successors(parent(&it.job), |job| parent(job)).any(|above| above == job.id)
+    };
+    let open = open
+        + usize::from(
+            schedule.overlap() == Overlap::Unspecified && reservations(step.before).iter().any(is_stopping),
+        );
     let is_wanted = run > was.done_wall_ms
         && step.after.no_room().is_none()
         && (schedule.skip_after_ms == 0 || wall_ms - run <= schedule.skip_after_ms)

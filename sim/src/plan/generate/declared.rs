@@ -49,6 +49,7 @@ pub(super) fn declared(draws: &mut Draws, plan: &mut Plan) -> Vec<Fault> {
     }
     if percent(draws, 30) {
         let at_ms = sometime(draws, plan);
+        add(plan, user, at_ms.saturating_sub(2_000), Operation::Declare { step: Step::Steady, luck: 0 });
         add(plan, user, at_ms, Operation::Look { at: Look::Executors { limit: 0 } });
         (0..2).for_each(|which| {
             add(plan, user, at_ms, Operation::DrainExecutor { which, drain: 2, deadline_ms: 5_000 });

@@ -143,9 +143,7 @@ def test_a_log_that_is_reset_under_the_worker_pauses_the_task(kind, cluster):
 @on_both
 def test_a_restart_a_table_in_memory_and_a_copy_of_a_table_pause_nothing(kind, cluster):
     db = following(kind, cluster)
-    db(
-        "CREATE TABLE s.m (id INT) ENGINE = MEMORY; INSERT INTO s.m VALUES (1); CREATE TABLE s.c AS SELECT * FROM s.m"
-    )
+    db("CREATE TABLE s.m (id INT) ENGINE = MEMORY; INSERT INTO s.m VALUES (1); CREATE TABLE s.c AS SELECT * FROM s.m")
     db.copied()
     db("SHUTDOWN")
     db.server.process.wait()

@@ -79,3 +79,33 @@ def test_disk_space_is_made() -> None:
             machine.start()
         cluster.as_written("alarm disarm")
         assert cluster.holds_its_key()
+
+
+def test_a_master_whose_state_differed_is_replaced() -> None:
+    with installed() as cluster:
+        machine = cluster.machines[3]
+        machine.stop()
+        (machine.data / "differs").write_text("its state differs from that of the majority\n")
+        assert "differs" in cluster.tries(f"recover --config {machine.settings} --force-new-cluster --yes").stderr
+
+        shutil.move(machine.data, "for-the-report")
+        cluster.as_written("member replace 3")
+        rejoin(cluster, 3)
+
+
+def test_a_damaged_snapshot_is_skipped() -> None:
+    with installed() as cluster:
+        machine = cluster.machines[3]
+        machine.stop()
+        machine.start("--snapshot-entries", "10")
+        wait_until("a snapshot", lambda: cluster("kv put more yes") and list(machine.data.glob("snapshot-*[0-9]")))
+        machine.stop()
+
+        snapshot = max(machine.data.glob("snapshot-*[0-9]"))
+        snapshot.write_bytes(snapshot.read_bytes()[:-9] + b"corrupted")
+        assert cluster.tries(f"wal verify --data-dir {machine.data}").returncode == 1
+
+        machine.start()
+        machine.running.says("ERROR")
+        cluster.machines[1].stop()
+        assert cluster.holds_its_key()

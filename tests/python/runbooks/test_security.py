@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import pathlib
+import re
 import ssl
 import threading
 import time
@@ -10,6 +11,7 @@ from collections.abc import Iterator
 
 from machines import Installed, installed
 from members import SOON, b64, run, wait_until
+from programs import PROGRAM
 
 # For how long a connection outlives its authority, and a little more.
 GRACE_SECONDS = 6
@@ -178,3 +180,18 @@ def test_a_user_changes_the_own_password_and_no_other() -> None:
 
         cluster.environment.append("QUORATE_PASSWORD=better")
         cluster("--user ann kv put web/a b")
+
+
+def test_tls_is_turned_on_in_a_running_cluster() -> None:
+    with Installed() as cluster:
+        secured = {machine: machine.settings.read_text() for machine in cluster.machines.values()}
+        for machine, settings in secured.items():
+            machine.settings.write_text("insecure = true\n" + re.sub(r"\[tls\]\n(.+\n)+", "", settings))
+            machine.start()
+        run(PROGRAM, "--endpoints", "10.0.0.1:7701", "kv", "put", "kept", "yes")
+
+        for machine, settings in secured.items():
+            machine.stop()
+            machine.settings.write_text(settings)
+            machine.start()
+        assert cluster.holds_its_key()

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Every proxy must go on within this time after the leader was killed.
 const OUTAGE_MAX: Duration = Duration::from_secs(3);
 /// Segments that must have been filled, sealed and flushed.
-const FLUSHED_MIN: usize = 3;
+pub(super) const FLUSHED_MIN: usize = 3;
 
 /// What the demo observed.
 #[derive(Debug)]

@@ -67,6 +67,7 @@ pub(super) async fn play(
         let (leader, killed) = story.kill_leader().await?;
         story.until_all_wrote_since(killed).await?;
         story.read_for(WHILE).await?;
+        story.until_enough_are_full().await?;
         stop.store(true, Ordering::Relaxed);
         proxies.join_all().await.into_iter().collect::<Result<(), Failure>>()?;
         screen.say("the proxies leave; full segments are flushed when the tick has passed all their room");
@@ -211,6 +212,20 @@ impl Story<'_> {
             self.read().await?;
         }
         self.screen.say("all proxies write again");
+        Ok(())
+    }
+
+    /// On a busy machine the proxies need longer to fill the segments that the checks ask for.
+    async fn until_enough_are_full(&mut self) -> Result<(), Failure> {
+        let deadline = Instant::now() + SOON;
+        let is_full = |segment: &&pb::Segment| segment.state() != pb::SegmentState::Growing;
+
+        while self.read().await?.iter().filter(is_full).count() < checks::FLUSHED_MIN {
+            if Instant::now() > deadline {
+                return Err(Failure::refused(format!("waited {SOON:?} in vain for full segments")));
+            }
+            sleep(REPORT).await;
+        }
         Ok(())
     }
 

@@ -6,8 +6,8 @@ use std::{path::Path, time::Duration};
 
 const SOON: Duration = Duration::from_secs(30);
 /// The feature levels of the shipped program and of the next one.
-const NOW: u64 = 7;
-const NEXT: u64 = 8;
+const NOW: u64 = 8;
+const NEXT: u64 = 9;
 
 /// Stops a master as a service manager does, or kills it, and starts it with another program.
 fn replace(cluster: &mut Cluster, id: u64, program: &Path, kill: bool) {
@@ -109,8 +109,8 @@ fn a_level_that_the_program_does_not_know_is_refused_by_its_number() {
     let cluster = Cluster::start(Options { masters: 1, ..Options::default() });
     cluster
         .cli()
-        .run(&["level", "hold", "9"])
-        .refused(1, &["most is 9", &format!("knows the levels 1 to {NOW}")]);
+        .run(&["level", "hold", "99"])
+        .refused(1, &["most is 99", &format!("knows the levels 1 to {NOW}")]);
     cluster.cli().run(&["level", "hold", "0"]).refused(2, &["0"]);
     wait_until(SOON, "the level has risen", || {
         let shown = cluster.cli().run(&["level", "show"]).ok();

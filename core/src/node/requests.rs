@@ -41,8 +41,7 @@ pub(super) enum WaitsFor {
 pub(super) enum Question {
     /// A read, a heartbeat, or the renewal of a session.
     Request(Body),
-    /// Whether the cluster lacks disk space for the change with this request id. The change itself is not kept, because it may
-    /// be large.
+    /// Whether the cluster lacks disk space for the change with this request id. The change may be large, so it is not kept.
     Space(Option<RequestId>),
     /// Whether the caller really lacks the right to this change: a leader that is new, or deposed, may not know of a grant.
     Right(Option<RequestId>, Box<Command>),

@@ -2,8 +2,6 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-// Paths from the folder of this package: the generator tells cargo to watch them, and cargo builds everything again, at each
-// call, for one that is not there.
 const FILES: [&str; 34] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
@@ -55,17 +53,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     let descriptors = protox::compile(FILES, ["proto"])?;
-    let descriptor_path = out.join("quorate.bin");
-    fs::write(&descriptor_path, protox::prost::Message::encode_to_vec(&descriptors))?;
+    fs::write(out.join("quorate.bin"), protox::prost::Message::encode_to_vec(&descriptors))?;
     if env::var_os("CARGO_FEATURE_GRPC_CLIENT").is_some() {
         BOXED
             .iter()
-            .fold(madsim_tonic_build::configure(), |builder, field| builder.boxed(field))
+            .fold(tonic_prost_build::configure(), |builder, field| builder.boxed(field))
             .build_server(env::var_os("CARGO_FEATURE_GRPC").is_some())
-            .bytes(["."])
-            .file_descriptor_set_path(&descriptor_path)
-            .skip_protoc_run()
-            .compile_protos(&FILES, &["proto"])?;
+            .bytes(".")
+            .compile_fds(descriptors)?;
     } else {
         BOXED
             .iter()

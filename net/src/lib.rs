@@ -37,7 +37,6 @@ pub mod kubernetes;
 pub mod limits;
 #[cfg(not(madsim))]
 pub mod metastore;
-#[cfg(not(madsim))]
 pub mod passwords;
 #[cfg(not(madsim))]
 pub mod ports;
@@ -45,17 +44,18 @@ pub mod rt;
 pub mod server;
 pub mod storage;
 pub mod tape;
-#[cfg(not(madsim))]
 pub mod tokens;
-#[cfg(not(madsim))]
 pub mod worker;
 
 mod driver;
-#[cfg_attr(madsim, allow(dead_code, reason = "simulated ports know no callers"))]
+
 mod guest;
 mod peers;
 mod problem_log;
 mod services;
+#[cfg(madsim)]
+#[path = "without_tls.rs"]
+mod tls;
 
 use quorate_client::dial;
 
@@ -76,14 +76,14 @@ pub use quorate_proto::etcd;
 #[doc(inline)]
 pub use quorate_proto::v1 as api;
 
-#[cfg(not(madsim))]
 pub use dial::{Connection, Credentials, Login};
 pub use driver::{AUDIT, Change, Identity, LoadError, LogWriter, NodeHandle, SnapshotFiles};
 // Documented in `server`.
 #[doc(hidden)]
-pub use server::{NodeParts, RunningNode, ServerError, scrub_round, start_node};
+pub use server::{
+    NodeParts, RunningNode, SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, ServerError, scrub_round, start_node,
+};
 #[cfg(not(madsim))]
 #[doc(hidden)]
-pub use server::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, ServerConfig, run_server, start_server};
-#[cfg(not(madsim))]
+pub use server::{ServerConfig, run_server, start_server};
 pub use services::{ETCD_VERSION, Etcd, address_of_url, is_ready, unknown_address};

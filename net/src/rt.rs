@@ -2,7 +2,15 @@
 
 pub use quorate_client::rt::*;
 
+#[cfg(madsim)]
+pub(crate) use quorate_client::simulated::{TcpStream, Timer as HttpTimer};
+#[cfg(not(madsim))]
+pub(crate) use {hyper_util::rt::TokioTimer as HttpTimer, tokio::net::TcpStream};
+
+use crate::tls::Acceptor;
+use futures::{Stream, stream};
 use std::{io, net::SocketAddr};
+use tokio::net::TcpListener;
 
 /// Random bytes from the system, for keys and salts.
 pub(crate) fn secret() -> Result<[u8; quorate_core::limits::TOKEN_KEY_BYTES], String> {
@@ -18,24 +26,25 @@ pub(crate) fn secret() -> Result<[u8; quorate_core::limits::TOKEN_KEY_BYTES], St
 }
 
 /// A bound socket that does not accept connections yet.
-#[cfg(not(madsim))]
 #[derive(Debug)]
-pub struct Listener(pub(crate) tokio::net::TcpListener, pub(crate) Option<crate::tls::Acceptor>);
+pub struct Listener {
+    socket: TcpListener,
+    pub(crate) tls: Option<Acceptor>,
+}
 
-#[cfg(not(madsim))]
 impl Listener {
     /// Binds `host:port`; port 0 takes a free one.
     ///
     /// # Errors
     /// What the system says.
     pub async fn bind(address: &str) -> io::Result<Self> {
-        tokio::net::TcpListener::bind(address).await.map(|socket| Self(socket, None))
+        TcpListener::bind(address).await.map(|socket| Self { socket, tls: None })
     }
 
     /// Its connections begin with TLS, if this is given.
     #[must_use]
-    pub fn with_tls(self, tls: Option<crate::tls::Acceptor>) -> Self {
-        Self(self.0, tls)
+    pub fn with_tls(self, tls: Option<Acceptor>) -> Self {
+        Self { tls, ..self }
     }
 
     /// The bound address.
@@ -43,31 +52,31 @@ impl Listener {
     /// # Errors
     /// What the system says.
     pub fn address(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        self.socket.local_addr()
+    }
+
+    /// Accepts connections, each with the address of its client.
+    pub(crate) fn connections(self) -> impl Stream<Item = io::Result<(TcpStream, SocketAddr)>> + Send {
+        stream::unfold(self.socket, async |socket| Some((accept(&socket).await, socket)))
     }
 }
 
-/// An address for a server. In a simulation the server binds it.
-#[cfg(madsim)]
-#[derive(Debug)]
-pub struct Listener(pub(crate) SocketAddr);
+async fn accept(socket: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (stream, from) = socket.accept().await?;
+    // This fails only on a connection that has already ended, which its first read shows.
+    let _ended = stream.set_nodelay(true);
 
-#[cfg(madsim)]
-impl Listener {
-    /// Resolves `host:port`.
-    ///
-    /// # Errors
-    /// The address cannot be resolved.
-    pub async fn bind(address: &str) -> io::Result<Self> {
-        let mut found = tokio::net::lookup_host(address).await?;
-        found.next().map(Self).ok_or_else(|| io::Error::other(format!("{address} has no address")))
-    }
+    #[cfg(madsim)]
+    let stream = stream.into();
+    Ok((stream, from))
+}
 
-    /// The address that the server will bind.
-    ///
-    /// # Errors
-    /// None.
-    pub fn address(&self) -> io::Result<SocketAddr> {
-        Ok(self.0)
-    }
+/// Ends this process at once. In a simulation it returns, but no task of the simulated process is run again.
+pub(crate) fn exit(code: i32) {
+    tracing::debug!(code, "the process ends");
+
+    #[cfg(not(madsim))]
+    std::process::exit(code);
+    #[cfg(madsim)]
+    madsim::runtime::Handle::current().kill(madsim::plugin::node());
 }

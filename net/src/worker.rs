@@ -3,13 +3,13 @@
 
 use crate::{
     Client, ClientError,
-    agent::time,
     errors::refusal,
     limits::{WORKER_EVENTS, WORKER_LOOK},
     rt::{self, Tasks, mpsc, watch},
 };
 use futures::FutureExt as _;
 use pb::client_reply::Body as Reply;
+use quorate_client::clock::time;
 pub use quorate_core::agent::worker::Work;
 use quorate_core::{
     agent::worker::{UnitEnd, UnitId, Worker, WorkerInput, WorkerOutput},
@@ -219,7 +219,7 @@ impl<M: Migration> Driver<M> {
             }
             WorkerOutput::Abort(why) => {
                 tracing::error!("{why}: the process ends, so that its source has one writer");
-                std::process::exit(ABORTED);
+                rt::exit(ABORTED);
             }
             WorkerOutput::Done(None) => {}
             WorkerOutput::Done(Some(refused)) => {

@@ -3,9 +3,6 @@
 //! The messages are generated from the files in `proto/`, with the comments there as documentation. [`calls`] pairs each request with
 //! its reply. [`etcd`] has the messages of etcd's API.
 
-#[cfg(all(madsim, feature = "grpc-client"))]
-extern crate madsim_tonic as tonic;
-
 pub mod calls;
 pub mod etcd;
 mod jobs;

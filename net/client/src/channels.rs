@@ -1,12 +1,11 @@
 //! The cache of connections.
 
 use crate::{
-    dial::{Connection, Credentials},
+    dial::{Channel, Connection, Credentials},
     limits::CHANNELS,
     rt::{Duration, lock},
 };
 use std::{collections::BTreeMap, fmt, sync::Mutex};
-use tonic::transport::Channel;
 
 /// Connections by address, opened at first use. When there are too many, the least recently used one is dropped.
 pub struct Channels {

@@ -70,7 +70,6 @@ pub fn refusal_of(status: &Status) -> Option<pb::Refusal> {
 }
 
 /// Converts an answer to the first release's form, which has the bare refusal as its details.
-#[cfg(any(test, not(madsim)))]
 #[doc(hidden)]
 pub fn with_bare_details(status: &Status) -> Option<Status> {
     let refusal = refusal_of(status)?;

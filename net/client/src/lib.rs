@@ -21,7 +21,6 @@
 //! Hidden items are for `quorate-net` alone, and may change in any release.
 
 pub mod client;
-#[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod clock;
 #[doc(hidden)]
@@ -29,19 +28,22 @@ pub mod dial;
 pub mod errors;
 pub mod limits;
 pub mod rt;
+#[cfg(madsim)]
+#[doc(hidden)]
+pub mod simulated;
 #[cfg(all(feature = "tls", not(madsim)))]
 pub mod tls;
 
 mod channels;
-#[cfg(not(any(feature = "tls", madsim)))]
+#[cfg(any(madsim, not(feature = "tls")))]
+#[doc(hidden)]
 #[path = "without_tls.rs"]
-mod tls;
+pub mod tls;
 
 #[doc(hidden)]
 pub use channels::Channels;
 #[doc(inline)]
 pub use client::{Client, ClientError, ClientOptions, ClientStream, Expected};
-#[cfg(not(madsim))]
 #[doc(inline)]
 pub use dial::{Connection, Credentials, Login};
 #[doc(inline)]

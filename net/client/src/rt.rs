@@ -104,9 +104,10 @@ pub fn spawn_detached<F: Future<Output = ()> + Send + 'static>(make: impl FnOnce
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         runtime.spawn(make().boxed());
     }
-    // In a simulation the future is never run: the simulated process ends with its owner.
     #[cfg(madsim)]
-    drop(make);
+    if madsim::runtime::Handle::try_current().is_ok() {
+        spawn(make());
+    }
 }
 
 /// The former name of [`spawn_detached`].
@@ -122,7 +123,9 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     }
     #[cfg(madsim)]
     {
-        std::future::ready(Some(work())).await
+        // Other tasks run meanwhile, as they do beside a real thread.
+        sleep(Duration::from_micros(random() % 4_000)).await;
+        Some(work())
     }
 }
 

@@ -26,7 +26,7 @@ use quorate_proto::v1 as pb;
 use std::{
     collections::HashMap,
     io,
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -34,7 +34,6 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    net::TcpListener,
     sync::{Notify, OnceCell},
     time::{sleep, timeout},
 };
@@ -55,7 +54,7 @@ pub(super) struct Broker {
     /// The broker's port. It is opened when the first attempt is admitted.
     address: OnceCell<SocketAddr>,
     /// Passes the new port from [`admit`](Self::admit) to [`run`](Self::run), which `listens` wakes.
-    listener: Mutex<Option<TcpListener>>,
+    listener: Mutex<Option<Listener>>,
     listens: Notify,
 }
 
@@ -113,8 +112,8 @@ impl Broker {
         job: pb::EngineJob,
     ) -> io::Result<Pass> {
         let listen = || async {
-            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-            let address = listener.local_addr()?;
+            let listener = Listener::bind("127.0.0.1:0").await?;
+            let address = listener.address()?;
             *lock(&self.listener) = Some(listener);
             self.listens.notify_one();
             io::Result::Ok(address)
@@ -149,12 +148,7 @@ impl Broker {
         let service =
             BrokerServiceServer::from_arc(Arc::clone(&self)).max_decoding_message_size(MESSAGE_BYTES);
         let services = Routes::new(InterceptedService::new(service, check));
-        let served = serve_grpc(
-            services,
-            Listener(listener, None),
-            PortLimits::CLIENTS,
-            Box::pin(std::future::pending()),
-        );
+        let served = serve_grpc(services, listener, PortLimits::CLIENTS, Box::pin(std::future::pending()));
 
         tokio::select! {
             () = served => {}

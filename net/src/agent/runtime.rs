@@ -32,7 +32,6 @@ use quorate_proto::v1::{
 };
 use std::{collections::BTreeMap, io, net::SocketAddr, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 use tokio::{
-    net::TcpListener,
     signal::unix::{SignalKind, signal},
     sync::{Notify, Semaphore, mpsc, oneshot, watch},
     task::JoinSet,
@@ -121,9 +120,10 @@ pub async fn run_agent_on<M: MasterLink>(
         Broker::new(masters.clone(), Storage { directory: data.resources(), store: host.object_store });
 
     let address = config.listen;
-    let listener =
-        TcpListener::bind(address).await.map_err(|source| AgentError::Listen { address, source })?;
-    let bound = listener.local_addr().map_err(|source| AgentError::Listen { address, source })?;
+    let listener = Listener::bind(&address.to_string())
+        .await
+        .map_err(|source| AgentError::Listen { address, source })?;
+    let bound = listener.address().map_err(|source| AgentError::Listen { address, source })?;
     if config.agent.address.is_empty() {
         config.agent.address = bound.to_string();
     } else if let Some(host) = config.agent.address.strip_suffix(":0") {
@@ -138,7 +138,7 @@ pub async fn run_agent_on<M: MasterLink>(
         Readable(ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES)),
     );
     let server =
-        serve_grpc(services, Listener(listener, tls), PortLimits::MASTERS, Box::pin(std::future::pending()));
+        serve_grpc(services, listener.with_tls(tls), PortLimits::MASTERS, Box::pin(std::future::pending()));
 
     let seed = random().map_err(|source| AgentError::System { source })?;
     let check = config.agent.lease.check;

@@ -18,10 +18,7 @@ pub(crate) use lanes::{Answer, InputLane, LaneReader, Lanes, ReplyTo, lanes, req
 pub use log_lines::AUDIT;
 pub(crate) use log_lines::audit;
 pub(crate) use quorate_client::Channels;
-pub(crate) use view::View;
-#[cfg(not(madsim))]
-#[cfg(not(madsim))]
-pub(crate) use view::{DiskBytes, Standing};
+pub(crate) use view::{DiskBytes, Standing, View};
 pub(crate) use work::Work as WorkDone;
 pub(crate) use writer::{SnapshotWork, keep_snapshots, save_states, write_all};
 

@@ -34,7 +34,6 @@ pub(crate) struct Watching {
 }
 
 /// The space of the data directory, in bytes.
-#[cfg(not(madsim))]
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DiskBytes {
     pub(crate) used: u64,
@@ -55,7 +54,6 @@ pub(crate) struct Gauges {
     /// At a leader: how many entries each other member lacks.
     pub(crate) lags: Vec<(NodeId, u64)>,
     /// Measured outside the loop.
-    #[cfg(not(madsim))]
     pub(crate) disk_bytes: Option<DiskBytes>,
 }
 

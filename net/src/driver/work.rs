@@ -1,7 +1,6 @@
 //! Counters of what a node has done since it started, for its status and its metrics.
 
 use crate::rt::{self, Duration, Instant, lock};
-#[cfg(not(madsim))]
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use quorate_core::{trace::TraceEvent, types::NodeId};
 use quorate_proto::v1 as pb;
@@ -42,9 +41,7 @@ pub(crate) struct Work {
     /// How often each event has happened, in the order of [`Work::EVENTS`].
     pub(crate) events: [AtomicU64; Self::EVENTS.len()],
     pub(crate) damaged_files: AtomicU64,
-    #[cfg(not(madsim))]
     pub(crate) sync_seconds: Histogram,
-    #[cfg(not(madsim))]
     pub(crate) request_seconds: Histogram,
 }
 
@@ -66,9 +63,7 @@ impl Default for Work {
             peers: Mutex::default(),
             events: Default::default(),
             damaged_files: AtomicU64::new(0),
-            #[cfg(not(madsim))]
             sync_seconds: Self::seconds(),
-            #[cfg(not(madsim))]
             request_seconds: Self::seconds(),
         }
     }
@@ -87,15 +82,12 @@ impl Work {
     ];
 
     /// A histogram for times from a quarter of a millisecond to 8 s.
-    #[cfg(not(madsim))]
     pub(crate) fn seconds() -> Histogram {
         Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
     }
 
     /// Records how long a request on a stream waited for its answer.
-    #[cfg_attr(madsim, allow(unused_variables, clippy::unused_self, reason = "nobody scrapes a simulation"))]
     pub(crate) fn streamed(&self, after: Duration) {
-        #[cfg(not(madsim))]
         self.request_seconds.observe(after.as_secs_f64());
     }
 
@@ -128,7 +120,6 @@ impl Work {
     /// Counts one batch that the log wrote and synced.
     pub(crate) fn synced(&self, took: Duration, entries: usize, bytes: usize) {
         self.syncs.fetch_add(1, Relaxed);
-        #[cfg(not(madsim))]
         self.sync_seconds.observe(took.as_secs_f64());
         self.sync_us.fetch_add(micros(took), Relaxed);
         self.entries.fetch_add(entries as u64, Relaxed);

@@ -10,7 +10,6 @@ use crate::{
     driver::NodeHandle,
     rt::Listener,
     services::{Etcd, Link, port::Port},
-    tls::ClientAuth,
 };
 use futures::{FutureExt as _, StreamExt as _};
 use std::sync::{Arc, Mutex};
@@ -23,14 +22,14 @@ pub(super) async fn serve(
     only_probes: bool,
     node: NodeHandle,
 ) {
-    let client_auth = listener.1.as_ref().map(|tls| tls.demand.clone());
+    let has_tls = listener.tls.is_some();
+    let takes_passwords = listener.tls.as_ref().is_some_and(|tls| tls.takes_passwords());
     let handler_of = |stream: &Incoming| {
         let link = Arc::new(Link {
             quota: stream.quota()?,
             proven: Mutex::default(),
-            has_tls: client_auth.is_some(),
-            needs_password: client_auth == Some(ClientAuth::CertificateOrPassword)
-                && stream.certificate.is_none(),
+            has_tls,
+            needs_password: takes_passwords && stream.certificate.is_none(),
             may_be_master: stream.certificate.as_ref().is_some_and(|shown| {
                 port.security.peers.as_ref().is_none_or(|peers| peers.objection(shown).is_none())
             }),

@@ -10,12 +10,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use tonic::service::Routes;
 
 /// Serves a port that has only gRPC, until `stop` resolves.
-pub(crate) async fn serve_grpc(
-    services: Routes,
-    listener: Listener,
-    limits: PortLimits,
-    stop: BoxFuture<'_, ()>,
-) {
+pub async fn serve_grpc(services: Routes, listener: Listener, limits: PortLimits, stop: BoxFuture<'_, ()>) {
     let services = services.prepare();
     let handler_of = |_: &Incoming| {
         let services = services.clone();

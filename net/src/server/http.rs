@@ -8,12 +8,12 @@ use crate::{
         ACCEPT_RETRY, CLIENT_SILENCE, CLIENT_STREAM_WINDOW, CONNECTION_ALIVE, CONNECTION_WINDOW,
         HTTP_HEADER_BYTES, HTTP_IDLE, STREAM_RESETS, STREAM_WINDOW, STREAMS_PER_CONNECTION,
     },
-    rt::{self, Duration, select},
+    rt::{self, Duration, HttpTimer, select},
 };
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use hyper::{Request, Response, body, rt::Executor, service::Service};
 use hyper_util::{
-    rt::{TokioIo, TokioTimer},
+    rt::TokioIo,
     server::conn::auto::{Builder, Connection},
 };
 use std::{
@@ -29,7 +29,7 @@ use tonic::body::Body;
 
 /// The limits that differ between ports.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct PortLimits {
+pub struct PortLimits {
     /// Open calls on one connection.
     pub(crate) streams: u32,
     /// Unread bytes of one call.
@@ -46,7 +46,7 @@ impl PortLimits {
         silence: CLIENT_SILENCE,
     };
     /// For masters, which reconnect at once.
-    pub(crate) const MASTERS: Self =
+    pub const MASTERS: Self =
         Self { streams: STREAMS_PER_CONNECTION, stream_window: STREAM_WINDOW, silence: CONNECTION_ALIVE };
 }
 
@@ -99,10 +99,10 @@ pub(super) fn connection(
     handler: Handler,
 ) -> Connection<'static, TokioIo<Incoming>, Handler, Calls> {
     let mut builder = Builder::new(Calls { open: Arc::default(), limit: limits.streams, from: stream.from });
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HTTP_IDLE).max_buf_size(HTTP_HEADER_BYTES);
+    builder.http1().timer(HttpTimer::new()).header_read_timeout(HTTP_IDLE).max_buf_size(HTTP_HEADER_BYTES);
     builder
         .http2()
-        .timer(TokioTimer::new())
+        .timer(HttpTimer::new())
         .keep_alive_interval(CONNECTION_ALIVE)
         .keep_alive_timeout(limits.silence)
         .max_header_list_size(HTTP_HEADER_BYTES as u32)

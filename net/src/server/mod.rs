@@ -1,57 +1,44 @@
 //! Assembles a node: its driver, its threads, its connections to peers and its two ports.
 
-#[cfg(not(madsim))]
 mod authority;
-#[cfg(not(madsim))]
 mod client_port;
-#[cfg(not(madsim))]
 mod connection;
-mod disk;
 #[cfg(not(madsim))]
+mod descriptors;
+mod disk;
 mod diverged;
 mod failures;
-#[cfg(not(madsim))]
 mod grpc_port;
 #[cfg(not(madsim))]
+mod handshake;
 mod http;
-#[cfg(not(madsim))]
 mod incoming;
-#[cfg(not(madsim))]
 mod limit;
 #[cfg(not(madsim))]
 mod run;
 mod scrub;
-#[cfg(not(madsim))]
 mod security;
-#[cfg(not(madsim))]
 mod space;
-#[cfg(not(madsim))]
+mod stop;
 mod troubles;
 
+#[cfg(not(madsim))]
+pub(crate) use descriptors::{descriptors, raise_descriptors};
 pub use failures::Failures;
-#[cfg(not(madsim))]
-pub(crate) use grpc_port::serve_grpc;
-#[cfg(not(madsim))]
-pub(crate) use http::PortLimits;
-#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use grpc_port::serve_grpc;
+#[doc(hidden)]
+pub use http::PortLimits;
 use incoming::incoming;
-#[cfg(not(madsim))]
-pub(crate) use incoming::{descriptors, raise_descriptors};
-#[cfg(not(madsim))]
 pub(crate) use limit::Limit;
 #[cfg(not(madsim))]
 pub use run::{
     ServerConfig, ServerOptions, ServerOptions as Extras, run_server, start_master, start_server,
     start_server_with,
 };
-pub use scrub::round as scrub_round;
-#[cfg(not(madsim))]
-pub use scrub::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions};
-#[cfg(not(madsim))]
+pub use scrub::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, round as scrub_round};
 pub use security::Security;
 
-#[cfg(not(madsim))]
-use crate::services::{HealthService, OverviewService, Readable, port::Port};
 use crate::{
     dial::Credentials,
     driver::{
@@ -64,8 +51,8 @@ use crate::{
     },
     peers::{Directory, Links},
     rt::{self, Finished, JoinHandle, Listener, Tasks, broadcast, mpsc, oneshot, timeout},
-    services::{Api, PeerService},
-    storage::{Helper, OpenError},
+    services::{Api, HealthService, OverviewService, PeerService, Readable, port::Port},
+    storage::{Disk, Helper, OpenError, SnapshotStore, SpaceLimits},
     tape::TapeSource,
 };
 use quorate_core::{
@@ -73,26 +60,25 @@ use quorate_core::{
     contract::{ConfigError, Recovered, StopReason},
     tape::StartRef,
 };
+use quorate_proto::health::health_server::HealthServer;
 use quorate_proto::v1::{
     cluster_server::ClusterServer, collections_server::CollectionsServer,
     configuration_server::ConfigurationServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
     fleet_server::FleetServer, job_control_server::JobControlServer, jobs_server::JobsServer,
-    key_value_store_server::KeyValueStoreServer, participants_server::ParticipantsServer,
-    peer_server::PeerServer, requests_server::RequestsServer, segments_server::SegmentsServer,
-    sessions_server::SessionsServer, sources_server::SourcesServer, tenants_server::TenantsServer,
-    timestamps_server::TimestampsServer, workers_server::WorkersServer,
+    key_value_store_server::KeyValueStoreServer, overview_server::OverviewServer,
+    participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
+    segments_server::SegmentsServer, sessions_server::SessionsServer, sources_server::SourcesServer,
+    tenants_server::TenantsServer, timestamps_server::TimestampsServer, users_server::UsersServer,
+    workers_server::WorkersServer,
 };
-#[cfg(not(madsim))]
-use quorate_proto::{
-    health::health_server::HealthServer,
-    v1::{overview_server::OverviewServer, users_server::UsersServer},
-};
+
 use std::{
     io,
     net::SocketAddr,
     path::PathBuf,
     sync::{Arc, atomic::AtomicU64},
 };
+use tonic::service::Routes;
 
 /// Why a server did not start, or ended. The comments say what to do.
 #[derive(Debug, thiserror::Error)]
@@ -171,15 +157,12 @@ pub struct RunningNode {
     handle: NodeHandle,
     driver: JoinHandle<StopReason>,
     /// Receives a message if the node's state is found to differ from the majority's.
-    #[cfg_attr(madsim, allow(dead_code, reason = "simulated disks keep no such file"))]
     divergence: Option<oneshot::Receiver<String>>,
     /// The named tasks and threads that use the data directory. Each resolves when it has ended.
     disk_users: Vec<(&'static str, Finished)>,
     tape: Option<Finished>,
     servers: Tasks,
-    #[cfg(not(madsim))]
     port: Arc<Port>,
-    #[cfg(not(madsim))]
     client_limits: PortLimits,
     #[cfg(not(madsim))]
     metastore: Option<crate::metastore::Metastore>,
@@ -192,28 +175,18 @@ pub struct RunningNode {
 pub fn start_node<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
 ) -> Result<RunningNode, ServerError> {
-    assemble(
-        parts,
-        None,
-        #[cfg(not(madsim))]
-        Security::default(),
-        #[cfg(not(madsim))]
-        PortLimits::CLIENTS,
-    )
+    assemble(parts, None, Security::default(), PortLimits::CLIENTS)
 }
 
 /// Starts the threads, the servers and the driver of a node. `tenure` is given in external mode.
 fn assemble<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
     tenure: Option<Tenure>,
-    #[cfg(not(madsim))] security: Security,
-    #[cfg(not(madsim))] client_limits: PortLimits,
+    security: Security,
+    client_limits: PortLimits,
 ) -> Result<RunningNode, ServerError> {
-    #[cfg(not(madsim))]
     let [to_peers, to_executors] =
         [&security.to_peers, &security.to_executors].map(|tls| Credentials::from(tls.clone()));
-    #[cfg(madsim)]
-    let [to_peers, to_executors] = [Credentials {}, Credentials {}];
 
     let NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape } =
         parts;
@@ -261,28 +234,19 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
 
     let mut servers = Tasks::default();
     let api = Api::new(handle.clone(), Arc::clone(&channels));
-    #[cfg(madsim)]
-    {
-        servers.spawn(serve(peer_services(&api, &handle), peer_listener, handle.clone()));
-        servers.spawn(serve(services(api), client_listener, handle.clone()));
-    }
-    #[cfg(not(madsim))]
-    let port = {
-        let overview = OverviewService {
-            api,
-            peers: Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone())),
-            security: Arc::new(security),
-        };
-        let port = open_port(&mut servers, overview, peer_listener, &handle, timing.request_timeout);
-        servers.spawn(client_port::serve(
-            Arc::clone(&port),
-            client_listener,
-            client_limits,
-            false,
-            handle.clone(),
-        ));
-        port
+    let overview = OverviewService {
+        api,
+        peers: Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone())),
+        security: Arc::new(security),
     };
+    let port = open_port(&mut servers, overview, peer_listener, &handle, timing.request_timeout);
+    servers.spawn(client_port::serve(
+        Arc::clone(&port),
+        client_listener,
+        client_limits,
+        false,
+        handle.clone(),
+    ));
 
     let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work), to_peers);
 
@@ -312,9 +276,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         disk_users,
         tape,
         servers,
-        #[cfg(not(madsim))]
         port,
-        #[cfg(not(madsim))]
         client_limits,
         #[cfg(not(madsim))]
         metastore: None,
@@ -328,20 +290,33 @@ impl RunningNode {
         self.handle.clone()
     }
 
-    /// Receives a message, once, if the node's state is found to differ from the majority's.
-    #[cfg(not(madsim))]
-    const fn divergence(&mut self) -> Option<oneshot::Receiver<String>> {
-        self.divergence.take()
+    /// Starts the tasks that look after the node's data directory: they watch its free space, search it for damage, record a
+    /// divergence in it, and log the node's alarms.
+    ///
+    /// # Errors
+    /// The system cannot start a thread.
+    #[doc(hidden)]
+    pub fn look_after(
+        &mut self,
+        disk: Arc<dyn Disk>,
+        space: SpaceLimits,
+        snapshots: SnapshotStore,
+        scrub: ScrubOptions,
+    ) -> Result<(), ServerError> {
+        if let Some(found) = self.divergence.take() {
+            self.spawn("noting a divergence", diverged::remember(Arc::clone(&disk), found));
+        }
+        self.spawn("watching disk space", space::watch(disk, space, self.handle()));
+        self.spawn("telling troubles", troubles::tell(self.handle()));
+        self.run_beside("quorate-scrub", scrub::scrub(snapshots, scrub, self.handle()))
     }
 
     /// Runs a task beside the node. It must end by itself after the node has stopped.
-    #[cfg(not(madsim))]
     fn spawn(&mut self, part: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         self.disk_users.push((part, rt::notified(work)));
     }
 
     /// Like [`spawn`](Self::spawn), for a task that blocks: it gets its own thread.
-    #[cfg(not(madsim))]
     fn run_beside(
         &mut self,
         name: &'static str,
@@ -395,13 +370,12 @@ impl Drop for RunningNode {
     }
 }
 
-fn peer_services(api: &Api, node: &NodeHandle) -> Services {
+fn peer_services(api: &Api, node: &NodeHandle) -> Routes {
     let peers = PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES);
-    no_services().add_service(peers).add_service(DiscoveryServer::new(api.as_master()))
+    Routes::default().add_service(peers).add_service(DiscoveryServer::new(api.as_master()))
 }
 
 /// Starts to serve the peer port, and returns what the client ports share.
-#[cfg(not(madsim))]
 fn open_port(
     servers: &mut Tasks,
     overview: OverviewService,
@@ -411,7 +385,11 @@ fn open_port(
 ) -> Arc<Port> {
     let api = &overview.api;
     let for_peers = OverviewServer::new(OverviewService { api: api.as_master(), ..overview.clone() });
-    servers.spawn(serve(peer_services(api, node).add_service(for_peers), peers, node.clone()));
+    let for_peers = peer_services(api, node).add_service(for_peers);
+    let stopping = node.clone();
+    servers.spawn(async move {
+        serve_grpc(for_peers, peers, PortLimits::MASTERS, Box::pin(stopping.stopped())).await;
+    });
 
     let services = services(api.clone())
         .add_service(HealthServer::new(HealthService::new(node.clone())))
@@ -423,60 +401,23 @@ fn open_port(
     port
 }
 
-#[cfg(madsim)]
-fn readable<S>(service: S) -> S {
-    service
-}
-
-#[cfg(not(madsim))]
-const fn readable<S>(service: S) -> Readable<S> {
-    Readable(service)
-}
-
-#[cfg(madsim)]
-type Services = tonic::transport::server::Router;
-#[cfg(not(madsim))]
-type Services = tonic::service::Routes;
-
-#[cfg(madsim)]
-fn no_services() -> tonic::transport::Server {
-    tonic::transport::Server::builder()
-}
-
-#[cfg(not(madsim))]
-fn no_services() -> Services {
-    Services::default()
-}
-
 /// Quorate's own services for clients.
-fn services(api: Api) -> Services {
-    no_services()
+fn services(api: Api) -> Routes {
+    Routes::default()
         .add_service(RequestsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES))
-        .add_service(readable(KeyValueStoreServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(SessionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(JobControlServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(TimestampsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(ParticipantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(SourcesServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(WorkersServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(FeedsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(TenantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(ConfigurationServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
-        .add_service(readable(ClusterServer::new(api).max_decoding_message_size(DECODE_BYTES)))
-}
-
-#[cfg(not(madsim))]
-async fn serve(services: Services, listener: Listener, node: NodeHandle) {
-    serve_grpc(services, listener, PortLimits::MASTERS, Box::pin(node.stopped())).await;
-}
-
-#[cfg(madsim)]
-async fn serve(services: Services, listener: Listener, node: NodeHandle) {
-    if let Err(error) = services.serve_with_shutdown(listener.0, node.stopped()).await {
-        tracing::error!(%error, "a port is served no more");
-    }
+        .add_service(Readable(KeyValueStoreServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(SessionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(JobControlServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(TimestampsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(ParticipantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(SourcesServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(WorkersServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(FeedsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(TenantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(ConfigurationServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(Readable(ClusterServer::new(api).max_decoding_message_size(DECODE_BYTES)))
 }

@@ -1,18 +1,13 @@
 //! A master in production: opens its data directory and its ports, and runs until it is told to stop.
 
 use super::{
-    Failures, NodeParts, PortLimits, RunningNode, Security, ServerError, assemble, diverged,
-    incoming::raise_descriptors,
-    panicked,
-    scrub::{self, ScrubOptions},
-    space, troubles,
+    Failures, NodeParts, PortLimits, RunningNode, Security, ServerError, assemble,
+    descriptors::raise_descriptors, scrub::ScrubOptions,
 };
 use crate::{
-    limits::{
-        HAND_OVER, HAND_OVER_PAUSE, METASTORE_LOG_BYTES, METASTORE_SEGMENT_BYTES, STREAMS_PER_CONNECTION,
-    },
+    limits::{METASTORE_LOG_BYTES, METASTORE_SEGMENT_BYTES, STREAMS_PER_CONNECTION},
     metastore::Metastore,
-    rt::{self, Instant, Listener, select},
+    rt::{self, Listener},
     storage::{
         Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, differs,
         lineage::{self, ClusterOrigin},
@@ -26,7 +21,6 @@ use quorate_core::{
     contract::{LogBytes, Recovered},
     types::StorageId,
 };
-use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body as Reply, client_request::Body as Ask};
 use std::{
     num::NonZeroU32,
     path::{Path, PathBuf},
@@ -78,75 +72,6 @@ pub async fn run_server(
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), ServerError> {
     start_server(config).await?.run(shutdown).await
-}
-
-impl RunningNode {
-    /// Runs until `shutdown` resolves, or the node stops for good.
-    ///
-    /// # Errors
-    /// Why the node stopped.
-    pub async fn run(self, shutdown: impl Future<Output = ()> + Send) -> Result<(), ServerError> {
-        self.run_to_end(shutdown).await.cause.map_or(Ok(()), Err)
-    }
-
-    /// Like [`run`](Self::run), but returns every failure.
-    pub async fn run_to_end(mut self, shutdown: impl Future<Output = ()> + Send) -> Failures {
-        let mut failures = select! {
-            biased;
-            () = shutdown => {
-                tracing::info!("ends as asked");
-                self.hand_over().await;
-                Failures { cause: None, others: self.stop_parts().await }
-            }
-            stopped = &mut self.driver => {
-                let mut failures = Failures::from(stopped.map_or(ServerError::Panicked, ServerError::Stopped));
-                failures.others.extend(self.finish_tape().await);
-                // The other parts are only polled, not awaited: their disk may hang.
-                for (part, finished) in &mut self.disk_users {
-                    let has_panicked = finished.try_recv() == Err(rt::oneshot::error::TryRecvError::Closed);
-                    failures.others.extend(has_panicked.then(|| panicked(part)));
-                }
-                failures
-            }
-        };
-
-        if let Some(metastore) = self.metastore.take() {
-            failures.others.extend(metastore.close().await.err().map(|why| format!("metastore: {why}")));
-        }
-        failures
-    }
-
-    /// If this master leads, passes the leadership to another one, so that stopping it causes no election. If a voter does not take
-    /// over in time, asks another. Returns when another master leads, when none can, or after [`HAND_OVER`].
-    pub async fn hand_over(&self) {
-        let node = &self.handle();
-        let ask = |body| node.request(pb::ClientRequest { body: Some(body) });
-        let leads = async || match ask(Ask::GetLeader(pb::GetLeaderRequest {})).await.map(|reply| reply.body)
-        {
-            Ok(Some(Reply::GetLeader(it))) => it.leader == node.identity().node.0,
-            _ => false,
-        };
-
-        let until = Instant::now() + HAND_OVER;
-        let request = pb::TransferLeaderRequest { to: 0, from: node.identity().node.0 };
-        while leads().await {
-            let left = until.saturating_duration_since(Instant::now());
-            let asked = rt::timeout(left, ask(Ask::TransferLeader(request))).await;
-            match asked.map(|it| it.map(|reply| reply.body)) {
-                Some(Ok(Some(Reply::TransferLeader(it)))) => {
-                    return tracing::info!(leader = it.leader, "another master leads");
-                }
-                Some(Err(refusal)) if refusal.code() == RefusalCode::Unavailable => {
-                    tracing::debug!(why = refusal.message, "nobody leads in its place yet");
-                }
-                Some(Err(refusal)) => {
-                    return tracing::info!(why = refusal.message, "it hands over to nobody");
-                }
-                Some(Ok(_)) | None => return tracing::warn!("nobody leads in its place"),
-            }
-            rt::sleep(HAND_OVER_PAUSE).await;
-        }
-    }
 }
 
 /// Starts a master on real files.
@@ -254,12 +179,7 @@ async fn start_parts(
     if let Some(origin) = origin {
         node.handle().comes_from(origin.from);
     }
-    if let Some(found) = node.divergence() {
-        node.spawn("noting a divergence", diverged::remember(Arc::clone(&disk), found));
-    }
-    node.spawn("watching disk space", space::watch(disk, space, node.handle()));
-    node.spawn("telling troubles", troubles::tell(node.handle()));
-    node.run_beside("quorate-scrub", scrub::scrub(scrubbed, scrub, node.handle()))?;
+    node.look_after(disk, space, scrubbed, scrub)?;
     Ok(node)
 }
 

@@ -11,7 +11,6 @@ use crate::{
 use quorate_core::Input;
 
 /// How the files that are no longer written are checked.
-#[cfg(not(madsim))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubOptions {
     /// Bytes read per second; 0 turns the check off.
@@ -21,13 +20,10 @@ pub struct ScrubOptions {
 }
 
 /// The default rate, in bytes per second.
-#[cfg(not(madsim))]
 pub const SCRUB_RATE: u64 = 4 * 1024 * 1024;
 /// The default pause between two rounds.
-#[cfg(not(madsim))]
 pub const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
 
-#[cfg(not(madsim))]
 impl Default for ScrubOptions {
     fn default() -> Self {
         Self { rate: SCRUB_RATE, pause: SCRUB_PAUSE }
@@ -35,7 +31,6 @@ impl Default for ScrubOptions {
 }
 
 /// Checks the files in rounds until the node has stopped. Blocks its thread while it reads.
-#[cfg(not(madsim))]
 pub(super) async fn scrub(snapshots: SnapshotStore, options: ScrubOptions, node: NodeHandle) {
     if options.rate == 0 {
         return;

@@ -73,7 +73,7 @@ impl Drop for LoginAttempt<'_> {
 
         self.failures.fetch_add(1, Relaxed);
         tracing::warn!(user = self.user, address = self.quota.caller.address, "a login has failed");
-        rt::spawn(async move { drop((rt::sleep(WRONG_PASSWORD_PAUSE).await, turn)) });
+        rt::spawn_detached(|| async move { drop((rt::sleep(WRONG_PASSWORD_PAUSE).await, turn)) });
     }
 }
 

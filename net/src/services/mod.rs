@@ -3,49 +3,34 @@
 mod backup;
 mod cluster;
 mod collections;
-#[cfg(not(madsim))]
 mod etcd;
 mod feeds;
 mod fleet;
-#[cfg(not(madsim))]
 mod health;
 mod jobs;
 mod kv;
-#[cfg(not(madsim))]
 mod link;
-#[cfg(not(madsim))]
 mod logins;
 mod logs;
-#[cfg(not(madsim))]
 mod metrics;
-#[cfg(not(madsim))]
 mod overview;
 mod participants;
 mod peer;
-#[cfg(not(madsim))]
 pub(crate) mod port;
-#[cfg(not(madsim))]
 mod released;
 mod requests;
 mod sessions;
 mod sources;
 mod timestamps;
-#[cfg(not(madsim))]
 mod users;
 mod watch;
 
-#[cfg(not(madsim))]
 pub use etcd::{ETCD_VERSION, Etcd, address_of_url, unknown_address};
-#[cfg(not(madsim))]
 pub(crate) use health::HealthService;
-#[cfg(not(madsim))]
 pub use health::is_ready;
-#[cfg(not(madsim))]
 pub(crate) use link::Link;
-#[cfg(not(madsim))]
 pub(crate) use overview::OverviewService;
 pub(crate) use peer::PeerService;
-#[cfg(not(madsim))]
 pub(crate) use released::Readable;
 
 use crate::{

@@ -57,7 +57,7 @@ impl PeerService {
             };
 
             let envelopes = match batch {
-                Ok(Some(batch)) => as_decoded(batch).envelopes,
+                Ok(Some(batch)) => batch.envelopes,
                 Ok(None) => break Ok(()),
                 Err(status) => break Err(status),
             };
@@ -137,15 +137,6 @@ impl Peer for PeerService {
         let (answers, stream) = mpsc::channel(STREAM_QUEUE);
         rt::spawn(self.clone().receive(request.into_inner(), answers));
         Ok(Response::new(rt::stream_of(stream).boxed()))
-    }
-}
-
-/// A simulated transport delivers messages as values. Encoding and decoding them has the same effect as a real transport.
-fn as_decoded(batch: pb::PeerBatch) -> pb::PeerBatch {
-    if cfg!(madsim) {
-        pb::PeerBatch::decode(batch.encode_to_vec().as_slice()).unwrap_or_default()
-    } else {
-        batch
     }
 }
 

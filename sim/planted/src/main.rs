@@ -100,7 +100,7 @@ fn simulator(places: &Places, which: &str) -> Option<(Command, PathBuf)> {
         // The same flags as those of the alias `sim-stack` in .cargo/config.toml.
         target = places.root.join("target-sim");
         build.arg("--target-dir").arg(&target);
-        build.args(["--config", "target.'cfg(all())'.rustflags=['--cfg=madsim']"]);
+        build.args(["--config", "target.'cfg(all())'.rustflags=['--cfg=madsim','--cfg=tokio_unstable']"]);
     }
     Some((build, target.join(profile).join(program)))
 }

@@ -19,13 +19,16 @@ use quorate_core::{
 };
 use quorate_net::{
     Client, ClientOptions,
+    rt::Listener,
     rt::{Duration, mpsc, oneshot, select, spawn},
+    server::{PortLimits, serve_grpc},
 };
 use quorate_proto::v1::{
     self as pb, client_reply::Body, client_request::Body as Ask,
     executor_service_server::ExecutorServiceServer,
 };
 use std::{collections::BTreeMap, future::pending, net::IpAddr};
+use tonic::service::Routes;
 
 /// What the loop of an agent receives.
 pub(super) enum AgentEvent {
@@ -197,9 +200,12 @@ impl Simulation {
                 last_call: CallKey(0),
             }
         };
-        let server =
-            tonic::transport::Server::builder().add_service(ExecutorServiceServer::new(Service(events)));
-        let serving = spawn(server.serve((ip(place), 7003).into()));
+
+        let services = Routes::new(ExecutorServiceServer::new(Service(events)));
+        let Ok(listener) = Listener::bind(&format!("{}:7003", ip(place))).await else {
+            return self.world().fail(Rule::Contract, format!("executor {} has no address", place + 1));
+        };
+        let serving = spawn(serve_grpc(services, listener, PortLimits::MASTERS, Box::pin(pending())));
         driver.drive(&mut inbox).await;
         serving.abort();
         pending::<()>().await;

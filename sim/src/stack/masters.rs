@@ -22,16 +22,13 @@ use quorate_core::{
 };
 use quorate_net::{
     NodeHandle, NodeParts,
-    rt::{Listener, spawn},
+    rt::Listener,
     start_node,
     storage::{Identity, MemoryDisk, Storage, StorageOptions},
     tape::{Recording, TapeSource},
 };
 use quorate_proto::v1 as pb;
 use std::{collections::BTreeMap, future::pending, net::IpAddr, sync::Arc};
-
-/// How long connections to a machine without power stay open without an answer, in milliseconds.
-const SILENCE_MS: u64 = 2_000;
 
 /// The state of a machine.
 pub(super) struct Machine {
@@ -409,22 +406,10 @@ impl Simulation {
         if power {
             let purpose = again(place as u64, run);
             master.disk.power_loss(&mut Rng::new(seed, purpose));
-            world.tasks.push(spawn(self.clone().silence(place, run)).abort_handle());
         } else {
             master.disk.crash();
         }
         true
-    }
-
-    /// Resets the connections of a machine without power after a while. A server of madsim-tonic waits for the first
-    /// message on one connection before it accepts the next, so a dead connection would block it forever.
-    async fn silence(self, place: usize, run: u64) {
-        self.wait_ms(SILENCE_MS).await;
-        let mut world = self.world();
-        if world.masters[place].run == run && !world.masters[place].up {
-            world.links.power_off(place, false);
-            world.apply_links();
-        }
     }
 
     /// Starts the process of a master, unless it runs or must not run.

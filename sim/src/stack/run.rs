@@ -22,6 +22,10 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex, OnceLock},
 };
+use tokio::{
+    runtime::{Builder, RngSeed},
+    task::unconstrained,
+};
 
 /// The counter in [`Outcome::counts`] of runs that leaked memory. Runs that end normally never do.
 pub const MEMORY_LEFT: &str = "a run left memory behind";
@@ -60,7 +64,7 @@ fn run_bounded(
             // The runtime must exist before the simulated time can begin.
             let run = perform(|| Simulation::new(plan, log, tapes, events_max), &kept);
             reached_marks::clear();
-            let ended = catch_unwind(AssertUnwindSafe(|| block_on(&runtime, run, verbose)));
+            let ended = catch_unwind(AssertUnwindSafe(|| block_on(&runtime, seed, run, verbose)));
             // `Stopped` ends a run after a storm, which is already reported, or after too many events, which is no violation.
             let panicked = ended.as_ref().is_err_and(|what| !what.is::<Stopped>());
             let text = panicked.then(|| take_panic().unwrap_or_else(|| "a panic without a text".to_owned()));
@@ -81,16 +85,29 @@ fn run_bounded(
 }
 
 /// `verbose`: also prints the product's own log.
-fn block_on(runtime: &Runtime, run: impl Future<Output = ()>, verbose: bool) {
+fn block_on(runtime: &Runtime, seed: u64, run: impl Future<Output = ()>, verbose: bool) {
     if !verbose {
-        return runtime.block_on(run);
+        return with_seeded_tokio(seed, || runtime.block_on(run));
     }
     let lines = tracing_subscriber::fmt()
         .with_max_level(tracing::Level::DEBUG)
         .with_timer(SimulatedTime)
         .with_ansi(false)
         .finish();
-    tracing::subscriber::with_default(lines, || runtime.block_on(run));
+    tracing::subscriber::with_default(lines, || with_seeded_tokio(seed, || runtime.block_on(run)));
+}
+
+/// Runs `work` with seeded random numbers in tokio, which uses them to choose a branch of `select!` and the order in which a
+/// `watch` channel wakes its readers. They can be seeded only inside one of its runtimes. That runtime runs no task.
+fn with_seeded_tokio(seed: u64, work: impl FnOnce()) {
+    let seed = RngSeed::from_bytes(&seed.to_le_bytes());
+    let runtime = Builder::new_current_thread()
+        .rng_seed(seed)
+        .build()
+        .expect("a runtime without IO needs nothing of the system");
+
+    // Through the handle and without a budget, because tokio must never put off a task of madsim for its own scheduler.
+    runtime.handle().block_on(unconstrained(async { work() }));
 }
 
 struct SimulatedTime;

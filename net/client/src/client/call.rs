@@ -6,6 +6,7 @@ use super::{
     session::Session,
 };
 use crate::{
+    dial::Channel,
     dial::Connection,
     errors::{refusal, status_of},
     limits::{CLIENT_CLOSE, CLIENT_CONNECT},
@@ -18,7 +19,7 @@ use quorate_proto::v1::{
     sessions_client::SessionsClient,
 };
 use std::sync::{Arc, Weak};
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 /// How many sessions one change may try.
 const SESSIONS_PER_CHANGE: u32 = 3;

@@ -55,7 +55,6 @@ impl Client {
     ///
     /// # Errors
     /// As [`new`](Self::new).
-    #[cfg(not(madsim))]
     pub fn with_credentials(
         endpoints: &[String],
         options: ClientOptions,

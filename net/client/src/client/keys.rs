@@ -2,6 +2,7 @@
 
 use super::{Client, ClientError, ClientStream, streams::parts};
 use crate::{
+    dial::Channel,
     dial::{Connection, Credentials},
     errors::{refusal, status_of},
     limits::{CLIENT_CONNECT, WATCH_PERIOD},
@@ -17,7 +18,7 @@ use quorate_proto::{
     },
     v1::{self as pb, RefusalCode, discovery_client::DiscoveryClient, users_client::UsersClient},
 };
-use tonic::{Code, Request, Status, Streaming, metadata::MetadataValue, transport::Channel};
+use tonic::{Code, Request, Status, Streaming, metadata::MetadataValue};
 
 /// The refusal in an error of etcd's API. `None`: another master may answer.
 fn refusal_in(status: &Status) -> Option<pb::Refusal> {

@@ -9,10 +9,8 @@ mod endpoints;
 mod error;
 mod feeds;
 mod heartbeats;
-#[cfg(not(madsim))]
 mod keys;
 mod methods;
-#[cfg(not(madsim))]
 mod participant;
 mod request_stream;
 mod retry;
@@ -21,10 +19,8 @@ mod streams;
 mod timestamps;
 
 pub use error::ClientError;
-#[cfg(not(madsim))]
 pub use keys::{ask_peer, members_at_peer};
 pub use methods::Expected;
-#[cfg(not(madsim))]
 pub use participant::Participant;
 pub use streams::ClientStream;
 

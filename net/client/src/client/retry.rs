@@ -196,7 +196,6 @@ impl Retry {
                 self.uncertain |= sent;
                 self.answered = None;
                 self.last = format!("{endpoint}: {}", crate::errors::describe(status));
-                #[cfg(not(madsim))]
                 if crate::tls::is_refused(status) {
                     self.shut_out += 1;
                     self.answered = Some(RefusalCode::Unauthenticated);

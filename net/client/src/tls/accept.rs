@@ -109,6 +109,12 @@ impl Acceptor {
         ))
     }
 
+    /// Whether a client without a certificate must show a password in its place.
+    #[doc(hidden)]
+    pub fn takes_passwords(&self) -> bool {
+        self.demand == ClientAuth::CertificateOrPassword
+    }
+
     /// Why a valid certificate is not good for this port.
     #[doc(hidden)]
     pub fn objection(&self, client: &Admitted) -> Option<String> {

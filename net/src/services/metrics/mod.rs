@@ -3,6 +3,8 @@
 
 mod calls;
 mod cluster;
+#[cfg(not(madsim))]
+mod process;
 #[cfg(feature = "otel")]
 mod traces;
 
@@ -14,7 +16,7 @@ use crate::{
     guest::QuotaRegistry,
     limits::{CALL_TIMEOUT, ROUND_TRIP_PERIOD},
     rt::{self, Instant, lock, timeout},
-    server::{Limit, Security, descriptors},
+    server::{Limit, Security},
 };
 use prometheus_client::{
     encoding::text::encode,
@@ -181,26 +183,8 @@ impl Metrics {
     }
 
     fn describe_process(&self, page: &mut Page) {
-        // The second number is the resident set, in pages (`proc_pid_statm(5)`).
-        let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-        let pages: u64 = statm.split(' ').nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
-        page.gauge(
-            "process_resident_memory_bytes",
-            "Resident memory",
-            pages * rustix::param::page_size() as u64,
-        );
-
-        page.0.register(
-            "process_cpu_seconds",
-            "Processor time",
-            ConstCounter::new(rt::processor_time().as_secs_f64()),
-        );
-        page.gauge(
-            "process_open_fds",
-            "Open files and connections",
-            std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count) as u64,
-        );
-        page.gauge("process_max_fds", "How many there may be", descriptors());
+        #[cfg(not(madsim))]
+        process::describe(page);
         page.gauge("process_start_time_seconds", "When the master started", self.started_ms / 1_000);
         page.gauges(
             "quorate_version",

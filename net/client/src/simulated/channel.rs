@@ -1,0 +1,107 @@
+//! Stands in for tonic's channel, whose timers are always those of the real tokio.
+
+use super::{TcpStream, Timer};
+use crate::{
+    dial::{Pings, USER_AGENT},
+    limits::{CONNECTION_ALIVE, CONNECTION_WINDOW, STREAM_WINDOW},
+    rt::{self, AsyncMutex, Duration},
+};
+use futures::{FutureExt as _, future::BoxFuture};
+use hyper::{
+    Request, Response, Uri,
+    client::conn::http2::{Builder, SendRequest},
+    header::{self, HeaderValue},
+};
+use hyper_util::rt::TokioIo;
+use std::{
+    io,
+    sync::Arc,
+    task::{Context, Poll},
+};
+use tonic::{
+    ConnectError,
+    body::Body,
+    codegen::{Service, StdError},
+};
+
+/// An HTTP/2 connection that is opened by its first call, and again after it has broken. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Channel(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    address: String,
+    connect: Duration,
+    pings: Pings,
+    open: AsyncMutex<Option<SendRequest<Body>>>,
+}
+
+/// Runs hyper's tasks on the simulated machine that makes the call.
+#[derive(Clone, Copy)]
+struct Spawner;
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Spawner {
+    fn execute(&self, task: F) {
+        rt::spawn(task);
+    }
+}
+
+impl Channel {
+    pub(crate) fn lazy(address: &str, connect: Duration, pings: Pings) -> Self {
+        Self(Arc::new(Shared { address: address.to_owned(), connect, pings, open: AsyncMutex::default() }))
+    }
+}
+
+impl Shared {
+    async fn connect(&self) -> Result<SendRequest<Body>, StdError> {
+        let stream = rt::timeout(self.connect, madsim::net::TcpStream::connect(&self.address)).await;
+        let stream = stream.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
+
+        let (sender, connection) = Builder::new(Spawner)
+            .timer(Timer)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .keep_alive_interval(self.pings.period)
+            .keep_alive_timeout(CONNECTION_ALIVE)
+            .keep_alive_while_idle(self.pings.while_idle)
+            .handshake(TokioIo::new(TcpStream::from(stream)))
+            .await?;
+
+        rt::spawn(connection);
+        Ok(sender)
+    }
+
+    /// The open connection, or else a new one.
+    async fn sender(&self) -> Result<SendRequest<Body>, ConnectError> {
+        let mut open = self.open.lock().await;
+        if let Some(sender) = open.as_ref().filter(|sender| !sender.is_closed()) {
+            return Ok(sender.clone());
+        }
+
+        let sender = self.connect().await.map_err(ConnectError)?;
+        Ok(open.insert(sender).clone())
+    }
+
+    async fn call(&self, mut request: Request<Body>) -> Result<Response<Body>, StdError> {
+        *request.uri_mut() = Uri::try_from(format!("http://{}{}", self.address, request.uri()))?;
+        request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static(USER_AGENT));
+
+        let response = self.sender().await?.send_request(request).await?;
+        Ok(response.map(Body::new))
+    }
+}
+
+impl Service<Request<Body>> for Channel {
+    type Response = Response<Body>;
+    type Error = StdError;
+    type Future = BoxFuture<'static, Result<Response<Body>, StdError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let shared = Arc::clone(&self.0);
+        async move { shared.call(request).await }.boxed()
+    }
+}

@@ -141,3 +141,25 @@ async fn a_request_whose_headers_never_end_is_given_up_with_its_connection() {
     ended(stuck, CONNECTION_ALIVE + CLIENT_SILENCE).await;
     alone.works().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_is_dropped_closes_its_connection() {
+    let alone = Alone::start("dropped").await;
+    for _ in 0..3 {
+        alone.works().await;
+    }
+
+    let deadline = Instant::now() + SLACK;
+    loop {
+        let mut scrape = TcpStream::connect(&alone.address.client).await.unwrap();
+        scrape.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+        let mut page = String::new();
+        scrape.read_to_string(&mut page).await.unwrap();
+
+        let open = page.lines().find_map(|line| line.strip_prefix("quorate_client_connections ")).unwrap();
+        if open == "1" {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{open} connections are open, and only the scrape should be");
+    }
+}

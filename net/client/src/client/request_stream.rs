@@ -32,6 +32,8 @@ impl Drop for RequestStreams {
     fn drop(&mut self) {
         for open in lock(&self.0).values() {
             open.task.abort();
+            // The transport waits for the next batch in a task of its own, which would keep the connection open for ever.
+            open.stream.end(&Status::unavailable("the client was closed"));
         }
     }
 }

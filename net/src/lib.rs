@@ -35,7 +35,6 @@ pub mod engine;
 #[cfg(not(madsim))]
 pub mod kubernetes;
 pub mod limits;
-#[cfg(not(madsim))]
 pub mod metastore;
 pub mod passwords;
 #[cfg(not(madsim))]

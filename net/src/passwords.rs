@@ -5,6 +5,15 @@ use argon2::{
     Argon2, Params, PasswordHash, PasswordHasher as _, PasswordVerifier as _, password_hash::SaltString,
 };
 
+#[cfg(not(madsim))]
+const COST: Params = Params::DEFAULT;
+/// The least that Argon2 allows: a simulation checks hundreds of passwords.
+#[cfg(madsim)]
+const COST: Params = match Params::new(Params::MIN_M_COST, 1, 1, None) {
+    Ok(params) => params,
+    Err(_) => panic!("these costs are valid"),
+};
+
 /// The hash of a password with a new salt, as a PHC string.
 ///
 /// # Errors
@@ -15,7 +24,7 @@ pub fn hash(password: &str) -> Result<String, String> {
     }
 
     let salt = SaltString::encode_b64(&rt::secret()?[..16]).map_err(|error| error.to_string())?;
-    Ok(Argon2::default()
+    Ok(Argon2::from(COST)
         .hash_password(password.as_bytes(), &salt)
         .map_err(|error| error.to_string())?
         .to_string())

@@ -71,6 +71,31 @@ async fn accept(socket: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     Ok((stream, from))
 }
 
+/// Runs a future that blocks its thread to its end, outside the tasks; in a simulation, as a task. `None`: it panicked.
+pub(crate) async fn blocking_future<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    #[cfg(not(madsim))]
+    {
+        blocking(move || futures::executor::block_on(work)).await
+    }
+    #[cfg(madsim)]
+    {
+        spawn(work).await.ok()
+    }
+}
+
+/// Runs a future on a thread and a runtime of its own, so that no other work can delay it; in a simulation, as a task.
+pub(crate) fn isolated(name: &str, future: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
+    #[cfg(not(madsim))]
+    {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        std::thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(future)).map(drop)
+    }
+    #[cfg(madsim)]
+    dedicated(name, future).map(drop)
+}
+
 /// Ends this process at once. In a simulation it returns, but no task of the simulated process is run again.
 pub(crate) fn exit(code: i32) {
     tracing::debug!(code, "the process ends");

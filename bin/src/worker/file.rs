@@ -3,10 +3,7 @@
 //! The fingerprint of a position is the checksum of the bytes before it. Each read checks it, so a file that was rotated or written
 //! anew is not read at the old offset, and one that was only moved is.
 
-use super::{
-    Outcome, POLL, about, blocking,
-    record::{Position, Record, Sender},
-};
+use super::{Outcome, POLL, Position, Record, Sender, about, blocking};
 use quorate_net::worker::WorkerError;
 use std::{
     fs::{self, File},

@@ -5,9 +5,8 @@ mod binlog;
 mod config;
 mod file;
 pub(crate) mod mysql;
-mod record;
 mod relay;
-mod target;
+mod shared_directory;
 mod upstream;
 
 pub(crate) use config::Skip;
@@ -18,11 +17,12 @@ use crate::failure::Failure;
 use quorate_net::{
     agent::remove_tree,
     rt::lock,
-    worker::{Migration, Unit, WorkerError},
+    worker::{Migration, Position, Record, Target, Unit, WorkerError},
 };
 use quorate_proto::v1 as pb;
-use record::{Position, Record};
+
 use relay::RelayLog;
+use shared_directory::SharedDirectory;
 use std::{
     fs::{self, DirBuilder, File},
     io,
@@ -31,7 +31,6 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use target::Target;
 use upstream::{Reader, Upstream};
 
 /// The folder of dumps and relay logs in the data directory. The worker may delete anything in it.
@@ -40,6 +39,8 @@ const OWN: &str = "quorate-worker";
 const POLL: Duration = Duration::from_millis(50);
 
 type Outcome<T = ()> = Result<T, WorkerError>;
+/// Where the reader of a source sends its records.
+type Sender = tokio::sync::mpsc::Sender<Outcome<Record>>;
 
 /// Runs the relays and the subtasks that the cluster assigns to this worker.
 pub(crate) struct Copier {
@@ -156,9 +157,9 @@ impl Copier {
             return Ok(());
         }
 
-        let mut target = Target::new(&self.shared, subtask, unit);
+        let mut target = Target::new(SharedDirectory, &self.shared, subtask, unit);
         let beginning = async {
-            if target.is_claimed() {
+            if target.is_claimed().await {
                 Ok(Position::default())
             } else {
                 upstream.beginning(&subtask.from).await
@@ -168,7 +169,7 @@ impl Copier {
         target.claim(beginning).await?;
 
         let skip =
-            skip.filter(|order| order.at == target.position().to_string() && !target.has_obeyed(order));
+            skip.filter(|order| order.at == target.position().to_string() && !target.has_obeyed(order.id));
         if let Some(order @ Skip { at, to: Some(to), .. }) = &skip {
             let Some(end) = unless_stopped(unit, upstream.beginning(to)).await? else { return Ok(()) };
             tracing::warn!(from = at, to, "{} goes on elsewhere, as an operator has said", unit.work);
@@ -177,7 +178,7 @@ impl Copier {
             } else {
                 binlog::skipped(at, to, "an operator has said so")
             };
-            target.jump(Record { end, bytes }, order).await?;
+            target.jump(Record { end, bytes }, order.id).await?;
         }
 
         if subtask.is_loading() {

@@ -1,7 +1,7 @@
 //! Connects to a MySQL or MariaDB server, and checks what DM checks before it follows one
 //! (<https://docs.pingcap.com/tidb/v6.1/dm-precheck>): the version, `server_id`, the binary log, and the rights to read it.
 
-use super::{Outcome, record::Position};
+use super::{Outcome, Position};
 use futures::TryStreamExt as _;
 use mysql_async::{
     BinlogStream, BinlogStreamRequest, Conn, Error, Opts, OptsBuilder, Row,

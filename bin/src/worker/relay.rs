@@ -4,10 +4,7 @@
 //! bytes. Each file begins with an empty record, whose position says where the file starts in the source. The source still has
 //! what a crash tears off, so only a file that is full is synced.
 
-use super::{
-    Outcome, about,
-    record::{Position, Record},
-};
+use super::{Outcome, Position, Record, about};
 use quorate_net::worker::WorkerError;
 use std::{
     collections::BTreeMap,

@@ -1,10 +1,6 @@
 //! Reads a source of any kind: a file, or the binary log of a server.
 
-use super::{
-    Outcome, about, binlog, blocking, file,
-    mysql::Server,
-    record::{Position, Record, Sender},
-};
+use super::{Outcome, Position, Record, Sender, about, binlog, blocking, file, mysql::Server};
 use quorate_net::{
     rt::Tasks,
     worker::{Work, WorkerError},

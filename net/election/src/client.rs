@@ -15,17 +15,21 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    time::Duration,
 };
 use tonic::{
     Code, Status,
     metadata::AsciiMetadataValue,
     service::{Interceptor, interceptor::InterceptedService},
-    transport::{Channel, Endpoint},
 };
 
+#[cfg(madsim)]
+use quorate_client::dial::Channel;
+#[cfg(not(madsim))]
+use tonic::transport::{Channel, Endpoint};
+
 /// The time between two pings. etcd closes connections that ping more often than every 5 s.
-const PING: Duration = Duration::from_secs(10);
+#[cfg(not(madsim))]
+const PING: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// A client for the members of one etcd, or the masters of one Quorate. It uses one of them until a call there fails. Clones
 /// are cheap.
@@ -88,6 +92,7 @@ impl Etcd {
     ///
     /// # Errors
     /// There is no address, or one is invalid.
+    #[cfg(not(madsim))]
     pub fn connect(addresses: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
         let channel = |address: &str| {
             let plain = address.trim_start_matches("http://").trim_end_matches('/');

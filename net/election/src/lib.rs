@@ -19,6 +19,8 @@
 //! Every decision is made by [`quorate_election_core`]; this crate carries its requests.
 
 mod client;
+#[cfg(not(madsim))]
+mod clock;
 mod driver;
 mod election;
 mod embedded;
@@ -36,15 +38,7 @@ pub use quorate_election_core::{
 pub use quorate_proto::etcd;
 pub use reign::{Leadership, Leadership as Reign, WriteError};
 
-use quorate_base::types::Time;
-use rustix::time::{ClockId, clock_gettime};
-
-/// The clock of leases. On Linux it goes on while the machine is suspended.
-#[cfg(target_os = "linux")]
-const CLOCK: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const CLOCK: ClockId = ClockId::Monotonic;
-
-fn now() -> Time {
-    Time::default() + clock_gettime(CLOCK).try_into().unwrap_or_default()
-}
+#[cfg(not(madsim))]
+use clock::now;
+#[cfg(madsim)]
+use quorate_client::clock::time as now;

@@ -1,6 +1,9 @@
 //! The disk against plain files in memory, on an etcd that applies transactions twice, and late.
 
-use super::disk::{EtcdDisk, Store};
+use super::{
+    disk::EtcdDisk,
+    files::{EtcdFiles, FileSizes, Store},
+};
 use crate::{
     limits::METASTORE_PIECE_BYTES,
     rt::lock,
@@ -71,7 +74,7 @@ impl Model {
 struct Flaky(Arc<Mutex<Model>>);
 
 impl Store for Flaky {
-    fn guarded(&self, transaction: TxnRequest) -> Result<TxnResponse, String> {
+    async fn guarded(&self, transaction: TxnRequest) -> Result<TxnResponse, String> {
         let mut model = lock(&self.0);
         if model.is_down {
             return Err("down".to_owned());
@@ -89,7 +92,8 @@ impl Store for Flaky {
 
 impl Flaky {
     fn open(&self) -> Result<EtcdDisk<Self>, String> {
-        EtcdDisk::open(self.clone(), "/q/1", "etcd://here".to_owned())
+        let files = futures::executor::block_on(EtcdFiles::open(self.clone(), "/q/1", FileSizes::default()));
+        Ok(EtcdDisk::new(files.map_err(|error| error.to_string())?, "etcd://here".to_owned()))
     }
 }
 

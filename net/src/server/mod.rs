@@ -164,7 +164,6 @@ pub struct RunningNode {
     servers: Tasks,
     port: Arc<Port>,
     client_limits: PortLimits,
-    #[cfg(not(madsim))]
     metastore: Option<crate::metastore::Metastore>,
 }
 
@@ -175,7 +174,19 @@ pub struct RunningNode {
 pub fn start_node<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
 ) -> Result<RunningNode, ServerError> {
-    assemble(parts, None, Security::default(), PortLimits::CLIENTS)
+    start_node_with(parts, Security::default())
+}
+
+/// Like [`start_node`], with other tokens.
+///
+/// # Errors
+/// As [`start_node`].
+#[doc(hidden)]
+pub fn start_node_with<L: LogWriter, S: SnapshotFiles>(
+    parts: NodeParts<L, S>,
+    security: Security,
+) -> Result<RunningNode, ServerError> {
+    assemble(parts, None, security, PortLimits::CLIENTS)
 }
 
 /// Starts the threads, the servers and the driver of a node. `tenure` is given in external mode.
@@ -278,7 +289,6 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         servers,
         port,
         client_limits,
-        #[cfg(not(madsim))]
         metastore: None,
     })
 }

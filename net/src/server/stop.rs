@@ -17,7 +17,7 @@ impl RunningNode {
     }
 
     /// Like [`run`](Self::run), but returns every failure.
-    #[cfg_attr(madsim, allow(unused_mut))]
+
     pub async fn run_to_end(mut self, shutdown: impl Future<Output = ()> + Send) -> Failures {
         let mut failures = select! {
             biased;
@@ -38,7 +38,6 @@ impl RunningNode {
             }
         };
 
-        #[cfg(not(madsim))]
         if let Some(metastore) = self.metastore.take() {
             failures.others.extend(metastore.close().await.err().map(|why| format!("metastore: {why}")));
         }

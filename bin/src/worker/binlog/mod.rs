@@ -13,9 +13,8 @@ mod transaction;
 mod value;
 
 use super::{
-    Outcome,
+    Outcome, Position, Record, Sender,
     mysql::{Log, Server},
-    record::{Position, Record, Sender},
 };
 use charsets::Charsets;
 use mysql_async::binlog::{

@@ -2,9 +2,11 @@
 //! sends, through the same HTTP/2 and gRPC code.
 
 mod channel;
+pub(crate) mod clock;
 mod socket;
 mod timer;
 
 pub use channel::Channel;
+pub use clock::lose_time;
 pub use socket::TcpStream;
 pub use timer::Timer;

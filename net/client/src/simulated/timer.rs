@@ -3,7 +3,7 @@
 use madsim::time::{self, Duration, Instant};
 use std::{
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
 };
 
 /// A timer for hyper that follows the simulated time.
@@ -18,15 +18,19 @@ impl Timer {
     }
 }
 
-struct Sleep(time::Sleep);
+struct Sleep {
+    sleep: time::Sleep,
+    /// The task that the deadline wakes. madsim would add another timer with each poll, and hyper polls with each packet.
+    waker: Option<Waker>,
+}
 
 impl hyper::rt::Timer for Timer {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn hyper::rt::Sleep>> {
-        Box::pin(Sleep(time::sleep(duration)))
+        Box::pin(Sleep { sleep: time::sleep(duration), waker: None })
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn hyper::rt::Sleep>> {
-        Box::pin(Sleep(time::sleep_until(deadline)))
+        Box::pin(Sleep { sleep: time::sleep_until(deadline), waker: None })
     }
 }
 
@@ -34,7 +38,12 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        Pin::new(&mut self.0).poll(context)
+        if !self.sleep.is_elapsed() && self.waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
+            return Poll::Pending;
+        }
+
+        self.waker = Some(context.waker().clone());
+        Pin::new(&mut self.sleep).poll(context)
     }
 }
 

@@ -1,24 +1,24 @@
 //! What all kinds of sources have in common: records, each with the position after it.
 
-use super::Outcome;
 use serde::{Deserialize, Serialize};
 use std::{cmp::Ordering, fmt};
-use tokio::sync::mpsc;
 
 /// A place in a source. Comparisons leave out the fingerprint.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Position {
+pub struct Position {
     /// One of a server's binary logs; empty for a file.
-    pub(super) log: String,
-    pub(super) offset: u64,
+    pub log: String,
+    /// The bytes of the log or the file before this place.
+    pub offset: u64,
     /// Tells this log or file from another one at the same address. Checkpoints of version 0.2.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) fingerprint: Option<String>,
+    pub fingerprint: Option<String>,
 }
 
 impl Position {
     /// Whether both positions name the same binary log, but their fingerprints show that the logs differ.
-    pub(super) fn contradicts(&self, other: &Self) -> bool {
+    #[must_use]
+    pub fn contradicts(&self, other: &Self) -> bool {
         let differ =
             self.fingerprint.as_ref().zip(other.fingerprint.as_ref()).is_some_and(|(one, two)| one != two);
         differ && self.log == other.log && !self.log.is_empty()
@@ -54,15 +54,18 @@ impl fmt::Display for Position {
 
 /// Some lines of a file, or one transaction.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Record {
-    pub(super) end: Position,
-    pub(super) bytes: Vec<u8>,
+pub struct Record {
+    /// The position after it.
+    pub end: Position,
+    /// What is appended to the target.
+    pub bytes: Vec<u8>,
 }
 
 impl Record {
     /// Returns the part of this record that lies after `position`, if any. Two readers of a file need not cut it at the same
     /// places.
-    pub(super) fn after(mut self, position: &Position) -> Option<Self> {
+    #[must_use]
+    pub fn after(mut self, position: &Position) -> Option<Self> {
         if position.log.is_empty() {
             let wanted =
                 usize::try_from(self.end.offset.saturating_sub(position.offset)).unwrap_or(usize::MAX);
@@ -72,6 +75,3 @@ impl Record {
         (self.end > *position).then_some(self)
     }
 }
-
-/// Where the reader of a source sends its records.
-pub(super) type Sender = mpsc::Sender<Outcome<Record>>;

@@ -1,6 +1,18 @@
 //! Migration workers. Implement [`Migration`]; [`run`] then registers the worker, sends its heartbeats, and starts and stops the
 //! relay and the subtasks as the masters decide. `examples/line_counter.rs` is a whole worker.
 
+mod files;
+mod record;
+mod target;
+
+// For the worker of the program `quorate`, and for the simulator. They may change in any release.
+#[doc(hidden)]
+pub use {
+    files::Files,
+    record::{Position, Record},
+    target::Target,
+};
+
 use crate::{
     Client, ClientError,
     errors::refusal,

@@ -5,19 +5,16 @@
 //! under a lock on the file, and a write only if the checkpoint is the one that this worker left: a worker that wakes up after it
 //! has lost the source writes nothing.
 
-use super::{
-    Outcome, Skip, about, blocking,
-    record::{Position, Record},
-};
-use quorate_net::worker::{Unit, WorkerError};
+use super::{Files, Position, Record, Unit, WorkerError};
+use crate::rt;
 use quorate_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{ErrorKind, Write as _},
-    os::unix::fs::FileExt as _,
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
+
+type Outcome<T = ()> = Result<T, WorkerError>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Checkpoint {
@@ -35,8 +32,10 @@ struct Checkpoint {
 
 const VERSION: u32 = 1;
 
-#[derive(Clone)]
-pub(super) struct Target {
+/// The target of one run of a subtask.
+#[derive(Clone, Debug)]
+pub struct Target<F> {
+    files: F,
     directory: PathBuf,
     file: PathBuf,
     checkpoint_file: PathBuf,
@@ -46,10 +45,17 @@ pub(super) struct Target {
     unit: Unit,
 }
 
-impl Target {
-    pub(super) fn new(shared: &Path, subtask: &pb::Subtask, unit: &Unit) -> Self {
+/// Turns an I/O error into a passing error that names `path`.
+fn about(path: &Path) -> impl Fn(io::Error) -> WorkerError {
+    move |error| WorkerError::Passing(format!("{}: {error}", path.display()))
+}
+
+impl<F: Files> Target<F> {
+    /// The target of a subtask, below the directory that all workers share. Touches no file.
+    pub fn new(files: F, shared: &Path, subtask: &pb::Subtask, unit: &Unit) -> Self {
         let directory = shared.join(&subtask.target);
         Self {
+            files,
             file: directory.join(&subtask.source),
             checkpoint_file: directory.join(format!(".{}.checkpoint", subtask.source)),
             directory,
@@ -65,36 +71,53 @@ impl Target {
         }
     }
 
-    pub(super) fn is_claimed(&self) -> bool {
-        self.checkpoint_file.exists()
+    /// Whether the target has a checkpoint.
+    pub async fn is_claimed(&self) -> bool {
+        self.files.exists(&self.checkpoint_file).await
     }
 
-    pub(super) fn position(&self) -> Position {
+    /// Up to where in the source the target counts.
+    pub fn position(&self) -> Position {
         self.checkpoint.position.clone()
     }
 
     /// Takes the target over at its checkpoint, or makes one that begins at this position.
-    pub(super) async fn claim(&mut self, beginning: Position) -> Outcome {
+    ///
+    /// # Errors
+    /// The target is another task's or a later worker's, is damaged, or cannot be used now.
+    pub async fn claim(&mut self, beginning: Position) -> Outcome {
         let this = self.clone();
-        self.checkpoint = blocking(move || this.take_over(beginning)).await?;
-        Ok(())
+        self.advance(async move { this.take_over(beginning).await }).await
     }
 
-    pub(super) async fn append(&mut self, records: Vec<Record>) -> Outcome {
+    /// Appends records.
+    ///
+    /// # Errors
+    /// As [`claim`](Self::claim).
+    pub async fn append(&mut self, records: Vec<Record>) -> Outcome {
         let this = self.clone();
-        self.checkpoint = blocking(move || this.write(records, this.checkpoint.skipped)).await?;
-        Ok(())
+        self.advance(async move { this.write(records, this.checkpoint.skipped).await }).await
     }
 
-    pub(super) fn has_obeyed(&self, order: &Skip) -> bool {
-        self.checkpoint.skipped == Some(order.id)
+    /// Whether the order to skip with this id was the last to move the position.
+    pub fn has_obeyed(&self, order: u64) -> bool {
+        self.checkpoint.skipped == Some(order)
     }
 
-    /// Appends a record whose end may be anywhere, because an operator has said so.
-    pub(super) async fn jump(&mut self, record: Record, order: &Skip) -> Outcome {
+    /// Appends a record whose end may be anywhere, because an operator has given the order with this id.
+    ///
+    /// # Errors
+    /// As [`claim`](Self::claim).
+    pub async fn jump(&mut self, record: Record, order: u64) -> Outcome {
         let this = self.clone();
-        let id = order.id;
-        self.checkpoint = blocking(move || this.write(vec![record], Some(id))).await?;
+        self.advance(async move { this.write(vec![record], Some(order)).await }).await
+    }
+
+    /// Runs work on the files to its end, on a thread that may block, and keeps the checkpoint that it leaves.
+    async fn advance(&mut self, work: impl Future<Output = Outcome<Checkpoint>> + Send + 'static) -> Outcome {
+        let done = rt::blocking_future(work).await;
+        self.checkpoint =
+            done.ok_or_else(|| WorkerError::Passing("writing the target has panicked".to_owned()))??;
         Ok(())
     }
 
@@ -115,21 +138,19 @@ impl Target {
         self.lasting("is gone, or has lost bytes or its checkpoint: put it back and resume; or remove both, and start the task anew")
     }
 
-    fn take_over(&self, beginning: Position) -> Outcome<Checkpoint> {
-        let is_new = !self.begun && !self.is_claimed();
+    async fn take_over(&self, beginning: Position) -> Outcome<Checkpoint> {
+        let is_new = !self.begun && !self.is_claimed().await;
         if is_new {
             // The checkpoint is begun before the file is made, so a file without it is somebody else's, even if it is empty.
             let begun = self.next_checkpoint();
-            if self.file.symlink_metadata().is_ok() && !begun.exists() {
+            if self.files.exists(&self.file).await && !self.files.exists(&begun).await {
                 return Err(self.foreign());
             }
-            fs::create_dir_all(&self.directory)
-                .and_then(|()| File::options().append(true).create(true).open(&begun))
-                .map_err(about(&self.directory))?;
+            self.files.touch(&begun).await.map_err(about(&self.directory))?;
         }
 
-        let (file, size) = self.locked(is_new)?;
-        let checkpoint = match self.read()? {
+        let (file, size) = self.locked(is_new).await?;
+        let checkpoint = match self.read().await? {
             None if !is_new => return Err(self.gone()),
             None if size > 0 => return Err(self.foreign()),
             None => Checkpoint { position: beginning, ..self.checkpoint.clone() },
@@ -151,29 +172,29 @@ impl Target {
             }
         };
 
-        self.save(&checkpoint)?;
-        File::open(&self.directory).and_then(|it| it.sync_all()).map_err(about(&self.directory))?;
-        file.set_len(checkpoint.bytes).map_err(about(&self.file))?;
+        self.save(&checkpoint).await?;
+        self.files.sync_directory(&self.directory).await.map_err(about(&self.directory))?;
+        self.files.truncate(&file, checkpoint.bytes).await.map_err(about(&self.file))?;
         Ok(checkpoint)
     }
 
     /// Appends records and syncs them, and only then saves the checkpoint that counts them.
-    fn write(&self, records: Vec<Record>, skipped: Option<u64>) -> Outcome<Checkpoint> {
-        let (file, size) = self.locked(false)?;
-        let mut checkpoint = match self.read()? {
+    async fn write(&self, records: Vec<Record>, skipped: Option<u64>) -> Outcome<Checkpoint> {
+        let (file, size) = self.locked(false).await?;
+        let mut checkpoint = match self.read().await? {
             Some(found) if found.epoch > self.checkpoint.epoch => return Err(self.fenced(&found)),
             Some(found) if found == self.checkpoint && found.bytes <= size => Checkpoint { skipped, ..found },
             _ => return Err(self.gone()),
         };
 
         for Record { end, bytes } in records {
-            file.write_all_at(&bytes, checkpoint.bytes).map_err(about(&self.file))?;
+            self.files.write_at(&file, checkpoint.bytes, &bytes).await.map_err(about(&self.file))?;
             checkpoint.bytes += bytes.len() as u64;
             checkpoint.position = end;
         }
 
-        file.sync_data().map_err(about(&self.file))?;
-        self.save(&checkpoint).map(|()| checkpoint)
+        self.files.sync(&file).await.map_err(about(&self.file))?;
+        self.save(&checkpoint).await.map(|()| checkpoint)
     }
 
     fn fenced(&self, found: &Checkpoint) -> WorkerError {
@@ -185,29 +206,26 @@ impl Target {
     }
 
     /// Opens and locks the file, and returns it with its size. It is opened by name each time, to notice when it is gone.
-    fn locked(&self, create: bool) -> Outcome<(File, u64)> {
-        let file = OpenOptions::new().write(true).create(create).truncate(false).open(&self.file);
-        let file = file.map_err(|error| {
-            if error.kind() == ErrorKind::NotFound { self.gone() } else { about(&self.file)(error) }
-        })?;
-
-        file.try_lock().map_err(|error| {
-            WorkerError::Passing(format!(
-                "{}: {error}; a worker may be frozen in the middle of a write",
+    async fn locked(&self, create: bool) -> Outcome<(F::Locked, u64)> {
+        let file = self.files.lock(&self.file, create).await.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => self.gone(),
+            ErrorKind::WouldBlock => WorkerError::Passing(format!(
+                "{} is locked; a worker may be frozen in the middle of a write",
                 self.file.display()
-            ))
+            )),
+            _ => about(&self.file)(error),
         })?;
 
         if !self.unit.may_write() {
             return Err(WorkerError::Passing("the lease has ended".to_owned()));
         }
 
-        let size = file.metadata().map_err(about(&self.file))?.len();
+        let size = self.files.size(&file).await.map_err(about(&self.file))?;
         Ok((file, size))
     }
 
-    fn read(&self) -> Outcome<Option<Checkpoint>> {
-        let text = match fs::read(&self.checkpoint_file) {
+    async fn read(&self) -> Outcome<Option<Checkpoint>> {
+        let text = match self.files.read(&self.checkpoint_file).await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.map_err(about(&self.checkpoint_file))?,
         };
@@ -216,11 +234,11 @@ impl Target {
         found.map(Some).ok_or_else(|| self.lasting("has a checkpoint that is damaged, or of a newer program"))
     }
 
-    fn save(&self, checkpoint: &Checkpoint) -> Outcome {
+    async fn save(&self, checkpoint: &Checkpoint) -> Outcome {
         let new = self.next_checkpoint();
         let text = serde_json::to_vec(checkpoint)?;
-        let written =
-            File::create(&new).and_then(|mut file| file.write_all(&text).and_then(|()| file.sync_data()));
-        written.and_then(|()| fs::rename(&new, &self.checkpoint_file)).map_err(about(&self.checkpoint_file))
+
+        self.files.write_synced(&new, &text).await.map_err(about(&self.checkpoint_file))?;
+        self.files.rename(&new, &self.checkpoint_file).await.map_err(about(&self.checkpoint_file))
     }
 }

@@ -408,6 +408,7 @@ const fn changes(operation: &Operation) -> bool {
             | Operation::ListSegments {}
             | Operation::LogIn { .. }
             | Operation::Elect { .. }
+            | Operation::Service { .. }
             | Operation::Migrate {
                 step: MigrationStep::Work { .. } | MigrationStep::Crash | MigrationStep::Leave,
                 ..

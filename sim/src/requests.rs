@@ -33,7 +33,7 @@ impl RequestBuilder {
     }
 
     /// A value that is written only once.
-    fn value(&mut self) -> Bytes {
+    pub(crate) fn value(&mut self) -> Bytes {
         self.values += 1;
         Bytes::from(format!("{}v{}", self.name, self.values))
     }
@@ -121,6 +121,7 @@ impl RequestBuilder {
             | Operation::Declare { .. }
             | Operation::Migrate { .. }
             | Operation::Elect { .. }
+            | Operation::Service { .. }
             | Operation::LogIn { .. }
             | Operation::Invalid { .. } => return None,
         })

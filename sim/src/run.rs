@@ -74,6 +74,16 @@ impl Level {
         }
     }
 
+    /// The plan of a seed on this level.
+    #[must_use]
+    pub fn plan(self, seed: u64, limits: &Limits) -> Plan {
+        match self {
+            Self::Core => generate(seed, limits),
+            #[cfg(madsim)]
+            Self::Stack => crate::plan::generate_with_services(seed, limits),
+        }
+    }
+
     /// Runs a plan on this level. `oracles`: the stack level ignores this and always uses them. `tapes`: records the masters.
     #[must_use]
     pub fn run(self, plan: &Plan, oracles: bool, tapes: Option<Tapes>) -> Outcome {
@@ -223,7 +233,7 @@ pub fn run(job: &Job, progress: impl Fn(&Summary) + Sync) -> Summary {
             // Stops at the end, which may be the highest possible number.
             let more = |seed| (seed < job.seeds.end).then(|| seed + 1);
             let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) else { return };
-            let plan = generate(seed, &job.limits);
+            let plan = job.level.plan(seed, &job.limits);
             let tapes = job.check_tapes.then(Tapes::default);
             let outcome = job.level.run(&plan, job.oracles, tapes.clone());
             let checked = tapes.map(|tapes| tapes.check());

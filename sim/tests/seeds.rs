@@ -23,7 +23,9 @@ fn seeds_are_clean_and_every_oracle_looks() {
     assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
     // The first two are not counted. The third checks the storage, which only the stack level runs. The fourth needs a full disk during a
     // snapshot, which is rare.
-    let excused = ["no panic", "no message storm", Rule::DamageFound.name(), Rule::RefusedHeard.name()];
+    let mut excused =
+        vec!["no panic", "no message storm", Rule::DamageFound.name(), Rule::RefusedHeard.name()];
+    excused.extend(Rule::OF_THE_STACK.map(Rule::name));
     let idle: Vec<_> =
         summary.looked.iter().filter(|(name, count)| **count == 0 && !excused.contains(name)).collect();
     assert!(idle.is_empty(), "these looked at nothing: {idle:?}");

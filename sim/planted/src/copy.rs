@@ -97,7 +97,7 @@ fn edited(root: &Path, bugs: &[Bug]) -> Result<BTreeMap<PathBuf, String>, String
 fn crate_of_switch(file: &str) -> &'static str {
     if file.starts_with("core/base/") {
         "crate"
-    } else if file.starts_with("core/") || file.starts_with("net/client/") {
+    } else if ["core/", "net/client/", "net/election/"].iter().any(|folder| file.starts_with(folder)) {
         "quorate_base"
     } else {
         "quorate_core"

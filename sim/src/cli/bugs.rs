@@ -8,7 +8,6 @@ use crate::{
         planted::{Bug, layer, plant},
         table::{self, Row},
     },
-    plan::generate,
     run::{Level, keep_panics},
 };
 use anyhow::{Context, bail};
@@ -208,7 +207,7 @@ fn try_bug(bug: Bug, args: &BugArgs, level: Level, stop: &Stop) -> Trial {
     let limits = args.limits.limits();
     let trial = measure(args.first, stop, |seed| {
         let begun = core_time(level);
-        let plan = generate(seed, &limits);
+        let plan = level.plan(seed, &limits);
         plant(Some(bug));
         let outcome = level.run(&plan, true, None);
         plant(None);

@@ -87,6 +87,8 @@ enum Command {
         /// The seed.
         seed: u64,
         #[command(flatten)]
+        level: level::LevelArg,
+        #[command(flatten)]
         limits: LimitArgs,
     },
     /// Runs one seed and prints the hash of everything that happened.
@@ -195,7 +197,7 @@ pub fn main() -> ExitCode {
         Command::Results(args) => results::results(&args),
         Command::Fleet(args) => Ok(fleet::fleet(&args)),
         Command::Speed(args) => Ok(speed::speed(&args)),
-        Command::Plan { seed, limits } => print_plan(seed, &limits),
+        Command::Plan { seed, level, limits } => print_plan(seed, &level, &limits),
         Command::Hash { seed, limits } => {
             println!("{:016x}", run_plan(&generate(seed, &limits.limits()), true, None).hash);
             Ok(ExitStatus::Clean)
@@ -215,7 +217,8 @@ pub fn main() -> ExitCode {
     ExitCode::from(ended as u8)
 }
 
-fn print_plan(seed: u64, limits: &LimitArgs) -> anyhow::Result<ExitStatus> {
+fn print_plan(seed: u64, level: &level::LevelArg, limits: &LimitArgs) -> anyhow::Result<ExitStatus> {
+    let generate = if level.is_stack() { crate::plan::generate_with_services } else { generate };
     println!("{}", serde_json::to_string_pretty(&generate(seed, &limits.limits()))?);
     Ok(ExitStatus::Clean)
 }

@@ -3,7 +3,7 @@
 use super::{ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format, shrink::BugArgs};
 use crate::{
     bugs::planted::current_key,
-    plan::{Plan, generate},
+    plan::Plan,
     record::run_recorded,
     run::{Level, Outcome, Sink, keep_panics, run_taped},
     tapes::Tapes,
@@ -38,9 +38,9 @@ impl PlanSource {
     }
 
     /// Generates or reads the plan.
-    pub(crate) fn read(&self, limits: &LimitArgs) -> anyhow::Result<Plan> {
+    pub(crate) fn read(&self, level: Level, limits: &LimitArgs) -> anyhow::Result<Plan> {
         match self {
-            Self::Seed(seed) => Ok(generate(*seed, &limits.limits())),
+            Self::Seed(seed) => Ok(level.plan(*seed, &limits.limits())),
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).with_context(|| {
                     format!("cannot read {}: give a seed, or the file of a plan", path.display())
@@ -111,7 +111,7 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
         "--output json: it prints no events; leave out --verbose and --from"
     );
     args.bug.plant();
-    let plan = args.plan.read(&args.limits)?;
+    let plan = args.plan.read(level, &args.limits)?;
     keep_panics();
     let tapes = args.tape.as_ref().map(|_| Tapes::default());
     let sink = (!args.quiet && !json).then(|| printer(args, level));

@@ -12,7 +12,6 @@ use crate::{
     arguments::{length_of_time, seeds},
     bugs::planted::{self, Bug},
     oracle::Rule,
-    plan::generate,
     repro,
     run::{Level, keep_panics},
     shrink::{Options, Progress, Row, Shrunk, table},
@@ -101,7 +100,7 @@ pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
     }
     let Some(which) = &args.plan else { anyhow::bail!("give a seed, or the file of a plan") };
     args.bug.plant();
-    let plan = which.read(&args.limits)?;
+    let plan = which.read(level, &args.limits)?;
     keep_panics();
     let made = repro::make(&plan, options, &args.out);
     let _ = std::panic::take_hook();
@@ -122,7 +121,7 @@ pub(super) fn failures(summary: &Summary, level: Level, args: &RunArgs) -> BTree
     let threads = threads(args.jobs);
     let options = Options { level, budget: args.shrink_budget, threads, progress: &show };
     for group in summary.groups() {
-        let plan = generate(group.fastest, &args.limits.limits());
+        let plan = level.plan(group.fastest, &args.limits.limits());
         keep_panics();
         let made = repro::make(&plan, options, &args.repro);
         let _ = std::panic::take_hook();

@@ -286,9 +286,25 @@ rules! {
     DrainCareful = "ES11 a drained executor gives up a task when the others have been healthy for long enough",
     PlaceKept = "ES17 a failed task of a service keeps its place through its backoff",
     FirstJudged = "C3 the first version of a service is judged like later ones",
+    OwnWrites = "V5 a local read has all that its master has answered before",
+    LockHeld = "V6 a lock is given to the oldest contender, whose key then stays",
+    LockPasses = "V7 a lock passes over those who have given up",
+    LoginTrue = "U4 a call is let in only by a present password, or a token for it that has not ended",
+    FilesKept = "G1 in external mode, a successor finds all that was synced, and nothing is written after it",
+    AllReleased = "G7 a master holds nothing for clients that have gone",
 }
 
 impl Rule {
+    /// The rules for code that only the stack level runs.
+    pub const OF_THE_STACK: [Self; 6] = [
+        Self::OwnWrites,
+        Self::LockHeld,
+        Self::LockPasses,
+        Self::LoginTrue,
+        Self::FilesKept,
+        Self::AllReleased,
+    ];
+
     /// The name for files and groups. Failures with the same signature are considered the same bug.
     #[must_use]
     pub fn signature(self) -> String {

@@ -118,7 +118,9 @@ impl Needs<'_> {
 
     fn of_command(&self, command: &Command) -> Option<Vec<Need>> {
         self.of_request(&match command.clone() {
-            Command::OpenSession { .. } => pb::OpenSessionRequest::default().into(),
+            Command::OpenSession { .. } | Command::CloseSession { .. } => {
+                pb::OpenSessionRequest::default().into()
+            }
             Command::Put { key, .. } => pb::PutRequest { key, ..Default::default() }.into(),
             Command::CompareAndSet { key, .. } => {
                 pb::CompareAndSetRequest { key, ..Default::default() }.into()
@@ -231,7 +233,8 @@ impl Reference {
         }
         let is_of_client = named.is_some() || session.is_some() || matches!(command, Command::Keys { .. });
         if is_of_client && self.is_asked_anew(proposal, reply) {
-            let allowed = model.allows(caller, None, || Needs(&self.etcd, index).of_command(command));
+            let closed = if let Command::CloseSession { session } = command { Some(session.0) } else { None };
+            let allowed = model.allows(caller, closed, || Needs(&self.etcd, index).of_command(command));
             ledger.hold(
                 if allowed { Rule::RightHonoured } else { Rule::RightNeeded },
                 allowed != is_denial(reply),

@@ -211,6 +211,8 @@ impl FaultKind {
                 | Self::MachineFreeze { .. }
                 | Self::CutClients { .. }
                 | Self::CutClientOneWay { .. }
+                | Self::ClientStall { .. }
+                | Self::NewProgram { .. }
                 | Self::Point { .. }
         )
     }

@@ -15,14 +15,14 @@ mod validate;
 
 pub use damageable::Damageable;
 pub use fault::{Fault, FaultKind, MessageKind, Way};
-pub use generate::{GENERATOR, Limits, generate};
+pub use generate::{GENERATOR, Limits, generate, generate_with_services};
 pub use links::{Link, Topology, between, both_ways, others, to_masters};
 pub use log::LogPlan;
 pub use operation::{
     Behaviour, Expectation, InvalidRequest, JobPlan, Look, MemberAction, MemberStep, Operation,
     PlannedOperation, SeldomPlan,
 };
-pub use steps::{ElectionStep, EtcdStep, JobStep, MigrationStep, Step, UserStep};
+pub use steps::{ElectionStep, EtcdStep, JobStep, MigrationStep, ServiceStep, Step, UserStep};
 pub use validate::PlanError;
 
 use quorate_core::{

@@ -256,6 +256,13 @@ pub enum Operation {
         /// It tries to go on in the session of the user that it was.
         keeps_session: bool,
     },
+    /// Use a service that only the stack level runs. The core level skips this.
+    Service {
+        /// What it does.
+        step: super::ServiceStep,
+        /// Decides the details.
+        luck: u32,
+    },
 }
 
 /// One step of a change of the members.

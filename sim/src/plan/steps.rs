@@ -189,3 +189,37 @@ pub enum ElectionStep {
     /// Delete the leader's key, as an operator may.
     Delete,
 }
+
+/// One step of a client of the services that only the stack level runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ServiceStep {
+    /// Put a key over etcd's API, and read it at once from the state of the same master.
+    ReadOwnWrite,
+    /// Begin to watch some keys.
+    WatchKeys,
+    /// Begin to follow a feed.
+    FollowFeed,
+    /// Wait for a lock or campaign in an election, hold it, and give it up.
+    Contend,
+    /// Begin to observe who holds that lock.
+    ObserveLock,
+    /// Give a user a new password, or add the user.
+    SetPassword,
+    /// Delete that user.
+    DeleteUser,
+    /// Ask for a token of that user, with a right or a wrong password.
+    Authenticate,
+    /// Read with a right or a wrong password.
+    UsePassword,
+    /// Read with a token that may be old or forged.
+    UseToken,
+    /// Create one of two sources, and start a task that copies it for ever, unless they exist.
+    StartMigration,
+    /// Start a process that wants the files of a master in external mode, unless one runs.
+    HoldFiles,
+    /// Ask that process to end.
+    StopProgram,
+    /// Kill that process.
+    KillProgram,
+}

@@ -1,31 +1,56 @@
 //! The clients, which use the real client library.
 
 use super::{
+    etcd::{
+        connection::Connections,
+        logins::{Token, change_users, login_of, usual_login},
+    },
     history::Ended,
     shared::{MILLISECOND, Simulation},
+    workers,
 };
 use crate::{
     draw::{Purpose, draw},
-    oracle::{Rule, answers::brief},
-    plan::{ClientPlan, Operation},
+    oracle::answers::brief,
+    plan::{ClientPlan, EtcdStep, MigrationStep, Operation, ServiceStep},
     requests::RequestBuilder,
 };
-use quorate_net::{Client, ClientOptions, rt::Duration};
-use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
+use quorate_core::random::Rng;
+use quorate_net::{
+    Client, ClientOptions, Credentials, Login,
+    rt::{Duration, Tasks},
+};
+use quorate_proto::{
+    etcd::{PutRequest, RangeRequest, TxnRequest},
+    v1::{self as pb, client_reply::Body, client_request::Body as Ask},
+};
 
 /// One client.
 pub(super) struct SimulatedClient {
-    simulation: Simulation,
+    pub(super) simulation: Simulation,
     place: usize,
-    client: Client,
-    request_builder: RequestBuilder,
+    pub(super) name: String,
+    options: ClientOptions,
+    pub(super) client: Client,
+    pub(super) request_builder: RequestBuilder,
+    /// Its connections for etcd's API.
+    pub(super) connections: Connections,
+    /// How long it waits for an answer of that API.
+    pub(super) patience: Duration,
+    pub(super) tokens: Vec<Token>,
+    /// What it follows in the background.
+    pub(super) streams: Vec<Tasks>,
+}
+
+fn connect(simulation: &Simulation, options: &ClientOptions, login: Login) -> Client {
+    let endpoints = simulation.world().endpoints();
+    Client::with_credentials(&endpoints, options.clone(), Credentials { tls: None, login })
+        .expect("the addresses of masters are valid")
 }
 
 impl SimulatedClient {
     /// A client that has not done anything yet.
-    pub(super) fn new(simulation: &Simulation, place: usize, plan: &ClientPlan) -> Option<Self> {
-        let mut world = simulation.world();
-        let endpoints = world.endpoints();
+    pub(super) fn new(simulation: &Simulation, place: usize, plan: &ClientPlan) -> Self {
         let session_ttl = match plan.session_ttl_ms {
             0 => ClientOptions::default().session_ttl,
             milliseconds => Duration::from_millis(milliseconds),
@@ -34,19 +59,23 @@ impl SimulatedClient {
             request_timeout: Duration::from_millis(plan.timeout_ms),
             deadline: Duration::from_millis(plan.give_up_ms),
             session_ttl,
-            seed: Some(draw(world.plan.seed, Purpose::Client, &[place as u64])),
+            seed: Some(draw(simulation.world().plan.seed, Purpose::Client, &[place as u64])),
         };
-        match Client::new(&endpoints, options) {
-            Ok(client) => Some(Self {
-                simulation: simulation.clone(),
-                place,
-                client,
-                request_builder: RequestBuilder::new(format!("c{}", place + 1), world.rows.clone()),
-            }),
-            Err(error) => {
-                world.fail(Rule::Contract, format!("client {place}: {error}"));
-                None
-            }
+
+        let name = format!("c{}", place + 1);
+        let login = usual_login(&simulation.world().plan);
+        let rows = simulation.world().rows.clone();
+        Self {
+            simulation: simulation.clone(),
+            place,
+            client: connect(simulation, &options, login.clone()),
+            request_builder: RequestBuilder::new(name.clone(), rows),
+            connections: Connections::new(simulation, login, place),
+            patience: options.deadline,
+            tokens: Vec::new(),
+            streams: Vec::new(),
+            name,
+            options,
         }
     }
 
@@ -60,6 +89,11 @@ impl SimulatedClient {
             self.operate(planned.operation).await;
         }
         self.simulation.world().clients_busy -= 1;
+
+        // Its streams go on until its machine is killed.
+        if !self.streams.is_empty() {
+            std::future::pending::<()>().await;
+        }
     }
 
     async fn operate(&mut self, operation: Operation) {
@@ -105,8 +139,29 @@ impl SimulatedClient {
                 }
                 return;
             }
-            // Executors of this level offer nothing for such jobs, and it has neither workers nor members of an election.
-            Operation::Declare { .. } | Operation::Migrate { .. } | Operation::Elect { .. } => return,
+            // Executors of this level offer nothing for such jobs, and its elections are those of external mode.
+            Operation::Declare { .. } | Operation::Elect { .. } => return,
+            Operation::Service { step, luck } => return self.use_service(step, luck).await,
+            Operation::Migrate { step, luck } => match self.migrate(step, luck) {
+                Some(ask) => ask,
+                None => return,
+            },
+            Operation::ChangeUsers { step, luck } => change_users(step, luck).into(),
+            Operation::LogIn { user, .. } => {
+                self.client = connect(&self.simulation, &self.options, login_of(&user));
+                self.connections =
+                    Connections::new(&self.simulation, login_of(&user), self.connections.place);
+                return;
+            }
+            Operation::Etcd { step, luck } => match self.request_builder.request(&operation) {
+                // etcd's API has no call for the limits, and none with a request id.
+                Some(Ask::Keys(request)) if step != EtcdStep::Retain => {
+                    self.connections.place += usize::from(luck % 5 == 0);
+                    return self.call_etcd(request).await;
+                }
+                Some(ask) => ask,
+                None => return,
+            },
             // The library does this by itself.
             Operation::KeepSession {} => return,
             Operation::CloseSession {} => return self.client.close().await,
@@ -116,6 +171,57 @@ impl SimulatedClient {
             },
         };
         self.ask(ask).await;
+    }
+
+    async fn use_service(&mut self, step: ServiceStep, luck: u32) {
+        let draws = &mut Rng::new(luck.into(), 0);
+        let simulation = self.simulation.clone();
+        let place = self.place;
+
+        match step {
+            ServiceStep::ReadOwnWrite => {
+                let put = PutRequest::of("etcd/0/b", self.request_builder.value());
+                let read = RangeRequest { serializable: true, ..RangeRequest::of(put.key.clone()) };
+                self.call_etcd(TxnRequest::of(put).into()).await;
+                self.call_etcd(TxnRequest::of(read).into()).await;
+            }
+            ServiceStep::WatchKeys => self.watch_keys(draws),
+            ServiceStep::FollowFeed => self.follow_feed(draws),
+            ServiceStep::Contend => self.contend(draws).await,
+            ServiceStep::ObserveLock => self.observe_lock(),
+            ServiceStep::SetPassword => self.set_password().await,
+            ServiceStep::DeleteUser => self.delete_user().await,
+            ServiceStep::Authenticate => self.authenticate(draws).await,
+            ServiceStep::UsePassword => self.use_password(draws).await,
+            ServiceStep::UseToken => self.use_token(draws).await,
+            ServiceStep::StartMigration => {
+                for request in workers::start_migration(luck % 2) {
+                    self.ask(request.into()).await;
+                }
+            }
+            ServiceStep::HoldFiles => {
+                self.simulation.start_program(place, |leave| simulation.hold_files(place, luck, leave))
+            }
+            ServiceStep::StopProgram => simulation.world().stop_program(place),
+            ServiceStep::KillProgram => simulation.world().kill_program(place),
+        }
+    }
+
+    /// Starts or ends its worker; or returns the request of an operator's step.
+    fn migrate(&self, step: MigrationStep, luck: u32) -> Option<Ask> {
+        let simulation = self.simulation.clone();
+        let place = self.place;
+
+        match step {
+            MigrationStep::Work { name, ttl_ms } => {
+                self.simulation
+                    .start_program(place, |leave| simulation.run_worker(place, name, ttl_ms, leave));
+            }
+            MigrationStep::Crash => simulation.world().crash_worker(place, luck),
+            MigrationStep::Leave => simulation.world().stop_program(place),
+            step => return self.request_builder.migration().request(place as u8, step, luck),
+        }
+        None
     }
 
     /// Makes a request, and lets the oracles check the answer.
@@ -133,12 +239,11 @@ impl SimulatedClient {
     }
 
     /// Makes a request, lets the oracles check the answer, and returns it.
-    async fn asked(&mut self, ask: Ask) -> Ended {
-        let name = format!("c{}", self.place + 1);
+    pub(super) async fn asked(&mut self, ask: Ask) -> Ended {
         let asked = {
             let mut world = self.simulation.world();
             let asked = world.history.asks(world.time(), ask.clone());
-            world.event(&name, "asks", || brief(&asked.request));
+            world.event(&self.name, "asks", || brief(&asked.request));
             self.request_builder.sends(&mut world.ledger, &asked.request);
             asked
         };
@@ -156,7 +261,7 @@ impl SimulatedClient {
             Err(_) => "unknown",
         };
         world.count(outcome);
-        world.event(&name, "answered", || match &ended {
+        world.event(&self.name, "answered", || match &ended {
             Ok(body) => format!("{}: {body:?}", brief(&asked.request)),
             Err(error) => format!("{}: {error}", brief(&asked.request)),
         });

@@ -2,7 +2,10 @@
 //! term (Raft, section 5.4.2), where the quorum follows from the entries committed before. So this module learns of a commit
 //! no later than any master, and can check what masters say.
 
-use super::membership::{Configuration, Configurations};
+use super::{
+    etcd::{answers::Answers, passwords::Passwords, queue::Queue},
+    membership::{Configuration, Configurations},
+};
 use crate::oracle::{Ledger, Reference, Rule};
 use core::hash::Hasher;
 use prost::bytes::Bytes;
@@ -103,6 +106,12 @@ pub(super) struct Commits {
     pub(super) values: BTreeMap<Bytes, Vec<Index>>,
     /// The state after applying the committed log once more.
     pub(super) reference: Reference,
+    /// The rules for the answers of etcd's API.
+    pub(super) etcd_answers: Answers,
+    /// The rules for its locks.
+    pub(super) queue: Queue,
+    /// The rule for its logins.
+    pub(super) passwords: Passwords,
 }
 
 fn digest(data: &[u8]) -> u64 {
@@ -135,6 +144,9 @@ impl Commits {
             revisions: BTreeMap::from([(0, Index(0))]),
             values: BTreeMap::new(),
             reference,
+            etcd_answers: Answers::default(),
+            queue: Queue::default(),
+            passwords: Passwords::default(),
         }
     }
 
@@ -308,7 +320,18 @@ impl Commits {
     }
 
     fn commit(&mut self, ledger: &mut Ledger, entry: Entry) {
+        let proposal = codec::decode(&entry.data).ok();
+        let revision = self.reference.revision().cast_signed();
+        if let Some(proposal) = &proposal {
+            self.etcd_answers.committed(ledger, &self.reference.state, entry.index, proposal);
+        }
+
         self.reference.apply(ledger, &entry, None);
+        self.passwords.applied(&self.reference.state);
+        if let Some(proposal) = proposal {
+            self.queue.applied(ledger, &self.reference.etcd, revision, &proposal.command.split().1);
+        }
+
         self.hashes.push(self.reference.state.hash().0);
         self.configurations.follow(&self.reference.state);
         let index = entry.index;
@@ -323,7 +346,8 @@ impl Commits {
     /// Checks that no value takes effect twice, which would mean that a request was applied twice.
     fn value(&mut self, ledger: &mut Ledger, entry: &Entry) {
         let Ok(proposal) = codec::decode(&entry.data) else { return };
-        let (Command::Put { value, .. } | Command::CompareAndSet { value, .. }) = proposal.command else {
+        let (Command::Put { value, .. } | Command::CompareAndSet { value, .. }) = proposal.command.split().1
+        else {
             return;
         };
         let places = self.values.entry(value.clone()).or_default();

@@ -1,6 +1,7 @@
 //! The machine of an executor. It drives the agent from the core; calls and heartbeats travel over the simulated network.
 
 use super::{
+    etcd::logins::usual_login,
     processes::Order,
     service::Service,
     shared::{SECOND, Simulation, World},
@@ -18,7 +19,7 @@ use quorate_core::{
     types::{AttemptId, CallKey, ExecutorId, RequestKey, Time},
 };
 use quorate_net::{
-    Client, ClientOptions,
+    Client, ClientOptions, Credentials,
     rt::Listener,
     rt::{Duration, mpsc, oneshot, select, spawn},
     server::{PortLimits, serve_grpc},
@@ -180,9 +181,9 @@ impl Simulation {
             let (run, clock) = (machine.run, machine.clock.clone());
             let seed = draw(world.plan.seed, Purpose::AgentSeed, &[place as u64, run]);
             let endpoints = world.endpoints();
-            let Ok(client) =
-                Client::new(&endpoints, ClientOptions { seed: Some(seed), ..Default::default() })
-            else {
+            let options = ClientOptions { seed: Some(seed), ..Default::default() };
+            let credentials = Credentials { tls: None, login: usual_login(&world.plan) };
+            let Ok(client) = Client::with_credentials(&endpoints, options, credentials) else {
                 return world.fail(Rule::Contract, "the masters have no addresses".to_owned());
             };
             let agent = Agent::new(config(place, &world.plan.executors), seed, clock.now(world.time()));

@@ -46,6 +46,9 @@ impl Simulation {
                 }
                 true
             }
+            // All programs of this level are the newest, so an upgrade is an orderly stop and a start.
+            FaultKind::NewProgram { master, .. } => self.stop_master(usize::from(*master)).await,
+            FaultKind::ClientStall { client } => self.world().pause_program(usize::from(*client)),
             FaultKind::Pause { master } => self.pause_master(usize::from(*master)),
             FaultKind::Wipe { master } => self.wipe(usize::from(*master)).await,
             FaultKind::SyncError { master, restart } => self.fail_sync(usize::from(*master), *restart),
@@ -100,13 +103,17 @@ impl Simulation {
             world.apply_links();
         }
         match *kind {
-            FaultKind::Crash { master } | FaultKind::PowerLoss { master } | FaultKind::Wipe { master } => {
+            FaultKind::Crash { master }
+            | FaultKind::PowerLoss { master }
+            | FaultKind::Wipe { master }
+            | FaultKind::NewProgram { master, .. } => {
                 self.bring_up(usize::from(master));
             }
             FaultKind::PowerLossAll {} | FaultKind::CrashAll {} => {
                 (0..masters).for_each(|place| self.bring_up(place));
             }
             FaultKind::Pause { master } => self.resume_master(usize::from(master)),
+            FaultKind::ClientStall { client } => self.world().resume_program(usize::from(client)),
             FaultKind::SyncError { master, restart: true } => self.mend_disk(usize::from(master)).await,
             FaultKind::FullDisk { master }
             | FaultKind::StallDisk { master }

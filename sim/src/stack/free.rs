@@ -32,7 +32,7 @@ pub(super) fn free(runtime: Runtime, shared: &Arc<Mutex<World>>, calm: bool) -> 
         world.reality = None;
         let masters = core::mem::take(&mut world.masters);
         let executors = core::mem::take(&mut world.executors);
-        (masters, executors, core::mem::take(&mut world.processes))
+        (masters, executors, core::mem::take(&mut world.processes), core::mem::take(&mut world.programs))
     };
     // They may access the world while they are dropped.
     drop(machines);
@@ -52,6 +52,7 @@ impl World {
         let many = |letter: char, count: usize| (1..=count).map(move |place| format!("{letter}{place}"));
         let people = self.plan.clients.len() + 1;
         let machines = many('m', self.masters.len()).chain(many('e', self.executors.len()));
-        machines.chain(many('c', people)).chain(["reality".to_owned()]).collect()
+        let programs = self.programs.keys().copied().map(super::programs::name);
+        machines.chain(many('c', people)).chain(programs).chain(["reality".to_owned()]).collect()
     }
 }

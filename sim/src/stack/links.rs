@@ -12,10 +12,11 @@ pub(super) type Link = (Endpoint, Endpoint);
 /// The state of the network.
 #[derive(Default)]
 pub(super) struct Links {
-    machines: BTreeMap<Endpoint, MachineId>,
+    /// A client has a second machine if it has started a program.
+    machines: BTreeMap<Endpoint, Vec<MachineId>>,
     cuts: BTreeMap<usize, Vec<Link>>,
     off: BTreeSet<usize>,
-    clogged: BTreeSet<Link>,
+    clogged: BTreeSet<(MachineId, MachineId)>,
     /// For each fault the chance of a loss, in parts per million, and the longest delay, in microseconds.
     troubles: BTreeMap<usize, (u64, u64)>,
 }
@@ -23,7 +24,7 @@ pub(super) struct Links {
 impl Links {
     /// Adds a machine.
     pub(super) fn add(&mut self, endpoint: Endpoint, machine: MachineId) {
-        self.machines.insert(endpoint, machine);
+        self.machines.entry(endpoint).or_default().push(machine);
     }
 
     /// Sets the links that a fault cuts.
@@ -75,7 +76,8 @@ impl Links {
         }
     }
 
-    fn wanted(&self) -> BTreeSet<Link> {
+    /// The directions between machines that must pass nothing.
+    fn wanted(&self) -> BTreeSet<(MachineId, MachineId)> {
         let mut wanted: BTreeSet<Link> = self.cuts.values().flatten().copied().collect();
         for &place in &self.off {
             let dead = Endpoint::Master(place as u8);
@@ -83,7 +85,10 @@ impl Links {
                 wanted.extend([(dead, other), (other, dead)]);
             }
         }
-        wanted
+
+        let machines = |endpoint| self.machines.get(&endpoint).into_iter().flatten().copied();
+        let pairs = |(from, to)| machines(from).flat_map(move |from| machines(to).map(move |to| (from, to)));
+        wanted.into_iter().flat_map(pairs).collect()
     }
 }
 
@@ -92,10 +97,8 @@ impl World {
     pub(super) fn apply_links(&mut self) {
         let network = NetSim::current();
         let wanted = self.links.wanted();
-        let machine = |endpoint| self.links.machines.get(endpoint).copied();
-        for (from, to) in wanted.symmetric_difference(&self.links.clogged) {
-            let (Some(source), Some(target)) = (machine(from), machine(to)) else { continue };
-            if wanted.contains(&(*from, *to)) {
+        for &(source, target) in wanted.symmetric_difference(&self.links.clogged) {
+            if wanted.contains(&(source, target)) {
                 network.clog_link(source, target);
             } else {
                 network.unclog_link(source, target);

@@ -3,6 +3,7 @@
 use super::{
     damage::{OpenStore, Troubles},
     disk::{UNREADABLE, Watched},
+    etcd::logins::TOKEN_TTL,
     shared::{Simulation, World},
 };
 use crate::{
@@ -14,21 +15,27 @@ use crate::{
 };
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};
 use quorate_core::{
-    contract::{Config, MemberAddress, Recovered, StopReason},
+    contract::{Config, MemberAddress, Recovered},
     point::Failpoint,
     random::Rng,
     tape::{StartRef, TapeWriter},
     types::{NodeId, StorageId},
 };
 use quorate_net::{
-    NodeHandle, NodeParts,
-    rt::Listener,
-    start_node,
-    storage::{Identity, MemoryDisk, Storage, StorageOptions},
+    NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
+    rt::{Duration, Listener, oneshot, random},
+    server::{Security, start_node_with},
+    storage::{Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions},
     tape::{Recording, TapeSource},
+    tokens::Tokens,
 };
 use quorate_proto::v1 as pb;
 use std::{collections::BTreeMap, future::pending, net::IpAddr, sync::Arc};
+
+/// How long a master may take to end when it is asked to, in milliseconds. Then it is killed.
+const STOP_MS: u64 = 2_000;
+/// How often quiet watches are told the revision.
+const PROGRESS: Duration = Duration::from_millis(700);
 
 /// The state of a machine.
 pub(super) struct Machine {
@@ -73,6 +80,8 @@ pub(super) struct Machine {
     pub(super) accesses: u64,
     /// The handle of the running node.
     pub(super) handle: Option<NodeHandle>,
+    /// Asks the running process to end, as `SIGTERM` does.
+    terminate: Option<oneshot::Sender<()>>,
     /// Its last status in this run, and the time of the request for it.
     pub(super) status: Option<(u64, pb::StatusReply)>,
 }
@@ -125,6 +134,7 @@ impl Machine {
             store: None,
             accesses: 0,
             handle: None,
+            terminate: None,
             points: BTreeMap::new(),
             status: None,
         }
@@ -200,6 +210,23 @@ impl TapeSource for MemoryTape {
     }
 }
 
+/// Starts what `quorate server` runs beside a node.
+fn equip(
+    mut node: RunningNode,
+    disk: Arc<MemoryDisk>,
+    snapshots: SnapshotStore,
+) -> Result<RunningNode, ServerError> {
+    // Faults decide when a disk is scrubbed, and a full disk has no byte left.
+    let scrub = ScrubOptions { rate: 0, ..ScrubOptions::default() };
+    node.look_after(disk, SpaceLimits { quota: None, reserve: 1 }, snapshots, scrub)?;
+
+    // Only in some runs, because each notification also brings the events that a watch should have got sooner.
+    if random().is_multiple_of(3) {
+        node.etcd().notify_progress_every(PROGRESS);
+    }
+    Ok(node)
+}
+
 /// What a run of a master starts with.
 struct Run {
     config: Config,
@@ -263,7 +290,7 @@ impl Simulation {
         let run = self.begin_run(place);
         let Run { mut config, disk, seed, number, options } = run;
         let identity = Identity::new(config.cluster, config.node, config.storage);
-        let (mut log, recovered) = match self.open(place, disk, identity, options) {
+        let (mut log, recovered) = match self.open(place, Arc::clone(&disk), identity, options) {
             Ok(opened) => opened,
             Err(error) => {
                 self.stopped(place, &error);
@@ -288,6 +315,7 @@ impl Simulation {
         };
         self.world().masters[place].store = Some(Arc::new(log.snapshots()));
         let snapshots = Watched { inner: log.snapshots(), place, simulation: self.clone() };
+        let scrubbed = log.snapshots();
         let helper = log.helper();
         let log = Watched { inner: log, place, simulation: self.clone() };
         let tape = self.world().tapes.clone().map(|tapes| {
@@ -304,13 +332,17 @@ impl Simulation {
             client_listener,
             tape,
         };
-        let mut node = match start_node(parts) {
+        let mut security = Security::default();
+        security.tokens = Tokens::simple(TOKEN_TTL);
+        let node = match start_node_with(parts, security).and_then(|node| equip(node, disk, scrubbed)) {
             Ok(node) => node,
             Err(error) => return self.world().fail(Rule::Contract, format!("node {}: {error}", place + 1)),
         };
+        let (terminate, terminated) = oneshot::channel();
         {
             let mut world = self.world();
             if world.masters[place].run == number {
+                world.masters[place].terminate = Some(terminate);
                 world.masters[place].handle = Some(node.handle());
             }
         }
@@ -318,11 +350,43 @@ impl Simulation {
         for (point, _) in points {
             self.switch_point(place, point).await;
         }
-        let reason = node.stopped().await;
-        let reason = reason.as_ref().map_or_else(|| "its driver ended".to_owned(), StopReason::to_string);
-        self.stopped(place, &reason);
-        node.shutdown().await;
+
+        let asked = async {
+            if terminated.await.is_err() {
+                pending::<()>().await;
+            }
+        };
+        match node.run(asked).await {
+            Ok(()) => self.world().masters[place].handle = None,
+            Err(error) => self.stopped(place, &error.to_string()),
+        }
         pending::<()>().await;
+    }
+
+    /// Asks a master to end, and kills what is left of it when it has, or after [`STOP_MS`]. Returns false if it is not running.
+    pub(super) async fn stop_master(&self, place: usize) -> bool {
+        let terminate = self.world().masters[place].terminate.take();
+        if terminate.is_none_or(|it| it.send(()).is_err()) {
+            return false;
+        }
+        self.world().tell_master(place, "stop", String::new);
+
+        let run = self.world().masters[place].run;
+        let is_stopping =
+            |world: &World| world.masters[place].run == run && world.masters[place].handle.is_some();
+        for _ in 0..STOP_MS / 10 {
+            if is_stopping(&self.world()) {
+                self.wait_ms(10).await;
+            }
+        }
+
+        let is_same_run = self.world().masters[place].run == run;
+        let is_down = is_same_run && self.take_down(place, false).await;
+        // The repairs may have passed this master while it was still up.
+        if is_down && self.world().settling {
+            self.bring_up(place);
+        }
+        is_down
     }
 
     /// Opens a data directory. If it is damaged, the master cannot be used any more.

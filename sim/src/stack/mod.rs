@@ -7,6 +7,8 @@
 //! * [`membership`]: the members according to that log. [`members`]: requests to change them, and their effects.
 //! * [`executors`], [`service`], [`processes`]: the machine of an executor, and its processes.
 //! * [`clients`], [`history`]: the workload, and the answers to it.
+//! * [`etcd`], [`streams`]: clients of etcd's services, logins, watches and feeds. [`quiet`]: what is held once they have gone.
+//! * [`programs`]: machines for [`workers`] of a migration, and for processes in [`external`] mode.
 //! * [`faults`], [`links`], [`damage`]: the faults. [`repair`], [`settle`]: repairs, and the checks after them.
 //! * [`run`]: runs one plan on a new thread.
 //!
@@ -17,7 +19,9 @@ mod clients;
 mod commits;
 mod damage;
 mod disk;
+mod etcd;
 mod executors;
+mod external;
 mod faults;
 mod free;
 mod history;
@@ -27,9 +31,13 @@ mod members;
 mod membership;
 mod observe;
 mod processes;
+mod programs;
+mod quiet;
 mod repair;
 mod service;
 mod settle;
 mod shared;
+mod streams;
+mod workers;
 
 pub mod run;

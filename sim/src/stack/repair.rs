@@ -69,6 +69,10 @@ impl Simulation {
             (world.settling, world.core) = (true, Some(core.clone()));
             world.event("", "settle", || format!("the faults are over for {core:?}"));
             world.mend_links(&core);
+            for client in world.clients_with_programs() {
+                world.resume_program(client);
+                world.stop_program(client);
+            }
             let mut left_out = if world.begun() { world.plan.left_out.clone() } else { Vec::new() };
             left_out.retain(|place| !core.masters.contains(place) && world.may_lose(usize::from(*place)));
             for place in left_out {

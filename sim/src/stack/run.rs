@@ -165,9 +165,7 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
         }
     }
     simulation.mend().await;
-    let Some(mut client) = SimulatedClient::new(&simulation, plan.clients.len(), &inspector()) else {
-        return;
-    };
+    let mut client = SimulatedClient::new(&simulation, plan.clients.len(), &inspector());
     let last = simulation.clone();
     let finish = async move {
         last.settle(&mut client).await;
@@ -177,6 +175,13 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
         };
         if whole {
             last.read_all(&mut client).await;
+            if last.world().commits.queue.is_used() {
+                let _inconclusive = client.pass_lock().await;
+            }
+            last.watches_catch_up().await;
+
+            drop(client);
+            last.all_is_released().await;
         }
         if last.world().ledger.violation.is_none() {
             last.open_all().await;
@@ -222,9 +227,7 @@ fn build(simulation: &Simulation, plan: &Plan) -> Vec<madsim::runtime::NodeHandl
         world.apply_links();
     }
     for (place, planned) in plan.clients.iter().enumerate() {
-        if let Some(client) = SimulatedClient::new(simulation, place, planned) {
-            machines[place].spawn(client.work(planned.clone()));
-        }
+        machines[place].spawn(SimulatedClient::new(simulation, place, planned).work(planned.clone()));
     }
     machines
 }

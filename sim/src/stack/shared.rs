@@ -1,8 +1,9 @@
 //! The state that all machines of one run share.
 
 use super::{
-    commits::Commits, executors::Machine as ExecutorMachine, history::History, links::Links,
-    masters::Machine as MasterMachine, members::Asked, processes::Running,
+    commits::Commits, executors::Machine as ExecutorMachine, external::Tenures, history::History,
+    links::Links, masters::Machine as MasterMachine, members::Asked, processes::Running, programs::Programs,
+    streams::Subscriptions, workers::files::FileServer,
 };
 use crate::{
     draw::{Purpose, draw},
@@ -59,6 +60,14 @@ pub(super) struct World {
     pub(super) processes: BTreeMap<u64, Running>,
     /// The last serial number.
     pub(super) serial: u64,
+    /// The machines of the programs that clients start.
+    pub(super) programs: Programs,
+    /// The targets of workers. They have a lock of their own, because killing a process releases its files while the world is locked.
+    pub(super) file_server: Arc<Mutex<FileServer>>,
+    /// What processes in external mode have written.
+    pub(super) tenures: Tenures,
+    /// What the watches of keys have got.
+    pub(super) subscriptions: Subscriptions,
     /// Cut links and other faults of the network.
     pub(super) links: Links,
     /// The machine for processes and guards, which never fails.
@@ -190,6 +199,10 @@ impl Simulation {
             executors,
             processes: BTreeMap::new(),
             serial: 0,
+            programs: Programs::new(),
+            file_server: Arc::default(),
+            tenures: Tenures::new(),
+            subscriptions: Vec::new(),
             links: Links::default(),
             reality: None,
             settling: false,

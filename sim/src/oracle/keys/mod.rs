@@ -4,7 +4,7 @@ mod model;
 mod watches;
 
 pub(super) use model::within;
-pub use watches::Watchers;
+pub use watches::{Subscription, Watchers};
 
 use super::{Ledger, Rule, reference::refusal, rights::is_denial};
 use crate::{election, etcd_client::FENCED};
@@ -18,7 +18,7 @@ use quorate_core::{
     types::{ClusterTime, Index, Term},
 };
 use quorate_proto::{
-    etcd::{Event, LeaseTimeToLiveResponse, PutRequest, TxnResponse},
+    etcd::{Event, KeyValue, LeaseTimeToLiveResponse, PutRequest, RangeRequest, TxnRequest, TxnResponse},
     v1::{
         self as pb, client_reply::Body, client_request::Body as Ask, keys_reply::Answer, keys_request::Call,
     },
@@ -57,7 +57,7 @@ pub struct Keys {
 }
 
 /// Values may be large.
-pub(super) fn short(value: &impl Debug) -> String {
+pub(crate) fn short(value: &impl Debug) -> String {
     format!("{value:?}").replace("........", "").chars().take(1_500).collect()
 }
 
@@ -77,6 +77,12 @@ impl Keys {
 
     pub(super) const fn revision(&self) -> u64 {
         self.model.revision.unsigned_abs()
+    }
+
+    /// The first key of a range, as it was at a revision.
+    #[must_use]
+    pub fn first_at(&self, revision: i64, range: RangeRequest) -> Option<KeyValue> {
+        self.model.at(revision.min(self.model.revision)).txn(&TxnRequest::of(range)).ok()?.found().cloned()
     }
 
     /// The keys that a lease had after an entry.

@@ -259,3 +259,34 @@ impl Watch {
         );
     }
 }
+
+/// A watch of the client library, which shows only its beginning and its events.
+pub struct Subscription(Watch);
+
+impl Subscription {
+    /// A watch that is about to begin.
+    #[must_use]
+    pub const fn new(request: WatchCreateRequest) -> Self {
+        Self(Watch { request, compacted: None })
+    }
+
+    /// Checks a response.
+    pub fn got(&mut self, ledger: &mut Ledger, keys: &Keys, response: &WatchResponse) {
+        let seen = match response.events.last() {
+            Some(last) => {
+                self.0.check(ledger, keys, &response.events, revision_of(last));
+                revision_of(last)
+            }
+            None if self.0.request.start_revision > 0 => return,
+            None => response.header.unwrap_or_default().revision,
+        };
+        self.0.request.start_revision = seen + 1;
+    }
+
+    /// Describes the first event that it has not got yet, if it has begun.
+    #[must_use]
+    pub fn missing(&self, keys: &Keys) -> Option<String> {
+        let event = self.0.due(keys, i64::MAX).next().filter(|_| self.0.request.start_revision > 0)?;
+        Some(format!("{:?} lacks {}", self.0.request, short(event)))
+    }
+}

@@ -14,6 +14,7 @@ mod participants;
 mod points;
 mod repaired;
 mod scenes;
+mod services;
 mod settings;
 mod single_fault_scenes;
 mod sources;
@@ -64,6 +65,7 @@ const PART_LOG: u64 = 17;
 const PART_SINGLE_FAULT: u64 = 18;
 const PART_SOURCES: u64 = 19;
 const PART_ELECTION: u64 = 20;
+const PART_SERVICES: u64 = 21;
 
 /// The percentage of seeds whose cluster loses its majority at the end and is recovered.
 const RECOVERIES: u64 = 6;
@@ -145,6 +147,16 @@ pub fn generate(seed: u64, limits: &Limits) -> Plan {
         sources::add_to(&mut plan);
         election::add_to(&mut plan);
         single_fault_scenes::add_to(&mut plan);
+    }
+    plan
+}
+
+/// Generates the plan of a seed for the stack level: that of [`generate`], with clients of the services that only it runs.
+#[must_use]
+pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
+    let mut plan = generate(seed, limits);
+    if limits.faults {
+        services::add_to(&mut plan);
     }
     plan
 }

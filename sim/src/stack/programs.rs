@@ -1,0 +1,135 @@
+//! Programs that a client starts, and that can be killed and paused by themselves: migration workers, and masters in external mode.
+//!
+//! Each runs on a machine of its own, which shares the links of its client.
+
+use super::shared::{Simulation, World};
+use crate::{
+    draw::{Purpose, chance},
+    network::Endpoint,
+};
+use futures::{FutureExt as _, future::BoxFuture};
+use madsim::runtime::{Handle, NodeHandle as MachineHandle};
+use quorate_client::simulated::lose_time;
+use quorate_net::rt::{Duration, Notify};
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, Weak},
+};
+
+/// The machines of all programs, by the place of their client.
+pub(super) type Programs = BTreeMap<usize, Machine>;
+
+pub(super) struct Machine {
+    handle: MachineHandle,
+    /// Asks the process to end. Only a running process owns it.
+    leave: Weak<Notify>,
+    /// The process that its next start runs.
+    next: Option<BoxFuture<'static, ()>>,
+    /// Since when it is paused, in true nanoseconds.
+    paused: Option<u64>,
+    /// Whether its clock has ever stood still, so that its leases promise nothing.
+    pub(super) has_lost_time: bool,
+}
+
+/// The name of a client's program in events, and of its machine.
+pub(super) fn name(client: usize) -> String {
+    format!("p{}", client + 1)
+}
+
+impl Simulation {
+    /// Starts the program of a client, unless it runs. The program gets the signal that asks it to end.
+    pub(super) fn start_program<F>(&self, client: usize, program: impl FnOnce(Arc<Notify>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let running = self.world().programs.get(&client).map(|it| it.leave.strong_count());
+        match running {
+            Some(0) => {}
+            Some(_) => return,
+            None => self.build_machine(client),
+        }
+
+        let leave = Arc::default();
+        let mut world = self.world();
+        world.event(&name(client), "start", String::new);
+
+        let machine = world.programs.get_mut(&client).expect("it was built above");
+        machine.leave = Arc::downgrade(&leave);
+        machine.next = Some(program(leave).boxed());
+        Handle::current().restart(machine.handle.id());
+    }
+
+    fn build_machine(&self, client: usize) {
+        let simulation = self.clone();
+        let start = move || {
+            let simulation = simulation.clone();
+            async move {
+                let next = simulation.world().programs.get_mut(&client).and_then(|it| it.next.take());
+                if let Some(process) = next {
+                    process.await;
+                }
+            }
+        };
+        let address = IpAddr::from([10, 0, 4, client as u8 + 1]);
+        let handle = Handle::current().create_node().name(name(client)).ip(address).init(start).build();
+
+        let mut world = self.world();
+        world.links.add(Endpoint::Client(client as u8), handle.id());
+        world.apply_links();
+        world.programs.insert(
+            client,
+            Machine { handle, leave: Weak::new(), next: None, paused: None, has_lost_time: false },
+        );
+    }
+}
+
+impl World {
+    /// Asks the program of a client to end.
+    pub(super) fn stop_program(&self, client: usize) {
+        if let Some(leave) = self.programs.get(&client).and_then(|it| it.leave.upgrade()) {
+            leave.notify_one();
+        }
+    }
+
+    pub(super) fn kill_program(&mut self, client: usize) {
+        let Some(machine) = self.programs.get_mut(&client) else { return };
+        machine.next = None;
+        machine.paused = None;
+        Handle::current().kill(machine.handle.id());
+
+        self.event(&name(client), "kill", String::new);
+    }
+
+    /// Pauses the program of a client. Returns false if there is none that runs.
+    pub(super) fn pause_program(&mut self, client: usize) -> bool {
+        let now = self.time();
+        let runs = |it: &&mut Machine| it.paused.is_none() && it.leave.strong_count() > 0;
+        let Some(machine) = self.programs.get_mut(&client).filter(runs) else { return false };
+
+        machine.paused = Some(now);
+        Handle::current().pause(machine.handle.id());
+        true
+    }
+
+    /// Lets a paused program go on. Sometimes its clock has stood still too, so that it trusts a lease that has ended, and only
+    /// a fence can stop it.
+    pub(super) fn resume_program(&mut self, client: usize) {
+        let now = self.time();
+        let luck = self.draw(Purpose::Fault, &[client as u64, now]);
+        let Some(machine) = self.programs.get_mut(&client) else { return };
+        let Some(since) = machine.paused.take() else { return };
+
+        Handle::current().resume(machine.handle.id());
+        if chance(luck, 500_000) {
+            machine.has_lost_time = true;
+            lose_time(machine.handle.id(), Duration::from_nanos(now - since));
+            self.count("the clock of a program stood still");
+        }
+    }
+
+    /// The clients that have had a program.
+    pub(super) fn clients_with_programs(&self) -> Vec<usize> {
+        self.programs.keys().copied().collect()
+    }
+}

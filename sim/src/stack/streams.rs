@@ -1,0 +1,147 @@
+//! Clients that follow keys, feeds and an election in the background, through the client library and its changes of master.
+
+use super::{
+    clients::SimulatedClient,
+    etcd::queue::{LOCK, holder},
+    shared::{SECOND, Simulation, World},
+};
+use crate::{
+    etcd_client::span,
+    oracle::{Rule, keys::Subscription},
+};
+use futures::{StreamExt as _, TryStreamExt as _};
+use quorate_core::random::Rng;
+use quorate_net::{
+    Client, Connection,
+    rt::{Duration, Tasks, lock, sleep},
+};
+use quorate_proto::{
+    etcd::{LeaderRequest, RangeRequest, WatchCreateRequest, election_client::ElectionClient},
+    v1::{self as pb, client_reply::Body},
+};
+use std::sync::{Arc, Mutex, Weak};
+
+/// How many streams one client follows. Another one ends the oldest.
+const STREAMS: usize = 3;
+/// In a healthy cluster a watch has all its events after this time, in nanoseconds.
+const CATCHES_UP_WITHIN: u64 = 40 * SECOND;
+
+/// The checks of the watches of keys. Each lives as long as its watch.
+pub(super) type Subscriptions = Vec<Weak<Mutex<Subscription>>>;
+
+impl SimulatedClient {
+    fn follow(&mut self, stream: impl Future<Output = ()> + Send + 'static) {
+        if self.streams.len() == STREAMS {
+            self.streams.remove(0);
+        }
+
+        let mut task = Tasks::default();
+        task.spawn(stream);
+        self.streams.push(task);
+    }
+
+    /// Begins to watch some keys, from now on or from an earlier revision.
+    pub(super) fn watch_keys(&mut self, draws: &mut Rng) {
+        let all = RangeRequest::prefix("etcd/");
+        let (key, range_end) = if draws.range(0, 1) == 0 { (all.key, all.range_end) } else { span(draws) };
+        let newest = self.simulation.world().commits.reference.revision().cast_signed();
+        let start_revision =
+            if draws.range(0, 1) == 0 { 0 } else { (newest - draws.range(0, 8).cast_signed()).max(1) };
+
+        let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+        let pause = Duration::from_millis([0, 0, 30][draws.range(0, 2) as usize]);
+        self.follow(self.simulation.clone().watch_keys(self.client.clone(), request, pause));
+    }
+
+    /// Begins to follow a feed from its oldest message on.
+    pub(super) fn follow_feed(&mut self, draws: &mut Rng) {
+        let feeds =
+            [pb::Feed::Definitions, pb::Feed::ProxyTicks, pb::Feed::WriterTicks, pb::Feed::Configuration];
+        let feed = feeds[draws.range(0, 3) as usize].into();
+
+        let request = pb::ReadFeedRequest { feed, ..Default::default() };
+        self.follow(self.simulation.clone().follow_feed(self.client.clone(), request));
+    }
+
+    /// Begins to observe who holds the lock.
+    pub(super) fn observe_lock(&mut self) {
+        self.follow(self.simulation.clone().observe_lock(self.connections.connection()));
+    }
+}
+
+impl Simulation {
+    /// Watches keys until the client library gives up. `pause`: how long it takes for each response.
+    async fn watch_keys(self, client: Client, request: WatchCreateRequest, pause: Duration) {
+        let subscription = Arc::new(Mutex::new(Subscription::new(request.clone())));
+        self.world().subscriptions.push(Arc::downgrade(&subscription));
+
+        let mut responses = client.watch(request);
+        while let Ok(Some(response)) = responses.try_next().await {
+            {
+                let mut world = self.world();
+                let world = &mut *world;
+                world.count("a watch was answered");
+                world.event("", "watch", || {
+                    format!("{:?}, {} events", response.header, response.events.len())
+                });
+                lock(&subscription).got(&mut world.ledger, &world.commits.reference.etcd, &response);
+            }
+            sleep(pause).await;
+        }
+    }
+
+    async fn follow_feed(self, client: Client, mut request: pb::ReadFeedRequest) {
+        let mut replies = client.watch_feed(request);
+
+        while let Ok(Some(reply)) = replies.try_next().await {
+            let asked = pb::ClientRequest { body: Some(request.into()) };
+            request.after = reply.position;
+
+            let mut world = self.world();
+            let world = &mut *world;
+            if !reply.messages.is_empty() {
+                world.count("a feed brought messages");
+            }
+            world.commits.reference.feeds.answered(&mut world.ledger, &asked, &Body::ReadFeed(reply));
+        }
+    }
+
+    /// Checks that each leader that `Observe` names is the oldest contender at the revision of the answer, and is news.
+    async fn observe_lock(self, connection: Connection) {
+        let observed = ElectionClient::new(connection).observe(LeaderRequest { name: LOCK.into() }).await;
+        let Ok(mut leaders) = observed.map(tonic::Response::into_inner) else { return };
+
+        let mut last = 0;
+        while let Some(Ok(told)) = leaders.next().await {
+            let revision = told.header.unwrap_or_default().revision;
+            let mut world = self.world();
+            let known = holder(&world.commits.reference.etcd, revision);
+
+            world.ledger.hold(Rule::LockHeld, told.kv == known && revision > last, || {
+                format!(
+                    "after revision {last}, an observer is told {told:?}; the oldest contender is {known:?}"
+                )
+            });
+            last = revision;
+        }
+    }
+
+    /// Waits until every watch that still runs has all its events.
+    pub(super) async fn watches_catch_up(&self) {
+        let deadline = self.now() + CATCHES_UP_WITHIN;
+        while self.now() < deadline && self.world().missing_event().is_some() {
+            self.wait_ms(100).await;
+        }
+
+        let mut world = self.world();
+        let missing = world.missing_event();
+        world.ledger.hold(Rule::WatchReliable, missing.is_none(), || missing.clone().unwrap_or_default());
+    }
+}
+
+impl World {
+    fn missing_event(&self) -> Option<String> {
+        let mut running = self.subscriptions.iter().filter_map(Weak::upgrade);
+        running.find_map(|it| lock(&it).missing(&self.commits.reference.etcd))
+    }
+}

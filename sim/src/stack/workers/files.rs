@@ -1,0 +1,174 @@
+//! The file server on which workers keep their targets, and the rules for the bytes there.
+
+use crate::{
+    oracle::Rule,
+    stack::shared::{Simulation, World},
+};
+use quorate_core::random::Rng;
+use quorate_net::{
+    rt::{Duration, lock, random, sleep},
+    storage::{Disk, DiskError, MemoryDisk},
+    worker::Files,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, ErrorKind},
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+};
+
+/// The longest time of one call, in microseconds.
+const LATENCY_US: u64 = 8_000;
+
+/// These bytes of the source: lines that each have their own number.
+pub(super) fn source_text(range: Range<u64>) -> Vec<u8> {
+    range.map(|offset| format!("{:07}\n", offset / 8).as_bytes()[(offset % 8) as usize]).collect()
+}
+
+#[derive(Default)]
+pub(in crate::stack) struct FileServer {
+    directories: BTreeMap<PathBuf, Arc<MemoryDisk>>,
+    locked: BTreeSet<PathBuf>,
+    /// For each target, the highest epoch that has changed it.
+    epochs: BTreeMap<PathBuf, u64>,
+}
+
+impl FileServer {
+    /// Loses some of what was not synced.
+    pub(super) fn power_loss(&self, draws: &mut Rng) {
+        self.directories.values().for_each(|directory| directory.power_loss(draws));
+    }
+}
+
+/// The file server, as one subtask uses it.
+#[derive(Clone)]
+pub(super) struct SharedFiles {
+    pub(super) simulation: Simulation,
+    pub(super) server: Arc<Mutex<FileServer>>,
+    pub(super) epoch: u64,
+}
+
+/// The lock on a target, which ends with its process.
+pub(super) struct Locked {
+    server: Arc<Mutex<FileServer>>,
+    path: PathBuf,
+}
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        lock(&self.server).locked.remove(&self.path);
+    }
+}
+
+fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// Creates a file unless it exists.
+fn touch(directory: &MemoryDisk, name: &str) -> Result<(), DiskError> {
+    directory.size(name).map(drop).or_else(|_| directory.create(name))
+}
+
+fn whole(directory: &MemoryDisk, name: &str) -> Result<Vec<u8>, DiskError> {
+    directory.read(name, 0, directory.size(name)? as usize)
+}
+
+impl SharedFiles {
+    /// Makes one call on a file, after some time in which its process may be paused or killed.
+    async fn call<T>(
+        &self,
+        path: &Path,
+        call: impl FnOnce(&MemoryDisk, &str) -> Result<T, DiskError>,
+    ) -> io::Result<T> {
+        sleep(Duration::from_micros(random() % LATENCY_US)).await;
+
+        let parent = path.parent().unwrap_or(path).to_owned();
+        let directory = Arc::clone(lock(&self.server).directories.entry(parent).or_default());
+        call(&directory, name(path)).map_err(|error| {
+            if error.is_missing() { ErrorKind::NotFound.into() } else { io::Error::other(error) }
+        })
+    }
+
+    /// Changes a target, and checks that it is the beginning of the source, and that no later epoch has changed it before.
+    async fn change(
+        &self,
+        file: &Locked,
+        change: impl FnOnce(&MemoryDisk, &str) -> Result<(), DiskError>,
+    ) -> io::Result<()> {
+        let path = &file.path;
+        let bytes = self
+            .call(path, |directory, name| change(directory, name).and_then(|()| whole(directory, name)))
+            .await?;
+        let before = lock(&self.server).epochs.insert(path.clone(), self.epoch);
+
+        let World { ledger, .. } = &mut *self.simulation.world();
+        ledger.hold(Rule::OneWriter, before <= Some(self.epoch), || {
+            format!("epoch {} changes {} after epoch {before:?}", self.epoch, path.display())
+        });
+        ledger.hold(Rule::TargetWhole, bytes == source_text(0..bytes.len() as u64), || {
+            format!("{} has {:?}", path.display(), String::from_utf8_lossy(&bytes))
+        });
+        Ok(())
+    }
+}
+
+impl Files for SharedFiles {
+    type Locked = Locked;
+
+    async fn exists(&self, path: &Path) -> bool {
+        self.call(path, |directory, name| directory.size(name)).await.is_ok()
+    }
+
+    async fn touch(&self, path: &Path) -> io::Result<()> {
+        self.call(path, touch).await
+    }
+
+    async fn lock(&self, path: &Path, create: bool) -> io::Result<Locked> {
+        self.call(
+            path,
+            |directory, name| if create { touch(directory, name) } else { directory.size(name).map(drop) },
+        )
+        .await?;
+
+        if !lock(&self.server).locked.insert(path.to_owned()) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        Ok(Locked { server: Arc::clone(&self.server), path: path.to_owned() })
+    }
+
+    async fn size(&self, file: &Locked) -> io::Result<u64> {
+        self.call(&file.path, |directory, name| directory.size(name)).await
+    }
+
+    async fn write_at(&self, file: &Locked, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.change(file, |directory, name| directory.write_at(name, offset, bytes)).await
+    }
+
+    async fn truncate(&self, file: &Locked, size: u64) -> io::Result<()> {
+        self.change(file, |directory, name| directory.truncate(name, size)).await
+    }
+
+    async fn sync(&self, file: &Locked) -> io::Result<()> {
+        self.call(&file.path, |directory, name| directory.sync(name)).await
+    }
+
+    async fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.call(path, whole).await
+    }
+
+    async fn write_synced(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        self.call(path, |directory, name| touch(directory, name).and_then(|()| directory.truncate(name, 0)))
+            .await?;
+        self.call(path, |directory, name| directory.append(name, bytes)).await?;
+        self.call(path, |directory, name| directory.sync(name)).await
+    }
+
+    async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.call(from, |directory, from| directory.rename(from, name(to))).await
+    }
+
+    async fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        self.call(&path.join("any"), |directory, _| directory.sync_dir()).await
+    }
+}

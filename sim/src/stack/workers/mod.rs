@@ -1,0 +1,131 @@
+//! Migration workers: the real runtime of a worker, and the real checkpoints and fences of its targets, on a simulated file server.
+
+pub(super) mod files;
+
+use super::{
+    etcd::logins::usual_login,
+    programs,
+    shared::{Simulation, World},
+};
+use crate::oracle::Rule;
+use files::{SharedFiles, source_text};
+use quorate_core::random::Rng;
+use quorate_net::{
+    Client, ClientOptions, Credentials,
+    rt::{Duration, Notify, lock, timeout},
+    worker::{self, Migration, Position, Record, Target, Unit, WorkerError},
+};
+use quorate_proto::v1::{self as pb, change_sources_request::Change, source_config::Upstream};
+use std::{path::Path, sync::Arc};
+
+/// The time between two writes of a subtask.
+const WRITE_PERIOD: Duration = Duration::from_millis(60);
+/// The bytes of one write.
+const RECORD_BYTES: u64 = 24;
+/// The refusals of a target that are no fault: another task has it, or a later worker.
+const EXPECTED_REFUSALS: [&str; 2] = ["is that of task", "was written under epoch"];
+
+/// The requests that create a source, and start a task on it that never finishes.
+pub(super) fn start_migration(number: u32) -> [pb::ChangeSourcesRequest; 2] {
+    let name = format!("steady-{number}");
+    let upstream = Some(Upstream::File(pb::FileUpstream { path: name.clone() }));
+    let source = pb::PutSource {
+        config: Some(pb::SourceConfig { name: name.clone(), upstream }),
+        ..Default::default()
+    };
+    let task = pb::PutTask {
+        sources: vec![pb::TaskSource { name: name.clone(), from: String::new() }],
+        mode: pb::TaskMode::Incremental.into(),
+        target: name.clone(),
+        name,
+        ..Default::default()
+    };
+
+    [Change::Create(pb::PutSources { sources: vec![source] }), Change::StartTask(task)]
+        .map(|change| pb::ChangeSourcesRequest { request_id: None, change: Some(change) })
+}
+
+impl Simulation {
+    /// Runs a worker like `quorate worker`.
+    pub(super) async fn run_worker(self, client: usize, number: u8, ttl_ms: u64, leave: Arc<Notify>) {
+        let endpoints = self.world().endpoints();
+        let credentials = Credentials { tls: None, login: usual_login(&self.world().plan) };
+        let masters = Client::with_credentials(&endpoints, ClientOptions::default(), credentials);
+        let masters = masters.expect("the addresses of masters are valid");
+
+        let name = format!("w{number}");
+        let registration =
+            pb::RegisterWorkerRequest { name, ttl_ms, relay_ttl_ms: ttl_ms + 1_000, ..Default::default() };
+        let ended = worker::run(&masters, registration, Copier(self.clone()), leave.notified()).await;
+        self.world().event(&programs::name(client), "ends", || format!("{ended:?}"));
+    }
+}
+
+impl World {
+    /// Kills the worker of a client. Sometimes the power fails instead, for all programs and the file server.
+    pub(super) fn crash_worker(&mut self, client: usize, luck: u32) {
+        if !luck.is_multiple_of(2) {
+            return self.kill_program(client);
+        }
+
+        self.clients_with_programs().into_iter().for_each(|client| self.kill_program(client));
+        self.count("the file server lost its power");
+        self.event("", "files", || "power off".to_owned());
+        lock(&self.file_server).power_loss(&mut Rng::new(luck.into(), 0));
+    }
+}
+
+/// Copies a source that grows without end, and is the same for all, into the targets.
+struct Copier(Simulation);
+
+impl Migration for Copier {
+    async fn run(&self, unit: Unit) -> Result<(), WorkerError> {
+        let Some(subtask) = &unit.work.subtask else {
+            unit.stopped().await;
+            return Ok(());
+        };
+
+        let copied = self.copy(&unit, subtask).await;
+        let mut world = self.0.world();
+        world.event("", "subtask", || format!("{:?} ends: {copied:?}", unit.work));
+
+        if let Err(WorkerError::Lasting(why)) = &copied {
+            world.count(if why.contains("epoch") {
+                "a target has fenced a worker"
+            } else {
+                "a target was refused"
+            });
+            let is_expected = EXPECTED_REFUSALS.iter().any(|words| why.contains(words));
+            world
+                .ledger
+                .hold(Rule::TargetWhole, is_expected, || format!("{:?} cannot go on: {why}", unit.work));
+        }
+        copied
+    }
+}
+
+/// The place in the source after so many bytes.
+fn position(offset: u64) -> Position {
+    Position { log: String::new(), offset, fingerprint: Some("the only source".to_owned()) }
+}
+
+impl Copier {
+    async fn copy(&self, unit: &Unit, subtask: &pb::Subtask) -> Result<(), WorkerError> {
+        let server = Arc::clone(&self.0.world().file_server);
+        let files = SharedFiles { simulation: self.0.clone(), server, epoch: unit.work.epoch };
+        let mut target = Target::new(files, Path::new(""), subtask, unit);
+        target.claim(position(0)).await?;
+        self.0.world().count("a target was claimed");
+
+        loop {
+            let at = target.position();
+            unit.progress(at.to_string(), true).await;
+            if subtask.mode() == pb::TaskMode::Full || timeout(WRITE_PERIOD, unit.stopped()).await.is_some() {
+                return Ok(());
+            }
+
+            let end = at.offset + RECORD_BYTES;
+            target.append(vec![Record { end: position(end), bytes: source_text(at.offset..end) }]).await?;
+        }
+    }
+}

@@ -172,8 +172,24 @@ impl Membership {
 
     /// All members, in order.
     pub fn members(&self) -> impl Iterator<Item = NodeId> {
-        let all: BTreeSet<NodeId> = self.all_voters().chain(self.learners.iter().copied()).collect();
-        all.into_iter()
+        let mut voters = self.voters.iter().copied().peekable();
+        let mut outgoing = self.outgoing.iter().copied().peekable();
+        let mut learners = self.learners.iter().copied().peekable();
+        let only_voters = self.outgoing.is_empty() && self.learners.is_empty();
+
+        // The sets are merged and not collected, because a leader goes through its members in every step.
+        core::iter::from_fn(move || {
+            if only_voters {
+                return voters.next();
+            }
+
+            let mut sets = [&mut voters, &mut outgoing, &mut learners];
+            let lowest = sets.iter_mut().filter_map(|set| set.peek().copied()).min()?;
+            for set in sets {
+                set.next_if_eq(&lowest);
+            }
+            Some(lowest)
+        })
     }
 
     /// All voters of either configuration, in order.
@@ -374,7 +390,9 @@ mod tests {
         );
         assert_eq!(joint.enter_joint(true, &[]), Err(MembershipError::AlreadyJoint));
         assert_eq!(joint.simple(&[]), Err(MembershipError::SimpleInJoint));
+        assert!(joint.members().eq(nodes(&[1, 2, 3, 4, 5])) && three.members().eq(nodes(&[1, 2, 3])));
         let left = joint.leave_joint().unwrap();
+        assert!(left.members().eq(nodes(&[1, 3, 4, 5])));
         assert_eq!(left.to_string(), "voters=(3 4) learners=(1 5)");
         assert_eq!(left.leave_joint(), Err(MembershipError::NotJoint));
         assert_eq!(Membership::default().enter_joint(true, &[]), Err(MembershipError::JointOfNobody));

@@ -100,8 +100,12 @@ impl Log {
         let offset = first.0.saturating_sub(self.start.index.0 + 1);
         let Ok(offset) = usize::try_from(offset) else { return Vec::new() };
 
-        let mut bytes = 0_usize;
         let there = self.entries.len().saturating_sub(offset);
+        if there == 0 {
+            return Vec::new();
+        }
+
+        let mut bytes = 0_usize;
         let mut slice = Vec::with_capacity(there.min(entries_max).min(limits::APPEND_ENTRIES));
         for entry in self.entries.iter().skip(offset).take(entries_max) {
             bytes = bytes.saturating_add(entry.data.len());

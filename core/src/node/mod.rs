@@ -41,6 +41,7 @@ use crate::{
     trace::TraceEvent,
     types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time},
 };
+use core::time::Duration;
 pub use news::News;
 use quorate_proto::v1 as pb;
 pub use refuse::{Refused, was_not_proposed};
@@ -211,8 +212,7 @@ impl Node {
     fn begin(&mut self, now: Now) {
         self.refusal_reasons.clear();
 
-        // A pause counts only once, although the driver feeds all inputs that waited during it.
-        let late = now.time.since(self.next_deadline().map_or(Time::FAR, |(at, _)| at.max(self.now.time)));
+        let late = self.stall_before(now.time);
         self.now = Now { time: now.time.max(self.now.time), wall_ms: now.wall_ms };
         self.raft.begin_step(self.now.time);
         if let Some(lead) = &mut self.lead {
@@ -225,6 +225,17 @@ impl Node {
             lead.extend_leases(late);
             lead.spare_keys(self.now.time, late);
         }
+    }
+
+    /// How late a leader's step at this time is. Zero if it cannot be later than a heartbeat, which spares most steps the search
+    /// for the deadline.
+    fn stall_before(&self, now: Time) -> Duration {
+        if self.lead.is_none() || now.since(self.now.time) <= self.config.timing.heartbeat {
+            return Duration::ZERO;
+        }
+
+        // A pause counts only once, although the driver feeds all inputs that waited during it.
+        now.since(self.next_deadline().map_or(Time::FAR, |(at, _)| at.max(self.now.time)))
     }
 
     /// Hands an input to the part of the node that it concerns.
@@ -342,7 +353,7 @@ impl Node {
 
     /// Proposes what this leader has to propose now, and makes its calls to executors.
     fn lead_due(&mut self) {
-        let known_level = self.level_known_by_all();
+        let known_level = self.lead.as_ref().and_then(|_| self.level_known_by_all());
         let Some(lead) = &mut self.lead else { return };
         lead.known_level = known_level;
         lead.wall_ms = self.now.wall_ms;

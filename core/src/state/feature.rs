@@ -142,8 +142,10 @@ pub(crate) struct Timers<'a> {
 impl Timers<'_> {
     /// Asks `command` whether something is due, unless a proposal of this kind is in flight.
     pub(crate) fn poll(&mut self, kind: ProposalKind, command: impl FnOnce() -> Option<Command>) {
-        if (self.is_free)(kind) {
-            self.due.extend(command().map(|command| (kind, command)));
+        if (self.is_free)(kind)
+            && let Some(command) = command()
+        {
+            self.due.push((kind, command));
         }
     }
 }

@@ -76,7 +76,7 @@ impl Placer {
     fn queues(&self, slots_limit: u32) -> impl Iterator<Item = (&Waiting, &JobId)> {
         let mut from = 0;
         core::iter::from_fn(move || {
-            let first = self.waiting.range((from, ClusterTime(0), 0, 0)..).next()?;
+            let first = self.first_from((from, ClusterTime(0), 0, 0))?;
             let slots = first.0.0;
             from = slots.saturating_add(1);
             (slots <= slots_limit).then_some(first)
@@ -85,7 +85,18 @@ impl Placer {
 
     /// The first task of a queue that is due at `from` or later.
     fn first_due(&self, slots: u32, from: ClusterTime) -> Option<(&Waiting, &JobId)> {
-        self.waiting.range((slots, from, 0, 0)..).next().filter(|((found, ..), _)| *found == slots)
+        self.first_from((slots, from, 0, 0)).filter(|((found, ..), _)| *found == slots)
+    }
+
+    /// The first task at this place or behind it. The ends are tried first: a leader asks at every step, and a range allocates.
+    fn first_from(&self, from: Waiting) -> Option<(&Waiting, &JobId)> {
+        let (first, job) = self.waiting.get_min()?;
+        if *first >= from {
+            return Some((first, job));
+        }
+
+        self.waiting.get_max().filter(|(last, _)| *last >= from)?;
+        self.waiting.range(from..).next()
     }
 }
 

@@ -105,12 +105,18 @@ impl Tables {
     /// Jobs whose cancel is to be forced at this time: as many as one entry takes, the most overdue first.
     pub(crate) fn overdue_cancels(&self, time: ClusterTime) -> Vec<JobId> {
         let due = |(deadline, _): &&(ClusterTime, JobId)| *deadline <= time;
+
+        // Build no iterator unless a cancel is due: a leader asks at every step, and an iterator allocates.
+        if self.jobs.first_deadline().filter(due).is_none() {
+            return Vec::new();
+        }
+
         let overdue = self.jobs.deadlines().take_while(due);
         overdue.take(crate::limits::EXPIRIES).map(|(_, job)| job.clone()).collect()
     }
 
     /// When the next cancel is to be forced.
     pub(crate) fn next_cancel_deadline(&self) -> Option<ClusterTime> {
-        self.jobs.deadlines().next().map(|(deadline, _)| *deadline)
+        self.jobs.first_deadline().map(|(deadline, _)| *deadline)
     }
 }

@@ -97,7 +97,9 @@ impl Table {
 
     /// When the next drain deadline after `time` passes, or the next executor is no longer set aside.
     pub(crate) fn next_wake(&self, time: ClusterTime) -> Option<ClusterTime> {
-        let deadline = self.deadlines.range((time.next(), ExecutorId(0))..).next();
+        // Search no range unless a deadline is ahead: a leader asks at every step, and a range allocates.
+        let ahead = self.deadlines.get_max().filter(|(last, _)| *last > time);
+        let deadline = ahead.and_then(|_| self.deadlines.range((time.next(), ExecutorId(0))..).next());
         [deadline, self.asides.get_min()].into_iter().flatten().map(|(at, _)| *at).min()
     }
 

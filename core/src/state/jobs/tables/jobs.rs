@@ -141,8 +141,19 @@ impl Table {
         self.deadlines.iter()
     }
 
+    /// The soonest of these deadlines.
+    pub(crate) fn first_deadline(&self) -> Option<&(ClusterTime, JobId)> {
+        self.deadlines.get_min()
+    }
+
     /// Ended jobs that are to be deleted at this time, the oldest first: as many as one entry deletes.
     pub(crate) fn forgettable(&self, time: ClusterTime) -> Vec<JobId> {
+        // Build no iterator unless a job is due: a leader asks at every step, and an iterator allocates.
+        let over = self.is_overfull();
+        if !over && self.ended.get_min().is_none_or(|(until, _)| *until > time) {
+            return Vec::new();
+        }
+
         let mut tasks = 0;
         let fits_entry = |(_, id): &&(ClusterTime, JobId)| {
             let first = tasks == 0;
@@ -154,7 +165,6 @@ impl Table {
             first || tasks <= JOB_TASKS
         };
 
-        let over = self.is_overfull();
         let gone = self.ended.iter().take_while(|(until, _)| over || *until <= time);
         gone.take(FORGOTTEN_JOBS).take_while(fits_entry).map(|(_, id)| id.clone()).collect()
     }

@@ -74,4 +74,11 @@ impl Queue {
     pub(crate) fn due_from(&self, from: ClusterTime) -> impl Iterator<Item = (ClusterTime, &Arc<Demand>)> {
         self.heads.range((from, 0, None)..).map(|((due, ..), demand)| (*due, demand))
     }
+
+    /// When the first of these heads is due.
+    pub(crate) fn first_due_from(&self, from: ClusterTime) -> Option<ClusterTime> {
+        // Search no range unless there is such a head: a leader asks at every step, and a range allocates.
+        self.heads.get_max().filter(|((last, ..), _)| *last >= from)?;
+        self.due_from(from).next().map(|(due, _)| due)
+    }
 }

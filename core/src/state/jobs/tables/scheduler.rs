@@ -96,10 +96,9 @@ impl Table {
     pub(crate) fn next_due(&self) -> Option<ClusterTime> {
         let from = if self.cursor.unfinished { 0 } else { self.cursor.tried_before_ms };
         self.queue
-            .due_from(ClusterTime(from))
-            .next()
-            .filter(|(due, _)| due.0 != UNTIL_ID_IS_FREE)
-            .map(|(due, _)| due.max(ClusterTime(self.cursor.not_before_ms)))
+            .first_due_from(ClusterTime(from))
+            .filter(|due| due.0 != UNTIL_ID_IS_FREE)
+            .map(|due| due.max(ClusterTime(self.cursor.not_before_ms)))
     }
 }
 

@@ -18,10 +18,12 @@ use crate::{
     limits::{ENTRY_BYTES, SNAPSHOT_CHUNK_BYTES},
     types::{ClusterTime, Index, LeaseId, Revision, SessionId},
 };
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut, buf::Chain};
 use serde::{Deserialize, Serialize};
 
 const PART_HEADER_BYTES: usize = 5;
+/// Room for the parts that the size of a state leaves out, such as its header.
+const UNCOUNTED_BYTES: usize = 1024;
 
 /// Kinds of parts. A number is never reused.
 mod kind {
@@ -54,32 +56,49 @@ struct Header {
 type ItemHead = (Revision, Revision, u64, u32);
 const ITEM_HEAD_BYTES: usize = 28;
 
+/// The bytes of a part. The value at its end is borrowed from the state, so that it is copied only into its chunks.
+type Part<'state> = Chain<Bytes, &'state [u8]>;
+
 /// The state in chunks of at most `chunk_bytes`, made one by one as they are needed.
 pub(super) fn encode(state: &State, chunk_bytes: usize) -> impl Iterator<Item = Bytes> {
     let chunk_bytes = chunk_bytes.clamp(1, SNAPSHOT_CHUNK_BYTES);
+    // The size of a state is approximate, and a chunk that outgrows its room is copied.
+    let mut expected_bytes = usize::try_from(state.bytes() + state.bytes() / 4).unwrap_or(usize::MAX);
+    let version = Bytes::from(vec![level::version(state.contents.level)]);
     let mut parts = parts(state);
-    let mut pending = BytesMut::from(&[level::version(state.contents.level)][..]);
-    let mut ended = false;
+    let mut pending: Option<Part<'_>> = Some(version.chain(&[][..]));
 
     core::iter::from_fn(move || {
-        while pending.len() < chunk_bytes && !ended {
-            match parts.next() {
-                Some((kind, body)) => {
-                    pending.put_u8(kind);
-                    pending.put_u32_le(u32::try_from(body.len()).unwrap_or(u32::MAX));
-                    pending.put_slice(&body);
-                }
-                None => ended = true,
+        pending.as_ref()?;
+
+        let mut chunk = Vec::with_capacity(chunk_bytes.min(expected_bytes.saturating_add(UNCOUNTED_BYTES)));
+        while let Some(part) = pending.as_mut().filter(|_| chunk.len() < chunk_bytes) {
+            chunk.put(part.take(chunk_bytes - chunk.len()));
+            if !part.has_remaining() {
+                pending = parts.next();
             }
         }
 
-        let size = pending.len().min(chunk_bytes);
-        (size > 0).then(|| pending.split_to(size).freeze())
+        expected_bytes = expected_bytes.saturating_sub(chunk.len());
+        Some(Bytes::from(chunk))
     })
 }
 
-/// The kind and the body of each part of a state's snapshot, in their order.
-fn parts(state: &State) -> impl Iterator<Item = (u8, Vec<u8>)> {
+/// A part whose body consists of these fields and this value.
+fn part<'state>(kind: u8, fields: &[&[u8]], value: &'state [u8]) -> Part<'state> {
+    let fields_bytes: usize = fields.iter().map(|field| field.len()).sum();
+
+    let mut head = Vec::with_capacity(PART_HEADER_BYTES + fields_bytes);
+    head.put_u8(kind);
+    head.put_u32_le(u32::try_from(fields_bytes + value.len()).unwrap_or(u32::MAX));
+    for field in fields {
+        head.put_slice(field);
+    }
+    Bytes::from(head).chain(value)
+}
+
+/// The parts of a state's snapshot, in their order.
+fn parts(state: &State) -> impl Iterator<Item = Part<'_>> {
     let header = Header {
         index: state.contents.index,
         time: state.contents.time,
@@ -93,27 +112,25 @@ fn parts(state: &State) -> impl Iterator<Item = (u8, Vec<u8>)> {
     let history = state.contents.user_keys.history();
     let has_history = state.contents.level >= KEYS_LEVEL;
     let base = if has_history { kind::BASE } else { kind::USER };
-    let user_keys =
-        (has_history.then(|| (kind::HISTORY, pack(&(history.compacted, history.complete_from)))).into_iter())
-            .chain(state.contents.user_keys.base().map(move |item| item_part(base, item)))
-            .chain(history.since(Revision(0)).map(|change| item_part(kind::CHANGE, &change.version)));
+    let begin = has_history.then(|| pack(&(history.compacted, history.complete_from)));
+    let user_keys = (begin.map(|body| part(kind::HISTORY, &[&body], &[])).into_iter())
+        .chain(state.contents.user_keys.base().map(move |item| item_part(base, item)))
+        .chain(history.since(Revision(0)).map(|change| item_part(kind::CHANGE, &change.version)));
     let records = state.contents.records.iter().map(|item| item_part(kind::RECORD, item));
 
     let sessions = state.contents.sessions.iter().flat_map(|(id, session)| {
-        let replies = session.replies().map(|(sequence, reply)| {
-            let mut body = sequence.to_le_bytes().to_vec();
-            body.extend_from_slice(reply);
-            (kind::REPLY, body)
-        });
-        core::iter::once((kind::SESSION, pack(&(id, session.lease, session.trim)))).chain(replies)
+        let replies =
+            session.replies().map(|(sequence, reply)| part(kind::REPLY, &[&sequence.to_le_bytes()], reply));
+        core::iter::once(part(kind::SESSION, &[&pack(&(id, session.lease, session.trim))], &[]))
+            .chain(replies)
     });
 
-    let hash = state.hash().0.to_le_bytes().to_vec();
-    core::iter::once((kind::HEADER, pack_header(state, &header)))
+    let hash = state.hash().0.to_le_bytes();
+    core::iter::once(part(kind::HEADER, &[&pack_header(state, &header)], &[]))
         .chain(user_keys)
         .chain(records)
         .chain(sessions)
-        .chain(core::iter::once((kind::END, hash)))
+        .chain(core::iter::once(part(kind::END, &[&hash], &[])))
 }
 
 #[cfg(feature = "next-format")]
@@ -148,10 +165,12 @@ const fn lease_bytes(kind: u8) -> usize {
     if matches!(kind, kind::BASE | kind::CHANGE) { 8 } else { 0 }
 }
 
-fn item_part(kind: u8, item: &Version) -> (u8, Vec<u8>) {
+fn item_part(kind: u8, item: &Version) -> Part<'_> {
     let Numbers { created, revision, puts, lease } = item.numbers();
-    let head: ItemHead = (created, revision, puts, u32::try_from(item.key().len()).unwrap_or(u32::MAX));
-    (kind, [&pack(&head), &lease.to_le_bytes()[..lease_bytes(kind)], item.key(), item.value()].concat())
+    let numbers = [created.0, revision.0, puts].map(u64::to_le_bytes);
+    let key_bytes = u32::try_from(item.key().len()).unwrap_or(u32::MAX).to_le_bytes();
+    let lease = &lease.to_le_bytes()[..lease_bytes(kind)];
+    part(kind, &[numbers.as_flattened(), &key_bytes, lease, item.key()], item.value())
 }
 
 /// Decodes a state from these chunks. Nothing in them is trusted: the tables are rebuilt, and the hash is computed and compared.

@@ -1,7 +1,7 @@
 //! One version of a key, in a single allocation that the tree, the history and all answers share.
 
 use crate::types::Revision;
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use core::fmt;
 use quorate_proto::etcd;
 use std::sync::Arc;
@@ -34,7 +34,16 @@ impl Version {
         let length = u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes();
         let Numbers { created, revision, puts, lease } = numbers;
         let numbers = [created.0, revision.0, puts, lease.cast_unsigned()].map(u64::to_le_bytes);
-        Self([&length, key, numbers.as_flattened(), value].concat().into())
+        let parts = [&length, key, numbers.as_flattened(), value];
+
+        // The bytes are written in place, because a vector would be copied once more to become shared.
+        let size = parts.iter().map(|part| part.len()).sum();
+        let mut bytes: Arc<[u8]> = core::iter::repeat_n(0, size).collect();
+        let mut unwritten = Arc::make_mut(&mut bytes);
+        for part in parts {
+            unwritten.put_slice(part);
+        }
+        Self(bytes)
     }
 
     /// The deletion of a key.

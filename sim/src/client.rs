@@ -353,9 +353,11 @@ impl Client {
         if reply.is_some_and(is_denial) && matches!(busy.request.body, Some(Ask::OpenSession(_))) {
             self.next = (self.next + 1).min(self.plan.operations.len());
         }
-        // Another try may have had the right.
-        let answer = reply.filter(|reply| !is_denial(reply)).map(|reply| (now, reply.clone()));
-        self.history.push(Recorded { request: *busy.request, call: busy.call, answer });
+        if Recorded::is_wanted(&busy.request) {
+            // Another try may have had the right.
+            let answer = reply.filter(|reply| !is_denial(reply)).map(|reply| (now, reply.clone()));
+            self.history.push(Recorded { request: *busy.request, call: busy.call, answer });
+        }
     }
 
     fn turn_page(&mut self, kind: &str, last: Option<Bytes>) {

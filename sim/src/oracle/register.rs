@@ -31,6 +31,13 @@ pub struct Register {
     revisions: BTreeMap<u64, u64>,
 }
 
+impl Recorded {
+    /// Whether the search looks at such a request.
+    pub(crate) const fn is_wanted(request: &pb::ClientRequest) -> bool {
+        matches!(request.body, Some(Ask::Put(_) | Ask::Get(_) | Ask::Delete(_) | Ask::CompareAndSet(_)))
+    }
+}
+
 impl Register {
     fn number(&mut self, value: &Bytes) -> u64 {
         let next = self.numbers.len() as u64 + 1;

@@ -164,10 +164,11 @@ impl World {
     /// Ends the operation in progress, and tells the operator about it.
     fn client_finishes(&mut self, place: u8, reply: Option<&pb::ClientReply>) {
         let client = &mut self.clients[usize::from(place)];
-        let request = client.busy.as_ref().map(|busy| busy.request.clone());
+        let request = client.busy.as_ref().map(|busy| &busy.request);
+        let change = request.filter(|request| matches!(request.body, Some(Ask::ChangeMembers(_)))).cloned();
         client.finish(self.time, reply);
-        if let Some(request) = request {
-            self.members_changed(&request, reply);
+        if let Some(change) = change {
+            self.members_changed(&change, reply);
         }
     }
 

@@ -562,7 +562,10 @@ impl World {
             });
         }
         let Some(oracles) = &self.oracles else { return };
-        let history: Vec<_> = self.clients.iter().flat_map(|client| client.history.iter().cloned()).collect();
+        let mut history = Vec::with_capacity(self.clients.iter().map(|client| client.history.len()).sum());
+        for client in &mut self.clients {
+            history.append(&mut client.history);
+        }
         Register::default().check(&mut self.ledger, &oracles.reference, &history);
     }
 }

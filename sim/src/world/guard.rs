@@ -140,10 +140,12 @@ impl World {
         let held = master.node.as_ref().map(|node| (node.raft().term(), node.raft().held_index()));
         // A message from a replaced directory may still arrive, and does not count.
         let said = (NodeId(envelope.from), StorageId(envelope.storage));
-        let current = self.known_storage(at, said.0) == Some(said.1)
-            && self.masters.get(usize::from(from)).is_some_and(|it| it.storage == said.1);
-        let damageable = current && self.damageable.masters.contains(&from);
-        let counts = promise.filter(|_| steps_now && damageable && votes(self));
+        let is_current = || {
+            self.known_storage(at, said.0) == Some(said.1)
+                && self.masters.get(usize::from(from)).is_some_and(|it| it.storage == said.1)
+        };
+        let counts = promise
+            .filter(|_| steps_now && self.damageable.masters.contains(&from) && is_current() && votes(self));
         let run = master.run;
         self.step_master(at, Input::Peer(Box::new(envelope)));
         if let Some(promise) = counts {

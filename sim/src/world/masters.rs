@@ -181,8 +181,7 @@ impl World {
             Output::SaveSnapshot(snapshot) => {
                 let master = &self.masters[at];
                 if let Some(oracles) = &mut self.oracles {
-                    let (now, patience) =
-                        (master.clock.local(self.time), self.plan.masters.timing().election_max);
+                    let (now, patience) = (master.clock.local(self.time), self.timing.election_max);
                     oracles.logs.saves(at);
                     oracles.retained_log.saves(
                         &mut self.ledger,
@@ -217,7 +216,7 @@ impl World {
             Output::ReadSnapshotChunk { peer, at: position, number } => {
                 let master = &self.masters[at];
                 if let Some(oracles) = &mut self.oracles {
-                    let (now, timing) = (master.clock.local(self.time), self.plan.masters.timing());
+                    let (now, timing) = (master.clock.local(self.time), self.timing);
                     let chunk = (peer, position, number);
                     oracles.contact.reads(&mut self.ledger, master, now, chunk, &timing);
                     oracles.retained_log.reads(&mut self.ledger, master, now, &self.plan.masters.log);
@@ -251,8 +250,7 @@ impl World {
                 self.count("log compacted");
                 let master = &self.masters[usize::from(place)];
                 if let Some(oracles) = &mut self.oracles {
-                    let (now, patience) =
-                        (master.clock.local(self.time), self.plan.masters.timing().election_max);
+                    let (now, patience) = (master.clock.local(self.time), self.timing.election_max);
                     let log = &self.plan.masters.log;
                     oracles.retained_log.cuts(&mut self.ledger, master, (now, patience), *index, log);
                 }
@@ -289,7 +287,7 @@ impl World {
         let place = at as u8;
         if let Some(oracles) = &mut self.oracles {
             let master = &self.masters[at];
-            let (now, timing) = (master.clock.local(self.time), self.plan.masters.timing());
+            let (now, timing) = (master.clock.local(self.time), self.timing);
             oracles.consensus.send(&mut self.ledger, master, envelope);
             oracles.contact.sends(
                 &mut self.ledger,

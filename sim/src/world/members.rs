@@ -518,7 +518,7 @@ impl World {
             }
         }
         if let Some(silent) = silent {
-            let timing = self.plan.masters.timing();
+            let timing = self.timing;
             let most = timing.election_max + timing.heartbeat * LATE_HEARTBEATS;
             self.ledger.hold(Rule::ChangeHealthy, silent <= most, || {
                 format!(

@@ -46,7 +46,7 @@ use core::hash::Hasher;
 use quorate_core::{
     Input,
     agent::ProcessEvent,
-    contract::LogPosition,
+    contract::{LogPosition, Timing},
     raft::membership::Membership,
     types::{CallKey, Index, NodeId, RequestKey, Term, WriteId},
 };
@@ -174,6 +174,8 @@ pub enum Event {
 /// A run.
 pub struct World {
     plan: Plan,
+    /// The timing of the plan's masters, which every step needs.
+    timing: Timing,
     time: u64,
     queue: Queue<Event>,
     network: Network,
@@ -255,6 +257,7 @@ impl World {
             .collect();
         Self {
             network: Network::new(plan.seed, plan.network),
+            timing: plan.masters.timing(),
             time: 0,
             queue: Queue::default(),
             masters,

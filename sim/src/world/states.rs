@@ -83,13 +83,17 @@ impl World {
         let Some(raft) = master.node.as_ref().map(Node::raft) else { return };
         let leads = raft.role() == Role::Leader && raft.term().0 == envelope.term;
         let asked = raft.asked_index().is_some_and(|index| index.0 == answer.hash_index);
+        if !leads || !asked || answer.hash.is_empty() {
+            return;
+        }
+
         // The leader counts only members, with the directories that it knows.
         let heard = self.masters.iter().find(|it| it.id.0 == envelope.from).is_some_and(|it| {
             it.intact()
                 && self.is_member(usize::from(it.place))
                 && raft.membership().members().any(|node| node == it.id)
         });
-        if !leads || !asked || !heard || answer.hash.is_empty() {
+        if !heard {
             return;
         }
         let question = (master.run, envelope.term, answer.hash_index);
@@ -175,7 +179,7 @@ impl World {
             self.missing_alarms.insert(at, (time, found));
             return;
         }
-        let patience = self.plan.masters.timing().election_max.as_nanos() as u64;
+        let patience = self.timing.election_max.as_nanos() as u64;
         self.ledger.hold(Rule::StateJudged, time - since <= patience, || {
             format!("node {} leads, knows that node {} differs, and raises no alarm", at + 1, found.1)
         });

@@ -7,7 +7,7 @@ use crate::{
     network::Endpoint,
     oracle::{Rule, disk_space},
 };
-use quorate_core::{Input, Node, limits::TURN_INPUTS, raft::Role};
+use quorate_core::{Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
 use quorate_proto::v1 as pb;
 
 /// How many inputs a paused process finds when it continues. The system has dropped the others.
@@ -223,12 +223,18 @@ impl World {
     }
 
     pub(super) fn arm_master(&mut self, at: usize) {
+        self.arm_master_for(at, self.deadline_of(at));
+    }
+
+    /// The next deadline of a master, by its own clock.
+    fn deadline_of(&self, at: usize) -> Option<Time> {
+        self.masters[at].node.as_ref().and_then(Node::next_deadline).map(|(deadline, _)| deadline)
+    }
+
+    fn arm_master_for(&mut self, at: usize, deadline: Option<Time>) {
         self.caused_by_input();
         let master = &mut self.masters[at];
-        if master.batch.is_some() {
-            return;
-        }
-        let Some((deadline, _)) = master.node.as_ref().and_then(Node::next_deadline) else { return };
+        let Some(deadline) = deadline.filter(|_| master.batch.is_none()) else { return };
         let wake = master.clock.true_time(deadline).max(self.time);
         if wake < master.wake {
             master.wake = wake;
@@ -254,6 +260,9 @@ impl World {
             let master = &mut self.masters[at];
             master.tape = master.node.is_some().then_some(tape);
         }
+
+        // Nothing below changes the node, so the oracles and its next wake share one search for its deadline.
+        let deadline = self.deadline_of(at);
         self.check_outdated_is_quiet(at);
         if self.oracles.is_some() {
             self.check_leader_hash(at);
@@ -262,13 +271,12 @@ impl World {
             oracles.consensus.stepped(&mut self.ledger, &mut oracles.reference, &self.masters, at);
             let master = &self.masters[at];
             let now = master.clock.local(self.time);
-            oracles.contact.stepped(&mut self.ledger, master, now, &self.plan.masters.timing());
+            oracles.contact.stepped_until(&mut self.ledger, master, (now, deadline), &self.timing);
             let plan = &self.plan.masters;
-            let uncommitted = plan.flow(at).uncommitted_bytes;
-            oracles.logs.stepped(&mut self.ledger, master, now, plan, uncommitted);
-            oracles.retained_log.stepped(master, now, plan.timing().election_max);
-            let (timing, flow) = (plan.timing(), plan.flow(at));
-            oracles.duties.stepped(&mut self.ledger, master, now, (&timing, &flow));
+            let flow = plan.flow(at);
+            oracles.logs.stepped(&mut self.ledger, master, now, plan, flow.uncommitted_bytes);
+            oracles.retained_log.stepped(master, now, self.timing.election_max);
+            oracles.duties.stepped(&mut self.ledger, master, now, (&self.timing, &flow));
             oracles.watchers.stepped(&mut self.ledger, &oracles.reference, &self.masters, at);
             disk_space::stepped(&mut self.ledger, master);
             for claim in core::mem::take(&mut oracles.reference.jobs.claims) {
@@ -282,7 +290,7 @@ impl World {
             }
         }
         self.watch_new_leader(at);
-        self.arm_master(at);
+        self.arm_master_for(at, deadline);
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::{
     super::{flow::REPEAT_HEARTBEATS, quorum::reached},
-    Contact, Ledger, NodeView, Rule, Stepped,
+    Contact, Followers, Ledger, NodeView, Rule, Stepped,
 };
 use crate::master::Master;
 use quorate_core::{
@@ -39,16 +39,11 @@ impl NodeView {
             _ => now,
         };
         if self.leads.is_none_or(|(led, _)| led != term) {
-            self.counted.clear();
-            self.fed.clear();
-            self.beats.clear();
+            self.followers = Followers::default();
         }
         self.leads = Some((term, since));
         // A member that was removed and added again starts over. The leader sends it something at the end of the batch that adds it.
-        let takes_part = |peer: &NodeId| raft.matched(*peer).is_some();
-        self.counted.retain(|peer, _| takes_part(peer));
-        self.fed.retain(|peer, _| takes_part(peer));
-        self.beats.retain(|peer, _| takes_part(peer));
+        self.followers.retain(|peer| raft.matched(peer).is_some());
         for peer in raft.membership().members() {
             let Some(counted) = raft.matched(peer) else { continue };
             self.feeds(ledger, step, peer, counted);
@@ -60,15 +55,16 @@ impl NodeView {
 
     fn feeds(&mut self, ledger: &mut Ledger, step: Stepped<'_>, peer: NodeId, counted: Index) {
         let Stepped { master, raft, now, timing, late, .. } = step;
-        let fed = self.fed.entry(peer).or_insert((now, false));
-        let moved = self.counted.get(&peer).is_some_and(|before| *before != counted);
+        let follower = self.followers.of(peer);
+        let fed = follower.fed.get_or_insert((now, false));
+        let moved = follower.counted.is_some_and(|before| before != counted);
         if counted >= raft.last_index() {
             *fed = (now, false);
         } else if moved || counted.next() < raft.first_index() {
             fed.0 = now;
         }
         // A follower that does not answer is sent nothing.
-        let answers = self.beats.get(&peer).copied().unwrap_or(now);
+        let answers = follower.beats_since.unwrap_or(now);
         let waits = now.since(fed.0.max(self.awake_since).max(answers));
         let patience = timing.heartbeat * REPEAT_HEARTBEATS + late;
         ledger.hold(Rule::AppendRepeated, fed.1 || waits <= patience, || {
@@ -81,7 +77,7 @@ impl NodeView {
     }
 
     fn counts(&mut self, ledger: &mut Ledger, step: Stepped<'_>, peer: NodeId, counted: Index) {
-        if counted == Index(0) || self.counted.insert(peer, counted) == Some(counted) {
+        if counted == Index(0) || self.followers.of(peer).counted.replace(counted) == Some(counted) {
             return;
         }
         let (id, term) = (step.master.id, step.raft.term());

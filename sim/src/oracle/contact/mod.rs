@@ -2,6 +2,7 @@
 //! wait.
 
 mod elects;
+mod followers;
 mod leader;
 mod sending;
 mod waits;
@@ -9,8 +10,9 @@ mod waits;
 use super::{Ledger, Rule, flow::Flow};
 use crate::master::Master;
 use core::time::Duration;
+use followers::Followers;
 use quorate_core::{
-    Input,
+    Input, Node,
     contract::{Flow as Limits, LogPosition, Timing},
     point::Failpoint,
     raft::{Raft, Role, membership::Membership},
@@ -65,12 +67,8 @@ struct NodeView {
     heard: BTreeMap<(Term, NodeId), Time>,
     /// The highest index that each peer has acknowledged, by term.
     acknowledged: BTreeMap<(NodeId, Term), Index>,
-    /// The index that it assumed each peer to have, as of the last check.
-    counted: BTreeMap<NodeId, Index>,
-    /// When each peer was last sent entries or lacked none; and whether it was a part of a snapshot.
-    fed: BTreeMap<NodeId, (Time, bool)>,
-    /// Since when each peer has answered heartbeats without being sent entries.
-    beats: BTreeMap<NodeId, Time>,
+    /// What it has done for each peer, if it leads.
+    followers: Followers,
     /// The number of empty appends to each peer, and since when they are counted.
     idle: BTreeMap<NodeId, (Time, u32)>,
     /// To whom it transfers the leadership, and since when.
@@ -83,7 +81,7 @@ struct NodeView {
     chunks: BTreeMap<NodeId, Chunk>,
     /// Unfinished writes.
     writes: VecDeque<(WriteId, Time)>,
-    /// The time of each unanswered request.
+    /// The time of each request, from the oldest unanswered one on.
     asked: BTreeMap<RequestKey, Time>,
     /// The entries that it sends.
     flow: Flow,
@@ -205,7 +203,7 @@ impl Contact {
         timing: &Timing,
     ) {
         let view = self.view(usize::from(master.place), master.run, now);
-        view.fed.insert(peer, (now, true));
+        view.followers.of(peer).fed = Some((now, true));
         // The entries that the peer lacks were compacted.
         view.flow.lost(peer);
         let Some(term) = master.node.as_ref().map(|node| node.raft().term()) else { return };
@@ -249,8 +247,9 @@ impl Contact {
         view.flow.sends(ledger, master.id, now, envelope, (timing, &limits));
         let Some(raft) = master.node.as_ref().map(|node| node.raft()) else { return };
         if let Body::Append(_) | Body::SnapshotChunk(_) = body {
-            view.fed.insert(NodeId(envelope.to), (now, matches!(body, Body::SnapshotChunk(_))));
-            view.beats.remove(&NodeId(envelope.to));
+            let follower = view.followers.of(NodeId(envelope.to));
+            follower.fed = Some((now, matches!(body, Body::SnapshotChunk(_))));
+            follower.beats_since = None;
         }
         match body {
             Body::Append(append) if append.entries.is_empty() => view.sends_nothing(ledger, said),
@@ -267,6 +266,18 @@ impl Contact {
 
     /// Checks a node after each step.
     pub fn stepped(&mut self, ledger: &mut Ledger, master: &Master, now: Time, timing: &Timing) {
+        let due = master.node.as_ref().and_then(Node::next_deadline).map(|(at, _)| at);
+        self.stepped_until(ledger, master, (now, due), timing);
+    }
+
+    /// The same for a caller that knows the node's next deadline, `due`.
+    pub(crate) fn stepped_until(
+        &mut self,
+        ledger: &mut Ledger,
+        master: &Master,
+        (now, due): (Time, Option<Time>),
+        timing: &Timing,
+    ) {
         let view = self.view(usize::from(master.place), master.run, now);
         // After a delay of more than a heartbeat, the node does not count the silence of others during that time.
         let slow = !master.steps.is_empty() || master.busy_until > ledger.time;
@@ -277,7 +288,7 @@ impl Contact {
         let Some(raft) = master.node.as_ref().map(|node| node.raft()) else { return };
         let step = Stepped { master, raft, now, timing, late: timing.heartbeat * LATE_HEARTBEATS };
         view.knows_its_leader(ledger, step);
-        view.waits_rightly(ledger, step);
+        view.waits_rightly(ledger, step, due);
         view.hands_over(ledger, step);
         view.leads_when_it_may(ledger, step);
         view.answers_in_time(ledger, step);
@@ -319,7 +330,15 @@ impl NodeView {
 
     fn answers_in_time(&mut self, ledger: &mut Ledger, step: Stepped<'_>) {
         let Stepped { master, now, timing, late, .. } = step;
-        self.asked.retain(|key, _| master.requests.contains_key(key) || master.left.contains(key));
+
+        // Keys only grow, so no request before the oldest waiting one waits again.
+        let oldest = master.requests.keys().next();
+        while let Some(first) = self.asked.first_entry()
+            && oldest.is_none_or(|oldest| first.key() < oldest)
+        {
+            first.remove();
+        }
+
         let Some((key, at)) = self.asked.iter().find(|(key, _)| master.requests.contains_key(key)) else {
             return;
         };
@@ -342,7 +361,7 @@ impl NodeView {
                 (self.led, self.led_by) = (Some((term, now)), Some(from));
                 self.speaks = Some((from, term));
             }
-            Some(Body::HeartbeatAnswer(_)) => _ = self.beats.entry(from).or_insert(now),
+            Some(Body::HeartbeatAnswer(_)) => _ = self.followers.of(from).beats_since.get_or_insert(now),
             Some(Body::Vote(_)) => self.vote_asked = Some((from, term)),
             Some(Body::AppendReply(_) | Body::SnapshotReply(_)) => {
                 if let Some(chunk) = self.chunks.get_mut(&from) {
@@ -350,7 +369,7 @@ impl NodeView {
                 }
                 // A slow follower may still be handling earlier appends.
                 if matches!(&envelope.body, Some(Body::AppendReply(reply)) if !reply.accepted) {
-                    self.beats.remove(&from);
+                    self.followers.of(from).beats_since = None;
                 }
             }
             _ => {}

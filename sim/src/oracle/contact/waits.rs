@@ -189,8 +189,8 @@ impl Waits {
 }
 
 impl NodeView {
-    /// Checks a node after a step.
-    pub(super) fn waits_rightly(&mut self, ledger: &mut Ledger, step: Stepped<'_>) {
+    /// Checks a node after a step. `due`: its next deadline.
+    pub(super) fn waits_rightly(&mut self, ledger: &mut Ledger, step: Stepped<'_>, due: Option<Time>) {
         let Stepped { master, raft, now, .. } = step;
         let Some(node) = &master.node else { return };
         let (leads, waits) = (raft.role() == Role::Leader, &mut self.waits);
@@ -222,6 +222,6 @@ impl NodeView {
             waits.handed = Some((now, waits.handed.map_or(0, |(_, times)| times)));
         }
         waits.to = to;
-        waits.due = node.next_deadline().map(|(at, _)| at);
+        waits.due = due;
     }
 }

@@ -160,6 +160,8 @@ fn refuses(state: &State, short: &BTreeSet<NodeId>) -> Option<NodeId> {
 
 /// The same according to this state.
 pub fn refused_for(state: &State) -> Option<NodeId> {
+    // Every step asks, and nearly always there is no alarm to make a set of.
+    without_room(state).next()?;
     refuses(state, &without_room(state).collect())
 }
 

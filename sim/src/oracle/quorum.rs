@@ -1,6 +1,6 @@
 //! Counts majorities, independently of the code that is tested.
 
-use quorate_core::{raft::membership::Membership, types::NodeId};
+use quorate_core::{limits::VOTERS, raft::membership::Membership, types::NodeId};
 use std::collections::BTreeSet;
 
 /// The index of a node's machine.
@@ -8,15 +8,15 @@ pub fn place_of(node: NodeId) -> Option<usize> {
     usize::try_from(node.0.checked_sub(1)?).ok()
 }
 
-/// The two configurations that decide together. They are the same unless the membership is joint.
-fn both(members: &Membership) -> [&BTreeSet<NodeId>; 2] {
-    let old = if members.outgoing().is_empty() { members.voters() } else { members.outgoing() };
-    [members.voters(), old]
+/// The configurations that decide together: two if the membership is joint, and otherwise one.
+fn configurations(members: &Membership) -> impl Iterator<Item = &BTreeSet<NodeId>> {
+    let old = Some(members.outgoing()).filter(|old| !old.is_empty());
+    core::iter::once(members.voters()).chain(old)
 }
 
 /// Whether the machines for which `holds` is true are a majority of the voters, in both configurations if they are joint.
 pub fn is_quorum(members: &Membership, holds: impl Fn(usize) -> bool) -> bool {
-    both(members).into_iter().all(|voters| {
+    configurations(members).all(|voters| {
         let holders = voters.iter().filter(|node| place_of(**node).is_some_and(&holds)).count();
         holders > voters.len() / 2
     })
@@ -25,11 +25,18 @@ pub fn is_quorum(members: &Membership, holds: impl Fn(usize) -> bool) -> bool {
 /// The highest value that such a majority has reached.
 pub fn reached(members: &Membership, value: impl Fn(NodeId) -> u64) -> u64 {
     let of = |voters: &BTreeSet<NodeId>| {
-        let mut values: Vec<u64> = voters.iter().map(|node| value(*node)).collect();
+        // The values are on the stack where they fit, because every step of a leader comes here.
+        let mut few = [0; VOTERS];
+        let values =
+            if voters.len() <= VOTERS { &mut few[..voters.len()] } else { &mut vec![0; voters.len()][..] };
+        for (place, node) in values.iter_mut().zip(voters) {
+            *place = value(*node);
+        }
+
         values.sort_unstable();
         values.get(values.len().saturating_sub(voters.len() / 2 + 1)).copied().unwrap_or(0)
     };
-    both(members).into_iter().map(of).min().unwrap_or(0)
+    configurations(members).map(of).min().unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::{
     quorum::{is_quorum, place_of, reached},
 };
 use crate::master::Master;
+use bytes::Bytes;
 use quorate_core::{
     Node, codec,
     contract::{Entry, LogPosition, Write},
@@ -39,11 +40,12 @@ struct Committed {
 /// The state of these rules.
 #[derive(Default)]
 pub struct Consensus {
-    seen: Vec<Seen>,
+    seen: Vec<Option<Seen>>,
     leaders: BTreeMap<Term, NodeId>,
     votes_given: BTreeMap<(u64, u64), u64>,
     votes_durable: BTreeMap<(Term, NodeId), BTreeSet<usize>>,
-    written: BTreeMap<(Index, Term), (u64, Term)>,
+    /// The data of each entry that was written, and the term of the entry before it.
+    written: BTreeMap<(Index, Term), (Bytes, Term)>,
     /// The last index of the former cluster, before the first of `committed`.
     base: Index,
     committed: Vec<Committed>,
@@ -87,9 +89,9 @@ impl Consensus {
         self.committed.get(place).map(|committed| &committed.entry)
     }
 
-    fn seen(&mut self, place: usize) -> &mut Seen {
+    fn seen(&mut self, place: usize) -> &mut Option<Seen> {
         if self.seen.len() <= place {
-            self.seen.resize_with(place + 1, Seen::default);
+            self.seen.resize(place + 1, None);
         }
         &mut self.seen[place]
     }
@@ -110,20 +112,17 @@ impl Consensus {
         let node = master.node.as_ref();
         let mut previous = node.and_then(|node| node.raft().term_at(before)).unwrap_or(Term(0));
         for entry in &write.entries {
-            let known = *self
-                .written
-                .entry((entry.index, entry.term))
-                .or_insert_with(|| (digest(&entry.data), previous));
-            let this = (digest(&entry.data), previous);
-            ledger.hold(Rule::LogMatching, known == this, || {
+            let known = self.written.entry((entry.index, entry.term));
+            let (data, behind) = known.or_insert_with(|| (entry.data.clone(), previous));
+            ledger.hold(Rule::LogMatching, *data == entry.data && *behind == previous, || {
                 format!(
                     "node {}: entry {:?} has data {:x} behind term {}, elsewhere {:x} behind term {}",
                     master.id,
                     entry.position(),
-                    this.0,
-                    this.1,
-                    known.0,
-                    known.1
+                    digest(&entry.data),
+                    previous,
+                    digest(data),
+                    behind
                 )
             });
             previous = entry.term;
@@ -211,7 +210,7 @@ impl Consensus {
         let raft = node.raft();
         let (term, commit, applied) = (raft.term(), raft.commit(), node.state().index());
         let leads = raft.role() == Role::Leader;
-        let mut before = core::mem::take(self.seen(place));
+        let mut before = self.seen(place).take().unwrap_or_default();
         if before.run != master.run {
             let voters = (members_of(node), raft.membership().clone());
             before =
@@ -288,7 +287,7 @@ impl Consensus {
         if voters.0 != members_at {
             voters = (members_at, raft.membership().clone());
         }
-        *self.seen(place) = Seen { run: master.run, term, leads, commit, applied, voters };
+        *self.seen(place) = Some(Seen { run: master.run, term, leads, commit, applied, voters });
     }
 
     /// Checks the entries that a leader assumes to be durable elsewhere. They are, unless there is a newer leader.

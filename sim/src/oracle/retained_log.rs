@@ -58,9 +58,10 @@ pub struct RetainedLog {
 /// The followers that certainly answer. Half the time limit is used, because an old answer may not count any more.
 fn answering(raft: &Raft, now: Time, patience: Duration) -> impl Iterator<Item = (Index, &Mode)> {
     let members = raft.membership().members();
+    let lately = patience / 2;
     members.filter_map(move |member| {
         let progress = raft.progress(member)?;
-        let answers = now.since(progress.active_at) <= patience / 2;
+        let answers = now.since(progress.active_at) <= lately;
         answers.then_some((progress.matched, &progress.mode))
     })
 }
@@ -71,14 +72,21 @@ fn behind(master: &Master, now: Time, patience: Duration) -> Option<Behind> {
     if raft.role() != Role::Leader {
         return None;
     }
-    let had = |(matched, mode): (Index, &Mode)| match mode {
-        Mode::Snapshot { at, .. } => at.index,
-        Mode::Probe { .. } | Mode::Replicate => matched,
-    };
-    let older = |mode: &Mode| matches!(mode, Mode::Snapshot { at, .. } if Some(*at) != raft.snapshot());
+
+    let mut had: Option<Index> = None;
+    let mut sends_older = false;
+    for (matched, mode) in answering(raft, now, patience) {
+        let has = match mode {
+            Mode::Snapshot { at, .. } => at.index,
+            Mode::Probe { .. } | Mode::Replicate => matched,
+        };
+        had = Some(had.map_or(has, |had| had.min(has)));
+        sends_older |= matches!(mode, Mode::Snapshot { at, .. } if Some(*at) != raft.snapshot());
+    }
+
     Some(Behind {
-        had: answering(raft, now, patience).map(had).min(),
-        sends_older: answering(raft, now, patience).any(|(_, mode)| older(mode)),
+        had,
+        sends_older,
         bytes: raft.log_bytes(),
         last: raft.last_index(),
         alarms: node.state().alarms().count(),

@@ -1,17 +1,34 @@
 //! The queue of future events, sorted by time. Events at the same time keep the order in which they were added.
 
-use std::{cmp::Reverse, collections::BinaryHeap};
+use std::{
+    cmp::{Ordering, Reverse},
+    collections::BinaryHeap,
+};
 
 /// The cause of events that were not recorded.
 pub const UNCAUSED: u32 = u32::MAX;
 
 /// Sorts the events. Separate from them and small, because a heap moves its items.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq)]
 struct Key {
     time: u64,
     tie: u64,
     slot: u32,
     cause: u32,
+}
+
+impl Ord for Key {
+    /// Compares one wide number, which takes no branch. No two keys have the same `tie`.
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rank = |key: &Self| u128::from(key.time) << 64 | u128::from(key.tie);
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// Events to come.

@@ -341,21 +341,37 @@ pub struct Ledger {
     pub time: u64,
     /// How many steps there were.
     pub step: u64,
-    counts: Vec<u64>,
+    counts: Checks,
+}
+
+/// How often each rule was checked.
+#[derive(Clone, Debug)]
+struct Checks([u64; Rule::ALL.len()]);
+
+impl Default for Checks {
+    fn default() -> Self {
+        Self([0; Rule::ALL.len()])
+    }
 }
 
 impl Ledger {
     /// Checks a rule. The message is created only if it is violated.
+    #[inline]
     pub fn hold(&mut self, rule: Rule, holds: bool, message: impl FnOnce() -> String) -> bool {
-        let place = rule as usize;
-        if self.counts.len() <= place {
-            self.counts.resize(Rule::ALL.len(), 0);
-        }
-        self.counts[place] += 1;
-        if !holds && self.violation.is_none() {
-            self.violation = Some(Violation { rule, message: message(), time: self.time, step: self.step });
+        self.counts.0[rule as usize] += 1;
+        if !holds {
+            self.violated(rule, message);
         }
         holds
+    }
+
+    /// Keeps the first violation. It is out of line, so that the code of the messages does not lie between the checks.
+    #[cold]
+    #[inline(never)]
+    fn violated(&mut self, rule: Rule, message: impl FnOnce() -> String) {
+        if self.violation.is_none() {
+            self.violation = Some(Violation { rule, message: message(), time: self.time, step: self.step });
+        }
     }
 
     /// Reports a violation.
@@ -366,8 +382,7 @@ impl Ledger {
     /// How often each rule was checked, by name.
     #[must_use]
     pub fn looked(&self) -> BTreeMap<&'static str, u64> {
-        let count = |rule: &Rule| self.counts.get(*rule as usize).copied().unwrap_or(0);
-        Rule::ALL.iter().map(|rule| (rule.name(), count(rule))).collect()
+        Rule::ALL.iter().map(|rule| rule.name()).zip(self.counts.0).collect()
     }
 }
 

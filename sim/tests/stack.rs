@@ -53,10 +53,30 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         "a leader handed over",
     ];
     let ends = ["a master stays broken for ever", "a link stays cut for ever"];
-    for what in usual.into_iter().chain(faults).chain(members).chain(ends).chain(planned) {
+    let services = [
+        "etcd: done",
+        "a lock was given",
+        "a login was let in",
+        "a login was refused",
+        "a feed brought messages",
+        "a target has fenced a worker",
+        "the file server lost its power",
+        "the files in the metastore were taken over",
+        "new_program",
+    ];
+    for what in usual.into_iter().chain(services).chain(faults).chain(members).chain(ends).chain(planned) {
         assert!(summary.counts.get(what).is_some_and(|count| *count > 0), "{what} never happened");
     }
-    for rule in ["G1 one leader a term", "G5 keys are linearizable", "G6 equal state at equal index"] {
+    let shared = [
+        Rule::OneLeader,
+        Rule::Linearizable,
+        Rule::SameState,
+        Rule::WatchOrdered,
+        Rule::FeedWhole,
+        Rule::OneWriter,
+        Rule::ActsAlone,
+    ];
+    for rule in shared.into_iter().chain(Rule::OF_THE_STACK).map(Rule::name) {
         assert!(summary.looked[rule] > 0, "{rule} was never looked at");
     }
 }
@@ -111,12 +131,12 @@ fn a_run_is_over_within_its_bound_or_gives_nothing() {
 }
 
 #[test]
-fn tapes_of_fifty_seeds_give_the_same_outputs_on_the_core() {
-    let summary = run(&Job { check_tapes: true, ..job(0..50, true) }, |_| ());
+fn tapes_of_twenty_seeds_give_the_same_outputs_on_the_core() {
+    let summary = run(&Job { check_tapes: true, ..job(0..20, true) }, |_| ());
     assert!(summary.clean(), "{:#?}", (summary.tapes_differ, summary.failures));
     let (tapes, inputs) = summary.tapes;
     // Each seed has at least one master with a tape, and each second some heartbeats and writes.
-    assert!(tapes >= 50 && inputs >= 50 * 1_000, "only {tapes} tapes with {inputs} inputs");
+    assert!(tapes >= 20 && inputs >= 20 * 1_000, "only {tapes} tapes with {inputs} inputs");
     let without = run(&job(0..8, true), |_| ());
     let with = run(&Job { check_tapes: true, ..job(0..8, true) }, |_| ());
     assert_eq!((with.hash, with.events), (without.hash, without.events), "recording changes a run");

@@ -2,6 +2,7 @@
 //! lease writes them. The election, the lease and the files are the product's own. A plain map of the files is the truth.
 
 use super::{
+    etcd::logins::password_of,
     programs,
     shared::{Simulation, World},
 };
@@ -18,6 +19,9 @@ const PREFIX: &str = "external";
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// So small that most writes have several pieces, and each listing several pages.
 const SIZES: FileSizes = FileSizes { piece_bytes: 16, page_keys: 5 };
+
+/// After how many changes a process reads its files back.
+const READ_EVERY: u64 = 8;
 
 type Contents = BTreeMap<String, Vec<u8>>;
 
@@ -100,8 +104,7 @@ impl Simulation {
     pub(super) async fn hold_files(self, client: usize, luck: u32, leave: Arc<Notify>) {
         let config = {
             let world = self.world();
-            let login = users::root(&world.plan)
-                .map(|root| (root.user.clone(), super::etcd::logins::password_of(&root.user)));
+            let login = users::root(&world.plan).map(|root| (root.user.clone(), password_of(&root.user)));
             let mut endpoints = world.endpoints();
             let first = luck as usize % endpoints.len();
             endpoints.rotate_left(first);
@@ -147,15 +150,15 @@ impl Simulation {
         files: &mut EtcdFiles<GuardedStore>,
         draws: &mut Rng,
     ) -> io::Result<()> {
-        let mut contents = Contents::new();
-        for name in files.names() {
-            contents.insert(name.clone(), files.read(&name, 0, usize::MAX).await?);
-        }
+        let mut contents = read_all(files).await?;
         if !self.world().take_over_files(lease.token(), contents.clone()) {
             return Err(io::Error::other(OUSTED));
         }
 
-        loop {
+        // While it writes nothing, only the lease keeps its predecessor's late transactions out.
+        sleep(Duration::from_millis([0, 0, 3_000][draws.range(0, 2) as usize])).await;
+
+        for number in 0..u64::MAX {
             sleep(Duration::from_millis(draws.range(1, 250))).await;
             self.world().check_lease(client, lease);
 
@@ -169,11 +172,27 @@ impl Simulation {
 
             change.carry_out(files).await?;
             self.world().acknowledge_files(lease.token());
+
+            if number % READ_EVERY == 0 {
+                let found = read_all(files).await?;
+                self.world().ledger.hold(Rule::FilesKept, found == contents, || {
+                    format!("{contents:?} is read as {found:?}")
+                });
+            }
         }
+        Ok(())
     }
 }
 
-/// One durable change of the files. Each makes them differ from what they were.
+async fn read_all(files: &EtcdFiles<GuardedStore>) -> io::Result<Contents> {
+    let mut contents = Contents::new();
+    for name in files.names() {
+        contents.insert(name.clone(), files.read(&name, 0, usize::MAX).await?);
+    }
+    Ok(contents)
+}
+
+/// One durable change of the files.
 #[derive(Debug)]
 enum Change {
     Create(&'static str),

@@ -128,6 +128,13 @@ impl Simulation {
 
     /// Waits until every watch that still runs has all its events.
     pub(super) async fn watches_catch_up(&self) {
+        // A master outside the core may hear its leader for ever, and get no entries. Its watches must go on elsewhere.
+        let core = self.world().core();
+        let masters = self.world().masters.len();
+        for place in (0..masters).filter(|place| !core.masters.contains(&(*place as u8))) {
+            self.take_down(place, false).await;
+        }
+
         let deadline = self.now() + CATCHES_UP_WITHIN;
         while self.now() < deadline && self.world().missing_event().is_some() {
             self.wait_ms(100).await;

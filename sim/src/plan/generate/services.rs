@@ -100,13 +100,17 @@ fn logins(draws: &mut Rng, plan: &mut Plan) {
     busy_client(draws, plan, gap_ms, |draws| one_of(draws, &steps));
 }
 
-/// Pauses the programs of these clients, one at a time, and mostly for longer than a lease.
+/// Pauses the programs of these clients in turn, mostly for longer than a lease. So the one that has taken over is next.
 fn stall(draws: &mut Rng, plan: &mut Plan, clients: &[usize]) {
     let mut at_ms = draws.range(1_500, 3_000);
 
-    while at_ms < plan.duration_ms {
-        let for_ms = draws.range(1_500, 5_000);
-        let kind = FaultKind::ClientStall { client: *pick(draws, clients) as u8 };
+    for &client in clients.iter().cycle() {
+        if at_ms >= plan.duration_ms {
+            return;
+        }
+
+        let for_ms = draws.range(2_500, 7_000);
+        let kind = FaultKind::ClientStall { client: client as u8 };
         plan.faults.push(Fault { at_ms, for_ms, kind });
         at_ms += for_ms + draws.range(100, 1_000);
     }
@@ -114,10 +118,10 @@ fn stall(draws: &mut Rng, plan: &mut Plan, clients: &[usize]) {
 
 /// Two processes of one master in external mode, which are killed, stopped and paused.
 fn external_mode(draws: &mut Rng, plan: &mut Plan) {
-    let operation = |draws: &mut Rng| match draws.range(0, 29) {
-        0 => one_of(draws, &[Step::KillProgram]),
-        1 | 2 => one_of(draws, &[Step::StopProgram]),
-        _ => one_of(draws, &[Step::HoldFiles]),
+    let ends_in = *pick(draws, &[8, 30, 1_000]);
+    let operation = |draws: &mut Rng| {
+        let ends = draws.range(1, ends_in) == 1;
+        one_of(draws, if ends { &[Step::KillProgram, Step::StopProgram] } else { &[Step::HoldFiles] })
     };
 
     let clients = [(); 2].map(|()| busy_client(draws, plan, 800, operation));

@@ -110,10 +110,17 @@ impl SimulatedClient {
             return;
         };
 
+        // Two logins within a second get the same token.
+        let ends = Some(end_after(self.simulation.now()));
+        if let Some(same) = self.tokens.iter_mut().find(|token| token.text == given.token) {
+            same.ends = same.ends.and(ends);
+            return;
+        }
+
         if self.tokens.len() == TOKENS {
             self.tokens.remove(0);
         }
-        self.tokens.push(Token { text: given.token, password, ends: Some(end_after(self.simulation.now())) });
+        self.tokens.push(Token { text: given.token, password, ends });
     }
 
     /// Reads with a password.

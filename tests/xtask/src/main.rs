@@ -5,6 +5,7 @@ mod checks;
 mod dist;
 mod needs;
 mod schedule;
+mod share;
 mod shell;
 mod stages;
 mod step;

@@ -6,6 +6,7 @@ use crate::{
     needs::{
         self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, EXT4, IP, Need, OPENSSL, QEMU, RUSTFMT, SYSTEMD, XZ,
     },
+    share,
     step::{
         Action::{Call, Filtered, Pytest},
         Load::{Builds, Crowds, Simulates, Waits},
@@ -57,7 +58,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 35] = [
+pub(crate) static STAGES: [Stage; 36] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -71,6 +72,8 @@ pub(crate) static STAGES: [Stage; 35] = [
         step: Step { name: "fuzz", load: Builds, needs: &[], after: &[], action: Filtered(checks::fuzz) } },
     Stage { tier: CI, about: "seeds of the real driver, storage and services on madsim",
         step: Step { name: "sim-stack", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::sim_stack) } },
+    Stage { tier: CI, about: "prints the files of net that the simulated build leaves out, and their share",
+        step: Step { name: "share", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(share::print) } },
     Stage { tier: CI, about: "a thousand seeds of the core: rules, determinism, tapes, latencies",
         step: Step { name: "sim", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::sim) } },
     Stage { tier: CI, about: "clippy on the build for madsim",

@@ -22,8 +22,8 @@
 //! # The runtime
 //!
 //! Everything else is what the program `quorate` is built from: [`server`] runs a master, [`storage`] keeps its log, [`agent`]
-//! runs an executor. The crate compiles for tokio, and with `--cfg madsim` for a simulated runtime. [`rt`] is the only module
-//! that names primitives of either.
+//! runs an executor. The crate compiles for tokio, and with `--cfg madsim` for a simulated runtime. [`rt`] has what
+//! differs between the two. The simulated build has no TLS, no real files and no executor.
 
 #[cfg(not(madsim))]
 pub mod agent;

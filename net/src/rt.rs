@@ -1,4 +1,4 @@
-//! The runtime, real or simulated: that of the client library, and what only servers need. No other module names its primitives.
+//! The runtime, real or simulated: that of the client library, and what only servers need.
 
 pub use quorate_client::rt::*;
 

@@ -7,6 +7,7 @@ use quorate_core::{
     contract::{FlowControl, LeaseTimes, MemberAddress, Timing},
     types::{ClusterId, NodeId, StorageId},
 };
+use quorate_election::{Election, Etcd, Member};
 use quorate_net::{
     Client, ClientOptions, RunningNode, ServerConfig,
     limits::{CLIENT_SILENCE, CONNECTION_ALIVE, GREETING_WITHIN},
@@ -80,6 +81,22 @@ impl Alone {
             Client::new(std::slice::from_ref(&self.address.client), ClientOptions::default()).unwrap();
         client.put("k", "v").await.unwrap();
     }
+
+    async fn gauge_becomes(&self, gauge: &str, wanted: &str) {
+        let deadline = Instant::now() + SLACK;
+        loop {
+            let mut scrape = TcpStream::connect(&self.address.client).await.unwrap();
+            scrape.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+            let mut page = String::new();
+            scrape.read_to_string(&mut page).await.unwrap();
+
+            let found = page.lines().find_map(|line| line.strip_prefix(gauge)).unwrap().trim();
+            if found == wanted {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{gauge} is {found}, and not {wanted}");
+        }
+    }
 }
 
 /// How long it took until the server ended the connection.
@@ -149,17 +166,25 @@ async fn a_client_that_is_dropped_closes_its_connection() {
         alone.works().await;
     }
 
-    let deadline = Instant::now() + SLACK;
-    loop {
-        let mut scrape = TcpStream::connect(&alone.address.client).await.unwrap();
-        scrape.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
-        let mut page = String::new();
-        scrape.read_to_string(&mut page).await.unwrap();
+    // The scrape has one.
+    alone.gauge_becomes("quorate_client_connections", "1").await;
+}
 
-        let open = page.lines().find_map(|line| line.strip_prefix("quorate_client_connections ")).unwrap();
-        if open == "1" {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{open} connections are open, and only the scrape should be");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_of_an_election_closes_the_watches_that_it_replaces() {
+    let alone = Alone::start("election").await;
+    alone.works().await;
+    let etcd = Etcd::connect([&alone.address.client]).unwrap();
+    let config = quorate_election::Config::new("leader", Member::new("one", ""));
+    let mut election = Election::join(etcd, config.with_ttl(2)).unwrap();
+
+    // Each renewal is confirmed by a read, after which the key is watched anew.
+    let leadership = election.elected().await;
+    for _ in 0..4 {
+        leadership.renewed(leadership.until()).await;
     }
+    drop(leadership);
+    election.stop().await;
+
+    alone.gauge_becomes("etcd_debugging_mvcc_watch_stream_total", "0").await;
 }

@@ -16,6 +16,7 @@ use std::{
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
+use tokio::sync::oneshot;
 use tonic::{
     Code, Status,
     metadata::AsciiMetadataValue,
@@ -261,7 +262,12 @@ impl Etcd {
     pub(crate) async fn watch(&self, request: WatchCreateRequest) -> Input {
         let connection =
             InterceptedService::new(self.channel(self.0.place.load(Relaxed)), self.token().clone());
-        let requests = stream::iter([WatchRequest::from(request)]).chain(stream::pending());
+
+        // The requests stay open while this watch lives, because a proxy ends a watch whose client has closed them. They must end
+        // with it: the transport polls them in a task of its own, which would keep the stream open for ever.
+        let (_alive, dropped) = oneshot::channel::<()>();
+        let requests =
+            stream::iter([WatchRequest::from(request)]).chain(stream::pending()).take_until(dropped);
         let Ok(mut responses) = WatchClient::new(connection).watch(requests).await else {
             return Input::Doubt;
         };

@@ -53,10 +53,11 @@ mod peers;
 mod problem_log;
 mod services;
 #[cfg(madsim)]
-#[path = "without_tls.rs"]
-mod tls;
+mod without_tls;
 
 use quorate_client::dial;
+#[cfg(madsim)]
+use without_tls as tls;
 
 #[cfg(not(madsim))]
 #[doc(inline)]

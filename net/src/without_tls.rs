@@ -2,7 +2,7 @@
 
 pub(crate) use quorate_client::tls::Connector;
 
-use crate::rt::Notify;
+use quorate_client::rt::Notify;
 use std::{
     io,
     sync::{Arc, atomic::AtomicU64},

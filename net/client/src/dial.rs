@@ -19,14 +19,14 @@ pub use crate::simulated::Channel;
 pub use tonic::transport::Channel;
 
 /// With this user agent a server answers refusals in the current format; see `net/src/services/released.rs`.
-pub(crate) const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 
 /// When a client checks that its connection is alive.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pings {
-    pub(crate) period: Duration,
+struct Pings {
+    period: Duration,
     /// Whether it also does so while no call runs.
-    pub(crate) while_idle: bool,
+    while_idle: bool,
 }
 
 /// A connection whose calls carry a login.
@@ -130,7 +130,16 @@ impl Credentials {
 
     #[cfg(madsim)]
     fn open(&self, address: &str, connect: Duration, pings: Pings) -> Result<Channel, String> {
-        self.endpoint(address, connect, pings).map(|_valid| Channel::lazy(address, connect, pings))
+        // Only for its check of the address.
+        self.endpoint(address, connect, pings)?;
+
+        Ok(Channel::lazy(crate::simulated::Settings {
+            address: address.to_owned(),
+            user_agent: USER_AGENT,
+            connect,
+            ping_period: pings.period,
+            pings_while_idle: pings.while_idle,
+        }))
     }
 
     fn endpoint(&self, address: &str, connect: Duration, pings: Pings) -> Result<Endpoint, String> {

@@ -1,4 +1,4 @@
-//! The runtime, real or simulated. No other module names its primitives.
+//! The runtime, real or simulated.
 
 use futures::{FutureExt as _, Stream, stream};
 use std::{

@@ -31,7 +31,7 @@ pub trait Store: Send + Sync + 'static {
     fn guarded(&self, transaction: TxnRequest) -> impl Future<Output = Result<TxnResponse, String>> + Send;
 }
 
-/// Into how much the work of one transaction is cut.
+/// The size limits of one transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct FileSizes {
     /// The most bytes of a file in one key.

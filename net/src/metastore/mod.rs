@@ -7,7 +7,7 @@ mod config;
 mod disk;
 mod files;
 mod lease;
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests;
 
 pub use config::{EtcdAccess, MetastoreConfig};

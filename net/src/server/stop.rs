@@ -17,7 +17,6 @@ impl RunningNode {
     }
 
     /// Like [`run`](Self::run), but returns every failure.
-
     pub async fn run_to_end(mut self, shutdown: impl Future<Output = ()> + Send) -> Failures {
         let mut failures = select! {
             biased;

@@ -2,7 +2,6 @@
 
 use super::{TcpStream, Timer};
 use crate::{
-    dial::{Pings, USER_AGENT},
     limits::{CONNECTION_ALIVE, CONNECTION_WINDOW, STREAM_WINDOW},
     rt::{self, AsyncMutex, Duration},
 };
@@ -28,11 +27,20 @@ use tonic::{
 #[derive(Clone, Debug)]
 pub struct Channel(Arc<Shared>);
 
+/// What the endpoint of a real channel is told.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) address: String,
+    pub(crate) user_agent: &'static str,
+    /// How long opening a connection may take.
+    pub(crate) connect: Duration,
+    pub(crate) ping_period: Duration,
+    pub(crate) pings_while_idle: bool,
+}
+
 #[derive(Debug)]
 struct Shared {
-    address: String,
-    connect: Duration,
-    pings: Pings,
+    settings: Settings,
     open: AsyncMutex<Option<SendRequest<Body>>>,
 }
 
@@ -47,23 +55,24 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Spawner
 }
 
 impl Channel {
-    pub(crate) fn lazy(address: &str, connect: Duration, pings: Pings) -> Self {
-        Self(Arc::new(Shared { address: address.to_owned(), connect, pings, open: AsyncMutex::default() }))
+    pub(crate) fn lazy(settings: Settings) -> Self {
+        Self(Arc::new(Shared { settings, open: AsyncMutex::default() }))
     }
 }
 
 impl Shared {
     async fn connect(&self) -> Result<SendRequest<Body>, StdError> {
-        let stream = rt::timeout(self.connect, madsim::net::TcpStream::connect(&self.address)).await;
+        let stream =
+            rt::timeout(self.settings.connect, madsim::net::TcpStream::connect(&self.settings.address)).await;
         let stream = stream.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
 
         let (sender, connection) = Builder::new(Spawner)
             .timer(Timer)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .initial_stream_window_size(STREAM_WINDOW)
-            .keep_alive_interval(self.pings.period)
+            .keep_alive_interval(self.settings.ping_period)
             .keep_alive_timeout(CONNECTION_ALIVE)
-            .keep_alive_while_idle(self.pings.while_idle)
+            .keep_alive_while_idle(self.settings.pings_while_idle)
             .handshake(TokioIo::new(TcpStream::from(stream)))
             .await?;
 
@@ -83,8 +92,8 @@ impl Shared {
     }
 
     async fn call(&self, mut request: Request<Body>) -> Result<Response<Body>, StdError> {
-        *request.uri_mut() = Uri::try_from(format!("http://{}{}", self.address, request.uri()))?;
-        request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static(USER_AGENT));
+        *request.uri_mut() = Uri::try_from(format!("http://{}{}", self.settings.address, request.uri()))?;
+        request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static(self.settings.user_agent));
 
         let response = self.sender().await?.send_request(request).await?;
         Ok(response.map(Body::new))

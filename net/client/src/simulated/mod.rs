@@ -7,6 +7,7 @@ mod socket;
 mod timer;
 
 pub use channel::Channel;
+pub(crate) use channel::Settings;
 pub use clock::lose_time;
 pub use socket::TcpStream;
 pub use timer::Timer;

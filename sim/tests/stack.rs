@@ -56,6 +56,7 @@ fn seeds_are_clean_and_what_they_plan_happens() {
     let services = [
         "etcd: done",
         "a lock was given",
+        "a lock passed on",
         "a login was let in",
         "a login was refused",
         "a feed brought messages",

@@ -44,7 +44,7 @@ pub(super) struct SimulatedClient {
 
 fn connect(simulation: &Simulation, options: &ClientOptions, login: Login) -> Client {
     let endpoints = simulation.world().endpoints();
-    Client::with_credentials(&endpoints, options.clone(), Credentials { tls: None, login })
+    Client::with_credentials(&endpoints, *options, Credentials { tls: None, login })
         .expect("the addresses of masters are valid")
 }
 
@@ -90,7 +90,7 @@ impl SimulatedClient {
         }
         self.simulation.world().clients_busy -= 1;
 
-        // Its streams go on until its machine is killed.
+        // Its streams go on until the end of the run.
         if !self.streams.is_empty() {
             std::future::pending::<()>().await;
         }
@@ -200,7 +200,7 @@ impl SimulatedClient {
                 }
             }
             ServiceStep::HoldFiles => {
-                self.simulation.start_program(place, |leave| simulation.hold_files(place, luck, leave))
+                self.simulation.start_program(place, |leave| simulation.hold_files(place, luck, leave));
             }
             ServiceStep::StopProgram => simulation.world().stop_program(place),
             ServiceStep::KillProgram => simulation.world().kill_program(place),

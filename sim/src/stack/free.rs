@@ -18,6 +18,7 @@ pub(super) fn free(runtime: Runtime, shared: &Arc<Mutex<World>>, calm: bool) -> 
     let (nodes, tasks) = {
         let mut world = Simulation::after(shared);
         world.close();
+        world.clients.clear();
         (world.node_names(), core::mem::take(&mut world.tasks))
     };
     // A panic during this does not belong to the run. It only leaks memory.

@@ -28,7 +28,7 @@ pub(super) struct Machine {
     next: Option<BoxFuture<'static, ()>>,
     /// Since when it is paused, in true nanoseconds.
     paused: Option<u64>,
-    /// Whether its clock has ever stood still, so that its leases promise nothing.
+    /// Whether its clock has stood still during this process, whose lease then promises nothing.
     pub(super) has_lost_time: bool,
 }
 
@@ -56,6 +56,7 @@ impl Simulation {
 
         let machine = world.programs.get_mut(&client).expect("it was built above");
         machine.leave = Arc::downgrade(&leave);
+        machine.has_lost_time = false;
         machine.next = Some(program(leave).boxed());
         Handle::current().restart(machine.handle.id());
     }
@@ -99,6 +100,11 @@ impl World {
         Handle::current().kill(machine.handle.id());
 
         self.event(&name(client), "kill", String::new);
+    }
+
+    /// Whether the process of a client's program has ended. Tasks that it has left behind still run, as in a program that goes on.
+    pub(super) fn program_has_ended(&self, client: usize) -> bool {
+        self.programs.get(&client).is_none_or(|it| it.leave.strong_count() == 0)
     }
 
     /// Pauses the program of a client. Returns false if there is none that runs.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{network::Endpoint, oracle::Rule};
 use http_body_util::BodyExt as _;
-use madsim::runtime::Handle;
+use madsim::{runtime::Handle, task::AbortHandle};
 use quorate_net::{
     Connection,
     limits::CALL_BYTES,
@@ -58,42 +58,61 @@ fn held(page: &str) -> Vec<String> {
 }
 
 impl Simulation {
-    /// Kills all clients, executors and workers. The caller must have dropped its own connections.
+    /// Kills all executors. Clients are killed in half of the runs; in the others they only drop their connections, as do the
+    /// programs that have ended, so that what the libraries leave open shows too. The caller must have dropped its own.
     fn dismiss_everybody(&self) {
         let executors = self.world().executors.len();
         (0..executors).for_each(|place| _ = self.crash_agent(place));
 
-        let clients = self.world().plan.clients.len();
-        (1..=clients).for_each(|place| Handle::current().kill(format!("c{place}")));
-
         let mut world = self.world();
-        world.clients_with_programs().into_iter().for_each(|client| world.kill_program(client));
+        world.clients.iter().for_each(AbortHandle::abort);
+        if world.plan.seed.is_multiple_of(2) {
+            (1..=world.clients.len()).for_each(|place| Handle::current().kill(format!("c{place}")));
+        }
+        for client in world.clients_with_programs() {
+            if !world.program_has_ended(client) {
+                world.kill_program(client);
+            }
+        }
+
         world
             .links
             .heal_where(|(from, to)| [from, to].iter().any(|end| matches!(end, Endpoint::Executor(_))));
         world.apply_links();
     }
 
-    /// Checks each master of the core that serves its metrics.
+    /// Checks each master of the core that runs.
     pub(super) async fn all_is_released(&self) {
         self.dismiss_everybody();
         let deadline = self.now() + RELEASES_WITHIN;
-        let login = usual_login(&self.world().plan);
         let core = self.world().core();
 
         for place in core.masters.into_iter().map(usize::from) {
-            let connection = Connections::new(self, login.clone(), place).connection();
-
-            while let Some(Some(page)) = timeout(Duration::from_secs(5), scrape(connection.clone())).await {
-                let held = held(&page);
-                if held.is_empty() || self.now() > deadline {
-                    self.world()
-                        .ledger
-                        .hold(Rule::AllReleased, held.is_empty(), || format!("node {}: {held:?}", place + 1));
-                    break;
-                }
-                self.wait_ms(500).await;
+            if self.world().masters[place].handle.is_some() {
+                self.wait_for_release(place, deadline).await;
             }
+        }
+    }
+
+    async fn wait_for_release(&self, place: usize, deadline: u64) {
+        let login = usual_login(&self.world().plan);
+        let connection = Connections::new(self, login, place).connection();
+
+        loop {
+            let page = timeout(Duration::from_secs(5), scrape(connection.clone())).await.flatten();
+            // A master that is no member any more may not know root's password.
+            if page.is_none() && !self.world().is_member(place) {
+                return;
+            }
+
+            let held = page.map_or_else(|| vec!["it serves no metrics".to_owned()], |page| held(&page));
+            if held.is_empty() || self.now() > deadline {
+                self.world()
+                    .ledger
+                    .hold(Rule::AllReleased, held.is_empty(), || format!("node {}: {held:?}", place + 1));
+                return;
+            }
+            self.wait_ms(500).await;
         }
     }
 }

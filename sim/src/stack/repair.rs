@@ -141,6 +141,15 @@ impl Simulation {
         }
     }
 
+    /// Kills the masters outside of the core. One of them may hear its leader for ever and get no entries, and so would its watches.
+    pub(super) async fn stop_masters_outside_core(&self) {
+        let core = self.world().core();
+        let masters = self.world().masters.len();
+        for place in (0..masters).filter(|place| !core.masters.contains(&(*place as u8))) {
+            self.take_down(place, false).await;
+        }
+    }
+
     /// Cuts off a leader outside of the core, so that the core must elect its own.
     pub(super) fn cut_outside_leader(&self) {
         let mut world = self.world();

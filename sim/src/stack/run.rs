@@ -175,10 +175,9 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
         };
         if whole {
             last.read_all(&mut client).await;
-            if last.world().commits.queue.is_used() {
-                let _inconclusive = client.pass_lock().await;
-            }
+            last.stop_masters_outside_core().await;
             last.watches_catch_up().await;
+            client.check_lock().await;
 
             drop(client);
             last.all_is_released().await;
@@ -227,7 +226,9 @@ fn build(simulation: &Simulation, plan: &Plan) -> Vec<madsim::runtime::NodeHandl
         world.apply_links();
     }
     for (place, planned) in plan.clients.iter().enumerate() {
-        machines[place].spawn(SimulatedClient::new(simulation, place, planned).work(planned.clone()));
+        let task =
+            machines[place].spawn(SimulatedClient::new(simulation, place, planned).work(planned.clone()));
+        simulation.world().clients.push(task.abort_handle());
     }
     machines
 }

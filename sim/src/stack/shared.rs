@@ -78,6 +78,8 @@ pub(super) struct World {
     pub(super) core: Option<CorePlan>,
     /// If the cluster did not recover, and could not have: why.
     pub(super) excused: Option<String>,
+    /// The tasks of the clients.
+    pub(super) clients: Vec<AbortHandle>,
     /// How many clients are still working.
     pub(super) clients_busy: usize,
     /// The requested changes of the members.
@@ -208,6 +210,7 @@ impl Simulation {
             settling: false,
             core: None,
             excused: None,
+            clients: Vec::new(),
             clients_busy: plan.clients.len(),
             asked: Asked::default(),
             counts: BTreeMap::new(),

@@ -12,11 +12,11 @@ use crate::{
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorate_core::random::Rng;
 use quorate_net::{
-    Client, Connection,
+    Client, ClientError, Connection,
     rt::{Duration, Tasks, lock, sleep},
 };
 use quorate_proto::{
-    etcd::{LeaderRequest, RangeRequest, WatchCreateRequest, election_client::ElectionClient},
+    etcd::{LeaderRequest, RangeRequest, WatchCreateRequest, WatchResponse, election_client::ElectionClient},
     v1::{self as pb, client_reply::Body},
 };
 use std::sync::{Arc, Mutex, Weak};
@@ -76,16 +76,8 @@ impl Simulation {
         self.world().subscriptions.push(Arc::downgrade(&subscription));
 
         let mut responses = client.watch(request);
-        while let Ok(Some(response)) = responses.try_next().await {
-            {
-                let mut world = self.world();
-                let world = &mut *world;
-                world.count("a watch was answered");
-                world.event("", "watch", || {
-                    format!("{:?}, {} events", response.header, response.events.len())
-                });
-                lock(&subscription).got(&mut world.ledger, &world.commits.reference.etcd, &response);
-            }
+        while let Some(response) = responses.next().await {
+            self.world().watch_answered(&mut lock(&subscription), response);
             sleep(pause).await;
         }
     }
@@ -128,13 +120,6 @@ impl Simulation {
 
     /// Waits until every watch that still runs has all its events.
     pub(super) async fn watches_catch_up(&self) {
-        // A master outside the core may hear its leader for ever, and get no entries. Its watches must go on elsewhere.
-        let core = self.world().core();
-        let masters = self.world().masters.len();
-        for place in (0..masters).filter(|place| !core.masters.contains(&(*place as u8))) {
-            self.take_down(place, false).await;
-        }
-
         let deadline = self.now() + CATCHES_UP_WITHIN;
         while self.now() < deadline && self.world().missing_event().is_some() {
             self.wait_ms(100).await;
@@ -147,6 +132,26 @@ impl Simulation {
 }
 
 impl World {
+    fn watch_answered(
+        &mut self,
+        subscription: &mut Subscription,
+        response: Result<WatchResponse, ClientError>,
+    ) {
+        self.event("", "watch", || format!("{:?}", response.as_ref().map(|it| (it.header, it.events.len()))));
+
+        let keys = &self.commits.reference.etcd;
+        match response {
+            Ok(response) => subscription.got(&mut self.ledger, keys, &response),
+            Err(ClientError::Refused { code: pb::RefusalCode::Stale, .. }) => {
+                subscription.ends_as_compacted(&mut self.ledger, keys);
+            }
+            Err(ClientError::Refused { code: pb::RefusalCode::Invalid, message }) => {
+                self.fail(Rule::WatchResumable, format!("a valid watch is refused: {message}"));
+            }
+            Err(_) => self.count("a watch found no master"),
+        }
+    }
+
     fn missing_event(&self) -> Option<String> {
         let mut running = self.subscriptions.iter().filter_map(Weak::upgrade);
         running.find_map(|it| lock(&it).missing(&self.commits.reference.etcd))

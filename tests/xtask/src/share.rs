@@ -44,7 +44,9 @@ pub(crate) fn print() -> Outcome {
     }
 
     let percent = left_out as f64 * 100.0 / all as f64;
-    println!("the simulated build leaves out {left_out} of the {all} lines of net: {percent:.1} %");
+    println!(
+        "the files that the simulated build leaves out have {left_out} of the {all} lines of net: {percent:.1} %"
+    );
 
     let too_much =
         || format!("more than {MOST_PERCENT} % of net is not simulated: new rules must compile for madsim");

@@ -75,14 +75,17 @@ impl Keys {
         self.bounds.range(..=index).next_back().map(|(_, bounds)| *bounds).unwrap_or_default()
     }
 
-    pub(super) const fn revision(&self) -> u64 {
+    pub(crate) const fn revision(&self) -> u64 {
         self.model.revision.unsigned_abs()
     }
 
-    /// The first key of a range, as it was at a revision.
+    /// The first key of a range, as it was at a revision. `None` also for a revision that is still to come.
     #[must_use]
     pub fn first_at(&self, revision: i64, range: RangeRequest) -> Option<KeyValue> {
-        self.model.at(revision.min(self.model.revision)).txn(&TxnRequest::of(range)).ok()?.found().cloned()
+        if revision > self.model.revision {
+            return None;
+        }
+        self.model.at(revision).txn(&TxnRequest::of(range)).ok()?.found().cloned()
     }
 
     /// The keys that a lease had after an entry.

@@ -16,6 +16,7 @@ use crate::{
 use quorate_core::{
     random::Rng,
     state::ROOT,
+    types::Index,
     watch::{Polled, StreamId, Watches},
 };
 use quorate_proto::etcd::{
@@ -281,6 +282,16 @@ impl Subscription {
             None => response.header.unwrap_or_default().revision,
         };
         self.0.request.start_revision = seen + 1;
+    }
+
+    /// Checks that the revision which the watch needs next is really gone from the history.
+    pub fn ends_as_compacted(&self, ledger: &mut Ledger, keys: &Keys) {
+        let bounds = keys.bounds_at(Index(u64::MAX));
+        let oldest = bounds.compacted.max(bounds.unrecorded + 1);
+
+        ledger.hold(Rule::WatchResumable, self.0.request.start_revision < oldest, || {
+            format!("{:?} ends as compacted; the history begins with {oldest}", self.0.request)
+        });
     }
 
     /// Describes the first event that it has not got yet, if it has begun.

@@ -27,8 +27,10 @@ const TRIES: usize = 3;
 const RENEW: Duration = Duration::from_millis(500);
 /// How long the other calls may take.
 const CALL: Duration = Duration::from_secs(2);
-/// In a healthy cluster the lock passes on within this time, which is far less than the leases of that check.
+/// In a healthy cluster the lock passes on within this time.
 const PASSES_WITHIN: Duration = Duration::from_secs(20);
+/// The leases of that check, in seconds: none ends during it.
+const PASSING_TTL: i64 = 200;
 
 /// One client with one lease.
 struct Contender {
@@ -79,7 +81,13 @@ impl Contender {
 
         let Ok((key, revision)) = outcome else { return world.count("a wait for a lock failed") };
         world.count("a lock was given");
-        world.commits.queue.granted(&mut world.ledger, &world.commits.reference.etcd, key, revision);
+        world.commits.queue.granted(
+            &mut world.ledger,
+            &world.commits.reference.etcd,
+            self.lease,
+            key,
+            revision,
+        );
     }
 
     async fn unlock(&mut self, key: Bytes) -> Result<(), Status> {
@@ -143,15 +151,33 @@ impl SimulatedClient {
         }
     }
 
-    /// Checks on a healthy cluster that the lock passes over a contender that has given up, to the next that waits.
-    ///
-    /// # Errors
-    /// A call has failed, so that nothing can be said.
-    pub(in crate::stack) async fn pass_lock(&self) -> Result<(), Status> {
-        let ttl = 10 * PASSES_WITHIN.as_secs().cast_signed();
-        let mut first = Contender::with_lease(self, ttl).await?;
-        let mut impatient = Contender::with_lease(self, ttl).await?;
-        let mut last = Contender::with_lease(self, ttl).await?;
+    /// If the lock was used, checks that it passes on, at the first master of the core that serves all calls for that.
+    pub(in crate::stack) async fn check_lock(&mut self) {
+        if !self.simulation.world().commits.queue.is_used() {
+            return;
+        }
+
+        let core = self.simulation.world().core();
+        for place in core.masters {
+            self.connections.place = place.into();
+            // Only a first call that fails leaves no key in the queue.
+            if let Ok(first) = Contender::with_lease(self, PASSING_TTL).await {
+                let is_checked = self.pass_lock(first).await.is_ok();
+                return self.simulation.world().count(if is_checked {
+                    "a lock passed on"
+                } else {
+                    "a lock was not checked"
+                });
+            }
+        }
+        self.simulation.world().count("a lock was not checked");
+    }
+
+    /// Checks that the lock passes over a contender that has given up, to the next that waits. Fails if any other call does, so
+    /// that nothing can be said.
+    async fn pass_lock(&self, mut first: Contender) -> Result<(), Status> {
+        let mut impatient = Contender::with_lease(self, PASSING_TTL).await?;
+        let mut last = Contender::with_lease(self, PASSING_TTL).await?;
 
         let key = first.lock(PASSES_WITHIN).await?;
         let give_up = impatient.lock(CALL);
@@ -165,11 +191,17 @@ impl SimulatedClient {
         };
         let (_, waited, unlocked) = futures::join!(give_up, wait, unlock);
         unlocked?;
+        let is_stuck = match waited {
+            Ok(_) => false,
+            Err(status) if status.code() == Code::DeadlineExceeded => true,
+            Err(status) => return Err(status),
+        };
 
         // A key that was put twice, through a change of leader, may belong to an earlier call, and is left to its lease.
         let mut world = self.simulation.world();
-        let holder = holder(&world.commits.reference.etcd, i64::MAX);
-        let is_stuck = waited.is_err_and(|it| it.code() == Code::DeadlineExceeded);
+        let keys = &world.commits.reference.etcd;
+        let holder = holder(keys, keys.revision().cast_signed());
+
         world.ledger.hold(
             Rule::LockPasses,
             !is_stuck || holder.as_ref().is_some_and(|it| it.version > 1),

@@ -58,16 +58,23 @@ impl Queue {
         }
 
         let at = |revision| keys.first_at(revision, RangeRequest::of(compare.key.clone()));
-        if let (Some(deleted), None) = (at(before), at(before + 1)) {
+        if let (Some(deleted), None) = (at(before), at(keys.revision().cast_signed())) {
             self.withdrawn.insert(ticket(deleted));
             self.check(ledger);
         }
     }
 
-    /// A contender is told that its key holds the lock, as of a revision.
-    pub(super) fn granted(&mut self, ledger: &mut Ledger, keys: &Keys, key: &Bytes, revision: i64) {
+    /// The contender with this lease is told that its key holds the lock, as of a revision.
+    pub(super) fn granted(
+        &mut self,
+        ledger: &mut Ledger,
+        keys: &Keys,
+        lease: i64,
+        key: &Bytes,
+        revision: i64,
+    ) {
         let holder = holder(keys, revision);
-        ledger.hold(Rule::LockHeld, holder.as_ref().is_some_and(|it| it.key == key), || {
+        ledger.hold(Rule::LockHeld, holder.as_ref().is_some_and(|it| it.key == key && it.lease == lease), || {
             format!(
                 "{key:?} is given the lock at revision {revision}, where the oldest contender is {holder:?}"
             )

@@ -97,7 +97,7 @@ def test_the_package_runs_as_its_units_say():
         root = place / "root"
         file = PACKAGE
         about = run("dpkg-deb", "--field", file)
-        for line in ("Package: quorate", "Maintainer: Quorate maintainers", "Depends: libc6"):
+        for line in ("Package: quorate", "Maintainer: Quorate maintainers", "Depends: ca-certificates, libc6"):
             assert line in about, about
         install(file, root)
         users = {line.split(":")[0] for line in (root / "etc/passwd").read_text().splitlines()}

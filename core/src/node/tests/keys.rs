@@ -37,6 +37,12 @@ fn a_change_may_be_repeated_only_if_it_has_reached_no_log() {
     cluster.run(Duration::from_secs(2));
     let reasons: Vec<_> = cluster.replies.keys().map(|key| cluster.reasons[key]).collect();
     assert_eq!(reasons, [Unspecified, Unspecified]);
+
+    // Older peers have only the texts.
+    for reply in cluster.replies.values() {
+        let Some(pb::client_reply::Body::Refusal(refusal)) = &reply.body else { panic!("{reply:?}") };
+        assert!(!was_not_proposed(refusal), "{refusal:?}");
+    }
 }
 
 /// A follower that forwards a put as request 1, and its leader, which hears nothing of that.

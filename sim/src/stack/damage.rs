@@ -241,10 +241,15 @@ impl World {
             || master.may_stop;
         // The log up to that point must be applied first, which can take longer for a master that is cut off.
         let carried = master.status.as_ref().is_some_and(|(_, status)| status.applied_index >= told.last.0);
-        let since = now.saturating_sub(told.time);
-        if !master.up || told.run != master.run || hindered || !carried || since < MEND {
+        if hindered || !carried {
+            // Its time begins when nothing keeps it from writing.
+            master.troubles.told.iter_mut().for_each(|told| told.time = now);
             return;
         }
+        if !master.up || told.run != master.run || now.saturating_sub(told.time) < MEND {
+            return;
+        }
+
         let found = findings(store).unwrap_or_default();
         let left = found.iter().find(|finding| told.files.contains(&finding.file));
         self.ledger.hold(Rule::DamageMended, left.is_none(), || {

@@ -261,6 +261,8 @@ impl Simulation {
             machine.machine.clone()
         };
         if let Some(machine) = machine {
+            // Only a kill frees the port of an agent that has ended by itself.
+            Handle::current().kill(machine.id());
             Handle::current().restart(machine.id());
         }
     }

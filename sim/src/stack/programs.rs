@@ -70,6 +70,8 @@ impl Simulation {
                 if let Some(process) = next {
                     process.await;
                 }
+                // madsim would end the machine's other tasks with this one, and hide what the program has left open.
+                std::future::pending::<()>().await;
             }
         };
         let address = IpAddr::from([10, 0, 4, client as u8 + 1]);

@@ -19,6 +19,7 @@ pub(crate) use quorate_net::{
 use quorate_net::{
     ClientOptions, Credentials, RunningNode, ServerConfig, ServerError,
     agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
+    client::LockError,
     rt::Listener,
     server::{Failures, ServerOptions},
     tape::TapeOptions,
@@ -49,10 +50,13 @@ pub(crate) fn client_with(
     timeout: Duration,
     credentials: Credentials,
 ) -> Result<Client, Failure> {
+    Client::with_credentials(endpoints, client_options(timeout), credentials).map_err(Failure::from)
+}
+
+/// The options of a client with this time limit for each request.
+pub(crate) fn client_options(timeout: Duration) -> ClientOptions {
     let default = ClientOptions::default();
-    let request_timeout = default.request_timeout.min(timeout);
-    let options = ClientOptions { request_timeout, deadline: timeout, ..default };
-    Client::with_credentials(endpoints, options, credentials).map_err(Failure::from)
+    ClientOptions { request_timeout: default.request_timeout.min(timeout), deadline: timeout, ..default }
 }
 
 /// Turns the refusal `NotFound` into `None`.
@@ -97,6 +101,19 @@ impl From<ClientError> for Failure {
             | ClientError::Unreachable { .. }
             | ClientError::Deadline { .. }
             | ClientError::SessionExpired => Self::refused(message),
+        }
+    }
+}
+
+impl From<LockError> for Failure {
+    fn from(error: LockError) -> Self {
+        match error {
+            LockError::Client(error) => error.into(),
+            LockError::NotRenewed(_) => Self::unreachable(error.to_string()),
+            LockError::KeyDeleted(key) => {
+                Self::refused(format!("{} was deleted: the lock is lost", crate::output::word(&key)))
+            }
+            other => Self::refused(other.to_string()),
         }
     }
 }

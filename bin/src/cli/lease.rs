@@ -5,23 +5,18 @@ use super::{
     kv::{change, done},
 };
 use crate::{
-    cluster::Client,
     config::values::{parse_lease_id, parse_period},
     failure::Failure,
     output, process,
 };
 use clap::{Args, Subcommand};
-use quorate_base::lease::LeaseDeadline;
-use quorate_proto::{
-    etcd::{
-        LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
-        LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, lease_client::LeaseClient,
-    },
-    v1 as pb,
+use quorate_net::client::LockError;
+use quorate_proto::etcd::{
+    LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use serde_json::json;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::Instant;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -64,74 +59,15 @@ pub(super) fn parse_seconds(text: &str) -> Result<i64, String> {
     Ok(i64::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(i64::MAX))
 }
 
-fn gone(id: i64) -> Failure {
-    Failure::refused(format!("there is no lease {id:016x}: it has expired, or was revoked"))
-}
-
-/// The ids of all leases, of Quorate or of an etcd.
-pub(super) async fn all(cluster: &Client) -> Result<Vec<i64>, Failure> {
-    let list = |channel| async {
-        LeaseClient::new(channel)
-            .max_decoding_message_size(usize::MAX)
-            .lease_leases(LeaseLeasesRequest {})
-            .await
-    };
-    Ok(cluster.call_etcd(list).await?.leases.into_iter().map(|lease| lease.id).collect())
-}
-
-/// The time to live of one lease, and its keys if the request asks for them.
-pub(super) async fn one(
-    cluster: &Client,
-    request: LeaseTimeToLiveRequest,
-) -> Result<LeaseTimeToLiveResponse, Failure> {
-    let show = |channel| async {
-        LeaseClient::new(channel).max_decoding_message_size(usize::MAX).lease_time_to_live(request).await
-    };
-    Ok(cluster.call_etcd(show).await?)
-}
-
-/// Keeps renewing a lease that is known to last `seconds` from `since`.
-///
-/// Returns only when the lease is gone, or may end at any moment.
-pub(super) async fn keep(cluster: &Client, id: i64, since: Instant, seconds: i64) -> Failure {
-    // The last tenth of the time is a margin for clock drift, and for the holder to stop its work.
-    let safe = |seconds: i64| Duration::from_secs(seconds.unsigned_abs()) / 10 * 9;
-    let mut deadline = LeaseDeadline::new(since, safe(seconds));
-
-    loop {
-        let sent = Instant::now();
-        let next = match timeout_at(
-            deadline.end(),
-            cluster.call(pb::KeysRequest::from(LeaseKeepAliveRequest { id })),
-        )
-        .await
-        {
-            Ok(Ok(reply)) => match reply.into_lease().ttl {
-                0 => return gone(id),
-                ttl => {
-                    deadline = LeaseDeadline::new(sent, safe(ttl));
-                    sent + safe(ttl) / 3
-                }
-            },
-            Ok(Err(error)) if !error.retryable() => return error.into(),
-            Ok(Err(_)) if deadline.holds(sent) => deadline.end().min(sent + Duration::from_secs(1)),
-            Ok(Err(_)) | Err(_) => {
-                return Failure::unreachable(format!("lease {id:016x} could not be renewed in time"));
-            }
-        };
-        sleep_until(next).await;
-    }
-}
-
 impl LeaseCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         let cluster = shared.cluster()?;
         let format = shared.output;
         let hex = |id: i64| format!("{id:016x}");
         let show = async |id, keys| {
-            Some(one(&cluster, LeaseTimeToLiveRequest { id, keys }).await?)
+            Some(cluster.lease(LeaseTimeToLiveRequest { id, keys }).await?)
                 .filter(|it| it.ttl >= 0)
-                .ok_or_else(|| gone(id))
+                .ok_or_else(|| Failure::from(LockError::LeaseGone(id)))
         };
 
         match self {
@@ -142,7 +78,7 @@ impl LeaseCommand {
             Self::KeepAlive(Which { id }) => {
                 let seconds = show(id, false).await?.granted_ttl;
                 tokio::select! {
-                    failure = keep(&cluster, id, Instant::now(), seconds) => Err(failure),
+                    lost = cluster.keep_lease(id, Instant::now(), seconds) => Err(lost.into()),
                     () = process::interrupt() => Ok(()),
                 }
             }
@@ -157,7 +93,7 @@ impl LeaseCommand {
                 done(format, &value, &format!("{ttl}s of {granted_ttl}s left, {} key(s){lines}", keys.len()))
             }
             Self::List => {
-                let ids: Vec<_> = all(&cluster).await?.into_iter().map(hex).collect();
+                let ids: Vec<_> = cluster.leases().await?.into_iter().map(hex).collect();
                 if format == output::Format::Json {
                     output::json(&json!({ "leases": ids }))
                 } else {

@@ -2,7 +2,7 @@
 
 use super::{
     Shared,
-    kv::{bytes, change, done, print_value, range::plain},
+    kv::{bytes, done, print_value, range::plain},
     lease,
 };
 use crate::{
@@ -14,10 +14,7 @@ use crate::{
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use futures::TryStreamExt as _;
-use quorate_proto::etcd::{
-    CampaignRequest, KeyValue, LeaderKey, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest,
-    WatchCreateRequest, watch_create_request::FilterType,
-};
+use quorate_proto::etcd::{KeyValue, LeaderKey, RangeRequest, WatchCreateRequest};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::json;
 use std::{
@@ -29,7 +26,6 @@ use std::{
 use tokio::{
     process::Command,
     signal::unix::{SignalKind, signal},
-    time::Instant,
 };
 
 const EXAMPLES: &str = "\
@@ -86,29 +82,13 @@ pub(super) enum ElectionCommand {
 impl LockArgs {
     pub(super) async fn run(self, shared: &Shared, value: Bytes) -> Result<(), Failure> {
         let cluster = shared.cluster()?;
-        let asked = Instant::now();
-        let lease = change(&cluster, LeaseGrantRequest { ttl: self.ttl, id: 0 }).await?.into_lease();
-        let interrupted = interruption()?;
+        let work = async |held| while_held(&held, &self.command, shared.output).await;
 
-        let hold = async {
-            let held =
-                cluster.campaign(CampaignRequest { name: bytes(self.name), lease: lease.id, value }).await?;
-            tokio::select! {
-                ended = while_held(&held, &self.command, shared.output) => ended,
-                () = deleted(&cluster, &held) => Err(Failure::refused(format!("{} was deleted: the lock is lost", output::word(&held.key)))),
-            }
-        };
-
-        let ended = tokio::select! {
-            biased;
-            lost = lease::keep(&cluster, lease.id, asked, lease.ttl) => return Err(lost),
-            () = interrupted => if self.command.is_empty() { Ok(()) } else { Err(Failure::refused("interrupted")) },
-            ended = hold => ended,
-        };
-
-        // If the revocation fails, the lease expires by itself.
-        drop(change(&cluster, LeaseRevokeRequest { id: lease.id }).await);
-        ended
+        match cluster.with_lock(bytes(self.name), value, self.ttl, interruption()?, work).await? {
+            Some(ended) => ended,
+            None if self.command.is_empty() => Ok(()),
+            None => Err(Failure::refused("interrupted")),
+        }
     }
 }
 
@@ -126,26 +106,6 @@ pub(super) fn interruption() -> std::io::Result<impl Future<Output = ()>> {
             _ = quit.recv() => {}
         }
     })
-}
-
-/// Resolves when somebody has deleted the lock's key. While the cluster is unreachable, only the lease ends the lock.
-async fn deleted(cluster: &Client, held: &LeaderKey) {
-    let is_gone = async || {
-        let read = cluster.get(held.key.clone()).await.ok()?;
-        if read.item.is_some_and(|item| item.create_revision == held.rev.unsigned_abs()) {
-            let key = held.key.clone();
-            let start_revision = read.revision.cast_signed() + 1;
-            let filters = vec![FilterType::Noput.into()];
-            let mut changes =
-                cluster.watch(WatchCreateRequest { key, start_revision, filters, ..Default::default() });
-            while changes.try_next().await.ok()??.events.is_empty() {}
-        }
-        Some(())
-    };
-
-    while is_gone().await.is_none() {
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    }
 }
 
 /// A running command. Dropping it kills the command's process group, unless the command has ended.

@@ -10,6 +10,7 @@ mod error;
 mod feeds;
 mod heartbeats;
 mod keys;
+mod locks;
 mod methods;
 mod participant;
 mod request_stream;
@@ -20,6 +21,7 @@ mod timestamps;
 
 pub use error::ClientError;
 pub use keys::{ask_peer, members_at_peer};
+pub use locks::LockError;
 pub use methods::Expected;
 pub use participant::Participant;
 pub use streams::ClientStream;

@@ -22,12 +22,12 @@
 //! }
 //! ```
 
-use crate::limits::RESOURCE_FILE_BYTES;
+use crate::{dial::Channel, limits::RESOURCE_FILE_BYTES};
 use bytes::Bytes;
 use pb::{JobState, broker_service_client::BrokerServiceClient, engine_change::Change, engine_query::Query};
 use quorate_proto::v1 as pb;
 use std::{error::Error, ops::Deref, path::Path, process::ExitCode, time::Duration};
-use tonic::{Request, Status, metadata::AsciiMetadataValue, transport::Channel};
+use tonic::{Request, Status, metadata::AsciiMetadataValue};
 
 pub(crate) const ADDRESS_VARIABLE: &str = "QUORATE_BROKER";
 pub(crate) const TOKEN_VARIABLE: &str = "QUORATE_BROKER_TOKEN";
@@ -44,11 +44,17 @@ pub async fn run(
     plan: impl AsyncFnOnce(JobMaster) -> Outcome,
     work: impl AsyncFnOnce(Worker) -> Outcome,
 ) -> ExitCode {
-    let outcome = match Context::connect().await {
-        Ok(context) if context.job.worker.is_empty() => plan(JobMaster(context)).await,
-        Ok(context) => work(Worker(context)).await,
-        Err(error) => Err(error),
+    let variable = |name| {
+        std::env::var(name)
+            .map_err(|_| format!("{name} is not set: an executor starts this; see `quorate job-type --help`"))
     };
+    let outcome = async {
+        match Role::connect(&variable(ADDRESS_VARIABLE)?, &variable(TOKEN_VARIABLE)?).await? {
+            Role::JobMaster(job) => plan(job).await,
+            Role::Worker(worker) => work(worker).await,
+        }
+    }
+    .await;
 
     let Err(error) = outcome else { return ExitCode::SUCCESS };
     eprintln!(
@@ -56,6 +62,36 @@ pub async fn run(
         error.downcast_ref::<Status>().map_or_else(|| error.to_string(), |it| it.message().to_owned())
     );
     ExitCode::FAILURE
+}
+
+/// What a process was started as.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum Role {
+    JobMaster(JobMaster),
+    Worker(Worker),
+}
+
+impl Role {
+    /// Connects to the executor's broker, and asks it which job the attempt with this token runs.
+    pub async fn connect(address: &str, token: &str) -> Outcome<Self> {
+        #[cfg(not(madsim))]
+        let channel = Channel::from_shared(format!("http://{address}"))?.connect().await?;
+        #[cfg(madsim)]
+        let channel = crate::Credentials::default().channel(address, crate::limits::CLIENT_CONNECT)?;
+
+        let broker = BrokerServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
+        let mut context = Context { broker, token: token.parse()?, job: pb::EngineJob::default() };
+        context.token.set_sensitive(true);
+
+        let request = context.request(pb::GetAssignmentRequest {});
+        context.job = context.broker.get_assignment(request).await?.into_inner().job.unwrap_or_default();
+        Ok(if context.job.worker.is_empty() {
+            Self::JobMaster(JobMaster(context))
+        } else {
+            Self::Worker(Worker(context))
+        })
+    }
 }
 
 /// What a JobMaster and a worker can both do. Each call waits through a change of the leader.
@@ -67,26 +103,6 @@ pub struct Context {
 }
 
 impl Context {
-    /// Connects to the executor's broker, and asks it which job this process runs.
-    async fn connect() -> Outcome<Self> {
-        let variable = |name| {
-            std::env::var(name).map_err(|_| {
-                format!("{name} is not set: an executor starts this; see `quorate job-type --help`")
-            })
-        };
-        let channel =
-            Channel::from_shared(format!("http://{}", variable(ADDRESS_VARIABLE)?))?.connect().await?;
-        let broker = BrokerServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
-
-        let mut context =
-            Self { broker, token: variable(TOKEN_VARIABLE)?.parse()?, job: pb::EngineJob::default() };
-        context.token.set_sensitive(true);
-
-        let assignment =
-            context.broker.clone().get_assignment(context.request(pb::GetAssignmentRequest {})).await?;
-        Ok(Self { job: assignment.into_inner().job.unwrap_or_default(), ..context })
-    }
-
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert(TOKEN_HEADER, self.token.clone());

@@ -23,14 +23,12 @@
 //!
 //! Everything else is what the program `quorate` is built from: [`server`] runs a master, [`storage`] keeps its log, [`agent`]
 //! runs an executor. The crate compiles for tokio, and with `--cfg madsim` for a simulated runtime. [`rt`] has what
-//! differs between the two. The simulated build has no TLS, no real files and no executor.
+//! differs between the two. The simulated build has no TLS, no real files and no real processes.
 
-#[cfg(not(madsim))]
 pub mod agent;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod certificates;
-#[cfg(not(madsim))]
 pub mod engine;
 #[cfg(not(madsim))]
 pub mod kubernetes;

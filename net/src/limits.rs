@@ -200,6 +200,11 @@ pub const SCALE_BYTES: usize = 1024 * 1024;
 /// How long a pod that is scaled away waits for its removal from the members.
 pub const SCALE_LEAVE: Duration = Duration::from_secs(20);
 
+/// How long an executor waits for the last output of an ended task. It is there at once, unless a process outside the task holds
+/// the pipe.
+pub(crate) const LAST_OUTPUT: Duration = Duration::from_secs(1);
+/// How long the start of an attempt may hold up others: its command may be on a disk that hangs.
+pub(crate) const START_ALONE: Duration = Duration::from_secs(1);
 /// One file of a resource that goes through the broker, in bytes.
 pub const RESOURCE_FILE_BYTES: usize = 64 * 1024 * 1024;
 /// Files of a resource that the broker lists.

@@ -2,12 +2,12 @@
 //!
 //! A task has no login. It has a token for its attempt, and the executor asks the masters in its own name.
 
-use super::{MasterLink, entropy::random, resources::Storage};
+use super::{link::MasterLink, machine::BrokerAccess, resources::Storage};
 use crate::{
-    engine::{ADDRESS_VARIABLE, MESSAGE_BYTES, TOKEN_HEADER, TOKEN_VARIABLE},
+    engine::{MESSAGE_BYTES, TOKEN_HEADER, TOKEN_VARIABLE},
     errors::status_of,
     limits::{BROKER_DEADLINE, CALL_TIMEOUT, GARBAGE_PERIOD, RESOURCE_FILE_BYTES},
-    rt::{Listener, lock},
+    rt::{self, Listener, lock},
     server::{PortLimits, serve_grpc},
 };
 use futures::{FutureExt as _, future::BoxFuture};
@@ -76,8 +76,8 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    pub(super) fn variables(&self) -> [(&str, String); 2] {
-        [(ADDRESS_VARIABLE, self.address.to_string()), (TOKEN_VARIABLE, self.token.clone())]
+    pub(super) fn access(&self) -> BrokerAccess {
+        BrokerAccess { address: self.address.to_string(), token: self.token.clone() }
     }
 }
 
@@ -101,7 +101,7 @@ impl Broker {
     pub(super) fn registered(self: &Arc<Self>, executor: ExecutorId) {
         self.executor.store(executor.0, Relaxed);
         let broker = Arc::clone(self);
-        tokio::task::spawn_blocking(move || broker.storage.clear(|| broker.executor.load(Relaxed)));
+        rt::spawn(rt::blocking(move || broker.storage.clear(|| broker.executor.load(Relaxed))));
     }
 
     /// Issues a token to an attempt, and opens the broker's port if this is the first attempt.
@@ -120,7 +120,8 @@ impl Broker {
         };
         let address = *self.address.get_or_try_init(listen).await?;
 
-        let token = format!("{:016x}{:016x}", random()?, random()?);
+        let secret = rt::secret().map_err(io::Error::other)?;
+        let token = format!("{:032x}", u128::from_le_bytes(std::array::from_fn(|place| secret[place])));
         let attempt = Some(pb::AttemptKey {
             job: attempt.task.job.to_string(),
             number: attempt.task.number,
@@ -138,7 +139,7 @@ impl Broker {
         let (often, seldom) = GARBAGE_PERIOD;
         tokio::select! {
             () = self.listens.notified() => {}
-            () = self.collect_garbage(seldom), if self.storage.store.is_some() => {}
+            () = self.collect_garbage(seldom), if self.storage.bucket.is_some() => {}
         }
 
         let Some(listener) = lock(&self.listener).take() else { return };
@@ -226,8 +227,10 @@ impl Broker {
     ) -> Result<T, Status> {
         let storage = Arc::clone(&self.storage);
         let id = resource.id.clone();
-        let done = tokio::task::spawn_blocking(move || work(&storage, &resource)).await;
-        done.unwrap_or_else(|error| Err(error.into())).map_err(|error| match error.kind() {
+        let done = rt::blocking(move || work(&storage, &resource)).await;
+        done.unwrap_or_else(|| Err(io::Error::other("its thread has panicked"))).map_err(|error| match error
+            .kind()
+        {
             io::ErrorKind::NotFound => Status::not_found(format!("resource {id}: {error}")),
             _ => Status::unavailable(format!("resource {id}: {error}")),
         })

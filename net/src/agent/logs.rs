@@ -3,7 +3,8 @@
 //! A file is named `JOB@TASK@EPOCH`. It begins with two little-endian numbers of 64 bits: how many bytes were written in all, and how
 //! many it keeps. Nothing is synced: output outlives the executor's process, but not always its machine.
 
-use crate::rt::lock;
+use super::machine::Files;
+use crate::rt::{self, lock};
 use bytes::Bytes;
 use quorate_core::{
     limits,
@@ -12,11 +13,8 @@ use quorate_core::{
 use quorate_proto::v1 as pb;
 use std::{
     collections::{BTreeMap, VecDeque},
-    fs::{self, DirBuilder, File},
-    hash::{BuildHasher as _, RandomState},
     io,
-    os::unix::fs::{DirBuilderExt as _, FileExt as _},
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -35,8 +33,9 @@ const CHUNK_BYTES: u64 = limits::OUTPUT_CHUNK_BYTES as u64;
 #[derive(Clone, Debug)]
 pub struct LogStore(Arc<Mutex<Logs>>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Logs {
+    files: Arc<dyn Files>,
     directory: PathBuf,
     is_temporary: bool,
     all: BTreeMap<AttemptId, Ring>,
@@ -44,6 +43,12 @@ struct Logs {
     ended: VecDeque<AttemptId>,
     /// The bytes kept in all files.
     total: u64,
+}
+
+/// The file of one attempt.
+struct OutputFile<'a> {
+    files: &'a dyn Files,
+    path: PathBuf,
 }
 
 /// The header of a file.
@@ -56,9 +61,9 @@ struct Ring {
 }
 
 impl Ring {
-    fn load(path: &Path) -> Option<Self> {
+    fn load(file: &OutputFile<'_>) -> Option<Self> {
         let mut header = [[0; 8]; 2];
-        File::open(path).ok()?.read_exact_at(header.as_flattened_mut(), 0).ok()?;
+        file.files.read_at(&file.path, 0, header.as_flattened_mut()).ok()?;
         let [written, size] = header.map(u64::from_le_bytes);
         ((1..=limits::OUTPUT_BYTES).contains(&size) && written < u64::MAX / 2)
             .then_some(Self { written, size })
@@ -73,36 +78,34 @@ impl Ring {
         (HEADER_BYTES + offset % self.size, bytes.min((self.size - offset % self.size) as usize))
     }
 
-    fn append(mut self, path: &Path, data: &[u8]) -> io::Result<Self> {
-        let file = File::options().write(true).create(true).truncate(false).open(path)?;
+    fn append(mut self, file: &OutputFile<'_>, data: &[u8]) -> io::Result<Self> {
         let kept = &data[data.len().saturating_sub(self.size as usize)..];
         self.written += data.len() as u64;
 
         let (at, fit) = self.place(self.written - kept.len() as u64, kept.len());
-        file.write_all_at(&kept[..fit], at)?;
-        file.write_all_at(&kept[fit..], HEADER_BYTES)?;
-        file.write_all_at([self.written, self.size].map(u64::to_le_bytes).as_flattened(), 0).map(|()| self)
+        let header = [self.written, self.size].map(u64::to_le_bytes);
+        let parts = [(at, &kept[..fit]), (HEADER_BYTES, &kept[fit..]), (0, header.as_flattened())];
+        file.files.write_at(&file.path, &parts).map(|()| self)
     }
 
-    fn read(self, path: &Path, from: u64, to: u64) -> io::Result<Vec<u8>> {
+    fn read(self, file: &OutputFile<'_>, from: u64, to: u64) -> io::Result<Vec<u8>> {
         let mut data = vec![0; (to - from) as usize];
         if from < to {
-            let file = File::open(path)?;
             let (at, fit) = self.place(from, data.len());
-            file.read_exact_at(&mut data[..fit], at)?;
-            file.read_exact_at(&mut data[fit..], HEADER_BYTES)?;
+            file.files.read_at(&file.path, at, &mut data[..fit])?;
+            file.files.read_at(&file.path, HEADER_BYTES, &mut data[fit..])?;
         }
         Ok(data)
     }
 
     /// The offset at which the last `lines` lines begin, but not before `first`.
-    fn tail(self, path: &Path, first: u64, mut lines: u32) -> io::Result<u64> {
+    fn tail(self, file: &OutputFile<'_>, first: u64, mut lines: u32) -> io::Result<u64> {
         // Skip the last byte: a line end there begins no further line.
         let mut end = self.written.saturating_sub(1);
         while lines > 0 && end > first {
             let start = first.max(end.saturating_sub(CHUNK_BYTES));
             for (at, _) in
-                self.read(path, start, end)?.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n')
+                self.read(file, start, end)?.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n')
             {
                 lines -= 1;
                 if lines == 0 {
@@ -129,28 +132,29 @@ pub(super) fn attempt_of(name: &str) -> Option<AttemptId> {
     })
 }
 
-impl Default for LogStore {
-    fn default() -> Self {
-        let store = Self::at(
-            std::env::temp_dir().join(format!("quorate-output-{:016x}", RandomState::new().hash_one(0))),
-        );
+impl LogStore {
+    /// A store whose directory is removed when its last clone is dropped.
+    #[cfg(not(madsim))]
+    pub(super) fn temporary(files: Arc<dyn Files>, directory: PathBuf) -> Self {
+        let store = Self::at(files, directory);
         store.lock().is_temporary = true;
         store
     }
-}
 
-impl LogStore {
     /// Opens the store in a directory, with the output that an earlier process has left there.
-    pub(super) fn at(directory: PathBuf) -> Self {
-        let files = fs::read_dir(&directory).into_iter().flatten().flatten();
-        let own = files.filter_map(|file| {
-            Some((file.metadata().ok()?.modified().ok()?, attempt_of(file.file_name().to_str()?)?))
-        });
+    pub(super) fn at(files: Arc<dyn Files>, directory: PathBuf) -> Self {
+        let names = files.names(&directory);
+        let mut logs = Logs {
+            files,
+            directory,
+            is_temporary: false,
+            all: BTreeMap::new(),
+            ended: VecDeque::new(),
+            total: 0,
+        };
 
-        let mut logs = Logs::default();
-        logs.directory = directory;
-        for (_, attempt) in own.collect::<std::collections::BTreeSet<_>>() {
-            if let Some(ring) = Ring::load(&logs.path(&attempt)) {
+        for attempt in names.iter().filter_map(|name| attempt_of(name)) {
+            if let Some(ring) = Ring::load(&logs.file(&attempt)) {
                 logs.total += ring.kept();
                 logs.all.insert(attempt.clone(), ring);
                 logs.ended.push_back(attempt);
@@ -166,14 +170,18 @@ impl LogStore {
     }
 
     /// Runs `work` for an attempt on a thread that may block.
-    pub(super) async fn run_blocking<T: Default + Send + 'static>(
+    pub(super) fn run_blocking<T, W>(
         &self,
         attempt: &AttemptId,
-        work: impl FnOnce(Self, &AttemptId) -> T + Send + 'static,
-    ) -> T {
+        work: W,
+    ) -> impl Future<Output = T> + use<T, W>
+    where
+        T: Default + Send + 'static,
+        W: FnOnce(Self, &AttemptId) -> T + Send + 'static,
+    {
         let store = self.clone();
         let attempt = attempt.clone();
-        tokio::task::spawn_blocking(move || work(store, &attempt)).await.unwrap_or_default()
+        async move { rt::blocking(move || work(store, &attempt)).await.unwrap_or_default() }
     }
 
     /// Begins the output of an attempt. 0 = the default limit, 1 MiB.
@@ -186,7 +194,7 @@ impl LogStore {
         logs.remove(attempt);
 
         logs.all.insert(attempt.clone(), Ring { written: 0, size: limit.min(limits::OUTPUT_BYTES) });
-        _ = DirBuilder::new().mode(0o700).create(&logs.directory);
+        _ = logs.files.create_directory(&logs.directory, 0o700);
         drop(logs);
         self.append(attempt, b"");
     }
@@ -204,7 +212,7 @@ impl LogStore {
             ring.size = ring.size.min(kept.max(CHUNK_BYTES));
         }
 
-        match ring.append(&logs.path(attempt), data) {
+        match ring.append(&logs.file(attempt), data) {
             Ok(ring) => {
                 logs.total += ring.kept() - logs.all.insert(attempt.clone(), ring).map_or(0, Ring::kept);
             }
@@ -229,7 +237,7 @@ impl LogStore {
         let logs = self.lock();
         let ring = logs.all.get(attempt)?;
         let dropped = ring.written - ring.kept();
-        let data = Bytes::from(ring.read(&logs.path(attempt), dropped, ring.written).ok()?);
+        let data = Bytes::from(ring.read(&logs.file(attempt), dropped, ring.written).ok()?);
         Some((dropped, data.chunks(limits::OUTPUT_CHUNK_BYTES).map(|chunk| data.slice_ref(chunk)).collect()))
     }
 
@@ -237,11 +245,11 @@ impl LogStore {
     pub(super) fn part(&self, attempt: &AttemptId, offset: u64, tail: Option<u32>) -> Option<pb::OutputPart> {
         let logs = self.lock();
         let ring = logs.all.get(attempt)?;
-        let path = logs.path(attempt);
+        let file = logs.file(attempt);
 
         let first = offset.clamp(ring.written - ring.kept(), ring.written);
-        let offset = tail.map_or(Ok(first), |lines| ring.tail(&path, first, lines)).ok()?;
-        let data = ring.read(&path, offset, ring.written.min(offset + PART_BYTES)).ok()?.into();
+        let offset = tail.map_or(Ok(first), |lines| ring.tail(&file, first, lines)).ok()?;
+        let data = ring.read(&file, offset, ring.written.min(offset + PART_BYTES)).ok()?.into();
 
         Some(pb::OutputPart {
             epoch: attempt.epoch.0,
@@ -254,13 +262,13 @@ impl LogStore {
 }
 
 impl Logs {
-    fn path(&self, attempt: &AttemptId) -> PathBuf {
-        self.directory.join(name_of(attempt))
+    fn file(&self, attempt: &AttemptId) -> OutputFile<'_> {
+        OutputFile { files: &*self.files, path: self.directory.join(name_of(attempt)) }
     }
 
     fn remove(&mut self, attempt: &AttemptId) {
         self.total -= self.all.remove(attempt).map_or(0, Ring::kept);
-        _ = fs::remove_file(self.path(attempt));
+        _ = self.files.remove_file(&self.file(attempt).path);
     }
 
     /// Deletes the output of the attempt that ended first. Returns false if none has ended.
@@ -272,12 +280,13 @@ impl Logs {
 impl Drop for Logs {
     fn drop(&mut self) {
         if self.is_temporary {
-            _ = fs::remove_dir_all(&self.directory);
+            _ = self.files.remove_tree(&self.directory);
         }
     }
 }
 
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
 
@@ -299,7 +308,8 @@ mod tests {
         before.open(&id, 12);
         before.append(&id, b"one\ntwo\n");
         before.append(&id, b"three\nfour\n");
-        let after = LogStore::at(before.lock().directory.clone());
+        let files = Arc::clone(&before.lock().files);
+        let after = LogStore::at(files, before.lock().directory.clone());
         let read =
             |offset, tail| after.part(&id, offset, tail).map(|it| (it.offset, it.data, it.ended)).unwrap();
         assert_eq!(read(0, Some(2)), (8, "three\nfour\n".into(), true));

@@ -16,37 +16,30 @@
 //! that was written to it, so a frozen agent does not either. Signals sent to a whole service do not end a guard, and killing
 //! by the program's name ends only the agent. Only a SIGKILL to the guard itself can leave processes behind.
 
-mod address;
 mod broker;
-mod cgroups;
 mod clock;
 mod contact;
-mod data;
-mod entropy;
 mod error;
 mod event;
-mod fault;
-mod guard;
-mod health;
-mod host;
-mod inputs;
 mod link;
 mod logs;
-mod object_store;
-mod process;
-mod remove;
+#[doc(hidden)]
+pub mod machine;
 mod resources;
 mod runtime;
 mod service;
+mod supervisor;
+#[cfg(not(madsim))]
+mod system;
 
-pub use address::own_address;
-pub use cgroups::CgroupChoice;
 pub use clock::{now, time};
 pub use error::AgentError;
-pub use guard::{GuardCommand, Guarded, run_guard};
-pub use host::HostConfig;
 pub use link::MasterLink;
 pub use logs::LogStore;
-pub use object_store::ObjectStore;
-pub use remove::{Left, remove_tree};
-pub use runtime::{AgentRuntimeConfig, run_agent, run_agent_on, run_agent_with};
+#[doc(hidden)]
+pub use runtime::{ExecutorParts, run_executor};
+#[cfg(not(madsim))]
+pub use system::{
+    AgentRuntimeConfig, CgroupChoice, GuardCommand, Guarded, HostConfig, Left, ObjectStore, own_address,
+    remove_tree, run_agent, run_agent_on, run_agent_with, run_guard,
+};

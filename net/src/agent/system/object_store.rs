@@ -1,6 +1,7 @@
 //! A bucket in any store that speaks S3: `PutObject`, `GetObject`, `ListObjectsV2` and `DeleteObject`, with the bucket in the path.
 
 use crate::{
+    agent::machine,
     limits::{OBJECT_BACKOFF, OBJECT_TIMEOUT, OBJECT_TRIES, RESOURCE_FILE_BYTES},
     rt,
 };
@@ -43,6 +44,47 @@ pub struct ObjectStore {
     prefix: String,
     credentials: Option<Credentials>,
     agent: Agent,
+}
+
+impl machine::Bucket for ObjectStore {
+    fn put(&self, name: &str, content: &[u8]) -> io::Result<()> {
+        let url = self.bucket.put_object(self.credentials.as_ref(), &self.key(name)).sign(SIGNED);
+        self.request(|| self.agent.put(url.as_str()).send(content)).map(drop)
+    }
+
+    fn get(&self, name: &str) -> io::Result<Vec<u8>> {
+        let url = self.bucket.get_object(self.credentials.as_ref(), &self.key(name)).sign(SIGNED);
+        self.request(|| self.agent.get(url.as_str()).call())
+    }
+
+    fn delete(&self, name: &str) -> io::Result<()> {
+        let url = self.bucket.delete_object(self.credentials.as_ref(), &self.key(name)).sign(SIGNED);
+        self.request(|| self.agent.delete(url.as_str()).call()).map(drop)
+    }
+
+    fn list(&self, folder: &str, limit: usize) -> io::Result<Vec<String>> {
+        let prefix = self.key(folder);
+        let mut names = Vec::new();
+        let mut list = self.bucket.list_objects_v2(self.credentials.as_ref());
+        list.with_prefix(&prefix);
+        // Names have no control characters, and stores differ in how they encode the others.
+        list.query_mut().remove("encoding-type");
+
+        for _ in 0..=limit {
+            let text = self.request(|| self.agent.get(list.sign(SIGNED).as_str()).call())?;
+            let page =
+                ListObjectsV2::parse_response(&String::from_utf8_lossy(&text)).map_err(io::Error::other)?;
+            names.extend(
+                page.contents.iter().filter_map(|it| it.key.strip_prefix(&prefix)).map(str::to_owned),
+            );
+
+            let Some(token) = page.next_continuation_token.filter(|_| names.len() <= limit) else {
+                return Ok(names);
+            };
+            list.with_continuation_token(token);
+        }
+        Err(io::Error::other(format!("{} lists without an end", self.url)))
+    }
 }
 
 impl ObjectStore {
@@ -100,46 +142,6 @@ impl ObjectStore {
 
     pub(super) fn url(&self) -> &str {
         &self.url
-    }
-
-    pub(super) fn put(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        let url = self.bucket.put_object(self.credentials.as_ref(), &self.key(name)).sign(SIGNED);
-        self.request(|| self.agent.put(url.as_str()).send(content)).map(drop)
-    }
-
-    pub(super) fn get(&self, name: &str) -> io::Result<Vec<u8>> {
-        let url = self.bucket.get_object(self.credentials.as_ref(), &self.key(name)).sign(SIGNED);
-        self.request(|| self.agent.get(url.as_str()).call())
-    }
-
-    pub(super) fn delete(&self, name: &str) -> io::Result<()> {
-        let url = self.bucket.delete_object(self.credentials.as_ref(), &self.key(name)).sign(SIGNED);
-        self.request(|| self.agent.delete(url.as_str()).call()).map(drop)
-    }
-
-    /// Lists the names below a folder. Stops after the page that brings their number above `limit`.
-    pub(super) fn list(&self, folder: &str, limit: usize) -> io::Result<Vec<String>> {
-        let prefix = self.key(folder);
-        let mut names = Vec::new();
-        let mut list = self.bucket.list_objects_v2(self.credentials.as_ref());
-        list.with_prefix(&prefix);
-        // Names have no control characters, and stores differ in how they encode the others.
-        list.query_mut().remove("encoding-type");
-
-        for _ in 0..=limit {
-            let text = self.request(|| self.agent.get(list.sign(SIGNED).as_str()).call())?;
-            let page =
-                ListObjectsV2::parse_response(&String::from_utf8_lossy(&text)).map_err(io::Error::other)?;
-            names.extend(
-                page.contents.iter().filter_map(|it| it.key.strip_prefix(&prefix)).map(str::to_owned),
-            );
-
-            let Some(token) = page.next_continuation_token.filter(|_| names.len() <= limit) else {
-                return Ok(names);
-            };
-            list.with_continuation_token(token);
-        }
-        Err(io::Error::other(format!("{} lists without an end", self.url)))
     }
 
     fn key(&self, name: &str) -> String {
@@ -206,6 +208,7 @@ impl ObjectStore {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use machine::Bucket as _;
     use std::{
         io::{BufRead as _, BufReader, Write as _},
         net::TcpListener,

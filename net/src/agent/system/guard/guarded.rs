@@ -1,7 +1,8 @@
 //! A command of the user's own under a guard: it ends in time even if this process is stopped or killed.
 
-use super::{Order, Report, Terms};
+use super::{Report, Terms};
 use crate::agent::GuardCommand;
+use crate::agent::machine::Order;
 use quorate_core::types::Time;
 use std::{
     io,

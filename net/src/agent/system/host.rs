@@ -1,6 +1,10 @@
 //! What an executor offers to applied jobs.
 
-use super::{AgentError, CgroupChoice, ObjectStore, cgroups};
+use super::{
+    cgroups::{self, CgroupChoice},
+    object_store::ObjectStore,
+};
+use crate::agent::error::AgentError;
 use quorate_core::offer::{self, CPU, MEMORY};
 use quorate_proto::v1 as pb;
 use std::{io, path::PathBuf};

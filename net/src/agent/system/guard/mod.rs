@@ -9,9 +9,10 @@ mod signals;
 pub use command::GuardCommand;
 pub(super) use descendants::groups_in_session;
 pub use guarded::Guarded;
-pub(crate) use protocol::{Order, Report, Terms};
+pub(crate) use protocol::{Report, Terms};
 
-use super::{cgroups, clock, fault::is_of_the_machine};
+use super::{cgroups, fault::is_of_the_machine};
+use crate::agent::{clock, machine::Order};
 use quorate_core::types::Time;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},

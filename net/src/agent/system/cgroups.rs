@@ -5,7 +5,7 @@
 //! DELEGATED/JOB@TASK@EPOCH   the processes of one attempt
 //! ```
 
-use super::logs::{attempt_of, name_of};
+use crate::agent::logs::{attempt_of, name_of};
 use quorate_core::{
     offer::{CPU, MEMORY, shown},
     types::AttemptId,

@@ -9,10 +9,8 @@
 //! job-resources/       local resources: see `resources`
 //! ```
 
-use super::{
-    AgentError,
-    remove::{Left, remove_tree},
-};
+use super::remove::{Left, remove_tree};
+use crate::agent::error::AgentError;
 use quorate_core::types::{AttemptId, JobId};
 use rustix::{
     fs::{FlockOperation, OFlags, flock},
@@ -23,6 +21,7 @@ use std::{
     io::{self, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
 const MARK: &str = "executor";
@@ -45,9 +44,16 @@ pub(super) struct DataDirectory {
     /// The path with symbolic links resolved.
     path: PathBuf,
     id: u64,
-    /// The number of the last directory that was moved to the trash.
-    trash: u64,
     lock: File,
+}
+
+/// The working directories in a data directory.
+#[derive(Debug)]
+pub(super) struct WorkDirectories {
+    /// The data directory.
+    path: PathBuf,
+    /// The number of the last directory that was moved to the trash.
+    trash: AtomicU64,
 }
 
 impl Drop for DataDirectory {
@@ -75,7 +81,7 @@ impl DataDirectory {
         for name in [WORK, TRASH] {
             clear(&path.join(name)).map_err(failed)?;
         }
-        Ok(Self { path, id, trash: 0, lock })
+        Ok(Self { path, id, lock })
     }
 
     /// The id of this directory: at most 48 bits, never 0. No other directory has it.
@@ -91,6 +97,12 @@ impl DataDirectory {
         self.path.join("job-resources")
     }
 
+    pub(super) fn work(&self) -> WorkDirectories {
+        WorkDirectories { path: self.path.clone(), trash: AtomicU64::new(0) }
+    }
+}
+
+impl WorkDirectories {
     /// The working directory of an attempt whose job names none.
     pub(super) fn of(&self, attempt: &AttemptId) -> PathBuf {
         let task = &attempt.task;
@@ -99,7 +111,7 @@ impl DataDirectory {
 
     /// Moves an attempt's directory aside at once, so that a new attempt may use the name. Returns the removal itself, which may
     /// take long and is to run in the background.
-    pub(super) fn discard(&mut self, attempt: &AttemptId) -> Option<impl FnOnce() + Send + use<>> {
+    pub(super) fn discard(&self, attempt: &AttemptId) -> Option<impl FnOnce() + Send + use<>> {
         let directory = self.of(attempt);
         let parent = directory.parent()?.to_owned();
         match fs::canonicalize(&parent) {
@@ -112,8 +124,8 @@ impl DataDirectory {
             Err(_) => return None,
         }
 
-        self.trash += 1;
-        let trash = self.path.join(TRASH).join(self.trash.to_string());
+        let number = self.trash.fetch_add(1, Relaxed) + 1;
+        let trash = self.path.join(TRASH).join(number.to_string());
         let place = match fs::rename(&directory, &trash) {
             Ok(()) => trash,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
@@ -132,7 +144,7 @@ impl DataDirectory {
 }
 
 /// Logs what could not be removed.
-pub(super) fn tell(left: &[Left]) {
+fn tell(left: &[Left]) {
     for Left { path, why } in left {
         tracing::warn!(path = %path.display(), why, "a clean-up left this");
     }
@@ -434,10 +446,10 @@ mod tests {
     fn links_in_the_place_of_its_directories_are_not_followed() {
         let place = Place::with("links", &[("kept/0/1/file", "x")]);
         let path = place.0.join("data");
-        let mut data = DataDirectory::open(&path).unwrap();
+        let data = DataDirectory::open(&path).unwrap();
         symlink(place.0.join("kept"), path.join("work/j")).unwrap();
         let task = TaskKey { job: JobId::parse("j").unwrap(), number: 0 };
-        assert!(data.discard(&AttemptId { task, epoch: Epoch(1) }).is_none());
+        assert!(data.work().discard(&AttemptId { task, epoch: Epoch(1) }).is_none());
         drop(data);
         drop(DataDirectory::open(&path).unwrap());
         fs::remove_dir(path.join(WORK)).unwrap();

@@ -1,18 +1,9 @@
 //! The messages between an agent and its guards. Both run the same binary, so the protocol has no versions.
 
+use crate::agent::machine::Order;
 use quorate_core::{limits, types::Time};
 
-/// An order from an agent, as it is written to the guard's stdin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    /// Kill everything at this time, no earlier. Replaces the deadline before.
-    Deadline(Time),
-    /// Ask the task to end: SIGTERM to its process group.
-    Terminate,
-    /// Kill everything.
-    Kill,
-}
-
+/// Orders are written to the guard's stdin.
 impl Order {
     /// The size of every order. Writes this small to a pipe are atomic.
     pub(crate) const BYTES: usize = 9;

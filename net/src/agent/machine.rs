@@ -1,0 +1,146 @@
+//! What an executor needs of its machine: a clock, guarded processes, files and a bucket. `system` has the real ones, and the
+//! simulator has its own.
+
+use futures::future::BoxFuture;
+use quorate_core::{
+    agent::ProcessEvent,
+    types::{AttemptId, ExecutorId, Now, Time},
+};
+use quorate_proto::v1 as pb;
+use std::{fmt::Debug, io, path::Path};
+
+/// An attempt, with all that its processes are told.
+#[derive(Clone, Debug)]
+pub struct Attempt {
+    /// The attempt's name.
+    pub id: AttemptId,
+    /// What it runs.
+    pub specification: pb::JobSpecification,
+    /// The registration to which it was given.
+    pub executor: ExecutorId,
+    /// How it calls the broker, if it is a JobMaster or a job worker.
+    pub broker: Option<BrokerAccess>,
+}
+
+/// The broker's address, and the token of one attempt.
+#[derive(Clone)]
+pub struct BrokerAccess {
+    /// `host:port`.
+    pub address: String,
+    /// It is valid until the attempt has ended.
+    pub token: String,
+}
+
+impl Debug for BrokerAccess {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("BrokerAccess").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+/// An order for a guard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Kill everything at this time, no earlier. Replaces the deadline before.
+    Deadline(Time),
+    /// Ask the task to end: SIGTERM to its process group.
+    Terminate,
+    /// Kill everything.
+    Kill,
+}
+
+/// Stores a piece of an attempt's output.
+pub type Output = Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// Runs the processes of attempts. An error is the event that says why an attempt could not start.
+pub trait Machine: Send + Sync + 'static {
+    /// What an attempt has besides its processes, such as a directory.
+    type Workplace: Send + Sync;
+    /// The guard of a started attempt.
+    type Guard: Guard;
+
+    /// The clock of the executor and of its guards.
+    fn now(&self) -> Now;
+
+    /// Prepares all that an attempt needs before it starts. This may take long.
+    fn prepare(
+        &self,
+        attempt: &Attempt,
+    ) -> impl Future<Output = Result<Self::Workplace, ProcessEvent>> + Send;
+
+    /// Starts a guard, which starts the attempt and kills it at the deadline.
+    fn start(
+        &self,
+        attempt: &Attempt,
+        workplace: &Self::Workplace,
+        deadline: Time,
+        output: Output,
+    ) -> Result<Self::Guard, ProcessEvent>;
+
+    /// Makes one health check, and returns why it has failed.
+    fn check(&self, attempt: &Attempt, workplace: &Self::Workplace) -> BoxFuture<'static, Option<String>>;
+
+    /// Waits for the guard and the last output, and returns how the attempt has ended. `reported` is the guard's last report.
+    fn finish(
+        &self,
+        guard: Self::Guard,
+        workplace: &Self::Workplace,
+        reported: Option<ProcessEvent>,
+    ) -> impl Future<Output = ProcessEvent> + Send;
+
+    /// Removes what an ended attempt has left, in the background.
+    fn discard(&self, attempt: &AttemptId);
+}
+
+/// The connection to a guard.
+pub trait Guard: Send {
+    /// Sends an order. That a guard has died shows in its reports.
+    fn order(&mut self, order: Order) -> impl Future<Output = ()> + Send;
+
+    /// The next report: the start, and then the end. `None`: the guard has died. Dropping the future loses no report.
+    fn report(&mut self) -> impl Future<Output = Option<ProcessEvent>> + Send;
+}
+
+/// The files of outputs and of local resources. Every method may block, and none syncs.
+pub trait Files: Debug + Send + Sync {
+    /// Creates a directory and those above it, unless they exist.
+    fn create_directory(&self, path: &Path, mode: u32) -> io::Result<()>;
+
+    /// The names in a directory, the one that was changed longest ago first. A directory that cannot be read has none.
+    fn names(&self, directory: &Path) -> Vec<String>;
+
+    /// The paths of at most `most` files at any depth, relative to the directory.
+    fn files_below(&self, directory: &Path, most: usize) -> io::Result<Vec<String>>;
+
+    /// Reads a whole file, unless it has more than `most` bytes.
+    fn read(&self, path: &Path, most: usize) -> io::Result<Vec<u8>>;
+
+    /// Fills the buffer from an offset.
+    fn read_at(&self, path: &Path, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    /// Writes a whole file below a directory, and creates the directories above the file.
+    fn write(&self, directory: &Path, name: &str, content: &[u8]) -> io::Result<()>;
+
+    /// Writes each part at its offset, in order. Creates the file if it is missing.
+    fn write_at(&self, path: &Path, parts: &[(u64, &[u8])]) -> io::Result<()>;
+
+    /// Removes a file.
+    fn remove_file(&self, path: &Path) -> io::Result<()>;
+
+    /// Removes a directory with all that is in it. It need not exist.
+    fn remove_tree(&self, path: &Path) -> io::Result<()>;
+}
+
+/// The object store that several executors share. Every method may block.
+pub trait Bucket: Send + Sync {
+    /// Writes an object.
+    fn put(&self, name: &str, content: &[u8]) -> io::Result<()>;
+
+    /// Reads an object.
+    fn get(&self, name: &str) -> io::Result<Vec<u8>>;
+
+    /// Deletes an object. It need not exist.
+    fn delete(&self, name: &str) -> io::Result<()>;
+
+    /// Lists the names below a folder. Stops after the page that brings their number above `limit`.
+    fn list(&self, folder: &str, limit: usize) -> io::Result<Vec<String>>;
+}

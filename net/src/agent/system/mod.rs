@@ -1,0 +1,23 @@
+//! The real machine of an executor: processes under guards, control groups, files and an object store.
+
+mod address;
+mod cgroups;
+mod data;
+mod fault;
+mod files;
+mod guard;
+mod health;
+mod host;
+mod inputs;
+mod object_store;
+mod process;
+mod remove;
+mod run;
+
+pub use address::own_address;
+pub use cgroups::CgroupChoice;
+pub use guard::{GuardCommand, Guarded, run_guard};
+pub use host::HostConfig;
+pub use object_store::ObjectStore;
+pub use remove::{Left, remove_tree};
+pub use run::{AgentRuntimeConfig, run_agent, run_agent_on, run_agent_with};

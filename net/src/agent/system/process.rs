@@ -1,0 +1,308 @@
+//! The real processes of attempts: each has a directory, an environment, a control group and a guard.
+
+use super::{
+    cgroups::{self, Group},
+    data::{WorkDirectories, make_place},
+    fault::{is_of_the_machine, not_started},
+    guard::{GuardCommand, Report, Terms, groups_in_session},
+    health, inputs,
+};
+use crate::{
+    agent::{
+        clock,
+        machine::{Attempt, Guard, Machine, Order, Output},
+    },
+    engine::{ADDRESS_VARIABLE, TOKEN_VARIABLE},
+    limits::{LAST_OUTPUT, START_ALONE},
+    rt::lock,
+};
+use futures::{FutureExt as _, future::BoxFuture};
+use quorate_core::{
+    agent::ProcessEvent,
+    limits,
+    types::{AttemptId, Now, Time},
+};
+use quorate_proto::v1 as pb;
+use rustix::process::{Pid, Signal, kill_process_group};
+use std::{ffi::OsString, io, path::PathBuf, process::Stdio, sync::Mutex, time::Duration};
+use tokio::{
+    fs,
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Lines},
+    process::{Child, ChildStderr, ChildStdin, ChildStdout, Command},
+    task::{JoinHandle, JoinSet},
+    time::timeout,
+};
+
+/// The variables that a clean environment inherits from the executor's.
+const INHERITED: [&str; 3] = ["PATH", "LANG", "TZ"];
+
+/// What the processes of all attempts are started with.
+pub(super) struct Processes {
+    pub(super) work: WorkDirectories,
+    /// Working directories that are being removed.
+    pub(super) removals: Mutex<JoinSet<()>>,
+    pub(super) guard: GuardCommand,
+    /// How many files a task may have open at a time: the limit before the executor raised its own.
+    pub(super) open_files: Option<u64>,
+    pub(super) cgroup: Option<PathBuf>,
+    pub(super) secrets: Option<PathBuf>,
+    /// Variables that no task inherits.
+    pub(super) withheld: &'static [&'static str],
+}
+
+/// What is prepared for an attempt before it starts.
+#[derive(Default)]
+pub(super) struct Workplace {
+    directory: PathBuf,
+    secrets: Vec<(String, OsString)>,
+    /// Its control group, if it has limits that are enforced.
+    group: Option<Group>,
+}
+
+/// A running guard. Dropping it closes the guard's stdin, which kills the attempt.
+pub(super) struct RunningGuard {
+    child: Child,
+    orders: ChildStdin,
+    reports: Lines<BufReader<ChildStdout>>,
+    /// The task's first process, once the guard has reported it.
+    process: Option<i32>,
+    /// The tokio task that stores the attempt's output.
+    output: JoinHandle<()>,
+}
+
+impl Machine for Processes {
+    type Workplace = Workplace;
+    type Guard = RunningGuard;
+
+    fn now(&self) -> Now {
+        clock::now()
+    }
+
+    async fn prepare(&self, attempt: &Attempt) -> Result<Workplace, ProcessEvent> {
+        let directory = self.prepare_directory(attempt).await?;
+        let Some(options) = attempt.specification.options.clone() else {
+            return Ok(Workplace { directory, ..Workplace::default() });
+        };
+
+        let secrets = self.secrets.clone();
+        let cgroup = self.cgroup.clone();
+        let id = attempt.id.clone();
+        let prepared = tokio::task::spawn_blocking(move || {
+            let secrets = inputs::provide(&options, &directory, secrets.as_deref())?;
+            let group =
+                cgroup.map_or(Ok(None), |below| Group::create(&below, &id, &options.placement().resources));
+            let group = group.map_err(|error| not_started(true, format!("its control group: {error}")))?;
+            Ok(Workplace { directory, secrets, group })
+        });
+        prepared.await.map_err(|error| not_started(true, error.to_string()))?
+    }
+
+    fn start(
+        &self,
+        attempt: &Attempt,
+        workplace: &Workplace,
+        deadline: Time,
+        output: Output,
+    ) -> Result<RunningGuard, ProcessEvent> {
+        let mut command = self.command(attempt, workplace, &attempt.specification.argv, deadline);
+        command.envs(workplace.group.iter().map(|group| (cgroups::VARIABLE, &group.path)));
+        let mut child = command.spawn().map_err(|error| no_guard(attempt, &error))?;
+
+        let missing = || not_started(true, "a pipe to its guard is missing".to_owned());
+        let orders = child.stdin.take().ok_or_else(missing)?;
+        let reports = BufReader::new(child.stdout.take().ok_or_else(missing)?).lines();
+        let output = tokio::spawn(keep(child.stderr.take().ok_or_else(missing)?, output));
+        Ok(RunningGuard { child, orders, reports, process: None, output })
+    }
+
+    fn check(&self, attempt: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
+        let options = attempt.specification.options();
+        let check = options.health.clone().unwrap_or_default();
+
+        let deadline = clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE;
+        let guard = (!check.argv.is_empty()).then(|| self.command(attempt, workplace, &check.argv, deadline));
+
+        // A task of its own, because starting a command blocks while its directory is on a disk that hangs.
+        let mut task = JoinSet::new();
+        task.spawn(health::check(check, port(attempt), guard, !options.secrets.is_empty()));
+        async move { task.join_next().await?.unwrap_or_else(|error| Some(error.to_string())) }.boxed()
+    }
+
+    async fn finish(
+        &self,
+        mut guard: RunningGuard,
+        workplace: &Workplace,
+        reported: Option<ProcessEvent>,
+    ) -> ProcessEvent {
+        let event = match reported {
+            Some(event) => event,
+            None => orphaned(guard.process, &guard.child).await,
+        };
+
+        drop(guard.orders);
+        let _ = guard.child.wait().await;
+        if timeout(LAST_OUTPUT, &mut guard.output).await.is_err() {
+            guard.output.abort();
+        }
+
+        // The guard cannot tell that the kernel has killed for memory: only the control group can.
+        let is_success = matches!(event, ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code: 0, .. });
+        let killed = workplace.group.as_ref().filter(|_| !is_success).and_then(Group::out_of_memory);
+        killed.map_or(event, |message| ProcessEvent::Ended {
+            end: pb::AttemptEnd::Signaled,
+            code: Signal::KILL.as_raw(),
+            message,
+        })
+    }
+
+    fn discard(&self, attempt: &AttemptId) {
+        let mut removals = lock(&self.removals);
+        while removals.try_join_next().is_some() {}
+
+        if let Some(removal) = self.work.discard(attempt) {
+            removals.spawn_blocking(removal);
+        }
+    }
+}
+
+impl Processes {
+    /// Waits until the directories of all discarded attempts are removed.
+    pub(super) async fn finish_removals(&self) {
+        let mut removals = std::mem::take(&mut *lock(&self.removals));
+        while removals.join_next().await.is_some() {}
+    }
+
+    async fn prepare_directory(&self, attempt: &Attempt) -> Result<PathBuf, ProcessEvent> {
+        let stated = &attempt.specification.working_directory;
+        if stated.is_empty() {
+            let directory = self.work.of(&attempt.id);
+            let place = directory.clone();
+            let made = tokio::task::spawn_blocking(move || make_place(&place)).await;
+
+            return match made.unwrap_or_else(|error| Err(io::Error::other(error))) {
+                Ok(()) => Ok(directory),
+                Err(error) => {
+                    Err(not_started(true, format!("working directory {}: {error}", directory.display())))
+                }
+            };
+        }
+
+        let what = format!("working directory {stated}");
+        match fs::metadata(stated).await {
+            Ok(found) if found.is_dir() => Ok(stated.into()),
+            Ok(_) => Err(not_started(false, format!("{what} is no directory"))),
+            Err(error) => Err(not_started(is_of_the_machine(&error), format!("{what}: {error}"))),
+        }
+    }
+
+    /// Builds the command that runs `argv` under a guard, in the attempt's directory and environment.
+    fn command(&self, attempt: &Attempt, workplace: &Workplace, argv: &[String], deadline: Time) -> Command {
+        let terms = Terms { deadline, files: self.open_files, is_attached: false };
+        let task = &attempt.id.task;
+        let mut command = Command::new(&self.guard.program);
+        // The name in process lists. It differs from the program's, so that killing by that name does not end guards.
+        command.arg0("executor:");
+        command.args(&self.guard.arguments).arg(terms.text()).args(argv);
+
+        if attempt.specification.options.as_ref().is_some_and(|options| !options.inherit_environment) {
+            command.env_clear().env("HOME", &workplace.directory);
+            command.envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        }
+        // The password may have been set for the command line, in the shell that started the executor.
+        command.env_remove("QUORATE_PASSWORD");
+        self.withheld.iter().for_each(|name| _ = command.env_remove(name));
+
+        command.envs(attempt.specification.environment.iter().map(|pair| (&pair.name, &pair.value)));
+        command
+            .envs(workplace.secrets.iter().cloned())
+            .envs(
+                attempt
+                    .broker
+                    .iter()
+                    .flat_map(|it| [(ADDRESS_VARIABLE, &it.address), (TOKEN_VARIABLE, &it.token)]),
+            )
+            .envs((port(attempt) != 0).then(|| ("PORT", port(attempt).to_string())))
+            .env_remove(cgroups::VARIABLE)
+            .env("QUORATE_JOB", task.job.as_str())
+            .env("QUORATE_TASK", task.number.to_string())
+            .env("QUORATE_EPOCH", attempt.id.epoch.to_string())
+            .env("QUORATE_EXECUTOR", attempt.executor.to_string())
+            .current_dir(&workplace.directory)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        command
+    }
+}
+
+impl Guard for RunningGuard {
+    async fn order(&mut self, order: Order) {
+        let _dead = self.orders.write_all(&order.encode()).await;
+    }
+
+    async fn report(&mut self) -> Option<ProcessEvent> {
+        let line = self.reports.next_line().await.ok()??;
+
+        Some(match Report::parse(&line)? {
+            Report::Started { process } => {
+                self.process = Some(process);
+                ProcessEvent::Started
+            }
+            Report::Exited { code } => {
+                ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code, message: String::new() }
+            }
+            Report::Signaled { signal } => {
+                let message = format!("ended by signal {signal}");
+                ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: signal, message }
+            }
+            Report::NotStarted { message } => not_started(false, message),
+            Report::Unable { message } => not_started(true, message),
+        })
+    }
+}
+
+/// The task's own port; 0 if it has none.
+fn port(attempt: &Attempt) -> u32 {
+    let first = attempt.specification.options().first_port;
+    if first == 0 { 0 } else { first.saturating_add(attempt.id.task.number) }
+}
+
+/// Assigns the blame for a guard that could not be spawned. The guard is started with the job's arguments and directory: an
+/// error about these is the job's fault, any other this executor's.
+fn no_guard(attempt: &Attempt, error: &io::Error) -> ProcessEvent {
+    let bad_arguments =
+        error.kind() == io::ErrorKind::InvalidInput || error.kind() == io::ErrorKind::ArgumentListTooLong;
+    let bad_directory = !attempt.specification.working_directory.is_empty() && !is_of_the_machine(error);
+    not_started(!bad_arguments && !bad_directory, format!("its guard: {error}"))
+}
+
+/// The guard died without reporting an end: kills the task's process group.
+///
+/// A guard can die between starting its task and reporting it. The task is then found in the guard's session, whose id is not
+/// reused before the guard is reaped.
+async fn orphaned(reported: Option<i32>, guard: &Child) -> ProcessEvent {
+    let groups = match (reported.and_then(Pid::from_raw), guard.id()) {
+        (Some(group), _) => vec![group],
+        (None, Some(session)) => {
+            tokio::task::spawn_blocking(move || groups_in_session(session)).await.unwrap_or_default()
+        }
+        (None, None) => Vec::new(),
+    };
+    if groups.is_empty() {
+        return not_started(true, "its guard ended before it started anything".to_owned());
+    }
+
+    for group in groups {
+        let _ = kill_process_group(group, Signal::KILL);
+    }
+    let message = "its guard was killed".to_owned();
+    ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: Signal::KILL.as_raw(), message }
+}
+
+/// Stores what the task writes until both its outputs are closed.
+async fn keep(mut pipe: ChildStderr, output: Output) {
+    let mut buffer = vec![0; limits::OUTPUT_CHUNK_BYTES];
+    while let Ok(length @ 1..) = pipe.read(&mut buffer).await {
+        output(buffer[..length].to_vec()).await;
+    }
+}

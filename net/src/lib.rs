@@ -30,7 +30,8 @@ pub mod agent;
 #[doc(hidden)]
 pub mod certificates;
 pub mod engine;
-#[cfg(not(madsim))]
+#[doc(hidden)]
+pub mod import;
 pub mod kubernetes;
 pub mod limits;
 pub mod metastore;

@@ -7,6 +7,7 @@ use super::{Answer, Etcd, PortsWithTls, Repeat, status};
 use crate::{limits::ANNOUNCE_RETRY, rt};
 use pb::{MemberPart, RefusalCode, member_change::Change};
 use quorate_core::{
+    level::SAFEGUARDS_LEVEL,
     state::{Area, Mode, State},
     types::NodeId,
 };
@@ -23,6 +24,24 @@ use tonic::Status;
 #[must_use]
 pub fn unknown_address(node: NodeId) -> String {
     format!("member-{node}.invalid:1")
+}
+
+/// The same for a member that promotes itself when it has caught up. So the one entry that adds it also says what it is to become.
+fn unknown_address_of_voter(node: NodeId) -> String {
+    format!("member-{node}.voter.invalid:1")
+}
+
+/// The id of a new member. It has 48 bits, so that it is exact as a number in JSON.
+#[cfg(not(madsim))]
+fn new_id(_peer_address: &str) -> u64 {
+    (rt::random() >> 16).max(1)
+}
+
+/// The simulator's rules know a master by its number, which follows from the last digit of its host.
+#[cfg(madsim)]
+fn new_id(peer_address: &str) -> u64 {
+    let digit = peer_address.split(':').next().and_then(|host| host.chars().last()?.to_digit(10));
+    u64::from(digit.unwrap_or(0)) + 1
 }
 
 /// The `host:port` of a URL.
@@ -60,7 +79,9 @@ fn member(state: &State, node: NodeId, record: &pb::MemberRecord, has_tls: Ports
     let [peers, clients] = [has_tls.peers, has_tls.clients].map(|it| if it { "https" } else { "http" });
     let (name, client_ur_ls) = match state.member_name(node).filter(|it| !it.name.is_empty()) {
         Some(named) => (named.name.clone(), named.client_urls.clone()),
-        None if record.client_address == unknown_address(node) => Default::default(),
+        None if [unknown_address(node), unknown_address_of_voter(node)].contains(&record.client_address) => {
+            Default::default()
+        }
         None => (format!("master-{node}"), vec![format!("{clients}://{}", record.client_address)]),
     };
     let peer_ur_ls = vec![format!("{peers}://{}", record.peer_address)];
@@ -136,20 +157,35 @@ impl Etcd {
     pub(super) async fn member_add(&self, request: MemberAddRequest) -> Answer<MemberAddResponse> {
         self.permit(|rights| rights.area(Mode::Write, Area::Members)).await?;
 
-        // 48 bits, so that the id is exact as a number in JSON.
-        let id = (rt::random() >> 16).max(1);
         let peer_address = peer_address(&request.peer_ur_ls)?;
-        let client_address = unknown_address(NodeId(id));
+        self.has_level().await?;
+
+        let id = new_id(&peer_address);
+        let address_says_voter = !request.is_learner && self.standing().level >= SAFEGUARDS_LEVEL;
+        let client_address = if address_says_voter {
+            unknown_address_of_voter(NodeId(id))
+        } else {
+            unknown_address(NodeId(id))
+        };
         let all = self.change_member(Change::Add(pb::AddMember { id, peer_address, client_address })).await?;
 
-        self.call(
-            pb::MemberName { node: id, promotes: !request.is_learner, ..Default::default() },
-            Repeat::Harmless,
-        )
-        .await?;
+        // This entry outlasts a change of the address, and programs of lower levels read only it.
+        if !request.is_learner {
+            let noted = self.note_promotion(NodeId(id)).await;
+            if !address_says_voter {
+                noted?;
+            }
+        }
 
         let member = all.members.iter().find(|it| it.id == id).cloned();
         Ok(MemberAddResponse { header: all.header, member, members: all.members })
+    }
+
+    /// Records that a member is to promote itself when it has caught up.
+    async fn note_promotion(&self, node: NodeId) -> Answer<()> {
+        self.call(pb::MemberName { node: node.0, promotes: true, ..Default::default() }, Repeat::Harmless)
+            .await
+            .map(drop)
     }
 
     pub(super) async fn member_remove(&self, request: MemberRemoveRequest) -> Answer<MemberListResponse> {
@@ -196,20 +232,26 @@ impl Etcd {
             self.call(limits, Repeat::Harmless).await?;
         }
 
+        // The client address that says so is replaced next.
+        let known = state.member_name(node);
+        let address_says_voter = own.client_address == unknown_address_of_voter(node);
+        if address_says_voter {
+            self.note_promotion(node).await?;
+        }
+
         // etcd lets members share a client URL, such as that of a load balancer.
         let is_free = |address: &String| {
             state.members().is_some_and(|all| all.iter().all(|(_, it)| it.client_address != *address))
         };
-        if let Some(client_address) =
-            client_urls.first().and_then(|url| address_of_url(url).ok()).filter(is_free)
+        let announced = client_urls.first().and_then(|url| address_of_url(url).ok()).filter(is_free);
+        if let Some(client_address) = announced.or_else(|| address_says_voter.then(|| unknown_address(node)))
         {
             let peer_address = own.peer_address.clone();
             self.change_member(Change::Update(pb::AddMember { id: node.0, peer_address, client_address }))
                 .await?;
         }
 
-        let known = state.member_name(node);
-        if own.part() == MemberPart::Learner && known.is_some_and(|it| it.promotes) {
+        if own.part() == MemberPart::Learner && (address_says_voter || known.is_some_and(|it| it.promotes)) {
             self.change_member(Change::Promote(node.0)).await?;
         }
 

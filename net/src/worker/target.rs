@@ -142,11 +142,18 @@ impl<F: Files> Target<F> {
         let is_new = !self.begun && !self.is_claimed().await;
         if is_new {
             // The checkpoint is begun before the file is made, so a file without it is somebody else's, even if it is empty.
+            // Another worker may rename it into place meanwhile, so that place is looked at last.
             let begun = self.next_checkpoint();
-            if self.files.exists(&self.file).await && !self.files.exists(&begun).await {
+            if self.files.exists(&self.file).await
+                && !self.files.exists(&begun).await
+                && !self.is_claimed().await
+            {
                 return Err(self.foreign());
             }
-            self.files.touch(&begun).await.map_err(about(&self.directory))?;
+
+            let directory = &self.directory;
+            self.files.touch(&begun).await.map_err(about(directory))?;
+            self.files.sync_directory(directory).await.map_err(about(directory))?;
         }
 
         let (file, size) = self.locked(is_new).await?;

@@ -212,8 +212,9 @@ fn the_core_touches_no_clock_thread_file_or_hashed_map() {
         let code = code(&path);
         // Tests are at the end of a file.
         let code = code.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-        // Marks are counted per thread, which only happens with a feature that no shipped build has.
-        let counts = path.ends_with("core/base/src/mark.rs");
+        // Marks are counted, and pieces are shrunk, per thread. That only happens with features that no shipped build has.
+        let counts =
+            ["core/base/src/mark.rs", "core/base/src/limits/pieces.rs"].iter().any(|it| path.ends_with(it));
         for word in forbidden.into_iter().filter(|word| !(counts && *word == "thread_local")) {
             let name = |letter: char| letter.is_alphanumeric() || letter == '_';
             let alone = |at: usize| {

@@ -1,9 +1,11 @@
 //! Every bound, by name. A request over one is refused with an error that names it, never dropped silently.
 
 mod jobs;
+mod pieces;
 mod sources;
 
 pub use jobs::*;
+pub use pieces::*;
 pub use sources::*;
 
 use core::time::Duration;
@@ -133,7 +135,8 @@ pub const PARKED_MS: u64 = 10_000;
 
 /// Jobs at one time, ended ones included.
 pub const JOBS: usize = 100_000;
-/// Ended jobs are deleted automatically, the oldest first, while there are more jobs than this.
+/// Ended jobs are deleted automatically, the oldest first, while there are more jobs than this. Steps and job workers go
+/// only with their parent.
 pub const JOBS_KEPT: usize = 50_000;
 /// Ended jobs are also deleted while there are more tasks than this.
 pub const TASKS_KEPT: usize = 1_000_000;

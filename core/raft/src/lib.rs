@@ -8,6 +8,7 @@
 
 pub mod agreement;
 pub mod append;
+mod books;
 pub mod change;
 pub mod durable;
 pub mod election;

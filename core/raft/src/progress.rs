@@ -134,6 +134,11 @@ impl Progress {
         self.inflight.len()
     }
 
+    /// The bytes in flight: as they are counted, and summed up again.
+    pub(crate) fn inflight_bytes(&self) -> (usize, usize) {
+        (self.inflight_bytes, self.inflight.iter().map(|(_, bytes)| bytes).sum())
+    }
+
     /// Whether appends are in flight.
     #[must_use]
     #[inline]

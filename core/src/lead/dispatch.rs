@@ -51,6 +51,10 @@ impl Dispatch {
         self.next
     }
 
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = CallKey> {
+        self.open.keys().copied()
+    }
+
     /// A task has changed: if it was assigned or is to stop, its executor is called.
     pub(crate) fn task_changed(&mut self, state: &State, key: &TaskKey) {
         let Some(task) = state.task(key) else { return };

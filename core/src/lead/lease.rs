@@ -57,6 +57,16 @@ impl Leases {
         self.list(id, lease);
     }
 
+    /// Whether these are the leases, and the indexes by time have each one once, unless its end is proposed.
+    pub(super) fn are(&self, ids: impl Iterator<Item = LeaseId>) -> bool {
+        let listed = || self.running.values().filter(|lease| !lease.ending);
+        let sessions = listed().filter(|lease| lease.session);
+
+        self.running.keys().copied().eq(ids)
+            && self.by_end.len() == listed().count()
+            && self.sessions.len() == sessions.count()
+    }
+
     /// Adds a lease to the indexes by time.
     fn list(&mut self, id: LeaseId, lease: Running) {
         self.by_end.insert((lease.ends, id));
@@ -115,7 +125,7 @@ impl Leases {
         self.by_end
             .iter()
             .take_while(|(ends, _)| *ends <= now)
-            .take(limits::EXPIRIES)
+            .take(limits::piece(limits::EXPIRIES))
             .map(|(_, id)| *id)
             .collect()
     }

@@ -108,6 +108,22 @@ impl LeaderState {
         self.active
     }
 
+    /// The calls to executors whose outcome it waits for.
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = CallKey> {
+        self.dispatch.open_calls()
+    }
+
+    /// Checks that nothing is remembered of leases that have ended.
+    pub(crate) fn check_books(&self, state: &State) -> Result<(), String> {
+        if self.active && !self.leases.are(state.leases().map(|lease| LeaseId(lease.id))) {
+            return Err(format!("{:?} are not the leases of the state", self.leases));
+        }
+        match self.worker_reports.keys().find(|id| state.lease(**id).is_none()) {
+            Some(id) => Err(format!("reports are kept for lease {id}, which has ended")),
+            None => Ok(()),
+        }
+    }
+
     /// The cluster's time by this leader's clock.
     #[must_use]
     pub fn time(&self, now: Time) -> ClusterTime {

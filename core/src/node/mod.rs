@@ -6,6 +6,7 @@
 //! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
 
 mod apply;
+mod books;
 mod callers;
 mod disk_space;
 mod diverged;

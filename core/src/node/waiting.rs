@@ -95,6 +95,27 @@ impl Waiting {
             + self.transfers.len()
     }
 
+    /// Checks that each waiting request has a deadline, and that no client is remembered whose request waits no more.
+    pub(super) fn check_books(&self) -> Result<(), String> {
+        let proposals =
+            self.proposals.keys().chain(self.changes.keys()).map(|index| WaitsFor::Proposal(*index));
+        let reads = self.reads.keys().chain(self.confirmed.keys().map(|(_, token)| token));
+        let waiting: Vec<WaitsFor> = proposals
+            .chain(reads.map(|token| WaitsFor::Read(*token)))
+            .chain(self.forwarded.keys().map(|id| WaitsFor::Forwarded(*id)))
+            .chain(self.transfers.keys().map(|id| WaitsFor::Transfer(*id)))
+            .collect();
+
+        if let Some(endless) = waiting.iter().find(|it| self.deadlines.iter().all(|(_, timed)| timed != *it))
+        {
+            return Err(format!("{endless:?} waits without a deadline"));
+        }
+        match self.clients.iter().find(|(_, waits_for)| !waiting.contains(waits_for)) {
+            Some(left) => Err(format!("{left:?} is remembered, and waits no more")),
+            None => Ok(()),
+        }
+    }
+
     /// The keys of requests are left out: they may differ between nodes that behave alike.
     pub(super) fn fingerprint(&self, print: &mut Fingerprint) {
         for (index, (term, requester)) in &self.proposals {

@@ -1,7 +1,7 @@
 //! One watch: which part of the history it has yet to read, and the events that it makes of that part.
 
 use crate::{
-    limits::{WATCH_BYTES, WATCH_REPLY_BYTES, WATCH_SCAN},
+    limits::{WATCH_BYTES, WATCH_REPLY_BYTES, WATCH_SCAN, piece},
     state::{Change, History, Span},
     types::Revision,
 };
@@ -121,7 +121,7 @@ impl Watcher {
             let is_full = bytes >= WATCH_REPLY_BYTES;
             // A revision is split only before an event, so that the last fragment has one.
             reply.fragment = at.nth > 0 && self.fragments && is_full && event.is_some();
-            if reply.fragment || (at.nth == 0 && (is_full || scanned >= WATCH_SCAN)) {
+            if reply.fragment || (at.nth == 0 && (is_full || scanned >= piece(WATCH_SCAN))) {
                 self.backlog = Some(Backlog { first: at, ..backlog });
                 break;
             }

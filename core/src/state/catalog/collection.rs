@@ -7,7 +7,7 @@ use super::{
 use crate::{
     command::row_bytes,
     level::TIMESTAMPS_LEVEL,
-    limits::{CLEANED_RECORDS, COLLECTIONS},
+    limits::{CLEANED_RECORDS, COLLECTIONS, piece},
     refuse::{already_exists, exhausted, precondition},
     state::feature::Outcome,
     types::{CollectionId, PartitionId, SegmentId, Timestamp},
@@ -76,7 +76,7 @@ enum Leftover {
 
 /// Deletes what is left of dropped collections and partitions, up to a limit: segments first.
 pub(crate) fn clean(txn: &mut Txn<'_>) {
-    let mut left = CLEANED_RECORDS;
+    let mut left = piece(CLEANED_RECORDS);
     while left > 0 {
         let catalog = &txn.tables().catalog;
         let records: Vec<Leftover> = if let Some(&id) = catalog.dropped.get_min() {

@@ -7,7 +7,7 @@ use super::{Txn, segment::in_range, statistics, table::Table};
 use crate::{
     limits::{
         REPORTED_SEGMENTS, SEALED_AT_ONCE, SEALED_PERCENT, SEGMENT_AGE_MS, SEGMENT_IDLE_MS,
-        SEGMENT_IDLE_SHARE,
+        SEGMENT_IDLE_SHARE, piece,
     },
     mark::{self, CoverageMark},
     state::feature::Outcome,
@@ -138,9 +138,9 @@ pub(crate) fn seal(txn: &mut Txn<'_>, request: &pb::SealSegmentsRequest) -> Outc
         segment.state() == SegmentState::Growing && partition.is_none_or(|only| segment.partition == only)
     });
 
-    let mut growing: Vec<Arc<pb::Segment>> = growing.take(SEALED_AT_ONCE + 1).cloned().collect();
-    let more = growing.len() > SEALED_AT_ONCE;
-    growing.truncate(SEALED_AT_ONCE);
+    let mut growing: Vec<Arc<pb::Segment>> = growing.take(piece(SEALED_AT_ONCE) + 1).cloned().collect();
+    let more = growing.len() > piece(SEALED_AT_ONCE);
+    growing.truncate(piece(SEALED_AT_ONCE));
     let sealed = growing.iter().map(|segment| segment.id).collect();
 
     seal_these(txn, growing);

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     command::applied_specification,
-    limits::{JOBS_SCANNED, PAIR_VALUE_BYTES},
+    limits::{JOBS_SCANNED, PAIR_VALUE_BYTES, piece},
     refuse::{invalid, not_found, precondition},
     state::{
         Area, RecordKey,
@@ -118,7 +118,7 @@ impl Tables {
             Some((self.jobs.job(&id)?, id))
         });
         for (scanned, (job, id)) in ids.enumerate() {
-            if scanned == JOBS_SCANNED {
+            if scanned == piece(JOBS_SCANNED) {
                 reply.more = true;
                 break;
             }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     level::{JOBS_LEVEL, SAFEGUARDS_LEVEL},
-    limits::EXPIRIES,
+    limits::{EXPIRIES, piece},
     state::RecordKey,
     types::JobId,
 };
@@ -45,7 +45,8 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
         RecordKey::Task(task) => Some(&task.job),
         _ => None,
     });
-    let woken = tables.relations.wakes.iter().take_while(|(wake, _)| *wake <= txn.time.0).take(EXPIRIES);
+    let woken =
+        tables.relations.wakes.iter().take_while(|(wake, _)| *wake <= txn.time.0).take(piece(EXPIRIES));
     let changed = changed.filter(|id| tables.jobs.demand(id).is_some());
     let dirty = BTreeSet::from_iter(changed.chain(woken.map(|(_, id)| id)).cloned());
     dirty.into_iter().for_each(|id| txn.mark_dirty(id));

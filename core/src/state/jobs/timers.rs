@@ -5,7 +5,7 @@ use crate::{
     calendar,
     command::{Command, ProposalKind},
     level::OPERATED_LEVEL,
-    limits::{CANCEL_MARGIN_MS, CANCEL_TIMEOUT_MS, DUE_RUNS},
+    limits::{CANCEL_MARGIN_MS, CANCEL_TIMEOUT_MS, DUE_RUNS, piece},
     mark::{self, CoverageMark},
     state::{feature::Timers, shared::View},
     types::{ClusterTime, JobId},
@@ -71,7 +71,7 @@ impl Tables {
 
     /// The schedules whose cursors must advance at this time of the wall clock: as many as one entry takes.
     pub(crate) fn due_runs(&self, wall_ms: u64) -> Vec<pb::DueRun> {
-        let due = self.relations.due_schedules(wall_ms).take(DUE_RUNS);
+        let due = self.relations.due_schedules(wall_ms).take(piece(DUE_RUNS));
         due.filter_map(|id| self.jobs.job(id)).map(|job| calendar::due(job, wall_ms)).collect()
     }
 
@@ -112,7 +112,7 @@ impl Tables {
         }
 
         let overdue = self.jobs.deadlines().take_while(due);
-        overdue.take(crate::limits::EXPIRIES).map(|(_, job)| job.clone()).collect()
+        overdue.take(piece(crate::limits::EXPIRIES)).map(|(_, job)| job.clone()).collect()
     }
 
     /// When the next cancel is to be forced.

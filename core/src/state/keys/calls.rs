@@ -24,7 +24,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
     txn.view().require_level(KEYS_LEVEL)?;
 
     let before = txn.user_keys().revision();
-    let mut budget = Budget::REPLY;
+    let mut budget = Budget::reply();
     let mut answer = None;
     match request.call {
         Some(Call::Txn(request)) => {

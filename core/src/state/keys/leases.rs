@@ -5,7 +5,7 @@
 use super::{Tables, Txn};
 use crate::{
     key_error::KeyError,
-    limits::{EXPIRED_KEYS, KEY_LEASE_TTL, KEY_LEASES},
+    limits::{EXPIRED_KEYS, KEY_LEASE_TTL, KEY_LEASES, piece},
     mark::{self, CoverageMark},
     refuse::exhausted,
     state::{
@@ -131,7 +131,7 @@ fn end(txn: &mut Txn<'_>, id: i64) -> usize {
 /// Ends the leases whose time has passed, as many as one entry takes.
 pub(crate) fn expire(txn: &mut Txn<'_>) {
     let mut deleted = 0;
-    while deleted < EXPIRED_KEYS
+    while deleted < piece(EXPIRED_KEYS)
         && let Some((ends, id)) = txn.tables().leases.next()
         && ends < txn.time
     {

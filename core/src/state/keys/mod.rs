@@ -19,7 +19,7 @@ use super::{
 use crate::{
     command::Command,
     level::KEYS_LEVEL,
-    limits::FREED_CHANGES,
+    limits::{FREED_CHANGES, piece},
     refuse::precondition,
     types::{ClusterTime, NodeId},
 };
@@ -54,7 +54,7 @@ impl Feature for Tables {
                 Handled::Done
             }
             Command::CompactKeys { revision } => {
-                txn.user_keys_mut().compact(revision, FREED_CHANGES);
+                txn.user_keys_mut().compact(revision, piece(FREED_CHANGES));
                 Handled::Done
             }
             other => Handled::Passed(other),
@@ -71,7 +71,7 @@ impl Feature for Tables {
         Some(match request {
             Request::Get(request) => plain::get(view, request),
             Request::List(request) => plain::list(view, &rights.for_prefix(&request.prefix), request),
-            Request::Keys(request) => self.read(view, request, now, Budget::REPLY).map(Reply::Keys),
+            Request::Keys(request) => self.read(view, request, now, Budget::reply()).map(Reply::Keys),
             _ => return None,
         })
     }

@@ -3,7 +3,7 @@
 use super::{Features, State, level};
 use crate::{
     command::{Command, Proposal},
-    limits::EXPIRIES,
+    limits::{EXPIRIES, piece},
     mark::{self, CoverageMark},
     refuse::{invalid, precondition},
     state::{
@@ -192,7 +192,7 @@ fn offer(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, mut command: Comma
 
 /// Ends leases that have expired by the leader's clock. Those that are gone already are skipped.
 fn expire_leases(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, leases: &[LeaseId]) {
-    for &id in leases.iter().take(EXPIRIES) {
+    for &id in leases.iter().take(piece(EXPIRIES)) {
         match txn.shared().leases.get(id).copied() {
             Some(lease) => end_lease(txn, features, &lease),
             None => mark::hit(CoverageMark::LeaseGone),

@@ -3,7 +3,7 @@
 use super::{End, Span, Store, Version};
 use crate::{
     key_error::KeyError,
-    limits::{REPLY_KEY_BYTES, REPLY_KEYS},
+    limits::{REPLY_KEY_BYTES, REPLY_KEYS, piece},
     types::Revision,
 };
 use bytes::Bytes;
@@ -23,10 +23,13 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// For an answer that the node's loop makes.
-    pub(crate) const REPLY: Self = Self { keys: REPLY_KEYS, bytes: REPLY_KEY_BYTES, exceeded: false };
     /// For an answer that is made outside the node's loop.
     pub(crate) const UNLIMITED: Self = Self { keys: usize::MAX, bytes: usize::MAX, exceeded: false };
+
+    /// For an answer that the node's loop makes.
+    pub(crate) fn reply() -> Self {
+        Self { keys: piece(REPLY_KEYS), bytes: REPLY_KEY_BYTES, exceeded: false }
+    }
 
     /// Charges keys and bytes to the budget. Returns whether everything has fitted so far.
     pub(crate) const fn takes(&mut self, keys: usize, bytes: usize) -> bool {
@@ -165,7 +168,7 @@ impl Pages {
     /// Reads one page of a span in key order, and leaves the rest in `unread`.
     fn read(&mut self, span: &Span) -> Vec<KeyValue> {
         let mut kvs = Vec::new();
-        let mut budget = Budget::REPLY;
+        let mut budget = Budget::reply();
         for slot in self.store.slots(span) {
             if !budget.takes(1, 0) {
                 self.unread = Some(Span { start: Bytes::copy_from_slice(slot.newest.key()), ..span.clone() });
@@ -195,7 +198,7 @@ impl Iterator for Pages {
     fn next(&mut self) -> Option<RangeResponse> {
         let mut kvs = self.unread.take().map(|span| self.read(&span)).unwrap_or_default();
 
-        let mut budget = Budget::REPLY;
+        let mut budget = Budget::reply();
         while budget.takes(1, 0)
             && let Some(item) = self.sorted.next()
         {

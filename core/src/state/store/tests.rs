@@ -108,7 +108,7 @@ fn pages_are_bounded_and_add_up_to_the_whole_answer() {
         let bytes: Vec<u8> = pages.iter().flat_map(RangeResponse::encode_to_vec).collect();
         assert!(RangeResponse::decode(&bytes[..]).unwrap() == whole(&store, &request), "{request:?}");
     }
-    let mut budget = Budget::REPLY;
+    let mut budget = Budget::reply();
     assert_eq!(
         store.range(&RangeRequest { limit: 10, ..all() }, &mut budget).count,
         2_500,

@@ -1,7 +1,7 @@
 //! Jobs that come after others: when they may begin, and when they never will.
 
 use crate::{
-    limits::TENDED_RECORDS,
+    limits::{TENDED_RECORDS, several_pieces},
     state::jobs::{
         lifecycle::{
             job,
@@ -28,7 +28,7 @@ pub(crate) fn check_dependencies(txn: &mut Txn<'_>, id: &JobId) -> bool {
             Ok((other_id, other)) if is_reached(tables, &other_id, other) => {}
             Ok((_, other)) if !is_terminal(other.state()) => still_awaited.push(name.clone()),
             _ if replaces(tables, job, name) => {}
-            _ if txn.touched().len() >= TENDED_RECORDS => return false,
+            _ if txn.touched().len() >= several_pieces(TENDED_RECORDS) => return false,
             _ => {
                 job::fail(txn, id, format!("it comes after {name}, which will not finish"));
                 return true;

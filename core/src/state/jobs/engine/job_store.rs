@@ -3,7 +3,7 @@
 
 use super::{Caller, Done, resources};
 use crate::{
-    limits::SWEPT_KEYS,
+    limits::{SWEPT_KEYS, piece},
     state::{
         jobs::{
             lifecycle::progress::find,
@@ -106,10 +106,10 @@ pub(crate) fn sweep(txn: &mut Txn<'_>) {
 
     let own =
         txn.user_keys().from(prefix.as_bytes()).take_while(|item| item.key().starts_with(prefix.as_bytes()));
-    let keys: Vec<_> = own.take(SWEPT_KEYS).map(|item| item.key().to_vec()).collect();
+    let keys: Vec<_> = own.take(piece(SWEPT_KEYS)).map(|item| item.key().to_vec()).collect();
     keys.iter().for_each(|key| _ = txn.user_keys_mut().delete(key));
 
-    if keys.len() < SWEPT_KEYS {
+    if keys.len() < piece(SWEPT_KEYS) {
         txn.delete::<pb::Resource>(&serial);
     }
 }

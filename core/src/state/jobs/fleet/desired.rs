@@ -2,7 +2,7 @@
 
 use super::moving;
 use crate::{
-    limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES},
+    limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES, piece},
     mark::{self, CoverageMark},
     state::{
         jobs::{lifecycle::versions, tables::Tables},
@@ -32,7 +32,7 @@ pub(crate) fn set(
         let (Some(task), Some(job)) = (tables.jobs.task(key), tables.jobs.job(&key.job)) else { continue };
 
         let known = started.contains(&(key.job.as_str(), key.number, task.epoch));
-        let tell = !known && specifications < HEARTBEAT_SPECIFICATIONS && bytes < REQUEST_BYTES;
+        let tell = !known && specifications < piece(HEARTBEAT_SPECIFICATIONS) && bytes < REQUEST_BYTES;
         mark::hit_if(!known && !tell, CoverageMark::SpecificationWaits);
         let specification = if tell { tables.launch(view, key) } else { None };
         if tell {

@@ -3,7 +3,7 @@
 use super::{progress::find, reservations, resources, task, versions};
 use crate::{
     level::SAFEGUARDS_LEVEL,
-    limits::{EXPIRIES, FORGOTTEN_JOBS, JOB_ID_TRIES, JOBS, TASKS},
+    limits::{EXPIRIES, FORGOTTEN_JOBS, JOB_ID_TRIES, JOBS, TASKS, piece},
     mark::{self, CoverageMark},
     refuse::{already_exists, exhausted, precondition},
     state::{
@@ -131,7 +131,7 @@ pub(crate) fn begin_cancel(txn: &mut Txn<'_>, id: &JobId, timeout_ms: u64) -> bo
 
 /// Ends each of these jobs whose cancel has passed its deadline, with everything that still runs of it.
 pub(crate) fn force(txn: &mut Txn<'_>, ids: &[JobId]) {
-    for id in ids.iter().take(EXPIRIES) {
+    for id in ids.iter().take(piece(EXPIRIES)) {
         let Ok(job) = get(txn, id) else { continue };
         let due = ClusterTime(job.cancel_deadline_ms) <= txn.time;
         mark::hit_if(job.state() != JobState::Canceling || !due, CoverageMark::ForceLate);
@@ -171,7 +171,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, id: &JobId) -> Outcome {
 
 /// Deletes each of these jobs that ended long enough ago, or that must make way for newer ones.
 pub(crate) fn forget(txn: &mut Txn<'_>, ids: &[JobId]) {
-    for id in ids.iter().take(FORGOTTEN_JOBS) {
+    for id in ids.iter().take(piece(FORGOTTEN_JOBS)) {
         if txn.tables().jobs.is_forgettable(id, txn.time) {
             mark::hit(CoverageMark::JobForgotten);
             delete_with_children(txn, id);

@@ -6,7 +6,7 @@
 
 use crate::{
     level::SAFEGUARDS_LEVEL,
-    limits::EXPIRIES,
+    limits::{EXPIRIES, piece},
     state::{
         RecordKey,
         jobs::{
@@ -74,7 +74,7 @@ pub(crate) fn kill_ending(txn: &mut Txn<'_>, id: &JobId, at: ClusterTime) {
 /// Forces the attempts whose time to be killed has come.
 pub(crate) fn force_due(txn: &mut Txn<'_>) {
     let table = &txn.tables().jobs.reservations;
-    let due = table.cancels.iter().take_while(|(at, _)| *at <= txn.time).take(EXPIRIES);
+    let due = table.cancels.iter().take_while(|(at, _)| *at <= txn.time).take(piece(EXPIRIES));
 
     let due = Vec::from_iter(due.filter_map(|(_, key)| Some((key.clone(), table.get(key)?.clone()))));
     for (key, reservation) in due {

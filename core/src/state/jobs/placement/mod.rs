@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     level::SAFEGUARDS_LEVEL,
-    limits::{PLACEMENT_TIES, PLACEMENTS, SEARCHED_PLACEMENTS},
+    limits::{PLACEMENT_TIES, PLACEMENTS, SEARCHED_PLACEMENTS, piece},
     mark::{self, CoverageMark},
     state::RecordKey,
     types::{ClusterTime, ExecutorId, TaskKey},
@@ -40,7 +40,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
         worth.into_iter().filter_map(|demand| ranked(txn, demand)).collect();
 
     let mut placed = 0;
-    while placed < PLACEMENTS {
+    while placed < piece(PLACEMENTS) {
         let tables = txn.tables();
         let submitted = tables.jobs.legacy.next(&tables.jobs.slots, txn.time);
         let rank_of = |key: &TaskKey| {
@@ -56,7 +56,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             // If a queue's first task does not fit, none of its tasks does, so the queue stays out for this entry.
             if place(txn, &key, &demand) {
                 queues.extend(ranked(txn, demand));
-                placed += PLACEMENTS / SEARCHED_PLACEMENTS;
+                placed += piece(PLACEMENTS) / piece(SEARCHED_PLACEMENTS);
             }
         } else if submitted.is_some_and(|(key, slots)| place_submitted(txn, &key, slots)) {
             placed += 1;
@@ -87,7 +87,7 @@ pub(crate) fn place_due(txn: &mut Txn<'_>) -> bool {
         (*until <= txn.time).then(|| key.clone())
     };
 
-    for _ in 0..SEARCHED_PLACEMENTS {
+    for _ in 0..piece(SEARCHED_PLACEMENTS) {
         let Some(key) = due(txn) else { break };
         reservations::release(txn, &key);
 

@@ -3,7 +3,7 @@
 use super::{Tables, demand::Demand, history, reservations};
 use crate::{
     level::OPERATED_LEVEL,
-    limits::{FORGOTTEN_JOBS, JOB_TASKS, JOBS_KEPT, TASKS_KEPT},
+    limits::{FORGOTTEN_JOBS, JOB_TASKS, JOBS_KEPT, TASKS_KEPT, piece, several_pieces},
     state::{
         jobs::{
             legacy::Placer,
@@ -30,7 +30,7 @@ pub(crate) struct Table {
     counts: OrdMap<JobId, pb::TaskCounts>,
     /// Jobs that are being canceled, by the time at which the cancel is forced.
     deadlines: OrdSet<(ClusterTime, JobId)>,
-    /// Ended jobs, by the time until which they are kept.
+    /// Ended jobs but steps and job workers, by the time until which they are kept.
     ended: OrdSet<(ClusterTime, JobId)>,
     /// What the tasks of applied jobs ask for: under 0 for the current version, and for replaced versions under their numbers.
     pub(crate) demands: OrdMap<(JobId, u32), Arc<Demand>>,
@@ -59,7 +59,7 @@ impl Table {
         if let Some(until) = self.jobs.get(id).and_then(|job| kept_until(job)) {
             self.ended.remove(&(until, id.clone()));
         }
-        if let Some(until) = new.as_deref().and_then(kept_until) {
+        if let Some(until) = new.as_deref().filter(|job| !self.is_part(job)).and_then(kept_until) {
             self.ended.insert((until, id.clone()));
         }
 
@@ -166,10 +166,10 @@ impl Table {
         };
 
         let gone = self.ended.iter().take_while(|(until, _)| over || *until <= time);
-        gone.take(FORGOTTEN_JOBS).take_while(fits_entry).map(|(_, id)| id.clone()).collect()
+        gone.take(piece(FORGOTTEN_JOBS)).take_while(fits_entry).map(|(_, id)| id.clone()).collect()
     }
 
-    /// Whether an ended job is to be deleted at this time.
+    /// Whether an entry may delete an ended job at this time. That includes steps and job workers, which old logs may name.
     pub(crate) fn is_forgettable(&self, id: &JobId, time: ClusterTime) -> bool {
         let until = self.jobs.get(id).and_then(|job| kept_until(job));
         until.is_some_and(|until| until <= time || self.is_overfull())
@@ -181,9 +181,16 @@ impl Table {
         if self.is_overfull() { Some(time) } else { Some(*until).filter(|until| *until != FOR_EVER) }
     }
 
+    /// Whether a job is a step or a job worker. These are deleted with their parent, which may still need them.
+    /// A parent is always read before its children, because its id is the beginning of theirs.
+    fn is_part(&self, job: &pb::Job) -> bool {
+        let parent = JobId::parse(&job.progress().parent).and_then(|id| self.jobs.get(&id));
+        parent.is_some_and(|parent| parent.options().schedule.is_none())
+    }
+
     /// Whether there are so many jobs or tasks that ended jobs are deleted early.
     fn is_overfull(&self) -> bool {
-        self.jobs.len() > JOBS_KEPT || self.tasks.len() > TASKS_KEPT
+        self.jobs.len() > several_pieces(JOBS_KEPT) || self.tasks.len() > TASKS_KEPT
     }
 
     /// Whether the index has the deadline of a cancel as the record has it.

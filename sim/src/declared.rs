@@ -13,7 +13,9 @@ pub(crate) const PERIOD_MS: u64 = 2_000;
 const SERVICES: [&str; 2] = ["web", "api"];
 const BATCHES: [&str; 6] = ["load-0", "load-1", "load-2", "load-3", "load-4", "load-5"];
 const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
-const SCHEDULE: &str = "nightly";
+pub(crate) const SCHEDULES: [&str; 2] = ["nightly", "hourly"];
+/// The key from which jobs get their secret.
+pub(crate) const SECRET_KEY: &str = "secret";
 
 fn pick<T: Copy>(draws: &mut Rng, from: &[T]) -> T {
     from[draws.range(0, from.len() as u64 - 1) as usize]
@@ -42,12 +44,22 @@ pub(crate) fn labels(place: u8) -> Vec<pb::Pair> {
     all
 }
 
+/// The request of a step. Lucks that differ only in their lowest bit apply the same job, with another environment.
 pub(crate) fn request(step: JobStep, luck: u32) -> Ask {
-    let draws = &mut Rng::new(luck.into(), 0);
+    let mut request = without_environment(step, luck);
+    if let Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. }) = &mut request {
+        job.environment =
+            vec![pb::Pair { name: "COLOR".into(), value: ["red", "blue"][luck as usize % 2].into() }];
+    }
+    request
+}
+
+fn without_environment(step: JobStep, luck: u32) -> Ask {
+    let draws = &mut Rng::new((luck / 2).into(), 0);
     let registry = |change| pb::ChangeRegistryRequest { request_id: None, change: Some(change) }.into();
     let any = pick(
         draws,
-        &[&SERVICES[..], &BATCHES, &ENGINES, &ENGINES, &[SCHEDULE, "load-0.b", "flow-0.w0"]].concat(),
+        &[&SERVICES[..], &BATCHES, &ENGINES, &ENGINES, &SCHEDULES, &["load-0.b", "flow-0.w0"]].concat(),
     )
     .to_owned();
     match step {
@@ -82,7 +94,7 @@ pub(crate) fn request(step: JobStep, luck: u32) -> Ask {
                 ],
             );
             pb::ControlJobRequest {
-                id: pick(draws, &[&any, SERVICES[0], SCHEDULE]).into(),
+                id: pick(draws, &[&any, SERVICES[0], SCHEDULES[0]]).into(),
                 action: action.into(),
                 ..Default::default()
             }
@@ -96,20 +108,34 @@ pub(crate) fn request(step: JobStep, luck: u32) -> Ask {
         JobStep::Steady => steady(),
         JobStep::Batch => batch(pick(draws, &BATCHES), draws, None),
         JobStep::Schedule => {
-            let (skip_after_ms, overlap) = (pick(draws, &[0, 0, 1_000]), pick(draws, &[0, 1, 2]));
-            let (cron, time_zone) = (format!("*/{} * * * * *", PERIOD_MS / 1_000), "Asia/Kathmandu".into());
-            batch(SCHEDULE, draws, Some(pb::Schedule { cron, time_zone, skip_after_ms, overlap, history: 1 }))
+            let id = pick(draws, &[SCHEDULES[0], SCHEDULES[0], SCHEDULES[1]]);
+            let schedule = Some(schedule(draws));
+            if one_in(draws, 4) { engine(id, draws, schedule) } else { batch(id, draws, schedule) }
         }
-        JobStep::Engine => {
-            let engine = Some(pb::EngineJob { r#type: "flow".into(), ..Default::default() });
-            apply(
-                pick(draws, &ENGINES),
-                draws,
-                &JobPlan::default(),
-                pb::JobOptions { engine, ..Default::default() },
-            )
-        }
+        JobStep::Engine => engine(pick(draws, &ENGINES), draws, None),
     }
+}
+
+fn schedule(draws: &mut Rng) -> pb::Schedule {
+    pb::Schedule {
+        cron: format!("*/{} * * * * *", PERIOD_MS / 1_000),
+        time_zone: "Asia/Kathmandu".into(),
+        skip_after_ms: pick(draws, &[0, 0, 1_000]),
+        overlap: pick(draws, &[0, 1, 2]),
+        history: 1,
+    }
+}
+
+/// In one of so many cases, another job that this one comes after.
+fn after(id: &str, draws: &mut Rng, cases: u64) -> Vec<String> {
+    let first = pick(draws, &[&BATCHES[..], &SERVICES, &ENGINES[..1]].concat());
+    Vec::from_iter((first != id && one_in(draws, cases)).then(|| first.to_owned()))
+}
+
+fn engine(id: &str, draws: &mut Rng, schedule: Option<pb::Schedule>) -> Ask {
+    let engine = Some(pb::EngineJob { r#type: "flow".into(), ..Default::default() });
+    let options = pb::JobOptions { engine, schedule, after: after(id, draws, 8), ..Default::default() };
+    apply(id, draws, &JobPlan::default(), options)
 }
 
 fn apply(id: &str, draws: &mut Rng, plan: &JobPlan, options: pb::JobOptions) -> Ask {
@@ -117,7 +143,12 @@ fn apply(id: &str, draws: &mut Rng, plan: &JobPlan, options: pb::JobOptions) -> 
     if options.engine.is_some() || !options.steps.is_empty() {
         (job.argv, job.tasks) = (Vec::new(), 0);
     }
-    job.options = Some(Box::new(pb::JobOptions { placement: Some(placement(id, draws)), ..options }));
+
+    let secret = pb::Secret { variable: "TOKEN".into(), key: SECRET_KEY.into(), ..Default::default() };
+    let secrets = Vec::from_iter(one_in(draws, 5).then_some(secret));
+
+    job.options =
+        Some(Box::new(pb::JobOptions { placement: Some(placement(id, draws)), secrets, ..options }));
     pb::ApplyJobRequest { id: id.to_owned(), specification: Some(job), ..Default::default() }.into()
 }
 
@@ -183,7 +214,9 @@ fn service(draws: &mut Rng) -> Ask {
         update: Some(update),
         ..Default::default()
     };
-    apply(pick(draws, &SERVICES), draws, &plan, options)
+    let id = pick(draws, &SERVICES);
+    let after = after(id, draws, 12);
+    apply(id, draws, &plan, pb::JobOptions { after, ..options })
 }
 
 /// Its `healthy_for` outlasts a heartbeat, so that a drain has to wait for it.
@@ -207,7 +240,8 @@ fn batch(id: &str, draws: &mut Rng, schedule: Option<pb::Schedule>) -> Ask {
     };
     let step = |(name, after): (&str, &[&str])| pb::Step {
         name: name.into(),
-        argv: plan.argv(),
+        argv: JobPlan { run_ms: [run_ms[0], run_ms[1] + u64::from(name.as_bytes()[0])], ..plan.clone() }
+            .argv(),
         tasks: 2,
         after: after.iter().map(|it| (*it).into()).collect(),
         resources: Vec::new(),
@@ -217,19 +251,8 @@ fn batch(id: &str, draws: &mut Rng, schedule: Option<pb::Schedule>) -> Ask {
     } else {
         Vec::new()
     };
-    let first = Some(pick(draws, &[&BATCHES[..], &SERVICES].concat()))
-        .filter(|other| *other != id && one_in(draws, 3));
-    apply(
-        id,
-        draws,
-        &plan,
-        pb::JobOptions {
-            schedule,
-            steps,
-            after: first.map(str::to_owned).into_iter().collect(),
-            ..Default::default()
-        },
-    )
+    let after = after(id, draws, 3);
+    apply(id, draws, &plan, pb::JobOptions { schedule, steps, after, ..Default::default() })
 }
 
 /// What a JobMaster or a worker asks for next. It does not wait for answers, so much of it is refused.
@@ -239,8 +262,10 @@ pub(crate) fn engine_change(luck: u64, is_master: bool) -> pb::EngineChange {
         (format!("w{}", draws.range(0, 2)), pick(draws, &["/local/a", "/local/b", "/s3/a"]).to_owned());
     let change = match draws.range(0, if is_master { 99 } else { 49 }) {
         0 => Change::Fail("by chance".into()),
-        1..25 => Change::OpenResource(id),
-        25..44 => Change::PersistResource(id),
+        1..22 => Change::OpenResource(id),
+        22..38 => Change::PersistResource(id),
+        38..43 => Change::Put(pb::MetastoreEntry { key: name, value: luck.to_string().into() }),
+        43 => Change::Delete(name),
         44..46 => Change::Detail("on my way".into()),
         46..56 => Change::RemoveResource(id),
         56..60 => Change::StopWorker(name),

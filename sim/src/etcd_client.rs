@@ -33,7 +33,9 @@ pub(crate) struct EtcdClient {
 /// Whether such clients write this key. No others do.
 #[cfg(madsim)]
 pub(crate) fn writes(key: &[u8]) -> bool {
-    ["etcd/", "lock/", "queue/", "external/", FENCED].iter().any(|own| key.starts_with(own.as_bytes()))
+    ["etcd/", "lock/", "queue/", "external/", "command/", "/_jobs/", FENCED]
+        .iter()
+        .any(|own| key.starts_with(own.as_bytes()))
 }
 
 fn number(draws: &mut Rng, most: u64) -> i64 {

@@ -12,7 +12,10 @@ use quorate_core::{
     types::{AttemptId, CallKey, ClusterId, ExecutorId, RequestKey, Time},
 };
 use quorate_proto::v1::{self as pb, client_request::Body as Ask};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// The processes of one attempt, and their guard.
 #[derive(Clone, Debug)]
@@ -33,6 +36,10 @@ pub struct Process {
     pub behaviour: Behaviour,
     /// What it does besides, if its job has options.
     pub hosted: Option<crate::world::Hosted>,
+    /// How long it may take to end.
+    pub stop_timeout: Duration,
+    /// When that time is over, by the clock of the machine, once it was asked to end.
+    pub kill_from: Option<Time>,
 }
 
 /// A request that waits for its answer.
@@ -88,6 +95,10 @@ pub struct Executor {
     pub beat_at: Time,
     /// For each incarnation, when its agent first asked to register: the cluster may have registered it from then on.
     pub registers: BTreeMap<u64, Time>,
+    /// Whether the last input of its agent was only that time has passed.
+    pub woke: bool,
+    /// The attempts that this run of its agent has started, and has yet to forget.
+    pub unforgotten: BTreeSet<AttemptId>,
     /// Its id from the last registration.
     pub id: Option<ExecutorId>,
     next_call: u64,
@@ -119,6 +130,8 @@ impl Executor {
             lease_until: Time(0),
             beat_at: Time(0),
             registers: BTreeMap::new(),
+            woke: false,
+            unforgotten: BTreeSet::new(),
             id: None,
             next_call: 0,
         }
@@ -157,6 +170,7 @@ impl Executor {
         self.held_heartbeats.clear();
         self.calls.clear();
         self.registers.clear();
+        self.unforgotten.clear();
         self.beat_at = Time(0);
         self.id = None;
         self.lease_until = Time(0);

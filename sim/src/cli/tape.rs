@@ -28,6 +28,9 @@ pub(super) struct TapeArgs {
     /// The tape: of `replay --tape`, or of `quorate server --record-tape`.
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// For the tape of a simulated master: `masters.piece_items` of its plan, if that has it.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    piece_items: usize,
     /// Print the inputs as well.
     #[arg(long)]
     print: bool,
@@ -45,6 +48,7 @@ pub(super) struct TapeArgs {
 pub(super) fn tape(args: &TapeArgs) -> anyhow::Result<ExitStatus> {
     let bytes = std::fs::read(&args.file).with_context(|| format!("cannot read {}", args.file.display()))?;
     args.bug.plant();
+    quorate_core::limits::shrink_pieces(args.piece_items);
     keep_panics();
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut last = None;

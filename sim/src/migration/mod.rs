@@ -20,7 +20,7 @@ use quorate_core::{
     types::Time,
 };
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const WRITE_MS: u64 = 150;
 /// Some units are slower to stop than their worker can wait.
@@ -74,9 +74,18 @@ pub(crate) struct Migration {
     targets: BTreeMap<(String, String), Vec<usize>>,
     /// The highest that has written each source.
     epochs: BTreeMap<String, u64>,
+    /// The subtasks whose load was done, by source and serial.
+    loaded: BTreeSet<(String, u64)>,
+    /// Whether a cluster that was given up has had workers, which may have done loads.
+    is_inherited: bool,
 }
 
 impl Migration {
+    /// All processes are stopped, because their cluster is given up.
+    pub(crate) fn give_up(&mut self) {
+        *self = Self { is_inherited: true, ..Self::default() };
+    }
+
     /// The request of a client's step, if it makes one.
     pub(crate) fn request(&mut self, client: u8, step: MigrationStep, luck: u32) -> Option<Ask> {
         match step {
@@ -166,6 +175,10 @@ impl Migration {
         }
         (unit.line, unit.at, unit.load) =
             (unit.line + 1, Time(now.0 + WRITE_MS * MILLISECOND), unit.load.saturating_sub(1));
+        self.loaded.extend(
+            unit.work.subtask.iter().filter(|_| unit.load == 0).map(|it| (it.source.clone(), it.serial)),
+        );
+
         let end = match fate {
             _ if unit.ends.is_some_and(|end| end <= now) => UnitEnd::Stopped,
             _ if unit.load == 0
@@ -226,6 +239,19 @@ impl Migration {
 
     /// A subtask goes on where its target ends.
     fn start(&mut self, ledger: &mut Ledger, own: &Process, work: Work) -> Unit {
+        if let Some(subtask) = &work.subtask {
+            let is_loaded = self.loaded.contains(&(subtask.source.clone(), subtask.serial));
+            let skips_load =
+                subtask.mode() != pb::TaskMode::Incremental && !subtask.is_loading() && !is_loaded;
+            ledger.hold(Rule::TargetWhole, !skips_load || self.is_inherited, || {
+                format!("{work:?} begins without its load")
+            });
+
+            let has_its_password =
+                work.target_password == operator::password(&subtask.config) && work.password.is_empty();
+            ledger.hold(Rule::WorkerObeys, has_its_password, || format!("{work:?} has another password"));
+        }
+
         let load = work.subtask.as_ref().filter(|it| it.is_loading()).map_or(0, |_| 1 + self.draw(12));
         let mut unit = Unit { work, line: 0, at: self.now, ends: None, load };
         let Some(target) = unit.target() else { return unit };

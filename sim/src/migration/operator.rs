@@ -9,6 +9,11 @@ pub(super) fn worker(number: u64) -> String {
     format!("w{number}")
 }
 
+/// The password that is sent with this config of a task.
+pub(super) fn password(config: &str) -> String {
+    format!("password of {config}")
+}
+
 pub(super) fn request(step: Step, luck: u32) -> Option<Ask> {
     let draws = &mut Rng::new(luck.into(), 1);
     let (name, worker) = (format!("s{}", draws.range(0, 2)), worker(draws.range(0, 3)));
@@ -18,17 +23,21 @@ pub(super) fn request(step: Step, luck: u32) -> Option<Ask> {
         let upstream = Some(Upstream::File(pb::FileUpstream { path: format!("{}", luck % 2) }));
         Some(pb::SourceConfig { name: name.clone(), upstream })
     };
-    let put_task = || pb::PutTask {
+    let put_task = |version| pb::PutTask {
+        config: format!("t{task}.{version}"),
+        password: password(&format!("t{task}.{version}")),
         name: format!("t{task}"),
         sources: [name.clone(), "s3".to_owned()][..1 + usize::from(which == 0)]
             .iter()
-            .map(|name| pb::TaskSource { name: name.clone(), from: String::new() })
+            .map(|name| pb::TaskSource {
+                name: name.clone(),
+                from: if task == 0 { "0" } else { "" }.to_owned(),
+            })
             .collect(),
         mode: [1, 3, 2][task as usize],
         // Two tasks want the same.
         target: format!("target-{}", task % 2),
         paused: seldom,
-        ..Default::default()
     };
     let change = match step {
         Step::Source => {
@@ -47,8 +56,8 @@ pub(super) fn request(step: Step, luck: u32) -> Option<Ask> {
         }
         Step::Configure if which < 6 => Change::Enable(pb::EnableSource { name, enabled: which != 3 }),
         Step::Configure => Change::Delete(pb::DeleteSource { name, force: which % 2 == 0 }),
-        Step::Task if which == 9 => Change::UpdateTask(put_task()),
-        Step::Task => Change::StartTask(put_task()),
+        Step::Task if which >= 8 => Change::UpdateTask(put_task(luck % 2)),
+        Step::Task => Change::StartTask(put_task(0)),
         Step::Control => Change::ControlTask(pb::ControlTask {
             action: [2, 2, 3, 3, 3, 4][draws.range(0, 5) as usize],
             task: if seldom { String::new() } else { format!("t{task}") },

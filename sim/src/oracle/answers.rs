@@ -323,9 +323,11 @@ impl Answers {
                     Fleet::told(ledger, &reference.state, ExecutorId(ask.executor), beat);
                 }
                 let brought = beat.desired.iter().filter(|it| it.specification.is_some()).count();
-                ledger.hold(Rule::SetBounded, brought <= limits::HEARTBEAT_SPECIFICATIONS, || {
-                    format!("executor {} is brought {brought} specifications at once", ask.executor)
-                });
+                ledger.hold(
+                    Rule::SetBounded,
+                    brought <= limits::piece(limits::HEARTBEAT_SPECIFICATIONS),
+                    || format!("executor {} is brought {brought} specifications at once", ask.executor),
+                );
             }
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! Upper bounds on delays: of a task that is to run again, and of a cancel.
+//! Bounds on delays: of a task that is to run again, and of a cancel.
 
 use super::{Ledger, Rule};
 use quorate_core::{
@@ -34,11 +34,24 @@ pub(super) fn waits(
     });
 }
 
-/// A cancel was accepted that may take so long.
-pub(super) fn canceled(ledger: &mut Ledger, state: &State, index: Index, id: &JobId, timeout_ms: u64) {
-    let deadline = state.job(id).map_or(0, |job| job.cancel_deadline_ms);
-    let most = state.time().0.saturating_add(timeout_ms).max(1);
-    ledger.hold(Rule::CancelForced, deadline <= most, || {
-        format!("entry {index}: the cancel of job {id} has time until {deadline}; it is to end by {most}")
-    });
+/// A cancel was accepted that may take so long. `earlier`: the deadline of a cancel before it.
+pub(super) fn canceled(
+    ledger: &mut Ledger,
+    state: &State,
+    id: &JobId,
+    timeout_ms: u64,
+    earlier: Option<u64>,
+) {
+    let Some(job) = state.job(id).filter(|job| job.state() == pb::JobState::Canceling) else { return };
+    let deadline = job.cancel_deadline_ms;
+    let due = state.time().0.saturating_add(timeout_ms).max(1).min(earlier.unwrap_or(u64::MAX));
+
+    let says = || {
+        format!(
+            "entry {}: the cancel of job {id} has time until {deadline}, in place of {due}",
+            state.index()
+        )
+    };
+    ledger.hold(Rule::CancelForced, deadline <= due, says);
+    ledger.hold(Rule::CancelWaits, deadline >= due, says);
 }

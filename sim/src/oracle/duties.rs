@@ -32,6 +32,8 @@ enum Duty {
     Force(JobId),
     /// An ended job is not kept any longer.
     Forget(JobId),
+    /// A schedule is due.
+    Run(JobId),
     /// The joint configuration is to be left.
     LeaveJoint,
 }
@@ -45,6 +47,7 @@ impl Duty {
                 | (Self::Place(_), Command::Place)
                 | (Self::Force(_), Command::ForceCancel { .. })
                 | (Self::Forget(_), Command::ForgetJobs { .. })
+                | (Self::Run(_), Command::StartRuns { .. })
                 | (Self::LeaveJoint, _)
         )
     }
@@ -121,7 +124,7 @@ impl Duties {
             return;
         }
         leadership.looked = now;
-        let duties = due(node, leadership, now);
+        let duties = due(node, leadership, now, master.clock.now(ledger.time).wall_ms);
         leadership.due.retain(|duty, _| duties.contains(duty));
         let late = timing.heartbeat * LATE_HEARTBEATS;
         for duty in duties {
@@ -153,7 +156,7 @@ fn is_on_its_way(raft: &Raft, applied: Index, duty: &Duty) -> bool {
 }
 
 /// What is due by now.
-fn due(node: &Node, leadership: &mut Leadership, now: Time) -> Vec<Duty> {
+fn due(node: &Node, leadership: &mut Leadership, now: Time, wall_ms: u64) -> Vec<Duty> {
     let state = node.state();
     // A lower bound of the cluster time that the leader uses.
     let passed = u64::try_from(now.since(leadership.applied.1).as_millis()).unwrap_or(0);
@@ -176,6 +179,11 @@ fn due(node: &Node, leadership: &mut Leadership, now: Time) -> Vec<Duty> {
         }
         if job.state() == JobState::Canceling && job.cancel_deadline_ms <= time {
             duties.push(Duty::Force(id.clone()));
+        }
+        let is_scheduled =
+            matches!(job.state(), JobState::Created | JobState::Running) && !job.progress().paused;
+        if is_scheduled && job.progress().cursor.is_some_and(|it| it.next_wall_ms <= wall_ms) {
+            duties.push(Duty::Run(id.clone()));
         }
     }
     duties.extend(placeable(state, time).or_else(|| super::declared::due(state, time)).map(Duty::Place));

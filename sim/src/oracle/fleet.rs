@@ -45,6 +45,13 @@ impl Fleet {
             (Command::RegisterExecutor { request, .. }, Some(Body::RegisterExecutor(reply))) => {
                 let id = ExecutorId(reply.executor);
                 self.names.insert(id, request.name.clone());
+                let stored = state.executor(id).map(|it| (it.slots, &it.labels, &it.address));
+                ledger.hold(
+                    Rule::Fits,
+                    stored == Some((request.slots, &request.labels, &request.address)),
+                    || format!("entry {index} stores {request:?} as {stored:?}"),
+                );
+
                 let wanted = self.wanted.get(&request.name).copied().unwrap_or_default();
                 let found = state.executor(id).map(pb::Executor::drain);
                 let holds = found == Some(wanted) && wanted != ExecutorDrain::Leaving;
@@ -55,7 +62,18 @@ impl Fleet {
                     )
                 });
             }
-            (Command::DrainExecutor { executor, drain, .. }, _) => self.wants(*executor, *drain),
+            (Command::DrainExecutor { executor, drain, deadline_ms }, _) => {
+                let due = if *drain == ExecutorDrain::Unspecified {
+                    0
+                } else {
+                    state.time().plus_ms(*deadline_ms).0
+                };
+                let stored = state.executor(*executor).map_or(due, |it| it.drain_deadline_ms);
+                ledger.hold(Rule::DrainKind, stored == due, || {
+                    format!("entry {index} drains executor {executor} until {stored}, in place of {due}")
+                });
+                self.wants(*executor, *drain);
+            }
             (Command::RemoveExecutor { executor }, _) if state.feature_level() >= OPERATED_LEVEL => {
                 self.wants(*executor, ExecutorDrain::Leaving);
             }
@@ -72,6 +90,8 @@ impl Fleet {
     /// Checks a desired set that was made from this state.
     pub fn told(ledger: &mut Ledger, state: &State, executor: ExecutorId, beat: &pb::HeartbeatReply) {
         super::declared::told(ledger, state, executor, beat);
+        stops_have_reasons(ledger, state, executor, beat);
+
         let Some(executor) = state.executor(executor).filter(|it| state.time().0 < it.drain_deadline_ms)
         else {
             return;
@@ -138,5 +158,27 @@ impl Fleet {
                 )
             });
         }
+    }
+}
+
+/// Checks that a desired set names each task of its executor, and stops none without a reason.
+fn stops_have_reasons(ledger: &mut Ledger, state: &State, id: ExecutorId, beat: &pb::HeartbeatReply) {
+    let Some(executor) = state.executor(id) else { return };
+    let is_emptied =
+        executor.removing || ![ExecutorDrain::Unspecified, ExecutorDrain::Closed].contains(&executor.drain());
+
+    for key in state.held(id) {
+        let Some((task, job)) = state.task(key).zip(state.job(&key.job)) else { continue };
+        let is_own =
+            |it: &pb::AttemptKey| (&it.job, it.number, it.epoch) == (&task.job, task.number, task.epoch);
+        let desired = beat.desired.iter().find(|it| it.attempt.as_ref().is_some_and(is_own));
+
+        let may_move = job.specification().r#type() == pb::JobType::Service
+            || executor.drain_deadline_ms <= state.time().0;
+        let may_stop =
+            job.state() == JobState::Canceling || !task.stopping.is_empty() || (is_emptied && may_move);
+        ledger.hold(Rule::DrainKind, desired.is_some_and(|it| may_stop || !it.stop), || {
+            format!("{executor:?} is told {desired:?} about task {key}")
+        });
     }
 }

@@ -3,7 +3,8 @@
 use super::jobs::job_ended;
 use quorate_core::{
     command::{Command, Proposal},
-    level::OPERATED_LEVEL,
+    level::{OPERATED_LEVEL, SAFEGUARDS_LEVEL},
+    limits::{JOBS_KEPT, several_pieces},
     state::State,
     types::JobId,
 };
@@ -25,16 +26,34 @@ impl JobRetention {
         self.0.insert(id.clone(), until);
     }
 
-    /// Whether an entry may remove a job in this state: because a client requested it, or because its time is over.
-    pub(super) fn may_go(&self, state: &State, proposal: &Proposal, id: &JobId, was: JobState) -> bool {
+    /// Whether an entry may remove a job in this state: because a client requested it, because its time is over, or because
+    /// there are too many. `deleted`: how many jobs the entry has deleted.
+    pub(super) fn may_go(
+        &self,
+        state: &State,
+        proposal: &Proposal,
+        id: &JobId,
+        was: JobState,
+        deleted: usize,
+    ) -> bool {
         let due = match &proposal.command {
             Command::DeleteJob { id: asked } => asked == id,
             Command::ForgetJobs { jobs } => {
-                jobs.contains(id) && self.0.get(id).is_some_and(|until| *until <= state.time().0)
+                let is_crowded = state.jobs().count() + deleted > several_pieces(JOBS_KEPT);
+                jobs.contains(id)
+                    && (is_crowded || self.0.get(id).is_some_and(|until| *until <= state.time().0))
             }
             _ => false,
         };
-        // What becomes of runs, steps and workers is checked with their families.
-        job_ended(was) && (due || id.as_str().contains('.'))
+        let Some((parent, _)) = id.as_str().rsplit_once('.') else { return job_ended(was) && due };
+
+        // A step or a worker stays while its parent needs it, unless a JobMaster forgets it. A schedule's rules check its runs.
+        let parent = JobId::parse(parent).and_then(|id| state.job(&id));
+        let is_needed = parent.is_some_and(|it| !job_ended(it.state()) && it.options().schedule.is_none());
+        let is_asked = matches!(&proposal.command, Command::Jobs { .. })
+            || (due
+                && matches!(&proposal.command, Command::DeleteJob { .. })
+                && state.feature_level() < SAFEGUARDS_LEVEL);
+        job_ended(was) && (!is_needed || is_asked)
     }
 }

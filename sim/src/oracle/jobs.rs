@@ -2,7 +2,7 @@
 
 use super::{
     Ledger, Rule, delays, fleet::Fleet, job_retention::JobRetention, reference::refusal,
-    reservations::Backoffs,
+    reservations::Backoffs, results,
 };
 use quorate_core::{
     command::{Command, Proposal},
@@ -35,6 +35,10 @@ pub struct Registered {
 pub enum Claim {
     /// An attempt ran, and finished successfully by itself.
     Finished(Index, AttemptId),
+    /// An attempt runs, and has passed its health check.
+    Online(Index, AttemptId),
+    /// An executor has reported that an attempt has ended in this way, with this code.
+    Ended(Index, AttemptId, AttemptEnd, i32),
     /// An executor refused an attempt for good.
     Refused(Index, AttemptId),
     /// No process of a job runs any more. The last index is the entry that created the job, which distinguishes jobs with the same id.
@@ -231,6 +235,12 @@ impl Jobs {
             self.claims.push(Claim::Refused(index, attempt.clone()));
         }
         self.fleet.applied(ledger, state, index, proposal, applied, took_effect);
+        self.claims.extend(results::check(ledger, state, &proposal.command, &applied.touched, &self.tasks));
+        let canceled_until = match &proposal.command {
+            Command::CancelJob { id, .. } => self.cancels.get(id).map(|cancel| cancel.due),
+            _ => None,
+        };
+
         // Tasks before jobs, because a job that has ended must not have unfinished tasks.
         for key in &applied.touched {
             match key {
@@ -239,15 +249,23 @@ impl Jobs {
                 _ => {}
             }
         }
+        let deleted = applied
+            .touched
+            .iter()
+            .filter(|key| matches!(key, RecordKey::Job(id) if state.job(id).is_none()))
+            .count();
         for key in &applied.touched {
             if let RecordKey::Job(id) = key {
-                self.job(ledger, state, index, proposal, id);
+                self.job(ledger, state, proposal, id, deleted);
             }
         }
         if took_effect && refusal(&applied.reply).is_none() {
             self.accepted(ledger, state, index, &proposal.command);
+            if let Command::CancelJob { id, timeout_ms } = &proposal.command {
+                delays::canceled(ledger, state, id, *timeout_ms, canceled_until);
+            }
         }
-        self.backoffs.applied(ledger, state, &proposal.command, !applied.touched.is_empty());
+        self.backoffs.applied(ledger, state, &proposal.command, &applied.touched);
         self.overdue(ledger, state.time().0, at, &proposal.command);
     }
 
@@ -301,8 +319,7 @@ impl Jobs {
                 )
             });
         }
-        if let Command::CancelJob { id, timeout_ms } = command {
-            delays::canceled(ledger, state, index, id, *timeout_ms);
+        if let Command::CancelJob { id, .. } = command {
             let after = self.job_now(id.as_str());
             let holds = after.is_some_and(|after| after == JobState::Canceling || job_ended(after));
             ledger.hold(Rule::CancelKept, holds, || {
@@ -493,7 +510,9 @@ impl Jobs {
         });
     }
 
-    fn job(&mut self, ledger: &mut Ledger, state: &State, index: Index, proposal: &Proposal, id: &JobId) {
+    /// Checks a job that an entry has touched. `deleted`: how many jobs that entry has deleted.
+    fn job(&mut self, ledger: &mut Ledger, state: &State, proposal: &Proposal, id: &JobId, deleted: usize) {
+        let index = state.index();
         let old = self.job_now(id.as_str());
         let record = state.job(id);
         let new = record.map(pb::Job::state);
@@ -504,7 +523,7 @@ impl Jobs {
             });
         }
         if let (Some(old), None) = (old, new) {
-            let may = self.retention.may_go(state, proposal, id, old);
+            let may = self.retention.may_go(state, proposal, id, old, deleted);
             ledger.hold(Rule::DeleteTerminal, may, || {
                 format!("entry {index}, {:?}, removes job {id}, which was {old:?}", proposal.command)
             });

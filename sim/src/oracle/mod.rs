@@ -18,6 +18,7 @@ mod flow;
 mod job_retention;
 pub mod jobs;
 pub mod keys;
+pub mod launches;
 pub mod limit_refusals;
 pub mod log;
 mod members;
@@ -29,6 +30,7 @@ pub mod raft;
 pub mod reference;
 pub mod register;
 pub mod reservations;
+mod results;
 pub mod retained_log;
 pub mod rights;
 mod segments;
@@ -286,23 +288,41 @@ rules! {
     DrainCareful = "ES11 a drained executor gives up a task when the others have been healthy for long enough",
     PlaceKept = "ES17 a failed task of a service keeps its place through its backoff",
     FirstJudged = "C3 the first version of a service is judged like later ones",
+    RunsAsSent = "ES19 a process is started with what its user has sent for its version",
+    GraceKept = "ES8 a task that is asked to end gets its time for that",
+    RowsKept = "S9 a segment counts the rows that its writer has reported, and is not deleted with any",
+    BooksKept = "G7 the counters and queues of a node hold nothing for what has ended",
     OwnWrites = "V5 a local read has all that its master has answered before",
     LockHeld = "V6 a lock is given to the oldest contender, whose key then stays",
     LockPasses = "V7 a lock passes over those who have given up",
     LoginTrue = "U4 a call is let in only by a present password, or a token for it that has not ended",
     FilesKept = "G1 in external mode, a successor finds all that was synced, and nothing is written after it",
     AllReleased = "G7 a master holds nothing for clients that have gone",
+    OutputTrue = "ES18 the output that is read is what the attempt has printed",
+    ResourceData = "ES15 a resource has the files that were written to it, and no others",
+    GarbageDeleted = "ES15 the data of deleted jobs leaves the machines and the bucket",
+    LockedWork = "V8 work under a lock runs only while its key exists",
+    ImportWhole = "V9 an import has the keys and leases of its source, up to the cut-over",
+    PodsFollowed = "R15 the members follow the replicas, and a pod ends only after its removal",
+    AddedAsAsked = "R15 a member that was added as a learner votes only after its promotion",
 }
 
 impl Rule {
     /// The rules for code that only the stack level runs.
-    pub const OF_THE_STACK: [Self; 6] = [
+    pub const OF_THE_STACK: [Self; 13] = [
         Self::OwnWrites,
         Self::LockHeld,
         Self::LockPasses,
         Self::LoginTrue,
         Self::FilesKept,
         Self::AllReleased,
+        Self::OutputTrue,
+        Self::ResourceData,
+        Self::GarbageDeleted,
+        Self::LockedWork,
+        Self::ImportWhole,
+        Self::PodsFollowed,
+        Self::AddedAsAsked,
     ];
 
     /// The name for files and groups. Failures with the same signature are considered the same bug.

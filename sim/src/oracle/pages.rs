@@ -6,7 +6,7 @@ use core::fmt::Debug;
 use pb::{JobState, JobType, TaskState, client_reply::Body, client_request::Body as Ask};
 use prost::Message;
 use quorate_core::{
-    limits::{PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT},
+    limits::{JOBS_SCANNED, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, piece},
     state::State,
 };
 use quorate_proto::v1 as pb;
@@ -39,7 +39,7 @@ pub(super) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]
 }
 
 /// The room that is taken on executors although no task is held there.
-pub(super) fn reservations(state: &State) -> Vec<pb::Reservation> {
+pub(crate) fn reservations(state: &State) -> Vec<pb::Reservation> {
     records(state, RESERVATIONS)
 }
 
@@ -178,7 +178,16 @@ impl Known {
     fn jobs_are(&self, ask: &pb::ListJobsRequest, said: &pb::ListJobsReply) -> bool {
         let all = self.jobs_behind(ask, &ask.after);
         let rest = all.get(said.jobs.len()..).unwrap_or_default().to_vec();
-        let (jobs, more) = page(all, ask.limit);
+
+        // A page also ends at the first job that is not looked at.
+        let mut ids = self.jobs.values().map(|job| &job.id).filter(|id| **id > ask.after);
+        let unseen = ids.nth(piece(JOBS_SCANNED));
+        let is_seen = |status: &pb::JobStatus| {
+            status.job.as_ref().zip(unseen).is_none_or(|(job, unseen)| job.id < *unseen)
+        };
+        let (jobs, is_full) = page(all.into_iter().filter(is_seen).collect(), ask.limit);
+        let more = is_full || unseen.is_some();
+
         let goes_on = if more { self.jobs_behind(ask, &said.next) == rest } else { said.next.is_empty() };
         said.jobs == jobs && said.more == more && goes_on
     }

@@ -2,7 +2,10 @@
 
 use super::{Ledger, Rule, jobs::Claim};
 use pb::{executor_call::Body, executor_call_reply::Body as Answer};
-use quorate_core::types::{AttemptId, CallKey, Epoch, ExecutorId, Index, TaskKey, Term, Time};
+use quorate_core::{
+    agent::ProcessEvent,
+    types::{AttemptId, CallKey, Epoch, ExecutorId, Index, TaskKey, Term, Time},
+};
 use quorate_proto::v1 as pb;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +43,14 @@ pub struct ProcessRules {
     started: BTreeMap<AttemptId, u32>,
     /// The exit codes of attempts that ended by themselves.
     exits: BTreeMap<AttemptId, i32>,
+    /// How the processes of attempts have ended.
+    ends: BTreeMap<AttemptId, (pb::AttemptEnd, i32)>,
+    /// The attempts that their agent has told to end.
+    ordered: BTreeSet<AttemptId>,
+    /// The attempts that have come up, and have passed a health check if they have one.
+    healthy: BTreeSet<AttemptId>,
+    /// The attempts that have a health check.
+    checked: BTreeSet<AttemptId>,
     /// Unanswered calls, with their term, registration and attempt.
     calls: BTreeMap<(u8, CallKey), (Term, u64, Attempt)>,
     /// Attempts that an agent refused for good.
@@ -75,6 +86,7 @@ impl ProcessRules {
     pub fn up(&mut self, ledger: &mut Ledger, seen: ProcessReport, attempt: &AttemptId, created: Index) {
         let ProcessReport { serial, machine, executor, slots: most } = seen;
         let slots = self.started.get(attempt).copied().unwrap_or(1);
+        self.healthy.extend((!self.checked.contains(attempt)).then(|| attempt.clone()));
         self.runs
             .insert(serial, RunningProcess { attempt: attempt.clone(), machine, executor, created, slots });
         let here = self.runs.values().filter(|runs| executor.is_some() && runs.executor == executor);
@@ -105,6 +117,28 @@ impl ProcessRules {
     /// The command of an attempt ended by itself.
     pub fn exited(&mut self, attempt: &AttemptId, code: i32) {
         self.exits.insert(attempt.clone(), code);
+    }
+
+    /// An attempt that is being started has a health check.
+    pub fn awaits_check(&mut self, attempt: &AttemptId) {
+        self.checked.insert(attempt.clone());
+    }
+
+    /// A health check of an attempt has passed.
+    pub fn passed(&mut self, attempt: &AttemptId) {
+        self.healthy.insert(attempt.clone());
+    }
+
+    /// An agent tells an attempt to end.
+    pub fn ordered(&mut self, attempt: &AttemptId) {
+        self.ordered.insert(attempt.clone());
+    }
+
+    /// A process has ended with this event.
+    pub fn ended(&mut self, attempt: &AttemptId, event: &ProcessEvent) {
+        if let ProcessEvent::Ended { end, code, .. } = event {
+            self.ends.insert(attempt.clone(), (*end, *code));
+        }
     }
 
     /// An agent received a call.
@@ -150,6 +184,22 @@ impl ProcessRules {
                 let exit = self.exits.get(attempt).copied();
                 ledger.hold(Rule::ResultTrue, exit == Some(0), || {
                     format!("entry {index} says that {attempt} finished; its exit code is {exit:?}")
+                });
+            }
+            Claim::Online(index, attempt) => {
+                ledger.hold(Rule::ResultTrue, self.healthy.contains(attempt), || {
+                    format!("entry {index} says that {attempt} is online, which it never was")
+                });
+            }
+            Claim::Ended(index, attempt, end, code) => {
+                let real = self.ends.get(attempt).filter(|(end, _)| *end != pb::AttemptEnd::Stopped);
+                let is_true = match real {
+                    _ if self.ordered.contains(attempt) => true,
+                    Some(real) => *real == (*end, *code),
+                    None => !matches!(end, pb::AttemptEnd::Exited | pb::AttemptEnd::Signaled),
+                };
+                ledger.hold(Rule::ResultTrue, is_true, || {
+                    format!("entry {index} says that {attempt} ended as {end:?} with {code}; really it was {real:?}")
                 });
             }
             Claim::Refused(index, attempt) => {

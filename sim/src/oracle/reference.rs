@@ -7,6 +7,7 @@ use super::{
     disk_space::Alarms,
     feeds::Feeds,
     keys::Keys,
+    launches::Launches,
     limit_refusals,
     members::Roster,
     rights::{Rights, is_denial},
@@ -23,7 +24,7 @@ use quorate_core::{
     limits::{SESSION_REPLIES, SESSION_REPLY_BYTES},
     state::{Applied, ApplyContext, RecordKey, State, StateHash},
     trace::TraceEvent,
-    types::{Index, LeaseId, SessionId, Term},
+    types::{AttemptId, Index, LeaseId, SessionId, Term},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body};
 use std::collections::BTreeMap;
@@ -89,7 +90,11 @@ pub struct Reference {
     pub jobs: Jobs,
     /// The rules for jobs with options.
     pub declared: Declared,
-    sources: super::sources::Sources,
+    launches: Launches,
+    /// The timestamps in entries.
+    pub stamps: super::timestamps::Stamps,
+    /// The rules of a migration's scheduler.
+    pub sources: super::sources::Sources,
     /// Events since this list was last taken.
     pub news: Vec<TraceEvent>,
     /// The rules for members without disk space.
@@ -128,6 +133,8 @@ impl Default for Reference {
             news,
             alarms,
             declared: Declared::default(),
+            launches: Launches::default(),
+            stamps: Default::default(),
             sources: Default::default(),
             feeds: Feeds::default(),
             etcd: Keys::default(),
@@ -273,13 +280,20 @@ impl Reference {
         self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);
         self.declared.applied(ledger, &self.state, &proposal, &applied, first);
         self.sources.applied(ledger, &self.state, &proposal.command, &applied, first);
+        if first {
+            self.launches.applied(ledger, &self.state, &proposal.command, &applied);
+            self.stamps.applied(ledger.time, entry.index, &proposal.command);
+        }
         self.news.extend(applied.trace);
     }
 
     /// Both APIs have the same keys.
     fn etcd_keys(&mut self, ledger: &mut Ledger, command: &Command, reply: &pb::ClientReply) {
         let events = self.etcd.applied(ledger, &self.state, command, reply);
-        if matches!(command, Command::Keys { .. } | Command::ExpireKeyLeases) {
+        if matches!(
+            command,
+            Command::Keys { .. } | Command::ExpireKeyLeases | Command::Jobs { .. } | Command::Place
+        ) {
             for new in events.iter().filter_map(|event| event.kv.clone()) {
                 let item = (new.version > 0).then_some((new.value, new.mod_revision.unsigned_abs()));
                 self.keys.entry(new.key).or_default().push((self.state.index(), item));
@@ -380,6 +394,11 @@ impl Reference {
         }
         self.requests.insert(key, Effect { index, reply: reply.clone() });
         refusal(reply).is_none()
+    }
+
+    /// Checks the specification with which an executor starts an attempt.
+    pub fn launched(&self, ledger: &mut Ledger, attempt: &AttemptId, specification: &pb::JobSpecification) {
+        self.launches.started(ledger, &self.keys, attempt, specification);
     }
 
     /// The value of a key at an index.

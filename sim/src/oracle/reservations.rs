@@ -5,7 +5,8 @@ use pb::{JobState, JobType, TaskState};
 use quorate_core::{
     command::Command,
     level::SAFEGUARDS_LEVEL,
-    state::State,
+    limits::{SEARCHED_PLACEMENTS, piece},
+    state::{RecordKey, State},
     types::{ExecutorId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -22,19 +23,20 @@ impl Backoffs {
         }
     }
 
-    /// An entry was applied. `has_changes`: it has touched some record.
+    /// An entry was applied that has touched these records.
     pub(super) fn applied(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
         command: &Command,
-        has_changes: bool,
+        touched: &[RecordKey],
     ) {
         self.0.retain(|key, failed| keeps_its_place(state, key, failed).unwrap_or(false));
 
         let places = matches!(command, Command::Place)
-            || (has_changes && matches!(command, Command::ReportAttempts { .. }));
-        for (key, failed) in self.0.iter().filter(|_| places) {
+            || (!touched.is_empty() && matches!(command, Command::ReportAttempts { .. }));
+        let released = touched.iter().filter(|key| matches!(key, RecordKey::Reservation(_))).count();
+        for (key, failed) in self.0.iter().filter(|_| places && released < piece(SEARCHED_PLACEMENTS)) {
             ledger.hold(Rule::PlaceKept, state.time().0 < failed.not_before_ms, || {
                 format!(
                     "entry {}: the backoff of task {key} is over, and it has lost its place",

@@ -5,18 +5,25 @@ use crate::rows::SEGMENT_BYTES;
 use quorate_core::{
     command::Command,
     state::{Applied, RecordKey, State},
+    types::SegmentId,
 };
 use quorate_proto::v1::{self as pb, SegmentState, client_reply::Body, client_request::Body as Ask};
 use std::collections::BTreeMap;
 
 /// The segments as of the last entry.
 #[derive(Default)]
-pub(super) struct Segments(BTreeMap<u64, pb::Segment>);
+pub(super) struct Segments {
+    records: BTreeMap<u64, pb::Segment>,
+    /// The most rows that a writer has reported for each, before it was flushed.
+    reported: BTreeMap<u64, u64>,
+}
 
 impl Segments {
     /// A new cluster takes over, and seals all.
     pub(super) fn inherit(&mut self) {
-        self.0.values_mut().for_each(|segment| segment.set_state(segment.state().max(SegmentState::Sealed)));
+        self.records
+            .values_mut()
+            .for_each(|segment| segment.set_state(segment.state().max(SegmentState::Sealed)));
     }
 
     /// Checks a committed entry.
@@ -38,21 +45,87 @@ impl Segments {
                 .iter()
                 .filter(|it| it.recently_modified && 4 * it.memory_bytes > 3 * SEGMENT_BYTES);
             let due: Vec<u64> =
-                large.map(|it| it.segment).filter(|id| self.0.get(id).is_some_and(grows)).collect();
+                large.map(|it| it.segment).filter(|id| self.records.get(id).is_some_and(grows)).collect();
             ledger.hold(Rule::StatisticsSeal, reply.sealed == due, || {
                 format!("{ask:?} must seal {due:?}: {reply:?}")
             });
         }
+        if let Command::Catalog { request, .. } = command {
+            match (&request.body, &applied.reply.body) {
+                (Some(Ask::ReportRows(report)), Some(Body::ReportRows(_))) => {
+                    self.count(ledger, state, report);
+                }
+                (Some(Ask::AssignSegments(ask)), Some(Body::AssignSegments(reply))) => {
+                    check_rooms(ledger, state, ask, reply);
+                }
+                _ => {}
+            }
+        }
+
         for key in &applied.touched {
             let RecordKey::Segment(id) = key else { continue };
-            let old = self.0.remove(&id.0);
-            let Some(new) = record::<pb::Segment>(state, key) else { continue };
+            let old = self.records.remove(&id.0);
+            let Some(new) = record::<pb::Segment>(state, key) else {
+                let rows = self.reported.remove(&id.0).unwrap_or(0);
+                let may_go = rows == 0 || old.as_ref().is_none_or(|old| is_dropped(state, old));
+                ledger.hold(Rule::RowsKept, may_go, || {
+                    format!("entry {} deletes {old:?} with {rows} rows", state.index())
+                });
+                continue;
+            };
             ledger.hold(
                 Rule::SegmentOrder,
                 old.as_ref().is_none_or(|old| old.state() <= new.state()),
                 || format!("entry {} makes {new:?} of {old:?}", state.index()),
             );
-            self.0.insert(id.0, new);
+            self.records.insert(id.0, new);
         }
+    }
+
+    /// Checks that the unflushed segments of an accepted report have the rows that it names.
+    fn count(&mut self, ledger: &mut Ledger, state: &State, report: &pb::ReportRowsRequest) {
+        for pb::SegmentRows { segment: id, rows } in &report.segments {
+            let is_open =
+                |it: &pb::Segment| it.state() != SegmentState::Flushed && it.collection == report.collection;
+            if !self.records.get(id).is_some_and(is_open) {
+                continue;
+            }
+
+            let most = self.reported.entry(*id).or_default();
+            *most = (*most).max(*rows);
+            let stored = segment(state, *id).map_or(0, |it| it.rows);
+            ledger.hold(Rule::RowsKept, stored == *most, || {
+                format!("segment {id} has {stored} rows; its writer has read {most}")
+            });
+        }
+    }
+}
+
+fn segment(state: &State, id: u64) -> Option<pb::Segment> {
+    record(state, &RecordKey::Segment(SegmentId(id)))
+}
+
+fn is_dropped(state: &State, segment: &pb::Segment) -> bool {
+    let has_collection = state.collections().any(|it| it.id == segment.collection && !it.dropped);
+    let has_partition =
+        segment.partition == 0 || state.partitions().any(|it| it.id == segment.partition && !it.dropped);
+    !(has_collection && has_partition)
+}
+
+/// Checks that each demand gets room for all its rows, in segments of its own partition.
+fn check_rooms(
+    ledger: &mut Ledger,
+    state: &State,
+    ask: &pb::AssignSegmentsRequest,
+    reply: &pb::AssignSegmentsReply,
+) {
+    for (demand, given) in ask.demands.iter().zip(&reply.assignments).filter(|(_, it)| it.refusal.is_none()) {
+        let is_own = |it: pb::Segment| {
+            it.collection == demand.collection && [0, it.partition].contains(&demand.partition)
+        };
+        let fits = given.rooms.iter().all(|room| segment(state, room.segment).is_some_and(is_own));
+
+        let rows: u64 = given.rooms.iter().map(|room| room.rows).sum();
+        ledger.hold(Rule::RowsKept, fits && rows == demand.rows, || format!("{demand:?} gets {given:?}"));
     }
 }

@@ -1,7 +1,7 @@
-//! Checks the timestamps that clients get.
+//! Checks the timestamps that clients get: against each other, and against those that leaders put into entries.
 
-use super::{Ledger, Rule};
-use quorate_core::state::State;
+use super::{Ledger, Reference, Rule};
+use quorate_core::{command::Command, state::State, types::Index};
 use quorate_proto::v1::{self as pb, client_reply::Body};
 use std::collections::BTreeMap;
 
@@ -14,7 +14,60 @@ pub struct Timestamps {
     above: BTreeMap<u64, u64>,
 }
 
+/// The timestamps in the entries that have taken effect.
+#[derive(Default)]
+pub struct Stamps {
+    by_index: BTreeMap<Index, u64>,
+    /// The highest that was committed up to a time, by that time in nanoseconds.
+    highest: BTreeMap<u64, u64>,
+}
+
+impl Stamps {
+    pub(super) fn applied(&mut self, time: u64, index: Index, command: &Command) {
+        if let Command::Catalog { at, .. } = command {
+            self.by_index.insert(index, at.0);
+            self.highest.insert(time, newest_before(&self.highest, u64::MAX).max(at.0));
+        }
+    }
+}
+
+fn newest_before(by_time: &BTreeMap<u64, u64>, time: u64) -> u64 {
+    by_time.range(..time).next_back().map_or(0, |(_, value)| *value)
+}
+
 impl Timestamps {
+    /// Checks that timestamps and entries are in the order of real time: what was asked for at `call` is below nothing that was
+    /// answered or committed before. `index`: the entry of the answer, if that is known.
+    pub fn check_entries(
+        &self,
+        ledger: &mut Ledger,
+        reference: &Reference,
+        call: u64,
+        reply: &Body,
+        index: Index,
+    ) {
+        if reference.state.level_record().lowered_at > 0 {
+            return;
+        }
+
+        let own = match reply {
+            Body::AllocateTimestamps(reply) => Some(reply.first),
+            Body::AssignSegments(_) | Body::DropCollection(_) | Body::DropPartition(_) => {
+                reference.stamps.by_index.get(&index).copied()
+            }
+            _ => None,
+        };
+        let Some(own) = own else { return };
+
+        let given = newest_before(&self.above, call);
+        let committed = newest_before(&reference.stamps.highest, call);
+        ledger.hold(Rule::TimestampOrder, own >= given.max(committed), || {
+            format!(
+                "{reply:?} is at {own}; before it was asked for, {given} was given, and {committed} committed"
+            )
+        });
+    }
+
     /// Checks an answer to a request that was first sent at `call`, in nanoseconds. `state`: as of the newest committed entry.
     pub fn answered(&mut self, ledger: &mut Ledger, state: &State, call: u64, reply: &Body) {
         let &Body::AllocateTimestamps(pb::AllocateTimestampsReply { first, count }) = reply else { return };
@@ -31,7 +84,7 @@ impl Timestamps {
         ledger.hold(Rule::TimestampBound, end <= bound, || {
             format!("{first} to {end} are given, and the bound is {bound}")
         });
-        let before = self.above.range(..call).next_back().map_or(0, |(_, above)| *above);
+        let before = newest_before(&self.above, call);
         ledger.hold(Rule::TimestampOrder, first >= before, || {
             format!("{first} is given; when it was asked for, all below {before} had been given")
         });
@@ -44,12 +97,7 @@ impl Timestamps {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::{
-        command::{Command, Proposal},
-        level::TIMESTAMPS_LEVEL,
-        state::ApplyContext,
-        types::{ClusterTime, Index},
-    };
+    use quorate_core::{command::Proposal, level::TIMESTAMPS_LEVEL, state::ApplyContext, types::ClusterTime};
 
     fn violated(answers: &[(u64, u64, u64, u32)]) -> Option<Rule> {
         let (mut ledger, mut given) = (Ledger::default(), Timestamps::default());

@@ -191,7 +191,7 @@ pub enum ElectionStep {
 }
 
 /// One step of a client of the services that only the stack level runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceStep {
     /// Put a key over etcd's API, and read it at once from the state of the same master.
@@ -222,4 +222,16 @@ pub enum ServiceStep {
     StopProgram,
     /// Kill that process.
     KillProgram,
+    /// Start an import of the cluster into a new one, unless one runs.
+    Import,
+    /// Read a part of what a recent attempt has printed.
+    ReadOutput,
+    /// Wait for a lock, and work while it is held.
+    RunLocked,
+    /// Change the number of replicas. In a plan with this step, the masters are the pods of a StatefulSet.
+    Scale,
+    /// Add a master that is no founder, over etcd's API. In a plan with this step, masters announce themselves.
+    AddMember,
+    /// Promote one that was added as a learner.
+    PromoteMember,
 }

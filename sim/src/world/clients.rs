@@ -210,6 +210,16 @@ impl World {
                 oracles.reference.told(&mut self.ledger, caller, &busy.request, &reply);
             }
             if let Some(body) = &reply.body {
+                oracles.timestamps.check_entries(
+                    &mut self.ledger,
+                    &oracles.reference,
+                    busy.call,
+                    body,
+                    Index(reply.index),
+                );
+                if reply.index == oracles.reference.index().0 {
+                    oracles.reference.sources.assigned(&mut self.ledger, body);
+                }
                 oracles.timestamps.answered(&mut self.ledger, &oracles.reference.state, busy.call, body);
                 oracles.reference.feeds.answered(&mut self.ledger, &busy.request, body);
                 oracles.reference.etcd.answered(&mut self.ledger, busy.call, &busy.request, &reply);

@@ -56,6 +56,7 @@ impl World {
     }
 
     pub(super) fn step_agent(&mut self, at: usize, input: AgentInput) {
+        self.executors[at].woke = matches!(input, AgentInput::Deadline);
         let executor = &mut self.executors[at];
         let Some(agent) = &mut executor.agent else { return };
         if executor.pauses > 0 {
@@ -167,6 +168,7 @@ impl World {
                 }
             }
             AgentOutput::Start { attempt, specification, deadline } => {
+                self.executors[at].unforgotten.insert(attempt.clone());
                 self.start_process(at, attempt, &specification, deadline);
             }
             AgentOutput::Check { attempt } => {
@@ -174,17 +176,21 @@ impl World {
             }
             AgentOutput::Terminate { attempt } => {
                 self.line(Endpoint::Executor(place), "terminate", || attempt.to_string());
+                self.oracles.iter_mut().for_each(|oracles| oracles.process_rules.ordered(&attempt));
                 for serial in self.serials_of(at, &attempt) {
                     self.terminate(place, serial);
                 }
             }
             AgentOutput::Kill { attempt } => {
                 self.line(Endpoint::Executor(place), "kill", || attempt.to_string());
+                self.oracles.iter_mut().for_each(|oracles| oracles.process_rules.ordered(&attempt));
                 for serial in self.serials_of(at, &attempt) {
+                    self.check_grace(at, serial);
                     self.kill(place, serial, SIGKILL);
                 }
             }
             AgentOutput::Forget { attempt } => {
+                self.executors[at].unforgotten.remove(&attempt);
                 let left = self.serials_of(at, &attempt);
                 self.ledger.hold(Rule::Contract, left.is_empty(), || {
                     format!("machine {at} forgets {attempt}, which still runs")
@@ -198,6 +204,21 @@ impl World {
                 self.stop_agent(place);
             }
         }
+    }
+
+    /// Checks a kill that only the passing of time has brought, by an agent that still has its lease.
+    fn check_grace(&mut self, at: usize, serial: u64) {
+        let executor = &self.executors[at];
+        let has_lease = executor.agent.as_ref().is_some_and(|agent| agent.deadline().is_some());
+        let Some(kill_from) = executor.processes[&serial].kill_from.filter(|_| executor.woke && has_lease)
+        else {
+            return;
+        };
+
+        let now = executor.clock.local(self.time);
+        self.ledger.hold(Rule::GraceKept, now >= kill_from, || {
+            format!("machine {at} kills process {serial} at {now:?}; it has time until {kill_from:?}")
+        });
     }
 
     fn serials_of(&self, at: usize, attempt: &AttemptId) -> Vec<u64> {

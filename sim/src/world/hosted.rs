@@ -6,7 +6,7 @@ use crate::{
     draw::{Purpose, again, chance, draw, within},
     executor::Executor,
     network::Endpoint,
-    oracle::Rule,
+    oracle::{Ledger, Rule},
     plan::MessageKind,
 };
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use pb::{client_reply::Body, engine_request::Call};
 use prost::Message;
 use quorate_core::{
     agent::ProcessEvent,
-    types::{ClusterTime, RequestKey},
+    types::{AttemptId, ClusterTime, RequestKey},
 };
 use quorate_proto::v1 as pb;
 
@@ -35,7 +35,7 @@ pub struct Hosted {
 }
 
 impl Hosted {
-    pub(super) fn of(specification: &pb::JobSpecification) -> Option<Self> {
+    pub(crate) fn of(specification: &pb::JobSpecification) -> Option<Self> {
         let options = specification.options.as_ref()?;
         let health = options.health.as_ref().map(|check| match check.http[1..].parse().unwrap_or(0) {
             0 => (0, 3 + check.start_within_ms / check.interval_ms),
@@ -47,6 +47,18 @@ impl Hosted {
             is_master: options.engine.as_ref().map(|it| it.worker.is_empty()),
             sequence: 0,
         })
+    }
+
+    /// Makes the next health check, and returns why it has failed.
+    pub(crate) fn check(&mut self, ledger: &mut Ledger, attempt: &AttemptId) -> Option<String> {
+        let (passes, most) = self.health?;
+        let failure = (!(1..=passes).contains(&self.checks)).then(|| "no answer".to_owned());
+
+        self.checks += 1;
+        ledger.hold(Rule::Healthy, self.checks <= most, || {
+            format!("{attempt} is kept, and checked a {}. time", self.checks)
+        });
+        failure
     }
 }
 
@@ -61,14 +73,13 @@ impl World {
     }
 
     pub(super) fn checked(&mut self, place: u8, serial: u64) {
-        let hosted =
-            self.executors[usize::from(place)].processes.get_mut(&serial).and_then(|it| it.hosted.as_mut());
-        let Some(Hosted { health: Some((passes, most)), checks, .. }) = hosted else { return };
-        let failure = (!(1..=*passes).contains(checks)).then(|| "no answer".to_owned());
-        *checks += 1;
-        self.ledger.hold(Rule::Healthy, checks <= most, || {
-            format!("machine {place} keeps process {serial}, and checks it a {checks}. time")
-        });
+        let Some(process) = self.executors[usize::from(place)].processes.get_mut(&serial) else { return };
+        let Some(hosted) = process.hosted.as_mut().filter(|it| it.health.is_some()) else { return };
+
+        let failure = hosted.check(&mut self.ledger, &process.attempt);
+        if let (None, Some(oracles)) = (&failure, &mut self.oracles) {
+            oracles.process_rules.passed(&process.attempt);
+        }
         self.tell_process(place, serial, ProcessEvent::Checked { failure });
     }
 

@@ -242,6 +242,8 @@ impl World {
     /// A world according to its plan, before any event.
     #[must_use]
     pub fn new(plan: Plan, oracles: bool, log: Option<Sink>) -> Self {
+        quorate_core::limits::shrink_pieces(plan.masters.piece_items as usize);
+
         let count = |length: usize| 0..u8::try_from(length).unwrap_or(u8::MAX);
         let masters_count = plan.masters.clocks.len() as u8;
         let masters =
@@ -549,6 +551,14 @@ impl World {
             let Some(node) = &master.node else { continue };
             let checked = node.state().check();
             self.ledger.hold(Rule::Tables, checked.is_ok(), || format!("node {}: {checked:?}", master.id));
+            let books = node.check_books();
+            let lost_call = node
+                .open_calls()
+                .find(|key| master.pauses == 0 && master.batch.is_none() && !master.calls.contains(key));
+            self.ledger.hold(Rule::BooksKept, books.is_ok() && lost_call.is_none(), || {
+                format!("node {}: {books:?}; it waits in vain for the call {lost_call:?}", master.id)
+            });
+
             // Entries that are not durable yet are compacted later.
             let late = !master.disk.waiting.is_empty() || master.learns_late_of_snapshot(self.time);
             if !late {

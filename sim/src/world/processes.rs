@@ -14,6 +14,7 @@ use quorate_core::{
     types::{AttemptId, Index, Time},
 };
 use quorate_proto::v1 as pb;
+use std::time::Duration;
 
 const SIGTERM: i32 = 15;
 /// The share of processes that end with exit code 0 when they are asked to, in parts per million.
@@ -39,6 +40,10 @@ impl World {
             let slots = specification.slots_per_task.max(1);
             oracles.process_rules.start(&mut self.ledger, place, &attempt, slots);
             oracles.process_rules.deadline(&mut self.ledger, place, deadline, self.executors[at].lease_until);
+            oracles.reference.launched(&mut self.ledger, &attempt, specification);
+            if specification.options().health.is_some() {
+                oracles.process_rules.awaits_check(&attempt);
+            }
         }
         let run = self.executors[at].run;
         let older = |process: &&Process| {
@@ -63,6 +68,8 @@ impl World {
             deadline,
             behaviour,
             hosted: Hosted::of(specification),
+            stop_timeout: Duration::from_millis(specification.stop_timeout_ms),
+            kill_from: None,
         };
         let executor = &mut self.executors[at];
         executor.processes.insert(serial, process);
@@ -156,6 +163,7 @@ impl World {
         self.line(Endpoint::Executor(place), "down", || format!("{} {event:?}", process.attempt));
         if let Some(oracles) = &mut self.oracles {
             oracles.process_rules.down(serial);
+            oracles.process_rules.ended(&process.attempt, &event);
             // An exit code after the process was asked to end is no result.
             if let (ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code, .. }, false) =
                 (&event, process.asked)
@@ -172,6 +180,7 @@ impl World {
         let executor = &mut self.executors[usize::from(place)];
         let slow = executor.drains.iter().map(|(_, by_ms)| *by_ms).max();
         let Some(process) = executor.processes.get_mut(&serial) else { return };
+        process.kill_from.get_or_insert(executor.clock.local(self.time) + process.stop_timeout);
         self.marks.hit_if(process.behaviour.stubborn, SimMark::ProcessStubborn);
         if process.asked || process.behaviour.stubborn {
             return;

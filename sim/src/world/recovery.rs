@@ -3,6 +3,7 @@
 //! no directory has is lost, but everything else must be kept, and no task may run twice at the same time.
 
 use super::{World, members::MemberHistory, programs::Levels};
+use crate::declared::SCHEDULES;
 use crate::{
     disk::{Disk, Image, StoredSnapshot},
     marks::SimMark,
@@ -10,11 +11,14 @@ use crate::{
     oracle::{Duties, Logs, Promises, Reference, RetainedLog, Rule, Timestamps, quorum::is_quorum},
     plan::{CorePlan, RecoveryPlan},
 };
+use bytes::Bytes;
+use quorate_core::state::State;
 use quorate_core::{
     contract::{Entry, LogPosition},
     state::{RecoverySource, RestoreParams, RestoredCluster},
     types::{Index, StorageId, Term},
 };
+use quorate_proto::v1 as pb;
 use quorate_proto::v1::ClientReply;
 use std::collections::BTreeSet;
 
@@ -168,6 +172,10 @@ impl World {
                     start.last
                 )
             });
+            let lost = lost_record(&reference.state, &start.heir.state);
+            self.ledger
+                .hold(Rule::HeirWhole, lost.is_none(), || format!("the new cluster has lost {lost:?}"));
+
             reference.inherits(start.heir.state.clone(), start.sessions);
             oracles.consensus = oracles.consensus.heir(start.heir.at);
             oracles.reference = reference;
@@ -199,7 +207,7 @@ impl World {
         self.rows.lock().forget();
         // The operator has stopped them.
         *self.rows.participants() = Default::default();
-        *self.rows.migration() = Default::default();
+        self.rows.migration().give_up();
         *self.rows.election() = Default::default();
         let executors = match &self.plan.core {
             Some(core) => core.executors.clone(),
@@ -235,4 +243,39 @@ impl World {
         (master.term_lost, master.forgot) = (Term(0), Term(0));
         master.copies.clear();
     }
+}
+
+/// A record of the old state that the new one lacks, of those that users have made. Ended runs may go with a schedule's history.
+fn lost_record(old: &State, new: &State) -> Option<Bytes> {
+    const FOLDERS: [&str; 10] = [
+        "jobs",
+        "collections",
+        "partitions",
+        "segments",
+        "sources",
+        "subtasks",
+        "projects",
+        "tenants",
+        "configuration",
+        "users",
+    ];
+    let keys = |state: &State, folder: &str| {
+        let list = pb::ListRequest {
+            prefix: format!("/_frame/{folder}/").into(),
+            limit: 1_000,
+            ..Default::default()
+        };
+        match state.query(&pb::ClientRequest { body: Some(list.into()) }).body {
+            Some(pb::client_reply::Body::List(list)) => list.items.into_iter().map(|item| item.key).collect(),
+            _ => BTreeSet::new(),
+        }
+    };
+
+    FOLDERS.into_iter().find_map(|folder| {
+        let kept = keys(new, folder);
+        let is_run = |key: &Bytes| {
+            SCHEDULES.iter().any(|it| key.starts_with(format!("/_frame/jobs/{it}.").as_bytes()))
+        };
+        keys(old, folder).into_iter().find(|key| !kept.contains(key) && !is_run(key))
+    })
 }

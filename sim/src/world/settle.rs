@@ -9,7 +9,7 @@ use crate::{
     marks::SimMark,
     master::Master,
     network::Endpoint,
-    oracle::{Rule, jobs::job_ended},
+    oracle::{Rule, jobs::job_ended, pages::reservations},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
 };
 use quorate_core::{Node, types::Index};
@@ -221,7 +221,10 @@ impl World {
                 self.start_agent(at as u8, self.executors[at].run);
             }
         }
-        let idle = self.unsettled_executor().or_else(|| self.uncollected());
+        let idle = self
+            .unsettled_executor()
+            .or_else(|| self.uncollected())
+            .or_else(|| self.leftover(open.is_empty()));
         let changing = self.changing().or_else(|| self.level_due()).or_else(|| self.uncleaned());
         let unsure = self
             .states_differ()
@@ -320,13 +323,32 @@ impl World {
         self.queue.push(self.time, Event::ClientNext { client: place as u8 });
     }
 
-    /// An executor of the core that is not registered, or has a running task although every job has ended.
+    /// An executor of the core that is not registered, or still runs or remembers an attempt although every job has ended.
     fn unsettled_executor(&self) -> Option<String> {
         let apart = |executor: &&Executor| {
             let serves = executor.agent.as_ref().is_some_and(|agent| agent.deadline().is_some());
-            !serves || !executor.processes.is_empty()
+            let remembers = executor.agent.as_ref().is_some_and(|agent| agent.attempts().next().is_some());
+            !serves || !executor.processes.is_empty() || remembers || !executor.unforgotten.is_empty()
         };
         self.executors.iter().filter(|executor| !executor.outside).find(apart).map(Executor::line)
+    }
+
+    /// What the cluster has yet to give back once all jobs have ended.
+    fn leftover(&self, jobs_have_ended: bool) -> Option<String> {
+        let reference = &self.oracles.as_ref().filter(|_| jobs_have_ended)?.reference;
+        let state = &reference.state;
+        let keys = state.key_status();
+
+        let reserved = || reservations(state).pop().map(|it| format!("{it:?} stays"));
+        let unswept = || reference.etcd.unswept(state).map(|it| format!("{it:?} stays"));
+        let expired = || {
+            state.key_leases().find(|it| it.ends_ms < state.time().0).map(|it| format!("{it:?} has expired"))
+        };
+        let unfreed = keys
+            .unfreed
+            .filter(|oldest| *oldest < keys.compacted)
+            .map(|it| format!("revision {it} is not freed"));
+        unfreed.or_else(reserved).or_else(unswept).or_else(expired)
     }
 
     /// Whether a master can follow the leader. It cannot if a leader outside of the core is cut off from it, or cannot read a snapshot that

@@ -78,6 +78,25 @@ pub(super) fn check(
     }
 }
 
+/// Checks that an accepted pause or resumption reaches its job, and the steps and workers of that.
+pub(super) fn check_control(ledger: &mut Ledger, step: &Step<'_>) {
+    let Some(pb::client_request::Body::ControlJob(control)) = step.request() else { return };
+    let pauses = match control.action() {
+        pb::JobAction::Pause => true,
+        pb::JobAction::Resume => false,
+        _ => return,
+    };
+
+    let has_runs = job(step.after, &control.id).is_some_and(|it| it.options().schedule.is_some());
+    let is_meant = |it: &&pb::Job| it.id == control.id || (!has_runs && it.progress().parent == control.id);
+    let mut meant = step.after.jobs().map(|(_, job)| job).filter(|it| is_active(it)).filter(is_meant);
+
+    // A child may have been paused or resumed by itself, so a request that finds its job as it wants it changes nothing.
+    let changes = job(step.before, &control.id).is_some_and(|it| it.progress().paused != pauses);
+    let deaf = meant.find(|it| changes && it.progress().paused != pauses);
+    ledger.hold(Rule::PausedRests, deaf.is_none(), || step.says(format_args!("{control:?} leaves {deaf:?}")));
+}
+
 /// Whether a task of this version has failed in the entry.
 fn has_failed(step: &Step<'_>, id: &JobId, version: u32) -> bool {
     step.before.tasks(id).any(|(key, was)| {

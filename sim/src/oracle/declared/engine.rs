@@ -51,12 +51,27 @@ impl Engine {
                 || step.says(format_args!("{request:?} is taken")),
             );
         }
+        if let Some(Change::PersistResource(id)) = request.and_then(change_of) {
+            let written = step.touched.iter().filter(|key| matches!(key, RecordKey::Resource(_)));
+            let all: Vec<pb::Resource> = records(step.after, b"/_frame/resources/");
+            let mut named = all.iter().filter(|it| it.id == *id && it.garbage_from_ms == 0);
+
+            let is_kept = named.clone().any(|it| it.persisted)
+                && written
+                    .filter_map(|key| record::<pb::Resource>(step.after, key))
+                    .all(|it| it.id != *id || it.persisted);
+            ledger.hold(Rule::ResourceKept, is_kept, || {
+                step.says(format_args!("{:?} is not persisted", named.next()))
+            });
+        }
         for key in step.touched.iter().filter(|key| matches!(key, RecordKey::Resource(_))) {
             let Some(old) = record::<pb::Resource>(step.before, key) else { continue };
             let is_right = match record::<pb::Resource>(step.after, key) {
                 None => {
                     is_lost(step.after, &old)
                         || request.is_some_and(|it| it.call == Some(Call::Cleaned(old.serial)))
+                        // The rules of keys check that these are deleted.
+                        || (old.id == "/business" && old.garbage_from_ms != 0)
                 }
                 Some(_) if request.and_then(change_of) == Some(&Change::RemoveResource(old.id.clone())) => {
                     self.removed.insert(old.serial)

@@ -46,7 +46,10 @@ pub(super) fn check(
     };
     ledger.hold(
         Rule::AfterKept,
-        !(is_early || (is_active(job) && progress.awaits.iter().any(is_decided))),
+        !(is_early
+            || (is_active(job)
+                && progress.awaits.iter().any(is_decided)
+                && !(step.is_full || progress.wake_ms != 0))),
         says,
     );
     if !progress.parent.is_empty() {

@@ -12,6 +12,7 @@ use super::Ledger;
 use pb::JobState;
 use quorate_core::{
     command::{Command, Proposal},
+    limits::{EXPIRIES, SEARCHED_PLACEMENTS, TENDED_RECORDS, piece, several_pieces},
     state::{Applied, RecordKey, State},
     types::{JobId, TaskKey},
 };
@@ -47,11 +48,18 @@ struct Step<'a> {
     touched: &'a [RecordKey],
     /// It has done all that was due by its time.
     has_tended: bool,
+    /// It has reached a limit of one entry, and left some work to the next.
+    is_full: bool,
 }
 
 impl Step<'_> {
     fn is_placed(&self, key: &TaskKey, task: &pb::Task) -> bool {
         task.executor != 0 && self.before.task(key).is_none_or(|old| old.epoch != task.epoch)
+    }
+
+    /// The request about jobs that the entry carries.
+    const fn request(&self) -> Option<&pb::client_request::Body> {
+        if let Command::Jobs { request } = &self.proposal.command { request.body.as_ref() } else { None }
     }
 
     fn says(&self, what: core::fmt::Arguments<'_>) -> String {
@@ -65,6 +73,19 @@ fn is_active(job: &pb::Job) -> bool {
 
 fn job<'a>(state: &'a State, id: &str) -> Option<&'a pb::Job> {
     state.job(&JobId::parse(id)?)
+}
+
+/// Whether an entry has placed as many tasks, or woken as many jobs, as one entry may.
+fn is_full(before: &State, after: &State, touched: &[RecordKey]) -> bool {
+    let is_tried = |key: &&RecordKey| match key {
+        RecordKey::Task(key) => after.task(key).is_some_and(|task| task.epoch == after.index().0),
+        key => matches!(key, RecordKey::Reservation(_)),
+    };
+    let woken = before.jobs().filter(|(_, job)| (1..=after.time().0).contains(&job.progress().wake_ms));
+
+    touched.iter().filter(is_tried).count() >= piece(SEARCHED_PLACEMENTS)
+        || woken.count() > piece(EXPIRIES)
+        || touched.len() >= several_pieces(TENDED_RECORDS)
 }
 
 /// A task for whose sake a leader is to propose something at this time.
@@ -122,7 +143,14 @@ impl Declared {
                         | DrainExecutor { .. }
                         | ExpireLeases { .. }
                 );
-        let step = Step { before, after, proposal, touched, has_tended: tends && took_effect };
+        let is_full = is_full(before, after, touched);
+        let step =
+            Step { before, after, proposal, touched, is_full, has_tended: tends && took_effect && !is_full };
+        if took_effect {
+            placement::check_project(ledger, &step);
+            changes::check_control(ledger, &step);
+        }
+
         self.jobs.retain(|id, _| after.job(id).is_some());
         for (id, job) in after.jobs().filter(|(_, job)| job.progress.is_some()) {
             let new = || Memory {

@@ -2,7 +2,7 @@
 
 use super::{Step, is_active};
 use crate::oracle::{Ledger, Rule, pages::reservations, reference::record};
-use pb::{Comparison, TaskState};
+use pb::{Comparison, TaskState, change_registry_request::Change as Registry, client_request::Body as Ask};
 use quorate_core::{
     offer,
     state::{RecordKey, State},
@@ -151,6 +151,21 @@ pub(super) fn placeable(state: &State, time: u64) -> Option<TaskKey> {
     waiting.find(|it| it.is_placeable(state, &held)).map(|it| it.key.clone())
 }
 
+/// Checks that a project is stored as it was sent: the other rules read its quota from the record.
+pub(super) fn check_project(ledger: &mut Ledger, step: &Step<'_>) {
+    let Some(Ask::ChangeRegistry(pb::ChangeRegistryRequest {
+        change: Some(Registry::SetProject(sent)), ..
+    })) = step.request()
+    else {
+        return;
+    };
+
+    let stored = record::<pb::Project>(step.after, &RecordKey::Project(sent.name.clone()));
+    ledger.hold(Rule::QuotaKept, stored.as_ref() == Some(sent), || {
+        step.says(format_args!("{sent:?} is stored as {stored:?}"))
+    });
+}
+
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     let (state, time) = (step.after, step.after.time().0);
     if step.has_tended {
@@ -194,7 +209,8 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     for left in waiting(state, &reserved, time).filter(|_| !new.is_empty()) {
         let is_rightful = |it: &&&Claim<'_>| it.priority(state) >= left.priority(state) || had_room(it);
         let rightful: Vec<_> = new.iter().filter(is_rightful).chain(&old).copied().collect();
-        ledger.hold(Rule::PriorityKept, !left.is_placeable(state, &rightful), || {
+        let has_its_turn = !step.is_full || rightful.len() < held.len();
+        ledger.hold(Rule::PriorityKept, !(has_its_turn && left.is_placeable(state, &rightful)), || {
             step.says(format_args!("task {} is passed over", left.key))
         });
     }

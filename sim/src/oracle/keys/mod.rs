@@ -1,5 +1,6 @@
 //! The rules of etcd's API: the committed log is applied to a plain [model](model), and every answer must be the model's.
 
+mod job_keys;
 mod model;
 mod watches;
 
@@ -13,7 +14,7 @@ use quorate_core::{
     command::Command,
     key_error::KeyError,
     level::KEYS_LEVEL,
-    limits::{KEY_LEASE_GRACE_MS, KEY_LEASE_TTL},
+    limits::{EXPIRED_KEYS, KEY_LEASE_GRACE_MS, KEY_LEASE_TTL, piece},
     state::State,
     types::{ClusterTime, Index, Term},
 };
@@ -88,6 +89,24 @@ impl Keys {
         self.model.at(revision).txn(&TxnRequest::of(range)).ok()?.found().cloned()
     }
 
+    /// All keys, as they were at a revision.
+    #[must_use]
+    pub fn all_at(&self, revision: i64) -> Vec<KeyValue> {
+        self.model.at(revision).keys.into_values().collect()
+    }
+
+    /// A key of a job that was deleted.
+    #[must_use]
+    pub fn unswept(&self, state: &State) -> Option<&KeyValue> {
+        job_keys::all(&self.model).find(|it| !job_keys::has_job(state, &it.key))
+    }
+
+    /// A key as it is now.
+    #[must_use]
+    pub fn newest(&self, key: &[u8]) -> Option<&KeyValue> {
+        self.model.keys.get(key)
+    }
+
     /// The keys that a lease had after an entry.
     pub(super) fn of_lease(&self, index: Index, lease: i64) -> Vec<bytes::Bytes> {
         if lease == 0 {
@@ -140,6 +159,10 @@ impl Keys {
             (Command::CompactKeys { revision }, _) => {
                 self.model.compacted = self.model.compacted.max(revision.signed());
             }
+            (Command::Jobs { request }, Some(Body::Engine(_))) => {
+                job_keys::change(&mut self.model, state, request);
+            }
+            (Command::Place, _) if job_keys::sweep(ledger, &mut self.model, state) => {}
             (Command::SetLevel { .. }, _) => {}
             _ => return &[],
         }
@@ -273,7 +296,13 @@ impl Keys {
         let mut expired: Vec<_> =
             self.model.leases.iter().map(|(id, (_, ends))| (*ends, *id)).filter(|it| it.0 < time.0).collect();
         expired.sort_unstable();
+        let mut ended = 0;
         for (_, id) in expired {
+            if ended >= piece(EXPIRED_KEYS) {
+                return;
+            }
+            ended += 1 + self.model.keys.values().filter(|it| it.lease == id).count();
+
             let (promised, reign) = (self.promised.remove(&id).unwrap_or(0), self.reign.1);
             let is_due = promised <= ledger.time && reign.plus_ms(KEY_LEASE_GRACE_MS) <= time;
             ledger.hold(Rule::KeyLeaseKept, is_due && self.model.revoke(id).is_ok(), || {

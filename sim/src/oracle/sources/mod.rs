@@ -92,6 +92,23 @@ impl Sources {
         self.0 = Picture::of(state);
     }
 
+    /// Checks an answer to a worker that was made from the newest state: it has the worker's source and subtasks as they are stored.
+    pub fn assigned(&self, ledger: &mut Ledger, answer: &Body) {
+        let Body::WorkerAssignment(told) = answer else { return };
+        let Some(bound) = told.bound.as_ref().filter(|it| !it.releasing) else { return };
+
+        let stored = self
+            .0
+            .subtasks
+            .values()
+            .filter(|it| it.source == bound.source && it.stage() != pb::Stage::Finished);
+        let is_true = told.source.as_deref() == self.0.sources.get(&bound.source)
+            && stored.eq(told.subtasks.iter().flat_map(|it| &it.subtask));
+        ledger.hold(Rule::WorkerObeys, is_true, || {
+            format!("a worker is told {told:?}; stored is {:?}", self.0)
+        });
+    }
+
     /// `took_effect`: it was neither refused nor a repetition.
     pub fn applied(
         &mut self,
@@ -120,6 +137,29 @@ impl Sources {
         if took_effect {
             bounds::check(ledger, &step);
             stages::check(ledger, &step);
+            stored_as_sent(ledger, &step);
         }
     }
+}
+
+/// Checks that the sources and subtasks of an accepted request are stored with what it says.
+fn stored_as_sent(ledger: &mut Ledger, step: &Step<'_>) {
+    let has_source = |sent: &pb::PutSource| step.after.sources.values().any(|it| it.config == sent.config);
+    let has_subtask = |task: &pb::PutTask, source: &pb::TaskSource| {
+        let sent = (&source.name, &source.from, &task.name, task.mode, &task.target, &task.config);
+        step.after
+            .subtasks
+            .values()
+            .any(|it| (&it.source, &it.from, &it.task, it.mode, &it.target, &it.config) == sent)
+    };
+
+    let is_stored = match step.change() {
+        Some(Change::Create(all)) => all.sources.iter().all(has_source),
+        Some(Change::Update(source)) => has_source(source),
+        Some(Change::StartTask(task) | Change::UpdateTask(task)) => {
+            task.sources.iter().all(|it| has_subtask(task, it))
+        }
+        _ => return,
+    };
+    step.hold(ledger, Rule::SourcesWhole, is_stored, &"it is stored as something else");
 }

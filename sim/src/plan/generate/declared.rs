@@ -12,7 +12,9 @@ use quorate_core::{level::USERS_LEVEL, limits::CLOCK_CORRECTION_MS, random::Rng}
 
 const STEPS: usize = 60;
 /// Each plan has one of these, so that it gets far with something.
-const MIXES: [&[Step]; 5] = [
+const MIXES: [&[Step]; 7] = [
+    &[Step::Service, Step::Batch, Step::Engine, Step::Schedule],
+    &[Step::Service, Step::Engine, Step::Engine, Step::Control, Step::Delete],
     &[Step::Service, Step::Service, Step::Service, Step::Control],
     &[Step::Batch, Step::Batch, Step::Batch, Step::Project, Step::Delete, Step::Cancel],
     &[Step::Schedule, Step::Control],
@@ -41,11 +43,18 @@ pub(super) fn declared(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for (step, luck) in [(Step::Project, 0), (Step::Project, 1), (Step::Type, 0)] {
         add(plan, user, at_ms, Operation::Declare { step, luck });
     }
+    let mut last = (Step::Type, 0);
     for _ in 0..STEPS {
+        last =
+            if percent(draws, 15) { (last.0, last.1 ^ 1) } else { (*pick(draws, mix), draws.any() as u32) };
         if at_ms < plan.duration_ms {
-            add(plan, user, at_ms, Operation::Declare { step: *pick(draws, mix), luck: draws.any() as u32 });
+            add(plan, user, at_ms, Operation::Declare { step: last.0, luck: last.1 });
         }
         at_ms += draws.range(1, gap_ms);
+    }
+    for _ in 0..draws.range(0, 3) {
+        let at_ms = sometime(draws, plan);
+        add(plan, user, at_ms, Operation::Put { key: crate::declared::SECRET_KEY.to_owned() });
     }
     if percent(draws, 30) {
         let at_ms = sometime(draws, plan);

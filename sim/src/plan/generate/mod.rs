@@ -26,7 +26,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Rng;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 21;
+pub const GENERATOR: u32 = 22;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -66,9 +66,13 @@ const PART_SINGLE_FAULT: u64 = 18;
 const PART_SOURCES: u64 = 19;
 const PART_ELECTION: u64 = 20;
 const PART_SERVICES: u64 = 21;
+const PART_PIECES: u64 = 22;
 
 /// The percentage of seeds whose cluster loses its majority at the end and is recovered.
 const RECOVERIES: u64 = 6;
+
+/// The sizes of pieces of work. A quarter of the seeds shrink them.
+const PIECE_ITEMS: [u64; 16] = [1, 2, 2, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
 const SETTLE_MS: u64 = 120_000;
@@ -147,6 +151,7 @@ pub fn generate(seed: u64, limits: &Limits) -> Plan {
         sources::add_to(&mut plan);
         election::add_to(&mut plan);
         single_fault_scenes::add_to(&mut plan);
+        plan.masters.piece_items = *pick(&mut Rng::new(seed, PART_PIECES), &PIECE_ITEMS);
     }
     plan
 }

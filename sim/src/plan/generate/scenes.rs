@@ -57,7 +57,7 @@ const SCENES: &[(u64, Scene)] = &[
     (200, participants::participants),
     (200, super::etcd::etcd),
     (150, super::users::users),
-    (200, super::declared::declared),
+    (330, super::declared::declared),
 ];
 
 /// Adds scenes to the plan of a seed. Returns their faults, and whether the plan must have no others, which would make a

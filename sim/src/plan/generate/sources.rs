@@ -9,7 +9,7 @@ use crate::plan::{Fault, FaultKind, MigrationStep as Step, Operation, Plan};
 use quorate_core::{level::SOURCES_LEVEL, random::Rng};
 
 /// Seeds in a hundred that have it.
-const CASES: u64 = 20;
+const CASES: u64 = 30;
 const WORKERS: usize = 5;
 /// Steps of one client.
 const STEPS: usize = 200;

@@ -1,0 +1,206 @@
+//! Holds what an executor starts against what its user has sent. The specifications are those of the requests in the log, and those
+//! of steps, runs and workers are derived here: none is read from a record.
+
+use super::{Ledger, Rule, jobs::job_ended, reference::Item};
+use bytes::Bytes;
+use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
+use quorate_core::{
+    command::Command,
+    state::{Applied, RecordKey, State},
+    types::{AttemptId, Epoch, Index, JobId},
+};
+use quorate_proto::v1 as pb;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// What the attempts of one version of a job run.
+#[derive(Clone, Debug)]
+struct Template {
+    specification: pb::JobSpecification,
+    /// The steps that must have finished first.
+    after_steps: Vec<String>,
+    /// The run of a schedule to which the job belongs, if no other run may go on beside it.
+    lone_run: Option<String>,
+}
+
+/// The state of these rules.
+#[derive(Default)]
+pub struct Launches {
+    /// By the entry that has created the job, its id, and the version.
+    templates: BTreeMap<(u64, String, u32), Arc<Template>>,
+    placed: BTreeMap<AttemptId, Arc<Template>>,
+}
+
+fn job<'a>(state: &'a State, id: &str) -> Option<&'a pb::Job> {
+    state.job(&JobId::parse(id)?)
+}
+
+/// What a process notices of its specification. The type of a JobMaster or a job worker decides its command.
+fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
+    let options = it.options();
+    let command =
+        options.engine.is_none().then_some((&it.argv, it.slots_per_task, &options.placement().resources));
+    let secrets = Vec::from_iter(options.secrets.iter().map(|it| (&it.variable, &it.key)));
+    (command, &it.environment, it.stop_timeout_ms, &options.files, &options.health, secrets)
+}
+
+impl Template {
+    const fn of(specification: pb::JobSpecification) -> Self {
+        Self { specification, after_steps: Vec::new(), lone_run: None }
+    }
+
+    /// The template of a child of the job `parent`, which has this one.
+    fn derive(&self, parent: &str, child: &str) -> Self {
+        let mut derived = self.clone();
+        let options = derived.specification.options.get_or_insert_default();
+
+        if let Some(schedule) = options.schedule.take() {
+            derived.lone_run = (schedule.overlap() != Overlap::Allow).then(|| child.to_owned());
+        } else if let Some(step) =
+            options.steps.iter().find(|step| format!("{parent}.{}", step.name) == child)
+        {
+            derived.after_steps = step.after.iter().map(|name| format!("{parent}.{name}")).collect();
+            derived.specification.argv = step.argv.clone();
+        }
+        derived
+    }
+}
+
+impl Launches {
+    /// Notes an entry that has taken effect.
+    pub(super) fn applied(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        command: &Command,
+        applied: &Applied,
+    ) {
+        match (command, &applied.reply.body) {
+            (Command::SubmitJob { specification, .. }, Some(Body::Job(status))) => {
+                let id = status.job.as_ref().map_or("", |job| &job.id);
+                self.sent(ledger, state, (id, 0), specification);
+            }
+            (Command::Jobs { request }, Some(Body::JobChange(change))) => {
+                if let Some(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(sent), .. })) =
+                    &request.body
+                {
+                    self.sent(ledger, state, (&change.id, change.version), sent);
+                }
+            }
+            _ => {}
+        }
+
+        for key in &applied.touched {
+            match key {
+                // A child has what its parent had when it was made.
+                RecordKey::Job(id) => {
+                    _ = state.job(id).and_then(|job| self.template(state, job, job.progress().version));
+                }
+                RecordKey::Task(key) => {
+                    let task = state.task(key).filter(|task| task.epoch == state.index().0);
+                    if let Some((job, task)) = state.job(&key.job).zip(task) {
+                        self.place(
+                            ledger,
+                            state,
+                            AttemptId { task: key.clone(), epoch: Epoch(task.epoch) },
+                            job,
+                            task,
+                        );
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// A request was answered with this version of a job. Processes must notice no difference within one version.
+    fn sent(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        (id, version): (&str, u32),
+        sent: &pb::JobSpecification,
+    ) {
+        let Some(job) = job(state, id) else { return };
+        let key = (job.created_index, id.to_owned(), version);
+
+        let known = self.templates.insert(key, Arc::new(Template::of(sent.clone())));
+        let is_same = known.as_ref().is_none_or(|known| noticed(&known.specification) == noticed(sent));
+        ledger.hold(Rule::RunsAsSent, is_same, || {
+            format!("version {version} of job {id} is {known:?}, and {sent:?} too")
+        });
+    }
+
+    fn template(&mut self, state: &State, of: &pb::Job, version: u32) -> Option<Arc<Template>> {
+        let key = (of.created_index, of.id.clone(), version);
+        if let Some(known) = self.templates.get(&key) {
+            return Some(Arc::clone(known));
+        }
+
+        let parent = job(state, &of.progress().parent)?;
+        let derived =
+            Arc::new(self.template(state, parent, parent.progress().version)?.derive(&parent.id, &of.id));
+        self.templates.insert(key, Arc::clone(&derived));
+        Some(derived)
+    }
+
+    /// Checks that an attempt is placed only after the steps before it, and after the runs that its run replaces.
+    fn place(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        attempt: AttemptId,
+        of: &pb::Job,
+        task: &pb::Task,
+    ) {
+        let Some(template) = self.template(state, of, task.version) else {
+            return ledger.fail(
+                Rule::RunsAsSent,
+                format!("{attempt} has version {}, which nobody has sent", task.version),
+            );
+        };
+
+        let is_open = |step: &&String| job(state, step).is_some_and(|it| it.state() != JobState::Finished);
+        let open = template.after_steps.iter().find(is_open);
+        ledger.hold(Rule::AfterKept, open.is_none(), || {
+            format!("{attempt} is placed before {open:?} has finished")
+        });
+
+        if let Some(run) = template.lone_run.as_ref().and_then(|run| job(state, run)) {
+            let is_earlier = |it: &&pb::Job| {
+                it.progress().parent == run.progress().parent && it.created_index < run.created_index
+            };
+            let other = state.jobs().map(|(_, job)| job).filter(is_earlier).find(|it| !job_ended(it.state()));
+            ledger.hold(Rule::RunOnce, other.is_none(), || format!("{attempt} is placed beside {other:?}"));
+        }
+        self.placed.insert(attempt, template);
+    }
+
+    /// Checks the specification with which a process is started. `keys`: the values of all keys, each from an index on.
+    pub fn started(
+        &self,
+        ledger: &mut Ledger,
+        keys: &BTreeMap<Bytes, Vec<(Index, Option<Item>)>>,
+        attempt: &AttemptId,
+        started: &pb::JobSpecification,
+    ) {
+        // Otherwise a cluster that was given up has placed it.
+        let Some(template) = self.placed.get(attempt) else { return };
+        let sent = noticed(&template.specification);
+        ledger.hold(Rule::RunsAsSent, noticed(started) == sent, || {
+            format!("{attempt} is started with {:?} in place of {sent:?}", noticed(started))
+        });
+
+        for secret in &started.options().secrets {
+            let history = keys.get(secret.key.as_bytes()).map_or(&[][..], Vec::as_slice);
+            let (before, since) =
+                history.split_at(history.partition_point(|(from, _)| from.0 <= attempt.epoch.0));
+
+            let mut items = [before.last()].into_iter().chain(since.iter().map(Some));
+            let is_true =
+                items.any(|item| item.and_then(|it| Some(&it.1.as_ref()?.0)) == secret.value.as_ref());
+            ledger.hold(Rule::RunsAsSent, is_true, || {
+                format!("{attempt} gets {secret:?}; its key had {history:?}")
+            });
+        }
+    }
+}

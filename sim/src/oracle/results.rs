@@ -1,0 +1,69 @@
+//! Checks that the records of tasks follow the reports of executors, and passes on what these claim about processes.
+
+use super::{Ledger, Rule, jobs::Claim};
+use pb::{AttemptEnd, AttemptPhase, JobState, JobType, TaskState};
+use quorate_core::{
+    command::Command,
+    limits::EXECUTOR_UNABLE,
+    state::{RecordKey, State},
+    types::{AttemptId, Epoch, TaskKey},
+};
+use quorate_proto::v1 as pb;
+use std::collections::BTreeMap;
+
+/// Checks the tasks that an entry has touched. `before`: all tasks without that entry.
+pub(super) fn check(
+    ledger: &mut Ledger,
+    state: &State,
+    command: &Command,
+    touched: &[RecordKey],
+    before: &BTreeMap<TaskKey, pb::Task>,
+) -> Vec<Claim> {
+    let reports = if let Command::ReportAttempts { reports, .. } = command { &reports[..] } else { &[] };
+    let index = state.index();
+    let mut claims = Vec::new();
+
+    for key in touched {
+        let RecordKey::Task(key) = key else { continue };
+        let Some((old, new)) = before.get(key).zip(state.task(key)) else { continue };
+        let attempt = || AttemptId { task: key.clone(), epoch: Epoch(old.epoch) };
+        let says = || format!("entry {index}, with {reports:?}, makes {new:?} of {old:?}");
+
+        if new.state() == TaskState::Online && old.state() != TaskState::Online {
+            ledger.hold(Rule::ResultTrue, new.online_since_ms == state.time().0.max(1), says);
+            claims.push(Claim::Online(index, attempt()));
+        }
+
+        let is_own =
+            |it: &pb::AttemptKey| (&it.job, it.number, it.epoch) == (&old.job, old.number, old.epoch);
+        let ended = reports.iter().filter(|it| old.executor != 0 && it.phase() == AttemptPhase::Ended);
+        let report = ended.into_iter().find(|it| it.attempt.as_ref().is_some_and(is_own));
+
+        ledger.hold(Rule::ResultTrue, follows(state, key, report, (old, new)), says);
+        claims.extend(report.map(|report| Claim::Ended(index, attempt(), report.end(), report.code)));
+    }
+    claims
+}
+
+/// Whether a task has changed as the reported end of its attempt demands. Without one, it counts no failure.
+fn follows(
+    state: &State,
+    key: &TaskKey,
+    report: Option<&pb::AttemptReport>,
+    (old, new): (&pb::Task, &pb::Task),
+) -> bool {
+    let has_failed = new.failures_total > old.failures_total;
+    let Some((report, job)) = report.zip(state.job(&key.job)) else { return !has_failed };
+    // A cancel, or the failure of another task, may have come first.
+    let is_overtaken = matches!(job.state(), JobState::Canceling | JobState::Canceled | JobState::Failed);
+
+    match (report.end(), report.code) {
+        (AttemptEnd::Exited, 0) if job.specification().r#type() == JobType::Batch => {
+            new.state() == TaskState::Finished || is_overtaken
+        }
+        (AttemptEnd::Exited, 0) | (AttemptEnd::Stopped, _) => !has_failed,
+        // That depends on the feature level, and has a rule of its own.
+        (AttemptEnd::NotStarted, EXECUTOR_UNABLE) => true,
+        _ => has_failed || is_overtaken,
+    }
+}

@@ -38,8 +38,13 @@ fn seeds_are_clean_and_what_they_plan_happens() {
     let planned = planned_kinds(0..100);
     assert!(!planned.is_empty());
     // The rarest of these, a full disk, happens in three of these seeds.
-    let usual =
-        ["executor fenced", "killed by its guard", "snapshot received", "snapshot saved", "process started"];
+    let usual = [
+        "executor registered again",
+        "killed by its guard",
+        "snapshot received",
+        "snapshot saved",
+        "process started",
+    ];
     let faults = ["crash", "pause", "power_loss", "isolate_leader", "full_disk", "stall_disk"];
     let members = [
         "members: one is added",
@@ -64,6 +69,12 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         "the file server lost its power",
         "the files in the metastore were taken over",
         "new_program",
+        "an output was read",
+        "a file of a resource was written",
+        "a lock was given up with its lease",
+        "an import was compared",
+        "a pod has ended",
+        "members: one is changed over etcd's API",
     ];
     for what in usual.into_iter().chain(services).chain(faults).chain(members).chain(ends).chain(planned) {
         assert!(summary.counts.get(what).is_some_and(|count| *count > 0), "{what} never happened");

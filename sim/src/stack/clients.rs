@@ -5,11 +5,13 @@ use super::{
         connection::Connections,
         logins::{Token, change_users, login_of, usual_login},
     },
+    executors::output::OUTPUT_LIMIT_BYTES,
     history::Ended,
     shared::{MILLISECOND, Simulation},
     workers,
 };
 use crate::{
+    declared,
     draw::{Purpose, draw},
     oracle::answers::brief,
     plan::{ClientPlan, EtcdStep, MigrationStep, Operation, ServiceStep},
@@ -97,7 +99,7 @@ impl SimulatedClient {
     }
 
     async fn operate(&mut self, operation: Operation) {
-        let ask = match operation {
+        let mut ask = match operation {
             Operation::List { stale } => {
                 Ask::List(pb::ListRequest { stale, limit: 1_000, ..Default::default() })
             }
@@ -139,8 +141,9 @@ impl SimulatedClient {
                 }
                 return;
             }
-            // Executors of this level offer nothing for such jobs, and its elections are those of external mode.
-            Operation::Declare { .. } | Operation::Elect { .. } => return,
+            Operation::Declare { step, luck } => declared::request(step, luck),
+            // The elections of this level are those of external mode.
+            Operation::Elect { .. } => return,
             Operation::Service { step, luck } => return self.use_service(step, luck).await,
             Operation::Migrate { step, luck } => match self.migrate(step, luck) {
                 Some(ask) => ask,
@@ -170,6 +173,12 @@ impl SimulatedClient {
                 None => return,
             },
         };
+
+        if let Ask::SubmitJob(pb::SubmitJobRequest { specification: Some(job), .. })
+        | Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. }) = &mut ask
+        {
+            job.output_limit_bytes = OUTPUT_LIMIT_BYTES;
+        }
         self.ask(ask).await;
     }
 
@@ -202,6 +211,17 @@ impl SimulatedClient {
             ServiceStep::HoldFiles => {
                 self.simulation.start_program(place, |leave| simulation.hold_files(place, luck, leave));
             }
+            ServiceStep::Import => {
+                self.simulation.start_program(place, |leave| simulation.import(place, luck, leave));
+            }
+            ServiceStep::ReadOutput => self.read_output(draws).await,
+            ServiceStep::RunLocked => self.run_locked(draws).await,
+            ServiceStep::Scale => {
+                let mut world = simulation.world();
+                let pods = world.masters.len() as u64;
+                world.scale(draws.range(0, pods));
+            }
+            ServiceStep::AddMember | ServiceStep::PromoteMember => self.change_etcd_member(step, draws).await,
             ServiceStep::StopProgram => simulation.world().stop_program(place),
             ServiceStep::KillProgram => simulation.world().kill_program(place),
         }

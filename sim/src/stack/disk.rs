@@ -144,7 +144,8 @@ impl Simulation {
         world.commits.durable(&mut world.ledger, place, batch);
         let now_holds = world.commits.image(place).brief();
         world.event(&format!("m{}", place + 1), "write", || now_holds);
-        self.departures(world);
+        world.check_claims();
+        world.check_lock_holders();
         world.follow_members();
     }
 }

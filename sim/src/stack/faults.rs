@@ -1,6 +1,9 @@
 //! Begins and ends the faults. Each fault has its own task.
 
-use super::shared::{MILLISECOND, Simulation};
+use super::{
+    masters::STOP_MS,
+    shared::{MILLISECOND, Simulation},
+};
 use crate::{
     draw::{Purpose, chance, within},
     plan::{Fault, FaultKind, Link, Topology},
@@ -47,7 +50,7 @@ impl Simulation {
                 true
             }
             // All programs of this level are the newest, so an upgrade is an orderly stop and a start.
-            FaultKind::NewProgram { master, .. } => self.stop_master(usize::from(*master)).await,
+            FaultKind::NewProgram { master, .. } => self.stop_master(usize::from(*master), STOP_MS).await,
             FaultKind::ClientStall { client } => self.world().pause_program(usize::from(*client)),
             FaultKind::Pause { master } => self.pause_master(usize::from(*master)),
             FaultKind::Wipe { master } => self.wipe(usize::from(*master)).await,

@@ -68,6 +68,7 @@ impl History {
     pub(super) fn ended(&mut self, ledger: &mut Ledger, commits: &Commits, asked: Asked, ended: &Ended) {
         let time = ledger.time;
         if let Ok(body) = ended {
+            self.timestamps.check_entries(ledger, &commits.reference, asked.call, body, Index(0));
             self.timestamps.answered(ledger, &commits.reference.state, asked.call, body);
         }
         let mut judge = Judge { ledger, commits, asked: &asked, as_of: Index(0) };
@@ -336,13 +337,14 @@ impl Numbers {
     }
 }
 
-/// The jobs that have not ended according to the committed log, each with whether it is a service that was not canceled.
+/// The jobs that have not ended according to the committed log, each with whether it must be canceled, because it may never end.
 pub(super) fn open_jobs(commits: &Commits) -> Vec<(String, pb::JobState, bool)> {
     let jobs = commits.reference.state.jobs();
     let open = jobs.filter(|(_, job)| !job_ended(job.state()));
     let service = |job: &pb::Job| {
         let kind = job.specification.as_ref().map(pb::JobSpecification::r#type);
-        kind == Some(pb::JobType::Service) && job.state() != pb::JobState::Canceling
+        (kind == Some(pb::JobType::Service) || job.progress.is_some())
+            && job.state() != pb::JobState::Canceling
     };
     open.map(|(id, job)| (id.as_str().to_owned(), job.state(), service(job))).collect()
 }

@@ -3,7 +3,7 @@
 use super::{
     damage::{OpenStore, Troubles},
     disk::{UNREADABLE, Watched},
-    etcd::logins::TOKEN_TTL,
+    etcd::{logins::TOKEN_TTL, members::announce},
     shared::{Simulation, World},
 };
 use crate::{
@@ -33,7 +33,7 @@ use quorate_proto::v1 as pb;
 use std::{collections::BTreeMap, future::pending, net::IpAddr, sync::Arc};
 
 /// How long a master may take to end when it is asked to, in milliseconds. Then it is killed.
-const STOP_MS: u64 = 2_000;
+pub(super) const STOP_MS: u64 = 2_000;
 /// How often quiet watches are told the revision.
 const PROGRESS: Duration = Duration::from_millis(700);
 
@@ -86,9 +86,14 @@ pub(super) struct Machine {
     pub(super) status: Option<(u64, pb::StatusReply)>,
 }
 
-/// The address of a master's machine.
+/// The address of a master's machine. Its last digit is the master's place, as that of a pod's name is its ordinal.
 pub(super) fn ip(place: usize) -> IpAddr {
-    IpAddr::from([10, 0, 0, place as u8 + 1])
+    IpAddr::from([10, 0, 0, 100 + place as u8])
+}
+
+/// The addresses of all masters, with `{}` for the place.
+pub(super) fn pattern() -> MemberAddress {
+    MemberAddress { peer: "10.0.0.10{}:7001".to_owned(), client: "10.0.0.10{}:7002".to_owned() }
 }
 
 /// The addresses of a master. `moved`: after its address was changed.
@@ -190,6 +195,25 @@ impl World {
         [4 << 10, 64 << 10, 1 << 20][(again(self.plan.seed, 0x5E6) % 3) as usize]
     }
 
+    /// The settings that a master starts with.
+    pub(super) fn config(&self, place: usize) -> Config {
+        Config {
+            cluster: CLUSTER,
+            node: NodeId(place as u64 + 1),
+            storage: self.masters[place].storage,
+            members: self.told(place),
+            joins: self.masters[place].joins.is_some(),
+            timing: self.plan.masters.timing(),
+            executor_lease: self.plan.executors.lease(),
+            snapshot_entries: self.plan.masters.snapshot_entries,
+            trailing_entries: self.plan.masters.trailing_entries,
+            log_bytes: self.plan.masters.log.bytes(),
+            snapshot_rate: self.plan.masters.log.snapshot_rate,
+            flow: self.plan.masters.flow(place),
+            level: quorate_core::level::FEATURE_LEVEL,
+        }
+    }
+
     /// The name of a master in events.
     pub(super) fn tell_master(&mut self, place: usize, what: &str, text: impl FnOnce() -> String) {
         self.event(&format!("m{}", place + 1), what, text);
@@ -262,24 +286,11 @@ impl Simulation {
         master.run += 1;
         (master.handle, master.status, master.stopped) = (None, None, false);
         master.may_stop |= master.troubles.may_fail();
-        let (number, storage, disk) = (master.run, master.storage, Arc::clone(&master.disk));
+        let number = master.run;
+        let disk = Arc::clone(&master.disk);
         let seed = world.draw(Purpose::NodeSeed, &[place as u64, number]);
         let segment_bytes = world.segment_bytes();
-        let config = Config {
-            cluster: CLUSTER,
-            node: NodeId(place as u64 + 1),
-            storage,
-            members: world.told(place),
-            joins: world.masters[place].joins.is_some(),
-            timing: world.plan.masters.timing(),
-            executor_lease: world.plan.executors.lease(),
-            snapshot_entries: world.plan.masters.snapshot_entries,
-            trailing_entries: world.plan.masters.trailing_entries,
-            log_bytes: world.plan.masters.log.bytes(),
-            snapshot_rate: world.plan.masters.log.snapshot_rate,
-            flow: world.plan.masters.flow(place),
-            level: quorate_core::level::FEATURE_LEVEL,
-        };
+        let config = world.config(place);
         world.tell_master(place, "start", || format!("run {number}"));
         Run { config, disk, seed, number, options: StorageOptions { segment_bytes } }
     }
@@ -351,9 +362,20 @@ impl Simulation {
             self.switch_point(place, point).await;
         }
 
+        let has_pods = self.world().has_pods();
+        if has_pods {
+            self.follow_pods(&node);
+        } else if self.world().adds_etcd_members() {
+            announce(&node, place);
+        }
+
+        let handle = node.handle();
         let asked = async {
             if terminated.await.is_err() {
                 pending::<()>().await;
+            }
+            if has_pods {
+                self.leave_pods(place, &handle).await;
             }
         };
         match node.run(asked).await {
@@ -363,8 +385,8 @@ impl Simulation {
         pending::<()>().await;
     }
 
-    /// Asks a master to end, and kills what is left of it when it has, or after [`STOP_MS`]. Returns false if it is not running.
-    pub(super) async fn stop_master(&self, place: usize) -> bool {
+    /// Asks a master to end, and kills what is left of it when it has, or after `grace_ms`. Returns false if it is not running.
+    pub(super) async fn stop_master(&self, place: usize, grace_ms: u64) -> bool {
         let terminate = self.world().masters[place].terminate.take();
         if terminate.is_none_or(|it| it.send(()).is_err()) {
             return false;
@@ -374,7 +396,7 @@ impl Simulation {
         let run = self.world().masters[place].run;
         let is_stopping =
             |world: &World| world.masters[place].run == run && world.masters[place].handle.is_some();
-        for _ in 0..STOP_MS / 10 {
+        for _ in 0..grace_ms / 10 {
             if is_stopping(&self.world()) {
                 self.wait_ms(10).await;
             }

@@ -106,7 +106,7 @@ impl World {
     pub(super) fn spares_begin(&mut self) {
         let founders = self.founders();
         for place in self.plan.masters.founding()..self.masters.len() {
-            if chance(self.draw(Purpose::Operator, &[place as u64]), EARLY_PPM) {
+            if !self.has_pods() && chance(self.draw(Purpose::Operator, &[place as u64]), EARLY_PPM) {
                 self.count("members: one runs before it is added");
                 self.masters[place].joins = Some(founders.clone());
             }
@@ -325,7 +325,7 @@ impl Simulation {
     }
 
     /// Starts a machine for an existing cluster, with the members that it is told.
-    fn operator_starts(&self, place: usize) {
+    pub(super) fn operator_starts(&self, place: usize) {
         {
             let mut world = self.world();
             // Machines outside the core are left alone.
@@ -352,7 +352,7 @@ impl Simulation {
     }
 
     /// Gives a replaced master an empty directory.
-    async fn operator_replaces(&self, place: usize) {
+    pub(super) async fn operator_replaces(&self, place: usize) {
         if !self.world().is_over(place as u64 + 1, true) {
             return;
         }
@@ -397,6 +397,11 @@ impl Simulation {
     /// At the end, the operator compares the machines with the list of members: empties directories that were replaced, and
     /// changes addresses, also after changes whose clients gave up.
     pub(super) async fn operator_tidies(&self, core: &CorePlan) {
+        if self.world().has_pods() {
+            return;
+        }
+        self.start_added_members();
+
         for &place in &core.masters {
             let place = usize::from(place);
             let given_up = {

@@ -5,10 +5,12 @@
 //! * [`shared`]: what all machines of a run share: the plan, the oracles, the trace.
 //! * [`masters`], [`disk`]: the machine of a master. [`commits`]: the logs on disks, which the oracles check.
 //! * [`membership`]: the members according to that log. [`members`]: requests to change them, and their effects.
-//! * [`executors`], [`service`], [`processes`]: the machine of an executor, and its processes.
+//! * [`pods`]: masters in a StatefulSet.
+//! * [`executors`]: the machine of an executor, its processes, and what they store.
 //! * [`clients`], [`history`]: the workload, and the answers to it.
 //! * [`etcd`], [`streams`]: clients of etcd's services, logins, watches and feeds. [`quiet`]: what is held once they have gone.
-//! * [`programs`]: machines for [`workers`] of a migration, and for processes in [`external`] mode.
+//! * [`programs`]: machines for [`workers`] of a migration, for processes in [`external`] mode, and for an [`import`].
+//! * [`lock_command`]: work under a lock.
 //! * [`faults`], [`links`], [`damage`]: the faults. [`repair`], [`settle`]: repairs, and the checks after them.
 //! * [`run`]: runs one plan on a new thread.
 //!
@@ -25,16 +27,18 @@ mod external;
 mod faults;
 mod free;
 mod history;
+mod import;
 mod links;
+mod lock_command;
 mod masters;
 mod members;
 mod membership;
 mod observe;
-mod processes;
+mod pods;
 mod programs;
 mod quiet;
 mod repair;
-mod service;
+
 mod settle;
 mod shared;
 mod streams;

@@ -1,4 +1,5 @@
-//! Programs that a client starts, and that can be killed and paused by themselves: migration workers, and masters in external mode.
+//! Programs that a client starts, and that can be killed and paused by themselves: migration workers, masters in external mode,
+//! and imports.
 //!
 //! Each runs on a machine of its own, which shares the links of its client.
 

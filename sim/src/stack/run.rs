@@ -60,6 +60,7 @@ fn run_bounded(
     let thread =
         std::thread::Builder::new().name(format!("seed {seed}")).stack_size(8 << 20).spawn(move || {
             planted::plant(bug);
+            quorate_core::limits::shrink_pieces(plan.masters.piece_items as usize);
             let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
             // The runtime must exist before the simulated time can begin.
             let run = perform(|| Simulation::new(plan, log, tapes, events_max), &kept);
@@ -178,6 +179,8 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
             last.stop_masters_outside_core().await;
             last.watches_catch_up().await;
             client.check_lock().await;
+            client.check_broken_lock().await;
+            client.check_garbage().await;
 
             drop(client);
             last.all_is_released().await;
@@ -205,6 +208,9 @@ fn build(simulation: &Simulation, plan: &Plan) -> Vec<madsim::runtime::NodeHandl
     for place in 0..plan.masters.clocks.len() {
         simulation.build_master(place);
         simulation.spawn(simulation.clone().observe(place));
+    }
+    if simulation.world().has_pods() {
+        simulation.spawn(simulation.clone().run_kubernetes());
     }
     for place in 0..plan.executors.clocks.len() {
         simulation.build_executor(place);

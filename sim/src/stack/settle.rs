@@ -46,7 +46,7 @@ impl Simulation {
             self.cut_outside_leader();
             self.operator_tidies(&core).await;
             let (open, apart, busy, idle, changing) = {
-                let world = self.world();
+                let mut world = self.world();
                 if world.ledger.violation.is_some() {
                     return;
                 }
@@ -55,7 +55,8 @@ impl Simulation {
                     looks.pop_front();
                 }
                 let apart = world.differing_replicas(&core, begun, looks.front().copied());
-                let (open, changing) = (open_jobs(&world.commits), world.changing(&core));
+                let open = open_jobs(&world.commits);
+                let changing = world.joining().or_else(|| world.scaling()).or_else(|| world.changing(&core));
                 (open, apart, world.clients_busy, world.idle(&core), changing)
             };
             let still = apart.is_none() && busy == 0 && idle.is_none() && changing.is_none();

@@ -1,14 +1,26 @@
 //! The state that all machines of one run share.
 
 use super::{
-    commits::Commits, executors::Machine as ExecutorMachine, external::Tenures, history::History,
-    links::Links, masters::Machine as MasterMachine, members::Asked, processes::Running, programs::Programs,
-    streams::Subscriptions, workers::files::FileServer,
+    commits::Commits,
+    executors::{
+        Machine as ExecutorMachine, files::MemoryFiles, job_type::Persisted, output::Outputs,
+        processes::Running,
+    },
+    external::Tenures,
+    history::History,
+    links::Links,
+    lock_command::Holders,
+    masters::Machine as MasterMachine,
+    members::Asked,
+    pods::Pods,
+    programs::Programs,
+    streams::Subscriptions,
+    workers::files::FileServer,
 };
 use crate::{
     draw::{Purpose, draw},
     oracle::{Ledger, ProcessRules, Rule},
-    plan::{CorePlan, Plan},
+    plan::{CorePlan, Operation, Plan, ServiceStep},
     rows::SharedRows,
     run::Sink,
     tapes::Tapes,
@@ -18,7 +30,7 @@ use madsim::task::AbortHandle;
 use quorate_net::rt::{Duration, Instant, lock, sleep, sleep_until, spawn};
 use siphasher::sip::SipHasher13;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -42,6 +54,8 @@ pub(super) struct Simulation {
 pub(super) struct World {
     /// The plan.
     pub(super) plan: Plan,
+    /// The kinds of steps that its clients of services make.
+    pub(super) steps: BTreeSet<ServiceStep>,
     /// The results of the oracles.
     pub(super) ledger: Ledger,
     /// The logs on disks.
@@ -60,6 +74,18 @@ pub(super) struct World {
     pub(super) processes: BTreeMap<u64, Running>,
     /// The last serial number.
     pub(super) serial: u64,
+    /// What the processes have printed.
+    pub(super) outputs: Outputs,
+    /// The object store of all executors.
+    pub(super) bucket: MemoryFiles,
+    /// What JobMasters and job workers rely on.
+    pub(super) persisted: Persisted,
+    /// The work that runs under a lock.
+    pub(super) lock_holders: Holders,
+    /// The StatefulSet, if the masters are its pods.
+    pub(super) pods: Pods,
+    /// The learners whose promotion was asked for over etcd's API.
+    pub(super) promotions: BTreeSet<usize>,
     /// The machines of the programs that clients start.
     pub(super) programs: Programs,
     /// The targets of workers. They have a lock of their own, because killing a process releases its files while the world is locked.
@@ -188,7 +214,14 @@ impl Simulation {
     pub(super) fn new(plan: Plan, sink: Option<Sink>, tapes: Option<Tapes>, events_max: u64) -> Self {
         let masters = MasterMachine::all(&plan);
         let executors = ExecutorMachine::all(&plan);
+        let operations = plan.clients.iter().flat_map(|client| &client.operations);
+        let steps = operations.filter_map(|planned| match planned.operation {
+            Operation::Service { step, .. } => Some(step),
+            _ => None,
+        });
+
         let world = World {
+            steps: steps.collect(),
             ledger: Ledger::default(),
             commits: Commits::new(
                 masters.iter().map(|master| master.storage).collect(),
@@ -201,6 +234,12 @@ impl Simulation {
             executors,
             processes: BTreeMap::new(),
             serial: 0,
+            outputs: Outputs::new(),
+            bucket: MemoryFiles::default(),
+            persisted: Persisted::new(),
+            lock_holders: Holders::new(),
+            pods: Pods::default(),
+            promotions: BTreeSet::new(),
             programs: Programs::new(),
             file_server: Arc::default(),
             tenures: Tenures::new(),

@@ -1,10 +1,19 @@
 //! The scenes of the stack level: clients of the services that only it has. They are added to the plan of the core level, whose
 //! faults they meet.
 
-use super::{PART_SERVICES, leader_changes::add, percent, pick, scenes::planned, states::more_clients};
+use super::{
+    PART_SERVICES,
+    leader_changes::{add, some_place},
+    members::add_spares,
+    percent, pick,
+    scenes::planned,
+    states::more_clients,
+};
 use crate::{
     network::PLACES,
-    plan::{EtcdStep, Fault, FaultKind, MigrationStep, Operation, Plan, ServiceStep as Step, UserStep},
+    plan::{
+        EtcdStep, Fault, FaultKind, JobStep, MigrationStep, Operation, Plan, ServiceStep as Step, UserStep,
+    },
 };
 use quorate_core::random::Rng;
 
@@ -12,13 +21,18 @@ use quorate_core::random::Rng;
 type Scene = fn(&mut Rng, &mut Plan);
 
 /// All scenes, each with the percentage of seeds that have it, and the most clients that it adds.
-const SCENES: [(u64, usize, Scene); 6] = [
+const SCENES: [(u64, usize, Scene); 11] = [
     (45, 2, keys),
     (35, 3, lock),
     (30, 2, logins),
     (25, 2, external_mode),
     (20, 1, feeds),
     (25, 4, migration),
+    (25, 1, job_type),
+    (30, 1, outputs),
+    (20, 2, locked_work),
+    (20, 1, import),
+    (30, 1, members),
 ];
 
 pub(super) fn add_to(plan: &mut Plan) {
@@ -161,4 +175,74 @@ fn feeds(draws: &mut Rng, plan: &mut Plan) {
         }
     };
     busy_client(draws, plan, 400, operation);
+}
+
+/// Jobs of a registered type, which are applied, canceled and deleted all the time.
+fn job_type(draws: &mut Rng, plan: &mut Plan) {
+    use JobStep::{Cancel, Delete, Engine, Project, Type};
+    plan.executors.offers = true;
+    plan.executors.slots = plan.executors.slots.max(3);
+
+    let steps = [Engine, Engine, Engine, Type, Delete, Delete, Cancel];
+    let operation =
+        |draws: &mut Rng| Operation::Declare { step: *pick(draws, &steps), luck: draws.any() as u32 };
+    let client = busy_client(draws, plan, 500, operation);
+
+    let first = [(Project, 0), (Project, 1), (Type, 0)];
+    let first = first.map(|(step, luck)| planned(500, Operation::Declare { step, luck }));
+    plan.clients[client].operations.splice(0..0, first);
+}
+
+fn outputs(draws: &mut Rng, plan: &mut Plan) {
+    busy_client(draws, plan, 500, |draws| one_of(draws, &[Step::ReadOutput]));
+}
+
+/// Two clients take turns under a lock, and are cut off for about as long as its lease lasts.
+fn locked_work(draws: &mut Rng, plan: &mut Plan) {
+    for _ in 0..2 {
+        let client = busy_client(draws, plan, 1_500, |draws| one_of(draws, &[Step::RunLocked])) as u8;
+
+        for _ in 0..draws.range(0, 2) {
+            let kind = FaultKind::CutClientOneWay { client, deaf: percent(draws, 50) };
+            plan.faults.push(Fault {
+                at_ms: draws.range(0, plan.duration_ms),
+                for_ms: draws.range(500, 5_000),
+                kind,
+            });
+        }
+    }
+}
+
+fn import(draws: &mut Rng, plan: &mut Plan) {
+    busy_client(draws, plan, 5_000, |draws| one_of(draws, &[Step::Import]));
+}
+
+/// Masters change the members by themselves: as pods, or after `etcdctl member add`. An operator cannot know then which directories
+/// the cluster can spare, so none is damaged, and all machines are repaired.
+fn members(draws: &mut Rng, plan: &mut Plan) {
+    if plan.masters.founders > 0 || plan.masters.clocks.len() > 5 {
+        return;
+    }
+    plan.faults.retain(|fault| fault.kind.damages().is_none());
+    plan.left_out.clear();
+    plan.core = None;
+    for client in &mut plan.clients {
+        client.operations.retain(|planned| !matches!(planned.operation, Operation::ChangeMembers { .. }));
+    }
+
+    if percent(draws, 50) {
+        add_spares(draws, plan, 2);
+        busy_client(draws, plan, 8_000, |draws| one_of(draws, &[Step::Scale]));
+        return;
+    }
+
+    add_spares(draws, plan, 3);
+    let steps = [Step::AddMember, Step::AddMember, Step::AddMember, Step::PromoteMember];
+    let client = busy_client(draws, plan, 2_500, |draws| one_of(draws, &steps));
+    for at_ms in Vec::from_iter(plan.clients[client].operations.iter().map(|planned| planned.at_ms)) {
+        if percent(draws, 30) {
+            let kind = FaultKind::Crash { master: some_place(draws, plan) };
+            plan.faults.push(Fault { at_ms: at_ms + draws.range(0, 20), for_ms: draws.range(50, 800), kind });
+        }
+    }
 }

@@ -4,11 +4,13 @@
 //! * [`keys`], [`answers`]: calls on keys and leases, and their checks against the committed log.
 //! * [`locks`], [`queue`]: contenders for a lock, and the rules of its queue.
 //! * [`logins`], [`passwords`]: a user with passwords and tokens, and the rule of who is let in.
+//! * [`members`]: members that are added by their URL, and announce themselves.
 
 pub(super) mod answers;
 pub(super) mod connection;
 mod keys;
 mod locks;
 pub(super) mod logins;
+pub(super) mod members;
 pub(super) mod passwords;
 pub(super) mod queue;

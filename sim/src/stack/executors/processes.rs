@@ -1,44 +1,46 @@
 //! The simulated processes of tasks and their guards. They are not part of the machine that madsim kills and pauses,
 //! because a guard outlives its agent.
 
-use super::{
-    executors::AgentEvent,
-    shared::{MILLISECOND, Simulation, World},
-};
 use crate::{
     draw::{Purpose, again, within},
     executor::Process,
-    oracle::{Rule, processes::ProcessReport},
+    oracle::{Rule, jobs::Claim, processes::ProcessReport},
     plan::Behaviour,
+    stack::shared::{MILLISECOND, Simulation, World},
+    world::Hosted,
 };
 use quorate_core::{
-    agent::{AgentInput, ProcessEvent},
+    agent::ProcessEvent,
     types::{AttemptId, Index, Time},
 };
-use quorate_net::rt::{Notify, select};
+use quorate_net::{
+    agent::machine::{Attempt, Order},
+    rt::{Notify, mpsc, select},
+};
 use quorate_proto::v1 as pb;
 use std::sync::Arc;
 
 const SIGTERM: i32 = 15;
 const SIGKILL: i32 = 9;
-
-/// The orders of an agent for an attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
-    Terminate,
-    Kill,
-}
+/// A renewed lease reaches the guards of a running agent within this time.
+const FED_WITHIN: u64 = 50 * MILLISECOND;
 
 /// A process with its guard.
-pub(super) struct Running {
-    pub(super) machine: usize,
-    pub(super) process: Process,
+pub(in crate::stack) struct Running {
+    pub(in crate::stack) machine: usize,
+    pub(in crate::stack) process: Process,
     /// When it starts to run.
     starts: u64,
     /// When and how it ends. The earliest end counts.
     ends: Option<(u64, ProcessEvent)>,
     /// Notified when one of these times changes.
     changed: Arc<Notify>,
+    /// The pipe from its guard to its agent.
+    reports: mpsc::UnboundedSender<ProcessEvent>,
+    /// When its guard has last got a deadline.
+    fed: u64,
+    /// Since when its agent knows of a later deadline, and has not been paused.
+    unfed_since: Option<u64>,
 }
 
 fn stopped(code: i32) -> ProcessEvent {
@@ -55,14 +57,15 @@ impl Running {
 }
 
 impl Simulation {
-    /// Starts an attempt for an agent.
+    /// Starts an attempt under a guard. Returns the serial number of its process.
     pub(super) fn start_process(
         &self,
         place: usize,
-        attempt: AttemptId,
-        specification: &pb::JobSpecification,
+        attempt: &Attempt,
         deadline: Time,
-    ) {
+        reports: mpsc::UnboundedSender<ProcessEvent>,
+    ) -> u64 {
+        let Attempt { id: attempt, specification, .. } = attempt.clone();
         let mut guard = self.world();
         let world = &mut *guard;
         world.process_rules.start(
@@ -77,6 +80,10 @@ impl Simulation {
             deadline,
             world.executors[place].lease_until,
         );
+        world.commits.reference.launched(&mut world.ledger, &attempt, &specification);
+        if specification.options().health.is_some() {
+            world.process_rules.awaits_check(&attempt);
+        }
         world.tell_executor(place, "spawn", || format!("{attempt} until {deadline:?}"));
         world.serial += 1;
         let serial = world.serial;
@@ -91,17 +98,28 @@ impl Simulation {
             asked: false,
             deadline,
             behaviour,
-            hosted: None,
+            hosted: Hosted::of(&specification),
+            stop_timeout: std::time::Duration::ZERO,
+            kill_from: None,
         };
         let starts = world.time() + within(again(luck, 4), 1, 20) * MILLISECOND;
-        let running =
-            Running { machine: place, process, starts, ends: None, changed: Arc::new(Notify::new()) };
+        let running = Running {
+            machine: place,
+            process,
+            starts,
+            ends: None,
+            changed: Arc::default(),
+            reports,
+            fed: world.time(),
+            unfed_since: None,
+        };
         world.processes.insert(serial, running);
         let reality = world.reality.clone();
         drop(guard);
         if let Some(reality) = reality {
             reality.spawn(self.clone().live(serial));
         }
+        serial
     }
 
     async fn live(self, serial: u64) {
@@ -151,6 +169,10 @@ impl World {
         if let Some((_, event)) = running.ends.clone().filter(|(at, _)| *at <= now) {
             self.down(serial, event);
         } else if late {
+            let is_starved = running.unfed_since.is_some_and(|since| since + FED_WITHIN < now);
+            self.ledger.hold(Rule::GuardFed, !is_starved, || {
+                format!("the guard of {} is not told of a renewed lease", process.attempt)
+            });
             self.count("killed by its guard");
             self.kill(serial);
         } else if starts {
@@ -190,22 +212,19 @@ impl World {
         let Some(running) = self.processes.get(&serial) else { return };
         let (at, attempt) = (running.machine, running.process.attempt.clone());
         self.tell_executor(at, "down", || format!("{attempt} {event:?}"));
+        if let ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code, .. } = &event {
+            self.process_rules.exited(&attempt, *code);
+        }
         self.process_rules.down(serial);
+
         self.tell_agent(serial, event);
         self.processes.remove(&serial);
     }
 
     fn tell_agent(&self, serial: u64, event: ProcessEvent) {
         let Some(running) = self.processes.get(&serial) else { return };
-        let machine = &self.executors[running.machine];
-        if machine.run != running.process.run {
-            return;
-        }
-        if let Some(inbox) = &machine.inbox {
-            let attempt = running.process.attempt.clone();
-            // The agent may have ended.
-            let _ = inbox.send(AgentEvent::Input(AgentInput::Process { attempt, event }));
-        }
+        // The agent may have ended.
+        let _ = running.reports.send(event);
     }
 
     /// Kills everything below a guard. This takes some time, but no more than allowed.
@@ -220,63 +239,81 @@ impl World {
         running.end(now + wait, stopped(SIGKILL));
     }
 
-    /// Carries out an order of an agent.
-    pub(super) fn order(&mut self, place: usize, attempt: &AttemptId, order: Order) {
-        self.tell_executor(place, "order", || format!("{order:?} {attempt}"));
+    /// Carries out an order to a guard.
+    pub(super) fn order(&mut self, serial: u64, order: Order) {
         let now = self.time();
-        for serial in self.serials_of(place, attempt) {
-            if order == Order::Kill {
-                self.kill(serial);
-                continue;
+        let takes = within(self.draw(Purpose::KillTime, &[serial, 1]), 1, 100) * MILLISECOND;
+        let Some(running) = self.processes.get_mut(&serial) else { return };
+        let place = running.machine;
+        let attempt = running.process.attempt.clone();
+
+        match order {
+            Order::Deadline(deadline) => {
+                running.process.deadline = deadline;
+                running.fed = now;
+                running.unfed_since = None;
+                running.changed.notify_one();
+
+                let lease = self.executors[place].lease_until;
+                return self.process_rules.deadline(&mut self.ledger, place as u8, deadline, lease);
             }
-            let wait = within(self.draw(Purpose::KillTime, &[serial, 1]), 1, 100) * MILLISECOND;
-            let Some(running) = self.processes.get_mut(&serial) else { continue };
-            if !running.process.asked && !running.process.behaviour.stubborn {
+            Order::Terminate if running.process.asked || running.process.behaviour.stubborn => {}
+            Order::Terminate => {
                 running.process.asked = true;
-                running.end(now + wait, stopped(SIGTERM));
+                running.end(now + takes, stopped(SIGTERM));
             }
+            Order::Kill => self.kill(serial),
         }
+        self.tell_executor(place, "order", || format!("{order:?} {attempt}"));
     }
 
-    fn serials_of(&self, place: usize, attempt: &AttemptId) -> Vec<u64> {
+    /// The processes that the present run of an agent has started.
+    fn processes_of(&mut self, place: usize) -> impl Iterator<Item = (&u64, &mut Running)> {
         let run = self.executors[place].run;
-        let own = |running: &Running| {
-            running.machine == place && running.process.run == run && running.process.attempt == *attempt
-        };
-        self.processes.iter().filter(|(_, running)| own(running)).map(|(serial, _)| *serial).collect()
+        self.processes.iter_mut().filter(move |(_, it)| it.machine == place && it.process.run == run)
     }
 
-    /// Sets a new deadline for the guards of an agent.
-    pub(super) fn extend(&mut self, place: usize, deadline: Time) {
-        let (run, lease) = (self.executors[place].run, self.executors[place].lease_until);
-        self.process_rules.deadline(&mut self.ledger, place as u8, deadline, lease);
-        let own = |running: &&mut Running| running.machine == place && running.process.run == run;
-        for running in self.processes.values_mut().filter(own) {
-            running.process.deadline = deadline;
-            running.changed.notify_one();
+    /// An agent has got the answer to a heartbeat that it sent at this true time.
+    pub(super) fn lease_renewed(&mut self, place: usize, sent: u64) {
+        let now = self.time();
+        for (_, running) in self.processes_of(place).filter(|(_, it)| it.fed < sent) {
+            running.unfed_since.get_or_insert(now);
         }
+    }
+
+    /// A paused agent tells its guards nothing.
+    pub(super) fn agent_paused(&mut self, place: usize) {
+        self.processes_of(place).for_each(|(_, running)| running.unfed_since = None);
+    }
+
+    /// The outcome of a health check: why it has failed.
+    pub(super) fn check_health(&mut self, attempt: &AttemptId) -> Option<String> {
+        let running = self.processes.values_mut().find(|it| it.process.attempt == *attempt);
+        let Some(hosted) = running.and_then(|it| it.process.hosted.as_mut()) else {
+            return Some("it has ended".to_owned());
+        };
+        let failure = hosted.check(&mut self.ledger, attempt);
+        if failure.is_none() {
+            self.process_rules.passed(attempt);
+        }
+        failure
     }
 
     /// Checks an attempt that an agent forgets: nothing of it may run.
     pub(super) fn forget(&mut self, place: usize, attempt: &AttemptId) {
-        let left = self.serials_of(place, attempt);
-        self.ledger.hold(Rule::Contract, left.is_empty(), || {
-            format!("machine {place} forgets {attempt}, which still runs")
-        });
+        let runs = self.processes_of(place).any(|(_, it)| it.process.attempt == *attempt);
+        self.ledger
+            .hold(Rule::Contract, !runs, || format!("machine {place} forgets {attempt}, which still runs"));
     }
 
     /// The process of an agent has ended. Its guards notice that, and kill its tasks.
-    pub(super) fn agent_ended(&mut self, place: usize, run: u64) {
-        let own = |running: &Running| running.machine == place && running.process.run == run;
-        let serials: Vec<u64> =
-            self.processes.iter().filter(|(_, running)| own(running)).map(|(serial, _)| *serial).collect();
-        for serial in serials {
-            self.kill(serial);
-        }
+    pub(super) fn agent_ended(&mut self, place: usize) {
+        let serials: Vec<u64> = self.processes_of(place).map(|(serial, _)| *serial).collect();
+        serials.into_iter().for_each(|serial| self.kill(serial));
     }
 
     /// Continues a machine. Processes that their guards kill at once do not count as running.
-    pub(super) fn thaw(&mut self, place: usize) {
+    pub(in crate::stack) fn thaw(&mut self, place: usize) {
         let local = self.executors[place].clock.local(self.time());
         let here = self.processes.iter().filter(|(_, running)| running.machine == place);
         let late = here.filter(|(_, running)| running.process.killed || running.process.deadline <= local);
@@ -290,13 +327,20 @@ impl World {
             running.changed.notify_one();
         }
     }
-}
 
-impl Simulation {
-    /// Checks the executors that were declared lost since the last call: none of their tasks may run.
-    pub(super) fn departures(&self, world: &mut World) {
-        for executor in core::mem::take(&mut world.commits.reference.jobs.departed) {
-            world.process_rules.departed(&mut world.ledger, executor);
+    /// Holds what the log has said since the last call against what runs: executors that are lost, tasks that have finished, and
+    /// jobs whose cancellation is complete.
+    pub(in crate::stack) fn check_claims(&mut self) {
+        let jobs = &mut self.commits.reference.jobs;
+        for executor in jobs.departed.drain(..) {
+            self.process_rules.departed(&mut self.ledger, executor);
+        }
+
+        // This level does not see which calls an executor refuses, nor which attempts its agent wants to end.
+        for claim in
+            jobs.claims.drain(..).filter(|claim| !matches!(claim, Claim::Refused(..) | Claim::Ended(..)))
+        {
+            self.process_rules.claimed(&mut self.ledger, &claim);
         }
     }
 }

@@ -1,0 +1,172 @@
+//! What the real runtime of an executor gets from the simulator: its machine, and a link to the masters that is watched.
+
+use super::{job_type, output::Writer};
+use crate::{
+    clock::Clock,
+    draw::{Purpose, within},
+    oracle::{Rule, answers::brief},
+    stack::shared::Simulation,
+};
+use futures::{FutureExt as _, future::BoxFuture};
+use quorate_core::{
+    agent::ProcessEvent,
+    types::{AttemptId, Now, Time},
+};
+use quorate_net::{
+    Client,
+    agent::{
+        MasterLink,
+        machine::{Attempt, BrokerAccess, Guard, Machine, Order, Output},
+    },
+    engine::Role,
+    rt::{Duration, Tasks, lock, mpsc, spawn},
+};
+use quorate_proto::v1::{self as pb, client_reply::Body};
+use std::{collections::BTreeMap, sync::Mutex};
+
+/// The machine of one run of an agent.
+pub(super) struct Host {
+    pub(super) simulation: Simulation,
+    pub(super) place: usize,
+    pub(super) clock: Clock,
+    /// The tokens that attempts were given, until these are discarded.
+    pub(super) tokens: Mutex<BTreeMap<AttemptId, BrokerAccess>>,
+}
+
+/// The connection to the guard of a simulated process.
+pub(super) struct SimulatedGuard {
+    simulation: Simulation,
+    serial: u64,
+    attempt: Attempt,
+    reports: mpsc::UnboundedReceiver<ProcessEvent>,
+    writer: Writer,
+    /// Writes the first output.
+    writing: Tasks,
+    /// The JobMaster or job worker.
+    program: Tasks,
+}
+
+impl Machine for Host {
+    type Workplace = ();
+    type Guard = SimulatedGuard;
+
+    fn now(&self) -> Now {
+        self.clock.now(self.simulation.now())
+    }
+
+    async fn prepare(&self, attempt: &Attempt) -> Result<(), ProcessEvent> {
+        let luck = self.simulation.world().draw(Purpose::Process, &[attempt.id.epoch.0]);
+        self.simulation.wait_ms(if luck.is_multiple_of(16) { within(luck / 16, 50, 600) } else { 1 }).await;
+        Ok(())
+    }
+
+    fn start(
+        &self,
+        attempt: &Attempt,
+        (): &(),
+        deadline: Time,
+        output: Output,
+    ) -> Result<SimulatedGuard, ProcessEvent> {
+        let (sender, reports) = mpsc::unbounded_channel();
+        let serial = self.simulation.start_process(self.place, attempt, deadline, sender);
+        lock(&self.tokens).extend(attempt.broker.clone().map(|access| (attempt.id.clone(), access)));
+
+        Ok(SimulatedGuard {
+            simulation: self.simulation.clone(),
+            serial,
+            attempt: attempt.clone(),
+            reports,
+            writer: Writer::new(&self.simulation, attempt, output),
+            writing: Tasks::default(),
+            program: Tasks::default(),
+        })
+    }
+
+    fn check(&self, attempt: &Attempt, (): &()) -> BoxFuture<'static, Option<String>> {
+        let simulation = self.simulation.clone();
+        let attempt = attempt.id.clone();
+
+        async move {
+            let luck = simulation.world().draw(Purpose::Process, &[attempt.epoch.0, simulation.now()]);
+            simulation.wait_ms(within(luck, 1, 30)).await;
+            simulation.world().check_health(&attempt)
+        }
+        .boxed()
+    }
+
+    async fn finish(
+        &self,
+        mut guard: SimulatedGuard,
+        (): &(),
+        reported: Option<ProcessEvent>,
+    ) -> ProcessEvent {
+        drop(guard.program);
+        guard.writing.join().await;
+        guard.writer.write_some().await;
+
+        reported.expect("a simulated guard dies only with its agent")
+    }
+
+    fn discard(&self, attempt: &AttemptId) {
+        self.simulation.world().forget(self.place, attempt);
+
+        let Some(access) = lock(&self.tokens).remove(attempt) else { return };
+        let simulation = self.simulation.clone();
+        let attempt = attempt.clone();
+        spawn(async move {
+            let is_refused = Role::connect(&access.address, &access.token).await.is_err();
+            let says = || format!("the broker accepts the token of {attempt}, which has ended");
+            simulation.world().ledger.hold(Rule::EngineFenced, is_refused, says);
+        });
+    }
+}
+
+impl Guard for SimulatedGuard {
+    async fn order(&mut self, order: Order) {
+        self.simulation.world().order(self.serial, order);
+    }
+
+    async fn report(&mut self) -> Option<ProcessEvent> {
+        let report = self.reports.recv().await?;
+
+        if matches!(report, ProcessEvent::Started) {
+            self.writing.spawn(self.writer.clone().write_some());
+            if self.attempt.broker.is_some() {
+                self.program.spawn(job_type::run(self.simulation.clone(), self.serial, self.attempt.clone()));
+            }
+        }
+        Some(report)
+    }
+}
+
+/// The client library, whose answers the oracles see.
+pub(super) struct WatchedLink {
+    pub(super) simulation: Simulation,
+    pub(super) place: usize,
+    pub(super) client: Client,
+}
+
+impl MasterLink for WatchedLink {
+    async fn request(&self, request: pb::ClientRequest, timeout: Duration) -> Option<pb::ClientReply> {
+        let sent = self.simulation.now();
+        let reply = self.client.request(request.clone(), timeout).await;
+
+        let mut world = self.simulation.world();
+        let world = &mut *world;
+        if let Some(reply) = &reply {
+            world.learn(self.place, &request, sent, reply);
+            world.history.executor(&mut world.ledger, &world.commits, &request, reply);
+        }
+
+        let told = match reply.as_ref().map(|reply| &reply.body) {
+            None => "nothing".to_owned(),
+            Some(Some(Body::Heartbeat(beat))) => {
+                format!("desired {} as of {}", beat.desired.len(), beat.index)
+            }
+            Some(Some(Body::Refusal(refusal))) => format!("{:?}: {}", refusal.code(), refusal.message),
+            Some(body) => format!("{body:?}"),
+        };
+        world.tell_executor(self.place, "answered", || format!("{}: {told}", brief(&request)));
+        reply
+    }
+}

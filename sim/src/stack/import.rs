@@ -1,0 +1,161 @@
+//! `quorate import etcd`, with the simulated cluster as the etcd. The target is a cluster of one master, on the importer's machine.
+
+use super::{
+    etcd::logins::{password_of, usual_login},
+    programs,
+    shared::Simulation,
+};
+use crate::{
+    oracle::{Rule, keys::short},
+    users,
+};
+use futures::TryStreamExt as _;
+use quorate_core::{
+    contract::{Config, FlowControl, MemberAddress},
+    random::Rng,
+    types::{ClusterId, NodeId},
+};
+use quorate_net::{
+    Client, ClientError, ClientOptions, Credentials, NodeParts, RunningNode,
+    import::{Batch, Import, ImportError, Imported, SourceConnector},
+    rt::{Duration, Listener, Notify, random, timeout},
+    start_node,
+    storage::{Identity, MemoryDisk, Storage, StorageOptions},
+};
+use quorate_proto::etcd::{AuthenticateRequest, KeyValue, RangeRequest};
+use std::sync::{
+    Arc,
+    atomic::{AtomicI64, Ordering::Relaxed},
+};
+
+const TARGET: &str = "127.0.0.1:7002";
+const TARGET_PEER: &str = "127.0.0.1:7001";
+
+impl Simulation {
+    /// Runs one import, and checks what it has copied.
+    pub(super) async fn import(self, place: usize, luck: u32, leave: Arc<Notify>) {
+        let draws = &mut Rng::new(luck.into(), 0);
+        let master = self.start_target().await;
+        let target =
+            Client::with_credentials(&[TARGET.to_owned()], ClientOptions::default(), Credentials::default());
+        let target = target.expect("the address is valid");
+
+        let acknowledged = AtomicI64::new(0);
+        let follows_for = Duration::from_millis(draws.range(0, 4_000));
+        let cut_over = async {
+            timeout(follows_for, leave.notified()).await;
+            acknowledged.store(self.last_write().await, Relaxed);
+        };
+        let batch = Batch {
+            keys: draws.range(1, 12) as usize,
+            bytes: [40, 300, 100_000][draws.range(0, 2) as usize],
+        };
+
+        let imported = self.copy(target.clone(), batch, (draws.range(0, 3) > 0).then_some(cut_over)).await;
+        self.world().event(&programs::name(place), "imported", || format!("{imported:?}"));
+
+        match imported {
+            Ok(imported) => _ = self.check_target(&target, imported, acknowledged.load(Relaxed)).await,
+            Err(error @ ImportError::CountsDiffer { .. }) => {
+                self.world().fail(Rule::ImportWhole, error.to_string());
+            }
+            Err(_) => self.world().count("an import has failed"),
+        }
+        master.shutdown().await;
+    }
+
+    async fn start_target(&self) -> RunningNode {
+        let address = MemberAddress { peer: TARGET_PEER.to_owned(), client: TARGET.to_owned() };
+        let config = Config {
+            cluster: ClusterId(u64::MAX),
+            members: [(NodeId(1), address)].into(),
+            joins: false,
+            flow: FlowControl::default(),
+            ..self.world().config(0)
+        };
+
+        let identity = Identity::new(config.cluster, config.node, config.storage);
+        let opened =
+            Storage::open(Arc::new(MemoryDisk::new()), identity, StorageOptions { segment_bytes: 64 << 10 });
+        let (mut log, recovered) = opened.expect("the disk is empty");
+
+        let parts = NodeParts {
+            config,
+            recovered,
+            seed: random(),
+            helper: log.helper(),
+            snapshots: log.snapshots(),
+            log,
+            peer_listener: Listener::bind(TARGET_PEER).await.expect("the machine has just started"),
+            client_listener: Listener::bind(TARGET).await.expect("the machine has just started"),
+            tape: None,
+        };
+        start_node(parts).expect("the settings are those of the other masters")
+    }
+
+    /// The last write of the source's clients before the cut-over. Returns its revision; 0 if it is not acknowledged.
+    async fn last_write(&self) -> i64 {
+        let endpoints = self.world().endpoints();
+        let credentials = Credentials { tls: None, login: usual_login(&self.world().plan) };
+        let client = Client::with_credentials(&endpoints, ClientOptions::default(), credentials);
+
+        let written = client.expect("the addresses are valid").put("etcd/last", random().to_string()).await;
+        written.map_or(0, |it| it.revision.cast_signed())
+    }
+
+    async fn copy(
+        &self,
+        target: Client,
+        batch: Batch,
+        cut_over: Option<impl Future<Output = ()>>,
+    ) -> Result<Imported, ImportError> {
+        let connector = {
+            let world = self.world();
+            let root = users::root(&world.plan).map(|root| root.user.clone());
+            SourceConnector {
+                endpoints: world.endpoints(),
+                options: ClientOptions::default(),
+                credentials: Credentials::default(),
+                user: root.map(|name| AuthenticateRequest { password: password_of(&name), name }),
+            }
+        };
+
+        let (mut import, _) = Import::begin(connector, target, batch).await?;
+        import.copy().await?;
+        if let Some(cut_over) = cut_over {
+            import.follow(cut_over, || ()).await?;
+        }
+        import.finish().await
+    }
+
+    /// Compares the target with the model of the source. `acknowledged`: a revision that the import must have reached.
+    async fn check_target(
+        &self,
+        target: &Client,
+        imported: Imported,
+        acknowledged: i64,
+    ) -> Result<(), ClientError> {
+        // Leases first: a key that is still there afterwards needed its lease then.
+        let leases = target.leases().await?;
+        let pages = target.range(RangeRequest::prefix("")).await?;
+        let found: Vec<KeyValue> = pages.map_ok(|page| page.kvs).try_concat().await?;
+
+        let mut world = self.world();
+        world.count("an import was compared");
+        let mut wanted = world.commits.reference.etcd.all_at(imported.revision);
+        // A lease may have expired at the target since.
+        wanted.retain(|key| key.lease == 0 || found.iter().any(|it| it.lease == key.lease));
+
+        let without_lease = found.iter().find(|it| it.lease != 0 && !leases.contains(&it.lease));
+        let is_whole = imported.revision >= acknowledged && found == wanted && without_lease.is_none();
+        world.ledger.hold(Rule::ImportWhole, is_whole, || {
+            let differs = wanted.iter().find(|it| !found.contains(it)).or(found.iter().find(|it| !wanted.contains(it)));
+            format!(
+                "{imported:?}, where revision {acknowledged} was acknowledged; different is {}, and without its lease {}",
+                short(&differs),
+                short(&without_lease)
+            )
+        });
+        Ok(())
+    }
+}

@@ -83,11 +83,14 @@ pub(crate) fn text(file: &Path) -> Result<String, String> {
     encoding::decode(&bytes)
 }
 
-/// Parses the documents of a file, or of stdin for `-`. The file's extension decides the format; without a known extension, the
-/// first line does.
+/// Reads and parses the documents of a file, or of stdin for `-`.
 pub(crate) fn all(path: &Path) -> Result<Vec<Node>, String> {
-    let text =
-        text(if path == Path::new("-") { Path::new("/dev/stdin") } else { path })?.replace("\r\n", "\n");
+    parse(path, &text(if path == Path::new("-") { Path::new("/dev/stdin") } else { path })?)
+}
+
+/// Parses the text of a file. The file's extension decides the format; without a known extension, the first line does.
+pub(crate) fn parse(path: &Path, text: &str) -> Result<Vec<Node>, String> {
+    let text = text.replace("\r\n", "\n");
 
     let first = text
         .lines()
@@ -118,12 +121,12 @@ pub(crate) fn yaml(text: &str) -> Result<Vec<Node>, String> {
 }
 
 pub(crate) fn toml(text: &str) -> Result<Node, String> {
-    Ok(of_toml(text, &DeValue::Table(toml_table(text)?), 0))
+    Ok(of_toml(&Lines::of(text), &DeValue::Table(toml_table(text)?), 0))
 }
 
 fn toml_table(text: &str) -> Result<DeTable<'_>, String> {
     DeTable::parse(text).map(toml::Spanned::into_inner).map_err(|error| {
-        let line = error.span().map_or(1, |span| line_of(text, span.start));
+        let line = error.span().map_or(1, |span| Lines::of(text).at(span.start));
         let stray =
             text.lines().nth(line - 1).and_then(|line| line.chars().find(|it| LOOKALIKES.contains(it)));
         let stray = stray.map(|it| {
@@ -134,8 +137,8 @@ fn toml_table(text: &str) -> Result<DeTable<'_>, String> {
     })
 }
 
-/// Converts a TOML value that is at byte `at` of `text`.
-fn of_toml(text: &str, value: &DeValue<'_>, at: usize) -> Node {
+/// Converts a TOML value that is at byte `at` of its text.
+fn of_toml(lines: &Lines, value: &DeValue<'_>, at: usize) -> Node {
     let notation = match value {
         DeValue::Float(_) => Notation::Float,
         DeValue::Datetime(_) => Notation::Other,
@@ -150,27 +153,36 @@ fn of_toml(text: &str, value: &DeValue<'_>, at: usize) -> Node {
         DeValue::Boolean(it) => Value::Text(it.to_string()),
         DeValue::Datetime(it) => Value::Text(it.to_string()),
         DeValue::Array(items) => {
-            Value::List(items.iter().map(|it| of_toml(text, it.get_ref(), it.span().start)).collect())
+            Value::List(items.iter().map(|it| of_toml(lines, it.get_ref(), it.span().start)).collect())
         }
         DeValue::Table(table) => Value::Map(
             table
                 .iter()
-                .map(|(key, it)| (key.get_ref().to_string(), of_toml(text, it.get_ref(), key.span().start)))
+                .map(|(key, it)| (key.get_ref().to_string(), of_toml(lines, it.get_ref(), key.span().start)))
                 .collect(),
         ),
     };
-    Node { line: line_of(text, at), value, notation }
+    Node { line: lines.at(at), value, notation }
 }
 
-/// The line in which a byte is, counted from 1.
-fn line_of(text: &str, at: usize) -> usize {
-    text.as_bytes().iter().take(at).filter(|byte| **byte == b'\n').count() + 1
+/// Where the lines of a text end. Counting them for each value would take quadratic time.
+struct Lines(Vec<usize>);
+
+impl Lines {
+    fn of(text: &str) -> Self {
+        Self(text.match_indices('\n').map(|(at, _)| at).collect())
+    }
+
+    /// The line in which a byte is, counted from 1.
+    fn at(&self, byte: usize) -> usize {
+        self.0.partition_point(|end| *end < byte) + 1
+    }
 }
 
 pub(crate) fn json(text: &str) -> Result<Node, String> {
     // This parse is the only limit on nesting: `of_json` has none.
     serde_json::from_str::<serde_json::Value>(text).map_err(|error| no_json(&error))?;
-    of_json(text, text.trim())
+    of_json(text, &Lines::of(text), text.trim())
 }
 
 fn no_json(error: &serde_json::Error) -> String {
@@ -193,7 +205,7 @@ impl<'a> serde::de::Visitor<'a> for Members {
 }
 
 /// Converts the JSON value `part`, which must be a slice of `text`: its offset gives the line.
-fn of_json(text: &str, part: &str) -> Result<Node, String> {
+fn of_json(text: &str, lines: &Lines, part: &str) -> Result<Node, String> {
     let wrong = |error| no_json(&error);
     let value = match part.as_bytes().first() {
         Some(b'{') => {
@@ -201,7 +213,7 @@ fn of_json(text: &str, part: &str) -> Result<Node, String> {
             for (key, raw) in
                 serde_json::Deserializer::from_str(part).deserialize_map(Members).map_err(wrong)?
             {
-                let node = of_json(text, raw.get())?;
+                let node = of_json(text, lines, raw.get())?;
                 if map.contains_key(&key) {
                     return Err(format!("line {}: key {key:?} is there twice", node.line));
                 }
@@ -211,7 +223,9 @@ fn of_json(text: &str, part: &str) -> Result<Node, String> {
         }
         Some(b'[') => {
             let items: Vec<&RawValue> = serde_json::from_str(part).map_err(wrong)?;
-            Value::List(items.into_iter().map(|raw| of_json(text, raw.get())).collect::<Result<_, _>>()?)
+            Value::List(
+                items.into_iter().map(|raw| of_json(text, lines, raw.get())).collect::<Result<_, _>>()?,
+            )
         }
         Some(b'"' | b'n') => {
             Value::Text(serde_json::from_str::<Option<String>>(part).map_err(wrong)?.unwrap_or_default())
@@ -219,11 +233,7 @@ fn of_json(text: &str, part: &str) -> Result<Node, String> {
         _ => Value::Text(part.to_owned()),
     };
 
-    Ok(Node {
-        line: line_of(text, part.as_ptr().addr() - text.as_ptr().addr()),
-        value,
-        notation: Notation::Plain,
-    })
+    Ok(Node { line: lines.at(part.as_ptr().addr() - text.as_ptr().addr()), value, notation: Notation::Plain })
 }
 
 impl Reader<'_> {
@@ -306,5 +316,23 @@ impl Reader<'_> {
             map = other;
         }
         Ok(Value::Map(map))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// In quadratic time this would take many minutes.
+    #[test]
+    fn each_value_of_a_long_list_has_its_line() {
+        const ITEMS: usize = 100_000;
+        let list = format!("[{}1]", "1,\n".repeat(ITEMS - 1));
+        let Value::Map(table) = toml(&format!("a = {list}")).unwrap().value else { panic!("it is a table") };
+
+        for node in [&table["a"], &json(&list).unwrap()] {
+            let Value::List(items) = &node.value else { panic!("it is a list") };
+            assert!(items.iter().map(|item| item.line).eq(1..=ITEMS));
+        }
     }
 }

@@ -6,6 +6,7 @@
 
 mod bytes;
 mod charsets;
+mod decimal;
 mod jsonb;
 mod rows;
 mod table;

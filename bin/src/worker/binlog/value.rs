@@ -3,10 +3,9 @@
 
 use super::{
     bytes::{Input, Parsed, inflate},
-    jsonb,
+    decimal, jsonb,
     table::{Column, Layout},
 };
-use mysql_common::binlog::decimal::{Decimal, decimal_bin_size};
 use serde_json::{Value, json};
 use std::{borrow::Cow, fmt::Write as _};
 
@@ -43,10 +42,7 @@ pub(super) fn read<'a>(column: &Column, input: &mut Input<'a>) -> Parsed<Cell<'a
         Layout::Integer { size } => integer(input.little_endian(size)?, size, column.is_unsigned),
         Layout::Float => float(f32::from_bits(input.little_endian(4)? as u32).to_string().parse().ok())?,
         Layout::Double => float(Some(f64::from_bits(input.little_endian(8)?)))?,
-        Layout::Decimal { precision, scale } => {
-            let bytes = input.take(decimal_bin_size(precision, scale))?;
-            Decimal::read_bin(bytes, precision, scale, false).map_err(|it| it.to_string())?.to_string().into()
-        }
+        Layout::Decimal { precision, scale } => decimal::read(input, precision, scale)?.into(),
         Layout::Bit { size } => input.big_endian(size)?.into(),
         Layout::Choice { size } => input.little_endian(size)?.into(),
 

@@ -30,6 +30,9 @@ pub mod agent;
 #[doc(hidden)]
 pub mod certificates;
 pub mod engine;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub mod fuzzing;
 #[doc(hidden)]
 pub mod import;
 pub mod kubernetes;

@@ -1,7 +1,7 @@
 //! The migration worker that comes with Quorate. It copies the lines of a file, or the changes of a MySQL server as lines of
 //! JSON, into a file below the migration task's target.
 
-mod binlog;
+pub(crate) mod binlog;
 mod config;
 mod file;
 pub(crate) mod mysql;

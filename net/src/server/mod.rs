@@ -1,6 +1,6 @@
 //! Assembles a node: its driver, its threads, its connections to peers and its two ports.
 
-mod authority;
+pub(crate) mod authority;
 mod client_port;
 mod connection;
 #[cfg(not(madsim))]

@@ -17,7 +17,7 @@ const LIBRARIES: [(&str, &str); 3] = [
     ("quorate_election", "net/election/src"),
 ];
 /// Names of files and folders that no shipped program has.
-const NOT_SHIPPED: [&str; 4] = ["tests", "tests.rs", "simulated", "without_tls.rs"];
+const NOT_SHIPPED: [&str; 5] = ["tests", "tests.rs", "fuzzing.rs", "simulated", "without_tls.rs"];
 /// The stage fails above this share. Lower it when more is simulated.
 const MOST_PERCENT: usize = 25;
 

@@ -1,7 +1,7 @@
 //! `quorate config`: the settings that the processes of a system share.
 
 pub(super) mod files;
-mod yaml;
+pub(crate) mod yaml;
 
 use super::{Shared, feed::WatchArgs};
 use crate::{

@@ -7,7 +7,7 @@ use quorate_core::command::configuration::path;
 use std::collections::BTreeMap;
 
 /// The settings in all documents of a file, by their keys.
-pub(super) fn settings(text: &str) -> Result<BTreeMap<String, String>, String> {
+pub(crate) fn settings(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut all = BTreeMap::new();
     for document in document::yaml(text)? {
         let mut own = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! Reads etcd's flags, variables and file, as <https://etcd.io/docs/v3.6/op-guide/configuration/> describes them: a flag wins
 //! over a variable, and with a file both are ignored.
 
-use crate::{cli::configuration::files, config::values::parse_bool, failure::Failure};
+use crate::{config::values::parse_bool, failure::Failure};
 use std::{collections::BTreeMap, path::Path};
 
 /// The settings that have an effect, each with its default and its meaning.
@@ -98,9 +98,11 @@ fn is_honoured(name: &str) -> bool {
 }
 
 impl Given {
+    /// `settings_of` reads the file that `config-file` names.
     pub(super) fn read(
         arguments: Vec<String>,
         variables: impl Iterator<Item = (String, String)>,
+        settings_of: impl FnOnce(&Path) -> Result<BTreeMap<String, String>, String>,
     ) -> Result<Self, Failure> {
         let mut given = Self::default();
         for (variable, text) in variables {
@@ -135,7 +137,9 @@ impl Given {
         }
 
         let given = match given.0.remove("config-file") {
-            Some(file) => given.replaced_by(&file.text)?,
+            Some(Setting { text: file, .. }) => {
+                given.replaced_by(&file, settings_of(Path::new(&file)).map_err(Failure::usage)?)
+            }
             None => given,
         };
 
@@ -159,9 +163,9 @@ impl Given {
 
     /// Replaces all settings by those of a file. The old ones stay under names in parentheses, which have no effect, so that
     /// [`ignored`](Self::ignored) reports them.
-    fn replaced_by(self, file: &str) -> Result<Self, Failure> {
+    fn replaced_by(self, file: &str, settings: BTreeMap<String, String>) -> Self {
         let mut given = Self(self.0.into_iter().map(|(name, it)| (format!("({name})"), it)).collect());
-        for (path, text) in files::settings_of(Path::new(file)).map_err(Failure::usage)? {
+        for (path, text) in settings {
             // A list comes as `[one other]`.
             let items = text
                 .strip_prefix('[')
@@ -170,7 +174,7 @@ impl Given {
             let text = items.map(|items| items.replace(' ', ",")).unwrap_or(text);
             given.set(&flag_of(&path[1..]), text, format!("{file}: {}", &path[1..]));
         }
-        Ok(given)
+        given
     }
 
     /// The origins of the settings that have no effect.
@@ -204,8 +208,10 @@ mod tests {
         let variables =
             [("ETCD_NAME", "variable"), ("ETCD_DATA_DIR", "d"), ("ETCD_SERVICE_HOST", "h"), ("HOME", "h")];
         let variables = variables.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned()));
-        Given::read(line.split(' ').map(str::to_owned).collect(), variables)
-            .map_err(|failure| failure.message)
+        Given::read(line.split(' ').map(str::to_owned).collect(), variables, |_| {
+            unreachable!("no file is named")
+        })
+        .map_err(|failure| failure.message)
     }
 
     #[test]

@@ -21,7 +21,7 @@ const TRIES: usize = 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The peer addresses of the initial members, by name.
-fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>, Failure> {
+pub(super) fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>, Failure> {
     let own = given.text("name");
     if given.text("initial-cluster").is_empty() {
         return Ok([(own.to_owned(), given.parse("initial-advertise-peer-urls", address_of_url)?)].into());

@@ -1,10 +1,13 @@
 //! `quorate etcd`, or the program under the name `etcd`: a master that is started as etcd is.
 
 mod flags;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 mod members;
 mod security;
 
 use crate::{
+    cli::configuration::files,
     cluster,
     config::{
         self,
@@ -46,7 +49,7 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
 
     let variables = std::env::vars_os()
         .map(|(name, text)| (name.to_string_lossy().into(), text.to_string_lossy().into()));
-    let given = Given::read(arguments, variables)?;
+    let given = Given::read(arguments, variables, files::settings_of)?;
     let limits = limits(&given)?;
     // In a file, a bare number counts nanoseconds.
     let period = |text: &str| text.parse().map(Duration::from_nanos).or_else(|_| parse_duration(text));

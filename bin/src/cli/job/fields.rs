@@ -15,7 +15,7 @@ const SHOWN_BYTES: usize = 60;
 
 /// The values of a specification, by their keys in a job file. Keys that are not set are left out.
 #[derive(Default)]
-pub(super) struct Fields(pub(super) BTreeMap<String, String>);
+pub(crate) struct Fields(pub(crate) BTreeMap<String, String>);
 
 fn time(ms: u64) -> String {
     format_duration(Duration::from_millis(ms))
@@ -40,7 +40,7 @@ impl Fields {
         }
     }
 
-    pub(super) fn of(job: &pb::JobSpecification) -> Self {
+    pub(crate) fn of(job: &pb::JobSpecification) -> Self {
         let mut all = Self::default();
         let retry = job.retry.unwrap_or_default();
 

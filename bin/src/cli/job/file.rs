@@ -40,10 +40,10 @@ const RENAMED: [(&str, &str); 7] = [
 const PORTS: u32 = u16::MAX as u32;
 
 /// One job of a file.
-pub(super) struct JobFile {
+pub(crate) struct JobFile {
     pub(super) path: PathBuf,
-    pub(super) id: String,
-    pub(super) specification: pb::JobSpecification,
+    pub(crate) id: String,
+    pub(crate) specification: pb::JobSpecification,
     /// The line of each key, for messages.
     lines: BTreeMap<String, usize>,
 }
@@ -69,10 +69,17 @@ impl JobFile {
 
 /// Reads and checks the jobs of these files. Each job comes after the jobs that it waits for.
 pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
+    of_documents(paths.iter().map(|path| (path.as_path(), document::all(path))))
+}
+
+/// The same for files that are parsed already, or have failed to be.
+pub(crate) fn of_documents<'a>(
+    files: impl IntoIterator<Item = (&'a Path, Result<Vec<Node>, String>)>,
+) -> Result<Vec<JobFile>, Failure> {
     let mut jobs = Vec::<JobFile>::new();
     let mut errors = Vec::new();
-    for path in paths {
-        let documents = document::all(path).unwrap_or_else(|why| {
+    for (path, documents) in files {
+        let documents = documents.unwrap_or_else(|why| {
             errors.push(format!("{}, {why}", path.display()));
             Vec::new()
         });

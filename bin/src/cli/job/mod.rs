@@ -1,11 +1,11 @@
 //! `quorate job`.
 
 mod apply;
-mod fields;
-mod file;
+pub(crate) mod fields;
+pub(crate) mod file;
 mod history;
 mod logs;
-mod selector;
+pub(crate) mod selector;
 pub(super) mod show;
 mod watch;
 

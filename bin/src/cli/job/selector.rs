@@ -19,7 +19,7 @@ const FORMS: &str = "write `zone = a`, `zone != a`, `zone in (a, b)`, `zone not 
 const QUOTES: [char; 2] = ['"', '\''];
 
 /// Parses conditions that are separated by commas.
-pub(super) fn parse(text: &str) -> Result<Vec<pb::Selector>, String> {
+pub(crate) fn parse(text: &str) -> Result<Vec<pb::Selector>, String> {
     let mut selectors = Vec::new();
     let mut rest = Some(text);
     while let Some(part) = rest {

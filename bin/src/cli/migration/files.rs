@@ -25,17 +25,28 @@ const SOURCE_KEYS: [(&str, &str); 6] = [
 ];
 
 pub(super) fn sources(path: &Path) -> Result<Vec<pb::PutSource>, Failure> {
-    all(path, |node| one(node, source, check_source, &SOURCE_KEYS))
+    all(path, document::all(path), checked_source)
 }
 
 pub(super) fn tasks(path: &Path) -> Result<Vec<pb::PutTask>, Failure> {
-    all(path, |node| one(node, task, check_task, &[]))
+    all(path, document::all(path), checked_task)
+}
+
+pub(crate) fn checked_source(node: &Node) -> Result<pb::PutSource, Vec<String>> {
+    one(node, source, check_source, &SOURCE_KEYS)
+}
+
+pub(crate) fn checked_task(node: &Node) -> Result<pb::PutTask, Vec<String>> {
+    one(node, task, check_task, &[])
 }
 
 /// Reads each document of a file with `read`, whose errors begin with their lines.
-fn all<T>(path: &Path, read: impl Fn(&Node) -> Result<T, Vec<String>>) -> Result<Vec<T>, Failure> {
-    let read =
-        document::all(path).map_err(|why| vec![why]).and_then(|nodes| nodes.iter().map(read).collect());
+pub(crate) fn all<T>(
+    path: &Path,
+    documents: Result<Vec<Node>, String>,
+    read: impl Fn(&Node) -> Result<T, Vec<String>>,
+) -> Result<Vec<T>, Failure> {
+    let read = documents.map_err(|why| vec![why]).and_then(|nodes| nodes.iter().map(read).collect());
     read.map_err(|errors| {
         let each = errors.iter().map(|error| harmless(&format!("{}, {error}", path.display())));
         Failure::usage(Vec::from_iter(each).join("\nerror: "))

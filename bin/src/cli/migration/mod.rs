@@ -1,6 +1,6 @@
 //! `quorate source`, `worker`, `relay` and `task`: a data migration. The verbs of `dmctl` are aliases.
 
-mod files;
+pub(crate) mod files;
 mod skip;
 mod source;
 mod task;

@@ -34,11 +34,11 @@ pub(super) struct Charsets {
 
 impl Charsets {
     pub(super) async fn of(server: &Server) -> Outcome<Self> {
-        Ok(Self {
-            server: server.clone(),
-            collations: server.collations().await?,
-            characters: HashMap::new(),
-        })
+        Ok(Self::new(server.clone(), server.collations().await?))
+    }
+
+    pub(super) fn new(server: Server, collations: HashMap<usize, Collation>) -> Self {
+        Self { server, collations, characters: HashMap::new() }
     }
 
     /// Decodes bytes in the collation `id` to text, or to their hexadecimal form if text would lose any of them.

@@ -7,6 +7,8 @@
 mod bytes;
 mod charsets;
 mod decimal;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 mod jsonb;
 mod rows;
 mod table;
@@ -15,7 +17,7 @@ mod value;
 
 use super::{
     Outcome, Position, Record, Sender,
-    mysql::{Log, Server},
+    mysql::{Flavor, Log, Server},
 };
 use charsets::Charsets;
 use mysql_async::binlog::{
@@ -62,7 +64,7 @@ pub(crate) const CAN_BE_SKIPPED: &str = "`quorate task skip` leaves it out";
 
 struct Reader {
     server: Server,
-    log: Log,
+    flavor: Flavor,
     /// Heartbeats since the last event.
     heartbeats: u32,
     charsets: Charsets,
@@ -81,29 +83,38 @@ struct Reader {
 /// Sends a record for each transaction after `from`, until the server closes the connection.
 pub(super) async fn follow(server: Server, from: Position, skip: Option<String>, sender: Sender) -> Outcome {
     let charsets = Charsets::of(&server).await?;
-    let (log, begun) = server.log(&from).await?;
-    let offset = begun.offset;
+    let (mut log, begun) = server.log(&from).await?;
 
-    let mut reader = Reader {
-        server,
-        log,
-        heartbeats: 0,
-        charsets,
-        sender,
-        skip,
-        begun,
-        offset,
-        next_log: None,
-        transaction: Transaction::default(),
-    };
-
-    while let Some(event) = reader.log.next().await? {
+    let mut reader = Reader::new(server, log.flavor, charsets, begun, skip, sender);
+    while let Some(event) = log.next().await? {
         reader.take(&event).await?;
     }
     Ok(())
 }
 
 impl Reader {
+    fn new(
+        server: Server,
+        flavor: Flavor,
+        charsets: Charsets,
+        begun: Position,
+        skip: Option<String>,
+        sender: Sender,
+    ) -> Self {
+        Self {
+            server,
+            flavor,
+            heartbeats: 0,
+            charsets,
+            sender,
+            skip,
+            offset: begun.offset,
+            begun,
+            next_log: None,
+            transaction: Transaction::default(),
+        }
+    }
+
     /// Handles one event, and sends the transaction if the event ends it.
     async fn take(&mut self, event: &Event) -> Outcome {
         let kind = event.header().event_type_raw();
@@ -183,7 +194,7 @@ impl Reader {
                     .statement(event, kind == event::QUERY_COMPRESSED, &mut self.charsets)
                     .await;
             }
-            event::TABLE_MAP => transaction.table(event, self.log.flavor)?,
+            event::TABLE_MAP => transaction.table(event, self.flavor)?,
             _ if let Some(format) = Format::of(kind) => {
                 transaction.rows(event, format, &mut self.charsets).await?;
             }

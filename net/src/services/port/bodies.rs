@@ -28,18 +28,18 @@ type Polled = Poll<Option<Result<Frame<Bytes>, Status>>>;
 
 /// Tracks the message boundaries of a gRPC stream, to know how much of an unfinished message is buffered.
 #[derive(Debug, Default)]
-struct Unfinished {
+pub(super) struct Unfinished {
     /// The bytes of the unfinished message that have arrived, including its prefix.
     bytes: usize,
     /// The length in the message's prefix. The flag byte in front of the length is shifted out again.
     length: u32,
     /// The greatest length that any prefix has announced, up to [`ETCD_MESSAGE_BYTES`].
-    longest: usize,
+    pub(super) longest: usize,
 }
 
 impl Unfinished {
     /// Consumes data of the stream, and returns how many bytes of an unfinished message have arrived.
-    fn take(&mut self, mut data: &[u8]) -> usize {
+    pub(super) fn take(&mut self, mut data: &[u8]) -> usize {
         while let [first, ..] = data {
             let mut taken = 1;
             if self.bytes < PREFIX_BYTES {

@@ -29,9 +29,8 @@ pub(super) enum DataCall {
 }
 
 /// The key in a path of this API; empty if it names none.
-fn key_in(path: &str) -> Option<&str> {
-    path.strip_prefix("/v1/data")
-        .and_then(|rest| if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') })
+pub(super) fn key_in(path: &str) -> Bytes {
+    percent_decode_str(path.strip_prefix("/v1/data/").unwrap_or_default()).collect()
 }
 
 impl Port {
@@ -44,7 +43,7 @@ impl Port {
         request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
-        let key: Bytes = percent_decode_str(key_in(head.uri.path()).unwrap_or_default()).collect();
+        let key = key_in(head.uri.path());
 
         if matches!(call, DataCall::WrongMethod) {
             let why = format!("the method is {}: it must be GET, POST or DELETE", head.method);
@@ -103,7 +102,7 @@ fn text<'a>(what: &str, bytes: &'a [u8]) -> Result<&'a str, Status> {
 }
 
 /// Parses the body `{"k": …, "v": …}`. `k` may be left out if the path has the key.
-async fn put(in_path: Bytes, body: Body) -> Result<PutRequest, Status> {
+pub(super) async fn put(in_path: Bytes, body: Body) -> Result<PutRequest, Status> {
     let invalid = |why: String| {
         Status::invalid_argument(format!(
             "{why}: the body must be like {{\"k\": \"color\", \"v\": \"green\"}}"

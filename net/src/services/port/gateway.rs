@@ -52,7 +52,7 @@ impl Port {
         let etcd = self.etcd.as_caller(quota);
         let needs_leader = request.headers().get("grpc-metadata-hasleader").is_some_and(|it| it == "true");
         let mut reader =
-            Reader { etcd: Arc::clone(&etcd), body: request.into_body(), unread: BytesMut::new(), route };
+            Reader { etcd: Arc::clone(&etcd), objects: Objects::new(request.into_body()), route };
 
         let first = timeout(GATEWAY_STALL, reader.message()).await.ok_or_else(stalled)??.unwrap_or_default();
         if !route.method.is_client_streaming()
@@ -162,18 +162,37 @@ fn json_of(route: &Route, framed: &Bytes) -> Answer<Vec<u8>> {
 /// Turns the JSON objects in a request's body into messages, as they arrive.
 struct Reader {
     etcd: Arc<Etcd>,
-    body: Body,
-    unread: BytesMut,
+    objects: Objects,
     route: &'static Route,
 }
 
 impl Reader {
     async fn message(&mut self) -> Answer<Option<Bytes>> {
+        let Some(text) = self.objects.next().await? else { return Ok(None) };
+
+        let route = self.route;
+        self.etcd.convert(text.len(), move || message_of(route, &text)).await.map(Some)
+    }
+}
+
+/// Cuts a body into the texts of its JSON objects.
+pub(super) struct Objects {
+    body: Body,
+    unread: BytesMut,
+}
+
+impl Objects {
+    pub(super) fn new(body: Body) -> Self {
+        Self { body, unread: BytesMut::new() }
+    }
+
+    /// The next object, or what is left of a body that ends inside one.
+    pub(super) async fn next(&mut self) -> Answer<Option<BytesMut>> {
         let mut nesting = Nesting::default();
         let mut seen = 0;
         loop {
             if let Some(end) = self.unread[seen..].iter().position(|byte| nesting.closes(*byte)) {
-                return self.parse(seen + end + 1).await.map(Some);
+                return Ok(Some(self.unread.split_to(seen + end + 1)));
             }
 
             seen = self.unread.len();
@@ -182,24 +201,14 @@ impl Reader {
             }
 
             let Some(frame) = self.body.frame().await else {
-                return if self.unread.trim_ascii().is_empty() {
-                    Ok(None)
-                } else {
-                    self.parse(seen).await.map(Some)
-                };
+                return Ok(Some(self.unread.split()).filter(|rest| !rest.trim_ascii().is_empty()));
             };
             self.unread.extend_from_slice(&frame?.into_data().unwrap_or_default());
         }
     }
-
-    async fn parse(&mut self, length: usize) -> Answer<Bytes> {
-        let route = self.route;
-        let text = self.unread.split_to(length);
-        self.etcd.convert(length, move || message_of(route, &text)).await
-    }
 }
 
-fn message_of(route: &Route, text: &[u8]) -> Answer<Bytes> {
+pub(super) fn message_of(route: &Route, text: &[u8]) -> Answer<Bytes> {
     let mut text =
         serde_json::Deserializer::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
     let kind = route.method.input();

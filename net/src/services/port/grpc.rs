@@ -92,7 +92,7 @@ fn outcome(headers: &HeaderMap) -> Answer<()> {
 }
 
 /// Splits a body into its messages. Each may have at most `limit` bytes.
-fn messages(body: Body, limit: usize) -> BoxStream<Bytes> {
+pub(super) fn messages(body: Body, limit: usize) -> BoxStream<Bytes> {
     let reader = Reader { body, limit, unread: Bytes::new() };
     stream::try_unfold(reader, |mut reader| async move { Ok(reader.message().await?.map(|it| (it, reader))) })
         .boxed()

@@ -5,6 +5,8 @@ mod bodies;
 mod browsers;
 mod data;
 mod engine;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 mod gateway;
 mod grpc;
 mod openapi;

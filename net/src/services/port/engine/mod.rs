@@ -2,7 +2,7 @@
 //! for it. Each route makes one or two ordinary requests in the caller's name, and needs the rights for those.
 
 pub(super) mod migration;
-mod shapes;
+pub(super) mod shapes;
 
 pub(super) use shapes::Error;
 
@@ -124,7 +124,11 @@ async fn object(body: Body) -> Answer {
         })?
         .to_bytes();
 
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    parse_object(&bytes)
+}
+
+pub(super) fn parse_object(bytes: &[u8]) -> Answer {
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     serde_json::from_slice(if text.is_empty() { b"{}" } else { text })
         .map(Value::Object)
         .map_err(|error| Error::invalid(format!("the body is no JSON object: {error}")))

@@ -36,7 +36,7 @@ pub(crate) struct Error {
     status: StatusCode,
     /// The name of the error, without `DFLOW:Err`.
     name: &'static str,
-    pub(super) message: String,
+    pub(crate) message: String,
 }
 
 impl Error {
@@ -153,7 +153,7 @@ pub(super) fn job(job: &pb::Job, with_config: bool) -> Value {
     })
 }
 
-pub(super) fn registration(body: &Value) -> Answer<pb::RegisterExecutorRequest> {
+pub(crate) fn registration(body: &Value) -> Answer<pb::RegisterExecutorRequest> {
     let label = |name: &String| Ok(pb::Pair { name: name.clone(), value: text(&body["labels"], name)? });
     let labels = match &body["labels"] {
         Value::Null => Vec::new(),
@@ -170,7 +170,7 @@ pub(super) fn registration(body: &Value) -> Answer<pb::RegisterExecutorRequest> 
 }
 
 /// Parses a new job: its id, which may be empty, and its specification with the engine's rules for retries.
-pub(super) fn new_job(body: &Value, project: &str) -> Answer<(String, pb::JobSpecification)> {
+pub(crate) fn new_job(body: &Value, project: &str) -> Answer<(String, pb::JobSpecification)> {
     let selector = |it: &Value| {
         Ok(pb::Selector {
             label: text(it, "label")?,

@@ -1,7 +1,7 @@
 //! The routes of DM's OpenAPI for sources, migration tasks, masters and migration workers, as in `dm/openapi/spec/dm.yaml` of
 //! TiFlow (6.0.0).
 
-mod shapes;
+pub(crate) mod shapes;
 
 use super::{Caller, object};
 use crate::{

@@ -12,7 +12,7 @@ use tonic::Status;
 const HIDDEN: &str = "******";
 
 /// A subtask, and its worker.
-pub(super) type Part<'a> = (&'a pb::Subtask, &'a str);
+pub(crate) type Part<'a> = (&'a pb::Subtask, &'a str);
 
 fn wrong(field: &str, right: &str) -> Status {
     Status::invalid_argument(format!("{field} must be {right}"))
@@ -68,7 +68,7 @@ pub(super) fn same_name(field: &str, named: &Value, name: &str) -> Answer<()> {
     if named == name { Ok(()) } else { Err(wrong(field, &format!("{name:?}, as in the path"))) }
 }
 
-pub(super) fn new_source(body: &Value) -> Answer<pb::PutSource> {
+pub(crate) fn new_source(body: &Value) -> Answer<pb::PutSource> {
     let source = &body["source"];
     let relay = &source["relay_config"];
     absent(source, &["security"]).and(absent(relay, &["relay_binlog_name", "relay_binlog_gtid"]))?;
@@ -94,7 +94,7 @@ pub(super) fn new_source(body: &Value) -> Answer<pb::PutSource> {
     })
 }
 
-pub(super) fn source(status: &pb::SourceStatus, with_status: bool) -> Value {
+pub(crate) fn source(status: &pb::SourceStatus, with_status: bool) -> Value {
     let source = status.source.clone().unwrap_or_default();
     let mysql = if let Some(Upstream::Mysql(it)) = source.upstream() {
         it.clone()
@@ -159,7 +159,7 @@ pub(super) fn source_statuses(status: &pb::SourceStatus) -> Vec<Value> {
 }
 
 /// Parses a migration task. Its JSON is also kept as `config`, so that custom workers can read what the scheduler does not use.
-pub(super) fn new_task(body: &Value) -> Answer<pb::PutTask> {
+pub(crate) fn new_task(body: &Value) -> Answer<pb::PutTask> {
     let task = &body["task"];
     let target = &task["target_config"];
     absent(target, &["security"])?;
@@ -195,7 +195,7 @@ pub(super) fn new_task(body: &Value) -> Answer<pb::PutTask> {
 }
 
 /// Groups the subtasks of these sources by the name of their migration task.
-pub(super) fn tasks(sources: &[pb::SourceStatus]) -> BTreeMap<&str, Vec<Part<'_>>> {
+pub(crate) fn tasks(sources: &[pb::SourceStatus]) -> BTreeMap<&str, Vec<Part<'_>>> {
     let mut tasks = BTreeMap::<_, Vec<_>>::new();
     for status in sources {
         let worker = status.bound.as_ref().map_or("", |it| &it.worker);
@@ -204,7 +204,7 @@ pub(super) fn tasks(sources: &[pb::SourceStatus]) -> BTreeMap<&str, Vec<Part<'_>
     tasks
 }
 
-pub(super) fn task(parts: &[Part<'_>], with_status: bool) -> Value {
+pub(crate) fn task(parts: &[Part<'_>], with_status: bool) -> Value {
     let Some((first, _)) = parts.first() else { return Value::Null };
 
     let given =

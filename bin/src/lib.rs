@@ -1,0 +1,29 @@
+//! The program `quorate`, as a library for its own `main` and for the fuzz targets. Nothing here is an API.
+
+// These macros panic if the reader is gone; the functions in `output` do not.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod cli;
+mod cluster;
+mod config;
+mod demo;
+mod dev;
+mod failure;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub mod fuzzing;
+mod init;
+mod local;
+mod output;
+mod process;
+mod worker;
+
+/// Runs the command that the arguments of the process name.
+#[doc(hidden)]
+#[must_use]
+pub fn main() -> std::process::ExitCode {
+    process::take_name();
+    let code = cli::main();
+    output::stderr::finish();
+    code
+}

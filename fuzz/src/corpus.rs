@@ -1,6 +1,6 @@
-//! The seeds: real encodings, and runs in which much happens. They are the same bytes each time.
+//! The seeds that code makes: real encodings, and runs in which much happens. They are the same bytes each time.
 
-use crate::{catalog_history, command, keys_history, snapshot, tape, wal};
+use crate::{catalog_history, command, keys_history, snapshot, stories, tape, wal};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
@@ -22,15 +22,15 @@ use std::sync::Arc;
 /// A file of a corpus.
 pub type Seed = (String, Vec<u8>);
 
-/// All seeds, by target.
+/// These seeds, by target. Those of the parsers are only files.
 ///
 /// # Panics
 /// If something real does not encode.
 #[must_use]
 pub fn all() -> Vec<(&'static str, Vec<Seed>)> {
     vec![
-        ("cluster", cluster()),
-        ("command", commands()),
+        ("cluster", [cluster(), stories::of_cluster()].concat()),
+        ("command", [commands(), stories::of_command()].concat()),
         ("peer_message", messages()),
         ("snapshot", snapshots()),
         ("tape", tapes()),
@@ -84,7 +84,7 @@ fn report(number: u32, phase: pb::AttemptPhase, code: i32) -> pb::AttemptReport 
     pb::AttemptReport { attempt: Some(attempt), phase: phase.into(), end, code, message: String::new() }
 }
 
-/// A short history in which every kind of command occurs.
+/// A short history with the commands of the first feature level about keys, executors and jobs.
 fn history() -> Vec<(&'static str, Command)> {
     let key = || Bytes::from_static(b"key");
     let value = || Bytes::from_static(b"value");
@@ -168,8 +168,9 @@ fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 5] {
 
 fn commands() -> Vec<Seed> {
     let entries = entries();
-    let mut seeds: Vec<Seed> =
-        entries.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.to_vec())).collect();
+    let alone =
+        entries.iter().filter(|(name, _)| ["open-session", "put", "register", "submit"].contains(name));
+    let mut seeds: Vec<Seed> = alone.map(|(name, bytes)| ((*name).to_owned(), bytes.to_vec())).collect();
     seeds.push(seed("history", command::MANY, &blocks(entries.iter().map(|(_, bytes)| &bytes[..]))));
     let lives =
         ["open-session", "submit", "register", "running", "cancel", "force", "delete-job", "submit", "place"];
@@ -429,9 +430,14 @@ fn messages() -> Vec<Seed> {
 }
 
 /// Choices of the `cluster` target, by name.
-mod choice {
-    pub(super) const PASS: [u8; 2] = [0, 15];
-    pub(super) const SETTLE: [u8; 1] = [8];
+pub(crate) mod choice {
+    pub(crate) const WITH_TWO_EXECUTORS: u8 = 2;
+    pub(crate) const ASK_ANY: [u8; 2] = [42, 0];
+    pub(crate) const WALL_CLOCK: [u8; 2] = [36, 100];
+    pub(crate) const START_REPLACED: [u8; 2] = [49, 1];
+    pub(crate) const SHUT_AGENT_DOWN: [u8; 3] = [57, 0, 0];
+    pub(crate) const PASS: [u8; 2] = [0, 15];
+    pub(crate) const SETTLE: [u8; 1] = [8];
     pub(super) const WAIT: [u8; 3] = [32, 200, 0];
     pub(super) const RESTART: [u8; 6] = [48, 0, 48, 1, 48, 2];
     pub(super) const CRASH_ALL: [u8; 9] = [47, 0, 1, 47, 1, 0, 47, 2, 3];
@@ -443,7 +449,7 @@ mod choice {
     pub(super) const SUBMIT: [u8; 8] = [37, 0, 21, 0, 0, 0, 0, 0b0010];
     pub(super) const CANCEL: [u8; 8] = [37, 0, 27, 0, 0, 0, 0, 5];
     pub(super) const DELETE: [u8; 7] = [37, 0, 29, 0, 0, 0, 0];
-    pub(super) const END: [u8; 4] = [53, 0, 4, 0];
+    pub(crate) const END: [u8; 4] = [53, 0, 4, 0];
     pub(super) const FAIL: [u8; 4] = [53, 0, 3, 0];
     pub(super) const KILL_AGENT: [u8; 3] = [57, 0, 2];
     pub(super) const ATTACK: [u8; 8] = [60, 2, 0, 3, 5, 3, 6, 5];
@@ -478,7 +484,7 @@ fn cluster() -> Vec<Seed> {
         ),
         ("hostile", 1, [many(&ATTACK, 8), PASS.to_vec(), many(&ATTACK, 8)].concat()),
     ];
-    let random = (0..16).map(|number| (format!("random-{number}"), crate::explore::input(number * 4 + 1)));
+    let random = (0..4).map(|number| (format!("random-{number}"), crate::explore::input(number * 4 + 1)));
     runs.into_iter().map(|(name, mode, bytes)| seed(name, mode, &bytes)).chain(random).collect()
 }
 

@@ -1,25 +1,55 @@
-//! Fuzz targets over the core of Quorate and over each of its decoders.
+//! Fuzz targets over the core of Quorate and over each of its parsers.
 //!
-//! Each target is a function of bytes that panics when something is wrong. `cargo +nightly fuzz run NAME` hands it to
-//! libFuzzer; `cargo test` on stable replays the corpus and tries some random inputs; `cargo run --release --bin NAME`
-//! tries random inputs for a while, also on stable.
+//! Each target is a function of bytes that panics when something is wrong. `cargo fuzz run -s none NAME` hands it to
+//! libFuzzer; `cargo test` replays the corpus and tries some random inputs; `cargo run --release --bin NAME` tries random
+//! inputs for a while.
 
 pub mod choices;
 pub mod corpus;
 pub mod explore;
+pub mod reach;
 
 mod catalog_history;
 mod cluster;
 mod command;
 mod declared_history;
 mod keys_history;
+mod machine;
 mod mutate;
+mod parsers;
 mod peer_message;
+mod requests;
 mod snapshot;
 mod sources_history;
+mod stories;
 mod tape;
 mod users_history;
 mod wal;
+
+pub use parsers::{
+    authority::run as authority, binlog::run as binlog, grpc::run as grpc, job_file::run as job_file,
+    json_route::run as json_route, settings::run as settings, value::run as value,
+};
+
+/// A target, which panics when something is wrong.
+pub type Target = fn(&[u8]);
+
+/// All targets, by the names of their programs and of their folders in the corpus.
+pub const TARGETS: [(&str, Target); 13] = [
+    ("authority", authority),
+    ("binlog", binlog),
+    ("cluster", cluster),
+    ("command", command),
+    ("grpc", grpc),
+    ("job_file", job_file),
+    ("json_route", json_route),
+    ("peer_message", peer_message),
+    ("settings", settings),
+    ("snapshot", snapshot),
+    ("tape", tape),
+    ("value", value),
+    ("wal", wal),
+];
 
 /// Drives three masters and one or two executors, and checks the rules after each step. The first byte selects the kind of run
 /// (hostile peers, two executors, from empty directories, healed at the end); the others decide what happens.
@@ -64,7 +94,8 @@ pub fn tape(bytes: &[u8]) {
     tape::run(bytes);
 }
 
-/// Decodes an entry, or several if the first byte is 255, and applies what they say.
+/// Decodes an entry, or several if the first byte is 255, and applies what they say. After a first byte of 254, the others choose
+/// requests and the commands of masters.
 ///
 /// # Panics
 /// When decoding or applying does, or when the state is inconsistent afterwards.

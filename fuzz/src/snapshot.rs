@@ -10,6 +10,7 @@ use quorate_core::{
 use quorate_net::storage::{
     Disk, MemoryDisk, SnapshotStore, StorageError,
     frames::{FrameWriter, SnapshotHeader, decode_snapshot},
+    saved::read_saved,
 };
 use std::sync::Arc;
 
@@ -50,6 +51,8 @@ fn state(bytes: &[u8]) {
 
 fn file(bytes: &[u8]) {
     let decoded = decode_snapshot(bytes);
+    backup(bytes, decoded.as_ref().ok());
+
     let disk = Arc::new(MemoryDisk::new());
     let at = place();
     let name = format!("snapshot-{:016x}-{:016x}", at.term.0, at.index.0);
@@ -71,6 +74,17 @@ fn file(bytes: &[u8]) {
     let sent = store.read_chunk(at, 0);
     let damaged = matches!(loaded, Err(StorageError::Damaged { .. }));
     assert!(!damaged || matches!(sent, Ok(None)), "{loaded:?}, and its first chunk is {sent:?}");
+}
+
+/// `quorate snapshot` must accept a file exactly if its chunks are whole, and hold the state that its header names.
+fn backup(bytes: &[u8], decoded: Option<&(SnapshotHeader, Vec<Bytes>)>) {
+    let read = |offset: u64, length| Ok(bytes.iter().skip(offset as usize).take(length).copied().collect());
+    let saved = read_saved("backup", read).map(|saved| saved.state.hash());
+
+    let wanted = decoded.and_then(|(header, chunks)| {
+        State::decode(chunks.iter().cloned()).ok().filter(|state| state.index() == header.at.index)
+    });
+    assert!(saved.as_ref().ok() == wanted.map(|state| state.hash()).as_ref(), "as a backup it is {saved:?}");
 }
 
 fn framed(choices: &mut Choices<'_>) {

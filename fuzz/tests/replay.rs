@@ -1,7 +1,7 @@
 //! Every input that was ever kept, and some that nobody chose, without libFuzzer.
 
-use quorate_fuzz::{corpus, explore};
-use std::fs;
+use quorate_fuzz::{corpus, explore, reach};
+use std::{collections::BTreeSet, fs};
 
 /// Random inputs for each target, and as many that are altered seeds.
 const INPUTS: u64 = 2_000;
@@ -38,44 +38,71 @@ fn try_all(name: &str, target: fn(&[u8])) {
     }
 }
 
-#[test]
-fn cluster() {
-    try_all("cluster", quorate_fuzz::cluster);
+/// Makes a test for each target, and lists their names.
+macro_rules! targets {
+    ($($name:ident),*) => {
+        const REPLAYED: &[&str] = &[$(stringify!($name)),*];
+
+        $(#[test]
+        fn $name() {
+            try_all(stringify!($name), quorate_fuzz::$name);
+        })*
+    };
+}
+
+targets!(
+    authority,
+    binlog,
+    cluster,
+    command,
+    grpc,
+    job_file,
+    json_route,
+    peer_message,
+    settings,
+    snapshot,
+    tape,
+    value,
+    wal
+);
+
+fn assert_applies_every_command(target: &str, applied: fn(&[u8]) -> BTreeSet<String>) {
+    let all = reach::all();
+    assert!(all.contains("tag 160") && all.contains("EngineChange.put"), "they are found wrongly: {all:?}");
+
+    let applied: BTreeSet<String> = kept(target).iter().flat_map(|(_, bytes)| applied(bytes)).collect();
+    let missed = Vec::from_iter(all.difference(&applied));
+    assert!(missed.is_empty(), "the corpus of {target} never applies {missed:?}: see fuzz/README.md");
 }
 
 #[test]
-fn command() {
-    try_all("command", quorate_fuzz::command);
+fn the_corpus_of_command_applies_every_command() {
+    assert_applies_every_command("command", reach::of_command);
 }
 
 #[test]
-fn peer_message() {
-    try_all("peer_message", quorate_fuzz::peer_message);
+fn the_corpus_of_cluster_commits_every_command() {
+    assert_applies_every_command("cluster", reach::of_cluster);
 }
 
 #[test]
-fn snapshot() {
-    try_all("snapshot", quorate_fuzz::snapshot);
-}
+fn the_corpus_of_each_target_is_small_and_is_replayed() {
+    assert_eq!(REPLAYED, quorate_fuzz::TARGETS.map(|(name, _)| name));
+    assert_eq!(REPLAYED.len(), fs::read_dir(corpus::folder("")).unwrap().count(), "a folder has no target");
 
-#[test]
-fn tape() {
-    try_all("tape", quorate_fuzz::tape);
-}
-
-#[test]
-fn wal() {
-    try_all("wal", quorate_fuzz::wal);
-}
-
-#[test]
-fn the_corpus_is_small_and_holds_every_seed_as_it_is_made() {
-    assert!(corpus::all() == corpus::all(), "seeds are the same each time");
-    for (target, seeds) in corpus::all() {
+    for target in REPLAYED {
         let files = kept(target);
         assert!(files.len() <= FILES, "{target}: {} files, at most {FILES} are kept", files.len());
         let large = files.iter().find(|(_, bytes)| bytes.len() > FILE_BYTES);
         assert!(large.is_none(), "{target}: {large:?} is over {FILE_BYTES} bytes");
+    }
+}
+
+#[test]
+fn the_corpus_holds_every_seed_as_it_is_made() {
+    assert!(corpus::all() == corpus::all(), "seeds are the same each time");
+    for (target, seeds) in corpus::all() {
+        let files = kept(target);
         // A seed of an older format is refused at its first bytes, and tries nothing.
         let stale = seeds.iter().find(|seed| !files.contains(seed)).map(|(name, _)| name);
         assert!(stale.is_none(), "{target}: {stale:?} is not as it is made: cargo run --example make-corpus");

@@ -75,7 +75,7 @@ impl World {
                 if cut {
                     self.answer_executor(executor, run, key, None);
                 } else {
-                    self.request(to, request, Asker::Executor { executor, run, key });
+                    self.request(to, request, Asker::Executor { executor, run, key }, None);
                 }
             }
             Event::Answer { executor, run, key, reply } => {

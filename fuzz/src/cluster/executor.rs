@@ -5,6 +5,7 @@ use crate::choices::Choices;
 use prost::Message as _;
 use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, AgentOutput, ProcessEvent},
+    offer,
     types::{AttemptId, CallKey, Incarnation, Now, RequestKey, TaskKey, Time},
 };
 use quorate_proto::v1 as pb;
@@ -62,11 +63,16 @@ pub(crate) fn address_of(index: usize) -> String {
 }
 
 fn agent_of(index: usize, run: u64, now: Now) -> Agent {
+    let mut labels = offer::labels(&[pb::Amount { name: offer::CPU.to_owned(), amount: 2_000 }]);
+    labels.push(pb::Pair { name: "zone".to_owned(), value: ["a", "b"][index].to_owned() });
+    labels.sort_by(|one, other| one.name.cmp(&other.name));
+
     let config = AgentConfig {
         cluster: master::CLUSTER,
         name: format!("e{index}"),
         address: address_of(index),
         slots: 2,
+        labels,
         heartbeat: Duration::from_millis(100),
         lease: master::lease_times(),
         ..AgentConfig::default()
@@ -223,7 +229,12 @@ impl World {
                     }
                 }
             }
-            AgentOutput::Trace(_) | AgentOutput::Check { .. } => {}
+            AgentOutput::Check { attempt } => {
+                if executor.processes.contains_key(&(run, attempt.clone())) {
+                    executor.unheard.push_back((attempt, ProcessEvent::Checked { failure: None }));
+                }
+            }
+            AgentOutput::Trace(_) => {}
             AgentOutput::Stop => {
                 let idle = executor.processes.keys().all(|(of, _)| *of != run);
                 assert!(hostile || idle, "an agent stopped, and work of it runs");

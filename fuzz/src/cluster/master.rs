@@ -22,6 +22,8 @@ pub(crate) struct Master {
     /// It was told that a write failed, so it must stop.
     pub(crate) must_stop: bool,
     id: NodeId,
+    /// How often the disk was replaced.
+    replaced: u64,
 }
 
 /// The id of the master with this index.
@@ -40,14 +42,14 @@ pub(crate) const fn lease_times() -> LeaseTimes {
     }
 }
 
-fn config(node: NodeId) -> Config {
+fn config(node: NodeId, replaced: u64) -> Config {
     let address = |id: NodeId| MemberAddress { peer: format!("p{id}:1"), client: format!("c{id}:1") };
     let config = Config {
         cluster: CLUSTER,
         node,
-        storage: StorageId(node.0 * 11),
+        storage: StorageId(node.0 * 11 + replaced * 100),
         members: (0..MASTERS).map(|index| (id_of(index), address(id_of(index)))).collect(),
-        joins: false,
+        joins: replaced > 0,
         timing: Timing { request_timeout: Duration::from_secs(2), ..Timing::default() },
         executor_lease: lease_times(),
         snapshot_entries: 8,
@@ -63,7 +65,7 @@ fn config(node: NodeId) -> Config {
 
 impl Master {
     pub(crate) fn new(index: usize) -> Self {
-        Self { node: None, disk: Disk::default(), run: 0, must_stop: false, id: id_of(index) }
+        Self { node: None, disk: Disk::default(), run: 0, must_stop: false, id: id_of(index), replaced: 0 }
     }
 
     pub(crate) fn leads(&self) -> bool {
@@ -83,11 +85,24 @@ impl World {
         master.run += 1;
         master.must_stop = false;
         let durable = master.disk.hard_state.term;
-        let node = Node::new(config(master.id), master.disk.recovered(), seed, now);
+        let node = Node::new(config(master.id, master.replaced), master.disk.recovered(), seed, now);
         assert!(self.hostile || node.raft().term() >= durable, "a node came up without its term");
         master.node = Some(node);
         self.oracle.restarted(id_of(index));
         self.drain_master(index);
+    }
+
+    /// Starts a master. If the leader awaits a new data directory of it, the master stops first and gets an empty disk.
+    pub(crate) fn start_replaced(&mut self, index: usize) {
+        let leader = self.leader().and_then(|leader| self.masters[leader].node.as_ref());
+        let members = leader.and_then(|node| node.state().members());
+
+        if members.is_some_and(|members| members.awaits(id_of(index), StorageId(u64::MAX))) {
+            self.crash(index, 0);
+            self.masters[index].disk = Disk::default();
+            self.masters[index].replaced += 1;
+        }
+        self.start_master(index);
     }
 
     /// The process has ended. The first `kept` writes in flight have reached the disk.
@@ -169,8 +184,10 @@ impl World {
                     self.oracle.sent(id_of(index), to, &envelope, &self.masters[index].disk);
                 }
                 let to = usize::try_from(to.0 - 1).unwrap_or(usize::MAX);
-                // A node may answer the sender that a forged message names.
-                if self.hostile && (to == index || to >= MASTERS) {
+                // A node may answer the sender that a forged message names, and calls a new member that never starts.
+                if (self.hostile && to == index)
+                    || (to >= MASTERS && (self.hostile || self.oracle.members_change))
+                {
                     return;
                 }
                 assert!(to < MASTERS && to != index, "a message to nobody: {envelope:?}");
@@ -192,7 +209,7 @@ impl World {
             }
             Output::Call { key, address, call } => Event::Call { master: index, run, key, address, call },
             Output::Stop(reason) => {
-                let expected = self.masters[index].must_stop || self.hostile;
+                let expected = self.masters[index].must_stop || self.hostile || self.oracle.members_change;
                 assert!(expected, "node {} stopped: {reason}", id_of(index));
                 self.crash(index, 0);
                 return;

@@ -11,7 +11,7 @@ mod oracle;
 mod request;
 mod time;
 
-use crate::{choices::Choices, mutate};
+use crate::{choices::Choices, machine::is_applied, mutate};
 use disk::Disk;
 use event::Event;
 use executor::Executor;
@@ -22,7 +22,10 @@ use prost::Message as _;
 use quorate_core::{
     Input, Node,
     agent::AgentInput,
-    types::{NodeId, Now, RequestKey, Time},
+    codec,
+    command::Command,
+    state::{ApplyContext, State},
+    types::{Index, NodeId, Now, RequestKey, Time},
 };
 use quorate_proto::v1::{self as pb, client_request::Body as Request};
 use request::{Asker, Clients};
@@ -73,11 +76,11 @@ pub(crate) struct World {
     serial: u64,
 }
 
-/// Drives a small cluster by bytes. See [the targets](crate).
+/// Drives a small cluster by bytes, and returns it as it is in the end. See [the targets](crate).
 ///
 /// # Panics
 /// When a rule is broken.
-pub(crate) fn run(bytes: &[u8]) {
+pub(crate) fn run(bytes: &[u8]) -> World {
     let mut choices = Choices::new(bytes);
     let mode = choices.byte();
     let mut world = World::start(mode);
@@ -87,10 +90,11 @@ pub(crate) fn run(bytes: &[u8]) {
         }
         world.act(&mut choices);
     }
-    if mode & mode::HEAL != 0 && !world.hostile {
+    if mode & mode::HEAL != 0 && !world.hostile && !world.oracle.members_change {
         world.heal();
     }
     world.check_states();
+    world
 }
 
 /// A cluster that has a leader, and whose executors are registered.
@@ -103,7 +107,7 @@ fn settled(mode: u8) -> &'static World {
             world.pass();
         }
         let leader = world.leader().expect("somebody leads in a cluster without faults");
-        world.ask_for(leader, Request::OpenSession(pb::OpenSessionRequest { ttl_ms: 0 }));
+        world.ask_for(leader, Request::OpenSession(pb::OpenSessionRequest { ttl_ms: 0 }), None);
         world.settle();
         world
     })
@@ -156,6 +160,19 @@ impl World {
         world
     }
 
+    /// The committed commands that were not refused.
+    pub(crate) fn applied(&self) -> Vec<Command> {
+        let mut state = State::default();
+        let mut applied = Vec::new();
+
+        for (index, entry) in (1..).zip(self.oracle.entries()) {
+            let Ok(proposal) = codec::decode(entry) else { continue };
+            let reply = state.apply(&ApplyContext { index: Index(index) }, proposal.clone()).reply;
+            applied.extend(Some(proposal.command).filter(|command| is_applied(command, &reply)));
+        }
+        applied
+    }
+
     const fn next_serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
@@ -177,10 +194,13 @@ impl World {
             25..=27 => self.repeat_one(choices),
             28..=31 => self.write_done(choices.pick(MASTERS)),
             32..=34 => self.wait(choices),
-            35..=36 => self.deadline(choices),
-            37..=46 => self.ask(choices),
+            35 => self.deadline(choices),
+            36 => self.now.wall_ms += choices.number() * 1_000,
+            37..=41 => self.ask(choices),
+            42..=46 => self.ask_any(choices),
             47 => self.crash(choices.pick(MASTERS), choices.number()),
-            48..=49 => self.start_master(choices.pick(MASTERS)),
+            48 => self.start_master(choices.pick(MASTERS)),
+            49 => self.start_replaced(choices.pick(MASTERS)),
             50 => self.connection(choices),
             51..=52 => self.cut(choices),
             53..=56 => self.process(choices),

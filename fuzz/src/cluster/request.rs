@@ -1,10 +1,11 @@
 //! What clients ask, and what they are answered.
 
 use super::{Event, MASTERS, World, executor::SERIAL};
-use crate::choices::Choices;
+use crate::{choices::Choices, requests};
 use prost::Message as _;
 use quorate_core::{Input, types::RequestKey};
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request};
+use std::sync::Arc;
 
 /// Most sessions of the clients.
 const SESSIONS: usize = 4;
@@ -62,11 +63,21 @@ fn bytes_of(text: &'static str) -> bytes::Bytes {
 
 impl World {
     /// A request arrives at a master.
-    pub(crate) fn request(&mut self, master: usize, request: Box<pb::ClientRequest>, asker: Asker) {
+    pub(crate) fn request(
+        &mut self,
+        master: usize,
+        request: Box<pb::ClientRequest>,
+        asker: Asker,
+        caller: Option<Arc<pb::Caller>>,
+    ) {
         if self.masters[master].node.is_some() {
             let key = RequestKey(self.next_serial());
             self.askers.insert((master, key), asker);
-            self.step_master(master, Input::Request { key, request });
+            let input = match caller {
+                Some(caller) => Input::RequestAs { key, caller, request },
+                None => Input::Request { key, request },
+            };
+            self.step_master(master, input);
         }
     }
 
@@ -117,14 +128,44 @@ impl World {
             _ => self.change(kind, choices),
         };
         let body = body.unwrap_or(Request::OpenSession(pb::OpenSessionRequest { ttl_ms: 0 }));
-        self.ask_for(master, body);
+        self.ask_for(master, body, None);
     }
 
-    pub(crate) fn ask_for(&mut self, master: usize, body: Request) {
+    /// A client asks for a request of any feature, about what the leader's state has.
+    pub(crate) fn ask_any(&mut self, choices: &mut Choices<'_>) {
+        let master = choices.pick(MASTERS);
+        let Some(node) = &self.masters[self.leader().unwrap_or(master)].node else { return };
+        let (mut body, caller) = requests::next(choices, node.state(), self.now.wall_ms);
+
+        // A client that speaks for an executor could make two attempts of a task run.
+        if !self.hostile && matches!(body, Request::Heartbeat(_) | Request::DeregisterExecutor(_)) {
+            return;
+        }
+        if let Request::SubmitJob(pb::SubmitJobRequest { specification: Some(job), .. })
+        | Request::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. }) = &mut body
+        {
+            job.environment =
+                vec![pb::Pair { name: SERIAL.to_owned(), value: self.next_serial().to_string() }];
+        }
+        if let (Some(id), Some(session)) = (body.id_field_mut(), self.clients.sessions.last_mut()) {
+            session.sequence += 1;
+            *id = Some(pb::RequestId {
+                session: session.id,
+                sequence: session.sequence,
+                lowest_open: session.sequence,
+            });
+            session.last = Some(body.clone());
+        }
+        self.ask_for(master, body, caller);
+    }
+
+    pub(crate) fn ask_for(&mut self, master: usize, body: Request, caller: Option<Arc<pb::Caller>>) {
+        self.oracle.members_change |= matches!(body, Request::ChangeMembers(_));
+
         let fresh = matches!(&body, Request::Get(get) if !get.stale);
         let id = body.request_id().map(|id| (id.session, id.sequence));
         let asker = Asker::Client { id, fresh, least: self.oracle.told_revision };
-        self.request(master, Box::new(pb::ClientRequest { body: Some(body) }), asker);
+        self.request(master, Box::new(pb::ClientRequest { body: Some(body) }), asker, caller);
     }
 
     fn change(&mut self, kind: u8, choices: &mut Choices<'_>) -> Option<Request> {

@@ -1,0 +1,225 @@
+//! A state without Raft around it: requests and the commands of masters are applied at once, and checked after each.
+
+use crate::{
+    choices::Choices,
+    requests::{self, Variant},
+};
+use pb::{client_reply::Body as Reply, client_request::Body as Request};
+use quorate_core::{
+    codec,
+    command::{Command, Proposal, RequestId},
+    contract::LeaseTimes,
+    level::{FEATURE_LEVEL, USERS_LEVEL},
+    state::{ApplyContext, State},
+    types::{
+        AttemptId, ClusterTime, Epoch, ExecutorId, Incarnation, LeaseId, NodeId, Revision, SessionId,
+        StorageId, TaskKey, Timestamp,
+    },
+};
+use quorate_proto::v1 as pb;
+use std::sync::{Arc, LazyLock};
+
+/// How far the time goes in one step, in milliseconds.
+const WAITS: [u64; 6] = [100_000, 10, 1_000, 11_000, 3_600_000, 700_000_000];
+
+/// Makes a command that masters propose by themselves. `None`: the state gives no reason for it.
+type Propose = fn(&State, ClusterTime, &mut Variant) -> Option<Command>;
+
+/// The commands of masters, by the names that seeds use.
+#[rustfmt::skip]
+pub(crate) const OF_MASTERS: [(&str, Propose); 15] = [
+    ("place", |_, _, _| Some(Command::Place)),
+    ("report", |state, _, it| report(state, it)),
+    ("refuse-attempt", |state, _, it| {
+        let (key, task) = it.of(state.jobs().flat_map(|(id, _)| state.tasks(id)))?;
+        let attempt = AttemptId { task: TaskKey::clone(key), epoch: Epoch(task.epoch) };
+        Some(Command::AttemptRefused { executor: ExecutorId(task.executor), attempt })
+    }),
+    ("expire", |state, _, it| Some(Command::ExpireLeases { leases: vec![LeaseId(it.of(state.leases())?.id)] })),
+    ("force-cancel", |state, time, _| Some(Command::ForceCancel { jobs: state.overdue_cancels(time) })),
+    ("forget", |state, time, _| Some(Command::ForgetJobs { jobs: state.forgettable_jobs(time) })),
+    ("start-runs", |state, time, _| Some(Command::StartRuns { runs: state.due_runs(time.0) })),
+    ("know-member", |_, _, it| Some(Command::KnowMember { node: NodeId(it.node()), storage: StorageId(it.number(4) + 1) })),
+    ("leave-joint", |_, _, _| Some(Command::LeaveJoint)),
+    ("refuse-change", |_, _, _| Some(Command::RefuseChange { reason: "not now".to_owned() })),
+    ("set-level", |_, _, it| Some(Command::SetLevel { level: FEATURE_LEVEL - it.number(FEATURE_LEVEL.into()) as u32 })),
+    ("raise-bound", |_, time, _| Some(Command::RaiseTimestampBound { until_ms: time.0 + 3_000 })),
+    ("clean-catalog", |_, _, _| Some(Command::CleanCatalog)),
+    ("expire-keys", |_, _, _| Some(Command::ExpireKeyLeases)),
+    ("compact-keys", |_, _, it| Some(Command::CompactKeys { revision: Revision(it.number(16) + 1) })),
+];
+
+/// What the first byte of a step chooses. All other values ask for a request.
+pub(crate) mod step {
+    pub(crate) const KINDS: u8 = 8;
+    pub(crate) const WAIT: u8 = 0;
+    pub(crate) const PROPOSE: u8 = 1;
+    pub(crate) const PROPOSE_TOO: u8 = 2;
+    pub(crate) const ASK: u8 = 3;
+}
+
+/// What an executor says of one of its attempts.
+fn report(state: &State, variant: &mut Variant) -> Option<Command> {
+    use pb::{AttemptEnd as End, AttemptPhase as Phase};
+    let (phase, end, code) = variant.among([
+        (Phase::Running, End::Unspecified, 0),
+        (Phase::Ended, End::Exited, 0),
+        (Phase::Ended, End::Exited, 1),
+        (Phase::Ended, End::Stopped, 0),
+        (Phase::Ended, End::NotStarted, 0),
+        (Phase::Ended, End::Lost, 0),
+        (Phase::Starting, End::Unspecified, 0),
+        (Phase::Stopping, End::Unspecified, 0),
+    ]);
+    let executor = variant.of(state.executors())?;
+    let attempt = variant.of(state.desired(ExecutorId(executor.id), &[]).into_iter())?.attempt;
+
+    Some(Command::ReportAttempts {
+        executor: ExecutorId(executor.id),
+        incarnation: Incarnation(executor.incarnation),
+        reports: vec![pb::AttemptReport {
+            attempt,
+            phase: phase.into(),
+            end: end.into(),
+            code,
+            message: String::new(),
+        }],
+    })
+}
+
+/// A state, with a client and a clock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Machine {
+    state: State,
+    /// Both the cluster time and the wall clock.
+    time: ClusterTime,
+    session: SessionId,
+    sequence: u64,
+    /// The commands that were not refused.
+    pub(crate) applied: Vec<Command>,
+}
+
+impl Machine {
+    /// A cluster of three masters at the newest feature level, with one session.
+    pub(crate) fn founded() -> Self {
+        static FOUNDED: LazyLock<Machine> = LazyLock::new(|| {
+            let member = |id: u64| pb::MemberRecord {
+                id,
+                peer_address: format!("p{id}:1"),
+                client_address: format!("c{id}:1"),
+                storage: 11 * id,
+                part: pb::MemberPart::Voter.into(),
+                ..Default::default()
+            };
+
+            let mut machine = Machine { time: ClusterTime(1_000), ..Machine::default() };
+            machine.propose(Command::FoundMembers { members: (1..=3).map(member).collect() }, None);
+            machine.propose(Command::SetLevel { level: FEATURE_LEVEL }, None);
+            machine.ask(pb::OpenSessionRequest::default().into(), None);
+            machine
+        });
+        FOUNDED.clone()
+    }
+
+    /// The same with the source `a`.
+    pub(crate) fn with_a_source() -> Self {
+        static WITH_SOURCE: LazyLock<Machine> = LazyLock::new(|| {
+            let mut machine = Machine::founded();
+            machine.ask(requests::named("create-source", &machine.state), None);
+            machine
+        });
+        WITH_SOURCE.clone()
+    }
+
+    /// Does the one thing that the next bytes choose.
+    pub(crate) fn step(&mut self, choices: &mut Choices<'_>) {
+        match choices.byte() % step::KINDS {
+            step::WAIT => self.time = self.time.plus_ms(WAITS[choices.pick(WAITS.len())]),
+            step::PROPOSE | step::PROPOSE_TOO => {
+                let (_, propose) = OF_MASTERS[choices.pick(OF_MASTERS.len())];
+                if let Some(command) = propose(&self.state, self.time, &mut Variant::next(choices)) {
+                    self.propose(command, None);
+                }
+            }
+            _ => {
+                let (request, caller) = requests::next(choices, &self.state, self.time.0);
+                self.ask(request, caller);
+            }
+        }
+    }
+
+    /// Answers a request as a leader does. It gets the session's next id.
+    pub(crate) fn ask(&mut self, mut body: Request, caller: Option<Arc<pb::Caller>>) -> Option<Reply> {
+        if let Some(id) = body.id_field_mut() {
+            *id = Some(pb::RequestId { session: self.session.0, sequence: 1, lowest_open: 1 });
+        }
+        let is_heartbeat = matches!(body, Request::WorkerHeartbeat(_));
+        let request = Box::new(pb::ClientRequest { body: Some(body) });
+
+        let reply = match Command::from_request(&request, &LeaseTimes::default()) {
+            Err(refusal) => Some(Reply::Refusal(refusal)),
+            Ok(Some((_, command))) => self.propose(command, caller),
+            Ok(None) if is_heartbeat => self.propose(Command::Sources { request }, None),
+            Ok(None) => self.state.query_at(&request, self.time).body,
+        };
+
+        if let Some(Reply::OpenSession(opened)) = &reply {
+            self.session = SessionId(opened.session);
+        }
+        reply
+    }
+
+    /// Applies a command by way of its bytes, if the feature level allows it.
+    fn propose(&mut self, mut command: Command, caller: Option<Arc<pb::Caller>>) -> Option<Reply> {
+        let level = self.state.write_level();
+        if command.level() > level {
+            return None;
+        }
+
+        if let Command::Catalog { at, .. } = &mut command {
+            *at = Timestamp::at_ms(self.time.0);
+        }
+        if let Some(caller) = caller.filter(|_| level >= USERS_LEVEL) {
+            command = Command::As { caller, command: Box::new(command) };
+        }
+
+        self.sequence += 1;
+        self.time = self.time.plus_ms(1);
+        let id = RequestId { session: self.session, sequence: self.sequence, lowest_open: self.sequence };
+        let request = command.needs_request().then_some(id);
+        let proposal = Proposal { time: self.time, wall_ms: self.time.0, request, command };
+
+        self.apply(proposal)
+    }
+
+    /// Applies an entry, and checks the state after it.
+    pub(crate) fn apply(&mut self, proposal: Proposal) -> Option<Reply> {
+        let again = codec::decode(&codec::encode(&proposal));
+        assert!(again.as_ref() == Ok(&proposal), "{proposal:?} is {again:?} when it is read again");
+
+        let mut twin = self.state.clone();
+        let context = ApplyContext { index: self.state.index().next() };
+        let applied = self.state.apply(&context, proposal.clone());
+        twin.apply(&context, proposal.clone());
+        assert!(self.state.hash() == twin.hash(), "{proposal:?} did two things to one state");
+
+        let checked = self.state.check_touched(&applied.touched).and_then(|()| self.state.check());
+        assert!(checked.is_ok(), "after {proposal:?}: {checked:?}");
+
+        if is_applied(&proposal.command, &applied.reply) {
+            self.applied.push(proposal.command);
+        }
+        applied.reply.body
+    }
+
+    /// Checks that a snapshot of the state is read as the same state.
+    pub(crate) fn check_snapshot(&self) {
+        let read = State::decode(self.state.encode()).map(|state| state.hash());
+        assert_eq!(read, Ok(self.state.hash()), "its snapshot is another state");
+    }
+}
+
+/// Whether a command has done what it is for. One of them is for refusing.
+pub(crate) fn is_applied(command: &Command, reply: &pb::ClientReply) -> bool {
+    !matches!(reply.body, Some(Reply::Refusal(_))) || matches!(command.bare(), Command::RefuseChange { .. })
+}

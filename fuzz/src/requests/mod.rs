@@ -1,0 +1,109 @@
+//! Every request that becomes an entry of the log, and the reads of each feature. They name what a state has, so most are accepted.
+//!
+//! A request takes four bytes: its kind, two for its [`Variant`], and one for its caller and for whether a byte of it is damaged.
+
+mod catalog;
+mod cluster;
+mod jobs;
+mod keys;
+mod sources;
+
+use crate::choices::Choices;
+use prost::Message as _;
+use quorate_core::state::{ROOT, State};
+use quorate_proto::v1::{self as pb, client_request::Body as Request};
+use std::sync::Arc;
+
+/// The name that seeds use for a kind of request, and how it is made.
+type Kind = (&'static str, fn(&State, &mut Variant) -> Request);
+
+const FEATURES: [&[Kind]; 5] = [cluster::KINDS, keys::KINDS, jobs::KINDS, catalog::KINDS, sources::KINDS];
+const USERS: [&str; 2] = [ROOT, "ann"];
+/// From this value of a request's last byte on, two more bytes say which of its bytes is overwritten, and with what.
+const DAMAGED: u8 = 0xE0;
+
+/// The small choices within one request, as the digits of a number. All zeros make the plainest request.
+#[derive(Debug, Default)]
+pub(crate) struct Variant(u64);
+
+impl Variant {
+    pub(crate) fn next(choices: &mut Choices<'_>) -> Self {
+        Self(choices.number() | choices.number() << 8)
+    }
+
+    /// A number below `count`.
+    pub(crate) const fn number(&mut self, count: u64) -> u64 {
+        let digit = self.0 % count;
+        self.0 /= count;
+        digit
+    }
+
+    pub(crate) const fn flag(&mut self) -> bool {
+        self.number(2) == 1
+    }
+
+    pub(crate) fn among<T, const COUNT: usize>(&mut self, items: [T; COUNT]) -> T {
+        self.of(items.into_iter()).expect("there is an item")
+    }
+
+    pub(crate) fn of<T>(&mut self, items: impl Iterator<Item = T>) -> Option<T> {
+        let mut items = Vec::from_iter(items);
+        (!items.is_empty()).then(|| items.swap_remove(self.number(items.len() as u64) as usize))
+    }
+
+    /// One of two names, which are the same for all kinds of things.
+    fn name(&mut self) -> String {
+        self.among(["a", "b"]).to_owned()
+    }
+
+    /// One of the three masters, or a fourth.
+    pub(crate) fn node(&mut self) -> u64 {
+        self.among([3, 2, 1, 4])
+    }
+}
+
+fn kinds() -> impl Iterator<Item = &'static Kind> {
+    FEATURES.into_iter().flatten()
+}
+
+/// The byte that chooses the request of this name.
+pub(crate) fn byte_of(name: &str) -> u8 {
+    let place = kinds().position(|(known, _)| *known == name).and_then(|place| place.try_into().ok());
+    place.unwrap_or_else(|| panic!("there is no request {name}"))
+}
+
+/// The plainest request of this name.
+pub(crate) fn named(name: &str, state: &State) -> Request {
+    let (_, make) = kinds().find(|(known, _)| *known == name).expect("there is such a request");
+    make(state, &mut Variant::default())
+}
+
+/// The request that the next bytes choose, without an id, and who asks.
+pub(crate) fn next(
+    choices: &mut Choices<'_>,
+    state: &State,
+    wall_ms: u64,
+) -> (Request, Option<Arc<pb::Caller>>) {
+    let (_, make) = kinds().nth(choices.pick(kinds().count())).expect("the choice is among them");
+    let request = catalog::dated(make(state, &mut Variant::next(choices)), wall_ms);
+
+    let manner = choices.byte();
+    let user = usize::from(manner % 4).checked_sub(1).and_then(|place| USERS.get(place));
+    let caller = user.map(|user| pb::Caller { user: (*user).to_owned(), ..Default::default() }.into());
+
+    (if manner >= DAMAGED { damaged(request, choices) } else { request }, caller)
+}
+
+/// The request with one other byte, if that still decodes.
+fn damaged(request: Request, choices: &mut Choices<'_>) -> Request {
+    let mut bytes = pb::ClientRequest { body: Some(request.clone()) }.encode_to_vec();
+    let place = choices.pick(bytes.len());
+    bytes[place] = choices.byte();
+
+    pb::ClientRequest::decode(&bytes[..]).ok().and_then(|changed| changed.body).unwrap_or(request)
+}
+
+/// What a state answers to a read.
+fn read(state: &State, request: impl Into<Request>) -> Option<pb::client_reply::Body> {
+    state.query(&pb::ClientRequest { body: Some(request.into()) }).body
+}

@@ -1,0 +1,81 @@
+//! Stories that between them apply every command: the seeds of `command` and `cluster` that are made of choices.
+//!
+//! Each word of a story names a request of [`requests`], or a command of masters, and after a colon its variant. A request with
+//! `@` is asked by the user `root`, and nobody waits for one with `&`. The words that begin with `+` are what happens around a cluster.
+
+use crate::{
+    command::CHOSEN,
+    corpus::{Seed, choice},
+    machine::{OF_MASTERS, step},
+    requests,
+};
+
+#[rustfmt::skip]
+const STORIES: [(&str, &str); 11] = [
+    ("sessions-and-alarms", "put compare-and-set delete list raise-alarm put clear-alarm raise-alarm disarm-alarm open-session:1 \
+        close-session:1 open-session hold-level:6 set-level:2 hold-level set-level expire"),
+    ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
+        know-member:1 promote:1 list-members transfer:1"),
+    ("joint-change", "&demote-two demote:2 +wait leave-joint refuse-change promote promote:1 demote:1"),
+    ("etcd", "import limit-keys grant-lease grant-lease:1 txn:12 txn-once txn-if txn-nested keep-lease read-lease revoke-lease:1 \
+        compact:3 quota-alarm name-member txn +wait expire-keys compact-keys:6"),
+    ("logins", "add-user add-user:1 add-role add-role:1 grant-role grant-role:3 grant:1 revoke:1 set-password:1 revoke-role:3 limit \
+        audit-keys delete-role:1 delete-user:1 enable-logins @open-session @put @disable-logins"),
+    ("executors", "register register:1 submit:1 refuse-attempt report get-job drain cancel +wait force-cancel +wait forget \
+        submit +end report:1 delete-job list-executors remove-executor:1 deregister +shutdown"),
+    ("applied-jobs", "register set-project apply-service report apply-service:2 report:3 plan-job describe-job control control:1 \
+        apply-schedule:1 +wait start-runs control:7 list-jobs place delete-project get-registry"),
+    ("job-master", "register set-type apply-job-master report open-resource persist-resource put-entry delete-entry detail query \
+        start-worker stop-worker report:11 forget-worker remove-resource garbage cleaned fail report:3 delete-job set-type:1 delete-type:1"),
+    ("collections", "timestamps raise-bound ids create-collection create-partition assign seal report-rows drop-partition drop-collection \
+        clean-catalog list-collections create-tenant drop-tenant configure unconfigure"),
+    ("participants", "register-participant:2 place define place define:1 place define:2 assign statistics place define:3 register-participant \
+        place tick:1 remove-participant read-feed"),
+    ("migration", "register-worker create-source update-source relay start-task worker-heartbeat control-task:1 update-task \
+        register-worker:1 transfer-source:2 rebalance enable-source list-sources list-workers delete-source:2 leave-worker:1 \
+        remove-worker:1 remove-worker"),
+];
+
+/// The stories as inputs of `command`, where requests are applied at once, and masters do only what a story says.
+pub(crate) fn of_command() -> Vec<Seed> {
+    seeds(CHOSEN, |name, variant| match OF_MASTERS.iter().position(|(known, _)| *known == name) {
+        Some(place) => [&[step::PROPOSE, place as u8][..], &variant].concat(),
+        None if name == "+wait" => vec![step::WAIT, 0],
+        None => request(name, variant).map(|bytes| [&[step::ASK][..], &bytes].concat()).unwrap_or_default(),
+    })
+}
+
+/// The stories as inputs of `cluster`, where masters propose their commands by themselves.
+pub(crate) fn of_cluster() -> Vec<Seed> {
+    seeds(choice::WITH_TWO_EXECUTORS, |name, variant| match name {
+        "+wait" => [&choice::WALL_CLOCK[..], &choice::PASS.repeat(8)].concat(),
+        "+end" => [&choice::END[..], &choice::PASS].concat(),
+        "+replace" => [&choice::START_REPLACED[..], &choice::PASS.repeat(4)].concat(),
+        "+shutdown" => [&choice::SHUT_AGENT_DOWN[..], &choice::PASS.repeat(2)].concat(),
+        // The cluster has real executors.
+        "register" | "deregister" => Vec::new(),
+        _ if OF_MASTERS.iter().any(|(known, _)| *known == name) => choice::PASS.to_vec(),
+        _ => {
+            let settle = if name.starts_with('&') { &[][..] } else { &choice::SETTLE };
+            [&choice::ASK_ANY[..], &request(name, variant).unwrap_or_default(), settle].concat()
+        }
+    })
+}
+
+fn seeds(first: u8, bytes_of: impl Fn(&str, [u8; 2]) -> Vec<u8>) -> Vec<Seed> {
+    let word = |word: &str| {
+        let (name, variant) = word.split_once(':').unwrap_or((word, "0"));
+        bytes_of(name, variant.parse::<u16>().expect("a variant is a number").to_le_bytes())
+    };
+    let seed = |(name, story): (&str, &str)| {
+        let bytes = [first].into_iter().chain(story.split(' ').flat_map(word));
+        (format!("story-{name}"), bytes.collect())
+    };
+    STORIES.map(seed).into()
+}
+
+/// The bytes that choose a request. `None` for what happens around a cluster.
+fn request(name: &str, [low, high]: [u8; 2]) -> Option<[u8; 4]> {
+    let kind = (!name.starts_with('+')).then(|| requests::byte_of(name.trim_start_matches(['@', '&'])))?;
+    Some([kind, low, high, name.starts_with('@').into()])
+}

@@ -83,7 +83,7 @@ pub(crate) fn advisories() -> Outcome {
 }
 
 /// A number of seeds from the environment.
-fn seeds(variable: &str, default: u64) -> Outcome<u64> {
+pub(crate) fn seeds(variable: &str, default: u64) -> Outcome<u64> {
     let Some(text) = env::var_os(variable) else { return Ok(default) };
     let number = text.to_str().and_then(|text| text.parse().ok()).filter(|number| *number > 0);
     number.ok_or(format!("{variable} is {text:?}: it must be a number of seeds, such as {default}"))

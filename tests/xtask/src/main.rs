@@ -2,6 +2,7 @@
 
 mod builds;
 mod checks;
+mod coverage;
 mod dist;
 mod needs;
 mod schedule;

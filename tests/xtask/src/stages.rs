@@ -2,7 +2,7 @@
 
 use crate::{
     builds::{NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, TESTS, TRACES},
-    checks,
+    checks, coverage,
     needs::{
         self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, EXT4, IP, Need, OPENSSL, QEMU, RUSTFMT, SYSTEMD, XZ,
     },
@@ -14,8 +14,8 @@ use crate::{
     },
     suites,
     tools::{
-        BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, MARIADB, MINIO, MYSQL, NODE,
-        PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN,
+        BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, LLVM_TOOLS, MARIADB, MINIO, MYSQL,
+        NODE, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN,
     },
 };
 
@@ -58,7 +58,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 36] = [
+pub(crate) static STAGES: [Stage; 38] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -132,6 +132,10 @@ pub(crate) static STAGES: [Stage; 36] = [
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },
     Stage { tier: None, about: "measures this machine, which should be idle, and writes the figures of docs/performance.md",
         step: Step { name: "performance", load: Crowds, needs: ALONE, after: &[&RELEASE, &SIMULATOR, &PYTHON, &ETCD], action: Filtered(suites::performance) } },
+    Stage { tier: None, about: "prints which share of the core's lines seeds run, and which the fuzz corpus",
+        step: Step { name: "coverage", load: Builds, needs: &[], after: &[], action: Call(coverage::print) } },
+    Stage { tier: None, about: "fetches what `coverage` needs where rustup has no llvm-tools",
+        step: Step { name: "llvm-tools", load: Waits, needs: &[], after: &[&LLVM_TOOLS], action: Call(coverage::check_tools) } },
     Stage { tier: None, about: "RustSec's advisories about the dependencies; it needs the internet",
         step: Step { name: "advisories", load: Waits, needs: &[], after: &[&SUPPLY_CHAIN], action: Call(checks::advisories) } },
 ];

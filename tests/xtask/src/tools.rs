@@ -36,6 +36,7 @@ tool!(MARIADB, "mariadb", DEBIAN, Source::Debian(MARIADB_PACKAGES));
 tool!(BUF, "buf", CONDA, Source::Conda("buf=1.66"));
 tool!(HTTP_CLIENTS, "http-clients", CONDA, Source::Conda("grpcurl=1.9.3 jq=1.8 curl=8"));
 tool!(KUBERNETES, "kubernetes", CONDA, Source::Conda("kubernetes-server=1.34 kubernetes-client=1.34"));
+tool!(LLVM_TOOLS, "llvm-tools", CONDA, Source::Conda("llvm-tools=22"));
 tool!(MINIO, "minio", CONDA, Source::Conda("minio-server=2025.01"));
 tool!(MYSQL, "mysql", CONDA, Source::Conda("mysql-server=9.6 mysql-client=9.6"));
 tool!(SUPPLY_CHAIN, "supply-chain", CONDA, Source::Conda("cargo-deny=0.19.0 syft=1.44.0"));

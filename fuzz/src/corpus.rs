@@ -443,6 +443,7 @@ pub(crate) mod choice {
     pub(super) const CRASH_ALL: [u8; 9] = [47, 0, 1, 47, 1, 0, 47, 2, 3];
     pub(super) const CUT_FIRST: [u8; 2] = [51, 0b00_0111];
     pub(super) const CUT_EXECUTOR: [u8; 2] = [51, 0b100_0000];
+    pub(super) const HOLD_OR_RELEASE_CALLS: [u8; 1] = [52];
     pub(super) const HEAL: [u8; 2] = [51, 0];
     pub(super) const PUT: [u8; 6] = [37, 0, 14, 0, 0, 0];
     pub(super) const GET: [u8; 4] = [37, 1, 11, 0];
@@ -469,6 +470,21 @@ fn cluster() -> Vec<Seed> {
             "lost-executor",
             2,
             [&SUBMIT[..], &PASS, &CUT_EXECUTOR, &many(&WAIT, 9), &many(&PASS, 9), &HEAL, &PASS].concat(),
+        ),
+        (
+            "late-call",
+            0,
+            [
+                &HOLD_OR_RELEASE_CALLS[..],
+                &SUBMIT,
+                &SETTLE,
+                &CUT_EXECUTOR,
+                &many(&PASS, 9),
+                &HEAL,
+                &HOLD_OR_RELEASE_CALLS,
+                &PASS,
+            ]
+            .concat(),
         ),
         ("agent-killed", 0, [&SUBMIT[..], &PASS, &KILL_AGENT, &many(&PASS, 9)].concat()),
         ("cancel", 2, [&SUBMIT[..], &PASS, &CANCEL, &PASS, &WAIT, &PASS, &DELETE, &PASS].concat()),

@@ -82,6 +82,7 @@ impl World {
                 let reply = reply.filter(|_| !self.cuts.executors[executor]);
                 self.answer_executor(executor, run, key, reply);
             }
+            Event::Call { .. } if let Some(held) = &mut self.held_calls => held.push(event),
             Event::Call { master, run, key, address, call } => {
                 let to = (0..self.executors.len()).find(|index| address_of(*index) == address);
                 let to = to.filter(|index| !self.cuts.executors[*index] && self.executors[*index].is_up());

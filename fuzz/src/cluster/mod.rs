@@ -67,6 +67,8 @@ pub(crate) struct World {
     executors: Vec<Executor>,
     /// What is in flight, in the order in which it was sent.
     events: VecDeque<Event>,
+    /// The calls to executors that the network holds back. `None`: it lets them pass.
+    held_calls: Option<Vec<Event>>,
     cuts: Cuts,
     clients: Clients,
     /// Who waits for the answer to a request, by master and key.
@@ -144,6 +146,7 @@ impl World {
             masters: (0..MASTERS).map(Master::new).collect(),
             executors: Vec::new(),
             events: VecDeque::new(),
+            held_calls: None,
             cuts: Cuts::default(),
             clients: Clients::default(),
             askers: BTreeMap::new(),
@@ -202,7 +205,8 @@ impl World {
             48 => self.start_master(choices.pick(MASTERS)),
             49 => self.start_replaced(choices.pick(MASTERS)),
             50 => self.connection(choices),
-            51..=52 => self.cut(choices),
+            51 => self.cut(choices),
+            52 => self.hold_or_release_calls(),
             53..=56 => self.process(choices),
             57 => self.restart_executor(choices),
             58 => self.write_failed(choices),
@@ -262,6 +266,13 @@ impl World {
         self.step_master(master, if lost { Input::PeerLost(peer) } else { Input::PeerConnected(peer) });
     }
 
+    fn hold_or_release_calls(&mut self) {
+        match self.held_calls.take() {
+            Some(calls) => self.events.extend(calls),
+            None => self.held_calls = Some(Vec::new()),
+        }
+    }
+
     fn cut(&mut self, choices: &mut Choices<'_>) {
         let bits = choices.byte();
         let mut links = (0..6).map(|bit| bits & (1 << bit) != 0);
@@ -302,6 +313,7 @@ impl World {
     /// Ends all faults. Then there must be one leader, and all masters must have the same state in the end.
     fn heal(&mut self) {
         self.cuts = Cuts::default();
+        self.events.extend(self.held_calls.take().into_iter().flatten());
         for master in 0..MASTERS {
             self.start_master(master);
         }

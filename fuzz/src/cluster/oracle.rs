@@ -73,9 +73,12 @@ impl Oracle {
         assert!(at <= commit, "node {id} applied {at}, and {commit} is committed");
         let known = *self.hashes.entry(at).or_insert(hash);
         assert!(known == hash, "node {id}: its state at {at} differs");
-        // A node that waits for other members reports that as an alarm, and clients raise those about disk space.
-        let is_expected =
-            |alarm: &String| alarm.starts_with("waits until") || alarm.contains("has no more room");
+        // A node that waits for other members reports that as an alarm, and clients cause those about space and the quota.
+        let is_of_clients = |text: &str| {
+            let mut raised = node.state().alarms().filter(|alarm| text.ends_with(&alarm.message));
+            raised.any(|alarm| matches!(alarm.kind(), pb::AlarmKind::Space | pb::AlarmKind::Quota))
+        };
+        let is_expected = |text: &String| text.starts_with("waits until") || is_of_clients(text);
         let alarms = node.alarms();
         assert!(self.members_change || alarms.iter().all(is_expected), "node {id}: {alarms:?}");
         self.seen.insert(id, Seen { term, commit, leads });

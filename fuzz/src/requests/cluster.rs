@@ -25,7 +25,7 @@ pub(super) const KINDS: &[Kind] = &[
     ("list-members", |_, it| pb::ListMembersRequest { stale: it.flag() }.into()),
 
     ("raise-alarm", |_, it| {
-        let alarm = pb::Alarm { node: it.node(), kind: pb::AlarmKind::Space.into(), ..Default::default() };
+        let alarm = pb::Alarm { node: it.node(), kind: pb::AlarmKind::Space.into(), message: "full".into(), ..Default::default() };
         pb::RaiseAlarmRequest { alarm: Some(alarm) }.into()
     }),
     ("clear-alarm", |_, it| pb::ClearAlarmRequest { node: it.node() }.into()),

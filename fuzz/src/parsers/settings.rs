@@ -33,7 +33,7 @@ fn own(role: Role, text: &str) {
         (Err(why), _) => assert!(role.names().any(|name| why.contains(name)), "{why:?} names no setting"),
         // A master that joins, or runs in a pod, prints no members: it asks others for them.
         (Ok(printed), Role::Master) if printed.contains("\n[members]\n") => {
-            assert_eq!(role.settings(&printed, &[]).as_ref(), Ok(&printed))
+            assert_eq!(role.settings(&printed, &[]).as_ref(), Ok(&printed));
         }
         (Ok(_), _) => {}
     }

@@ -59,7 +59,7 @@ pub(crate) fn lint() -> Outcome {
             .env("NODE_PATH", tools::path("node/node_modules"))
             .check("eslint"),
         node("tsc", "--project tests/javascript").check("tsc"),
-        clippy("--locked --workspace --features quorate/next-format,quorate/otel").check("clippy"),
+        clippy("--locked --workspace --features quorate/next-format,quorate/otel,quorate/fuzzing,quorate-net/fuzzing").check("clippy"),
         clippy("--locked --manifest-path fuzz/Cargo.toml")
             .env("CARGO_TARGET_DIR", target(""))
             .check("clippy of fuzz"),

@@ -38,20 +38,13 @@ const JSON_GROWTH: usize = 16;
 pub fn run(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     let form = choices.byte();
-    let mut log = Log { is_mariadb: form & MARIADB != 0, events: Vec::new(), ends: Vec::new() };
+    let mut log = Log::new(form);
 
     if form & ONE_VALUE != 0 {
         return one_value(log, choices.byte(), choices.block(), choices.rest());
     }
 
-    while !choices.is_empty() {
-        let kind = choices.byte();
-        let body = choices.block();
-        // The reader takes these to its server, and the library reads a description.
-        if !HEARTBEATS.contains(&kind) {
-            log.push(kind, if kind == FORMAT_DESCRIPTION { &[] } else { body });
-        }
-    }
+    log.push_all(choices);
     transactions(&log);
 }
 
@@ -63,6 +56,10 @@ struct Log {
 }
 
 impl Log {
+    const fn new(form: u8) -> Self {
+        Self { is_mariadb: form & MARIADB != 0, events: Vec::new(), ends: Vec::new() }
+    }
+
     fn push(&mut self, kind: u8, body: &[u8]) {
         let size = (HEADER_BYTES + body.len()) as u32;
         let end = self.ends.last().map_or(FIRST_OFFSET, |end| *end) as u32 + size;
@@ -71,6 +68,17 @@ impl Log {
         let header = [&[0; 4][..], &[kind], &[0; 4], &size.to_le_bytes(), &end.to_le_bytes(), &[0; 2]];
         self.events.push([&header.concat(), body].concat());
         self.ends.push(end.into());
+    }
+
+    fn push_all(&mut self, mut choices: Choices<'_>) {
+        while !choices.is_empty() {
+            let kind = choices.byte();
+            let body = choices.block();
+            // The reader takes these to its server, and the library reads a description.
+            if !HEARTBEATS.contains(&kind) {
+                self.push(kind, if kind == FORMAT_DESCRIPTION { &[] } else { body });
+            }
+        }
     }
 
     fn has(&self, kind: u8) -> bool {
@@ -159,4 +167,29 @@ fn assert_decimal(text: &str, precision: u8, scale: u8) {
         && fraction.len() == usize::from(scale)
         && whole.trim_start_matches('0').len() + fraction.len() <= usize::from(precision);
     assert!(fits, "{text} is no DECIMAL({precision}, {scale})");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_logs_of_real_servers_are_copied() {
+        for (seed, part) in [
+            ("mysql-numbers", r#""h":"-12345678901.500000""#),
+            ("mysql-json", r#"{\"a\":[1,-70000,1.5,true,null,\"é\"],\"b\":{\"c\":18446744073709551615}}"#),
+            ("mysql-texts", r#""c":"学校""#),
+            ("mariadb-times", r#""b":"-838:59:58.500000""#),
+            ("mariadb-compressed-columns", "abababab"),
+            ("mariadb-compressed-events", "DROP TABLE"),
+        ] {
+            let input = std::fs::read(crate::corpus::folder("binlog").join(seed)).unwrap();
+            let mut log = Log::new(input[0]);
+            log.push_all(Choices::new(&input[1..]));
+
+            let (records, error) = log.read(FIRST_OFFSET, None);
+            let copied: String = records.iter().flat_map(lines).map(|line| line.to_string()).collect();
+            assert!(error.is_none() && copied.contains(part), "{seed}: {error:?} after {copied}");
+        }
+    }
 }

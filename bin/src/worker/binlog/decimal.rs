@@ -52,6 +52,18 @@ mod tests {
     }
 
     #[test]
+    fn the_largest_and_the_smallest_number_of_each_type_are_read() {
+        for (whole, scale) in (1..=35).flat_map(|whole| (0..=30).map(move |scale| (whole, scale))) {
+            let text = format!("{}.{}", "9".repeat(whole), "9".repeat(scale));
+            for text in [text.trim_end_matches('.').to_owned(), format!("-{}", text.trim_end_matches('.'))] {
+                let mut bytes = Vec::new();
+                text.parse::<Decimal>().unwrap().write_bin(&mut bytes).unwrap();
+                assert_eq!(read(&mut Input(&bytes), whole + scale, scale), Ok(text));
+            }
+        }
+    }
+
+    #[test]
     fn what_is_no_decimal_is_refused() {
         assert!(read(&mut Input(b"\x80"), 1, 2).unwrap_err().contains("2 of its 1 digits"));
         assert!(read(&mut Input(b"\x80\x64"), 4, 2).unwrap_err().contains("100 in the place of 2 digits"));

@@ -154,6 +154,18 @@ mod tests {
         assert!(text(&nested(9_000, 1)).unwrap_err().contains("deeper than 100"));
     }
 
+    /// As MySQL 9.6 has logged it.
+    #[test]
+    fn decimals_times_and_bytes_are_shown_as_in_mysql() {
+        let stored = b"\x02\x05\x00\x3e\x00\x0f\x13\x00\x0f\x1c\x00\x0f\x26\x00\x0f\x30\x00\x0f\x3a\x00\xf6\x07\x0b\x02\
+            \x7f\xff\xff\xf3\xcd\x0a\x08\x00\x00\x00\x00\x00\xba\xa5\x19\x0b\x08\xe0\x5e\xf8\xbd\x5f\xff\xff\
+            \xff\x0c\x08\x00\x00\x00\x42\xa0\xba\xa5\x19\x0f\x02\xff\x00";
+        assert_eq!(
+            text(stored).unwrap(),
+            r#"[-12.50,"2020-02-29","-10:01:02.500000","2020-02-29 10:01:02.000000","base64:type15:/wA="]"#
+        );
+    }
+
     #[test]
     fn values_that_share_bytes_are_refused() {
         assert!(text(&nested(12, 2)).unwrap_err().contains("overlap"));

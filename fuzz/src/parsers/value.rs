@@ -22,8 +22,6 @@ pub fn run(bytes: &[u8]) {
         "selector" => selector(text),
         "schedule" => schedule(text),
         "token" => token(text),
-        // The parser of URIs lets a bracket pass in the middle of a host or in a login, and then cuts the host wrongly.
-        "url" if text.replacen("://[", "", 1).contains(['[', '@']) => {}
         _ => {
             let Some((_, rewrite)) = VALUES.iter().find(|(name, _)| *name == kind) else { return };
             let Ok((value, written)) = rewrite(text) else { return };

@@ -50,7 +50,12 @@ fn new_id(peer_address: &str) -> u64 {
 /// The text says what is wrong with the URL, and what would be right.
 pub fn address_of_url(url: &str) -> Result<String, String> {
     let uri: hyper::Uri = url.trim().parse().unwrap_or_default();
-    match (uri.scheme_str(), uri.host(), uri.port_u16(), uri.path()) {
+    // The parser lets brackets stand anywhere in a host.
+    let is_whole = |host: &&str| {
+        !host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host).contains(['[', ']'])
+    };
+
+    match (uri.scheme_str(), uri.host().filter(is_whole), uri.port_u16(), uri.path()) {
         (Some("http" | "https"), Some(host), Some(port), "/") => Ok(format!("{host}:{port}")),
         _ => Err(format!("`{url}` is wrong: write http://HOST:PORT or https://HOST:PORT")),
     }
@@ -265,5 +270,18 @@ impl Etcd {
             self.call(named, Repeat::Harmless).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_in_a_url_must_enclose_its_whole_host() {
+        assert_eq!(address_of_url("https://[::1]:2380/").as_deref(), Ok("[::1]:2380"));
+        for url in ["https://H[us::1]:2380/", "https://[Z:1@]:2/"] {
+            assert!(address_of_url(url).is_err(), "{url}");
+        }
     }
 }

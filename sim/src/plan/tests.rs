@@ -338,5 +338,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (21, 0xb010_5b74_69a1_b959), "{made:x?}");
+    assert_eq!(made, (22, 0x63bd_e478_ab62_9cec), "{made:x?}");
 }

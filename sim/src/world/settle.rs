@@ -9,7 +9,7 @@ use crate::{
     marks::SimMark,
     master::Master,
     network::Endpoint,
-    oracle::{Rule, jobs::job_ended, pages::reservations},
+    oracle::{Rule, jobs::job_ended, keys::unswept_key, pages::reservations},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
 };
 use quorate_core::{Node, types::Index};
@@ -335,12 +335,11 @@ impl World {
 
     /// What the cluster has yet to give back once all jobs have ended.
     fn leftover(&self, jobs_have_ended: bool) -> Option<String> {
-        let reference = &self.oracles.as_ref().filter(|_| jobs_have_ended)?.reference;
-        let state = &reference.state;
+        let state = self.newest().filter(|_| jobs_have_ended)?.state();
         let keys = state.key_status();
 
         let reserved = || reservations(state).pop().map(|it| format!("{it:?} stays"));
-        let unswept = || reference.etcd.unswept(state).map(|it| format!("{it:?} stays"));
+        let unswept = || unswept_key(state).map(|key| format!("{key:?} stays"));
         let expired = || {
             state.key_leases().find(|it| it.ends_ms < state.time().0).map(|it| format!("{it:?} has expired"))
         };

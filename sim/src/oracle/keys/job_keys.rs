@@ -12,18 +12,27 @@ use quorate_proto::{
 
 const PREFIX: Bytes = Bytes::from_static(b"/_jobs/");
 
-pub(super) fn all(model: &Model) -> impl Iterator<Item = &KeyValue> {
+fn all(model: &Model) -> impl Iterator<Item = &KeyValue> {
     model.keys.range(PREFIX..).map(|(_, item)| item).take_while(|item| item.key.starts_with(&PREFIX))
 }
 
 /// Whether the job that has written a key still exists. A serial is the index of an entry.
-pub(super) fn has_job(state: &State, key: &[u8]) -> bool {
+fn has_job(state: &State, key: &[u8]) -> bool {
     let key = String::from_utf8_lossy(&key[PREFIX.len()..]);
     let mut parts = key.split('/');
 
     let job = parts.next().and_then(JobId::parse).and_then(|id| state.job(&id));
     let serial = parts.next().and_then(|it| it.parse::<u64>().ok());
     job.zip(serial).is_some_and(|(job, serial)| job.created_index < serial)
+}
+
+/// A key that a state still has of a deleted job.
+pub(crate) fn unswept_key(state: &State) -> Option<Bytes> {
+    let list = pb::ListRequest { prefix: PREFIX, limit: 1_000, ..Default::default() };
+    let Body::List(list) = state.query(&pb::ClientRequest { body: Some(list.into()) }).body? else {
+        return None;
+    };
+    list.items.into_iter().map(|item| item.key).find(|key| !has_job(state, key))
 }
 
 /// The whole key that an attempt means.

@@ -4,6 +4,7 @@ mod job_keys;
 mod model;
 mod watches;
 
+pub(crate) use job_keys::unswept_key;
 pub(super) use model::within;
 pub use watches::{Subscription, Watchers};
 
@@ -93,12 +94,6 @@ impl Keys {
     #[must_use]
     pub fn all_at(&self, revision: i64) -> Vec<KeyValue> {
         self.model.at(revision).keys.into_values().collect()
-    }
-
-    /// A key of a job that was deleted.
-    #[must_use]
-    pub fn unswept(&self, state: &State) -> Option<&KeyValue> {
-        job_keys::all(&self.model).find(|it| !job_keys::has_job(state, &it.key))
     }
 
     /// A key as it is now.

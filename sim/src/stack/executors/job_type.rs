@@ -189,7 +189,7 @@ impl World {
 }
 
 impl SimulatedClient {
-    /// Deletes all jobs of a type, and checks that their data goes too.
+    /// Deletes all applied jobs, and checks that their data goes too.
     pub(in crate::stack) async fn check_garbage(&mut self) {
         let simulation = self.simulation.clone();
         let lease = simulation.world().plan.executors.lease();
@@ -200,8 +200,7 @@ impl SimulatedClient {
             let roots: Vec<String> = {
                 let world = simulation.world();
                 let jobs = world.commits.reference.state.jobs().map(|(_, job)| job);
-                let is_root =
-                    |job: &&pb::Job| job.options().engine.is_some() && job.progress().parent.is_empty();
+                let is_root = |job: &&pb::Job| job.progress.as_ref().is_some_and(|it| it.parent.is_empty());
                 jobs.filter(is_root).map(|job| job.id.clone()).collect()
             };
             for id in roots {

@@ -180,8 +180,9 @@ fn due(node: &Node, leadership: &mut Leadership, now: Time, wall_ms: u64) -> Vec
         if job.state() == JobState::Canceling && job.cancel_deadline_ms <= time {
             duties.push(Duty::Force(id.clone()));
         }
-        let is_scheduled =
-            matches!(job.state(), JobState::Created | JobState::Running) && !job.progress().paused;
+        let is_scheduled = matches!(job.state(), JobState::Created | JobState::Running)
+            && !job.progress().paused
+            && job.progress().awaits.is_empty();
         if is_scheduled && job.progress().cursor.is_some_and(|it| it.next_wall_ms <= wall_ms) {
             duties.push(Duty::Run(id.clone()));
         }

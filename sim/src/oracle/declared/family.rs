@@ -39,6 +39,8 @@ pub(super) fn check(
 ) {
     let (state, progress) = (step.after, job.progress());
     let says = || step.says(format_args!("job {id} is {:?} at {progress:?}", job.state()));
+    // A later apply may have taken a dependency away.
+    memory.unreached.retain(|name| job.options().after.contains(name));
     memory.unreached.retain(|name| !is_reached(state, state, name) && !is_reached(state, step.before, name));
     let is_early = !memory.unreached.is_empty() && state.tasks(id).any(|(_, task)| task.epoch != 0);
     let is_decided = |name: &String| {

@@ -30,14 +30,14 @@ fn planned_kinds(seeds: core::ops::Range<u64>) -> BTreeSet<&'static str> {
 
 #[test]
 fn seeds_are_clean_and_what_they_plan_happens() {
-    let summary = run(&job(0..100, true), |_| ());
+    let summary = run(&job(0..110, true), |_| ());
     assert!(summary.clean(), "{:#?}", summary.failures);
     // Excused stalls must stay rare, or they would hide failures.
     assert!(summary.excused.len() <= 8, "{:#?}", summary.excused);
     assert_eq!(summary.counts.get(MEMORY_LEFT), None);
-    let planned = planned_kinds(0..100);
+    let planned = planned_kinds(0..110);
     assert!(!planned.is_empty());
-    // The rarest of these, a full disk, happens in three of these seeds.
+    // The rarest of these, such as a full disk and a fenced worker, happen in one or two of these seeds.
     let usual = [
         "executor registered again",
         "killed by its guard",

@@ -2,9 +2,11 @@
 
 #[cfg(not(madsim))]
 mod file;
+mod recorder;
 
 #[cfg(not(madsim))]
 pub use file::{FileTape, TapeOptions};
+pub use recorder::record;
 
 use crate::rt::Finished;
 use core::fmt::Debug;

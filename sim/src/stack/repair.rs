@@ -95,6 +95,19 @@ impl Simulation {
         self.still_broken(&core);
     }
 
+    /// Restarts the masters of the core that have stopped after the repair, because of a write that had failed before it.
+    pub(super) async fn restart_stopped(&self, core: &CorePlan) {
+        for place in core.masters.iter().map(|&place| usize::from(place)) {
+            let has_stopped = {
+                let world = self.world();
+                world.masters[place].stopped && !world.masters[place].gone && world.is_member(place)
+            };
+            if has_stopped {
+                self.mend_master(place).await;
+            }
+        }
+    }
+
     async fn mend_master(&self, place: usize) {
         while self.world().masters[place].pauses > 0 {
             self.resume_master(place);

@@ -39,6 +39,7 @@ impl Simulation {
         let mut looks: VecDeque<(u64, u64)> = VecDeque::new();
         loop {
             self.wait_ms(LOOK_MS).await;
+            self.restart_stopped(&core).await;
             for &place in &core.executors {
                 // An agent that was asked to end must be started again.
                 self.start_agent(usize::from(place));

@@ -126,7 +126,8 @@ fn is_judged(step: &Step<'_>, id: &JobId, job: &pb::Job) -> bool {
         None => !was_on_trial || progress.change().is_some() || proven >= job.specification().tasks as usize,
         Some(trial) if trial.failure.is_empty() => {
             let counts_time = step.has_tended && !progress.paused && progress.awaits.is_empty();
-            !has_failed(step, id, progress.version)
+            // A failure in the entry that ends a rollback came before the trial that this entry begins.
+            !(was_on_trial && has_failed(step, id, progress.version))
                 && (!counts_time || step.after.time().0 < trial.deadline_ms)
         }
         Some(_) => true,

@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// One in this many requests to the bucket fails, also when the other faults are over.
+/// One in this many requests to the bucket fails, also when the other faults are over, until [`MemoryFiles::repair`].
 const FAILS_ONE_IN: u64 = 12;
 
 /// Clones share their content.
@@ -22,13 +22,20 @@ pub(in crate::stack) struct MemoryFiles(Arc<Mutex<Content>>);
 struct Content {
     files: BTreeMap<PathBuf, Vec<u8>>,
     directories: BTreeSet<PathBuf>,
-}
-
-fn may_fail() -> io::Result<()> {
-    if random().is_multiple_of(FAILS_ONE_IN) { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
+    is_repaired: bool,
 }
 
 impl MemoryFiles {
+    /// Ends the failures of the bucket.
+    pub(super) fn repair(&self) {
+        lock(&self.0).is_repaired = true;
+    }
+
+    fn may_fail(&self) -> io::Result<()> {
+        let fails = !lock(&self.0).is_repaired && random().is_multiple_of(FAILS_ONE_IN);
+        if fails { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
+    }
+
     fn content(&self, path: &Path) -> io::Result<Vec<u8>> {
         lock(&self.0).files.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
@@ -103,21 +110,21 @@ impl Bucket for MemoryFiles {
     fn put(&self, name: &str, content: &[u8]) -> io::Result<()> {
         // The answer is what gets lost.
         self.write(Path::new(""), name, content)?;
-        may_fail()
+        self.may_fail()
     }
 
     fn get(&self, name: &str) -> io::Result<Vec<u8>> {
-        may_fail()?;
+        self.may_fail()?;
         self.content(Path::new(name))
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        may_fail()?;
+        self.may_fail()?;
         self.remove_file(Path::new(name))
     }
 
     fn list(&self, folder: &str, limit: usize) -> io::Result<Vec<String>> {
-        may_fail()?;
+        self.may_fail()?;
 
         // As in S3, a folder is only the beginning of a name.
         let content = lock(&self.0);

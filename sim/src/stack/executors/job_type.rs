@@ -36,8 +36,8 @@ struct Program {
     simulation: Simulation,
     serial: u64,
     attempt: Attempt,
-    /// The entry that has created its job, or the job of its JobMaster.
-    created: u64,
+    /// Its job, or that of its JobMaster, with the entry that has created it: ids are reused, and one entry can create several runs.
+    owner: String,
     draws: Rng,
     /// The acknowledged files that it has written, by resource.
     own: BTreeMap<String, BTreeSet<String>>,
@@ -55,12 +55,13 @@ pub(super) async fn run(simulation: Simulation, serial: u64, attempt: Attempt) {
         let own = attempt.id.task.job.as_str();
         let root =
             if matches!(role, Role::Worker(_)) { own.rsplit_once('.').unwrap_or_default().0 } else { own };
-        let root = JobId::parse(root).and_then(|root| world.commits.reference.state.job(&root));
+        let job = JobId::parse(root).and_then(|root| world.commits.reference.state.job(&root));
+        let owner = format!("{root}-{}", job.map_or(0, |job| job.created_index));
 
         Program {
             simulation: simulation.clone(),
             serial,
-            created: root.map_or(0, |job| job.created_index),
+            owner,
             draws: Rng::new(world.draw(Purpose::Process, &[serial]), 0),
             attempt,
             own: BTreeMap::new(),
@@ -138,7 +139,7 @@ impl Program {
 
     /// Opens a resource, writes a file, checks all files, and may persist it. The content of a file is its name.
     async fn use_resource(&mut self, context: &Context, id: &str) {
-        let prefix = format!("{}{id}/", self.created);
+        let prefix = format!("{}{id}/", self.owner);
         let place = (prefix.clone(), if id.starts_with("/local/") { self.attempt.executor.0 } else { 0 });
         let mut expected = self.simulation.world().persisted.get(&place).cloned().unwrap_or_default();
         let Ok(resource) = context.open(id).await else { return };
@@ -192,6 +193,8 @@ impl SimulatedClient {
     /// Deletes all applied jobs, and checks that their data goes too.
     pub(in crate::stack) async fn check_garbage(&mut self) {
         let simulation = self.simulation.clone();
+        simulation.world().bucket.repair();
+
         let lease = simulation.world().plan.executors.lease();
         let within = lease.ttl + lease.grace + 2 * GARBAGE_PERIOD.1;
         let deadline = simulation.now() + within.as_millis() as u64 * MILLISECOND;

@@ -147,11 +147,18 @@ impl World {
             if let Some(oracles) = &mut self.oracles {
                 oracles.contact.follows((at, run), now);
             }
-            let (own, known) = (node.raft().membership(), node.state().members().map(Members::membership));
+        }
+        // By the state's own index, because a node that fails to follow its state does not change `members_at` either.
+        let known = node.state().members();
+        let applied = (run, Index(known.map_or(0, Members::index)), members_at);
+        if core::mem::replace(&mut self.members_checked[at], applied) != applied {
+            let own = node.raft().membership();
+            let known = known.map(Members::membership);
             self.ledger.hold(Rule::MembersFollow, known.is_none_or(|known| known == own), || {
                 format!("node {} decides with {own}; its state says {known:?}", at + 1)
             });
         }
+
         if members_at <= self.member_history.at {
             return;
         }

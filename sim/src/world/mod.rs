@@ -215,6 +215,8 @@ pub struct World {
     founders: Membership,
     /// For each master its run, and the entry that made the members it uses.
     follows: Vec<(u64, Index)>,
+    /// For each master its run, and the entries that made the members of its state and of its Raft, when they were last compared.
+    members_checked: Vec<(u64, Index, Index)>,
     /// Masters with a wrong hash of their state.
     wronged: BTreeSet<usize>,
     /// Leaders that took a wrong hash for that of the majority, because it was: with the term and the index.
@@ -290,6 +292,7 @@ impl World {
             levels: programs::Levels::default(),
             founders: Membership::of((1..=plan.masters.founding() as u64).map(NodeId)),
             follows: vec![(0, Index(0)); plan.masters.clocks.len()],
+            members_checked: vec![Default::default(); plan.masters.clocks.len()],
             wronged: BTreeSet::new(),
             misjudged: BTreeSet::new(),
             reported_hashes: BTreeMap::new(),

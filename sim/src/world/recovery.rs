@@ -199,6 +199,7 @@ impl World {
         self.member_history = MemberHistory::of(start.heir.state.members().cloned());
         self.levels = Levels::of(&start.heir.state, &start.masters);
         self.follows.fill((0, Index(0)));
+        self.members_checked.fill(Default::default());
         self.wronged.clear();
         self.misjudged.clear();
         self.missing_alarms.clear();

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub(super) struct Engine {
-    /// The last change of each attempt.
-    sequences: BTreeMap<(String, u64), u64>,
+    /// The last change of each attempt, with its number.
+    sequences: BTreeMap<(String, u64), (u64, Option<Change>)>,
     pub(super) removed: BTreeSet<u64>,
 }
 
@@ -44,12 +44,14 @@ impl Engine {
             _ => None,
         };
         if let Some(request @ pb::EngineRequest { attempt: Some(attempt), sequence, .. }) = request {
-            let last = self.sequences.insert((attempt.job.clone(), attempt.epoch), *sequence);
-            ledger.hold(
-                Rule::EngineFenced,
-                holds(step.before, Some(attempt)) && last <= Some(*sequence),
-                || step.says(format_args!("{request:?} is taken")),
-            );
+            let change = (*sequence, change_of(request).cloned());
+            let last = self.sequences.insert((attempt.job.clone(), attempt.epoch), change.clone());
+
+            // Only a repetition has the same number: otherwise a late copy of one change could undo the next.
+            let is_in_order = last.is_none_or(|last| last.0 < *sequence || last == change);
+            ledger.hold(Rule::EngineFenced, holds(step.before, Some(attempt)) && is_in_order, || {
+                step.says(format_args!("{request:?} is taken"))
+            });
         }
         if let Some(Change::PersistResource(id)) = request.and_then(change_of) {
             let written = step.touched.iter().filter(|key| matches!(key, RecordKey::Resource(_)));

@@ -32,6 +32,10 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             (new.stage(), new.loaded, new.begun) == (stage, is_loaded, has_begun),
             old,
         );
+        // Simulated sources grow without end, so only a load can finish.
+        let finishes = new.stage() == Stage::Finished && old.stage() != Stage::Finished;
+        step.hold(ledger, Rule::TargetWhole, !finishes || old.mode() == pb::TaskMode::Full, old);
+
         let may_change = new.loaded || !after.workers.contains_key(&old.load_worker);
         step.hold(ledger, Rule::LoadPinned, may_change || new.load_worker == old.load_worker, old);
     }

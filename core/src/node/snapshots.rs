@@ -134,7 +134,8 @@ impl Node {
 
     /// Compacts in pieces, because dropping very many entries at once takes long.
     fn compact_in_pieces(&mut self, index: Index) {
-        let piece = Index(self.raft.first_index().0 + limits::RELEASED_ENTRIES);
+        let entries = limits::several_pieces(limits::RELEASED_ENTRIES as usize);
+        let piece = Index(self.raft.first_index().0 + entries as u64);
         if let Some(index) = self.raft.compact(index.min(piece)) {
             self.trace(TraceEvent::Compacted { index });
         }

@@ -26,6 +26,8 @@ struct Told {
     released: Index,
     /// The size of its log after the previous step.
     bytes: u64,
+    /// Where its log began then.
+    first: Index,
     /// What it had carried out before this input.
     applied: Index,
     /// The newest state that it has begun to write aside, and whether that is under way.
@@ -84,11 +86,15 @@ impl Logs {
         // The inputs of a step may exceed the limit. The next step then compacts the log.
         let bytes = core::mem::replace(&mut told.bytes, raft.log_bytes()).min(raft.log_bytes());
         snapshot_due(ledger, master, told, plan);
+
         let released = told.released;
+        let first_before = core::mem::replace(&mut told.first, raft.first_index());
+        let piece = limits::several_pieces(limits::RELEASED_ENTRIES as usize) as u64;
         // A log is compacted at the end of a batch.
         if told.run == master.run && released.0 > 0 && master.batch.is_none() {
             // Entries that are not durable on its own disk are kept until they are.
             let holds = raft.first_index() > released.min(raft.durable_index())
+                || raft.first_index().0 >= first_before.0 + piece
                 || (bytes <= held && lacked(raft, now, plan).is_some_and(|has| has < released));
             ledger.hold(Rule::LogReleased, holds, || {
                 format!(

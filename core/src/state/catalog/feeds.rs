@@ -3,7 +3,7 @@
 use super::{Tables, Txn};
 use crate::{
     level::TICKS_LEVEL,
-    limits::{FEED_BYTES, FEED_MESSAGES, TICKS_AHEAD},
+    limits::{FEED_BYTES, FEED_MESSAGES, TICKS_AHEAD, several_pieces},
     refuse::{invalid, stale},
     state::{
         feature::Outcome,
@@ -113,7 +113,7 @@ pub(crate) fn publish(txn: &mut Txn<'_>, feed: Feed, timestamp: u64, body: Optio
     txn.put(&position, pb::FeedMessage { feed: feed.into(), position: position.0, timestamp, body });
 
     while let kept = txn.tables().feeds.of(feed)
-        && (kept.messages.len() > FEED_MESSAGES || kept.bytes > FEED_BYTES)
+        && (kept.messages.len() > several_pieces(FEED_MESSAGES) || kept.bytes > FEED_BYTES)
         && let Some(&(oldest, _)) = kept.messages.get_min()
     {
         head.kept_after = oldest.0;

@@ -25,6 +25,7 @@ pub enum Purpose {
     Call,
     Operator,
     Batch,
+    Tape,
 }
 
 /// A random number for this purpose.

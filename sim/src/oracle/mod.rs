@@ -305,11 +305,13 @@ rules! {
     ImportWhole = "V9 an import has the keys and leases of its source, up to the cut-over",
     PodsFollowed = "R15 the members follow the replicas, and a pod ends only after its removal",
     AddedAsAsked = "R15 a member that was added as a learner votes only after its promotion",
+    TapeReplays = "G6 a master's tape is complete up to its limit, and replays to the same outputs",
 }
 
 impl Rule {
     /// The rules for code that only the stack level runs.
-    pub const OF_THE_STACK: [Self; 13] = [
+    pub const OF_THE_STACK: [Self; 14] = [
+        Self::TapeReplays,
         Self::OwnWrites,
         Self::LockHeld,
         Self::LockPasses,

@@ -216,6 +216,8 @@ pub enum ServiceStep {
     UseToken,
     /// Create one of two sources, and start a task that copies it for ever, unless they exist.
     StartMigration,
+    /// Pause the task of such a migration, and resume it a moment later.
+    PauseMigration,
     /// Start a process that wants the files of a master in external mode, unless one runs.
     HoldFiles,
     /// Ask that process to end.
@@ -228,6 +230,10 @@ pub enum ServiceStep {
     ReadOutput,
     /// Wait for a lock, and work while it is held.
     RunLocked,
+    /// For a moment, let connections anywhere break in the middle of a packet.
+    TearPackets,
+    /// Replay all tapes so far. In a plan with this step, masters record as with `--record-tape`.
+    ReplayTapes,
     /// Change the number of replicas. In a plan with this step, the masters are the pods of a StatefulSet.
     Scale,
     /// Add a master that is no founder, over etcd's API. In a plan with this step, masters announce themselves.

@@ -208,6 +208,12 @@ impl SimulatedClient {
                     self.ask(request.into()).await;
                 }
             }
+            ServiceStep::PauseMigration => {
+                self.ask(workers::control_migration(luck % 2, pb::StageAction::Pause).into()).await;
+                simulation.wait_ms(draws.range(0, 600)).await;
+                self.ask(workers::control_migration(luck % 2, pb::StageAction::Resume).into()).await;
+            }
+            ServiceStep::TearPackets => simulation.tear_packets(draws).await,
             ServiceStep::HoldFiles => {
                 self.simulation.start_program(place, |leave| simulation.hold_files(place, luck, leave));
             }
@@ -215,6 +221,7 @@ impl SimulatedClient {
                 self.simulation.start_program(place, |leave| simulation.import(place, luck, leave));
             }
             ServiceStep::ReadOutput => self.read_output(draws).await,
+            ServiceStep::ReplayTapes => simulation.replay_tapes().await,
             ServiceStep::RunLocked => self.run_locked(draws).await,
             ServiceStep::Scale => {
                 let mut world = simulation.world();

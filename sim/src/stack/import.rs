@@ -125,6 +125,9 @@ impl Simulation {
         if let Some(cut_over) = cut_over {
             import.follow(cut_over, || ()).await?;
         }
+
+        // Over a slow link, leases of the copied keys may end before they are read.
+        self.wait_ms([0, 0, 1_500][random() as usize % 3]).await;
         import.finish().await
     }
 

@@ -1,8 +1,10 @@
 //! Keeps which links are cut, and other faults of the network.
 
-use super::shared::World;
+use super::shared::{Simulation, World};
 use crate::{draw::MILLION, network::Endpoint};
 use madsim::{net::NetSim, task::NodeId as MachineId};
+use quorate_client::simulated::tear_packets;
+use quorate_core::random::Rng;
 use quorate_net::rt::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,6 +91,21 @@ impl Links {
         let machines = |endpoint| self.machines.get(&endpoint).into_iter().flatten().copied();
         let pairs = |(from, to)| machines(from).flat_map(move |from| machines(to).map(move |to| (from, to)));
         wanted.into_iter().flat_map(pairs).collect()
+    }
+}
+
+impl Simulation {
+    /// Tears some packets of all connections for up to 60 ms, unless the faults are over.
+    pub(super) async fn tear_packets(&self, draws: &mut Rng) {
+        if self.world().settling {
+            return;
+        }
+
+        let one_in = draws.range(3, 20);
+        self.world().event("net", "tears", || format!("one packet in {one_in}"));
+        tear_packets(one_in);
+        self.wait_ms(draws.range(5, 60)).await;
+        tear_packets(0);
     }
 }
 

@@ -11,14 +11,12 @@ use crate::{
     master::{CLUSTER, WIPED_STORAGE},
     oracle::Rule,
     plan::{Fault, FaultKind, Plan},
-    tapes::Tapes,
 };
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};
 use quorate_core::{
     contract::{Config, MemberAddress, Recovered},
     point::Failpoint,
     random::Rng,
-    tape::{StartRef, TapeWriter},
     types::{NodeId, StorageId},
 };
 use quorate_net::{
@@ -26,7 +24,6 @@ use quorate_net::{
     rt::{Duration, Listener, oneshot, random},
     server::{Security, start_node_with},
     storage::{Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions},
-    tape::{Recording, TapeSource},
     tokens::Tokens,
 };
 use quorate_proto::v1 as pb;
@@ -220,20 +217,6 @@ impl World {
     }
 }
 
-/// The tape of one run of a master. It is written directly: another thread would be a task here, and change the run.
-#[derive(Debug)]
-struct MemoryTape {
-    tapes: Tapes,
-    place: u8,
-    run: u64,
-}
-
-impl TapeSource for MemoryTape {
-    fn begin(self: Box<Self>, start: &StartRef<'_>) -> std::io::Result<Recording> {
-        Ok((Box::new(TapeWriter::begin(self.tapes.sink(self.place, self.run), start)), None))
-    }
-}
-
 /// Starts what `quorate server` runs beside a node.
 fn equip(
     mut node: RunningNode,
@@ -329,9 +312,7 @@ impl Simulation {
         let scrubbed = log.snapshots();
         let helper = log.helper();
         let log = Watched { inner: log, place, simulation: self.clone() };
-        let tape = self.world().tapes.clone().map(|tapes| {
-            Box::new(MemoryTape { tapes, place: place as u8, run: number }) as Box<dyn TapeSource>
-        });
+        let tape = self.world().tape_for(place);
         let parts = NodeParts {
             config,
             recovered,

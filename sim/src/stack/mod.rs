@@ -10,7 +10,7 @@
 //! * [`clients`], [`history`]: the workload, and the answers to it.
 //! * [`etcd`], [`streams`]: clients of etcd's services, logins, watches and feeds. [`quiet`]: what is held once they have gone.
 //! * [`programs`]: machines for [`workers`] of a migration, for processes in [`external`] mode, and for an [`import`].
-//! * [`lock_command`]: work under a lock.
+//! * [`lock_command`]: work under a lock. [`tapes`]: what masters record.
 //! * [`faults`], [`links`], [`damage`]: the faults. [`repair`], [`settle`]: repairs, and the checks after them.
 //! * [`run`]: runs one plan on a new thread.
 //!
@@ -38,10 +38,10 @@ mod pods;
 mod programs;
 mod quiet;
 mod repair;
-
 mod settle;
 mod shared;
 mod streams;
+mod tapes;
 mod workers;
 
 pub mod run;

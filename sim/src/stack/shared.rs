@@ -15,6 +15,7 @@ use super::{
     pods::Pods,
     programs::Programs,
     streams::Subscriptions,
+    tapes::RecordedTape,
     workers::files::FileServer,
 };
 use crate::{
@@ -114,6 +115,8 @@ pub(super) struct World {
     pub(super) counts: BTreeMap<&'static str, u64>,
     /// Records the masters, if that is wanted.
     pub(super) tapes: Option<Tapes>,
+    /// The tapes that the plan lets masters record.
+    pub(super) recorded: Vec<RecordedTape>,
     /// How many events there were.
     pub(super) events: u64,
     /// The run ends after this many.
@@ -254,6 +257,7 @@ impl Simulation {
             asked: Asked::default(),
             counts: BTreeMap::new(),
             tapes,
+            recorded: Vec::new(),
             events: 0,
             events_max,
             over_bound: false,

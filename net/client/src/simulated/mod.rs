@@ -9,5 +9,5 @@ mod timer;
 pub use channel::Channel;
 pub(crate) use channel::Settings;
 pub use clock::lose_time;
-pub use socket::TcpStream;
+pub use socket::{TcpStream, tear_packets};
 pub use timer::Timer;

@@ -1,31 +1,53 @@
 //! madsim's TCP stream, corrected where it differs from a real one.
 
+use crate::rt::random;
 use std::{
+    cell::Cell,
     io,
     pin::Pin,
     task::{Context, Poll, Waker},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+thread_local! {
+    /// One in this many packets is torn; 0 = none. A simulation has a thread of its own.
+    static TORN_ONE_IN: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Tears one in so many packets of all connections from now on; 0 = none. Only the first bytes of a torn packet arrive, and its
+/// connection is reset.
+pub fn tear_packets(one_in: u64) {
+    TORN_ONE_IN.set(one_in);
+}
+
 /// A simulated connection. Its end reaches the other side only over a link that works, so a machine that is cut off, or has lost
 /// its power, falls silent.
 #[derive(Debug)]
 pub struct TcpStream {
     stream: madsim::net::TcpStream,
-    /// madsim sends a packet for each flush, even an empty one, and HTTP/2 flushes after each packet that it reads.
-    has_unsent_bytes: bool,
+    /// The next packet. madsim sends one for each flush, even an empty one, and HTTP/2 flushes after each packet that it reads.
+    unsent: Vec<u8>,
+    is_reset: bool,
 }
 
 impl From<madsim::net::TcpStream> for TcpStream {
     fn from(stream: madsim::net::TcpStream) -> Self {
-        Self { stream, has_unsent_bytes: false }
+        Self { stream, unsent: Vec::new(), is_reset: false }
     }
 }
 
 impl TcpStream {
     fn send_packet(&mut self) {
+        let context = &mut Context::from_waker(Waker::noop());
+        let _buffered = Pin::new(&mut self.stream).poll_write(context, &self.unsent);
+        self.unsent.clear();
+
         // The only error says that the other side is gone. A real machine learns that from a packet, and so does this one.
-        let _sent = Pin::new(&mut self.stream).poll_flush(&mut Context::from_waker(Waker::noop()));
+        let _sent = Pin::new(&mut self.stream).poll_flush(context);
+    }
+
+    fn check_open(&self) -> io::Result<()> {
+        if self.is_reset { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(()) }
     }
 }
 
@@ -42,25 +64,29 @@ impl AsyncRead for TcpStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_open()?;
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for TcpStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.has_unsent_bytes = true;
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+    fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_open()?;
+        self.unsent.extend_from_slice(bytes);
+        Poll::Ready(Ok(bytes.len()))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if std::mem::take(&mut self.has_unsent_bytes) {
+        if !self.unsent.is_empty() {
+            let one_in = TORN_ONE_IN.get();
+            if one_in > 0 && random().is_multiple_of(one_in) {
+                let arriving = random() as usize % self.unsent.len();
+                self.unsent.truncate(arriving);
+                self.is_reset = true;
+            }
             self.send_packet();
         }
-        Poll::Ready(Ok(()))
+        Poll::Ready(self.check_open())
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -26,7 +26,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Rng;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 22;
+pub const GENERATOR: u32 = 23;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -21,7 +21,7 @@ use quorate_core::random::Rng;
 type Scene = fn(&mut Rng, &mut Plan);
 
 /// All scenes, each with the percentage of seeds that have it, and the most clients that it adds.
-const SCENES: [(u64, usize, Scene); 11] = [
+const SCENES: [(u64, usize, Scene); 13] = [
     (45, 2, keys),
     (35, 3, lock),
     (30, 2, logins),
@@ -33,6 +33,8 @@ const SCENES: [(u64, usize, Scene); 11] = [
     (20, 2, locked_work),
     (20, 1, import),
     (30, 1, members),
+    (10, 1, tapes),
+    (25, 1, torn_packets),
 ];
 
 pub(super) fn add_to(plan: &mut Plan) {
@@ -150,7 +152,8 @@ fn migration(draws: &mut Rng, plan: &mut Plan) {
         return;
     }
 
-    busy_client(draws, plan, 1_500, |draws| one_of(draws, &[Step::StartMigration]));
+    let steps = [Step::StartMigration, Step::StartMigration, Step::StartMigration, Step::PauseMigration];
+    busy_client(draws, plan, 1_200, |draws| one_of(draws, &steps));
 
     let crashes_in = *pick(draws, &[15, 50, 1_000]);
     let clients = [0, 1, 2].map(|name| {
@@ -244,5 +247,25 @@ fn members(draws: &mut Rng, plan: &mut Plan) {
             let kind = FaultKind::Crash { master: some_place(draws, plan) };
             plan.faults.push(Fault { at_ms: at_ms + draws.range(0, 20), for_ms: draws.range(50, 800), kind });
         }
+    }
+}
+
+/// Masters record their inputs, and their tapes are replayed when the faults end.
+fn tapes(draws: &mut Rng, plan: &mut Plan) {
+    let client = more_clients(plan, 1);
+    add(plan, client, plan.duration_ms.saturating_sub(1), one_of(draws, &[Step::ReplayTapes]));
+}
+
+/// Connections break in the middle of a packet, half of the times while a watch begins.
+fn torn_packets(draws: &mut Rng, plan: &mut Plan) {
+    let client = more_clients(plan, 1);
+
+    let mut at_ms = draws.range(600, 1_500);
+    while at_ms < plan.duration_ms {
+        if percent(draws, 50) {
+            add(plan, client, at_ms, one_of(draws, &[Step::WatchKeys]));
+        }
+        add(plan, client, at_ms, one_of(draws, &[Step::TearPackets]));
+        at_ms += draws.range(100, 1_200);
     }
 }

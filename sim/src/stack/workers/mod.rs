@@ -45,6 +45,13 @@ pub(super) fn start_migration(number: u32) -> [pb::ChangeSourcesRequest; 2] {
         .map(|change| pb::ChangeSourcesRequest { request_id: None, change: Some(change) })
 }
 
+/// The request that pauses or resumes one of those tasks.
+pub(super) fn control_migration(number: u32, action: pb::StageAction) -> pb::ChangeSourcesRequest {
+    let control =
+        pb::ControlTask { task: format!("steady-{number}"), action: action.into(), ..Default::default() };
+    pb::ChangeSourcesRequest { request_id: None, change: Some(Change::ControlTask(control)) }
+}
+
 impl Simulation {
     /// Runs a worker like `quorate worker`.
     pub(super) async fn run_worker(self, client: usize, number: u8, ttl_ms: u64, leave: Arc<Notify>) {

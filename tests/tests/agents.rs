@@ -158,6 +158,19 @@ fn an_executor_that_is_interrupted_leaves_no_process_behind() {
 }
 
 #[test]
+fn an_executor_that_needs_more_grace_than_the_masters_give_fails_and_says_why() {
+    let mut cluster = Cluster::prepare(Options { masters: 1, agents: 1, ..Options::default() });
+    // This fits the default grace, but not the shorter one of these masters.
+    cluster.agent(1).set("QUORATE_EXECUTOR_KILL", "1500ms");
+    cluster.start_all();
+
+    let ended = cluster.agent(1).ended(SOON);
+    let log = cluster.agent(1).log();
+    assert!(!ended.success(), "{log}");
+    assert!(log.contains("the masters' lease does not fit this executor's settings"), "{log}");
+}
+
+#[test]
 fn executors_are_listed_shown_and_removed() {
     let cluster = Cluster::start(Options { agents: 2, ..Options::default() });
     let cli = cluster.cli();

@@ -135,11 +135,12 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         let mut is_shutting_down = false;
 
         loop {
-            if self.drain() {
-                return Ok(());
-            }
+            let has_stopped = self.drain();
             if let Some(message) = self.refused.take() {
                 return Err(AgentError::Refused { message });
+            }
+            if has_stopped {
+                return Ok(());
             }
 
             // Timers stop while the machine is suspended, so a long one would fire too late.

@@ -13,6 +13,7 @@ use quorate_proto::{
     },
     v1 as pb,
 };
+use std::pin::pin;
 
 /// The pause before a failed renewal, or a failed look at a lock's key, is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -120,7 +121,13 @@ impl Client {
     ) -> Result<Option<F::Output>, LockError> {
         let asked = Instant::now();
         let grant = pb::KeysRequest::from(LeaseGrantRequest { ttl: ttl_seconds, id: 0 });
-        let lease = self.call(grant.once()).await?.into_lease();
+        let mut stop = pin!(stop);
+        let lease = select! {
+            biased;
+            // A lease that is granted all the same has no key, and expires by itself.
+            () = &mut stop => return Ok(None),
+            granted = self.call(grant.once()) => granted?.into_lease(),
+        };
 
         let hold = async {
             let held = self.campaign(CampaignRequest { name, lease: lease.id, value }).await?;

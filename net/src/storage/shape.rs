@@ -131,6 +131,10 @@ impl LogMetadata {
             return Err(format!("the log's start {at:?} is not in the log, which ends at {:?}", self.last()));
         }
 
+        if let Some(later) = self.runs.first().filter(|first| unknown && first.term < at.term) {
+            return Err(format!("the log's start {at:?} has a higher term than its entry {later:?}"));
+        }
+
         self.start = at;
         if at.index >= self.before.index {
             self.before = at;

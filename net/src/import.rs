@@ -131,7 +131,7 @@ impl Import {
     /// Checks that the source answers and that the target is empty. Also returns the number of keys to copy.
     ///
     /// # Errors
-    /// No key was written then.
+    /// The source does not answer, or the target has keys or leases. Nothing was copied.
     pub async fn begin(
         connector: SourceConnector,
         target: Client,

@@ -91,7 +91,7 @@ pub trait Machine: Send + Sync + 'static {
     fn discard(&self, attempt: &AttemptId);
 }
 
-/// The connection to a guard.
+/// The connection to a guard. Dropping it kills the attempt.
 pub trait Guard: Send {
     /// Sends an order. That a guard has died shows in its reports.
     fn order(&mut self, order: Order) -> impl Future<Output = ()> + Send;
@@ -105,7 +105,7 @@ pub trait Files: Debug + Send + Sync {
     /// Creates a directory and those above it, unless they exist.
     fn create_directory(&self, path: &Path, mode: u32) -> io::Result<()>;
 
-    /// The names in a directory, the one that was changed longest ago first. A directory that cannot be read has none.
+    /// The names in a directory, oldest first by their modification times. A directory that cannot be read has none.
     fn names(&self, directory: &Path) -> Vec<String>;
 
     /// The paths of at most `most` files at any depth, relative to the directory.

@@ -1,4 +1,5 @@
-//! The runtime of an executor: it drives [`quorate_core::agent::Agent`] with real processes, each under a guard.
+//! The runtime of an executor: it drives [`quorate_core::agent::Agent`] with processes, each under a guard. It knows its machine
+//! only by the traits of `machine`, which `system` implements for a real one.
 //!
 //! ```text
 //! masters <- MasterLink <- runtime (owns the Agent) <- ExecutorService <- masters

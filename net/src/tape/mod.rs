@@ -6,6 +6,7 @@ mod recorder;
 
 #[cfg(not(madsim))]
 pub use file::{FileTape, TapeOptions};
+#[doc(hidden)]
 pub use recorder::record;
 
 use crate::rt::Finished;

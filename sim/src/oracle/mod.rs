@@ -305,7 +305,7 @@ rules! {
     ImportWhole = "V9 an import has the keys and leases of its source, up to the cut-over",
     PodsFollowed = "R15 the members follow the replicas, and a pod ends only after its removal",
     AddedAsAsked = "R15 a member that was added as a learner votes only after its promotion",
-    TapeReplays = "G6 a master's tape is complete up to its limit, and replays to the same outputs",
+    TapeReplays = "G6 a tape replays to the same outputs, keeps its limit, and is complete without one",
 }
 
 impl Rule {

@@ -51,6 +51,7 @@ impl Files for MemoryFiles {
         Ok(())
     }
 
+    /// By name, because these files have no times: after a restart, other outputs are evicted first than on a real machine.
     fn names(&self, directory: &Path) -> Vec<String> {
         let content = lock(&self.0);
         let paths = below(content.files.keys().chain(&content.directories), directory);

@@ -9,9 +9,8 @@ use crate::{
     metastore::Metastore,
     rt::{self, Listener},
     storage::{
-        Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, differs,
-        lineage::{self, ClusterOrigin},
-        others_may_read, own,
+        Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, directory,
+        lineage::ClusterOrigin, others_may_read,
     },
     tape::{FileTape, TapeOptions, TapeSource},
     tls::Acceptor,
@@ -198,7 +197,7 @@ struct Opened {
     recovered: Recovered,
 }
 
-/// Finds what would keep [`open`] from succeeding, as far as that shows without changing any file.
+/// Checks a data directory, if there is one already.
 fn check_directory(
     data_dir: &Path,
     external: Option<Arc<dyn Disk>>,
@@ -210,13 +209,7 @@ fn check_directory(
         None => Arc::new(FileDisk::existing(data_dir)?),
     };
 
-    own::check(&*disk)?;
-    differs::check(&*disk)?;
-    // A restored cluster has another id than its settings give.
-    match (Identity::load(&*disk)?, ClusterOrigin::load(&*disk)?) {
-        (Some(found), None) => identity.check(&*disk, crate::storage::identity::FILE, &found),
-        _ => Ok(()),
-    }
+    directory::check(&*disk, identity)
 }
 
 fn open(data_dir: &Path, external: Option<Arc<dyn Disk>>, identity: Identity) -> Result<Opened, OpenError> {
@@ -226,22 +219,13 @@ fn open(data_dir: &Path, external: Option<Arc<dyn Disk>>, identity: Identity) ->
         None => (Arc::new(FileDisk::open(data_dir)?), StorageOptions::default()),
     };
 
-    own::check(&*disk)?;
+    let (log, recovered) = directory::open(Arc::clone(&disk), identity, options)?;
     if is_local && others_may_read(data_dir) {
         let directory = data_dir.display();
         tracing::warn!(
             "other users of this machine can look into the data directory, which holds what clients store: `chmod go= {directory}`"
         );
     }
-
-    let identity = lineage::adopt(&*disk, identity)?;
-    differs::check(&*disk)?;
-
-    let opened = Storage::open(Arc::clone(&disk), identity, options);
-    if let Err(OpenError::Lost { file, what, .. }) = &opened {
-        tracing::error!(%file, "the newest file of the log {what}: this master does not start");
-    }
-    let (log, recovered) = opened?;
 
     let origin = ClusterOrigin::load(&*disk)?;
     Ok(Opened { disk, origin, log, recovered })

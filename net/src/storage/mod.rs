@@ -26,6 +26,7 @@ pub mod batch;
 pub mod begun;
 pub mod choice;
 pub mod differs;
+pub mod directory;
 pub mod disk;
 pub mod error;
 pub mod frames;

@@ -23,7 +23,7 @@ use quorate_net::{
     NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
     rt::{Duration, Listener, oneshot, random},
     server::{Security, start_node_with},
-    storage::{Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions},
+    storage::{Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, directory},
     tokens::Tokens,
 };
 use quorate_proto::v1 as pb;
@@ -405,7 +405,7 @@ impl Simulation {
         if !master.troubles.unreadable.is_empty() {
             return Err(UNREADABLE.to_owned());
         }
-        let (log, recovered) = Storage::open(disk, identity, options).map_err(|error| {
+        let (log, recovered) = directory::open(disk, identity, options).map_err(|error| {
             master.may_stop |= master.troubles.rotten;
             master.gone |= master.troubles.rotten && !master.troubles.may_fail();
             error.to_string()

@@ -1,0 +1,44 @@
+//! Opens a master's data directory, after the checks that decide whether a master may start on it.
+
+use super::{
+    Disk, Identity, OpenError, Storage, StorageOptions, differs, identity,
+    lineage::{self, ClusterOrigin},
+    own,
+};
+use quorate_core::contract::Recovered;
+use std::sync::Arc;
+
+/// Finds what would keep [`open`] from succeeding, as far as that shows without changing any file.
+///
+/// # Errors
+/// The directory is another program's or another master's, or its state differs from the cluster's.
+pub fn check(disk: &dyn Disk, configured: Identity) -> Result<(), OpenError> {
+    own::check(disk)?;
+    differs::check(disk)?;
+
+    // A restored cluster has another id than its settings give.
+    match (Identity::load(disk)?, ClusterOrigin::load(disk)?) {
+        (Some(found), None) => configured.check(disk, identity::FILE, &found),
+        _ => Ok(()),
+    }
+}
+
+/// Completes an interrupted restore, and opens the log. A new directory gets the identity `configured`.
+///
+/// # Errors
+/// Those of [`check`], damage, or an error of the disk.
+pub fn open(
+    disk: Arc<dyn Disk>,
+    configured: Identity,
+    options: StorageOptions,
+) -> Result<(Storage, Recovered), OpenError> {
+    own::check(&*disk)?;
+    let identity = lineage::adopt(&*disk, configured)?;
+    differs::check(&*disk)?;
+
+    Storage::open(disk, identity, options).inspect_err(|error| {
+        if let OpenError::Lost { file, what, .. } = error {
+            tracing::error!(%file, "the newest file of the log {what}: this master does not start");
+        }
+    })
+}

@@ -37,7 +37,7 @@ fn seeds_are_clean_and_what_they_plan_happens() {
     assert_eq!(summary.counts.get(MEMORY_LEFT), None);
     let planned = planned_kinds(0..110);
     assert!(!planned.is_empty());
-    // The rarest of these, such as a full disk and a fenced worker, happen in one or two of these seeds.
+    // The rarest of these, such as a full disk, happen in one or two of these seeds.
     let usual = [
         "executor registered again",
         "killed by its guard",

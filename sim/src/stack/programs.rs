@@ -62,6 +62,26 @@ impl Simulation {
         Handle::current().restart(machine.handle.id());
     }
 
+    /// Lets the program that calls this stand still for a while, unless the plan has no faults, or they end sooner.
+    pub(super) async fn stand_still(&self, client: usize, for_ms: u64) {
+        let is_paused = {
+            let mut world = self.world();
+            let ends_ms = world.time() / 1_000_000 + for_ms;
+            !world.plan.faults.is_empty() && ends_ms < world.plan.duration_ms && world.pause_program(client)
+        };
+        if !is_paused {
+            return;
+        }
+
+        let simulation = self.clone();
+        Handle::current().create_node().build().spawn(async move {
+            simulation.wait_ms(for_ms).await;
+            simulation.world().resume_program(client);
+        });
+        // The pause takes effect at the next wait.
+        self.wait_ms(1).await;
+    }
+
     fn build_machine(&self, client: usize) {
         let simulation = self.clone();
         let start = move || {

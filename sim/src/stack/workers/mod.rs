@@ -12,7 +12,7 @@ use files::{SharedFiles, source_text};
 use quorate_core::random::Rng;
 use quorate_net::{
     Client, ClientOptions, Credentials,
-    rt::{Duration, Notify, lock, timeout},
+    rt::{Duration, Notify, lock, random, timeout},
     worker::{self, Migration, Position, Record, Target, Unit, WorkerError},
 };
 use quorate_proto::v1::{self as pb, change_sources_request::Change, source_config::Upstream};
@@ -20,6 +20,9 @@ use std::{path::Path, sync::Arc};
 
 /// The time between two writes of a subtask.
 const WRITE_PERIOD: Duration = Duration::from_millis(60);
+/// How often a worker stands still before it claims a target, and for how long: until another one has its source.
+const STALL_ONE_IN: u64 = 6;
+const STALL_MS: u64 = 4_000;
 /// The bytes of one write.
 const RECORD_BYTES: u64 = 24;
 /// The refusals of a target that are no fault: another task has it, or a later worker.
@@ -63,7 +66,13 @@ impl Simulation {
         let name = format!("w{number}");
         let registration =
             pb::RegisterWorkerRequest { name, ttl_ms, relay_ttl_ms: ttl_ms + 1_000, ..Default::default() };
-        let ended = worker::run(&masters, registration, Copier(self.clone()), leave.notified()).await;
+        let ended = worker::run(
+            &masters,
+            registration,
+            Copier { simulation: self.clone(), client },
+            leave.notified(),
+        )
+        .await;
         self.world().event(&programs::name(client), "ends", || format!("{ended:?}"));
     }
 }
@@ -83,7 +92,11 @@ impl World {
 }
 
 /// Copies a source that grows without end, and is the same for all, into the targets.
-struct Copier(Simulation);
+struct Copier {
+    simulation: Simulation,
+    /// The client whose program the worker is.
+    client: usize,
+}
 
 impl Migration for Copier {
     async fn run(&self, unit: Unit) -> Result<(), WorkerError> {
@@ -93,7 +106,7 @@ impl Migration for Copier {
         };
 
         let copied = self.copy(&unit, subtask).await;
-        let mut world = self.0.world();
+        let mut world = self.simulation.world();
         world.event("", "subtask", || format!("{:?} ends: {copied:?}", unit.work));
 
         if let Err(WorkerError::Lasting(why)) = &copied {
@@ -118,11 +131,16 @@ fn position(offset: u64) -> Position {
 
 impl Copier {
     async fn copy(&self, unit: &Unit, subtask: &pb::Subtask) -> Result<(), WorkerError> {
-        let server = Arc::clone(&self.0.world().file_server);
-        let files = SharedFiles { simulation: self.0.clone(), server, epoch: unit.work.epoch };
+        // A worker that stands still later holds the lock on its target. Only one that has not got so far meets the fence.
+        if random().is_multiple_of(STALL_ONE_IN) {
+            self.simulation.stand_still(self.client, STALL_MS).await;
+        }
+
+        let server = Arc::clone(&self.simulation.world().file_server);
+        let files = SharedFiles { simulation: self.simulation.clone(), server, epoch: unit.work.epoch };
         let mut target = Target::new(files, Path::new(""), subtask, unit);
         target.claim(position(0)).await?;
-        self.0.world().count("a target was claimed");
+        self.simulation.world().count("a target was claimed");
 
         loop {
             let at = target.position();

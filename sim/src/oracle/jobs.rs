@@ -450,6 +450,15 @@ impl Jobs {
         (old, new): (&pb::Task, &pb::Task),
     ) {
         if new.failures_total <= old.failures_total {
+            ledger.hold(
+                Rule::Tries,
+                new.failures <= old.failures || new.last_end() != AttemptEnd::Lost,
+                || {
+                    format!(
+                        "entry {index}: task {key} was lost with its executor, and counts that as a failure"
+                    )
+                },
+            );
             return;
         }
         let job = state.job(&key.job).and_then(|job| job.specification.as_ref());

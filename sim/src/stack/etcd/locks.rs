@@ -13,9 +13,9 @@ use quorate_core::random::Rng;
 use quorate_net::rt::{Duration, Tasks, sleep};
 use quorate_proto::{
     etcd::{
-        CampaignRequest, LeaderKey, LeaseGrantRequest, LeaseKeepAliveRequest, LockRequest, ProclaimRequest,
-        ResignRequest, UnlockRequest, election_client::ElectionClient, lease_client::LeaseClient,
-        lock_client::LockClient,
+        CampaignRequest, LeaderKey, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
+        LockRequest, ProclaimRequest, ResignRequest, UnlockRequest, election_client::ElectionClient,
+        lease_client::LeaseClient, lock_client::LockClient,
     },
     v1 as pb,
 };
@@ -133,8 +133,16 @@ impl SimulatedClient {
 
         let client = self.client.clone();
         let renewal = pb::KeysRequest::from(LeaseKeepAliveRequest { id: contender.lease });
+        let revocation = pb::KeysRequest::from(LeaseRevokeRequest { id: contender.lease });
+        // Some lose their lease early, while they wait for the lock or hold it.
+        let revokes_after = (draws.range(0, 3) == 0).then(|| Duration::from_millis(draws.range(0, 300)));
+
         let mut keeper = Tasks::default();
         keeper.spawn(async move {
+            if let Some(time) = revokes_after {
+                sleep(time).await;
+                let _revoked = client.call(revocation).await;
+            }
             loop {
                 sleep(RENEW).await;
                 let _renewed = client.call(renewal.clone()).await;

@@ -32,6 +32,8 @@ pub(in crate::stack) struct FileServer {
     locked: BTreeSet<PathBuf>,
     /// For each target, the highest epoch that has changed it.
     epochs: BTreeMap<PathBuf, u64>,
+    /// For each target, its size at its last sync.
+    synced: BTreeMap<PathBuf, u64>,
 }
 
 impl FileServer {
@@ -88,6 +90,20 @@ impl SharedFiles {
         call(&directory, name(path)).map_err(|error| {
             if error.is_missing() { ErrorKind::NotFound.into() } else { io::Error::other(error) }
         })
+    }
+
+    /// Checks that a checkpoint counts only bytes that would outlast a power loss, whether or not one comes.
+    fn check_checkpoint(&self, path: &Path, text: &[u8]) {
+        let source = name(path).trim_start_matches('.').trim_end_matches(".checkpoint");
+        let synced = lock(&self.server).synced.get(&path.with_file_name(source)).copied().unwrap_or(0);
+        let counted =
+            serde_json::from_slice(text).ok().and_then(|it: serde_json::Value| it["bytes"].as_u64());
+
+        self.simulation.world().ledger.hold(
+            Rule::TargetWhole,
+            counted.is_some_and(|it| it <= synced),
+            || format!("{} counts {counted:?} bytes, and {synced} are synced", path.display()),
+        );
     }
 
     /// Changes a target, and checks that it is the beginning of the source, and that no later epoch has changed it before.
@@ -150,7 +166,11 @@ impl Files for SharedFiles {
     }
 
     async fn sync(&self, file: &Locked) -> io::Result<()> {
-        self.call(&file.path, |directory, name| directory.sync(name)).await
+        let size = self
+            .call(&file.path, |directory, name| directory.sync(name).and_then(|()| directory.size(name)))
+            .await?;
+        lock(&self.server).synced.insert(file.path.clone(), size);
+        Ok(())
     }
 
     async fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
@@ -165,7 +185,12 @@ impl Files for SharedFiles {
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.call(from, |directory, from| directory.rename(from, name(to))).await
+        let rename = |directory: &MemoryDisk, from: &str| {
+            directory.rename(from, name(to)).and_then(|()| whole(directory, name(to)))
+        };
+        let checkpoint = self.call(from, rename).await?;
+        self.check_checkpoint(to, &checkpoint);
+        Ok(())
     }
 
     async fn sync_directory(&self, path: &Path) -> io::Result<()> {

@@ -42,6 +42,7 @@ pub(crate) use catalog::row_bytes;
 pub(crate) use options::pattern;
 pub use options::{applied_specification, dependency_order, is_relative_path};
 pub use sources::{check_source, check_task};
+pub use users::is_bcrypt;
 
 /// Names one change that a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,6 +14,8 @@ use core::time::Duration;
 pub const REQUEST_BYTES: usize = 1_536 * 1024;
 /// The payload of one log entry, in bytes: a request of the largest size and its header fit.
 pub const ENTRY_BYTES: usize = 2 * 1024 * 1024;
+/// A key with its value that comes from a file of etcd's. With its numbers, it must fit into one part of a snapshot.
+pub const LOADED_KEY_BYTES: usize = ENTRY_BYTES - 1024;
 /// The entries of one append message, in bytes; a single larger entry is sent alone. This and the next bounds are maxima and
 /// defaults: a node's [`FlowControl`](crate::config::FlowControl) may set less.
 pub const APPEND_BYTES: usize = 1024 * 1024;

@@ -23,11 +23,11 @@ pub(super) fn change(request: &pb::ChangeUsersRequest) -> Checked<Command> {
         Change::Enable(key) => require(key.len() == TOKEN_KEY_BYTES, "enable has no key for tokens"),
         Change::Disable(wanted) => require(*wanted, "disable is false: ask for enable instead"),
         Change::AddUser(it) | Change::SetPassword(it) => {
-            let is_hash =
-                it.hash.is_empty() || (it.hash.starts_with("$argon2") && it.hash.len() <= USER_NAME_BYTES);
+            let is_argon2 = it.hash.starts_with("$argon2") && it.hash.len() <= USER_NAME_BYTES;
+            let is_hash = it.hash.is_empty() || is_argon2 || is_bcrypt(&it.hash);
             // The refusal does not show the hash: it may be a password.
             name("user", &it.user)
-                .and(require(is_hash, "hash is wrong: it must be Argon2 as a PHC string, or empty"))
+                .and(require(is_hash, "hash is wrong: it must be Argon2 as a PHC string, bcrypt, or empty"))
         }
         Change::DeleteUser(user) => name("user", user),
         Change::AddRole(role) | Change::DeleteRole(role) => name("role", role),
@@ -40,6 +40,12 @@ pub(super) fn change(request: &pb::ChangeUsersRequest) -> Checked<Command> {
     }?;
 
     Ok(Command::Users { change: Box::new(change) })
+}
+
+/// Whether the hash of a password has the form of bcrypt's: `$2a$`, the cost, `$`, and 53 characters.
+#[must_use]
+pub fn is_bcrypt(hash: &str) -> bool {
+    hash.len() == 60 && matches!(hash.as_bytes(), [b'$', b'2', _, b'$', b'0'..=b'3', b'0'..=b'9', b'$', ..])
 }
 
 fn name(field: &str, name: &str) -> Checked<()> {

@@ -40,8 +40,8 @@ pub use machine::{Applied, ApplyContext, InheritError, RecoveryBlocker, RestoreP
 pub(crate) use migration::worker_offline;
 pub use rights::{Mode, Rights};
 pub use shared::members::Members;
-pub use store::range::Pages;
 pub(crate) use store::{Change, History, Space, Span};
+pub use store::{KeyLoadError, KeyLoader, range::Pages};
 
 // Former names and paths.
 pub use crate::{

@@ -2,11 +2,15 @@
 
 use super::{ROOT, Tables, Txn, is_root};
 use crate::{
+    command::is_bcrypt,
     key_error::KeyError,
-    level::USERS_LEVEL,
+    level::{BCRYPT_LEVEL, USERS_LEVEL},
     limits::{ROLE_BYTES, USER_ROLES, USERS},
     refuse::precondition,
-    state::feature::Outcome,
+    state::{
+        feature::Outcome,
+        hash::{Kind, digest},
+    },
 };
 use bytes::Bytes;
 use pb::{change_users_request::Change, client_reply::Body, new_limits::Of};
@@ -80,9 +84,24 @@ pub(crate) fn apply(txn: &mut Txn<'_>, change: Change) -> Outcome {
         Change::AuditKeys(wanted) => settings.audits_keys = wanted,
     }
 
+    if settings.enabled && settings.token_key.is_empty() {
+        settings.token_key = derived_token_key(txn.tables());
+    }
+
     settings.changes = settings.changes.wrapping_add(1);
     txn.put(&(), settings);
     Ok(Body::ChangeUsers(pb::ChangeUsersReply {}))
+}
+
+/// A key for tokens in a state that was made of etcd's files, where each master must come to the same one. It is as secret as
+/// the salts of all passwords together. Without a password it stays empty, and no token is valid.
+fn derived_token_key(access: &Tables) -> Bytes {
+    let hashes =
+        Vec::from_iter(access.users().map(|user| user.password_hash.as_bytes()).filter(|it| !it.is_empty()));
+    if hashes.is_empty() {
+        return Bytes::new();
+    }
+    Bytes::copy_from_slice(&digest(Kind::TokenKey, &[], &hashes).to_le_bytes())
 }
 
 /// Whether a change would delete the user root, or take the role root from that user.
@@ -182,4 +201,13 @@ pub(crate) fn downgrade_blocker(tables: &Tables, most: u32) -> Option<pb::Refusa
             "{users} users, {roles} roles and all limits need feature level {USERS_LEVEL}, and would be lost at level {most}: disable authentication, and delete them first"
         ))
     })
+}
+
+/// The refusal of a downgrade to programs that could not check the password of some user.
+pub(crate) fn bcrypt_blocker(tables: &Tables) -> Option<pb::Refusal> {
+    let user = tables.users().find(|user| is_bcrypt(&user.password_hash))?;
+    Some(precondition(format!(
+        "the password of {:?} is hashed with bcrypt, which needs feature level {BCRYPT_LEVEL}: set it again with `quorate user passwd`",
+        user.name
+    )))
 }

@@ -15,9 +15,9 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::Command,
+    command::{Command, is_bcrypt},
     key_error::KeyError,
-    level::{SAFEGUARDS_LEVEL, USERS_LEVEL},
+    level::{BCRYPT_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL},
 };
 use imbl::OrdMap;
 use pb::change_users_request::Change;
@@ -65,6 +65,16 @@ impl Access {
     /// The role does not exist.
     pub fn role(&self, name: &str) -> Result<&pb::UserRole, pb::Refusal> {
         self.roles.get(name).map(|role| &role.record).ok_or_else(|| KeyError::RoleNotFound.about(name))
+    }
+
+    /// All users in the order of their names, with the hashes of their passwords.
+    pub fn users(&self) -> impl Iterator<Item = &pb::User> {
+        self.users.values().map(AsRef::as_ref)
+    }
+
+    /// All roles, in the order of their names.
+    pub fn roles(&self) -> impl Iterator<Item = &pb::UserRole> {
+        self.roles.values().map(|role| &role.record)
     }
 
     /// The limits of a caller's user, and those of its address. The role root has only those that are set for the user by name,
@@ -159,8 +169,10 @@ impl Feature for Access {
         Some(audit::users(change))
     }
 
-    fn downgrade_blocker(&self, _: &View<'_>, level: u32) -> Option<pb::Refusal> {
+    fn downgrade_blocker(&self, view: &View<'_>, level: u32) -> Option<pb::Refusal> {
+        let loses_bcrypt = view.level >= BCRYPT_LEVEL && level < BCRYPT_LEVEL;
         change::downgrade_blocker(self, level)
+            .or_else(|| change::bcrypt_blocker(self).filter(|_| loses_bcrypt))
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
@@ -224,13 +236,18 @@ pub(crate) fn is_root(user: &pb::User) -> bool {
 
 /// Whether a user who has logged in with a password only replaces that password.
 ///
-/// A certificate does not suffice, because the password would outlive its revocation. The hash keeps its parameters, because
-/// they say how much memory and time each login costs a master.
+/// A certificate does not suffice, because the password would outlive its revocation. The hash keeps its parameters, or has
+/// the usual ones of Argon2 or bcrypt, because they say how much memory and time each login costs a master.
 fn is_own_password(rights: &Rights<'_>, new: &pb::Password) -> bool {
-    let Some(user) = rights.user else { return false };
-    let parameters = |hash: &str| hash.rsplitn(3, '$').nth(2).map(str::to_owned);
+    const USUAL: [&str; 2] = ["$argon2id$v=19$m=19456,t=2,p=1", "$2a$10"];
 
-    new.user == user.name
-        && rights.by_password
-        && parameters(&new.hash).is_some_and(|new| parameters(&user.password_hash) == Some(new))
+    let Some(user) = rights.user else { return false };
+    let is_affordable = |new| USUAL.contains(&new) || parameters(&user.password_hash) == Some(new);
+    new.user == user.name && rights.by_password && parameters(&new.hash).is_some_and(is_affordable)
+}
+
+/// A hash without its salt and its result, which bcrypt writes as one field.
+fn parameters(hash: &str) -> Option<&str> {
+    let fields = if is_bcrypt(hash) { 1 } else { 2 };
+    hash.rsplitn(fields + 1, '$').nth(fields)
 }

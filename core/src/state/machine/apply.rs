@@ -83,7 +83,7 @@ impl State {
     }
 
     /// Runs a command that is no retry: checks the caller's rights and limits, dispatches it, and writes its audit line.
-    fn carry_out(
+    pub(super) fn carry_out(
         &mut self,
         wall_ms: u64,
         named: Option<Arc<pb::Caller>>,

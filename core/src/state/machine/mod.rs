@@ -4,6 +4,8 @@ mod apply;
 mod check;
 mod getters;
 mod level;
+mod offline;
+
 mod query;
 mod restore;
 mod snapshot;

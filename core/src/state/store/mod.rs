@@ -7,6 +7,7 @@
 //! snapshot.
 
 mod history;
+mod load;
 
 pub(crate) mod range;
 mod span;
@@ -17,6 +18,7 @@ pub(crate) mod txn;
 mod version;
 
 pub(crate) use history::{Change, History};
+pub use load::{KeyLoadError, KeyLoader};
 pub(crate) use span::{End, Span};
 pub(crate) use version::{Numbers, Version};
 
@@ -334,6 +336,18 @@ impl Store {
         })
     }
 
+    /// All versions that are kept, by their keys.
+    fn versions(&self) -> impl Iterator<Item = &Version> {
+        self.keys.from(&[]).flat_map(Slot::versions)
+    }
+
+    /// All versions that are kept, in the order of their revisions: the base, and then the changes.
+    pub(crate) fn versions_by_revision(&self) -> impl Iterator<Item = &Version> + Send {
+        let mut base = Vec::from_iter(self.base());
+        base.sort_by_key(|version| version.revision());
+        base.into_iter().chain(self.history.since(Revision(0)).map(|change| &change.version))
+    }
+
     /// Whether the revisions of a version from a snapshot are possible in this store.
     fn is_plausible(&self, version: &Version) -> bool {
         let Numbers { created, revision, .. } = version.numbers();
@@ -387,7 +401,7 @@ impl Store {
 
     /// Whether tree, history, sizes and leases agree. For oracles: takes time.
     pub(crate) fn is_consistent(&self) -> bool {
-        let kept: u64 = self.keys.from(&[]).flat_map(Slot::versions).map(Version::bytes).sum();
+        let kept: u64 = self.versions().map(Version::bytes).sum();
         let leased = self.iter().map(|it| (it.numbers().lease, it.key())).filter(|it| it.0 != 0);
         kept == self.bytes + self.history.bytes()
             && leased.collect::<BTreeSet<_>>().into_iter().eq(self.leased.iter().map(|it| (it.0, &it.1[..])))

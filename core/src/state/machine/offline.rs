@@ -1,0 +1,60 @@
+//! Builds a state outside of any cluster, from what another store holds; and shows its keys to another store.
+
+use super::State;
+use crate::{
+    command::Command,
+    level::KEYS_LEVEL,
+    state::store::{KeyLoadError, KeyLoader, Space, Store},
+};
+use pb::client_reply::Body;
+use quorate_proto::{etcd::KeyValue, v1 as pb};
+use std::sync::Arc;
+
+impl State {
+    /// Applies a command at the next index, with all rights and without a session. No time passes. Only for a state that no
+    /// cluster has begun with yet: the command is in no log.
+    ///
+    /// # Errors
+    /// The command's refusal.
+    pub fn apply_offline(&mut self, command: Command) -> Result<(), pb::Refusal> {
+        self.contents.index = self.contents.index.next();
+
+        let master = Arc::new(pb::Caller { master: true, ..Default::default() });
+        match self.carry_out(0, Some(master), None, command).reply.body {
+            Some(Body::Refusal(refusal)) => Err(refusal),
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the users' keys and their history.
+    ///
+    /// # Errors
+    /// A key that Quorate cannot keep.
+    ///
+    /// # Panics
+    /// The feature level has no history of keys.
+    pub fn with_keys(mut self, keys: KeyLoader) -> Result<Self, KeyLoadError> {
+        assert!(self.contents.level >= KEYS_LEVEL, "keys are loaded with their history");
+        self.contents.user_keys = keys.finish()?;
+        Ok(self)
+    }
+
+    /// The same state without the users' keys and their history. Leases stay.
+    #[must_use]
+    pub fn without_keys(mut self) -> Self {
+        self.contents.user_keys = Store::new(Space::User);
+        self.contents.user_keys.keep_history(self.contents.level >= KEYS_LEVEL);
+        self
+    }
+
+    /// All versions of the users' keys in the order of their revisions, as a [`KeyLoader`] takes them.
+    pub fn key_versions(&self) -> impl Iterator<Item = KeyValue> + Send {
+        self.contents.user_keys.versions_by_revision().map(|version| version.shown(&[], false))
+    }
+
+    /// Whether any key has this lease.
+    #[must_use]
+    pub fn has_keys_of_lease(&self, lease: i64) -> bool {
+        self.contents.user_keys.keys_of(lease).next().is_some()
+    }
+}

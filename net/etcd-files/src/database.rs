@@ -1,0 +1,195 @@
+//! Makes a state of etcd's database.
+//!
+//! Keys, leases, users and roles always come from etcd's buckets. All else comes from Quorate's bucket, if the database began as
+//! a backup of Quorate's; etcd may have run on it since.
+
+use crate::{
+    bolt::Reader,
+    error::{Checked, Problem},
+    schema::{self, Lease, Position, bucket, key},
+    users::Accounts,
+};
+use bytes::Bytes;
+use pb::{key_limits::History, keys_request::Call};
+use quorate_core::{
+    command::Command,
+    level::{KEYS_LEVEL, SHIPPED_LEVEL},
+    limits::KEY_LEASE_TTL,
+    state::{KeyLoader, State},
+};
+use quorate_proto::{
+    etcd::{KeyValue, LeaseGrantRequest, LeaseRevokeRequest},
+    v1 as pb,
+};
+use std::collections::BTreeMap;
+
+/// The versions of etcd's storage that are known. Before 3.6, a database names none.
+const STORAGE_VERSIONS: [&str; 3] = ["3.4.", "3.5.", "3.6."];
+
+/// The state that a database holds, and the header of Quorate's bucket if there is one.
+pub(crate) fn read(database: &Reader<'_>) -> Checked<(State, Option<Bytes>)> {
+    let meta = database.all(bucket::META)?;
+    check_format(database, &meta)?;
+
+    let mut own = database.all(bucket::QUORATE)?;
+    let header = own.remove(key::QUORATE_HEADER);
+    let mut state = if header.is_some() { decode_own(own)? } else { new_state()? };
+
+    // Before the keys are there, so that a lease that is revoked deletes none.
+    write_leases(database, &mut state)?;
+
+    let accounts = Accounts::read(database)?;
+    if accounts != Accounts::of(state.access()) {
+        raise_level(&mut state)?;
+    }
+    accounts.write_to(&mut state)?;
+
+    Ok((state.with_keys(read_keys(database, &meta)?)?, header))
+}
+
+/// The last entry of etcd's log that the database includes.
+pub(crate) fn applied_index(database: &Reader<'_>) -> Checked<u64> {
+    schema::number("the applied index", database.all(bucket::META)?.get(key::APPLIED_INDEX))
+}
+
+pub(crate) fn keys_command(call: Call) -> Command {
+    Command::Keys { request: Box::new(pb::KeysRequest { call: Some(call) }), once: false }
+}
+
+/// Applies a command that the content of the database calls for.
+pub(crate) fn require(state: &mut State, command: Command) -> Checked<()> {
+    state
+        .apply_offline(command)
+        .map_err(|it| Problem::Unsupported(format!("what Quorate refuses: {}", it.message)))
+}
+
+fn check_format(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked<()> {
+    let version =
+        meta.get(key::STORAGE_VERSION).map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
+    if !version.is_empty() && !STORAGE_VERSIONS.iter().any(|known| version.starts_with(known)) {
+        return Err(Problem::Unsupported(format!(
+            "the data of etcd {}, and Quorate reads that of 3.4 to 3.6: downgrade the etcd, or use `quorate import etcd`",
+            version.escape_debug()
+        )));
+    }
+
+    if !database.buckets().any(|name| name == bucket::KEYS.as_bytes()) {
+        return Err(Problem::Unsupported(
+            "no bucket `key`: it is the database of another program than etcd".to_owned(),
+        ));
+    }
+    match database.buckets().find(|name| !bucket::ALL.iter().any(|known| known.as_bytes() == *name)) {
+        None => Ok(()),
+        Some(name) => Err(Problem::Unsupported(format!(
+            "the bucket `{}`, which etcd 3.4 to 3.6 do not make: use `quorate import etcd`",
+            name.escape_ascii()
+        ))),
+    }
+}
+
+fn decode_own(chunks: BTreeMap<Bytes, Bytes>) -> Checked<State> {
+    let state = State::decode(chunks.into_values()).map_err(|error| {
+        Problem::Unsupported(format!("records of Quorate that are damaged, or of a newer version: {error}"))
+    })?;
+
+    if state.feature_level() < KEYS_LEVEL {
+        return Err(Problem::damaged(format!(
+            "Quorate's records are of feature level {}",
+            state.feature_level()
+        )));
+    }
+    Ok(state)
+}
+
+/// An empty state that keeps all history, as etcd does unless it is told otherwise.
+fn new_state() -> Checked<State> {
+    let mut state = State::default();
+    raise_level(&mut state)?;
+
+    let limits = pb::KeyLimits { history: Some(History::Everything(true)), ..Default::default() };
+    require(&mut state, keys_command(Call::Limits(limits)))?;
+    Ok(state)
+}
+
+/// Raises the feature level to one at which all members can check etcd's hashes of passwords.
+fn raise_level(state: &mut State) -> Checked<()> {
+    if state.feature_level() >= SHIPPED_LEVEL {
+        return Ok(());
+    }
+
+    require(state, Command::HoldLevel { most: 0 })?;
+    require(state, Command::SetLevel { level: SHIPPED_LEVEL })
+}
+
+/// Makes the database's leases those of the state.
+fn write_leases(database: &Reader<'_>, state: &mut State) -> Checked<()> {
+    let mut missing = BTreeMap::new();
+    database.each(bucket::LEASES, |_, value| {
+        let Lease { id, ttl } = schema::decode("a lease", value)?;
+        if id == 0 || ttl > KEY_LEASE_TTL.1 {
+            return Err(Problem::damaged(format!("a lease has the id {id:x} and {ttl} s to live")));
+        }
+        missing.insert(id, ttl.max(KEY_LEASE_TTL.0));
+        Ok(())
+    })?;
+
+    for pb::KeyLease { id, ttl, .. } in Vec::from_iter(state.key_leases().copied()) {
+        if missing.get(&id) == Some(&ttl) {
+            missing.remove(&id);
+        } else {
+            require(state, keys_command(Call::Revoke(LeaseRevokeRequest { id })))?;
+        }
+    }
+
+    if !missing.is_empty() {
+        disarm_alarms(state)?;
+    }
+    let grant = |(id, ttl)| keys_command(Call::Grant(LeaseGrantRequest { id, ttl }));
+    missing.into_iter().try_for_each(|lease| require(state, grant(lease)))
+}
+
+/// Takes back the alarms that a backup of Quorate's had, which would refuse what etcd has accepted since.
+pub(crate) fn disarm_alarms(state: &mut State) -> Checked<()> {
+    if state.alarms().next().is_none() {
+        return Ok(());
+    }
+
+    require(state, keys_command(Call::QuotaAlarm(false)))?;
+    require(state, Command::DisarmAlarm { node: None })
+}
+
+fn read_keys(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked<KeyLoader> {
+    // A compaction counts from the moment that it is scheduled.
+    let mut compacted = 0;
+    for bytes in [key::SCHEDULED_COMPACTION, key::FINISHED_COMPACTION].iter().filter_map(|key| meta.get(*key))
+    {
+        compacted = compacted.max(Position::decode(bytes)?.revision);
+    }
+
+    let mut keys = KeyLoader::new(compacted)?;
+    database.each(bucket::KEYS, |position, value| {
+        let Position { revision, is_deletion, .. } = Position::decode(&position)?;
+        let stored: KeyValue = schema::decode("a version of a key", value)?;
+
+        // `etcdutl snapshot restore --bump-revision` leaves an empty value at the revision that it marks as compacted.
+        if stored.key.is_empty() && revision <= compacted {
+            return Ok(());
+        }
+
+        if is_deletion {
+            return Ok(keys.add(&KeyValue {
+                key: stored.key,
+                mod_revision: revision,
+                ..Default::default()
+            })?);
+        }
+        if stored.mod_revision != revision || stored.version < 1 {
+            let KeyValue { mod_revision, version, .. } = stored;
+            let what =
+                format!("the put at revision {revision} says revision {mod_revision}, version {version}");
+            return Err(Problem::damaged(what));
+        }
+        Ok(keys.add(&stored)?)
+    })?;
+    Ok(keys)
+}

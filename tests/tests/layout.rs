@@ -73,7 +73,8 @@ fn the_binary_links_no_simulator() {
 fn crates_depend_only_on_lower_ones() {
     let base = ["quorate-proto", "quorate-base"];
     let core = [&base[..], &["quorate-raft", "quorate-election-core", "quorate-core"]].concat();
-    let net = [&core[..], &["quorate-client", "quorate-election", "quorate-net"]].concat();
+    let net =
+        [&core[..], &["quorate-client", "quorate-election", "quorate-etcd-files", "quorate-net"]].concat();
 
     let allowed = [
         ("quorate-proto", &[][..]),
@@ -83,6 +84,7 @@ fn crates_depend_only_on_lower_ones() {
         ("quorate-core", &core),
         ("quorate-client", &base),
         ("quorate-election", &["quorate-proto", "quorate-base", "quorate-election-core"]),
+        ("quorate-etcd-files", &core),
         ("quorate-net", &net),
         ("quorate-sim", &[&core[..], &["quorate-client", "quorate-net"]].concat()),
         ("quorate", &net),

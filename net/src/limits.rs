@@ -121,6 +121,10 @@ pub const OWN_DESCRIPTORS: u64 = 512;
 pub const GREETING_BYTES: usize = 24;
 /// How long the HTTP/2 preface may take to arrive.
 pub const GREETING_WITHIN: Duration = Duration::from_secs(3);
+/// How long a master that is stopped waits for the calls of clients that have no answer yet.
+pub const DRAIN_CALLS: Duration = Duration::from_secs(2);
+/// How long no call must come before it takes its clients for gone.
+pub const DRAIN_QUIET: Duration = Duration::from_millis(50);
 /// How long a server that stops waits for its connections to end.
 pub const SERVER_DRAIN: Duration = Duration::from_millis(500);
 /// The largest batch that the client port decodes, in bytes: room for a request over its limit, so that the refusal can name that limit.
@@ -179,6 +183,12 @@ pub const KNOWN_LOGINS: usize = 64 * 1024;
 pub const HASHES: usize = 2;
 /// The highest cost of a password hash that is checked: its memory in KiB, times its passes.
 pub const HASH_COST: u64 = 512 * 1024;
+/// The lowest and the highest cost of a bcrypt hash that is made or checked. Each step doubles its time; 16 takes some seconds.
+pub const BCRYPT_COST: (u32, u32) = (4, 16);
+/// How often a master that takes over from etcd asks the other members what data they have.
+pub const TAKEOVER_POLL: Duration = Duration::from_millis(200);
+/// One part of the data that it fetches from another member.
+pub const TAKEOVER_PART_BYTES: usize = 1024 * 1024;
 /// After a wrong password, the next password from the same address waits this long.
 pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(250);
 /// Unfinished requests and unread answers of one client when no other limit is set, in bytes.

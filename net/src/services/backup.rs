@@ -11,14 +11,33 @@ use crate::{
         frames::{FrameWriter, SnapshotHeader},
     },
 };
-use futures::StreamExt;
-use quorate_core::{contract::Snapshot, types::Index};
+use futures::{StreamExt as _, TryStreamExt as _};
+use quorate_core::{command::is_bcrypt, contract::Snapshot, level::KEYS_LEVEL, state::State, types::Index};
 use quorate_proto::v1::{self as pb, RefusalCode};
 use std::sync::Arc;
 use tonic::Status;
 
-/// Takes the state with everything committed so far, and streams it. The node keeps running: its state is shared, not locked.
+/// The kind of file that a client gets.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Format {
+    Own,
+    Etcd,
+}
+
+/// The next bytes of a file.
+pub(super) struct Part {
+    pub(super) data: Vec<u8>,
+    /// How many bytes follow. Only known for [`Format::Etcd`].
+    pub(super) remaining: u64,
+}
+
+/// Streams a snapshot file of Quorate's own.
 pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Status> {
+    Ok(start_as(api, Format::Own).await?.map_ok(|part| pb::SnapshotPart { data: part.data.into() }).boxed())
+}
+
+/// Takes the state with everything committed so far, and streams it. The node keeps running: its state is shared, not locked.
+pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part>, Status> {
     // A linearizable read: everything acknowledged before it is at or below this index.
     let (index, _) = api.ask(pb::ListMembersRequest { stale: false }).await?;
     let snapshot = caught_up(api, Index(index)).await?;
@@ -29,6 +48,11 @@ pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Stat
         .rights(api.caller())
         .and_then(|it| it.root())
         .map_err(|refused| status_of(&refused))?;
+
+    if matches!(format, Format::Etcd) && snapshot.state.feature_level() < KEYS_LEVEL {
+        let message = format!("etcd's format needs feature level {KEYS_LEVEL}: use `quorate snapshot save`");
+        return Err(refuse(RefusalCode::Precondition, message));
+    }
 
     let permit = Arc::clone(&api.backups).try_acquire_owned().map_err(|_| {
         let message =
@@ -45,7 +69,13 @@ pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Stat
     let upload = Upload { api: api.clone(), sender, _permit: permit };
     let (tell, sent) = oneshot::channel();
     let send = async move {
-        _ = tell.send(upload.run(SnapshotHeader { identity, at: snapshot.at }, snapshot).await);
+        let header = SnapshotHeader { identity, at: snapshot.at };
+        let is_whole = match format {
+            Format::Own => upload.send_own(header, &snapshot.state).await,
+            Format::Etcd => upload.send_as_etcd(header, &snapshot.state).await,
+        };
+        drop(upload);
+        _ = tell.send(is_whole);
     };
     // On its own thread, because a single chunk may take seconds: it skips all keys that come later, with the history.
     rt::dedicated("quorate-backup", send)
@@ -81,30 +111,51 @@ async fn caught_up(api: &Api, index: Index) -> Result<Snapshot, Status> {
 /// Sends one snapshot to its client, and holds one of the [`BACKUPS`] permits meanwhile.
 struct Upload {
     api: Api,
-    sender: mpsc::Sender<Result<pb::SnapshotPart, Status>>,
+    sender: mpsc::Sender<Result<Part, Status>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Upload {
     /// Sends the whole snapshot. Returns false if it ends without its trailer: the client accepted nothing for
     /// too long, or the node stopped.
-    async fn run(self, header: SnapshotHeader, snapshot: Snapshot) -> bool {
+    async fn send_own(&self, header: SnapshotHeader, state: &State) -> bool {
         let (mut writer, bytes) = FrameWriter::begin(&header);
-        if !self.send(bytes).await {
+        if !self.send(bytes, 0).await {
             return false;
         }
 
-        for chunk in snapshot.state.encode() {
+        for chunk in state.encode() {
             let Some(bytes) = writer.chunk(&chunk) else { return false };
-            if !self.send(bytes).await {
+            if !self.send(bytes, 0).await {
                 return false;
             }
         }
-        self.send(writer.finish()).await
+        self.send(writer.finish(), 0).await
     }
 
-    async fn send(&self, bytes: Vec<u8>) -> bool {
-        let part = self.sender.send(Ok(pb::SnapshotPart { data: bytes.into() }));
+    /// Like [`send_own`](Self::send_own), for a file that etcd restores.
+    async fn send_as_etcd(&self, header: SnapshotHeader, state: &State) -> bool {
+        let mut hashes = state.access().users().filter(|it| !it.password_hash.is_empty());
+        if let Some(user) = hashes.find(|it| !is_bcrypt(&it.password_hash)) {
+            tracing::warn!(
+                user = user.name,
+                "etcd could not check a password in this backup: set it again with etcdctl"
+            );
+        }
+
+        let (header, _) = header.encode();
+        let (mut remaining, parts) = quorate_etcd_files::backup::write(state, &header);
+        for part in parts {
+            remaining -= part.len() as u64;
+            if !self.send(part, remaining).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn send(&self, data: Vec<u8>, remaining: u64) -> bool {
+        let part = self.sender.send(Ok(Part { data, remaining }));
         let sent = select! {
             biased;
             () = self.api.node.stopped() => None,

@@ -4,7 +4,7 @@ use super::{Api, Link};
 use crate::{
     guest::CallerQuota,
     limits::{CALL_BYTES, ETCD_CATCH_UP, ETCD_TIMEOUT, HASHES, KNOWN_LOGINS, WRONG_PASSWORD_PAUSE},
-    passwords,
+    passwords::Scheme,
     rt::{self, Semaphore, lock, timeout},
     tokens::{Claims, Tokens},
 };
@@ -15,7 +15,7 @@ use ring::digest::{Context, SHA256};
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -31,6 +31,8 @@ pub(super) struct Logins {
     /// Limits the passwords that are hashed at the same time.
     hashes: Arc<Semaphore>,
     pub(super) wrong_passwords: AtomicU64,
+    /// How new passwords are hashed, if not in the default way.
+    pub(super) scheme: OnceLock<Scheme>,
 }
 
 /// The digest of an `Authorization` value. It includes the cluster's key, so that a new key invalidates all remembered logins.
@@ -85,6 +87,7 @@ impl Logins {
             known: Mutex::default(),
             hashes: Arc::new(Semaphore::new(HASHES)),
             wrong_passwords: AtomicU64::new(0),
+            scheme: OnceLock::new(),
         }
     }
 
@@ -188,7 +191,8 @@ impl Logins {
         let pb::User { name, password_hash, since, .. } = access.user(user).cloned().unwrap_or_default();
         let mut attempt =
             LoginAttempt { turn: Some(turn), user: name.clone(), quota, failures: &self.wrong_passwords };
-        if !self.hashing(move || passwords::matches(&password, &password_hash)).await? {
+        let scheme = self.scheme.get().copied().unwrap_or_default();
+        if !self.hashing(move || scheme.matches(&password, &password_hash)).await? {
             return Err(KeyError::WrongPassword.about("check both").into());
         }
 

@@ -29,6 +29,7 @@ pub mod differs;
 pub mod directory;
 pub mod disk;
 pub mod error;
+pub mod etcd_backup;
 pub mod frames;
 pub mod heir;
 pub mod identity;

@@ -1,10 +1,16 @@
 //! The service `Auth`. Passwords are hashed here, so that none reaches the core.
 
 use super::{Answer, Etcd, error, status};
-use crate::{limits::ETCD_CATCH_UP, passwords, rt::lock};
+use crate::{
+    limits::{BCRYPT_COST, ETCD_CATCH_UP},
+    passwords::is_affordable_bcrypt,
+    rt::lock,
+};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use pb::change_users_request::Change;
 use quorate_core::{
     key_error::KeyError,
+    level::BCRYPT_LEVEL,
     state::{Access, ROOT},
 };
 use quorate_proto::{
@@ -42,21 +48,26 @@ impl Etcd {
 
     /// Hashes a new password. Users may set their own password; only root may set that of another user.
     async fn hashed(&self, user: String, password: Option<String>, given_hash: &str) -> Answer<pb::Password> {
+        self.has_level().await?;
         self.permit(|rights| if user == self.api.caller().user { rights.user() } else { rights.root() })
             .await?;
 
-        if !given_hash.is_empty() {
-            return Err(Status::invalid_argument(
-                "hashedPassword is set: Quorate has no bcrypt, so send the password",
-            ));
+        let takes_bcrypt = self.standing().level >= BCRYPT_LEVEL;
+        if !given_hash.is_empty() && password.as_ref().is_some_and(String::is_empty) {
+            let hash = BASE64_STANDARD.decode(given_hash).ok().and_then(|hash| String::from_utf8(hash).ok());
+            let hash = hash.filter(|hash| takes_bcrypt && is_affordable_bcrypt(hash)).ok_or_else(|| {
+                Status::invalid_argument(format!(
+                    "hashedPassword cannot be used: it must be a bcrypt hash of cost {} to {} in Base64, at feature level {BCRYPT_LEVEL}",
+                    BCRYPT_COST.0, BCRYPT_COST.1
+                ))
+            })?;
+            return Ok(pb::Password { user, hash });
         }
 
-        let hash = self
-            .shared
-            .logins
-            .hashing(move || password.as_deref().map(passwords::hash).transpose())
-            .await
-            .map_err(status)?;
+        let logins = &self.shared.logins;
+        let scheme = logins.scheme.get().copied().filter(|_| takes_bcrypt).unwrap_or_default();
+        let hash =
+            logins.hashing(move || password.map(|it| scheme.hash(&it)).transpose()).await.map_err(status)?;
         Ok(pb::Password { user, hash: hash.map_err(Status::invalid_argument)?.unwrap_or_default() })
     }
 

@@ -2,7 +2,10 @@
 
 use super::{Answer, ETCD_VERSION, Etcd, Repeat, error, status};
 use crate::{
-    services::{BoxStream, backup},
+    services::{
+        BoxStream,
+        backup::{self, Format, Part},
+    },
     storage::frames,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -145,9 +148,27 @@ impl Etcd {
         })
     }
 
-    /// Streams a snapshot, padded to whole blocks and followed by its SHA-256: `etcdctl` keeps no other file.
+    /// Streams a backup: a file of etcd's under `quorate etcd`, and otherwise one of Quorate's own.
     pub(super) async fn snapshot(&self, _: SnapshotRequest) -> Answer<BoxStream<SnapshotResponse>> {
         self.permit(|rights| rights.root()).await?;
+        if !self.keeps_etcd_formats() {
+            return self.own_snapshot().await;
+        }
+
+        self.has_level().await?;
+        let parts = backup::start_as(&self.api, Format::Etcd).await?.map_ok(|Part { data, remaining }| {
+            SnapshotResponse {
+                blob: data.into(),
+                remaining_bytes: remaining,
+                version: ETCD_VERSION.to_owned(),
+                header: None,
+            }
+        });
+        Ok(parts.boxed())
+    }
+
+    /// Streams a snapshot, padded to whole blocks and followed by its SHA-256: `etcdctl` keeps no other file.
+    async fn own_snapshot(&self) -> Answer<BoxStream<SnapshotResponse>> {
         let expected = self.newest_state().await?.bytes();
 
         let begun = (backup::start(&self.api).await?, Sha256::new(), 0);

@@ -21,6 +21,7 @@ use crate::{
     errors::grpc_code,
     guest::CallerQuota,
     limits::{ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT, LARGE_ANSWERS},
+    passwords::Scheme,
     rt::{self, Duration, Instant, Semaphore, select, timeout},
 };
 use pb::{RefusalCode, RefusalReason};
@@ -131,6 +132,16 @@ impl Etcd {
     /// Sets how often quiet watches that ask for it are told the revision. Only the first call counts.
     pub fn notify_progress_every(&self, period: Duration) {
         self.shared.progress_period.get_or_init(|| period.max(ETCD_PROGRESS.0));
+    }
+
+    /// Keeps the way back to etcd open: backups are files that etcd restores, and new passwords are hashed with bcrypt at this cost.
+    /// Only the first call counts.
+    pub fn keep_etcd_formats(&self, bcrypt_cost: u32) {
+        self.shared.logins.scheme.get_or_init(|| Scheme::Bcrypt { cost: bcrypt_cost });
+    }
+
+    fn keeps_etcd_formats(&self) -> bool {
+        self.shared.logins.scheme.get().is_some()
     }
 
     fn standing(&self) -> Standing {

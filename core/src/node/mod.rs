@@ -507,6 +507,14 @@ impl Node {
         self.alarm.is_none()
     }
 
+    /// Whether the node's data directory takes no part: it was removed or replaced, or has lost what it had acknowledged.
+    #[must_use]
+    pub fn is_excluded(&self) -> bool {
+        self.alarm.is_some()
+            && (self.identity.removal().is_some()
+                || matches!(self.identity.standing(), DirectoryStatus::Denied(_)))
+    }
+
     /// Set if the node stopped serving because states have diverged.
     #[must_use]
     pub const fn divergence(&self) -> Option<Divergence> {

@@ -219,6 +219,16 @@ impl NodeHandle {
         self.0.lanes.closed().await;
     }
 
+    /// Resolves once the node's data directory takes no part in its cluster: it was removed or replaced, or has lost data.
+    pub async fn excluded(&self) {
+        drop(self.view().standing.subscribe().wait_for(|it| it.is_excluded).await);
+    }
+
+    /// Resolves once the node knows a leader, or has known one.
+    pub(crate) async fn has_known_leader(&self) {
+        drop(self.view().standing.subscribe().wait_for(|it| it.leaders > 0).await);
+    }
+
     pub(crate) fn view(&self) -> &Arc<View> {
         &self.0.view
     }

@@ -24,6 +24,8 @@ pub(crate) struct Standing {
     pub(crate) level: u32,
     /// The node was removed, or its state is wrong.
     pub(crate) serves_nothing: bool,
+    /// It serves nothing because of its data directory, which was removed from the cluster or has lost data.
+    pub(crate) is_excluded: bool,
 }
 
 /// The watches, and how the task of each stream is woken.
@@ -119,6 +121,7 @@ impl View {
             leaders: old.leaders + u64::from(is_led && (old.leaderless.is_some() || old.term != term)),
             level: state.feature_level(),
             serves_nothing: !node.is_serving(),
+            is_excluded: node.is_excluded(),
         };
         if new != old {
             self.standing.send_replace(new);

@@ -8,13 +8,13 @@ use super::{
 };
 use crate::{
     driver::NodeHandle,
-    rt::Listener,
+    rt::{Listener, select},
     services::{Etcd, Link, port::Port},
 };
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, future};
 use std::sync::{Arc, Mutex};
 
-/// Serves one client port until the node has stopped and the port's connections have ended.
+/// Serves one client port until the node stops and the port's connections have ended.
 pub(super) async fn serve(
     port: Arc<Port>,
     listener: Listener,
@@ -36,11 +36,22 @@ pub(super) async fn serve(
             only_probes,
         });
         let port = Arc::clone(&port);
-        Some(Handler::new(move |request| Arc::clone(&port).answer(Arc::clone(&link), request)))
+        Some(Handler::new(move |request| {
+            let call = port.drain.count_call();
+            Arc::clone(&port).answer(Arc::clone(&link), request).inspect(move |_| drop(call))
+        }))
     };
 
+    if limits.waits_for_leader && !only_probes {
+        select! {
+            () = node.stopped() => return,
+            () = node.has_known_leader() => {}
+        }
+    }
+
     let connections = incoming(listener, Some(Arc::clone(&port.quotas))).boxed();
-    http::serve(connections, limits, &handler_of, node.stopped().boxed()).await;
+    let closes = future::select(node.stopped().boxed(), port.drain.has_begun().boxed()).map(drop);
+    http::serve(connections, limits, &handler_of, closes.boxed()).await;
 }
 
 impl RunningNode {

@@ -36,6 +36,8 @@ pub struct PortLimits {
     stream_window: u32,
     /// How long the answer to a ping may take.
     silence: Duration,
+    /// Connections are accepted only once the node has known a leader.
+    pub(super) waits_for_leader: bool,
 }
 
 impl PortLimits {
@@ -44,10 +46,15 @@ impl PortLimits {
         streams: STREAMS_PER_CONNECTION,
         stream_window: CLIENT_STREAM_WINDOW,
         silence: CLIENT_SILENCE,
+        waits_for_leader: false,
     };
     /// For masters, which reconnect at once.
-    pub const MASTERS: Self =
-        Self { streams: STREAMS_PER_CONNECTION, stream_window: STREAM_WINDOW, silence: CONNECTION_ALIVE };
+    pub const MASTERS: Self = Self {
+        streams: STREAMS_PER_CONNECTION,
+        stream_window: STREAM_WINDOW,
+        silence: CONNECTION_ALIVE,
+        waits_for_leader: false,
+    };
 }
 
 type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;

@@ -60,6 +60,8 @@ pub struct ServerOptions {
     pub metastore: Option<Metastore>,
     /// Open calls on one connection of a client. The default and the maximum is [`STREAMS_PER_CONNECTION`].
     pub max_streams: Option<NonZeroU32>,
+    /// Clients are served only once the master has known a leader. Probes and metrics are served at once.
+    pub clients_wait_for_leader: bool,
 }
 
 /// Runs a master until `shutdown` resolves, or it stops for good.
@@ -95,8 +97,9 @@ pub async fn start_server_with(config: ServerConfig, security: Security) -> Resu
 /// # Errors
 /// All that prevents the start: each port, and the data directory. Nothing was changed then.
 pub async fn start_master(config: ServerConfig, options: ServerOptions) -> Result<RunningNode, Failures> {
-    let ServerOptions { security, probes_listen, metastore, max_streams } = options;
+    let ServerOptions { security, probes_listen, metastore, max_streams, clients_wait_for_leader } = options;
     let mut limits = PortLimits::CLIENTS;
+    limits.waits_for_leader = clients_wait_for_leader;
     limits.streams = max_streams.map_or(limits.streams, |limit| limit.get().min(STREAMS_PER_CONNECTION));
 
     match (start_parts(config, security, limits, probes_listen, metastore.as_ref()).await, metastore) {

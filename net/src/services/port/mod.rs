@@ -4,6 +4,7 @@
 mod bodies;
 mod browsers;
 mod data;
+mod drain;
 mod engine;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -24,6 +25,7 @@ use crate::{
     server::Security,
 };
 use bodies::{Arriving, Leaving};
+use drain::Drain;
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode, Version,
     body::{Body as _, Incoming},
@@ -47,6 +49,7 @@ pub(crate) struct Port {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) security: Arc<Security>,
     request_timeout: Duration,
+    pub(crate) drain: Drain,
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {
@@ -75,6 +78,7 @@ impl Port {
             metrics,
             security,
             request_timeout,
+            drain: Drain::default(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 34] = [
+const FILES: [&str; 35] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -37,6 +37,7 @@ const FILES: [&str; 34] = [
     "proto/quorate/v1/executor.proto",
     "proto/quorate/v1/peer.proto",
     "proto/quorate/v1/stream.proto",
+    "proto/quorate/v1/takeover.proto",
 ];
 
 /// Large and often absent: inline they would make every request and reply larger.

@@ -44,6 +44,8 @@ pub mod ports;
 pub mod rt;
 pub mod server;
 pub mod storage;
+#[doc(hidden)]
+pub mod takeover;
 pub mod tape;
 pub mod tokens;
 pub mod worker;

@@ -53,6 +53,7 @@ use crate::{
     rt::{self, Finished, JoinHandle, Listener, Tasks, broadcast, mpsc, oneshot, timeout},
     services::{Api, HealthService, OverviewService, PeerService, Readable, port::Port},
     storage::{Disk, Helper, OpenError, SnapshotStore, SpaceLimits},
+    takeover::TakeoverService,
     tape::TapeSource,
 };
 use quorate_core::{
@@ -68,8 +69,8 @@ use quorate_proto::v1::{
     key_value_store_server::KeyValueStoreServer, overview_server::OverviewServer,
     participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
     segments_server::SegmentsServer, sessions_server::SessionsServer, sources_server::SourcesServer,
-    tenants_server::TenantsServer, timestamps_server::TimestampsServer, users_server::UsersServer,
-    workers_server::WorkersServer,
+    takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
+    users_server::UsersServer, workers_server::WorkersServer,
 };
 
 use std::{
@@ -164,6 +165,9 @@ pub struct RunningNode {
     servers: Tasks,
     port: Arc<Port>,
     client_limits: PortLimits,
+    /// The services of the peer port.
+    peer_routes: Routes,
+    takeover: TakeoverService,
     metastore: Option<crate::metastore::Metastore>,
 }
 
@@ -250,7 +254,10 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         peers: Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone())),
         security: Arc::new(security),
     };
-    let port = open_port(&mut servers, overview, peer_listener, &handle, timing.request_timeout);
+    let takeover = TakeoverService::default();
+    let peer_routes = peer_services(&overview, &handle, takeover.clone());
+    servers.spawn(serve_peers(peer_routes.clone(), peer_listener, handle.clone()));
+    let port = open_port(&mut servers, overview, &handle, timing.request_timeout);
     servers.spawn(client_port::serve(
         Arc::clone(&port),
         client_listener,
@@ -289,6 +296,8 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         servers,
         port,
         client_limits,
+        peer_routes,
+        takeover,
         metastore: None,
     })
 }
@@ -298,6 +307,17 @@ impl RunningNode {
     #[must_use]
     pub fn handle(&self) -> NodeHandle {
         self.handle.clone()
+    }
+
+    /// Serves peers at one more address.
+    pub fn serve_peers(&mut self, listener: Listener) {
+        self.servers.spawn(serve_peers(self.peer_routes.clone(), listener, self.handle()));
+    }
+
+    /// Offers the data in this directory to the other members of an etcd that is taken over. `None` takes the offer back.
+    #[doc(hidden)]
+    pub fn offer(&self, offered: Option<(quorate_proto::v1::TakeoverOffer, Arc<dyn Disk>)>) {
+        self.takeover.set(offered);
     }
 
     /// Starts the tasks that look after the node's data directory: they watch its free space, search it for damage, record a
@@ -380,27 +400,27 @@ impl Drop for RunningNode {
     }
 }
 
-fn peer_services(api: &Api, node: &NodeHandle) -> Routes {
-    let peers = PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES);
-    Routes::default().add_service(peers).add_service(DiscoveryServer::new(api.as_master()))
+fn peer_services(overview: &OverviewService, node: &NodeHandle, takeover: TakeoverService) -> Routes {
+    let api = overview.api.as_master();
+    Routes::default()
+        .add_service(PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES))
+        .add_service(DiscoveryServer::new(api.clone()))
+        .add_service(TakeoverServer::new(takeover))
+        .add_service(OverviewServer::new(OverviewService { api, ..overview.clone() }))
 }
 
-/// Starts to serve the peer port, and returns what the client ports share.
+async fn serve_peers(routes: Routes, listener: Listener, node: NodeHandle) {
+    serve_grpc(routes, listener, PortLimits::MASTERS, Box::pin(node.stopped())).await;
+}
+
+/// Makes what the client ports share.
 fn open_port(
     servers: &mut Tasks,
     overview: OverviewService,
-    peers: Listener,
     node: &NodeHandle,
     request_timeout: rt::Duration,
 ) -> Arc<Port> {
     let api = &overview.api;
-    let for_peers = OverviewServer::new(OverviewService { api: api.as_master(), ..overview.clone() });
-    let for_peers = peer_services(api, node).add_service(for_peers);
-    let stopping = node.clone();
-    servers.spawn(async move {
-        serve_grpc(for_peers, peers, PortLimits::MASTERS, Box::pin(stopping.stopped())).await;
-    });
-
     let services = services(api.clone())
         .add_service(HealthServer::new(HealthService::new(node.clone())))
         .add_service(UsersServer::new(api.clone()))

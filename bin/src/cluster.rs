@@ -3,6 +3,7 @@
 use crate::{
     config::{agent::AgentSettings, server::ServerSettings, tls::TlsSettings},
     failure::Failure,
+    service_manager,
 };
 use futures::future::BoxFuture;
 use quorate_core::{agent::AgentConfig, key_error::KeyError};
@@ -17,7 +18,7 @@ pub(crate) use quorate_net::{
     },
 };
 use quorate_net::{
-    ClientOptions, Credentials, RunningNode, ServerConfig, ServerError,
+    ClientOptions, Credentials, NodeHandle, RunningNode, ServerConfig, ServerError,
     agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
     client::LockError,
     rt::Listener,
@@ -138,7 +139,9 @@ pub(crate) async fn start_master(
     };
 
     options.probes_listen.clone_from(&settings.listen_probes);
-    Ok(quorate_net::server::start_master(config, options).await?)
+    let master = quorate_net::server::start_master(config, options).await?;
+    tokio::spawn(service_manager::feed_watchdog(master.handle()));
+    Ok(master)
 }
 
 /// Binds an additional port of a master.
@@ -163,14 +166,9 @@ pub(crate) async fn run_master(
 
     // Until the cluster has begun, the members in the settings may be wrong and may still be corrected, so they are
     // recorded only then.
-    let begins = async {
-        while handle.leader().is_none() {
-            sleep(LEADER_POLL_PERIOD).await;
-        }
-    };
     let ended = tokio::select! {
         ended = &mut run => Some(ended),
-        () = begins => None,
+        () = has_leader(&handle) => None,
     };
 
     if handle.leader().is_some() {
@@ -186,6 +184,13 @@ pub(crate) async fn run_master(
         None => run.await,
     };
     if failures.is_empty() { Ok(()) } else { Err(failures.into()) }
+}
+
+/// Resolves once a master knows a leader.
+pub(crate) async fn has_leader(master: &NodeHandle) {
+    while master.leader().is_none() {
+        sleep(LEADER_POLL_PERIOD).await;
+    }
 }
 
 impl From<Failures> for Failure {
@@ -303,7 +308,12 @@ struct Masters {
 
 impl MasterLink for Masters {
     async fn request(&self, request: pb::ClientRequest, timeout: Duration) -> Option<pb::ClientReply> {
-        self.client.request(request, timeout).await
+        let reply = self.client.request(request, timeout).await;
+        if let Some(pb::ClientReply { body: Some(pb::client_reply::Body::RegisterExecutor(_)), .. }) = &reply
+        {
+            service_manager::ready();
+        }
+        reply
     }
 
     fn names(&self) -> String {

@@ -16,6 +16,7 @@ mod init;
 mod local;
 mod output;
 mod process;
+mod service_manager;
 mod worker;
 
 /// Runs the command that the arguments of the process name.

@@ -13,7 +13,7 @@ use crate::{
         values::{Members, format_members, parse_members, parse_number},
     },
     failure::Failure,
-    output, process,
+    output, process, service_manager,
 };
 use clap::Args;
 use futures::FutureExt as _;
@@ -128,6 +128,11 @@ impl ServerArgs {
             let set = pod.as_ref().map(Pod::stateful_set).transpose()?;
             let mut stop = stop?;
             let node = cluster::start_master(&settings, options).await?;
+
+            let handle = node.handle();
+            tokio::spawn(
+                async move { cluster::has_leader(&handle).map(|()| service_manager::ready()).await },
+            );
 
             if let Some((set, pod)) = set.zip(pod) {
                 let handle = node.handle();

@@ -6,12 +6,13 @@ use super::{
 };
 use crate::{
     cluster::storage::{
-        FileDisk,
+        FileDisk, OpenError,
         restore::{RestoreError, RestoreOptions, restore},
         saved::{Saved, SavedError},
     },
     config::{
         self, identity,
+        known::Known,
         layer::{Layer, Origin},
         server::ServerRole,
         values::{parse_members, parse_number},
@@ -72,7 +73,7 @@ pub(super) struct SaveArgs {
 /// Which file.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// A file of `quorate snapshot save`, or a file `snapshot-...` of a data directory; `-` is stdin
+    /// A file of `quorate snapshot save` or `etcdctl snapshot save`, or a file `snapshot-...` of a data directory; `-` is stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -80,7 +81,7 @@ pub(super) struct StatusArgs {
 /// What the new master is. All masters of the new cluster name the same file, members, token and revision.
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// A file of `quorate snapshot save`, or a file `snapshot-...` of a data directory; `-` is stdin
+    /// A file of `quorate snapshot save` or `etcdctl snapshot save`, or a file `snapshot-...` of a data directory; `-` is stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Read node, members, token and data directory from this TOML file, as `quorate server` does [env: QUORATE_CONFIG]
@@ -266,7 +267,15 @@ impl RestoreArgs {
         };
 
         let (made, directory) = match config::metastore::resolve(&layer)? {
-            None => (restore(&FileDisk::open(&directory)?, saved, options)?, directory),
+            None => {
+                let disk = FileDisk::open(&directory)?;
+                let made = restore(&disk, saved, options)?;
+
+                // So the directory starts under `quorate etcd` too, whatever its flags say about the first members.
+                let founders = Known { cluster: options.configured, members: members.clone(), joined: false };
+                founders.keep(&disk).map_err(OpenError::from)?;
+                (made, directory)
+            }
             Some(external) => {
                 let fill = async {
                     let busy = || {

@@ -5,6 +5,7 @@ use crate::{
         ClientStream,
         storage::{
             DiskError,
+            etcd_backup::{self, EtcdBackup, SIGNATURE_BYTES, Source, begins_as_database},
             frames::begins_as_snapshot,
             saved::{Saved, SavedError, read_saved, read_saved_file},
         },
@@ -15,6 +16,7 @@ use crate::{
 use futures::StreamExt as _;
 use quorate_proto::v1 as pb;
 use std::{
+    fmt::Display,
     fs::{self, File},
     io::{self, IsTerminal as _, Read, Write},
     os::unix::fs::OpenOptionsExt as _,
@@ -113,7 +115,7 @@ async fn write_parts(
     out.flush().map_err(failed("write", path))
 }
 
-fn not_whole(error: SavedError) -> Failure {
+fn not_whole(error: impl Display) -> Failure {
     Failure::refused(format!("the snapshot did not come whole: {error}"))
         .with_next("try again, or ask another master with --endpoints")
 }
@@ -138,7 +140,10 @@ pub(super) async fn save(
     let mut out = begin(&part)?;
     let saved = match write_parts(parts, &mut out, &part, drop).await {
         // Read back from the file, because only that shows what was written.
-        Ok(()) => out.sync_all().map_err(failed("sync", &part)).and_then(|()| read(&part).map_err(not_whole)),
+        Ok(()) => out
+            .sync_all()
+            .map_err(failed("sync", &part))
+            .and_then(|()| read(&part).map_err(|it| not_whole(it.message))),
         Err(failure) => Err(failure),
     };
     let saved = saved.inspect_err(|_| {
@@ -195,22 +200,45 @@ fn is_leftover(part: &Path) -> bool {
     read.is_ok() && (begin.is_empty() || begins_as_snapshot(&begin))
 }
 
-/// Reads and checks a whole snapshot; `-` is stdin.
+/// Reads and checks a whole snapshot of Quorate's or of etcd's; `-` is stdin.
 ///
 /// # Errors
-/// What is wrong, and at which offset.
-pub(super) fn read(path: &Path) -> Result<Checked, SavedError> {
+/// What is wrong, and where.
+pub(super) fn read(path: &Path) -> Result<Checked, Failure> {
     let name = path.display().to_string();
-    if is_standard(path) {
-        return read_stream(&name, io::stdin());
-    }
+    let failed = |error: io::Error| SavedError::from(DiskError::new("read", &name, &error));
+    let file = (!is_standard(path)).then(|| File::open(path)).transpose().map_err(failed)?;
+    let is_file = file.as_ref().is_some_and(|file| file.metadata().is_ok_and(|it| it.is_file()));
 
-    let failed = |error: &io::Error| DiskError::new("read", &name, error);
-    let found = fs::metadata(path).map_err(|error| failed(&error))?;
-    if found.is_file() || found.is_dir() {
-        return Ok((read_saved_file(path)?, found.len()));
+    let mut stdin = io::stdin();
+    let mut opened = file.as_ref();
+    let source: &mut dyn Read = match &mut opened {
+        Some(file) => file,
+        None => &mut stdin,
+    };
+    let mut bytes = Vec::new();
+    source.take(SIGNATURE_BYTES as u64).read_to_end(&mut bytes).map_err(failed)?;
+
+    match (begins_as_database(&bytes), file.as_ref().filter(|_| is_file)) {
+        (true, Some(file)) => read_database(&name, file),
+        // A database is not read from front to back, so one from a pipe is held in memory.
+        (true, None) => {
+            source.read_to_end(&mut bytes).map_err(failed)?;
+            read_database(&name, &bytes)
+        }
+        (false, Some(file)) => Ok((read_saved_file(path)?, file.size().map_err(failed)?)),
+        (false, None) => Ok(read_stream(&name, Read::chain(&bytes[..], source))?),
     }
-    read_stream(&name, File::open(path).map_err(|error| failed(&error))?)
+}
+
+fn read_database(name: &str, source: &dyn Source) -> Result<Checked, Failure> {
+    let EtcdBackup { saved, has_checksum } = etcd_backup::read(name, source)?;
+    if !has_checksum {
+        output::note(&format!(
+            "{name} has no checksum: if it is the `db` of a member, it lacks what was only in that member's log"
+        ));
+    }
+    Ok((saved, source.size()?))
 }
 
 /// Reads and checks a snapshot from a stream.

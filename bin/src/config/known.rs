@@ -145,7 +145,7 @@ fn has_moved_to(files: &Arc<dyn Disk>, members: &Members) -> bool {
 }
 
 /// Whether a directory was made from a backup.
-pub(super) fn is_restored(disk: &dyn Disk) -> bool {
+pub(crate) fn is_restored(disk: &dyn Disk) -> bool {
     ClusterOrigin::load(disk).is_ok_and(|origin| origin.is_some())
 }
 

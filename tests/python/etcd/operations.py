@@ -26,9 +26,6 @@ def moving(program: pathlib.Path, tools: pathlib.Path) -> None:
         assert new.call("kv/range", **EVERYTHING)["kvs"] == old.call("kv/range", **EVERYTHING)["kvs"]
         assert new.call("lease/revoke", ID=7)["header"]["revision"] == str(int(revision) + 1)
         assert "has 2399 keys" in run(*command, check=False).stderr
-        files = sorted((etcd.place / "m1").iterdir())
-        assert "quorate import etcd" in run(program, "etcd", "--data-dir", etcd.place / "m1", check=False).stderr
-        assert sorted((etcd.place / "m1").iterdir()) == files
 
 
 def from_a_file(program: pathlib.Path) -> None:
@@ -41,10 +38,9 @@ def from_a_file(program: pathlib.Path) -> None:
             "auto-compaction-retention: 1s\nclient-transport-security:\n  auto-tls: false\n  cert-file:"
         )
         file.write_text(f"{settings} server.pem")
-        assert "no TLS" in run(program, "etcd", "--config-file", file, check=False).stderr
-        file.write_text(settings)
         with Running(program, "etcd", "--config-file", file, "--name", "other") as etcd:
             assert f"not honoured: flag --name, {file}: snapshot-count\n" in etcd.says(READY)
+            assert "cert-file has no effect, because listen-client-urls has no TLS" in etcd.output()
             assert member.call("cluster/member/list")["members"][0]["name"] == "filed"
             assert probes.request("/v3/kv/range", "{}")[0] == 404
             member.call("kv/put", key=b64("k"))
@@ -67,4 +63,4 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
     moving(program, tools)
     from_a_file(program)
     full(program, tools)
-    return [Row("an operator", "", "import from etcd 3.4, start from its file, leave a full quota", 3, "etcd's data directory")]
+    return [Row("an operator", "", "import from etcd 3.4, start from its file, leave a full quota", 3, "")]

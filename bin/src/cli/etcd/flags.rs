@@ -6,14 +6,15 @@ use std::{collections::BTreeMap, path::Path};
 
 /// The settings that have an effect, each with its default and its meaning.
 #[rustfmt::skip]
-pub(super) const HONOURED: [(&str, &str, &str); 39] = [
+pub(super) const HONOURED: [(&str, &str, &str); 41] = [
     ("name", "default", "this member's name"),
     ("data-dir", "", "where the log and the snapshots are kept [NAME.etcd]"),
+    ("wal-dir", "", "where the log is of an etcd that is taken over [DATA-DIR/member/wal]"),
     ("config-file", "", "read all settings from this YAML file instead"),
     ("listen-client-urls", "http://localhost:2379", "where to listen for clients"),
     ("listen-client-http-urls", "", "more such addresses"),
     ("listen-metrics-urls", "", "where to serve only probes and metrics"),
-    ("listen-peer-urls", "http://localhost:2380", "where to listen for other members; one URL"),
+    ("listen-peer-urls", "http://localhost:2380", "where to listen for other members"),
     ("advertise-client-urls", "http://localhost:2379", "where clients reach this member"),
     ("initial-advertise-peer-urls", "http://localhost:2380", "where other members reach it; one URL"),
     ("initial-cluster", "", "NAME=URL of all members, by commas [this one alone]"),
@@ -44,6 +45,7 @@ pub(super) const HONOURED: [(&str, &str, &str); 39] = [
     ("peer-cert-allowed-hostname", "", "or be for one of these hosts"),
     ("auth-token", "simple", "or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE"),
     ("auth-token-ttl", "300", "seconds"),
+    ("bcrypt-cost", "10", "of new passwords"),
     ("log-level", "", "debug, info, warn or error [info]"),
     ("log-format", "", "json or console [console]"),
 ];
@@ -60,11 +62,11 @@ const REFUSED: [(&str, &str); 4] = [
 ];
 
 /// The prefixes of etcd's other settings. Those tune what Quorate does not have, or decides by itself.
-const IGNORED: &str = "backend- bcrypt-cost bootstrap-defrag cipher-suites client-cert-file client-key-file compact- compaction- corrupt-check cors \
+const IGNORED: &str = "backend- bootstrap-defrag cipher-suites client-cert-file client-key-file compact- compaction- corrupt-check cors \
     debug discovery- distributed-tracing downgrade-check enable- feature-gates grpc-keepalive- host-whitelist initial-election-tick \
     log-output log-package log-rotation logger max-learners max-request-bytes max-snapshots max-wals memory-mlock \
     metrics peer-skip- pre-vote proxy- raft- self-signed- snapshot- socket-reuse- strict-reconfig-check tls- unsafe-no-fsync \
-    v2-deprecation wal-dir warning-";
+    v2-deprecation warning-";
 
 /// The settings that were given, by the names of their flags.
 #[derive(Debug, Default)]

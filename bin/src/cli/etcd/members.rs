@@ -60,16 +60,6 @@ pub(super) async fn find(
         return Ok((own.node, known));
     }
 
-    if directory.join("member").exists() {
-        return Err(Failure::refused(format!(
-            "{} holds the data of an etcd, which Quorate cannot open",
-            directory.display()
-        ))
-        .with_next(
-            "start with another --data-dir and other ports, and copy the keys with `quorate import etcd`",
-        ));
-    }
-
     let peers = initial_cluster(given)?;
     let own = &peers[given.text("name")];
     let with_own = |known: Known| Some((*known.members.iter().find(|(_, it)| it.peer == *own)?.0, known));
@@ -78,7 +68,8 @@ pub(super) async fn find(
     let is_new = given.parse("initial-cluster-state", |text| {
         one_of(text, "state", &[("new", true), ("existing", false)])
     })?;
-    if is_new {
+    // A restored member founds a cluster, whatever it did in the old one.
+    if is_new || known::is_restored(&FileDisk::unlocked(directory)) {
         // Founders are numbered in the order of their names, so that all come to the same ids.
         let address = |(node, peer): (NodeId, &String)| {
             (node, MemberAddress { peer: peer.clone(), client: unknown_address(node) })

@@ -3,15 +3,17 @@
 mod flags;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod member;
 mod members;
 mod security;
+mod takeover;
 
 use crate::{
     cli::configuration::files,
-    cluster,
     config::{
         self,
         layer::{Layer, Origin},
+        logs::Logs,
         server::{ServerRole, ServerSettings},
         values::{format_members, milliseconds, one_of, parse_duration, parse_number},
     },
@@ -19,14 +21,16 @@ use crate::{
     output, process,
 };
 use flags::{Given, HONOURED};
+use member::{Address, Member};
 use pb::key_limits::History;
 use quorate_core::limits::TXN_OPERATIONS;
 use quorate_net::{
-    Credentials, ETCD_VERSION, address_of_url, limits::STREAMS_PER_CONNECTION, rt::Listener,
-    server::ServerOptions, tls::Acceptor,
+    Credentials, ETCD_VERSION, address_of_url,
+    limits::{BCRYPT_COST, STREAMS_PER_CONNECTION},
 };
 use quorate_proto::v1 as pb;
-use std::{num::NonZeroU32, path::Path, time::Duration};
+use std::{num::NonZeroU32, path::PathBuf, time::Duration};
+use takeover::Takeover;
 
 /// The name of the command. A program file of this name runs only this command.
 pub(super) const NAME: &str = "etcd";
@@ -50,66 +54,59 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
     let variables = std::env::vars_os()
         .map(|(name, text)| (name.to_string_lossy().into(), text.to_string_lossy().into()));
     let given = Given::read(arguments, variables, files::settings_of)?;
-    let limits = limits(&given)?;
-    // In a file, a bare number counts nanoseconds.
-    let period = |text: &str| text.parse().map(Duration::from_nanos).or_else(|_| parse_duration(text));
-    let progress = given.parse("watch-progress-notify-interval", period)?;
-
-    given.parse("advertise-client-urls", addresses)?;
-    let urls: Vec<_> = list(given.text("advertise-client-urls")).map(str::to_owned).collect();
+    let layer = layer(&given)?;
     let clients =
         [given.parse("listen-client-urls", addresses)?, given.parse("listen-client-http-urls", addresses)?]
             .concat();
-    let probes = given.parse("listen-metrics-urls", addresses)?;
-    let (first, others) =
-        clients.split_first().ok_or_else(|| Failure::usage("listen-client-urls has no URL"))?;
+    let peers = given.parse("listen-peer-urls", addresses)?;
+    let [(listen_client, more_clients), (listen_peer, more_peers)] =
+        [first_and_others("listen-client-urls", &clients)?, first_and_others("listen-peer-urls", &peers)?];
 
-    let (mut security, tls) = security::read(&given)?;
-    security.clients = tls.clone().filter(|_| first.1);
-    let settings = settings(&given, &first.0, &security.to_peers.clone().into())?;
-    settings.logs.start();
+    let (mut security, client_tls) = security::read(&given)?;
+    security.clients = client_tls.clone().filter(|_| listen_client.1);
+    let credentials = Credentials::from(security.to_peers.clone());
 
+    Logs::resolve(&layer)?.start();
+    // In a file, a bare number counts nanoseconds.
+    let period = |text: &str| text.parse().map(Duration::from_nanos).or_else(|_| parse_duration(text));
+    given.parse("advertise-client-urls", addresses)?;
+    let member = Member {
+        name: given.text("name").to_owned(),
+        client_urls: list(given.text("advertise-client-urls")).map(str::to_owned).collect(),
+        more_clients,
+        more_peers,
+        probes: given.parse("listen-metrics-urls", addresses)?,
+        client_tls,
+        security,
+        max_streams: max_streams(&given)?,
+        limits: limits(&given)?,
+        progress_period: given.parse("watch-progress-notify-interval", period)?,
+        bcrypt_cost: bcrypt_cost(&given)?,
+    };
+
+    let (mut settings, takeover) = settings(&given, layer, &credentials)?;
+    settings.listen_client = listen_client.0;
+    settings.listen_peer = listen_peer.0;
+    warn(&given, clients.iter().chain(&peers));
+
+    let stop = process::stop_signal(false)?;
+    super::block_on(settings.threads, member.run(settings, takeover, stop))
+}
+
+/// Logs what has no effect, and what is not protected.
+fn warn<'a>(given: &Given, addresses: impl Iterator<Item = &'a Address>) {
     if let ignored @ [_, ..] = &given.ignored()[..] {
         tracing::warn!("not honoured: {}", ignored.join(", "));
     }
 
-    let peer = (settings.listen_peer.clone(), security.peers.is_some());
-    for (open, _) in clients
-        .iter()
-        .chain([&peer])
+    for (open, _) in addresses
         .filter(|(address, tls)| config::check_loopback(&Layer::default(), "", address, *tls).is_err())
     {
         tracing::warn!(
             "there is no TLS at {open}: anyone on that network can read and change what passes there"
         );
     }
-    security::warning(&given).inspect(|text| tracing::warn!("{text}"));
-
-    let mut options = ServerOptions::default();
-    options.security = security;
-    options.max_streams = max_streams(&given)?;
-
-    let stop = process::stop_signal(false);
-    super::block_on(settings.threads, async {
-        let others = listen(others, tls.as_ref()).await?;
-        let probes = listen(&probes, tls.as_ref()).await?;
-        let mut node = cluster::start_master(&settings, options).await?;
-
-        others.into_iter().for_each(|listener| node.serve_clients(listener));
-        probes.into_iter().for_each(|listener| node.serve_probes(listener));
-
-        let etcd = node.etcd();
-        let name = given.text("name").to_owned();
-        if !progress.is_zero() {
-            etcd.notify_progress_every(progress);
-        }
-        tokio::spawn(async move {
-            etcd.announce(&name, &urls, limits).await;
-            tracing::info!("ready to serve client requests");
-        });
-
-        cluster::run_master(node, &settings, config::known::files(&settings.data_dir, None), stop?).await
-    })
+    security::warnings(given).iter().for_each(|text| tracing::warn!("{text}"));
 }
 
 fn help() -> Result<(), Failure> {
@@ -132,7 +129,7 @@ fn list(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Parses URLs into addresses, each with whether it has TLS. `localhost` becomes IPv4, as in Go: etcd's clients count on that.
-fn addresses(urls: &str) -> Result<Vec<(String, bool)>, String> {
+fn addresses(urls: &str) -> Result<Vec<Address>, String> {
     list(urls)
         .map(|url| {
             Ok((address_of_url(&url.replace("//localhost:", "//127.0.0.1:"))?, security::has_tls(url)))
@@ -140,11 +137,23 @@ fn addresses(urls: &str) -> Result<Vec<(String, bool)>, String> {
         .collect()
 }
 
-async fn listen(addresses: &[(String, bool)], tls: Option<&Acceptor>) -> Result<Vec<Listener>, Failure> {
-    let bind = async |(address, has_tls): &(String, bool)| {
-        Ok(cluster::listen(address).await?.with_tls(tls.filter(|_| *has_tls).cloned()))
-    };
-    futures::future::try_join_all(addresses.iter().map(&bind)).await
+fn first_and_others(flag: &str, addresses: &[Address]) -> Result<(Address, Vec<Address>), Failure> {
+    let (first, others) =
+        addresses.split_first().ok_or_else(|| Failure::usage(format!("{flag} has no URL")))?;
+    Ok((first.clone(), others.to_vec()))
+}
+
+/// The cost of new passwords. Like etcd, it takes the default for one that bcrypt does not have.
+fn bcrypt_cost(given: &Given) -> Result<u32, Failure> {
+    const DEFAULT: u32 = 10;
+    let (least, most) = BCRYPT_COST;
+
+    let cost = given.parse("bcrypt-cost", |text| parse_number(text, 0, u32::MAX.into()))? as u32;
+    if (least..=most).contains(&cost) {
+        return Ok(cost);
+    }
+    tracing::warn!("bcrypt-cost is {cost}: it must be {least} to {most}, so {DEFAULT} is used");
+    Ok(DEFAULT)
 }
 
 /// The limit of open calls on one connection. `None` for 0, which etcd takes for no limit.
@@ -167,7 +176,12 @@ fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {
         Ok(bytes) => Ok(bytes.try_into().unwrap_or(0)),
         Err(_) => Err(format!("`{text}` is no number of bytes")),
     })?;
-    let operations = given.parse("max-txn-ops", |text| parse_number(text, 1, TXN_OPERATIONS.0.into()))?;
+
+    let asked = given.parse("max-txn-ops", |text| parse_number(text, 1, u64::MAX))?;
+    let operations = asked.min(TXN_OPERATIONS.0.into());
+    if operations < asked {
+        tracing::warn!("max-txn-ops is {asked}: a transaction has at most {operations}");
+    }
 
     let by_time = given.parse("auto-compaction-mode", |text| {
         one_of(text, "mode", &[("periodic", true), ("revision", false)])
@@ -186,12 +200,8 @@ fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {
     Ok(pb::KeyLimits { quota_bytes, txn_operations: operations as u32, history: Some(history) })
 }
 
-/// Translates etcd's flags into the settings of a master. May ask other members who this one is.
-fn settings(
-    given: &Given,
-    listen_client: &str,
-    credentials: &Credentials,
-) -> Result<ServerSettings, Failure> {
+/// Translates etcd's flags into the settings of a master, but for its members and addresses.
+fn layer(given: &Given) -> Result<Layer, Failure> {
     let mut layer = Layer::default();
     let mut set = |key, text: String, flag| layer.set(key, text, Origin::Flag(flag));
 
@@ -225,15 +235,21 @@ fn settings(
     // No refusal for want of TLS: whoever writes http:// has asked for none.
     set("insecure", true.to_string(), "listen-client-urls");
 
-    let [(listen_peer, _)] = given.parse("listen-peer-urls", |urls| {
-        addresses(urls)?
-            .try_into()
-            .map_err(|_| "a member listens at exactly one: http://0.0.0.0:PORT has all addresses".to_owned())
-    })?;
+    config::gather::<ServerRole>(None, layer)
+}
 
-    let mut layer = config::gather::<ServerRole>(None, layer)?;
-    let directory = layer.read("data_dir", String::new(), |text| Ok(text.to_owned()))?;
-    let (node, known) = super::block(members::find(given, credentials, Path::new(&directory)), false)?;
+/// Finds out which member this is, and completes its settings. That may read the files of an etcd, or ask other members.
+fn settings(
+    given: &Given,
+    mut layer: Layer,
+    credentials: &Credentials,
+) -> Result<(ServerSettings, Option<Takeover>), Failure> {
+    let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
+    let takeover = Takeover::prepare(given, &directory)?;
+    let (node, known) = match &takeover {
+        Some(takeover) => (takeover.node, takeover.known()),
+        None => super::block(members::find(given, credentials, &directory), false)?,
+    };
     layer.set("node", node.to_string(), Origin::Flag("name"));
     layer.set("members", format_members(&known.members), Origin::Flag("initial-cluster"));
 
@@ -242,10 +258,5 @@ fn settings(
         return Err(Failure::usage(format!("{}{name} is for `quorate server`", layer.blame(name)))
             .with_next("see `quorate etcd --help`"));
     }
-    Ok(ServerSettings {
-        listen_peer,
-        listen_client: listen_client.to_owned(),
-        begun: Some(known),
-        ..resolved
-    })
+    Ok((ServerSettings { begun: Some(known), ..resolved }, takeover))
 }

@@ -14,6 +14,13 @@ use quorate_net::{
 };
 use std::{path::PathBuf, time::Duration};
 
+/// The flags whose URLs share the certificate for clients.
+const CLIENT_URLS: [&str; 3] = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+
+fn any_has_tls(given: &Given, flags: &[&str]) -> bool {
+    flags.iter().any(|urls| has_tls(given.text(urls)))
+}
+
 pub(super) fn has_tls(url: &str) -> bool {
     url.to_ascii_lowercase().contains("https://")
 }
@@ -52,10 +59,7 @@ pub(super) fn read(given: &Given) -> Result<(Security, Option<Acceptor>), Failur
     security.open_metrics = true;
 
     let needs = |flags| move |error| Failure::from(error).with_next(format!("give {flags}"));
-    if ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"]
-        .iter()
-        .any(|urls| has_tls(given.text(urls)))
-    {
+    if any_has_tls(given, &CLIENT_URLS) {
         let tls = load(given, ["trusted-ca-file", "cert-file", "key-file", "client-crl-file"])?;
         let checks =
             given.parse("client-cert-auth", parse_bool)? || !given.text("trusted-ca-file").is_empty();
@@ -70,11 +74,12 @@ pub(super) fn read(given: &Given) -> Result<(Security, Option<Acceptor>), Failur
     }
 
     let peers_have_tls = has_tls(given.text("listen-peer-urls"));
-    if let Some(other) = list(given.text("initial-cluster")).find(|member| has_tls(member) != peers_have_tls)
-    {
-        return Err(Failure::usage(format!(
-            "--initial-cluster has `{other}`: all peer URLs must have the scheme of --listen-peer-urls"
-        )));
+    for flag in ["listen-peer-urls", "initial-cluster"] {
+        if let Some(other) = list(given.text(flag)).find(|url| has_tls(url) != peers_have_tls) {
+            return Err(Failure::usage(format!(
+                "--{flag} has `{other}`: all peer URLs must have the scheme of --listen-peer-urls"
+            )));
+        }
     }
 
     if peers_have_tls {
@@ -94,24 +99,30 @@ pub(super) fn read(given: &Given) -> Result<(Security, Option<Acceptor>), Failur
         security.to_peers = Some(outgoing.connector(None)?);
     }
 
-    // TLS files for URLs without TLS are refused, because they suggest a protection that is not there.
-    for (side, has_tls) in [("", clients.is_some()), ("peer-", peers_have_tls)] {
-        for name in ["cert-file", "trusted-ca-file", "client-cert-auth"] {
-            let in_vain = |text: &str| !has_tls && !text.is_empty() && parse_bool(text) != Ok(false);
-            let why = "the URLs to listen at have no TLS: write https:// there";
-            given.parse(&format!("{side}{name}"), |text| {
-                if in_vain(text) { Err(why.to_owned()) } else { Ok(()) }
-            })?;
-        }
-    }
-
     Ok((security, clients))
 }
 
-/// A warning for the log, if the flags let any client's certificate pass as a member's.
-pub(super) fn warning(given: &Given) -> Option<&'static str> {
+/// Warnings for the log about flags that protect less than they seem to.
+pub(super) fn warnings(given: &Given) -> Vec<String> {
+    let mut warnings = Vec::new();
+
+    for (side, urls) in [("", &CLIENT_URLS[..]), ("peer-", &["listen-peer-urls"])] {
+        let flags = ["cert-file", "trusted-ca-file", "client-cert-auth"].map(|name| format!("{side}{name}"));
+        let is_set =
+            |flag: &&String| !given.text(flag).is_empty() && parse_bool(given.text(flag)) != Ok(false);
+        if let Some(flag) = flags.iter().find(is_set).filter(|_| !any_has_tls(given, urls)) {
+            warnings
+                .push(format!("{flag} has no effect, because {} has no TLS: write https:// there", urls[0]));
+        }
+    }
+
     let [clients, peers] =
         ["trusted-ca-file", "peer-trusted-ca-file"].map(|name| std::fs::read(given.text(name)).ok());
-    (peers.is_some() && clients == peers && allowed_names(given, "peer") == Ok(None))
-        .then_some("clients and peers have one authority, so any client's certificate lets it act as a member: set --peer-cert-allowed-cn")
+    if peers.is_some() && clients == peers && allowed_names(given, "peer") == Ok(None) {
+        warnings.push(
+            "clients and peers have one authority, so any client's certificate lets it act as a member: set --peer-cert-allowed-cn"
+                .to_owned(),
+        );
+    }
+    warnings
 }

@@ -27,19 +27,20 @@ mod users_history;
 mod wal;
 
 pub use parsers::{
-    authority::run as authority, binlog::run as binlog, grpc::run as grpc, job_file::run as job_file,
-    json_route::run as json_route, settings::run as settings, value::run as value,
+    authority::run as authority, binlog::run as binlog, etcd_files::run as etcd_files, grpc::run as grpc,
+    job_file::run as job_file, json_route::run as json_route, settings::run as settings, value::run as value,
 };
 
 /// A target, which panics when something is wrong.
 pub type Target = fn(&[u8]);
 
 /// All targets, by the names of their programs and of their folders in the corpus.
-pub const TARGETS: [(&str, Target); 13] = [
+pub const TARGETS: [(&str, Target); 14] = [
     ("authority", authority),
     ("binlog", binlog),
     ("cluster", cluster),
     ("command", command),
+    ("etcd_files", etcd_files),
     ("grpc", grpc),
     ("job_file", job_file),
     ("json_route", json_route),

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 
 /// Random inputs for each target, and as many that are altered seeds.
 const INPUTS: u64 = 2_000;
-/// The same for the state machine's targets, where an input takes a hundred times as long.
+/// The same for the targets that make whole states, where an input takes a hundred times as long.
 const SLOW_INPUTS: u64 = 500;
 /// Most files of one corpus, and most bytes of one file.
 const FILES: usize = 40;
@@ -33,7 +33,7 @@ fn try_all(name: &str, target: fn(&[u8])) {
     for (file, bytes) in &files {
         try_one(format!("seed {file}"), bytes);
     }
-    let inputs = if ["cluster", "command"].contains(&name) { SLOW_INPUTS } else { INPUTS };
+    let inputs = if ["cluster", "command", "etcd_files"].contains(&name) { SLOW_INPUTS } else { INPUTS };
     for number in 0..inputs {
         try_one(format!("random input {number}"), &explore::input(number));
         let (file, bytes) = &files[usize::try_from(number).unwrap_or(0) % files.len()];
@@ -58,6 +58,7 @@ targets!(
     binlog,
     cluster,
     command,
+    etcd_files,
     grpc,
     job_file,
     json_route,

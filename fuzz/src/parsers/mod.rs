@@ -2,6 +2,7 @@
 
 pub(crate) mod authority;
 pub(crate) mod binlog;
+pub(crate) mod etcd_files;
 pub(crate) mod grpc;
 pub(crate) mod job_file;
 pub(crate) mod json_route;

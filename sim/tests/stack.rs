@@ -73,6 +73,8 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         "a file of a resource was written",
         "a lock was given up with its lease",
         "an import was compared",
+        "a backup",
+        "a backup for etcd",
         "a pod has ended",
         "members: one is changed over etcd's API",
     ];

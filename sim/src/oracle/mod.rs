@@ -306,12 +306,14 @@ rules! {
     PodsFollowed = "R15 the members follow the replicas, and a pod ends only after its removal",
     AddedAsAsked = "R15 a member that was added as a learner votes only after its promotion",
     TapeReplays = "G6 a tape replays to the same outputs, keeps its limit, and is complete without one",
+    BackupWhole = "V9 a backup can be read, and has the committed keys of a revision that is not older than its call",
 }
 
 impl Rule {
     /// The rules for code that only the stack level runs.
-    pub const OF_THE_STACK: [Self; 14] = [
+    pub const OF_THE_STACK: [Self; 15] = [
         Self::TapeReplays,
+        Self::BackupWhole,
         Self::OwnWrites,
         Self::LockHeld,
         Self::LockPasses,

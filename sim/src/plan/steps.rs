@@ -196,7 +196,7 @@ pub enum ElectionStep {
 pub enum ServiceStep {
     /// Put a key over etcd's API, and read it at once from the state of the same master.
     ReadOwnWrite,
-    /// Begin to watch some keys.
+    /// Begin to watch some keys, and sometimes to save a backup.
     WatchKeys,
     /// Begin to follow a feed.
     FollowFeed,

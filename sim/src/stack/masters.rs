@@ -21,6 +21,7 @@ use quorate_core::{
 };
 use quorate_net::{
     NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
+    limits::BCRYPT_COST,
     rt::{Duration, Listener, oneshot, random},
     server::{Security, start_node_with},
     storage::{Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, directory},
@@ -222,6 +223,7 @@ fn equip(
     mut node: RunningNode,
     disk: Arc<MemoryDisk>,
     snapshots: SnapshotStore,
+    has_logins: bool,
 ) -> Result<RunningNode, ServerError> {
     // Faults decide when a disk is scrubbed, and a full disk has no byte left.
     let scrub = ScrubOptions { rate: 0, ..ScrubOptions::default() };
@@ -230,6 +232,10 @@ fn equip(
     // Only in some runs, because each notification also brings the events that a watch should have got sooner.
     if random().is_multiple_of(3) {
         node.etcd().notify_progress_every(PROGRESS);
+    }
+    // The rules for logins know only hashes of Argon2.
+    if !has_logins && random().is_multiple_of(2) {
+        node.etcd().keep_etcd_formats(BCRYPT_COST.0);
     }
     Ok(node)
 }
@@ -326,7 +332,10 @@ impl Simulation {
         };
         let mut security = Security::default();
         security.tokens = Tokens::simple(TOKEN_TTL);
-        let node = match start_node_with(parts, security).and_then(|node| equip(node, disk, scrubbed)) {
+        let has_logins = crate::users::root(&self.world().plan).is_some();
+        let node = match start_node_with(parts, security)
+            .and_then(|node| equip(node, disk, scrubbed, has_logins))
+        {
             Ok(node) => node,
             Err(error) => return self.world().fail(Rule::Contract, format!("node {}: {error}", place + 1)),
         };

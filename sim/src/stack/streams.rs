@@ -40,8 +40,14 @@ impl SimulatedClient {
         self.streams.push(task);
     }
 
-    /// Begins to watch some keys, from now on or from an earlier revision.
+    /// Begins to watch some keys, from now on or from an earlier revision. Sometimes it streams a backup of all keys as well.
     pub(super) fn watch_keys(&mut self, draws: &mut Rng) {
+        if draws.range(0, 2) == 0 {
+            let mut connections = self.connections.clone();
+            connections.place += draws.range(0, 4) as usize;
+            self.follow(self.simulation.clone().back_up(self.client.clone(), connections));
+        }
+
         let all = RangeRequest::prefix("etcd/");
         let (key, range_end) = if draws.range(0, 1) == 0 { (all.key, all.range_end) } else { span(draws) };
         let newest = self.simulation.world().commits.reference.revision().cast_signed();
@@ -53,13 +59,13 @@ impl SimulatedClient {
         self.follow(self.simulation.clone().watch_keys(self.client.clone(), request, pause));
     }
 
-    /// Begins to follow a feed from its oldest message on.
+    /// Begins to follow a feed from its oldest message on, or from now on.
     pub(super) fn follow_feed(&mut self, draws: &mut Rng) {
         let feeds =
             [pb::Feed::Definitions, pb::Feed::ProxyTicks, pb::Feed::WriterTicks, pb::Feed::Configuration];
         let feed = feeds[draws.range(0, 3) as usize].into();
 
-        let request = pb::ReadFeedRequest { feed, ..Default::default() };
+        let request = pb::ReadFeedRequest { feed, from_now: draws.range(0, 1) == 0, ..Default::default() };
         self.follow(self.simulation.clone().follow_feed(self.client.clone(), request));
     }
 

@@ -25,9 +25,9 @@ pub(crate) async fn feed_watchdog(master: NodeHandle) {
         }
     };
     tokio::select! {
-    () = master.stopped() => {}
-    () = feed => {}
-       }
+        () = master.stopped() => {}
+        () = feed => {}
+    }
 }
 
 fn tell(state: NotifyState<'_>) {

@@ -40,7 +40,7 @@ pub const SOURCES_LEVEL: u32 = 7;
 /// drains, a verdict on a service's first version, and a refusal to delete what a running job needs.
 pub const SAFEGUARDS_LEVEL: u32 = 8;
 
-/// From this level on, passwords may be hashed with bcrypt, as etcd's are.
+/// From this level on, all masters can check passwords that are hashed with bcrypt, as etcd's are.
 pub const BCRYPT_LEVEL: u32 = 8;
 
 /// The newest feature level that shipped programs know.

@@ -24,8 +24,7 @@ pub(crate) enum Kind {
     History = 9,
     /// Not part of the state: the id of a lease of keys.
     LeaseId = 10,
-    /// Not part of the state: a key for tokens that follows from the passwords.
-    TokenKey = 11,
+
     /// The counter that only the next format has.
     #[cfg(feature = "next-format")]
     Next = 7,

@@ -25,7 +25,7 @@ use quorate_core::{
     types::{Index, Term},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File, TryLockError},
     path::{Path, PathBuf},
 };
@@ -60,6 +60,15 @@ pub struct Content {
     pub fingerprint: u64,
 }
 
+/// What a database says about the log.
+#[derive(Default)]
+struct Included {
+    /// The last entry that it includes.
+    index: u64,
+    /// All members that were ever added.
+    members: BTreeSet<u64>,
+}
+
 impl Directory {
     /// The files for etcd's settings `--data-dir` and `--wal-dir`.
     #[must_use]
@@ -71,12 +80,16 @@ impl Directory {
         }
     }
 
-    /// Whether etcd has left data here.
+    /// Whether there is a database. One that cannot be looked at counts, so that reading it reports why.
     #[must_use]
-    pub fn exists(&self) -> bool {
-        // What cannot be looked at counts as there, so that reading it reports why.
-        let has_log = self.log_files().is_ok_and(|files| !files.is_empty());
-        has_log || !matches!(self.database().try_exists(), Ok(false))
+    pub fn has_database(&self) -> bool {
+        !matches!(self.database().try_exists(), Ok(false))
+    }
+
+    /// Whether there is a log.
+    #[must_use]
+    pub fn has_log(&self) -> bool {
+        self.log_files().is_ok_and(|files| !files.is_empty())
     }
 
     /// A number that differs once etcd has run on these files again. A copy of them has the same.
@@ -94,6 +107,16 @@ impl Directory {
     /// # Errors
     /// A file is in use, missing, cut short or damaged, or holds what Quorate cannot keep.
     pub fn read(&self) -> Result<Content, Error> {
+        // A restore without `--wal-dir` has left the old cluster's log there, whose entries would be applied to its data.
+        let usual = Self { log: self.snapshots.with_file_name("wal"), ..self.clone() };
+        if usual.has_log() && fs::canonicalize(&usual.log).ok() != fs::canonicalize(&self.log).ok() {
+            let what = format!(
+                "a log, and --wal-dir is {}: give the one that belongs to this data",
+                self.log.display()
+            );
+            return Err(Problem::Unsupported(what).of(usual.log.display()));
+        }
+
         // The lock is held to the end: no etcd starts meanwhile.
         let mut path = self.database();
         let file = open_locked(&path)?;
@@ -121,10 +144,11 @@ impl Directory {
         }
 
         let mut members = self.read_members(&log)?;
+        let included = Included { index: applied, members: about(&path, || members::ever_added(&database))? };
         let mut replay = about(&path, || Replay::new(&database))?;
         for entry in &log.entries {
             let place = || format!("{} at entry {}", self.log.display(), entry.index);
-            apply(entry, applied, &mut members, &mut replay).map_err(|problem| problem.of(place()))?;
+            apply(entry, &included, &mut members, &mut replay).map_err(|problem| problem.of(place()))?;
         }
 
         // A leader may apply an entry before its own log has it.
@@ -192,7 +216,7 @@ pub fn replay_log(database: &dyn Source, file: &dyn Source) -> Checked<State> {
 
     let mut members = Members::default();
     let mut replay = Replay::new(&Reader::open(database)?)?;
-    log.entries.iter().try_for_each(|entry| apply(entry, 0, &mut members, &mut replay))?;
+    log.entries.iter().try_for_each(|entry| apply(entry, &Included::default(), &mut members, &mut replay))?;
     replay.finish()
 }
 
@@ -208,11 +232,11 @@ pub fn replay_requests<'data>(
 }
 
 /// Applies an entry to the members, or to the state unless the database includes it.
-fn apply(entry: &Entry, applied: u64, members: &mut Members, replay: &mut Replay) -> Checked<()> {
+fn apply(entry: &Entry, included: &Included, members: &mut Members, replay: &mut Replay) -> Checked<()> {
     match entry.kind {
-        Entry::MEMBER_CHANGE => members.apply(entry.data.clone()),
+        Entry::MEMBER_CHANGE => members.apply(entry.data.clone(), &included.members),
         Entry::REQUEST if replay::sets_v2_key(&entry.data) => Err(members::v2_keys()),
-        Entry::REQUEST if entry.index <= applied => Ok(()),
+        Entry::REQUEST if entry.index <= included.index => Ok(()),
         Entry::REQUEST => replay.apply(&entry.data),
         kind => Err(Problem::damaged(format!("it is of the kind {kind}, which etcd does not write"))),
     }

@@ -57,6 +57,9 @@ impl From<KeyLoadError> for Problem {
     fn from(error: KeyLoadError) -> Self {
         match error {
             KeyLoadError::Impossible { .. } | KeyLoadError::Revision(_) => Self::damaged(error),
+            KeyLoadError::Twice { .. } => {
+                Self::Unsupported(format!("{error}: compact etcd's history at a later revision"))
+            }
             KeyLoadError::Reserved { .. } | KeyLoadError::TooLarge { .. } => {
                 Self::Unsupported(format!("{error}: delete that key in etcd, and compact its history"))
             }

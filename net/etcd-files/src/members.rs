@@ -1,12 +1,13 @@
 //! The members of an etcd cluster.
 //!
-//! The bucket `members` is not read: in etcd 3.4 and 3.5 it may keep members that are long gone. What counts there is the tree of
+//! The bucket `members` does not decide: in etcd 3.4 and 3.5 it may keep members that are long gone. What counts there is the tree of
 //! the old v2 store, which a `.snap` file holds as JSON and which etcd 3.6 still writes, with the changes in the log after it.
 
 use crate::{
+    bolt::Reader,
     error::{Checked, Problem},
     log::Position,
-    schema,
+    schema::{self, bucket},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -97,6 +98,13 @@ pub(crate) fn snapshot_name(Position { index, term }: Position) -> String {
     format!("{term:016x}-{index:016x}.snap")
 }
 
+/// The ids of all members that a database knows or has known.
+pub(crate) fn ever_added(database: &Reader<'_>) -> Checked<BTreeSet<u64>> {
+    let keys =
+        database.all(bucket::MEMBERS)?.into_keys().chain(database.all(bucket::REMOVED_MEMBERS)?.into_keys());
+    keys.map(|key| parse_id(&String::from_utf8_lossy(&key))).collect()
+}
+
 /// Whether a path of the v2 store is that of a client's key.
 pub(crate) fn is_v2_key(path: &str) -> bool {
     path.split('/').nth(1) == Some(V2_KEYS)
@@ -136,9 +144,13 @@ impl Members {
     }
 
     /// Applies an entry that changes the members. Like etcd, it does nothing if the change is not possible.
-    pub(crate) fn apply(&mut self, data: Bytes) -> Checked<()> {
+    ///
+    /// Whether there was room for a second learner depends on a setting, so `ever_added` tells.
+    pub(crate) fn apply(&mut self, data: Bytes, ever_added: &BTreeSet<u64>) -> Checked<()> {
         let MemberChange { kind, member: id, context } = schema::decode("a change of the members", data)?;
-        if self.removed.contains(&id) {
+        let has_learner = self.by_id.values().any(|member| member.is_learner);
+        let had_no_room = kind == MemberChange::ADD_LEARNER && has_learner && !ever_added.contains(&id);
+        if had_no_room || self.removed.contains(&id) {
             return Ok(());
         }
 

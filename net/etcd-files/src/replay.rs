@@ -1,7 +1,8 @@
 //! Applies the requests in etcd's log that its database does not include yet.
 //!
 //! etcd acknowledges a change before it writes its database, so after a crash these are acknowledged writes. A request that etcd
-//! would refuse changes nothing here either. One that only Quorate would refuse is an error.
+//! would refuse changes nothing here either. One that only Quorate would refuse is an error, and so is one
+//! that some releases of etcd refuse and others apply: no file says which release has run.
 
 use crate::{
     bolt::Reader,
@@ -119,6 +120,8 @@ pub(crate) struct Replay {
     auth_revision: u64,
     /// The kind of each alarm, and its member.
     alarms: BTreeSet<(i32, u64)>,
+    /// The users who were added without a password. etcd gives them none later.
+    passwordless: BTreeSet<String>,
 }
 
 impl Replay {
@@ -135,12 +138,19 @@ impl Replay {
             Ok(())
         })?;
 
+        let mut passwordless = BTreeSet::new();
+        database.each(bucket::USERS, |_, value| {
+            let user: schema::User = schema::decode("a user", value)?;
+            passwordless.extend(user.options.is_some_and(|it| it.no_password).then_some(user.name));
+            Ok(())
+        })?;
+
         // etcd has checked its own limits before it logged a request.
         let limits = state.key_limits();
         let lifted = pb::KeyLimits { quota_bytes: 0, txn_operations: TXN_OPERATIONS.0, ..limits };
         database::require(&mut state, keys_command(Call::Limits(lifted)))?;
         database::disarm_alarms(&mut state)?;
-        Ok(Self { state, limits, auth_revision, alarms })
+        Ok(Self { state, limits, auth_revision, alarms, passwordless })
     }
 
     /// The state after the last request. Refuses data that etcd itself does not trust.
@@ -169,10 +179,13 @@ impl Replay {
         let change = match request {
             Request::Put(put) => return self.change_keys(&caller, Call::Txn(TxnRequest::of(put))),
             Request::Delete(delete) => return self.change_keys(&caller, Call::Txn(TxnRequest::of(delete))),
-            Request::Txn(txn) => return self.change_keys(&caller, Call::Txn(txn)),
+            Request::Txn(txn) => {
+                self.require_one_verdict(&caller, &txn)?;
+                return self.change_keys(&caller, Call::Txn(txn));
+            }
             Request::Compact(compact) => return self.change_keys(&caller, Call::Compact(compact)),
             Request::GrantLease(grant) => return self.change_keys(&caller, Call::Grant(grant)),
-            Request::RevokeLease(revoke) => return self.change_keys(&caller, Call::Revoke(revoke)),
+            Request::RevokeLease(revoke) => return self.revoke_lease(&caller, revoke),
             Request::Alarm(alarm) => {
                 self.change_alarms(alarm);
                 return Ok(());
@@ -180,13 +193,9 @@ impl Replay {
 
             Request::EnableAuth(()) => users::enable(),
             Request::DisableAuth(()) => Change::Disable(true),
-            Request::AddUser(it) => {
-                let has_password = !it.options.is_some_and(|options| options.no_password);
-                Change::AddUser(password(it.name, has_password, &it.password, &it.hashed_password)?)
-            }
+            Request::AddUser(it) => return self.add_user(&caller, it),
             Request::SetPassword(it) => {
-                let has_password =
-                    self.state.access().user(&it.name).is_ok_and(|it| !it.password_hash.is_empty());
+                let has_password = !self.passwordless.contains(&it.name);
                 Change::SetPassword(password(it.name, has_password, &it.password, &it.hashed_password)?)
             }
             Request::DeleteUser(it) => Change::DeleteUser(it.name),
@@ -212,7 +221,54 @@ impl Replay {
             | Request::SetDowngrade(())
             | Request::TestDowngrade(()) => return Ok(()),
         };
-        self.change_users(&caller, change)
+        self.change_users(&caller, change).map(drop)
+    }
+
+    fn add_user(&mut self, caller: &Caller, request: etcd::AuthUserAddRequest) -> Checked<()> {
+        let name = request.name;
+        let has_password = !request.options.is_some_and(|options| options.no_password);
+        let password = password(name.clone(), has_password, &request.password, &request.hashed_password)?;
+
+        match (self.change_users(caller, Change::AddUser(password))?, has_password) {
+            (true, true) => _ = self.passwordless.remove(&name),
+            (true, false) => _ = self.passwordless.insert(name),
+            (false, _) => {}
+        }
+        Ok(())
+    }
+
+    fn revoke_lease(&mut self, caller: &Caller, revoke: etcd::LeaseRevokeRequest) -> Checked<()> {
+        let call = Call::Revoke(revoke);
+        let is_accepted = self.is_accepted(caller, &pb::KeysRequest { call: Some(call.clone()) });
+        if !is_accepted && self.is_root(caller) && !self.has_alarm(AlarmType::Corrupt) {
+            return Err(unsupported("only newer releases let root revoke a lease with an outdated login"));
+        }
+        self.change_keys(caller, call)
+    }
+
+    /// Refuses a transaction that older releases apply: they check no nested one, and only the key of a put.
+    fn require_one_verdict(&self, caller: &Caller, txn: &TxnRequest) -> Checked<()> {
+        let mut as_checked = txn.clone();
+        for operation in as_checked.success.iter_mut().chain(&mut as_checked.failure) {
+            match &mut operation.request {
+                Some(request_op::Request::RequestPut(put)) => (put.lease, put.prev_kv) = (0, false),
+                Some(request_op::Request::RequestTxn(nested)) => *nested = TxnRequest::default(),
+                Some(request_op::Request::RequestRange(_) | request_op::Request::RequestDeleteRange(_))
+                | None => {}
+            }
+        }
+
+        let is_accepted = |txn: TxnRequest| self.is_accepted(caller, &txn.into());
+        if is_accepted(as_checked) && !is_accepted(txn.clone()) {
+            return Err(unsupported(
+                "only newer releases refuse this transaction for the rights of its user",
+            ));
+        }
+        Ok(())
+    }
+
+    fn is_root(&self, caller: &Caller) -> bool {
+        self.state.access().rights(&named(caller)).and_then(|rights| rights.root()).is_ok()
     }
 
     fn change_keys(&mut self, caller: &Caller, call: Call) -> Checked<()> {
@@ -246,23 +302,32 @@ impl Replay {
         !needs_rights || !self.state.access().settings().enabled || (is_current && is_allowed())
     }
 
-    fn change_users(&mut self, caller: &Caller, change: Change) -> Checked<()> {
-        let access = self.state.access();
-        if access.rights(&named(caller)).and_then(|rights| rights.root()).is_err() {
-            return Ok(());
+    /// Returns false if etcd refuses the change.
+    fn change_users(&mut self, caller: &Caller, change: Change) -> Checked<bool> {
+        let is_nameless = matches!(&change, Change::AddRole(name) | Change::AddUser(pb::Password { user: name, .. }) if name.is_empty());
+        if is_nameless || !self.is_root(caller) {
+            return Ok(false);
+        }
+
+        if let Change::Grant(grant) = &change
+            && !grant.perm.as_ref().is_some_and(has_keys)
+        {
+            return Err(unsupported("only newer releases refuse a permission without keys"));
         }
 
         // etcd counts no change in these cases.
+        let access = self.state.access();
         let counts = match &change {
             Change::Enable(_) => false,
             Change::Disable(_) => access.settings().enabled,
             Change::GrantRole(it) => !access.user(&it.user).is_ok_and(|user| user.roles.contains(&it.role)),
             _ => true,
         };
-        if self.run(users::command(change))? && counts {
+        let is_applied = self.run(users::command(change))?;
+        if is_applied && counts {
             self.auth_revision = self.auth_revision.saturating_add(1);
         }
-        Ok(())
+        Ok(is_applied)
     }
 
     fn change_alarms(&mut self, request: etcd::AlarmRequest) {
@@ -294,6 +359,10 @@ fn named(caller: &Caller) -> pb::Caller {
     pb::Caller { user: caller.user.clone(), ..Default::default() }
 }
 
+fn has_keys(etcd::Permission { key, range_end, .. }: &etcd::Permission) -> bool {
+    !key.is_empty() && (range_end.is_empty() || key < range_end || *range_end == etcd::UNBOUNDED)
+}
+
 /// Whether a transaction counts as one that takes room. etcd does not look into nested ones for that.
 fn has_put(txn: &TxnRequest) -> bool {
     txn.success
@@ -306,6 +375,7 @@ fn has_put(txn: &TxnRequest) -> bool {
 fn password(user: String, has_password: bool, plain: &str, encoded_hash: &str) -> Checked<pb::Password> {
     let hash = match encoded_hash {
         _ if !has_password => Some(String::new()),
+        "" if plain.is_empty() => Some(String::new()),
         "" => bcrypt::hash(plain, BCRYPT_COST).ok(),
         _ => BASE64_STANDARD.decode(encoded_hash).ok().and_then(|hash| String::from_utf8(hash).ok()),
     };
@@ -316,6 +386,6 @@ fn password(user: String, has_password: bool, plain: &str, encoded_hash: &str) -
 
 fn unsupported(why: &str) -> Problem {
     Problem::Unsupported(format!(
-        "a request that Quorate cannot apply ({why}): start the etcd once more, and stop it with SIGTERM, so that it applies its log"
+        "a request that Quorate cannot apply ({why}): start the etcd once more, put any key, and stop it with SIGTERM"
     ))
 }

@@ -42,8 +42,9 @@ impl Accounts {
         let enabled = database.all(bucket::AUTH)?.get(key::AUTH_ENABLED).is_some_and(|flag| flag[..] == [1]);
 
         let mut users = Vec::new();
-        database.each(bucket::USERS, |_, value| {
+        database.each(bucket::USERS, |key, value| {
             let stored: User = schema::decode("a user", value)?;
+            require_own_name(&key, &stored.name)?;
             // etcd lets nobody log in as a user with this option, whatever hash there is.
             let has_password = !stored.options.is_some_and(|options| options.no_password);
             let hash = if has_password { stored.password_hash } else { String::new() };
@@ -52,8 +53,9 @@ impl Accounts {
         })?;
 
         let mut roles = Vec::new();
-        database.each(bucket::ROLES, |_, value| {
+        database.each(bucket::ROLES, |key, value| {
             let Role { name, permissions } = schema::decode("a role", value)?;
+            require_own_name(&key, &name)?;
             roles.push(Role { name, permissions: merged(permissions) });
             Ok(())
         })?;
@@ -93,13 +95,20 @@ impl Accounts {
     }
 }
 
-/// Enables authentication without a key for tokens: the state derives one that is the same on all members.
+/// Enables authentication without a key for tokens: the state must be the same on all members.
 pub(crate) fn enable() -> Change {
     Change::Enable(Bytes::new())
 }
 
 pub(crate) fn command(change: Change) -> Command {
     Command::Users { change: Box::new(change) }
+}
+
+fn require_own_name(key: &[u8], name: &str) -> Checked<()> {
+    if key == name.as_bytes() && !key.is_empty() {
+        return Ok(());
+    }
+    Err(Problem::damaged(format!("{name:?} is stored under the name `{}`", key.escape_ascii())))
 }
 
 fn user(name: String, password_hash: String, roles: Vec<String>) -> User {

@@ -1,4 +1,4 @@
-//! Runs a master until it is told to stop, and hands its leadership over and answers its open calls before it does.
+//! Runs a master until it is told to stop. It then hands its leadership over, and answers its open calls.
 
 use super::{Failures, RunningNode, ServerError, panicked};
 use crate::{
@@ -19,24 +19,24 @@ impl RunningNode {
     /// Like [`run`](Self::run), but returns every failure.
     pub async fn run_to_end(mut self, shutdown: impl Future<Output = ()> + Send) -> Failures {
         let mut failures = select! {
-                   biased;
-                   () = shutdown => {
-                       tracing::info!("ends as asked");
-                       self.hand_over().await;
-        self.port.drain.run().await;
-                       Failures { cause: None, others: self.stop_parts().await }
-                   }
-                   stopped = &mut self.driver => {
-                       let mut failures = Failures::from(stopped.map_or(ServerError::Panicked, ServerError::Stopped));
-                       failures.others.extend(self.finish_tape().await);
-                       // The other parts are only polled, not awaited: their disk may hang.
-                       for (part, finished) in &mut self.disk_users {
-                           let has_panicked = finished.try_recv() == Err(rt::oneshot::error::TryRecvError::Closed);
-                           failures.others.extend(has_panicked.then(|| panicked(part)));
-                       }
-                       failures
-                   }
-               };
+            biased;
+            () = shutdown => {
+                tracing::info!("ends as asked");
+                self.hand_over().await;
+                self.port.drain.run().await;
+                Failures { cause: None, others: self.stop_parts().await }
+            }
+            stopped = &mut self.driver => {
+                let mut failures = Failures::from(stopped.map_or(ServerError::Panicked, ServerError::Stopped));
+                failures.others.extend(self.finish_tape().await);
+                // The other parts are only polled, not awaited: their disk may hang.
+                for (part, finished) in &mut self.disk_users {
+                    let has_panicked = finished.try_recv() == Err(rt::oneshot::error::TryRecvError::Closed);
+                    failures.others.extend(has_panicked.then(|| panicked(part)));
+                }
+                failures
+            }
+        };
 
         if let Some(metastore) = self.metastore.take() {
             failures.others.extend(metastore.close().await.err().map(|why| format!("metastore: {why}")));

@@ -7,10 +7,7 @@ use crate::{
     level::{BCRYPT_LEVEL, USERS_LEVEL},
     limits::{ROLE_BYTES, USER_ROLES, USERS},
     refuse::precondition,
-    state::{
-        feature::Outcome,
-        hash::{Kind, digest},
-    },
+    state::feature::Outcome,
 };
 use bytes::Bytes;
 use pb::{change_users_request::Change, client_reply::Body, new_limits::Of};
@@ -33,6 +30,9 @@ pub(crate) fn apply(txn: &mut Txn<'_>, change: Change) -> Outcome {
     }
 
     match change {
+        // A state that was made of etcd's files gets its key at the first login. One that followed from those files would be known
+        // to all who have an old backup.
+        Change::Enable(key) if settings.enabled && settings.token_key.is_empty() => settings.token_key = key,
         Change::Enable(_) if settings.enabled => {}
         Change::Enable(key) => {
             let root = access
@@ -84,24 +84,9 @@ pub(crate) fn apply(txn: &mut Txn<'_>, change: Change) -> Outcome {
         Change::AuditKeys(wanted) => settings.audits_keys = wanted,
     }
 
-    if settings.enabled && settings.token_key.is_empty() {
-        settings.token_key = derived_token_key(txn.tables());
-    }
-
     settings.changes = settings.changes.wrapping_add(1);
     txn.put(&(), settings);
     Ok(Body::ChangeUsers(pb::ChangeUsersReply {}))
-}
-
-/// A key for tokens in a state that was made of etcd's files, where each master must come to the same one. It is as secret as
-/// the salts of all passwords together. Without a password it stays empty, and no token is valid.
-fn derived_token_key(access: &Tables) -> Bytes {
-    let hashes =
-        Vec::from_iter(access.users().map(|user| user.password_hash.as_bytes()).filter(|it| !it.is_empty()));
-    if hashes.is_empty() {
-        return Bytes::new();
-    }
-    Bytes::copy_from_slice(&digest(Kind::TokenKey, &[], &hashes).to_le_bytes())
 }
 
 /// Whether a change would delete the user root, or take the role root from that user.
@@ -203,8 +188,14 @@ pub(crate) fn downgrade_blocker(tables: &Tables, most: u32) -> Option<pb::Refusa
     })
 }
 
-/// The refusal of a downgrade to programs that could not check the password of some user.
+/// The refusal of a downgrade to programs that could not let in the users who came from an etcd.
 pub(crate) fn bcrypt_blocker(tables: &Tables) -> Option<pb::Refusal> {
+    if tables.settings.enabled && tables.settings.token_key.is_empty() {
+        return Some(precondition(format!(
+            "authentication has no key for tokens yet, which needs feature level {BCRYPT_LEVEL}: run `quorate auth enable` once"
+        )));
+    }
+
     let user = tables.users().find(|user| is_bcrypt(&user.password_hash))?;
     Some(precondition(format!(
         "the password of {:?} is hashed with bcrypt, which needs feature level {BCRYPT_LEVEL}: set it again with `quorate user passwd`",

@@ -20,6 +20,9 @@ pub enum KeyLoadError {
     /// A version contradicts itself, or those before it.
     #[error("the change of the key `{key}` at revision {revision} cannot follow the changes before it")]
     Impossible { key: String, revision: i64 },
+    /// One revision changes a key twice, which etcd allows by oversight.
+    #[error("two changes of the key `{key}` in the revision {revision}")]
+    Twice { key: String, revision: i64 },
     /// A key is among those at which clients read Quorate's records.
     #[error("the key `{key}`, whose prefix Quorate keeps for its own records")]
     Reserved { key: String },
@@ -61,6 +64,11 @@ impl KeyLoader {
         let version = Version::new(&item.key, &item.value, numbers);
         if item.key.is_empty() || numbers.revision < self.store.revision().max(Revision(1)) {
             return Err(impossible());
+        }
+
+        let newest = self.store.keys.get(version.key()).map(|slot| slot.newest.revision());
+        if numbers.revision >= self.compacted && newest == Some(numbers.revision) {
+            return Err(KeyLoadError::Twice { key: shown(&item.key), revision: item.mod_revision });
         }
 
         let fits = if numbers.revision < self.compacted {

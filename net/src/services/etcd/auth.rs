@@ -81,11 +81,17 @@ impl Etcd {
         })
     }
 
+    /// Checks a password, and returns a token. The first call after a takeover from etcd gives the cluster its key for tokens.
     pub(super) async fn authenticate(
         &self,
         request: etcd::AuthenticateRequest,
     ) -> Answer<etcd::AuthenticateResponse> {
         let quota = self.api.quota.as_ref().ok_or_else(|| error(KeyError::WrongPassword))?;
+        let settings = self.api.access().settings().clone();
+        if settings.enabled && settings.token_key.is_empty() {
+            self.as_master().auth_enable(Default::default()).await?;
+        }
+
         let token =
             self.shared.logins.log_in(quota, &request.name, &request.password).await.map_err(status)?;
         Ok(etcd::AuthenticateResponse { header: self.current_header(), token })

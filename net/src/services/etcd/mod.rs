@@ -124,6 +124,10 @@ impl Etcd {
         Arc::new(Self { api: self.api.as_caller(quota), shared: Arc::clone(&self.shared) })
     }
 
+    fn as_master(&self) -> Self {
+        Self { api: self.api.as_master(), shared: Arc::clone(&self.shared) }
+    }
+
     /// Checks the caller's rights, for a call that this master answers without a request to its node.
     async fn permit(&self, needs: impl Fn(Rights<'_>) -> Result<(), pb::Refusal>) -> Answer<()> {
         self.api.permit(needs).await.map_err(status)

@@ -3,6 +3,7 @@
 use super::{Candidate, TakeoverError, Verdict, cluster_id, judge, position};
 use crate::{
     Credentials,
+    client::ask_peer,
     limits::{BACKUP_STALL, CALL_TIMEOUT, TAKEOVER_PART_BYTES, TAKEOVER_POLL},
     rt::{self, lock},
     services::BoxStream,
@@ -94,7 +95,7 @@ impl Takeover for TakeoverService {
 /// Asks the other members until one has newer data than `own`. Returns its address and its offer.
 ///
 /// # Errors
-/// A member's data cannot be of the same history.
+/// A member's data cannot be of the same history, or the others have begun without this data.
 pub async fn newer_offer(
     node: NodeId,
     own: &pb::TakeoverOffer,
@@ -114,6 +115,9 @@ pub async fn newer_offer(
                 Ok((Verdict::Keep, _)) => {}
                 Ok((Verdict::Take, offer)) => newest = Some(((*address).clone(), offer)),
                 Ok((Verdict::Conflict, offer)) => return Err(conflict(best, address, &offer)),
+                Err(_) if has_begun_without(own, address, credentials).await => {
+                    return Err(left_behind(address));
+                }
                 Err(why) => missing.push(format!("{address} ({why})")),
             }
         }
@@ -130,6 +134,19 @@ pub async fn newer_offer(
         reported = missing;
         rt::sleep(TAKEOVER_POLL).await;
     }
+}
+
+/// Whether the master at this address is in a cluster that has begun with other data.
+async fn has_begun_without(own: &pb::TakeoverOffer, address: &str, credentials: &Credentials) -> bool {
+    let members = ask_peer(address, credentials, pb::ListMembersRequest { stale: true }).await;
+    members.is_ok_and(|members| members.index > 0 && members.cluster != own.cluster)
+}
+
+fn left_behind(address: &str) -> TakeoverError {
+    TakeoverError::Unfit(format!(
+        "Quorate runs at {address} already, so etcd's files here are out of date: run `etcdctl member remove` and `member add`, and \
+         start this member with an empty data directory and --initial-cluster-state existing"
+    ))
 }
 
 fn conflict(own: &pb::TakeoverOffer, address: &str, other: &pb::TakeoverOffer) -> TakeoverError {

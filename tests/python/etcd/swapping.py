@@ -145,7 +145,8 @@ def change_at_random(member: Member, seed: int, steps: int) -> None:
         compare = {"key": key(), "target": "VERSION", "result": "GREATER", "version": 0}
         return {
             "compare": [compare],
-            "success": [{"request_put": put()} for _ in range(2)],
+            # Releases differ in whether they check the lease of these.
+            "success": [{"request_put": {**put(), "lease": 0}} for _ in range(2)],
             "failure": [{"request_delete_range": {"key": key()}}],
         }
 
@@ -154,6 +155,7 @@ def change_at_random(member: Member, seed: int, steps: int) -> None:
         *[("kv/txn", transaction)] * 3,
         ("kv/deleterange", lambda: {"key": key(), "range_end": key()}),
         ("kv/compaction", compaction),
+        ("auth/role/add", lambda: {"name": draws.choice(["", "team", "other"])}),
         *[("lease/grant", lambda: {"ID": draws.choice([1, 2, 2**62]), "TTL": draws.randrange(500, 600)})] * 2,
         ("lease/revoke", lambda: {"ID": draws.choice([1, 2, 2**62])}),
         (

@@ -38,12 +38,13 @@ def test_a_member_that_was_wiped_or_removed_exits_and_says_why():
 
         def exits(member, reason):
             assert member.running.process.wait(SOON) == 1
-            assert reason in member.running.output().split("takes no part in its cluster any more: ")[1]
+            assert reason in member.running.output().split("error: ")[-1]
 
         stop(wiped)
         shutil.rmtree(cluster.place / wiped.name)
-        cluster.start(wiped)
-        exits(wiped, "data directory")
+        for state in ("new", "existing"):
+            cluster.start(wiped, "--initial-cluster-state", state)
+            exits(wiped, "has run in its cluster before")
 
         for member in (wiped, removed):
             leader.call("cluster/member/remove", ID=ids[member.name])

@@ -2,6 +2,7 @@
 
 import json
 import os
+import pathlib
 import shutil
 
 import pytest
@@ -120,8 +121,15 @@ def test_three_members_begin_with_the_newest_of_their_logs(release):
             assert everything(member) == before
         assert sorted(it["ID"] for it in leader.call("cluster/member/list")["members"]) == ids
 
-        cluster.leader().running.kill()
+        lost = cluster.leader()
+        lost.running.kill()
         cluster.leader().call("kv/put", key=b64("after a failover"))
+
+        # etcd's files are out of date now, so they cannot stand in for those that a member has lost.
+        for file in filter(pathlib.Path.is_file, cluster.directory(lost).iterdir()):
+            file.unlink()
+        output = refusal(cluster, lost)
+        assert "etcd's files here are out of date" in output or "takes no part in its cluster" in output
 
 
 def test_a_backup_keeps_what_only_quorate_has_through_either_tool(release):
@@ -204,7 +212,7 @@ def test_files_that_cannot_be_taken_over_are_refused_by_their_cause(release):
         stop(member)
         cluster.start_all(release / "etcd")
         stop(member)
-        assert "data of etcd that the master was not made of" in refusal(cluster, member)
+        assert "and other data of etcd" in refusal(cluster, member)
         (directory / "member").rename(cluster.place / "aside")
         cluster.start_all(PROGRAM)
         assert member.call("kv/range", key=b64("key 19"))["count"] == "1"
@@ -214,12 +222,40 @@ def test_keys_of_the_v2_api_and_learners_are_refused():
     with Swappable(RELEASES[0], 1, "--enable-v2") as cluster:
         member = cluster.members[0]
         learner = member.call("cluster/member/add", peerURLs=["http://127.0.0.1:1"], isLearner=True)["member"]["ID"]
+        second = json.dumps({"peerURLs": ["http://127.0.0.1:2"], "isLearner": True})
+        assert "too many learner" in member.request("/v3/cluster/member/add", second)[1]
         stop(member)
         assert f"the member {int(learner):x} is a learner" in refusal(cluster, member)
 
         cluster.start_all(RELEASES[0] / "etcd")
         member.call("cluster/member/remove", ID=learner)
+        stop(member)
+        taken_over = cluster.place / "copy"
+        shutil.copytree(cluster.directory(member), taken_over)
+        cluster.start_all(PROGRAM, "--data-dir", taken_over)
+        stop(member)
+
+        cluster.start_all(RELEASES[0] / "etcd")
         form = {"Content-Type": "application/x-www-form-urlencoded"}
         assert member.request("/v2/keys/queue", "value=1", **form)[0] == 201
         stop(member)
         assert "keys of etcd's v2 API" in refusal(cluster, member)
+
+
+def test_a_log_in_a_directory_of_its_own_is_read_and_may_stay_behind(release, tmp_path):
+    with Swappable(release, 1, "--wal-dir", tmp_path / "wal", "--backend-batch-interval=1h") as cluster:
+        member = cluster.members[0]
+        member.call("kv/put", key=b64("only in the log"))
+        member.running.kill()
+        cluster.start_all(PROGRAM)
+        stop(member)
+
+        shutil.rmtree(cluster.directory(member) / "member")
+        cluster.start_all(PROGRAM)
+        assert member.call("kv/range", key=b64("only in the log"))["count"] == "1"
+
+        # That log must not be applied to a backup that was restored beside it.
+        cluster.etcdctl("snapshot", "save", tmp_path / "backup")
+        stop(member)
+        cluster.restore(tmp_path / "backup")
+        assert "holds a log, and --wal-dir is" in refusal(cluster, member)

@@ -10,15 +10,20 @@ use crate::{
     },
     failure::Failure,
 };
+use futures::future::join_all;
 use quorate_core::{contract::MemberAddress, types::NodeId};
 use quorate_net::{Credentials, address_of_url, client::ask_peer, unknown_address};
-use quorate_proto::v1::ListMembersRequest;
+use quorate_proto::v1::{ListMembersReply, ListMembersRequest};
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 /// How often the other members are asked in all: a member may not have applied the addition of this one yet.
 const TRIES: usize = 20;
 /// The pause between two tries.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The advice for a member that has lost its data.
+const REPLACE: &str =
+    "run `etcdctl member remove` and `member add`, and start it with --initial-cluster-state existing";
 
 /// The peer addresses of the initial members, by name.
 pub(super) fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>, Failure> {
@@ -54,9 +59,8 @@ pub(super) async fn find(
     credentials: &Credentials,
     directory: &Path,
 ) -> Result<(NodeId, Known), Failure> {
-    if let (Some(known), Ok(Some(own))) =
-        (known::read(directory), Identity::load(&FileDisk::unlocked(directory)))
-    {
+    let identity = Identity::load(&FileDisk::unlocked(directory));
+    if let (Some(known), Ok(Some(own))) = (known::read(directory), &identity) {
         return Ok((own.node, known));
     }
 
@@ -65,11 +69,26 @@ pub(super) async fn find(
     let with_own = |known: Known| Some((*known.members.iter().find(|(_, it)| it.peer == *own)?.0, known));
     let mut why = format!("the initial cluster has no other member than {own}");
 
+    let others = || peers.values().filter(|peer| *peer != own);
+    let ask = |peer| ask_peer(peer, credentials, ListMembersRequest { stale: true });
+    let is_lost = |reply: &ListMembersReply| {
+        let has_begun = reply.members.iter().any(|it| it.peer_address == *own && it.storage != 0);
+        matches!(identity, Ok(None)) && reply.index > 0 && has_begun
+    };
+    let lost = format!(
+        "the member at {own} has run in its cluster before, but its data directory {} is empty",
+        directory.display()
+    );
+
     let is_new = given.parse("initial-cluster-state", |text| {
         one_of(text, "state", &[("new", true), ("existing", false)])
     })?;
     // A restored member founds a cluster, whatever it did in the old one.
     if is_new || known::is_restored(&FileDisk::unlocked(directory)) {
+        if join_all(others().map(|peer| ask(peer))).await.iter().flatten().any(is_lost) {
+            return Err(Failure::refused(lost).with_next(REPLACE));
+        }
+
         // Founders are numbered in the order of their names, so that all come to the same ids.
         let address = |(node, peer): (NodeId, &String)| {
             (node, MemberAddress { peer: peer.clone(), client: unknown_address(node) })
@@ -79,19 +98,23 @@ pub(super) async fn find(
         return with_own(Known { cluster, members, joined: false }).ok_or_else(|| Failure::usage(why));
     }
 
-    for peer in peers.values().filter(|peer| *peer != own).cycle().take(TRIES) {
-        why = match ask_peer(peer, credentials, ListMembersRequest { stale: true })
-            .await
-            .map(Known::from)
-            .map(with_own)
-        {
-            Ok(Some(found)) => return Ok(found),
-            Ok(None) => format!("{peer} knows no member with the peer address {own}"),
+    for peer in others().cycle().take(TRIES) {
+        why = match ask(peer).await {
+            // This peer may not have applied the replacement yet.
+            Ok(reply) if is_lost(&reply) => lost.clone(),
+            Ok(reply) => match with_own(reply.into()) {
+                Some(found) => return Ok(found),
+                None => format!("{peer} knows no member with the peer address {own}"),
+            },
             Err(why) => why,
         };
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 
-    Err(Failure::refused(format!("the cluster cannot be joined: {why}"))
-        .with_next("run `etcdctl member add` first; Quorate joins only members that are Quorate as well"))
+    let next = if why == lost {
+        REPLACE
+    } else {
+        "run `etcdctl member add` first; Quorate joins only members that are Quorate as well"
+    };
+    Err(Failure::refused(format!("the cluster cannot be joined: {why}")).with_next(next))
 }

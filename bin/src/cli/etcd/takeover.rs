@@ -61,13 +61,15 @@ impl Takeover {
     pub(super) fn prepare(given: &Given, directory: &Path) -> Result<Option<Self>, Failure> {
         let wal_dir = Some(given.text("wal-dir")).filter(|it| !it.is_empty()).map(Path::new);
         let etcd = Directory::new(directory, wal_dir);
-        if !etcd.exists() {
+        let has_begun = known::read(directory).is_some();
+        // A log in a directory of its own stays when `member` is moved away.
+        if !etcd.has_database() && (has_begun || !etcd.has_log()) {
             return Ok(None);
         }
 
         let fingerprint = etcd.fingerprint()?;
         let is_current = |record: &pb::TakeoverRecord| record.fingerprint == fingerprint;
-        if known::read(directory).is_some() {
+        if has_begun {
             let record = takeover::load(&FileDisk::unlocked(directory))?;
             return if record.as_ref().is_some_and(is_current) {
                 Ok(None)
@@ -175,9 +177,8 @@ fn convert(etcd: &Directory, disk: &FileDisk) -> Result<(NodeId, pb::TakeoverRec
 
 fn two_histories(directory: &Path) -> Failure {
     let directory = directory.display();
-    Failure::refused(format!("{directory} holds a master's data, and data of etcd that the master was not made of"))
+    Failure::refused(format!("{directory} holds Quorate's data, and other data of etcd: etcd has run here since, or was restored here"))
         .with_next(format!(
-            "to go on with the master's, move {directory}/member away; to begin again with etcd's, move all else in {directory} \
-             away, on every member"
+            "to keep Quorate's, move {directory}/member away; to keep etcd's, move all else in {directory} away, on every member"
         ))
 }

@@ -1,72 +1,9 @@
 //! Reads etcd's flags, variables and file, as <https://etcd.io/docs/v3.6/op-guide/configuration/> describes them: a flag wins
 //! over a variable, and with a file both are ignored.
 
+use super::table::{HONOURED, Treatment, is_switch, treatment};
 use crate::{config::values::parse_bool, failure::Failure};
 use std::{collections::BTreeMap, path::Path};
-
-/// The settings that have an effect, each with its default and its meaning.
-#[rustfmt::skip]
-pub(super) const HONOURED: [(&str, &str, &str); 41] = [
-    ("name", "default", "this member's name"),
-    ("data-dir", "", "where the log and the snapshots are kept [NAME.etcd]"),
-    ("wal-dir", "", "where the log is of an etcd that is taken over [DATA-DIR/member/wal]"),
-    ("config-file", "", "read all settings from this YAML file instead"),
-    ("listen-client-urls", "http://localhost:2379", "where to listen for clients"),
-    ("listen-client-http-urls", "", "more such addresses"),
-    ("listen-metrics-urls", "", "where to serve only probes and metrics"),
-    ("listen-peer-urls", "http://localhost:2380", "where to listen for other members"),
-    ("advertise-client-urls", "http://localhost:2379", "where clients reach this member"),
-    ("initial-advertise-peer-urls", "http://localhost:2380", "where other members reach it; one URL"),
-    ("initial-cluster", "", "NAME=URL of all members, by commas [this one alone]"),
-    ("initial-cluster-state", "new", "`existing` after `etcdctl member add`"),
-    ("initial-cluster-token", "etcd-cluster", "tells clusters with the same members apart"),
-    ("heartbeat-interval", "", "milliseconds [50]"),
-    ("election-timeout", "", "milliseconds [250, or 10 heartbeats if those are set]"),
-    ("quota-backend-bytes", "0", "keys and their history; 0 = 2 GiB, below 0 = no quota"),
-    ("max-txn-ops", "128", "operations of one transaction"),
-    ("max-concurrent-streams", "131072", "open calls on one connection"),
-    ("auto-compaction-mode", "periodic", "or `revision`"),
-    ("auto-compaction-retention", "0", "a duration, hours, or revisions; 0 = until a client compacts"),
-    ("watch-progress-notify-interval", "10m", "how often quiet watches hear the revision"),
-    ("cert-file", "", "the certificate for client URLs with https"),
-    ("key-file", "", "its key"),
-    ("trusted-ca-file", "", "clients there need a certificate of these authorities"),
-    ("client-cert-auth", "false", "the same"),
-    ("client-crl-file", "", "revoked certificates of clients"),
-    ("client-cert-allowed-hostname", "", "their certificates must be for one of these hosts"),
-    ("peer-cert-file", "", "the certificate for peer URLs with https"),
-    ("peer-key-file", "", "its key"),
-    ("peer-client-cert-file", "", "another one for connections to peers"),
-    ("peer-client-key-file", "", "its key"),
-    ("peer-trusted-ca-file", "", "peers need a certificate of these authorities"),
-    ("peer-client-cert-auth", "false", "the same"),
-    ("peer-crl-file", "", "revoked certificates of peers"),
-    ("peer-cert-allowed-cn", "", "their certificates must have one of these common names"),
-    ("peer-cert-allowed-hostname", "", "or be for one of these hosts"),
-    ("auth-token", "simple", "or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE"),
-    ("auth-token-ttl", "300", "seconds"),
-    ("bcrypt-cost", "10", "of new passwords"),
-    ("log-level", "", "debug, info, warn or error [info]"),
-    ("log-format", "", "json or console [console]"),
-];
-
-/// Settings that would be unsafe to ignore: the ends of their names, separated by spaces, and the advice that is given instead.
-const REFUSED: [(&str, &str); 4] = [
-    ("client-cert-allowed-cn", "add users of these names, and enable authentication"),
-    ("auto-tls", "it lets anybody in; `quorate certs create` makes certificates"),
-    (
-        "discovery discovery-srv discovery-token discovery-endpoints",
-        "name the members with --initial-cluster",
-    ),
-    ("force-new-cluster", "run `quorate recover` instead"),
-];
-
-/// The prefixes of etcd's other settings. Those tune what Quorate does not have, or decides by itself.
-const IGNORED: &str = "backend- bootstrap-defrag cipher-suites client-cert-file client-key-file compact- compaction- corrupt-check cors \
-    debug discovery- distributed-tracing downgrade-check enable- feature-gates grpc-keepalive- host-whitelist initial-election-tick \
-    log-output log-package log-rotation logger max-learners max-request-bytes max-snapshots max-wals memory-mlock \
-    metrics peer-skip- pre-vote proxy- raft- self-signed- snapshot- socket-reuse- strict-reconfig-check tls- unsafe-no-fsync \
-    v2-deprecation warning-";
 
 /// The settings that were given, by the names of their flags.
 #[derive(Debug, Default)]
@@ -79,12 +16,6 @@ struct Setting {
     origin: String,
 }
 
-/// The advice for a setting that is refused; `None` for any other setting.
-fn refusal(name: &str) -> Option<&'static str> {
-    let found = REFUSED.iter().find(|(ends, _)| ends.split(' ').any(|end| name.ends_with(end)));
-    found.map(|(_, why)| *why).or_else(|| (name == "proxy").then_some("any member serves any client"))
-}
-
 /// The flag for a key of the file. There, the settings of TLS are in two tables, and some have shorter names.
 fn flag_of(path: &str) -> String {
     match path.split_once("-transport-security/") {
@@ -93,10 +24,6 @@ fn flag_of(path: &str) -> String {
         Some((side, name)) => format!("{side}-{name}"),
         None => path.to_owned(),
     }
-}
-
-fn is_honoured(name: &str) -> bool {
-    HONOURED.iter().any(|setting| setting.0 == name)
 }
 
 impl Given {
@@ -125,13 +52,11 @@ impl Given {
                 .split_once('=')
                 .map_or_else(|| (flag, arguments.next_if(is_value)), |it| (it.0, Some(it.1.to_owned())));
 
-            let is_ignored =
-                name.starts_with("experimental-") || IGNORED.split(' ').any(|begin| name.starts_with(begin));
-            if flag == word || !(is_honoured(name) || is_ignored || refusal(name).is_some()) {
+            if flag == word || !(name.starts_with("experimental-") || treatment(name).is_some()) {
                 return Err(Failure::usage(format!("`{word}` is no flag of etcd"))
                     .with_next("see `quorate etcd --help`"));
             }
-            if text.is_none() && is_honoured(name) && !name.ends_with("cert-auth") {
+            if text.is_none() && treatment(name) == Some(Treatment::Honoured) && !is_switch(name) {
                 return Err(Failure::usage(format!("flag --{name} needs a value")));
             }
 
@@ -148,6 +73,10 @@ impl Given {
         // A refused setting does no harm while it is switched off.
         let mut wanted =
             given.0.iter().filter(|(_, it)| it.text != "off" && parse_bool(&it.text) != Ok(false));
+        let refusal = |name| match treatment(name)? {
+            Treatment::Refused(advice) => Some(advice),
+            Treatment::Honoured | Treatment::Meaningless(_) | Treatment::Missing(_) => None,
+        };
         match wanted.find_map(|(name, it)| Some((&it.origin, refusal(name)?))) {
             Some((origin, why)) => Err(Failure::usage(format!("{origin} cannot be honoured: {why}"))),
             None => Ok(given),
@@ -181,7 +110,9 @@ impl Given {
 
     /// The origins of the settings that have no effect.
     pub(super) fn ignored(&self) -> Vec<&str> {
-        let ignored = self.0.iter().filter(|(name, _)| !is_honoured(name) && refusal(name).is_none());
+        let has_no_effect =
+            |name| !matches!(treatment(name), Some(Treatment::Honoured | Treatment::Refused(_)));
+        let ignored = self.0.iter().filter(|(name, _)| has_no_effect(name));
         ignored.map(|(_, setting)| setting.origin.as_str()).collect()
     }
 
@@ -232,7 +163,7 @@ mod tests {
             ("name", "`name` is no flag"),
             ("--name --pre-vote", "--name needs a value"),
             ("--peer-auto-tls", "--peer-auto-tls cannot be honoured: it lets anybody in"),
-            ("--force-new-cluster", "quorate recover"),
+            ("--discovery-srv example.org", "name the members with --initial-cluster"),
         ] {
             assert!(read(line).unwrap_err().contains(said), "{line}");
         }

@@ -1,11 +1,6 @@
 //! Reads etcd's settings without starting anything: this command's part of [`crate::fuzzing`].
 
-use super::{
-    addresses,
-    flags::{Given, HONOURED},
-    limits, max_streams,
-    members::initial_cluster,
-};
+use super::{addresses, flags::Given, limits, max_streams, members::initial_cluster, table::HONOURED};
 use crate::{cli::configuration::yaml, failure::Failure};
 use std::collections::BTreeMap;
 

@@ -259,3 +259,26 @@ def test_a_log_in_a_directory_of_its_own_is_read_and_may_stay_behind(release, tm
         stop(member)
         cluster.restore(tmp_path / "backup")
         assert "holds a log, and --wal-dir is" in refusal(cluster, member)
+
+
+def test_a_survivor_goes_on_alone_with_etcds_flag_for_that():
+    with Swappable(RELEASES[0], 2, *PATIENT) as cluster:
+        survivor, lost = cluster.members
+
+        def goes_on_alone(count):
+            for member in cluster.members:
+                member.running.kill()
+            cluster.use(PROGRAM)
+            cluster.start(survivor, "--force-new-cluster").says(READY)
+            assert [it["name"] for it in survivor.call("cluster/member/list")["members"]] == [survivor.name]
+            assert survivor.call("kv/range", key=b64("a"), range_end=b64("z"))["count"] == count
+
+        survivor.call("kv/put", key=b64("on etcd"))
+        goes_on_alone("1")
+
+        survivor.call("cluster/member/add", peerURLs=[lost.peer])
+        shutil.rmtree(cluster.directory(lost))
+        cluster.start(lost, "--initial-cluster-state=existing").says(READY)
+        survivor.call("kv/put", key=b64("on Quorate"))
+        goes_on_alone("2")
+        goes_on_alone("2")

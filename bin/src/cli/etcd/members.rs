@@ -2,19 +2,23 @@
 
 use super::flags::Given;
 use crate::{
-    cluster::storage::{FileDisk, Identity},
+    cluster::storage::{Disk, FileDisk, Identity, heir, survivor::examine},
     config::{
-        identity::cluster_id,
+        identity::{cluster_id, random_id},
         known::{self, Known},
         values::{Members, one_of},
     },
     failure::Failure,
 };
 use futures::future::join_all;
-use quorate_core::{contract::MemberAddress, types::NodeId};
+use quorate_core::{
+    contract::MemberAddress,
+    state::RecoveryBlocker,
+    types::{NodeId, StorageId},
+};
 use quorate_net::{Credentials, address_of_url, client::ask_peer, unknown_address};
 use quorate_proto::v1::{ListMembersReply, ListMembersRequest};
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 /// How often the other members are asked in all: a member may not have applied the addition of this one yet.
 const TRIES: usize = 20;
@@ -117,4 +121,23 @@ pub(super) async fn find(
         "run `etcdctl member add` first; Quorate joins only members that are Quorate as well"
     };
     Err(Failure::refused(format!("the cluster cannot be joined: {why}")).with_next(next))
+}
+
+/// Makes this member the only one of a new cluster, as `quorate recover` does. Does nothing if it is alone already, or if its
+/// cluster has not begun.
+pub(super) fn force_new_cluster(directory: &Path) -> Result<(), Failure> {
+    let disk: Arc<dyn Disk> = Arc::new(FileDisk::open(directory)?);
+    heir::finish(&*disk)?;
+    if Identity::load(&*disk)?.is_none() {
+        return Ok(());
+    }
+
+    let survivor = examine(&disk)?;
+    if let Err(RecoveryBlocker::Alone(_) | RecoveryBlocker::NotBegun) = survivor.check() {
+        return Ok(());
+    }
+
+    let made = survivor.recover(&*disk, StorageId(random_id()?), false)?;
+    tracing::warn!(cluster = %made.cluster, "goes on as the only member of a new cluster: remove --force-new-cluster now");
+    Ok(())
 }

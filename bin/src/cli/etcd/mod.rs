@@ -6,6 +6,7 @@ pub(crate) mod fuzzing;
 mod member;
 mod members;
 mod security;
+mod table;
 mod takeover;
 
 use crate::{
@@ -15,12 +16,12 @@ use crate::{
         layer::{Layer, Origin},
         logs::Logs,
         server::{ServerRole, ServerSettings},
-        values::{format_members, milliseconds, one_of, parse_duration, parse_number},
+        values::{format_members, milliseconds, one_of, parse_bool, parse_duration, parse_number},
     },
     failure::Failure,
     output, process,
 };
-use flags::{Given, HONOURED};
+use flags::Given;
 use member::{Address, Member};
 use pb::key_limits::History;
 use quorate_core::limits::TXN_OPERATIONS;
@@ -30,6 +31,7 @@ use quorate_net::{
 };
 use quorate_proto::v1 as pb;
 use std::{num::NonZeroU32, path::PathBuf, time::Duration};
+use table::HONOURED;
 use takeover::Takeover;
 
 /// The name of the command. A program file of this name runs only this command.
@@ -97,6 +99,11 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
 fn warn<'a>(given: &Given, addresses: impl Iterator<Item = &'a Address>) {
     if let ignored @ [_, ..] = &given.ignored()[..] {
         tracing::warn!("not honoured: {}", ignored.join(", "));
+    }
+    if !given.text("wal-dir").is_empty() {
+        tracing::warn!(
+            "wal-dir is only read, to take over from etcd: Quorate writes its own log into the data directory"
+        );
     }
 
     for (open, _) in addresses
@@ -245,7 +252,12 @@ fn settings(
     credentials: &Credentials,
 ) -> Result<(ServerSettings, Option<Takeover>), Failure> {
     let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
-    let takeover = Takeover::prepare(given, &directory)?;
+    let is_forced = given.parse("force-new-cluster", parse_bool)?;
+    let takeover = Takeover::prepare(given, &directory, is_forced)?;
+    if is_forced {
+        members::force_new_cluster(&directory)?;
+    }
+
     let (node, known) = match &takeover {
         Some(takeover) => (takeover.node, takeover.known()),
         None => super::block(members::find(given, credentials, &directory), false)?,

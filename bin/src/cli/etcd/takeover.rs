@@ -58,7 +58,8 @@ impl From<TakeoverError> for Failure {
 
 impl Takeover {
     /// Makes a master's files of etcd's, unless that is done. `None`: there is no etcd here, or the master's cluster runs.
-    pub(super) fn prepare(given: &Given, directory: &Path) -> Result<Option<Self>, Failure> {
+    /// `alone`: the other members of the etcd are given up.
+    pub(super) fn prepare(given: &Given, directory: &Path, alone: bool) -> Result<Option<Self>, Failure> {
         let wal_dir = Some(given.text("wal-dir")).filter(|it| !it.is_empty()).map(Path::new);
         let etcd = Directory::new(directory, wal_dir);
         let has_begun = known::read(directory).is_some();
@@ -80,11 +81,11 @@ impl Takeover {
 
         let disk = FileDisk::open(directory)?;
         let (node, record, is_open) = match Progress::of(&disk)? {
-            Progress::Offered(node, record) if is_current(&record) => (node, record, true),
+            Progress::Offered(node, record) if is_current(&record) && !alone => (node, record, true),
             Progress::Begun(node, record) if is_current(&record) => (node, record, false),
             Progress::Begun(..) | Progress::Unrelated => return Err(two_histories(directory)),
             Progress::None | Progress::Offered(..) => {
-                let (node, record) = convert(&etcd, &disk)?;
+                let (node, record) = convert(&etcd, &disk, alone)?;
                 (node, record, true)
             }
         };
@@ -161,9 +162,14 @@ impl Takeover {
     }
 }
 
-fn convert(etcd: &Directory, disk: &FileDisk) -> Result<(NodeId, pb::TakeoverRecord), Failure> {
+fn convert(etcd: &Directory, disk: &FileDisk, alone: bool) -> Result<(NodeId, pb::TakeoverRecord), Failure> {
     tracing::info!(directory = disk.location(), "reads the files of etcd");
-    let content = etcd.read()?;
+    let mut content = etcd.read()?;
+    if alone {
+        content.members.retain(|id, _| *id == content.member);
+        content.members.values_mut().for_each(|own| own.is_learner = false);
+    }
+
     tracing::info!(
         member = format!("{:x}", content.member), members = content.members.len(), keys = content.state.sizes().2,
         revision = %content.state.revision(), index = %content.last.index, replayed = content.replayed,

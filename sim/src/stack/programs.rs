@@ -62,7 +62,7 @@ impl Simulation {
         Handle::current().restart(machine.handle.id());
     }
 
-    /// Lets the program that calls this stand still for a while, unless the plan has no faults, or they end sooner.
+    /// Lets the program that calls this stand still for a while with its clock, unless the plan has no faults, or they end sooner.
     pub(super) async fn stand_still(&self, client: usize, for_ms: u64) {
         let is_paused = {
             let mut world = self.world();
@@ -76,7 +76,7 @@ impl Simulation {
         let simulation = self.clone();
         Handle::current().create_node().build().spawn(async move {
             simulation.wait_ms(for_ms).await;
-            simulation.world().resume_program(client);
+            simulation.world().resume(client, true);
         });
         // The pause takes effect at the next wait.
         self.wait_ms(1).await;
@@ -144,13 +144,17 @@ impl World {
     /// Lets a paused program go on. Sometimes its clock has stood still too, so that it trusts a lease that has ended, and only
     /// a fence can stop it.
     pub(super) fn resume_program(&mut self, client: usize) {
+        let luck = self.draw(Purpose::Fault, &[client as u64, self.time()]);
+        self.resume(client, chance(luck, 500_000));
+    }
+
+    fn resume(&mut self, client: usize, loses_time: bool) {
         let now = self.time();
-        let luck = self.draw(Purpose::Fault, &[client as u64, now]);
         let Some(machine) = self.programs.get_mut(&client) else { return };
         let Some(since) = machine.paused.take() else { return };
 
         Handle::current().resume(machine.handle.id());
-        if chance(luck, 500_000) {
+        if loses_time {
             machine.has_lost_time = true;
             lose_time(machine.handle.id(), Duration::from_nanos(now - since));
             self.count("the clock of a program stood still");

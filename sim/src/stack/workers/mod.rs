@@ -21,8 +21,8 @@ use std::{path::Path, sync::Arc};
 /// The time between two writes of a subtask.
 const WRITE_PERIOD: Duration = Duration::from_millis(60);
 /// How often a worker stands still before it claims a target, and for how long: until another one has its source.
-const STALL_ONE_IN: u64 = 6;
-const STALL_MS: u64 = 4_000;
+const STALL_ONE_IN: u64 = 2;
+const STALL_MS: u64 = 3_500;
 /// The bytes of one write.
 const RECORD_BYTES: u64 = 24;
 /// The refusals of a target that are no fault: another task has it, or a later worker.

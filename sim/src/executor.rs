@@ -36,10 +36,14 @@ pub struct Process {
     pub behaviour: Behaviour,
     /// What it does besides, if its job has options.
     pub hosted: Option<crate::world::Hosted>,
-    /// How long it may take to end.
-    pub stop_timeout: Duration,
-    /// When that time is over, by the clock of the machine, once it was asked to end.
-    pub kill_from: Option<Time>,
+}
+
+/// The time that a process may take to end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Grace {
+    pub(crate) stop_timeout: Duration,
+    /// When that time is over, by the clock of the machine, once the process was asked to end.
+    pub(crate) ends: Option<Time>,
 }
 
 /// A request that waits for its answer.
@@ -101,6 +105,8 @@ pub struct Executor {
     pub unforgotten: BTreeSet<AttemptId>,
     /// Its id from the last registration.
     pub id: Option<ExecutorId>,
+    /// The grace of each process, by its serial number.
+    pub(crate) graces: BTreeMap<u64, Grace>,
     next_call: u64,
 }
 
@@ -133,6 +139,7 @@ impl Executor {
             woke: false,
             unforgotten: BTreeSet::new(),
             id: None,
+            graces: BTreeMap::new(),
             next_call: 0,
         }
     }

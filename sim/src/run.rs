@@ -237,7 +237,7 @@ pub fn run(job: &Job, progress: impl Fn(&Summary) + Sync) -> Summary {
             let tapes = job.check_tapes.then(Tapes::default);
             let outcome = job.level.run(&plan, job.oracles, tapes.clone());
             // The stack level has run on another thread.
-            quorate_core::limits::shrink_pieces(plan.masters.piece_items as usize);
+            quorate_core::limits::shrink_pieces(plan.piece_items());
             let checked = tapes.map(|tapes| tapes.check());
             let second = job.twice.then(|| job.level.run(&plan, job.oracles, None).hash);
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);

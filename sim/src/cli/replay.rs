@@ -126,7 +126,7 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
     if json {
         println!("{}", lines::replayed(level, &plan, &outcome, tapes));
     } else {
-        text(args, &outcome, tapes);
+        text(args, &plan, &outcome, tapes);
     }
     print_failure(plan.seed, &outcome);
     let excused = outcome.excused.is_some();
@@ -141,9 +141,12 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
     })
 }
 
-fn text(args: &ReplayArgs, outcome: &Outcome, tapes: Option<usize>) {
+fn text(args: &ReplayArgs, plan: &Plan, outcome: &Outcome, tapes: Option<usize>) {
     if let (Some(directory), Some(tapes)) = (&args.tape, tapes) {
         println!("{tapes} tapes in {}", directory.display());
+        if let items @ 1.. = plan.piece_items() {
+            println!("replay them with --piece-items {items}");
+        }
     }
     for machine in &outcome.machines {
         println!("{machine}");

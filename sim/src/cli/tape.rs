@@ -28,7 +28,7 @@ pub(super) struct TapeArgs {
     /// The tape: of `replay --tape`, or of `quorate server --record-tape`.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// For the tape of a simulated master: `masters.piece_items` of its plan, if that has it.
+    /// For the tape of a simulated master: the number that `replay --tape` has printed, if any.
     #[arg(long, value_name = "N", default_value_t = 0)]
     piece_items: usize,
     /// Print the inputs as well.

@@ -188,7 +188,6 @@ fn calm_plan(
             log: LogPlan::default(),
             flow: Vec::new(),
             batch_us: Vec::new(),
-            piece_items: 0,
         },
         executors: ExecutorsPlan {
             offers: false,

@@ -132,9 +132,6 @@ pub struct MastersPlan {
     /// listed, each input is a step of its own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub batch_us: Vec<u64>,
-    /// How many items one piece of work takes at most, such as the tasks that one entry places; 0 = as in a shipped program.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub piece_items: u64,
 }
 
 impl MastersPlan {

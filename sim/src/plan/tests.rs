@@ -338,5 +338,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (23, 0x49a0_05f9_4e20_0d4a), "{made:x?}");
+    assert_eq!(made, (24, 0xc8f2_45db_575a_f025), "{made:x?}");
 }

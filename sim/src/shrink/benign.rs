@@ -19,7 +19,6 @@ fn benign(plan: &Plan) -> Plan {
     calm.masters.flow.fill(FlowPlan::default());
     calm.masters.programs.fill(FIRST_LEVEL);
     calm.masters.batch_us.fill(0);
-    calm.masters.piece_items = plan.masters.piece_items.min(1) * WHOLE_PIECES;
     for clock in calm.masters.clocks.iter_mut().chain(&mut calm.executors.clocks) {
         (clock.offset_ms, clock.drift_ppb, clock.wall_error_ms) = (1_000, 0, 0);
     }
@@ -50,9 +49,6 @@ fn benign(plan: &Plan) -> Plan {
     }
     calm
 }
-
-/// A size of pieces that shrinks none. It stands in for 0, which a plan does not write.
-const WHOLE_PIECES: u64 = 1 << 20;
 
 /// Collects the paths of all values. A list of numbers counts as one value.
 fn leaves<'a>(value: &'a Value, path: String, into: &mut Vec<(String, &'a Value)>) {
@@ -97,9 +93,6 @@ fn calmer(plan: &Plan, range: Range<usize>) -> Option<Plan> {
     }
     if plan.masters.batch_us.iter().all(|most| *most == 0) {
         plan.masters.batch_us.clear();
-    }
-    if plan.masters.piece_items == WHOLE_PIECES {
-        plan.masters.piece_items = 0;
     }
     Some(plan)
 }

@@ -60,7 +60,7 @@ fn run_bounded(
     let thread =
         std::thread::Builder::new().name(format!("seed {seed}")).stack_size(8 << 20).spawn(move || {
             planted::plant(bug);
-            quorate_core::limits::shrink_pieces(plan.masters.piece_items as usize);
+            quorate_core::limits::shrink_pieces(plan.piece_items());
             let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
             // The runtime must exist before the simulated time can begin.
             let run = perform(|| Simulation::new(plan, log, tapes, events_max), &kept);

@@ -210,8 +210,7 @@ impl World {
     fn check_grace(&mut self, at: usize, serial: u64) {
         let executor = &self.executors[at];
         let has_lease = executor.agent.as_ref().is_some_and(|agent| agent.deadline().is_some());
-        let Some(kill_from) = executor.processes[&serial].kill_from.filter(|_| executor.woke && has_lease)
-        else {
+        let Some(kill_from) = executor.graces[&serial].ends.filter(|_| executor.woke && has_lease) else {
             return;
         };
 

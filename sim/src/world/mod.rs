@@ -244,7 +244,7 @@ impl World {
     /// A world according to its plan, before any event.
     #[must_use]
     pub fn new(plan: Plan, oracles: bool, log: Option<Sink>) -> Self {
-        quorate_core::limits::shrink_pieces(plan.masters.piece_items as usize);
+        quorate_core::limits::shrink_pieces(plan.piece_items());
 
         let count = |length: usize| 0..u8::try_from(length).unwrap_or(u8::MAX);
         let masters_count = plan.masters.clocks.len() as u8;

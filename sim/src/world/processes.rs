@@ -3,7 +3,7 @@
 use super::{Event, Hosted, MILLISECOND, World};
 use crate::{
     draw::{Purpose, again, chance, draw, within},
-    executor::Process,
+    executor::{Grace, Process},
     marks::SimMark,
     network::Endpoint,
     oracle::{Rule, processes::ProcessReport},
@@ -68,11 +68,11 @@ impl World {
             deadline,
             behaviour,
             hosted: Hosted::of(specification),
-            stop_timeout: Duration::from_millis(specification.stop_timeout_ms),
-            kill_from: None,
         };
         let executor = &mut self.executors[at];
         executor.processes.insert(serial, process);
+        let stop_timeout = Duration::from_millis(specification.stop_timeout_ms);
+        executor.graces.insert(serial, Grace { stop_timeout, ends: None });
         let guard = executor.clock.true_time(deadline).max(self.time);
         let starts = self.time + within(again(luck, 4), 1, 20) * MILLISECOND;
         self.queue.push(starts, Event::ProcessUp { executor: place, serial });
@@ -135,6 +135,7 @@ impl World {
     fn not_started(&mut self, place: u8, serial: u64, event: fn(String) -> ProcessEvent, message: String) {
         let at = usize::from(place);
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
+        self.executors[at].graces.remove(&serial);
         let event = event(message);
         let unable = matches!(event, ProcessEvent::Unable { .. });
         self.marks.hit(if unable { SimMark::ProcessUnable } else { SimMark::ProcessUnstartable });
@@ -159,6 +160,7 @@ impl World {
     pub(super) fn process_end(&mut self, place: u8, serial: u64, event: ProcessEvent) {
         let at = usize::from(place);
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
+        self.executors[at].graces.remove(&serial);
         self.mark(29, place, serial, &[]);
         self.line(Endpoint::Executor(place), "down", || format!("{} {event:?}", process.attempt));
         if let Some(oracles) = &mut self.oracles {
@@ -180,7 +182,8 @@ impl World {
         let executor = &mut self.executors[usize::from(place)];
         let slow = executor.drains.iter().map(|(_, by_ms)| *by_ms).max();
         let Some(process) = executor.processes.get_mut(&serial) else { return };
-        process.kill_from.get_or_insert(executor.clock.local(self.time) + process.stop_timeout);
+        let grace = executor.graces.get_mut(&serial).expect("each process has one");
+        grace.ends.get_or_insert(executor.clock.local(self.time) + grace.stop_timeout);
         self.marks.hit_if(process.behaviour.stubborn, SimMark::ProcessStubborn);
         if process.asked || process.behaviour.stubborn {
             return;

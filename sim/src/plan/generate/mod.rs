@@ -26,7 +26,7 @@ use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, va
 use quorate_core::random::Rng;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 23;
+pub const GENERATOR: u32 = 24;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,9 @@ const PART_PIECES: u64 = 22;
 const RECOVERIES: u64 = 6;
 
 /// The sizes of pieces of work. A quarter of the seeds shrink them.
-const PIECE_ITEMS: [u64; 16] = [1, 2, 2, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+const PIECE_ITEMS: [usize; 16] = [1, 2, 2, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+/// The first generator whose plans shrink them.
+const FIRST_WITH_PIECES: u32 = 24;
 
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
 const SETTLE_MS: u64 = 120_000;
@@ -151,7 +153,6 @@ pub fn generate(seed: u64, limits: &Limits) -> Plan {
         sources::add_to(&mut plan);
         election::add_to(&mut plan);
         single_fault_scenes::add_to(&mut plan);
-        plan.masters.piece_items = *pick(&mut Rng::new(seed, PART_PIECES), &PIECE_ITEMS);
     }
     plan
 }
@@ -164,6 +165,18 @@ pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
         services::add_to(&mut plan);
     }
     plan
+}
+
+impl Plan {
+    /// How many items one piece of work takes at most, such as the tasks that one entry places; 0 = as in a shipped program. It
+    /// is drawn from the seed, in a plan that has faults.
+    #[must_use]
+    pub fn piece_items(&self) -> usize {
+        if self.generator < FIRST_WITH_PIECES || self.faults.is_empty() {
+            return 0;
+        }
+        *pick(&mut Rng::new(self.seed, PART_PIECES), &PIECE_ITEMS)
+    }
 }
 
 /// In some plans, how the cluster is recovered at the end.

@@ -122,7 +122,6 @@ pub(super) fn masters(seed: u64, batch_us: Vec<u64>, drift_ppm: u32, pace: &Pace
         read_lease_drift_ppm,
         flow,
         programs: Vec::new(),
-        piece_items: 0,
         batch_us: if batch_us.iter().any(|most| *most > 0) { batch_us } else { Vec::new() },
     }
 }

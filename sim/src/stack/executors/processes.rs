@@ -99,8 +99,6 @@ impl Simulation {
             deadline,
             behaviour,
             hosted: Hosted::of(&specification),
-            stop_timeout: std::time::Duration::ZERO,
-            kill_from: None,
         };
         let starts = world.time() + within(again(luck, 4), 1, 20) * MILLISECOND;
         let running = Running {

@@ -46,7 +46,9 @@ pub fn answered(
     let exhausted = |it: &&pb::Refusal| it.code() == pb::RefusalCode::Exhausted && !it.message.contains(SAYS);
     let (Some(refusal), Some(node)) = (refusal(reply).filter(exhausted), &master.node) else { return };
     let raft = node.raft();
-    if reply.index > 0 || raft.role() != Role::Leader || master.fires(Failpoint::ProposalRefused) > 0 {
+    // The input that switches the fault point off may be among those that wait for a slow processor.
+    let may_fire = master.fires(Failpoint::ProposalRefused) > 0 || master.busy_until > ledger.time;
+    if reply.index > 0 || raft.role() != Role::Leader || may_fire {
         return;
     }
     let size = waiting.request.encoded_len();

@@ -58,7 +58,12 @@ impl Promises {
         let promise = self.promise(master);
         match &envelope.body {
             Some(Body::HeartbeatAnswer(_)) => promise.answers += 1,
-            Some(Body::Vote(vote)) if vote.handed => promise.handed = Some((from, term)),
+            // A late request of an earlier term takes nothing back.
+            Some(Body::Vote(vote))
+                if vote.handed && promise.handed.is_none_or(|(_, newest)| newest <= term) =>
+            {
+                promise.handed = Some((from, term));
+            }
             // The leader that has the promise gives it back.
             Some(Body::TimeoutNow(_)) if follows => promise.until = Time(0),
             _ => {}

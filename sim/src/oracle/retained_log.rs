@@ -43,6 +43,9 @@ struct Told {
     damaged: Option<Index>,
     /// A snapshot up to this index repairs the damage. The log is then compacted that far, as entries become durable.
     mended: Index,
+    /// A snapshot reached this far at a moment when no follower that answered lacked any of that. A cut that was decided then
+    /// goes on, in pieces and as entries become durable, whoever answers later.
+    unwanted: Index,
     /// Whether the present input reports an unreadable chunk.
     unreadable: bool,
     /// When it read the first chunk in its term, and how many bytes there were since.
@@ -178,7 +181,7 @@ impl RetainedLog {
     ) {
         let told = *self.told(master);
         let Some(node) = &master.node else { return };
-        if told.damaged.is_some() || index <= told.mended {
+        if told.damaged.is_some() || index <= told.mended.max(told.unwanted) {
             return;
         }
         let (Some(before), Some(after)) = (told.behind, behind(master, now, patience)) else { return };
@@ -199,6 +202,12 @@ impl RetainedLog {
     /// Updates the state after each step of a node.
     pub fn stepped(&mut self, master: &Master, now: Time, patience: Duration) {
         let behind = behind(master, now, patience);
-        self.told(master).behind = behind;
+        let saved =
+            master.node.as_ref().and_then(|node| node.raft().snapshot()).map_or(Index(0), |at| at.index);
+        let unwanted = behind.and_then(|behind| behind.had).map_or(saved, |had| had.min(saved));
+
+        let told = self.told(master);
+        told.behind = behind;
+        told.unwanted = told.unwanted.max(unwanted);
     }
 }

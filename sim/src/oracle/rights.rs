@@ -105,6 +105,7 @@ impl Needs<'_> {
         Some(match ask {
             Ask::OpenSession(_) => Vec::new(),
             Ask::Put(it) => vec![one(Type::Write, &it.key)],
+            Ask::Delete(it) => vec![one(Type::Write, &it.key)],
             Ask::Get(it) => vec![one(Type::Read, &it.key)],
             Ask::CompareAndSet(it) => vec![one(Type::Read, &it.key), one(Type::Write, &it.key)],
             Ask::SubmitJob(it) => vec![one(Type::Write, &job(it.id.as_str()))],
@@ -122,6 +123,7 @@ impl Needs<'_> {
                 pb::OpenSessionRequest::default().into()
             }
             Command::Put { key, .. } => pb::PutRequest { key, ..Default::default() }.into(),
+            Command::Delete { key } => pb::DeleteRequest { key, ..Default::default() }.into(),
             Command::CompareAndSet { key, .. } => {
                 pb::CompareAndSetRequest { key, ..Default::default() }.into()
             }

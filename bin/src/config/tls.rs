@@ -112,7 +112,7 @@ impl TlsSettings {
 
 /// Reads what etcd's `--auth-token` takes.
 pub(crate) fn tokens(text: &str, ttl: Duration) -> Result<Tokens, String> {
-    const FORM: &str = "write simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m";
+    const FORM: &str = "write simple, or jwt,sign-method=RS256,priv-key=FILE,ttl=5m";
     let mut parts = text.split(',').map(str::trim);
     let kind = parts.next().unwrap_or_default().to_ascii_lowercase();
     let mut options: BTreeMap<_, _> = parts.map(|part| part.split_once('=').unwrap_or((part, ""))).collect();

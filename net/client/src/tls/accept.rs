@@ -10,7 +10,7 @@ use std::{
     io,
     sync::{Arc, atomic::AtomicU64},
 };
-use tokio::{io::AsyncWriteExt as _, net::TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 /// What a client has to show at a port.
@@ -66,7 +66,7 @@ impl Tls {
         if material.servers.is_none() {
             return Err(TlsError::new("a port with TLS needs a certificate and its key".to_owned()));
         }
-        if material.client.is_none() && demand != ClientAuth::Nothing {
+        if !material.verifier.offer_client_auth() && demand != ClientAuth::Nothing {
             return Err(TlsError::new(
                 "certificates of clients cannot be checked without that of their authority".to_owned(),
             ));
@@ -79,7 +79,10 @@ impl Tls {
 impl Acceptor {
     /// Performs the handshake, and returns the client's certificate if it showed one. The caller must set a timeout.
     #[doc(hidden)]
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Option<Admitted>)> {
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+    ) -> io::Result<(TlsStream<S>, Option<Admitted>)> {
         let by = self.tls.current();
         let required = !matches!(self.demand, ClientAuth::Nothing | ClientAuth::CertificateOrPassword);
         let servers = by.servers.as_ref().ok_or(io::ErrorKind::Unsupported)?;

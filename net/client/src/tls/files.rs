@@ -1,15 +1,16 @@
 //! Reads certificates and keys as PEM (RFC 7468), and makes rustls' settings of them.
 
 use super::{
-    TlsError, names,
-    revoked::{Revoked, Unrevoked},
+    TlsError, TlsOptions, curves, names,
+    normalized::Normalized,
+    revoked::Revoked,
+    verify::{AnyServer, Verifier},
     words,
 };
 use crate::limits::TLS_FILE_BYTES;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
-    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
-    crypto::{CryptoProvider, ring},
+    client::danger::ServerCertVerifier,
     pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
@@ -159,7 +160,7 @@ pub(super) struct ServerConfigs {
 pub(super) struct Material {
     /// `None`: the process has no certificate of its own.
     pub(super) servers: Option<ServerConfigs>,
-    /// The settings of a client, and its verifier of servers. `None`: the files name no authorities.
+    /// The settings of a client, and its verifier of servers. `None`: there is nothing to check a server by.
     pub(super) client: Option<(Arc<ClientConfig>, Arc<dyn ServerCertVerifier>)>,
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
     pub(super) own: Option<Arc<CertifiedKey>>,
@@ -172,7 +173,7 @@ pub(super) struct Material {
 }
 
 /// Loads the process's own certificate with its key, and checks that it is valid now.
-fn identity(cert: &File, key: &File, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, TlsError> {
+fn identity(cert: &File, key: &File) -> Result<Arc<CertifiedKey>, TlsError> {
     let chain: Vec<CertificateDer<'_>> = cert.all("CERTIFICATE")?;
     let Validity { not_before, not_after } = *cert.parse(&chain[0])?.validity();
     if not_after < ASN1Time::now() {
@@ -186,25 +187,27 @@ fn identity(cert: &File, key: &File, provider: &CryptoProvider) -> Result<Arc<Ce
     }
 
     let private: PrivateKeyDer<'_> = key.all("PRIVATE KEY")?.swap_remove(0);
-    let own = CertifiedKey::from_der(chain, private, provider).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => {
-            key.wrong(format_args!("is not the key of {}", cert.path.display()))
-        }
-        rustls::Error::InvalidCertificate(why) => cert.wrong(words::of_certificate(&why)),
-        _ => key.wrong(
-            "cannot be used: it must be RSA of 2048 to 4096 bits, ECDSA on P-256 or P-384, or Ed25519",
-        ),
+    let private = curves::signing_key(private).ok_or_else(|| {
+        key.wrong(
+            "cannot be used: it must be RSA of 2048 to 4096 bits, ECDSA on P-256, P-384 or P-521, or Ed25519",
+        )
     })?;
-    Ok(Arc::new(own))
+
+    let normalized = Normalized::of(&chain[0]).der.into_owned();
+    CertifiedKey::new(vec![normalized], Arc::clone(&private)).keys_match().map_err(|error| match error {
+        rustls::Error::InvalidCertificate(why) => cert.wrong(words::of_certificate(&why)),
+        _ => key.wrong(format_args!("is not the key of {}", cert.path.display())),
+    })?;
+    Ok(Arc::new(CertifiedKey::new(chain, private)))
 }
 
-fn authorities(ca: &File) -> Result<Arc<RootCertStore>, TlsError> {
+fn authorities(ca: &File) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in ca.all("CERTIFICATE")? {
         ca.parse(&certificate)?;
         roots.add(certificate).map_err(|error| ca.wrong(format_args!("cannot be used: {error}")))?;
     }
-    Ok(Arc::new(roots))
+    Ok(roots)
 }
 
 /// The validity of the certificate that expires first, among the process's own chain and the authority above that chain.
@@ -240,76 +243,86 @@ fn revoked(crl: &File) -> Result<Revoked, TlsError> {
 }
 
 impl Material {
-    pub(super) fn of(Contents { ca, cert, key, crl }: &Contents) -> Result<Self, TlsError> {
-        #[allow(deprecated, reason = "it has no post-quantum key exchange, but builds in seconds")]
-        let provider = Arc::new(ring::default_provider());
+    pub(super) fn of(
+        Contents { ca, cert, key, crl }: &Contents,
+        options: &TlsOptions,
+    ) -> Result<Self, TlsError> {
         let own = match (cert, key) {
-            (Some(cert), Some(key)) => Some(identity(cert, key, &provider)?),
+            (Some(cert), Some(key)) => Some(identity(cert, key)?),
             (None, None) => None,
             (Some(one), None) | (None, Some(one)) => {
                 return Err(one.wrong("is given alone: a certificate and its key go together"));
             }
         };
         let roots = ca.as_ref().map(authorities).transpose()?;
-        let revoked = Arc::new(crl.as_ref().map(revoked).transpose()?.unwrap_or_default());
+        let revoked = crl.as_ref().map(revoked).transpose()?.unwrap_or_default();
         let first_to_expire = first_to_expire(cert.as_ref(), ca.as_ref());
 
-        let unusable = |error: rustls::server::VerifierBuilderError| TlsError::new(error.to_string());
-        let failed = |error: rustls::Error| TlsError::new(error.to_string());
-        let shown = own.clone().map(|own| Arc::new(SingleCertAndKey::from(own)));
-        let verifier = |optional: bool| {
-            let Some(roots) = roots.clone() else { return Ok(WebPkiClientVerifier::no_client_auth()) };
-            let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
-            let verifier =
-                if optional { builder.allow_unauthenticated() } else { builder }.build().map_err(unusable)?;
-            Ok(Arc::new(Unrevoked { revoked: Arc::clone(&revoked), verifier }) as Arc<dyn ClientCertVerifier>)
+        let verifier = roots.map(|roots| Arc::new(Verifier::new(roots, revoked)));
+        let of_clients = |is_optional| -> Arc<dyn ClientCertVerifier> {
+            match &verifier {
+                None => WebPkiClientVerifier::no_client_auth(),
+                Some(verifier) if is_optional => Arc::new(verifier.optional()),
+                Some(verifier) => verifier.clone(),
+            }
+        };
+        let of_servers: Option<Arc<dyn ServerCertVerifier>> = if options.trusts_any_server {
+            Some(Arc::new(AnyServer))
+        } else {
+            verifier.clone().map(|it| it as _)
         };
 
-        let server = |optional, shown: &Arc<SingleCertAndKey>| {
-            let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-                .with_safe_default_protocol_versions()
-                .map_err(failed)?;
-            let mut config =
-                builder.with_client_cert_verifier(verifier(optional)?).with_cert_resolver(shown.clone());
-            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-
-            // A resumed session shows no certificate, and would outlive it.
-            config.session_storage = Arc::new(NoServerSessionStorage {});
-            config.send_tls13_tickets = 0;
-            Ok(Arc::new(config))
+        let servers = |own| {
+            let optional = server_config(options, own, of_clients(true))?;
+            Ok(ServerConfigs { optional, required: server_config(options, own, of_clients(false))? })
         };
-
-        let client = |roots| {
-            let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-            let verifier: Arc<dyn ServerCertVerifier> = servers.build().map_err(unusable)?;
-            let servers: Arc<dyn ServerCertVerifier> =
-                Arc::new(Unrevoked { revoked: Arc::clone(&revoked), verifier });
-
-            let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-                .with_safe_default_protocol_versions()
-                .map_err(failed)?;
-            let builder = builder.dangerous().with_custom_certificate_verifier(Arc::clone(&servers));
-            let mut config = match shown.clone() {
-                Some(shown) => builder.with_client_cert_resolver(shown),
-                None => builder.with_no_client_auth(),
-            };
-            config.alpn_protocols = vec![b"h2".to_vec()];
-            Ok((Arc::new(config), servers))
-        };
+        let client = |verifier| Ok((client_config(options, own.as_ref(), Arc::clone(&verifier))?, verifier));
 
         Ok(Self {
-            servers: shown
-                .as_ref()
-                .map(|shown| {
-                    Ok(ServerConfigs { optional: server(true, shown)?, required: server(false, shown)? })
-                })
-                .transpose()?,
-            client: roots.clone().map(client).transpose()?,
-            verifier: verifier(false)?,
+            servers: own.as_ref().map(servers).transpose()?,
+            client: of_servers.map(client).transpose()?,
+            verifier: of_clients(false),
             own,
             ends: first_to_expire.as_ref().map_or(0, |it| it.not_after.timestamp()),
             lifetime: first_to_expire.map_or(0, |it| it.not_after.timestamp() - it.not_before.timestamp()),
             replaced: OnceLock::new(),
         })
     }
+}
+
+fn server_config(
+    options: &TlsOptions,
+    own: &Arc<CertifiedKey>,
+    verifier: Arc<dyn ClientCertVerifier>,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let mut config = ServerConfig::builder_with_provider(options.provider().into())
+        .with_protocol_versions(&options.protocol_versions())
+        .map_err(|error| TlsError::new(error.to_string()))?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own))));
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+
+    // A resumed session shows no certificate, and would outlive it.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
+}
+
+fn client_config(
+    options: &TlsOptions,
+    own: Option<&Arc<CertifiedKey>>,
+    verifier: Arc<dyn ServerCertVerifier>,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let builder = ClientConfig::builder_with_provider(options.provider().into())
+        .with_protocol_versions(&options.protocol_versions())
+        .map_err(|error| TlsError::new(error.to_string()))?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+
+    let mut config = match own {
+        Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own)))),
+        None => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(Arc::new(config))
 }

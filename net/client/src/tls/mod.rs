@@ -2,10 +2,14 @@
 
 mod accept;
 mod connect;
+mod curves;
 mod files;
 mod names;
+mod normalized;
+mod options;
 mod own;
 mod revoked;
+mod verify;
 #[doc(hidden)]
 pub mod words;
 
@@ -15,6 +19,7 @@ pub use accept::{Acceptor, ClientAuth, ClientAuth as Demand};
 pub(crate) use connect::is_refused;
 pub use connect::{Connector, Outgoing};
 pub use files::{Subject, TlsFiles};
+pub use options::{TlsOptions, Versions};
 
 use crate::{
     limits::{TLS_GRACE, TLS_RELOAD, TLS_WARNING},
@@ -78,6 +83,7 @@ pub struct Tls(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     current: Mutex<Arc<Material>>,
+    options: TlsOptions,
     /// The purposes for which the own certificate was checked. New files must be fit for them too.
     purposes: Mutex<Vec<Purpose>>,
     /// The files have changed, and cannot be used.
@@ -90,9 +96,18 @@ impl Tls {
     /// # Errors
     /// A file cannot be read or is incomplete, the key does not belong to the certificate, or the certificate has expired.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
+        Self::load_with(files, TlsOptions::default())
+    }
+
+    /// Like [`load`](Self::load), with chosen versions and ciphers.
+    ///
+    /// # Errors
+    /// As `load`, or the options leave no cipher.
+    pub fn load_with(files: TlsFiles, options: TlsOptions) -> Result<Self, TlsError> {
         let contents = files.read()?;
         let shared = Arc::new(Shared {
-            current: Mutex::new(Arc::new(Material::of(&contents)?)),
+            current: Mutex::new(Arc::new(Material::of(&contents, &options)?)),
+            options,
             purposes: Mutex::default(),
             stale: AtomicBool::new(false),
         });
@@ -164,7 +179,7 @@ impl Material {
 impl Shared {
     /// Puts changed files into use, unless a start would refuse them.
     fn take(&self, contents: &Contents) -> Result<(), TlsError> {
-        let new = Arc::new(Material::of(contents)?);
+        let new = Arc::new(Material::of(contents, &self.options)?);
         let old = Arc::clone(&lock(&self.current));
 
         match lock(&self.purposes).iter().try_for_each(|purpose| new.check(purpose)) {

@@ -1,5 +1,6 @@
 //! Reads the names that a certificate is made out to.
 
+use super::normalized::Normalized;
 use rustls::{
     client::verify_server_name,
     pki_types::{CertificateDer, ServerName},
@@ -10,7 +11,8 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
 /// Whether the certificate is valid for this DNS name or IP address.
 pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let certificate = ParsedCertificate::try_from(certificate);
+    let normalized = Normalized::of(certificate);
+    let certificate = ParsedCertificate::try_from(&normalized.der);
     let host = ServerName::try_from(host);
     certificate
         .is_ok_and(|certificate| host.is_ok_and(|host| verify_server_name(&certificate, &host).is_ok()))

@@ -3,13 +3,8 @@
 //! rustls reads only lists of version 2 with extensions, and `openssl ca -gencrl` writes version 1 unless it is told otherwise.
 //! So the lists are read here. Their signatures are not checked: the file is as trusted as that of the authorities.
 
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    pki_types::{CertificateDer, ServerName, UnixTime},
-    server::danger::{ClientCertVerified, ClientCertVerifier},
-};
-use std::{collections::BTreeSet, sync::Arc};
+use rustls::{CertificateError, Error, pki_types::CertificateDer};
+use std::collections::BTreeSet;
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 /// Revoked certificates, each by the name of its issuer and its serial number.
@@ -25,7 +20,11 @@ impl Revoked {
         Some(())
     }
 
-    fn check(&self, own: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), Error> {
+    pub(super) fn check(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<(), Error> {
         for certificate in intermediates.iter().chain([own]).filter(|_| !self.0.is_empty()) {
             let (_, parsed) =
                 parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
@@ -34,81 +33,5 @@ impl Revoked {
             }
         }
         Ok(())
-    }
-}
-
-/// A verifier that refuses revoked certificates before it asks another.
-#[derive(Debug)]
-pub(super) struct Unrevoked<V: ?Sized> {
-    pub(super) revoked: Arc<Revoked>,
-    pub(super) verifier: Arc<V>,
-}
-
-/// The methods that both kinds of verifiers have, and that are passed on as they are.
-macro_rules! signatures {
-    () => {
-        fn verify_tls12_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            self.verifier.verify_tls12_signature(message, certificate, signed)
-        }
-
-        fn verify_tls13_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            self.verifier.verify_tls13_signature(message, certificate, signed)
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.verifier.supported_verify_schemes()
-        }
-    };
-}
-
-impl ClientCertVerifier for Unrevoked<dyn ClientCertVerifier> {
-    signatures!();
-
-    fn offer_client_auth(&self) -> bool {
-        self.verifier.offer_client_auth()
-    }
-
-    fn client_auth_mandatory(&self) -> bool {
-        self.verifier.client_auth_mandatory()
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.verifier.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        self.revoked.check(own, intermediates)?;
-        self.verifier.verify_client_cert(own, intermediates, now)
-    }
-}
-
-impl ServerCertVerifier for Unrevoked<dyn ServerCertVerifier> {
-    signatures!();
-
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        self.revoked.check(own, intermediates)?;
-        self.verifier.verify_server_cert(own, intermediates, name, ocsp, now)
     }
 }

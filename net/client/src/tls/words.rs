@@ -24,7 +24,9 @@ pub fn of_handshake(error: &io::Error, other: Side) -> Option<String> {
         Error::NoCertificatesPresented => format!("{other} shows no certificate"),
         Error::PeerIncompatible(_)
         | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => {
-            format!("{other} has no version or cipher in common with this side, which takes TLS 1.2 and 1.3")
+            format!(
+                "{other} has no version or cipher in common with this side, which takes none before TLS 1.2"
+            )
         }
         Error::NoApplicationProtocol | Error::AlertReceived(Alert::NoApplicationProtocol) => {
             format!("{other} does not speak HTTP/2")
@@ -34,16 +36,15 @@ pub fn of_handshake(error: &io::Error, other: Side) -> Option<String> {
             format!("{other} finds {own_certificate} expired, or not valid yet")
         }
         Error::AlertReceived(Alert::CertificateRevoked) => format!("{own_certificate} is revoked"),
-        Error::AlertReceived(Alert::DecryptError) => {
-            format!("{own_certificate} is of another authority, or has a signature that is not taken")
-        }
-        Error::AlertReceived(Alert::UnknownCA) => {
+        Error::AlertReceived(Alert::DecryptError | Alert::UnknownCA) => {
             format!("{own_certificate} is of another authority")
         }
         Error::AlertReceived(
             Alert::BadCertificate | Alert::UnsupportedCertificate | Alert::CertificateUnknown,
         ) => {
-            format!("{other} refuses {own_certificate}, for its names or its use; {other}'s log says more")
+            format!(
+                "{other} refuses {own_certificate}, for its names, its use or its signature; {other}'s log says more"
+            )
         }
         error => error.to_string(),
     })
@@ -67,13 +68,12 @@ pub(super) fn of_certificate(reason: &CertificateError) -> String {
             format!("is not for {}: use a name that it has, or renew it with this one", expected.to_str())
         }
         CertificateError::InvalidPurposeContext { required, .. } => format!("lacks the extended key usage for {required}"),
-        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
-        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "has a signature that is not taken: use RSA or ECDSA on P-256 or P-384 with SHA-256 or SHA-384, or Ed25519".to_owned()
-        }
         CertificateError::BadEncoding => "is damaged".to_owned(),
         CertificateError::Other(other) => match other.0.downcast_ref() {
-            Some(webpki::Error::CaUsedAsEndEntity) => "is that of an authority: it needs basicConstraints=CA:FALSE".to_owned(),
+            Some(
+                webpki::Error::UnsupportedSignatureAlgorithmContext(_)
+                | webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_),
+            ) => "has a signature that is not taken: use RSA or ECDSA with SHA-256, SHA-384 or SHA-512, or Ed25519".to_owned(),
             Some(webpki::Error::UnsupportedCertVersion) => "must be of X.509 version 3".to_owned(),
             Some(webpki::Error::EndEntityUsedAsCa) => "is signed with a certificate that is not that of an authority".to_owned(),
             Some(webpki::Error::UnsupportedCriticalExtension) => "has a critical extension that is not known here".to_owned(),

@@ -1,13 +1,16 @@
 //! The tokens that `Authenticate` issues: JSON Web Tokens (RFC 7519) with etcd's claims. Tokens are not stored,
 //! so a login needs no log entry.
 
+mod keys;
+
 use crate::{
     limits::TOKEN_TTL,
     rt::{self, Duration},
 };
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
+use jsonwebtoken::Algorithm;
+use keys::Keys;
 use quorate_core::types::ClusterId;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{fmt, sync::Arc};
 
 /// How tokens are signed, and when they expire.
@@ -19,12 +22,6 @@ pub struct Tokens {
     cluster: ClusterId,
 }
 
-struct Keys {
-    algorithm: Algorithm,
-    signing: EncodingKey,
-    checking: DecodingKey,
-}
-
 /// What a token says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Claims {
@@ -33,30 +30,6 @@ pub(crate) struct Claims {
     pub(crate) password_since: u64,
     /// When the token expires, in Unix milliseconds.
     pub(crate) ends_ms: u64,
-}
-
-impl Keys {
-    fn of_secret(algorithm: Algorithm, secret: &[u8]) -> Self {
-        Self {
-            algorithm,
-            signing: EncodingKey::from_secret(secret),
-            checking: DecodingKey::from_secret(secret),
-        }
-    }
-
-    fn of_pem(algorithm: Algorithm, private: &[u8], public: &[u8]) -> jsonwebtoken::errors::Result<Self> {
-        let (signing, checking) = match algorithm {
-            Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => {
-                return Ok(Self::of_secret(algorithm, private));
-            }
-            Algorithm::ES256 | Algorithm::ES384 => {
-                (EncodingKey::from_ec_pem(private)?, DecodingKey::from_ec_pem(public)?)
-            }
-            Algorithm::EdDSA => (EncodingKey::from_ed_pem(private)?, DecodingKey::from_ed_pem(public)?),
-            _ => (EncodingKey::from_rsa_pem(private)?, DecodingKey::from_rsa_pem(public)?),
-        };
-        Ok(Self { algorithm, signing, checking })
-    }
 }
 
 impl Default for Tokens {
@@ -78,23 +51,13 @@ impl Tokens {
         Self { ttl, keys: None, cluster: ClusterId(0) }
     }
 
-    /// Tokens signed with an operator's keys, given as PEM; for HMAC, `private` is the secret.
+    /// Tokens signed with an operator's keys, given as PEM; for HMAC, `private` is the secret. `public` may be empty.
     /// A token expires `ttl` after the login.
     ///
     /// # Errors
     /// The method is unknown, or the keys are no pair for it.
     pub fn jwt(ttl: Duration, method: &str, private: &[u8], public: &[u8]) -> Result<Self, String> {
-        let algorithm = method.parse().map_err(|_| {
-            format!("sign-method is `{method}`: it must be HS, RS or PS with 256, 384 or 512, or ES256, ES384 or EdDSA")
-        })?;
-        let keys = Keys::of_pem(algorithm, private, public).ok().filter(|_| !private.is_empty());
-
-        // Signing and checking a trial token shows whether the keys are a pair.
-        let works = |tokens: &Self| {
-            tokens.issue(b"", "root", 1).is_some_and(|token| tokens.check(b"", &token).is_some())
-        };
-        (keys.map(|keys| Self { keys: Some(Arc::new(keys)), ..Self::simple(ttl) }).filter(works))
-            .ok_or_else(|| format!("priv-key and pub-key are no pair for {method}: `openssl pkey`, and the same with -pubout, write them"))
+        Ok(Self { keys: Some(Keys::read(method, private, public)?.into()), ..Self::simple(ttl) })
     }
 
     /// Binds the tokens to one cluster: a cluster that is restored from a snapshot has the same keys, but another id.
@@ -124,19 +87,16 @@ impl Tokens {
         let cluster = self.cluster.to_string();
         let claims = json!({ "username": user, "revision": password_since, "exp": end, "aud": cluster });
 
-        let keys = self.keys(cluster_key)?;
-        jsonwebtoken::encode(&Header::new(keys.algorithm), &claims, &keys.signing).ok()
+        self.keys(cluster_key)?.sign(&claims)
     }
 
     /// The claims of a token with a valid signature, even if the token has expired.
     pub(crate) fn check(&self, cluster_key: &[u8], token: &str) -> Option<Claims> {
-        let keys = self.keys(cluster_key)?;
-        let mut validation = Validation::new(keys.algorithm);
-        validation.validate_exp = false;
-        validation.set_audience(&[self.cluster]);
-        validation.set_required_spec_claims(&["exp", "aud"]);
+        let claims = self.keys(cluster_key)?.claims(token)?;
+        if claims["aud"] != self.cluster.to_string() {
+            return None;
+        }
 
-        let claims: Value = jsonwebtoken::decode(token, &keys.checking, &validation).ok()?.claims;
         Some(Claims {
             user: claims["username"].as_str()?.to_owned(),
             password_since: claims["revision"].as_u64().filter(|since| *since > 0)?,
@@ -148,6 +108,8 @@ impl Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jsonwebtoken::{EncodingKey, Header};
+    use serde_json::Value;
 
     #[test]
     fn a_token_needs_the_key_the_method_and_all_claims() {

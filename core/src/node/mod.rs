@@ -100,6 +100,10 @@ pub struct Node {
     peer_levels: BTreeMap<NodeId, u32>,
     /// When the next round of handshakes is due.
     hello_at: Time,
+    /// When the last message came from the node that this one followed then.
+    leader_heard_at: Time,
+    /// This leader has begun a transfer, and has not given it up.
+    hands_over: bool,
     commit_news: Option<keys::CommitNews>,
     /// Tells new events from those that a restart repeats.
     news: News,
@@ -161,6 +165,8 @@ impl Node {
             refusals: BTreeMap::new(),
             peer_levels: BTreeMap::new(),
             hello_at: now.time,
+            leader_heard_at: Time(0),
+            hands_over: false,
             commit_news: None,
             news: News::new(held),
             outputs: VecDeque::new(),
@@ -337,8 +343,11 @@ impl Node {
                         let mut lead = LeaderState::new(&self.config, term, self.now.time, time, self.calls);
                         lead.founders = self.founders();
                         self.lead = Some(lead);
+                        self.fail_earlier_proposals();
                     }
+                    self.hands_over |= matches!(event, TraceEvent::TransferBegun { .. });
                     if let TraceEvent::TransferGivenUp { to } = event {
+                        self.hands_over = false;
                         self.transfer_given_up(to);
                     }
                     if let TraceEvent::LeaderElected { .. } | TraceEvent::Following { .. } = event {

@@ -98,6 +98,9 @@ impl Node {
                     if let Message::Append { commit, .. } = &message {
                         self.news.committed(*commit);
                     }
+                    if self.raft.leader() == Some(from) {
+                        self.leader_heard_at = self.now.time;
+                    }
                     self.raft.receive(from, term, message);
                 }
             }

@@ -21,6 +21,11 @@ use crate::{
 use prost::Message as _;
 use quorate_proto::v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope};
 
+/// Whether a call without a request id may do harm if it is applied twice.
+fn is_unrepeatable(call: &pb::KeysRequest) -> bool {
+    !call.only_reads() && !call.is_keep_alive()
+}
+
 impl Node {
     pub(super) fn client_asked(&mut self, key: RequestKey, caller: Caller, request: pb::ClientRequest) {
         self.asked(Requester::Client(key), caller, request);
@@ -132,7 +137,10 @@ impl Node {
 
         let id = self.waiting.token();
         let opens_session = matches!(request.body, Some(Body::OpenSession(_)));
-        self.waiting.forwarded.insert(id, Forwarded { leader, key: Some(key), opens_session });
+        let is_unrepeatable = matches!(&request.body, Some(Body::Keys(call)) if is_unrepeatable(call));
+        self.waiting
+            .forwarded
+            .insert(id, Forwarded { leader, key: Some(key), opens_session, is_unrepeatable });
         self.wait(WaitsFor::Forwarded(id), requester);
 
         let body = envelope::Body::Forward(pb::ForwardRequest {
@@ -185,19 +193,21 @@ impl Node {
             || self.waiting.forwarded.values().any(|it| it.leader == peer),
             CoverageMark::ForwardLost,
         );
-        self.fail_forwarded(|leader| leader == peer, "the connection to the leader was lost");
+        self.fail_forwarded(|it| it.leader == peer, "the connection to the leader was lost");
     }
 
     /// Another node leads, or none. Requests that were forwarded to the old leader fail now, so that clients retry without
-    /// waiting for a timeout.
+    /// waiting for a timeout. But an old leader that was just heard has handed over, and will still answer: changes that cannot
+    /// be retried wait for that.
     pub(super) fn leader_changed(&mut self) {
         let leads = self.raft.leader();
+        let has_handed_over = self.now.time < self.leader_heard_at + self.config.timing.election_min;
         mark::hit_when(
             || self.waiting.forwarded.values().any(|it| Some(it.leader) != leads),
             CoverageMark::ForwardOutlived,
         );
         self.fail_forwarded(
-            |leader| Some(leader) != leads,
+            |it| Some(it.leader) != leads && !(has_handed_over && it.is_unrepeatable),
             "the leader changed; the request may have been applied",
         );
 
@@ -206,9 +216,9 @@ impl Node {
         }
     }
 
-    fn fail_forwarded(&mut self, lost: impl Fn(NodeId) -> bool, why: &str) {
+    fn fail_forwarded(&mut self, lost: impl Fn(&Forwarded) -> bool, why: &str) {
         let lost: Vec<u64> =
-            self.waiting.forwarded.iter().filter(|(_, it)| lost(it.leader)).map(|(id, _)| *id).collect();
+            self.waiting.forwarded.iter().filter(|(_, it)| lost(it)).map(|(id, _)| *id).collect();
         for id in lost {
             self.fail(WaitsFor::Forwarded(id), why);
         }
@@ -238,9 +248,12 @@ impl Node {
             _ => {}
         }
 
+        let is_unrepeatable =
+            matches!(&command, Command::Keys { request, once: false } if is_unrepeatable(request));
         let command = self.with_caller(caller, command)?;
         let index = self.propose(request, command).map_err(|error| self.not_taken(error))?;
         self.waiting.proposals.insert(index, (self.raft.term(), requester));
+        self.waiting.unrepeatable.extend(is_unrepeatable.then_some(index));
         self.wait(WaitsFor::Proposal(index), requester);
         Ok(())
     }
@@ -348,6 +361,7 @@ impl Node {
     /// An entry was applied: the request that waits for it here gets its answer. If the entry has another term, it has replaced
     /// the proposal, which is lost.
     pub(super) fn entry_applied(&mut self, index: Index, term: Term, reply: Option<pb::ClientReply>) {
+        self.waiting.unrepeatable.remove(&index);
         let Some((proposed_in, requester)) = self.waiting.proposals.remove(&index) else {
             // A leader has proposed every entry of its term itself: so the client of this one has left, or its request has
             // timed out.
@@ -388,13 +402,17 @@ impl Node {
         }
     }
 
-    /// This node no longer leads: requests that need a leader fail.
+    /// This node no longer leads: requests that need a leader fail. After a hand-over its successor has all its entries, so changes
+    /// that cannot be retried wait until they are applied.
     pub(super) fn fail_leader_waits(&mut self) {
         mark::hit_if(!self.waiting.proposals.is_empty(), CoverageMark::DeposedWithProposals);
         mark::hit_if(!self.waiting.reads.is_empty(), CoverageMark::DeposedWithReads);
         mark::hit_if(!self.waiting.confirmed.is_empty(), CoverageMark::DeposedWithConfirmed);
 
         let proposals = self.waiting.proposals.keys().chain(self.waiting.changes.keys());
+        let has_handed_over = core::mem::take(&mut self.hands_over);
+        let proposals =
+            proposals.filter(|index| !(has_handed_over && self.waiting.unrepeatable.contains(index)));
         let proposals = proposals.map(|&index| WaitsFor::Proposal(index));
         let reads = self.waiting.reads.keys().map(|&token| WaitsFor::Read(token));
         // Confirmed reads fail as well: they may be heartbeats, which only a leader may acknowledge.
@@ -402,6 +420,13 @@ impl Node {
 
         for waits_for in proposals.chain(reads).chain(confirmed).collect::<Vec<_>>() {
             self.fail(waits_for, "this node was deposed; the request may have been applied");
+        }
+    }
+
+    /// This node leads again: proposals that still wait since its hand-over fail, because their indexes may be used again.
+    pub(super) fn fail_earlier_proposals(&mut self) {
+        for index in self.waiting.unrepeatable.clone() {
+            self.fail(WaitsFor::Proposal(index), "the leader changed; the request may have been applied");
         }
     }
 

@@ -8,7 +8,7 @@ use crate::{
     types::{Index, NodeId, RequestKey, Term, Time},
 };
 use quorate_proto::v1 as pb;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Who gets the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,11 +45,15 @@ pub(super) struct Forwarded {
     /// `None`: its client has left; if a session is opened for it, that is closed again.
     pub(super) key: Option<RequestKey>,
     pub(super) opens_session: bool,
+    /// Its client cannot send it again: see [`Waiting::unrepeatable`].
+    pub(super) is_unrepeatable: bool,
 }
 
 /// All requests that wait.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waiting {
+    /// The proposals of etcd's API. They have no id, so their clients cannot send them again after an unknown outcome.
+    pub(super) unrepeatable: BTreeSet<Index>,
     /// Proposed changes by their index, with the term in which they were proposed.
     pub(super) proposals: BTreeMap<Index, (Term, Requester)>,
     /// Changes of the members that are applied, but not yet confirmed by a majority of the new members.
@@ -160,6 +164,7 @@ impl Waiting {
     pub(super) fn take(&mut self, waits_for: WaitsFor) -> Option<Requester> {
         match waits_for {
             WaitsFor::Proposal(index) => {
+                self.unrepeatable.remove(&index);
                 let proposed = self.proposals.remove(&index).map(|(_, requester)| requester);
                 proposed.or_else(|| self.changes.remove(&index).map(|(requester, _)| requester))
             }

@@ -34,6 +34,8 @@ impl Keys {
     /// Whether a lease has expired, or the log needs a fresh time stamp: the next leader counts on from the last entry's time.
     pub(super) fn is_expiry_due(&self, time: ClusterTime, state: &State) -> bool {
         let is_idle = state.time().plus_ms(KEY_LEASE_CLOCK_MS) <= time;
+        // Otherwise no time would pass for leases under leaders that each last less than that period.
+        let is_idle = is_idle || state.time() < self.spared_until;
         time >= self.spared_until && state.next_key_lease_end().is_some_and(|ends| ends < time || is_idle)
     }
 
@@ -120,6 +122,16 @@ mod tests {
             let found = state.revision().0 - state.key_status().compacted.0;
             assert!(kept.contains(&found) && keys.samples.len() < 13, "{history:?} keeps {found}");
         }
+    }
+
+    #[test]
+    fn a_new_leader_writes_the_time_as_soon_as_it_may_end_leases() {
+        let state = after(call(LeaseGrantRequest { id: 1, ttl: 3_600 }));
+        let mut keys = Keys::new(0);
+        keys.spare(ClusterTime(0), u64::MAX);
+
+        let due = |ms| keys.is_expiry_due(ClusterTime(ms), &state);
+        assert!(due(KEY_LEASE_GRACE_MS) && !due(KEY_LEASE_GRACE_MS - 1));
     }
 
     #[test]

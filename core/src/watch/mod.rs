@@ -202,7 +202,9 @@ impl Watches {
         let mut watcher = Watcher::new(request, span, history);
         let created = |id| WatchResponse { created: true, ..response(id, history.revision) };
 
-        let id = if let Some(why) = callers::objection(&self.access, &stream.caller, &watcher.span) {
+        let id = if request.start_revision < 0 {
+            Err(crate::key_error::KeyError::Compacted.text())
+        } else if let Some(why) = callers::objection(&self.access, &stream.caller, &watcher.span) {
             Err(why)
         } else if self.counts.is_full(&self.access, &stream.caller) {
             Err("this user or address has as many watches as its limit allows: see `quorate limit show`")

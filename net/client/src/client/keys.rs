@@ -88,7 +88,9 @@ impl Client {
     /// fails, the watch continues at another one. It ends with `Stale` if its next revision is compacted.
     #[must_use]
     pub fn watch(&self, request: WatchCreateRequest) -> ClientStream<WatchResponse> {
-        let request = WatchCreateRequest { progress_notify: true, fragment: false, ..request };
+        let start_revision = request.start_revision.max(0);
+        let request =
+            WatchCreateRequest { start_revision, progress_notify: true, fragment: false, ..request };
         let watch = Watch { client: self.clone(), request, open: None, begun: false };
         stream::try_unfold(watch, |mut watch| async move { Ok(Some((watch.next().await?, watch))) }).boxed()
     }

@@ -18,7 +18,8 @@ type Done = Result<(), pb::Refusal>;
 
 /// Applies one change of users, roles or limits.
 pub(crate) fn apply(txn: &mut Txn<'_>, change: Change) -> Outcome {
-    txn.view().require_level(USERS_LEVEL)?;
+    let has_bcrypt = matches!(&change, Change::AddUser(it) | Change::SetPassword(it) if is_bcrypt(&it.hash));
+    txn.view().require_level(if has_bcrypt { BCRYPT_LEVEL } else { USERS_LEVEL })?;
 
     let access = txn.tables();
     let mut settings = access.settings.clone();

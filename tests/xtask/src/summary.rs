@@ -36,6 +36,9 @@ pub(crate) fn print(request: &Request, reports: &Reports) -> Outcome {
         println!("\n{} tests did not run; {reason}\n  {}", tests.len(), tests.join("\n  "));
     }
 
+    // Once more at the very end, for those who get to see only that.
+    steps.iter().filter(is_failed).for_each(print_failed_tests);
+
     // A step that broke before its tests counts as one.
     let passed: usize = steps.iter().map(|report| report.tally.passed).sum();
     let failed: usize = steps.iter().filter(is_failed).map(|report| report.tally.failed.max(1)).sum();
@@ -78,6 +81,16 @@ fn print_end_of_log(report: &Report) {
 
     println!("\n==== the end of {}", report.step.name);
     lines[lines.len().saturating_sub(LINES_OF_A_FAILURE)..].iter().for_each(|line| println!("  {line}"));
+}
+
+/// Prints the lines in which cargo, pytest and checks name what has failed.
+fn print_failed_tests(report: &Report) {
+    let log = fs::read_to_string(report.step.log()).unwrap_or_default();
+    let names_failure = |line: &&str| line.starts_with("FAILED ") || line.ends_with(" ... FAILED");
+    log.lines()
+        .filter(names_failure)
+        .take(LINES_OF_A_FAILURE)
+        .for_each(|line| println!("{}: {line}", report.step.name));
 }
 
 fn minutes(time: Duration) -> String {

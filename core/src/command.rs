@@ -8,7 +8,7 @@ use crate::{
         FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, SOURCES_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL,
         USERS_LEVEL,
     },
-    limits::{CANCEL_TIMEOUT_MS, REQUEST_BYTES, SESSION_TTL_MS, TIMESTAMPS},
+    limits::{CANCEL_TIMEOUT_MS, LARGE_REQUEST_BYTES, REQUEST_BYTES, SESSION_TTL_MS, TIMESTAMPS},
     mark::{self, CoverageMark},
     refuse::invalid,
     types::{
@@ -240,6 +240,12 @@ pub enum Command {
     },
 }
 
+/// The most bytes that a request of this kind may have at the newest feature level.
+#[must_use]
+pub const fn request_limit(request: &pb::ClientRequest) -> usize {
+    if matches!(request.body, Some(Body::Keys(_))) { LARGE_REQUEST_BYTES } else { REQUEST_BYTES }
+}
+
 impl Command {
     /// Makes a command of a request that changes something, after checking every field against its limits.
     /// `None` for requests that only read.
@@ -256,8 +262,9 @@ impl Command {
         };
 
         let size = request.encoded_len();
-        if size > REQUEST_BYTES {
-            return Err(invalid(format!("request has {size} bytes: {REQUEST_BYTES} is the limit")));
+        let limit = request_limit(request);
+        if size > limit {
+            return Err(invalid(format!("request has {size} bytes: {limit} is the limit")));
         }
 
         let command = match body {

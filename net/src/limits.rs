@@ -3,7 +3,7 @@
 pub use quorate_client::limits::*;
 
 use crate::rt::Duration;
-use quorate_core::limits::{PEER_MESSAGE_BYTES, PENDING_REQUESTS, REQUEST_BYTES};
+use quorate_core::limits::{INFLIGHT_BYTES, PEER_MESSAGE_BYTES, PENDING_REQUESTS, REQUEST_BYTES};
 
 /// Finished writes, control messages and ends of calls that wait for the driver.
 pub const CONTROL_QUEUE: usize = 4 * 1024;
@@ -36,11 +36,13 @@ pub const ROOM_AGAIN: u32 = 10;
 /// Messages of one lane that wait for a peer. When there are more, the oldest are dropped.
 pub const OUTBOX_MESSAGES: usize = 1024;
 /// Messages of one lane that wait for a peer, in bytes. When there are more, the oldest are dropped.
-pub const OUTBOX_BYTES: usize = 16 * 1024 * 1024;
+pub const OUTBOX_BYTES: usize = INFLIGHT_BYTES + PEER_MESSAGE_BYTES;
 /// Envelopes in one batch to a peer.
 pub const BATCH_MESSAGES: usize = 256;
 /// One batch to a peer, in bytes: one message of the largest size and its frame.
 pub const BATCH_BYTES: usize = PEER_MESSAGE_BYTES + 1024;
+/// Messages are joined into a batch up to this size, which programs of all feature levels read.
+pub const JOINED_BATCH_BYTES: usize = 3 * 1024 * 1024;
 /// How long a master that is stopped waits until another one leads.
 pub const HAND_OVER: Duration = Duration::from_secs(1);
 /// The pause before a stopping leader asks another voter to take over.
@@ -136,8 +138,10 @@ pub const STREAM_REQUESTS: usize = 1024;
 pub const ACCEPT_RETRY: Duration = Duration::from_millis(10);
 /// How long a connection of HTTP/1 may take for the headers of its next request.
 pub const HTTP_IDLE: Duration = Duration::from_secs(120);
-/// The largest message of etcd's API that is decoded, in bytes, as in etcd.
-pub const ETCD_MESSAGE_BYTES: usize = REQUEST_BYTES + 512 * 1024;
+/// By how much a message of etcd's API may exceed the limit of requests and still be decoded, in bytes, as in etcd.
+pub const ETCD_OVERHEAD_BYTES: usize = 512 * 1024;
+/// The largest message of etcd's API that is decoded, in bytes, unless `--max-request-bytes` says otherwise.
+pub const ETCD_MESSAGE_BYTES: usize = REQUEST_BYTES + ETCD_OVERHEAD_BYTES;
 /// For how long a call of etcd's API is retried while there is no leader, as in etcd.
 pub const ETCD_TIMEOUT: Duration = Duration::from_secs(7);
 /// The first and the longest pause between the tries of such a call. A new leader ends a pause.
@@ -160,7 +164,7 @@ pub const KEEP_ALIVES_PER_STREAM: usize = 256;
 pub const LOCK_LEASE_SECONDS: i64 = 60;
 /// The pause before a master tries again to tell the cluster its name.
 pub const ANNOUNCE_RETRY: Duration = Duration::from_millis(100);
-/// The size of one request to the JSON gateway, in bytes.
+/// The size of one request to the JSON gateway, in bytes, unless `--max-request-bytes` says otherwise.
 pub const GATEWAY_REQUEST_BYTES: usize = 2 * ETCD_MESSAGE_BYTES;
 /// How long the first request of a gateway call may take to arrive.
 pub const GATEWAY_STALL: Duration = Duration::from_secs(30);
@@ -189,6 +193,14 @@ pub const BCRYPT_COST: (u32, u32) = (4, 16);
 pub const TAKEOVER_POLL: Duration = Duration::from_millis(200);
 /// One part of the data that it fetches from another member.
 pub const TAKEOVER_PART_BYTES: usize = 1024 * 1024;
+/// For how long an import tries again while its source does not answer.
+pub const IMPORT_PATIENCE: Duration = Duration::from_mins(10);
+/// The pause between two such tries.
+pub const IMPORT_PAUSE: Duration = Duration::from_millis(100);
+/// The time and the bytes that an import aims at for one page of its source's keys.
+pub const IMPORT_PAGE: (Duration, usize) = (Duration::from_secs(1), 8 * 1024 * 1024);
+/// How often in a row an import begins anew because its source was compacted.
+pub const IMPORT_PASSES: usize = 100;
 /// After a wrong password, the next password from the same address waits this long.
 pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(250);
 /// Unfinished requests and unread answers of one client when no other limit is set, in bytes.

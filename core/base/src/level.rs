@@ -43,6 +43,12 @@ pub const SAFEGUARDS_LEVEL: u32 = 8;
 /// From this level on, all masters can check passwords that are hashed with bcrypt, as etcd's are.
 pub const BCRYPT_LEVEL: u32 = 8;
 
+/// From this level on, a call of etcd's API may be as large as [`LARGE_REQUEST_BYTES`](crate::limits::LARGE_REQUEST_BYTES).
+pub const LARGE_REQUESTS_LEVEL: u32 = 8;
+
+/// From this level on, an operator can stop puts by an alarm in the name of one member, as in etcd.
+pub const MEMBER_QUOTA_ALARMS_LEVEL: u32 = 8;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = SAFEGUARDS_LEVEL;
 

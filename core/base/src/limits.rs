@@ -12,8 +12,12 @@ use core::time::Duration;
 
 /// A client's request, encoded, in bytes.
 pub const REQUEST_BYTES: usize = 1_536 * 1024;
+/// A call of etcd's API at a master whose `--max-request-bytes` allows it, encoded, in bytes.
+pub const LARGE_REQUEST_BYTES: usize = 32 * 1024 * 1024;
 /// The payload of one log entry, in bytes: a request of the largest size and its header fit.
-pub const ENTRY_BYTES: usize = 2 * 1024 * 1024;
+pub const ENTRY_BYTES: usize = LARGE_REQUEST_BYTES + 512 * 1024;
+/// The largest entry, and the largest part of a snapshot, that programs read which know no large requests.
+pub const SMALL_ENTRY_BYTES: usize = 2 * 1024 * 1024;
 /// A key with its value that comes from a file of etcd's. With its numbers, it must fit into one part of a snapshot.
 pub const LOADED_KEY_BYTES: usize = ENTRY_BYTES - 1024;
 /// The entries of one append message, in bytes; a single larger entry is sent alone. This and the next bounds are maxima and

@@ -5,11 +5,13 @@ use super::Node;
 use crate::{
     command::Command,
     contract::StopReason,
-    level::FIRST_LEVEL,
+    level::{FIRST_LEVEL, LARGE_REQUESTS_LEVEL},
+    limits::REQUEST_BYTES,
     mark::{self, CoverageMark},
     refuse,
     types::Index,
 };
+use prost::Message as _;
 use quorate_proto::v1 as pb;
 
 impl Node {
@@ -42,7 +44,9 @@ impl Node {
 
     /// The refusal of a command that needs a higher level than the cluster's.
     pub(super) fn is_too_new(&self, command: &Command) -> Option<pb::Refusal> {
-        self.lacks_level(command.level())
+        let is_large =
+            matches!(command, Command::Keys { request, .. } if request.encoded_len() > REQUEST_BYTES);
+        self.lacks_level(if is_large { LARGE_REQUESTS_LEVEL } else { command.level() })
     }
 
     /// The refusal of a request that needs this level, if the cluster is at a lower one.

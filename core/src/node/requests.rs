@@ -9,9 +9,10 @@ use super::{
 };
 use crate::{
     codec,
-    command::{Command, Proposal, RequestId},
+    command::{Command, Proposal, RequestId, request_limit},
     contract::{Lane, Output},
     lead::ProposalKind,
+    level::LARGE_REQUESTS_LEVEL,
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
@@ -61,10 +62,12 @@ impl Node {
         request: pb::ClientRequest,
     ) -> Result<(), Refused> {
         let bytes = request.encoded_len();
-        if bytes > limits::REQUEST_BYTES {
+        // Masters of a lower level would not even read a large request that is forwarded to them.
+        let takes_large = self.state.write_level() >= LARGE_REQUESTS_LEVEL;
+        let limit = if takes_large { request_limit(&request) } else { limits::REQUEST_BYTES };
+        if bytes > limit {
             mark::hit(CoverageMark::RequestTooLarge);
-            let message =
-                format!("the request has {bytes} bytes; at most {} are taken", limits::REQUEST_BYTES);
+            let message = format!("the request has {bytes} bytes; at most {limit} are taken");
             return Err(refusal(pb::RefusalCode::Exhausted, message).into());
         }
 

@@ -35,7 +35,7 @@ mod txn;
 pub use access::{Access, NOBODY, ROOT};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
-pub use keys::KeyStatus;
+pub use keys::{KeyStatus, PUTS_STOPPED};
 pub use machine::{Applied, ApplyContext, InheritError, RecoveryBlocker, RestoreParams, State, Stats};
 pub(crate) use migration::worker_offline;
 pub use rights::{Mode, Rights};

@@ -189,7 +189,7 @@ impl<T> ApplyTxn<'_, T> {
         let store = self.user_keys();
         let quota = tables.key_limits.quota_bytes;
 
-        if tables.alarms.get(WHOLE_CLUSTER).is_none() {
+        if tables.alarms.of_quota().next().is_none() {
             // The first sum is never less than the second, and needs no search.
             let fits = |bytes: u64| bytes + growth <= quota;
             if quota == 0 || fits(store.bytes() + store.history().bytes()) || fits(store.bytes_in_use()) {

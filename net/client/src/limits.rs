@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-/// The largest message that a client decodes, in bytes: a heartbeat's reply with all its job specifications.
-pub const REPLY_BYTES: usize = 32 * 1024 * 1024;
+/// The largest message that a client decodes, in bytes: the largest value, or a heartbeat's reply with all its job specifications.
+pub const REPLY_BYTES: usize = 34 * 1024 * 1024;
 /// Unread bytes of one connection.
 ///
 /// The HTTP/2 library charges each unread frame what it lacks to 256 bytes, and ends a connection that owes half of this window.

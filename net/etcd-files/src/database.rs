@@ -13,7 +13,7 @@ use bytes::Bytes;
 use pb::{key_limits::History, keys_request::Call};
 use quorate_core::{
     command::Command,
-    level::{KEYS_LEVEL, SHIPPED_LEVEL},
+    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, SHIPPED_LEVEL},
     limits::KEY_LEASE_TTL,
     state::{KeyLoader, State},
 };
@@ -44,7 +44,11 @@ pub(crate) fn read(database: &Reader<'_>) -> Checked<(State, Option<Bytes>)> {
     }
     accounts.write_to(&mut state)?;
 
-    Ok((state.with_keys(read_keys(database, &meta)?)?, header))
+    let mut state = state.with_keys(read_keys(database, &meta)?)?;
+    if state.feature_level() < LARGE_REQUESTS_LEVEL && state.has_large_keys() {
+        raise_level(&mut state)?;
+    }
+    Ok((state, header))
 }
 
 /// The last entry of etcd's log that the database includes.
@@ -111,7 +115,7 @@ fn new_state() -> Checked<State> {
     Ok(state)
 }
 
-/// Raises the feature level to one at which all members can check etcd's hashes of passwords.
+/// Raises the feature level to one at which all members can check etcd's hashes of passwords, and hold its large values.
 fn raise_level(state: &mut State) -> Checked<()> {
     if state.feature_level() >= SHIPPED_LEVEL {
         return Ok(());

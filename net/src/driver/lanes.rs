@@ -7,7 +7,10 @@ use crate::{
     rt::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, select},
 };
 use prost::Message;
-use quorate_core::{Input, contract::Snapshot, limits::REQUEST_BYTES, node::Refused, types::RequestKey};
+use quorate_core::{
+    Input, command::request_limit, contract::Snapshot, limits::REQUEST_BYTES, node::Refused,
+    types::RequestKey,
+};
 use quorate_proto::v1::{self as pb, client_reply, client_request, envelope};
 use std::sync::Arc;
 
@@ -158,7 +161,9 @@ impl Lanes {
         draw_token_key(&mut request)?;
 
         let size = request.encoded_len();
-        if size > REQUEST_BYTES {
+        // Calls of etcd's API come one by one, and its services have checked this master's own limit.
+        let limit = if matches!(reply, ReplyTo::Call(_)) { request_limit(&request) } else { REQUEST_BYTES };
+        if size > limit {
             let message = format!("the request has {size} bytes: REQUEST_BYTES allows {REQUEST_BYTES}");
             return Err(refusal(pb::RefusalCode::Exhausted, message).into());
         }

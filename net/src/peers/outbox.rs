@@ -1,7 +1,7 @@
 //! The queue for one peer: three lanes of bounded size that drop their oldest messages first.
 
 use crate::{
-    limits::{BATCH_BYTES, BATCH_MESSAGES, OUTBOX_BYTES, OUTBOX_MESSAGES},
+    limits::{BATCH_MESSAGES, JOINED_BATCH_BYTES, OUTBOX_BYTES, OUTBOX_MESSAGES},
     rt::{Notify, lock},
 };
 use prost::Message;
@@ -98,7 +98,8 @@ impl Outbox {
         for queue in lanes.iter_mut() {
             while let Some((_, size)) = queue.waiting.front() {
                 let size = *size;
-                let full = batch.envelopes.len() >= BATCH_MESSAGES || total + size + FRAME > BATCH_BYTES;
+                let full =
+                    batch.envelopes.len() >= BATCH_MESSAGES || total + size + FRAME > JOINED_BATCH_BYTES;
                 if full && !batch.envelopes.is_empty() {
                     return batch;
                 }
@@ -151,6 +152,7 @@ const fn index(lane: Lane) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::BATCH_BYTES;
     use bytes::Bytes;
     use pb::envelope::Body;
 
@@ -209,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_never_larger_than_its_receiver_decodes() {
-        let outbox = Outbox::default();
+        let outbox = Outbox::with_limits(OUTBOX_MESSAGES, 4 * PEER_MESSAGE_BYTES);
         for term in 0..3 {
             outbox.push(Lane::Data, append(term, PEER_MESSAGE_BYTES - 64));
             outbox.push(Lane::Control, vote(term));

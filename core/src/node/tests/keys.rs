@@ -5,6 +5,7 @@ use crate::{
     contract::Lane,
     level::JOBS_LEVEL,
     limits::{COMMIT_NEWS, PENDING_REQUESTS},
+    raft::Role,
 };
 use pb::RefusalReason::{Busy, NotProposed, Unspecified};
 use quorate_proto::etcd::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, TxnRequest};
@@ -128,4 +129,65 @@ fn followers_apply_a_change_without_waiting_for_a_heartbeat() {
         cluster.run(COMMIT_NEWS);
         assert!(cluster.nodes.values().all(|node| node.state().revision().0 == revision));
     }
+}
+
+#[test]
+fn a_forwarded_change_waits_for_the_answer_of_a_leader_that_has_handed_over() {
+    let (mut cluster, leader, follower, id) = forwarding(crate::level::FEATURE_LEVEL);
+    cluster.next_key = 1;
+    cluster.ask(leader, Request::TransferLeader(pb::TransferLeaderRequest { to: 0, from: 0 }));
+    assert_ne!(cluster.leader(), leader);
+    assert!(!cluster.replies.contains_key(&RequestKey(1)), "its outcome is not known yet");
+
+    let request = Some(pb::ClientRequest { body: Some(put()) });
+    let late = pb::envelope::Body::Forward(pb::ForwardRequest { id, request, caller: None });
+    cluster.nodes.get_mut(&follower).unwrap().send(leader, Lane::Data, late);
+    cluster.settle();
+    assert_eq!(cluster.reasons[&RequestKey(1)], NotProposed);
+}
+
+#[test]
+fn a_leader_that_hands_over_answers_its_uncommitted_change_when_the_successor_has_committed_it() {
+    let mut cluster = settled(3);
+    let leader = cluster.leader();
+    let successor = cluster.follower();
+    let third = cluster.nodes.keys().copied().find(|node| ![leader, successor].contains(node)).unwrap();
+
+    // Only the successor has the entry on its disk.
+    cluster.cut.push(third);
+    cluster.hung.insert(leader, Vec::new());
+    assert_eq!(cluster.ask(leader, put()), None);
+    let key = RequestKey(cluster.next_key);
+
+    cluster.ask(leader, Request::TransferLeader(pb::TransferLeaderRequest { to: successor.0, from: 0 }));
+    assert_ne!(cluster.nodes[&leader].raft.role(), Role::Leader);
+    assert!(!cluster.replies.contains_key(&key), "its outcome is not known yet");
+
+    cluster.cut.clear();
+    cluster.run(Duration::from_secs(2));
+    assert!(matches!(cluster.replies[&key].body, Some(Reply::Keys(_))), "{:?}", cluster.replies[&key]);
+}
+
+#[test]
+fn a_large_change_needs_its_level_and_keeps_the_cluster_there() {
+    let large = || Request::Keys(TxnRequest::of(PutRequest::of("k", vec![0; 3 << 20])).into());
+    let mut cluster = settled(1);
+    let node = cluster.leader();
+    let session = cluster.session(node);
+    let mut sequence = 0;
+    let mut hold = |cluster: &mut Cluster, most| {
+        sequence += 1;
+        let request_id = Some(pb::RequestId { session, sequence, lowest_open: sequence });
+        let reply = cluster.ask(node, Request::HoldLevel(pb::HoldLevelRequest { request_id, most }));
+        cluster.run(Duration::from_secs(1));
+        reply
+    };
+
+    hold(&mut cluster, JOBS_LEVEL);
+    assert_eq!(code(cluster.ask(node, large())), pb::RefusalCode::Exhausted);
+
+    hold(&mut cluster, 0);
+    assert!(matches!(cluster.ask(node, large()), Some(Reply::Keys(_))));
+    cluster.ask(node, put());
+    assert_eq!(code(hold(&mut cluster, JOBS_LEVEL)), pb::RefusalCode::Precondition, "the history has it");
 }

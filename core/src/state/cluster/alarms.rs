@@ -1,6 +1,7 @@
 //! Raises and clears the alarms about masters.
 
 use crate::{
+    level::MEMBER_QUOTA_ALARMS_LEVEL,
     mark::{self, CoverageMark},
     state::{
         feature::Outcome,
@@ -12,9 +13,13 @@ use crate::{
 use pb::{AlarmKind, client_reply::Body};
 use quorate_proto::v1 as pb;
 
-/// Raises an alarm: a master lacks disk space, or its state has diverged. Does nothing if the master is no member, or already
-/// has an alarm that is as important.
+/// Raises an alarm: a master lacks disk space, its state has diverged, or an operator stops puts in its name. Does nothing if the
+/// master is no member, or already has an alarm that is as important.
 pub(crate) fn raise(txn: &mut ApplyTxn<'_>, alarm: pb::Alarm) -> Outcome {
+    if alarm.kind() == AlarmKind::Quota {
+        txn.view().require_level(MEMBER_QUOTA_ALARMS_LEVEL)?;
+    }
+
     let node = NodeId(alarm.node);
     let tables = txn.shared();
     let member = tables.members.get().is_some_and(|members| alarms::counts(members, node));

@@ -3,8 +3,8 @@
 use super::{Tables, Txn, leases, names};
 use crate::{
     key_error::KeyError,
-    level::KEYS_LEVEL,
-    limits::TXN_OPERATIONS,
+    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL},
+    limits::{REQUEST_BYTES, TXN_OPERATIONS},
     refuse::precondition,
     state::{
         feature::Outcome,
@@ -14,14 +14,19 @@ use crate::{
     types::Revision,
 };
 use pb::{client_reply::Body, keys_reply::Answer, keys_request::Call};
+use prost::Message as _;
 use quorate_proto::{
     etcd::{KeyValue, TxnRequest, request_op::Request},
     v1 as pb,
 };
 
+/// The message of a quota alarm that an operator has raised.
+pub const PUTS_STOPPED: &str = "an operator has stopped puts";
+
 /// Carries out one call.
 pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
-    txn.view().require_level(KEYS_LEVEL)?;
+    let is_large = request.encoded_len() > REQUEST_BYTES;
+    txn.view().require_level(if is_large { LARGE_REQUESTS_LEVEL } else { KEYS_LEVEL })?;
 
     let before = txn.user_keys().revision();
     let mut budget = Budget::reply();
@@ -42,7 +47,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
         Some(Call::Revoke(revoke)) => leases::revoke(txn, revoke.id)?,
         Some(Call::KeepAlive(keep)) => answer = Some(leases::keep_alive(txn, keep.id)),
         Some(Call::Limits(limits)) => txn.set_key_limits(limits),
-        Some(Call::QuotaAlarm(true)) => txn.raise_quota_alarm("an operator has stopped puts".to_owned()),
+        Some(Call::QuotaAlarm(true)) => txn.raise_quota_alarm(PUTS_STOPPED.to_owned()),
         Some(Call::QuotaAlarm(false)) => txn.disarm_quota_alarm(),
         Some(Call::Name(name)) => names::put(txn, name)?,
         Some(Call::Imported(keys)) => import(txn, &keys)?,

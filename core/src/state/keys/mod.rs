@@ -7,6 +7,7 @@ mod permissions;
 mod plain;
 mod read;
 
+pub use calls::PUTS_STOPPED;
 pub use read::KeyStatus;
 
 use super::{
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::{
     command::Command,
-    level::KEYS_LEVEL,
+    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL},
     limits::{FREED_CHANGES, piece},
     refuse::precondition,
     types::{ClusterTime, NodeId},
@@ -89,6 +90,21 @@ impl Feature for Tables {
     }
 
     fn downgrade_blocker(&self, view: &View<'_>, level: u32) -> Option<pb::Refusal> {
+        let loses = |needed| level < needed && view.level >= needed;
+        if loses(LARGE_REQUESTS_LEVEL)
+            && let Some(key) = view.user_keys.first_large_key()
+        {
+            return Some(precondition(format!(
+                "the key `{}` has or had a value that needs feature level {LARGE_REQUESTS_LEVEL}: make it smaller than 1.5 MiB, compact, and run `etcdctl defrag`",
+                key[..key.len().min(80)].escape_ascii()
+            )));
+        }
+        if loses(MEMBER_QUOTA_ALARMS_LEVEL) && view.shared.alarms.of_quota().any(|alarm| alarm.node != 0) {
+            return Some(precondition(format!(
+                "the alarm NOSPACE of a member needs feature level {MEMBER_QUOTA_ALARMS_LEVEL}: run `quorate alarm disarm`"
+            )));
+        }
+
         let leases = self.leases.len();
         let has_leases = leases > 0 || view.user_keys.has_leased_keys();
 

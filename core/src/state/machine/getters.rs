@@ -44,6 +44,12 @@ impl State {
         self.view().write_level()
     }
 
+    /// Whether a key or its history needs [`LARGE_REQUESTS_LEVEL`](crate::level::LARGE_REQUESTS_LEVEL). Reads all versions.
+    #[must_use]
+    pub fn has_large_keys(&self) -> bool {
+        self.view().user_keys.first_large_key().is_some()
+    }
+
     /// Whether [`Command::SetLevel`](crate::command::Command::SetLevel) would raise or lower the level.
     #[must_use]
     pub const fn takes_level(&self, level: u32) -> bool {

@@ -35,6 +35,11 @@ impl Table {
         self.0.get(&node)
     }
 
+    /// The alarms that refuse puts: that of the quota, and those that an operator has raised for members.
+    pub(crate) fn of_quota(&self) -> impl Iterator<Item = &pb::Alarm> {
+        self.iter().filter(|alarm| alarm.kind() == AlarmKind::Quota)
+    }
+
     /// All alarms, in order of the nodes.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &pb::Alarm> {
         self.0.values()

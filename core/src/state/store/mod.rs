@@ -336,6 +336,17 @@ impl Store {
         })
     }
 
+    /// A key with a version that is too large for programs that know no large requests. Reads all versions that are kept.
+    pub(crate) fn first_large_key(&self) -> Option<&[u8]> {
+        /// What the numbers of a version may add.
+        const NUMBERS_BYTES: usize = 1024;
+
+        let is_large = |it: &&Version| {
+            it.key().len() + it.value().len() + NUMBERS_BYTES > crate::limits::SMALL_ENTRY_BYTES
+        };
+        self.versions().find(is_large).map(Version::key)
+    }
+
     /// All versions that are kept, by their keys.
     fn versions(&self) -> impl Iterator<Item = &Version> {
         self.keys.from(&[]).flat_map(Slot::versions)

@@ -248,7 +248,7 @@ impl Etcd {
         let is_free = |address: &String| {
             state.members().is_some_and(|all| all.iter().all(|(_, it)| it.client_address != *address))
         };
-        let announced = client_urls.first().and_then(|url| address_of_url(url).ok()).filter(is_free);
+        let announced = client_urls.iter().find_map(|url| address_of_url(url).ok()).filter(is_free);
         if let Some(client_address) = announced.or_else(|| address_says_voter.then(|| unknown_address(node)))
         {
             let peer_address = own.peer_address.clone();

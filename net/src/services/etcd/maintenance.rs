@@ -10,7 +10,10 @@ use crate::{
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use pb::{AlarmKind, MemberPart, RefusalCode, keys_request::Call};
-use quorate_core::state::{Area, Mode, State};
+use quorate_core::{
+    level::MEMBER_QUOTA_ALARMS_LEVEL,
+    state::{Area, Mode, PUTS_STOPPED, State},
+};
 use quorate_proto::{
     etcd::{
         AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
@@ -27,11 +30,11 @@ pub(super) fn alarm_type(alarm: &pb::Alarm) -> AlarmType {
 }
 
 /// An alarm as etcd shows it.
-/// The quota alarm is attributed to the first member, because to etcd's client member 0 means all members.
+/// The alarm of a full quota is attributed to the first member, because etcd always names one.
 fn shown(state: &State, alarm: &pb::Alarm) -> AlarmMember {
     let first = state.members().and_then(|members| members.iter().next()).map_or(0, |(node, _)| node.0);
     AlarmMember {
-        member_id: if alarm.node == 0 { first } else { alarm.node },
+        member_id: if alarm.node == 0 && alarm.message != PUTS_STOPPED { first } else { alarm.node },
         alarm: alarm_type(alarm).into(),
     }
 }
@@ -74,23 +77,23 @@ impl Etcd {
             self.permit(|rights| rights.area(Mode::Write, Area::Members)).await?;
         }
 
-        let quota_alarm =
-            |raised| self.call(pb::KeysRequest { call: Some(Call::QuotaAlarm(raised)) }, Repeat::Harmless);
         if request.action() == AlarmAction::Activate {
             if request.alarm() != AlarmType::Nospace {
                 return Err(Status::invalid_argument(
                     "only NOSPACE can be activated: the masters find out the rest",
                 ));
             }
-            quota_alarm(true).await?;
+            self.stop_puts(request.member_id).await?;
         }
 
         let state = self.newest_state().await?;
+        // The alarm of the whole cluster goes with any member that has none of its own.
+        let is_own = request.member_id != 0 && state.alarms().any(|it| it.node == request.member_id);
         let mut alarms = Vec::new();
         for alarm in state.alarms().cloned().collect::<Vec<_>>() {
             let is_of_type = request.alarm() == alarm_type(&alarm);
             match (request.action(), alarm.node) {
-                (AlarmAction::Deactivate, 0) if is_of_type => _ = quota_alarm(false).await?,
+                (AlarmAction::Deactivate, 0) if is_of_type && !is_own => self.quota_alarm(false).await?,
                 (AlarmAction::Deactivate, node) if is_of_type && node == request.member_id => {
                     self.change(|request_id| pb::DisarmAlarmRequest { request_id, node })
                         .await
@@ -104,6 +107,25 @@ impl Etcd {
         }
 
         Ok(AlarmResponse { header: self.header(state.revision().signed()), alarms })
+    }
+
+    async fn quota_alarm(&self, raised: bool) -> Answer<()> {
+        self.call(pb::KeysRequest { call: Some(Call::QuotaAlarm(raised)) }, Repeat::Harmless).await.map(drop)
+    }
+
+    /// Raises the alarm NOSPACE for a member. If that is none, or has another alarm, it is raised for the whole cluster.
+    async fn stop_puts(&self, node: u64) -> Answer<()> {
+        if node != 0 && self.standing().level >= MEMBER_QUOTA_ALARMS_LEVEL {
+            let kind = AlarmKind::Quota.into();
+            let alarm = pb::Alarm { kind, node, message: PUTS_STOPPED.to_owned(), ..Default::default() };
+            let request = pb::RaiseAlarmRequest { alarm: Some(alarm) };
+            self.as_master().ask(&request, Repeat::Harmless).await.map_err(status)?;
+
+            if self.newest_state().await?.alarms().any(|it| it.node == node && it.kind == kind) {
+                return Ok(());
+            }
+        }
+        self.quota_alarm(true).await
     }
 
     /// Waits until compacted history is freed. The answer has no header, like etcd's to this call and to `MoveLeader`.

@@ -15,12 +15,15 @@ mod watch;
 
 pub use cluster::{address_of_url, unknown_address};
 
-use super::{Api, logins::Logins};
+use super::{Api, logins::Logins, metrics::Operations};
 use crate::{
     driver::Standing,
     errors::grpc_code,
     guest::CallerQuota,
-    limits::{ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT, LARGE_ANSWERS},
+    limits::{
+        ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_OVERHEAD_BYTES, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT,
+        LARGE_ANSWERS,
+    },
     passwords::Scheme,
     rt::{self, Duration, Instant, Semaphore, select, timeout},
 };
@@ -29,7 +32,7 @@ use prost::Message as _;
 use quorate_core::{
     key_error::KeyError,
     level::KEYS_LEVEL,
-    limits::REQUEST_BYTES,
+    limits::{LARGE_REQUEST_BYTES, REQUEST_BYTES},
     node::Refused,
     state::{Rights, State},
 };
@@ -59,6 +62,8 @@ struct Shared {
     /// Limits the large answers that are computed on other threads at the same time.
     large_answers: Arc<Semaphore>,
     progress_period: OnceLock<Duration>,
+    request_bytes: OnceLock<usize>,
+    operations: Operations,
     watch_pace: watch::Pace,
     logins: Arc<Logins>,
     has_tls: PortsWithTls,
@@ -105,7 +110,7 @@ pub(super) fn status(refused: impl Into<Refused>) -> Status {
 
 impl Etcd {
     pub(super) fn new(api: &Api, logins: Arc<Logins>, has_tls: PortsWithTls) -> Self {
-        let (answered, progress_period, watch_pace) = Default::default();
+        let (answered, progress_period, request_bytes, operations, watch_pace) = Default::default();
         let large_answers = Arc::new(Semaphore::new(LARGE_ANSWERS));
         Self {
             api: api.as_master(),
@@ -113,6 +118,8 @@ impl Etcd {
                 answered,
                 large_answers,
                 progress_period,
+                request_bytes,
+                operations,
                 watch_pace,
                 logins,
                 has_tls,
@@ -136,6 +143,24 @@ impl Etcd {
     /// Sets how often quiet watches that ask for it are told the revision. Only the first call counts.
     pub fn notify_progress_every(&self, period: Duration) {
         self.shared.progress_period.get_or_init(|| period.max(ETCD_PROGRESS.0));
+    }
+
+    /// Sets the size of the largest request, up to [`LARGE_REQUEST_BYTES`]. Only the first call counts.
+    pub fn take_requests_of(&self, bytes: usize) {
+        self.shared.request_bytes.get_or_init(|| bytes.min(LARGE_REQUEST_BYTES));
+    }
+
+    fn request_bytes(&self) -> usize {
+        self.shared.request_bytes.get().copied().unwrap_or(REQUEST_BYTES)
+    }
+
+    /// The size of the largest message that is decoded.
+    pub(super) fn message_bytes(&self) -> usize {
+        self.request_bytes() + ETCD_OVERHEAD_BYTES
+    }
+
+    pub(super) fn operations(&self) -> &Operations {
+        &self.shared.operations
     }
 
     /// Keeps the way back to etcd open: backups are files that etcd restores, and new passwords are hashed with bcrypt at this cost.
@@ -215,7 +240,7 @@ impl Etcd {
     async fn call_briefly(&self, request: &pb::KeysRequest, repeat: Repeat) -> Answer<pb::KeysReply> {
         /// The most that a `ClientRequest` adds.
         const ENVELOPE_BYTES: usize = 8;
-        if request.encoded_len() + ENVELOPE_BYTES > REQUEST_BYTES {
+        if request.encoded_len() + ENVELOPE_BYTES > self.request_bytes() {
             return Err(error(KeyError::TooLarge));
         }
 
@@ -223,7 +248,10 @@ impl Etcd {
         if request.is_serializable() {
             self.catch_up(ETCD_CATCH_UP).await;
         }
-        self.ask(request, if request.only_reads() { Repeat::Harmless } else { repeat }).await.map_err(status)
+        let repeat = if request.only_reads() { Repeat::Harmless } else { repeat };
+        let reply = self.ask(request, repeat).await.map_err(status)?;
+        self.shared.operations.count(&reply);
+        Ok(reply)
     }
 
     /// Makes a call on keys, and returns its whole answer.

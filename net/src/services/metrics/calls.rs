@@ -88,11 +88,13 @@ impl Metrics {
 
     pub(super) fn describe_calls(&self, page: &mut Page) {
         let [started, handled] = [(); 2].map(|()| Family::<Labels, Counter>::default());
-        for (route, calls) in
-            ROUTES.iter().zip(self.calls.iter().map(lock)).filter(|(_, calls)| calls.started > 0)
-        {
+        // etcd's dashboards subtract and divide these series, so those of its methods are there before their first calls.
+        let zeros = [(Code::Ok.into(), 0), (Code::Unavailable.into(), 0)];
+        let all = ROUTES.iter().zip(self.calls.iter().map(lock));
+        for (route, calls) in all.filter(|(route, calls)| calls.started > 0 || route.etcd.is_some()) {
             started.get_or_create(&labels(route)).inc_by(calls.started);
-            for (code, count) in &calls.handled {
+            let zeros = zeros.iter().filter(|_| route.etcd.is_some()).map(|(code, zero)| (code, zero));
+            for (code, count) in calls.handled.iter().chain(zeros) {
                 handled
                     .get_or_create(&[vec![("grpc_code", name(Code::from(*code)))], labels(route)].concat())
                     .inc_by(*count);

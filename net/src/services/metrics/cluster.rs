@@ -31,6 +31,8 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     let gauges = lock(&view.gauges).clone();
     let standing = *view.standing.borrow();
     page.gauges("etcd_server_version", "The version of etcd that clients are told", "server_version", [(ETCD_VERSION, 1)]);
+    let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
+    page.gauges("etcd_cluster_version", "The same, without its last number", "cluster_version", [(minor, 1)]);
     page.gauges("etcd_server_id", "The id of this member", "server_id", [(hex(node.identity().node), 1)]);
     page.gauge("etcd_server_has_leader", "Whether a leader is known", node.leader().is_some());
     page.gauge("etcd_server_is_leader", "Whether this master leads", node.leader() == Some(node.identity().node));

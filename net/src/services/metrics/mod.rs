@@ -3,12 +3,14 @@
 
 mod calls;
 mod cluster;
+mod operations;
 #[cfg(not(madsim))]
 mod process;
 #[cfg(feature = "otel")]
 mod traces;
 
 pub(crate) use calls::Count;
+pub(crate) use operations::Operations;
 
 use super::{logins::Logins, port::routes::ROUTES};
 use crate::{
@@ -142,11 +144,18 @@ impl Metrics {
         }
     }
 
-    pub(super) fn text(&self, quotas: &QuotaRegistry, logins: &Logins, security: &Security) -> String {
+    pub(super) fn text(
+        &self,
+        operations: &Operations,
+        quotas: &QuotaRegistry,
+        logins: &Logins,
+        security: &Security,
+    ) -> String {
         let mut page = Page::default();
         let mut text = String::new();
         cluster::describe(&mut page, &self.node);
         self.describe_calls(&mut page);
+        operations.describe(&mut page);
         self.describe_network(&mut page, quotas, logins, security);
         self.describe_process(&mut page);
 

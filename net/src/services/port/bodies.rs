@@ -1,10 +1,10 @@
 //! Counts the bytes of requests and answers: against the caller's rate, and against its memory for as long as
 //! this master holds them.
 
-use super::{grpc::trailers, routes::Route};
+use super::{grpc::trailers, gzip::Inflater, routes::Route};
 use crate::{
     guest::Held,
-    limits::{CALL_BYTES, ETCD_MESSAGE_BYTES, GATEWAY_REQUEST_BYTES, MEMORY_POLL, OPEN_BODY_BYTES},
+    limits::{CALL_BYTES, ETCD_MESSAGE_BYTES, MEMORY_POLL, OPEN_BODY_BYTES},
     rt::{self, Sleep},
     services::{
         etcd::methods::PREFIX_BYTES,
@@ -75,7 +75,10 @@ pub(super) struct Arriving {
     /// Whether the call needs no login.
     is_open: bool,
     stream: Option<Unfinished>,
-    /// The bytes that are charged to the caller's memory.
+    /// The size of the largest message that is decoded.
+    message_bytes: usize,
+    inflater: Option<Inflater>,
+    /// The bytes that are charged to the caller's memory, besides those that wait in the inflater.
     bytes: usize,
 }
 
@@ -91,7 +94,22 @@ impl Arriving {
         let stream = route
             .filter(|route| is_grpc && (route.etcd.is_none() || route.method.is_client_streaming()))
             .map(|_| Unfinished::default());
-        Self { body, memory, metrics, route, is_open, stream, bytes: 0 }
+        Self {
+            body,
+            memory,
+            metrics,
+            route,
+            is_open,
+            stream,
+            message_bytes: ETCD_MESSAGE_BYTES,
+            inflater: None,
+            bytes: 0,
+        }
+    }
+
+    /// Sets the size of the largest message, and whether messages may be compressed. Those count with their inflated size.
+    pub(super) fn with_messages_of(self, message_bytes: usize, is_gzip: bool) -> Self {
+        Self { message_bytes, inflater: is_gzip.then(Inflater::default), ..self }
     }
 
     fn count(&mut self, data: &[u8]) -> Result<(), Status> {
@@ -105,17 +123,18 @@ impl Arriving {
             }
             Some(stream) => stream.take(data),
             // A JSON stream may be endless, so its charge is capped at a size that none of its messages exceeds.
-            None => (self.bytes + data.len()).min(2 * GATEWAY_REQUEST_BYTES),
+            None => (self.bytes + data.len()).min(4 * self.message_bytes),
         };
 
-        if self.bytes > OPEN_BODY_BYTES && self.is_open {
+        let bytes = self.bytes + self.inflater.as_ref().map_or(0, Inflater::unread_bytes);
+        if bytes > OPEN_BODY_BYTES && self.is_open {
             return Err(Status::invalid_argument(format!(
                 "the request has more than {OPEN_BODY_BYTES} bytes: that is the limit of this call"
             )));
         }
 
-        self.memory.resize(CALL_BYTES.0 + self.bytes);
-        let has_room = self.memory.guest.has_room(self.bytes, RefusalCode::Exhausted);
+        self.memory.resize(CALL_BYTES.0 + bytes);
+        let has_room = self.memory.guest.has_room(bytes, RefusalCode::Exhausted);
         has_room.map_err(|refused| Route::status(self.route, refused))
     }
 }
@@ -125,15 +144,36 @@ impl HttpBody for Arriving {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
-        let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(context)) else {
-            return Poll::Ready(None);
-        };
-        let frame = frame.map_err(|error| Status::cancelled(error.to_string()))?;
+        let limit = self.message_bytes;
+        loop {
+            if let Some(inflater) = &mut self.inflater
+                && let Some(message) = inflater.next(limit)?
+            {
+                self.count(&message)?;
+                return Poll::Ready(Some(Ok(Frame::data(message))));
+            }
 
-        // Requests have no trailers; a client's could pose as the status of the call.
-        let Some(data) = frame.data_ref() else { return Poll::Ready(None) };
-        self.count(data)?;
-        Poll::Ready(Some(Ok(frame)))
+            let frame = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose();
+            let frame = frame.map_err(|error| Status::cancelled(error.to_string()))?;
+
+            // Requests have no trailers; a client's could pose as the status of the call.
+            match (frame.and_then(|frame| frame.into_data().ok()), &mut self.inflater) {
+                (Some(data), None) => {
+                    self.count(&data)?;
+                    return Poll::Ready(Some(Ok(Frame::data(data))));
+                }
+                (Some(data), Some(inflater)) => {
+                    inflater.push(&data);
+                    self.count(&[])?;
+                }
+                (None, Some(inflater)) if inflater.unread_bytes() > 0 => {
+                    return Poll::Ready(Some(Err(Status::invalid_argument(
+                        "the request ends in the middle of a message",
+                    ))));
+                }
+                (None, _) => return Poll::Ready(None),
+            }
+        }
     }
 }
 

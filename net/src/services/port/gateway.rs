@@ -51,8 +51,9 @@ impl Port {
 
         let etcd = self.etcd.as_caller(quota);
         let needs_leader = request.headers().get("grpc-metadata-hasleader").is_some_and(|it| it == "true");
-        let mut reader =
-            Reader { etcd: Arc::clone(&etcd), objects: Objects::new(request.into_body()), route };
+        let limit = GATEWAY_REQUEST_BYTES.max(2 * etcd.message_bytes());
+        let objects = Objects { limit, ..Objects::new(request.into_body()) };
+        let mut reader = Reader { etcd: Arc::clone(&etcd), objects, route };
 
         let first = timeout(GATEWAY_STALL, reader.message()).await.ok_or_else(stalled)??.unwrap_or_default();
         if !route.method.is_client_streaming()
@@ -179,11 +180,13 @@ impl Reader {
 pub(super) struct Objects {
     body: Body,
     unread: BytesMut,
+    /// The size of the largest object.
+    limit: usize,
 }
 
 impl Objects {
     pub(super) fn new(body: Body) -> Self {
-        Self { body, unread: BytesMut::new() }
+        Self { body, unread: BytesMut::new(), limit: GATEWAY_REQUEST_BYTES }
     }
 
     /// The next object, or what is left of a body that ends inside one.
@@ -196,7 +199,7 @@ impl Objects {
             }
 
             seen = self.unread.len();
-            if seen > GATEWAY_REQUEST_BYTES {
+            if seen > self.limit {
                 return Err(error(KeyError::TooLarge));
             }
 

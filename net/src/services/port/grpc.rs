@@ -3,7 +3,7 @@
 use super::{Port, routes::Route};
 use crate::{
     guest::CallerQuota,
-    limits::{ETCD_MESSAGE_BYTES, GATEWAY_REPLY_BYTES},
+    limits::GATEWAY_REPLY_BYTES,
     services::{
         BoxStream,
         etcd::{
@@ -58,7 +58,11 @@ impl Port {
 
         let needs_leader = request.headers().get("hasleader").is_some_and(|it| it == "true");
         let body = match method
-            .call(self.etcd.as_caller(quota), messages(request.into_body(), ETCD_MESSAGE_BYTES), needs_leader)
+            .call(
+                self.etcd.as_caller(quota),
+                messages(request.into_body(), self.etcd.message_bytes()),
+                needs_leader,
+            )
             .await?
         {
             Reply::One(message) => {
@@ -127,7 +131,9 @@ impl Reader {
                 "grpc: received message larger than max ({length} vs. {})",
                 self.limit
             ))),
-            _ => Err(Status::unimplemented("the request is compressed: send it without grpc-encoding")),
+            _ => Err(Status::unimplemented(
+                "the request is compressed, and not with gzip: use that, or no grpc-encoding",
+            )),
         }
     }
 

@@ -10,6 +10,7 @@ mod engine;
 pub(crate) mod fuzzing;
 mod gateway;
 mod grpc;
+mod gzip;
 mod openapi;
 pub(super) mod pages;
 pub(super) mod routes;
@@ -96,7 +97,7 @@ impl Port {
             response
         };
 
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         let is_grpc = is_grpc(&head.headers);
         let target = Target::of(head.method.as_str(), head.uri.path(), is_grpc)
             .filter(|it| !link.only_probes || matches!(it, Target::Metrics | Target::Probe(_)));
@@ -127,8 +128,10 @@ impl Port {
             }
         };
 
+        let is_gzip = is_grpc && gzip::take_header(&mut head.headers);
         let arriving =
-            Arriving::new(body, Arc::clone(&memory), Arc::clone(&self.metrics), route, is_grpc, is_open);
+            Arriving::new(body, Arc::clone(&memory), Arc::clone(&self.metrics), route, is_grpc, is_open)
+                .with_messages_of(self.etcd.message_bytes(), is_gzip);
         let is_unread =
             (route.is_none() && !matches!(target, Some(Target::Data(_)))) || head.method != Method::POST;
         let request = Request::from_parts(head, Body::new(arriving));
@@ -157,7 +160,7 @@ impl Port {
             Some(Target::Metrics) => page(
                 StatusCode::OK,
                 OPEN_METRICS,
-                self.metrics.text(&self.quotas, &self.logins, &self.security),
+                self.metrics.text(self.etcd.operations(), &self.quotas, &self.logins, &self.security),
             ),
             Some(Target::OpenApi) => page(
                 StatusCode::OK,

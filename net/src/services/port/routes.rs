@@ -54,7 +54,7 @@ pub(crate) struct Route {
     /// The paths in the JSON gateway.
     pub(super) json: Vec<String>,
     /// The handler, if this is a method of etcd's API. `None`: tonic serves the method.
-    pub(super) etcd: Option<&'static Method>,
+    pub(crate) etcd: Option<&'static Method>,
     /// Whether the call needs no login.
     pub(super) is_open: bool,
     pub(super) traffic: Traffic,

@@ -166,7 +166,7 @@ fn entries_read_after_a_failed_sync_survive_a_power_loss() {
 
 #[test]
 fn writes_that_would_break_the_log_are_refused() {
-    let large = Write { entries: vec![entry(2, 4, 3 << 20)], ..nothing() };
+    let large = Write { entries: vec![entry(2, 4, 33 << 20)], ..nothing() };
     let start = |at| Write { start: Some(at), ..nothing() };
     let commit = |index| {
         let hard_state = Some(HardState { term: Term(2), vote: None, commit: Index(index) });
@@ -180,7 +180,7 @@ fn writes_that_would_break_the_log_are_refused() {
         (vec![entries(1, 4, 4, 1)], "of term 1 follows one of term 2"),
         (vec![start(position(2, 2)), entries(2, 2, 2, 1)], "below the log's start 2"),
         (vec![start(position(2, 2)), start(position(2, 1))], "goes back"),
-        (vec![large], "an entry has 3145728 bytes: at most 2097152"),
+        (vec![large], "an entry has 34603008 bytes: at most 34078720"),
         (vec![entries(3, 4, 4, 1), entries(2, 4, 4, 1)], "the term goes back from 3 to 2"),
     ];
     for (batch, text) in cases {

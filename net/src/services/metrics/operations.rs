@@ -1,0 +1,45 @@
+//! Counts the operations on keys that clients of etcd's API have asked this master for.
+
+use super::Page;
+use quorate_proto::{
+    etcd::{TxnResponse, response_op::Response},
+    v1 as pb,
+};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+#[derive(Debug, Default)]
+pub(crate) struct Operations {
+    ranges: AtomicU64,
+    puts: AtomicU64,
+    deletes: AtomicU64,
+    changes: AtomicU64,
+}
+
+impl Operations {
+    /// Counts what a call has carried out.
+    pub(crate) fn count(&self, reply: &pb::KeysReply) {
+        if let Some(pb::keys_reply::Answer::Txn(txn)) = &reply.answer {
+            self.changes.fetch_add(reply.changed.into(), Relaxed);
+            self.count_in(txn);
+        }
+    }
+
+    fn count_in(&self, txn: &TxnResponse) {
+        for response in txn.responses.iter().filter_map(|it| it.response.as_ref()) {
+            match response {
+                Response::ResponseRange(_) => _ = self.ranges.fetch_add(1, Relaxed),
+                Response::ResponsePut(_) => _ = self.puts.fetch_add(1, Relaxed),
+                Response::ResponseDeleteRange(_) => _ = self.deletes.fetch_add(1, Relaxed),
+                Response::ResponseTxn(nested) => self.count_in(nested),
+            }
+        }
+    }
+
+    #[rustfmt::skip]
+    pub(super) fn describe(&self, page: &mut Page) {
+        page.counter("etcd_mvcc_range", "Ranges that this master was asked for", self.ranges.load(Relaxed));
+        page.counter("etcd_mvcc_put", "Puts that this master was asked for", self.puts.load(Relaxed));
+        page.counter("etcd_mvcc_delete", "Deletes that this master was asked for", self.deletes.load(Relaxed));
+        page.counter("etcd_mvcc_txn", "Calls at this master that have changed keys", self.changes.load(Relaxed));
+    }
+}

@@ -1,15 +1,20 @@
-//! `quorate import etcd`: copies the keys and leases of a running etcd, with their revisions. It only reads there.
+//! `quorate import etcd`: copies the keys of a running etcd with their revisions, and its leases, users and roles. It only reads there.
 
 use super::{Shared, credentials, kv::done};
 use crate::{cluster, config::values::parse_endpoints, failure::Failure, output, process};
 use clap::{Args, Subcommand};
-use quorate_net::import::{Batch, Import, ImportError, Imported, SourceConnector};
+use quorate_net::{
+    Client, ClientOptions,
+    import::{Batch, Import, ImportError, Imported, SourceConnector},
+    limits::IMPORT_PATIENCE,
+};
 use quorate_proto::etcd::AuthenticateRequest;
 use serde_json::json;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
 The cluster must have no keys and no leases, and nobody else may write to it meanwhile.
+An import that was interrupted goes on when it is run again.
 
 Examples:
   Copy an etcd that nobody writes to:
@@ -21,7 +26,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ImportCommand {
-    /// Copy the keys and leases of a running etcd, with their revisions
+    /// Copy the keys of a running etcd with their revisions, and its leases, users and roles
     #[command(after_help = EXAMPLES)]
     Etcd(EtcdArgs),
     /// Print the settings that stand for the configuration of a node of su225/raft
@@ -65,8 +70,16 @@ impl EtcdArgs {
         let user =
             self.from_user.zip(password).map(|(name, password)| AuthenticateRequest { name, password });
 
-        let options = cluster::client_options(shared.timeout);
-        Ok(SourceConnector { endpoints: from, options, credentials: tls.into(), user })
+        // One large value may take all of the time on a slow link.
+        let options =
+            ClientOptions { request_timeout: shared.timeout, ..cluster::client_options(shared.timeout) };
+        Ok(SourceConnector {
+            endpoints: from,
+            options,
+            credentials: tls.into(),
+            user,
+            patience: IMPORT_PATIENCE,
+        })
     }
 }
 
@@ -77,7 +90,7 @@ impl From<ImportError> for Failure {
                 "check that --from names the client addresses of an etcd, and the other flags that begin with --from",
             ),
             ImportError::Client(error) => error.into(),
-            ImportError::HasLeases(_) | ImportError::CountsDiffer { .. } => Self::refused(error.to_string()),
+            ImportError::HasLeases(_) | ImportError::NotResumable(_) | ImportError::CompactedTooOften | ImportError::Backup(_) | ImportError::CountsDiffer { .. } => Self::refused(error.to_string()),
         }
     }
 }
@@ -91,13 +104,16 @@ impl ImportCommand {
 
         let follow = args.follow;
         let connector = args.connector(shared)?;
-        let (mut import, keys) = Import::begin(connector, shared.cluster()?, Batch::default()).await?;
+        let target = shared.cluster()?;
+        let (mut import, keys) = Import::begin(connector, target.clone(), Batch::default()).await?;
         output::note(&format!("copying {keys} keys, as of revision {}", import.revision()));
 
-        let Imported { keys, leases, revision } = copy_all(&mut import, follow).await.map_err(|error| {
-            Failure::from(error)
-                .with_next("the cluster has only a part of the keys: begin again with a new one")
-        })?;
+        let Imported { keys, leases, revision } =
+            copy_all(&mut import, &target, follow).await.map_err(|failure| {
+                failure.with_next(
+                    "the cluster has only a part of the keys: run this command again, and it goes on",
+                )
+            })?;
 
         let newest = import.source_revision().await?;
         if newest > revision {
@@ -116,13 +132,14 @@ impl ImportCommand {
     }
 }
 
-/// Copies all keys, then their changes until Ctrl-C if `follow` is set, and last the leases.
-async fn copy_all(import: &mut Import, follow: bool) -> Result<Imported, ImportError> {
+/// Copies all keys and the users, then the changes of keys until Ctrl-C if `follow` is set, and last the leases.
+async fn copy_all(import: &mut Import, target: &Client, follow: bool) -> Result<Imported, Failure> {
     import.copy().await?;
+    super::import_users::copy(import, target).await?;
 
     if follow {
         let following = || output::note("following its changes: stop its writers, then press Ctrl-C");
         import.follow(process::interrupt(), following).await?;
     }
-    import.finish().await
+    Ok(import.finish().await?)
 }

@@ -15,6 +15,7 @@ mod feed;
 mod help;
 mod import;
 mod import_node;
+mod import_users;
 pub(crate) mod job;
 mod job_type;
 mod kv;

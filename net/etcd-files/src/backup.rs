@@ -11,7 +11,7 @@ use crate::{
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::state::State;
-use quorate_proto::etcd::KeyValue;
+use quorate_proto::{etcd::KeyValue, v1::change_users_request::Change};
 use sha2::{Digest as _, Sha256};
 use std::iter;
 
@@ -56,6 +56,16 @@ pub fn read(source: &dyn Source) -> Result<Backup, Problem> {
 
     let (state, header) = database::read(&database)?;
     Ok(Backup { state, header, has_checksum })
+}
+
+/// The changes that add the roles and users of a whole file with its checksum. Its keys are not read.
+///
+/// # Errors
+/// The file is cut short or damaged.
+pub fn read_users(source: &dyn Source) -> Result<Vec<Change>, Problem> {
+    let database = Reader::open(source)?;
+    verify(Window::new(source)?)?;
+    Ok(Accounts::read(&database)?.additions())
 }
 
 fn verify(file: Window<'_>) -> Checked<()> {

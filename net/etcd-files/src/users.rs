@@ -74,6 +74,20 @@ impl Accounts {
         changes.extend(old.users.into_iter().map(|user| Change::DeleteUser(user.name)));
         changes.extend(old.roles.into_iter().map(|role| Change::DeleteRole(role.name)));
 
+        let is_enabled = self.enabled;
+        changes.extend(self.additions());
+        changes.extend(is_enabled.then(enable));
+
+        changes.into_iter().try_for_each(|change| {
+            state.apply_offline(command(change)).map_err(|refusal| {
+                Problem::Unsupported(format!("users or roles that Quorate refuses: {}", refusal.message))
+            })
+        })
+    }
+
+    /// The changes that add these roles and users.
+    pub(crate) fn additions(self) -> Vec<Change> {
+        let mut changes = Vec::new();
         for Role { name, permissions } in self.roles {
             changes.push(Change::AddRole(name.clone()));
             let grant =
@@ -85,13 +99,7 @@ impl Accounts {
             let grant = |role| Change::GrantRole(AuthUserGrantRoleRequest { user: name.clone(), role });
             changes.extend(roles.into_iter().map(grant));
         }
-        changes.extend(self.enabled.then(enable));
-
-        changes.into_iter().try_for_each(|change| {
-            state.apply_offline(command(change)).map_err(|refusal| {
-                Problem::Unsupported(format!("users or roles that Quorate refuses: {}", refusal.message))
-            })
-        })
+        changes
     }
 }
 

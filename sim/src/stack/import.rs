@@ -117,6 +117,7 @@ impl Simulation {
                 options: ClientOptions::default(),
                 credentials: Credentials::default(),
                 user: root.map(|name| AuthenticateRequest { password: password_of(&name), name }),
+                patience: Duration::from_secs(3),
             }
         };
 

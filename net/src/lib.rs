@@ -53,6 +53,7 @@ pub mod worker;
 mod driver;
 
 mod guest;
+mod listener;
 mod peers;
 mod problem_log;
 mod services;

@@ -74,7 +74,8 @@ impl Scheme {
 }
 
 /// Whether this is a bcrypt hash whose cost is within [`BCRYPT_COST`].
-pub(crate) fn is_affordable_bcrypt(hash: &str) -> bool {
+#[must_use]
+pub fn is_affordable_bcrypt(hash: &str) -> bool {
     let cost = hash.parse::<bcrypt::HashParts>().map(|parts| parts.get_cost());
     is_bcrypt(hash) && cost.is_ok_and(|cost| (BCRYPT_COST.0..=BCRYPT_COST.1).contains(&cost))
 }

@@ -2,15 +2,14 @@
 
 pub use quorate_client::rt::*;
 
-#[cfg(madsim)]
-pub(crate) use quorate_client::simulated::{TcpStream, Timer as HttpTimer};
 #[cfg(not(madsim))]
-pub(crate) use {hyper_util::rt::TokioTimer as HttpTimer, tokio::net::TcpStream};
+pub(crate) use hyper_util::rt::TokioTimer as HttpTimer;
+#[cfg(madsim)]
+pub(crate) use quorate_client::simulated::Timer as HttpTimer;
 
-use crate::tls::Acceptor;
-use futures::{Stream, stream};
-use std::{io, net::SocketAddr};
-use tokio::net::TcpListener;
+pub use crate::listener::{Listener, UNIX_PREFIX};
+
+use std::io;
 
 /// Random bytes from the system, for keys and salts.
 pub(crate) fn secret() -> Result<[u8; quorate_core::limits::TOKEN_KEY_BYTES], String> {
@@ -23,52 +22,6 @@ pub(crate) fn secret() -> Result<[u8; quorate_core::limits::TOKEN_KEY_BYTES], St
     {
         Ok(madsim::rand::random())
     }
-}
-
-/// A bound socket that does not accept connections yet.
-#[derive(Debug)]
-pub struct Listener {
-    socket: TcpListener,
-    pub(crate) tls: Option<Acceptor>,
-}
-
-impl Listener {
-    /// Binds `host:port`; port 0 takes a free one.
-    ///
-    /// # Errors
-    /// What the system says.
-    pub async fn bind(address: &str) -> io::Result<Self> {
-        TcpListener::bind(address).await.map(|socket| Self { socket, tls: None })
-    }
-
-    /// Its connections begin with TLS, if this is given.
-    #[must_use]
-    pub fn with_tls(self, tls: Option<Acceptor>) -> Self {
-        Self { tls, ..self }
-    }
-
-    /// The bound address.
-    ///
-    /// # Errors
-    /// What the system says.
-    pub fn address(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
-    }
-
-    /// Accepts connections, each with the address of its client.
-    pub(crate) fn connections(self) -> impl Stream<Item = io::Result<(TcpStream, SocketAddr)>> + Send {
-        stream::unfold(self.socket, async |socket| Some((accept(&socket).await, socket)))
-    }
-}
-
-async fn accept(socket: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
-    let (stream, from) = socket.accept().await?;
-    // This fails only on a connection that has already ended, which its first read shows.
-    let _ended = stream.set_nodelay(true);
-
-    #[cfg(madsim)]
-    let stream = stream.into();
-    Ok((stream, from))
 }
 
 /// Runs a future that blocks its thread to its end, outside the tasks; in a simulation, as a task. `None`: it panicked.

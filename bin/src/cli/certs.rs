@@ -206,7 +206,7 @@ impl From<rcgen::Error> for Failure {
 }
 
 /// The parameters of a certificate with this common name and these hosts, which is valid for `days` from now.
-fn subject(name: &str, hosts: Vec<String>, days: u16) -> Result<CertificateParams, Failure> {
+pub(super) fn subject(name: &str, hosts: Vec<String>, days: u16) -> Result<CertificateParams, Failure> {
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(quorate_net::rt::wall_ms());
 
     let mut params = CertificateParams::new(hosts)?;
@@ -227,17 +227,7 @@ impl Set {
         for (path, (text, mode)) in
             self.files(name).iter().zip([(key.serialize_pem(), 0o600), (certificate.pem(), 0o644)])
         {
-            let write = || -> io::Result<()> {
-                make_directory(&self.directory)?;
-                let aside = path.with_added_extension(format!("{:x}", random_id()?));
-                let mut file = private_file().mode(mode).create_new(true).open(&aside)?;
-                file.write_all(text.as_bytes())
-                    .and_then(|()| file.sync_all())
-                    .and_then(|()| fs::rename(&aside, path))
-            };
-            write().map_err(|error| {
-                Failure::refused(format!("{} cannot be written: {error}", path.display()))
-            })?;
+            write_file(path, &text, mode)?;
         }
         Ok(())
     }
@@ -410,6 +400,17 @@ fn refuse_existing(files: &[PathBuf]) -> Result<(), Failure> {
         .with_next(
             "`quorate certs issue --renew` replaces one certificate; a new authority needs a new directory",
         ))
+}
+
+/// Replaces a file in one step, and makes its directory if that is missing.
+pub(super) fn write_file(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    let write = || -> io::Result<()> {
+        path.parent().filter(|it| !it.as_os_str().is_empty()).map_or(Ok(()), make_directory)?;
+        let aside = path.with_added_extension(format!("{:x}", random_id()?));
+        let mut file = private_file().mode(mode).create_new(true).open(&aside)?;
+        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&aside, path))
+    };
+    write().map_err(|error| Failure::refused(format!("{} cannot be written: {error}", path.display())))
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ impl Role for ServerRole {
         key("insecure", "insecure", "QUORATE_INSECURE", "", "Listen on addresses other than loopback, although there is no TLS"),
         tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4],
         key("tls.require_certificates", "tls-require-certificates", "QUORATE_TLS_REQUIRE_CERTIFICATES", "", "Refuse the handshake of a client without a certificate; otherwise it gets probes, and all else with a password"),
-        key("auth.token", "auth-token", "QUORATE_AUTH_TOKEN", "TEXT", "simple, or for keys of your own jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE; the same on all masters [default: simple]"),
+        key("auth.token", "auth-token", "QUORATE_AUTH_TOKEN", "TEXT", "simple, or for keys of your own jwt,sign-method=RS256,priv-key=FILE; the same on all masters [default: simple]"),
         key("auth.token_ttl", "auth-token-ttl", "QUORATE_AUTH_TOKEN_TTL", "DURATION", "A simple token ends when it was not used for so long, a JWT so long after the login [default: 5m]"),
         key("kubernetes.pod", "kubernetes-pod", "QUORATE_KUBERNETES_POD", "NAME", "The name of its pod in a StatefulSet, in the place of `node` and `members`; the members follow the number of replicas"),
         key("kubernetes.addresses", "kubernetes-addresses", "QUORATE_KUBERNETES_ADDRESSES", "TEXT", "The addresses of each pod, with {} for its ordinal [default: SET-{}.SET:7702/SET-{}.SET:7701]"),

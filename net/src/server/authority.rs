@@ -1,7 +1,8 @@
 //! Makes the `:authority` of older etcd clients valid, before the HTTP/2 library refuses their calls for it.
 //!
 //! etcd's client 3.4 sends a whole URL as the authority when it asks one member, and 3.5.0 sends `#initially=[…]` with every
-//! call. Go's server ignores the authority. So the rest of a value that begins like these is overwritten with `X` as it is read.
+//! call. Over a Unix socket, Go's clients send its path. Go's server ignores the authority. So the rest of a value that begins like
+//! these is overwritten with `X` as it is read.
 //! Frames keep their lengths, and the new value decodes to no more bytes than the old one, so the client's indexes into the
 //! header table stay right (RFC 7541, sections 4.4 and 6).
 //!
@@ -77,7 +78,11 @@ impl Next {
             (Self::Scheme { left }, 0xad | 0xae) => {
                 Self::Overwritten { with: HUFFMAN_X, left }.take(byte, in_frame)
             }
-            (Self::Value { huffman: false, length }, b'#') => {
+            // All these bytes begin with `/`.
+            (Self::Value { huffman: true, length }, 0x60..=0x63) => {
+                Self::Overwritten { with: HUFFMAN_X, left: length }.take(byte, in_frame)
+            }
+            (Self::Value { huffman: false, length }, b'#' | b'/') => {
                 Self::Overwritten { with: b'X', left: length }.take(byte, in_frame)
             }
             (Self::Overwritten { with, left: left @ 1.. }, _) => {

@@ -5,6 +5,7 @@ use super::{authority::AuthorityRewriter, limit::Limit};
 use crate::{
     guest::{CallerQuota, Visit},
     limits::{GREETING_BYTES, GREETING_WITHIN, WRITE_STALL},
+    listener::Socket,
     rt::{self, OwnedSemaphorePermit, Sleep},
     tls::Admitted,
 };
@@ -16,10 +17,6 @@ use std::{
     task::{Context, Poll, ready},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-pub(super) trait Socket: AsyncRead + AsyncWrite + Send + 'static {}
-
-impl<T: AsyncRead + AsyncWrite + Send + 'static> Socket for T {}
 
 /// A connection's share of the connection limits of its port and of its address. Dropping it frees both.
 pub(super) struct Place {
@@ -43,8 +40,7 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    pub(super) fn new(stream: impl Socket, place: Place) -> Self {
-        let stream = Box::pin(stream);
+    pub(super) fn new(stream: Pin<Box<dyn Socket>>, place: Place) -> Self {
         let greeting = Some((GREETING_BYTES, Box::pin(rt::sleep(GREETING_WITHIN))));
         Self {
             stream,

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     limits::GREETING_WITHIN,
+    listener::Socket,
     rt,
     services::port::turned_away,
     tls::{
@@ -14,15 +15,15 @@ use crate::{
     },
 };
 use futures::future::ready;
-use std::{io, sync::atomic::Ordering::Relaxed};
-use tokio::net::TcpStream;
+use std::{io, pin::Pin, sync::atomic::Ordering::Relaxed};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tonic::Status;
 
 /// The first byte of TLS (RFC 8446, section 5.1).
 const HANDSHAKE: u8 = 22;
 
 /// Returns the connection after its handshake. `None`: the client has left, is late, or is refused, which is logged.
-pub(super) async fn secure(stream: TcpStream, place: Place, tls: &Acceptor) -> Option<Incoming> {
+pub(super) async fn secure(stream: Pin<Box<dyn Socket>>, place: Place, tls: &Acceptor) -> Option<Incoming> {
     let from = place.from;
     let greeted = rt::timeout(GREETING_WITHIN, Box::pin(handshake(stream, place, tls))).await?;
 
@@ -35,21 +36,24 @@ pub(super) async fn secure(stream: TcpStream, place: Place, tls: &Acceptor) -> O
 }
 
 /// Makes the TLS handshake. `None`: the client has left without sending anything, as TCP probes do.
-async fn handshake(stream: TcpStream, place: Place, tls: &Acceptor) -> io::Result<Option<Incoming>> {
-    let mut first = [0];
-    if stream.peek(&mut first).await.unwrap_or(0) == 0 {
-        return Ok(None);
-    }
-    if first != [HANDSHAKE] {
+async fn handshake(
+    stream: Pin<Box<dyn Socket>>,
+    place: Place,
+    tls: &Acceptor,
+) -> io::Result<Option<Incoming>> {
+    // The buffer holds only the first byte: larger reads pass it by.
+    let mut stream = BufReader::with_capacity(1, stream);
+    let Ok(&[first]) = stream.fill_buf().await else { return Ok(None) };
+    if first != HANDSHAKE {
         let why = "this port speaks TLS: use https://, with the certificate of the cluster's authority (--cacert, or tls.ca)";
-        return Err(turn_away(Incoming::new(stream, place), why.to_owned()));
+        return Err(turn_away(Incoming::new(Box::pin(stream), place), why.to_owned()));
     }
 
     let (stream, certificate) = tls.accept(stream).await?;
     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     let objection = certificate.as_ref().and_then(|it| tls.objection(it));
 
-    let mut stream = Incoming::new(stream, place);
+    let mut stream = Incoming::new(Box::pin(stream), place);
     stream.is_http2 = is_http2;
     stream.certificate = certificate;
     match objection {

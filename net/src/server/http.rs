@@ -34,8 +34,10 @@ pub struct PortLimits {
     pub(crate) streams: u32,
     /// Unread bytes of one call.
     stream_window: u32,
+    /// After how long a quiet connection gets a ping. `None`: never.
+    pub(super) ping_period: Option<Duration>,
     /// How long the answer to a ping may take.
-    silence: Duration,
+    pub(super) silence: Duration,
     /// Connections are accepted only once the node has known a leader.
     pub(super) waits_for_leader: bool,
 }
@@ -45,6 +47,7 @@ impl PortLimits {
     pub(crate) const CLIENTS: Self = Self {
         streams: STREAMS_PER_CONNECTION,
         stream_window: CLIENT_STREAM_WINDOW,
+        ping_period: Some(CONNECTION_ALIVE),
         silence: CLIENT_SILENCE,
         waits_for_leader: false,
     };
@@ -52,6 +55,7 @@ impl PortLimits {
     pub const MASTERS: Self = Self {
         streams: STREAMS_PER_CONNECTION,
         stream_window: STREAM_WINDOW,
+        ping_period: Some(CONNECTION_ALIVE),
         silence: CONNECTION_ALIVE,
         waits_for_leader: false,
     };
@@ -110,7 +114,7 @@ pub(super) fn connection(
     builder
         .http2()
         .timer(HttpTimer::new())
-        .keep_alive_interval(CONNECTION_ALIVE)
+        .keep_alive_interval(limits.ping_period)
         .keep_alive_timeout(limits.silence)
         .max_header_list_size(HTTP_HEADER_BYTES as u32)
         .initial_connection_window_size(CONNECTION_WINDOW)

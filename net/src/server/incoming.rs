@@ -11,10 +11,11 @@ use super::{
 };
 use crate::{
     guest::QuotaRegistry,
-    rt::{Listener, Semaphore, TcpStream},
+    listener::Accepted,
+    rt::{Listener, Semaphore},
 };
 use futures::{Stream, StreamExt, future::ready};
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{io, sync::Arc};
 
 /// The connections of a listener, after their handshakes. Connections over a limit are closed at once, so that their clients try
 /// another master. With `quotas`, the connections of each address are limited too.
@@ -38,7 +39,7 @@ fn at_most(
 ) -> impl Stream<Item = io::Result<Incoming>> + Send {
     let room = Arc::new(Semaphore::new(limit));
     let tls = listener.tls.clone();
-    let begin = move |accepted: io::Result<(TcpStream, SocketAddr)>| {
+    let begin = move |accepted: io::Result<Accepted>| {
         let room = Arc::clone(&room);
         let tls = tls.clone();
         let quotas = quotas.clone();
@@ -74,7 +75,10 @@ fn at_most(
 mod tests {
     use super::*;
     use crate::rt;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpStream,
+    };
 
     #[tokio::test]
     async fn one_connection_too_many_is_closed_and_there_is_room_when_another_ends() {

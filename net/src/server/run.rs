@@ -7,7 +7,7 @@ use super::{
 use crate::{
     limits::{METASTORE_LOG_BYTES, METASTORE_SEGMENT_BYTES, STREAMS_PER_CONNECTION},
     metastore::Metastore,
-    rt::{self, Listener},
+    rt::{self, Duration, Listener},
     storage::{
         Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, directory,
         lineage::ClusterOrigin, others_may_read,
@@ -62,6 +62,8 @@ pub struct ServerOptions {
     pub max_streams: Option<NonZeroU32>,
     /// Clients are served only once the master has known a leader. Probes and metrics are served at once.
     pub clients_wait_for_leader: bool,
+    /// After how long a client's quiet connection gets a ping, and how long the answer may take. With a zero it gets none.
+    pub client_pings: Option<(Duration, Duration)>,
 }
 
 /// Runs a master until `shutdown` resolves, or it stops for good.
@@ -97,10 +99,21 @@ pub async fn start_server_with(config: ServerConfig, security: Security) -> Resu
 /// # Errors
 /// All that prevents the start: each port, and the data directory. Nothing was changed then.
 pub async fn start_master(config: ServerConfig, options: ServerOptions) -> Result<RunningNode, Failures> {
-    let ServerOptions { security, probes_listen, metastore, max_streams, clients_wait_for_leader } = options;
+    let ServerOptions {
+        security,
+        probes_listen,
+        metastore,
+        max_streams,
+        clients_wait_for_leader,
+        client_pings,
+    } = options;
     let mut limits = PortLimits::CLIENTS;
     limits.waits_for_leader = clients_wait_for_leader;
     limits.streams = max_streams.map_or(limits.streams, |limit| limit.get().min(STREAMS_PER_CONNECTION));
+    if let Some((period, silence)) = client_pings {
+        limits.ping_period = (!period.is_zero() && !silence.is_zero()).then_some(period);
+        limits.silence = silence;
+    }
 
     match (start_parts(config, security, limits, probes_listen, metastore.as_ref()).await, metastore) {
         (Ok(mut node), metastore) => {

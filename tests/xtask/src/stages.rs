@@ -83,7 +83,7 @@ pub(crate) static STAGES: [Stage; 38] = [
     Stage { tier: CI, about: "certificates, logins, the right to each route, limits and floods",
         step: Step { name: "security", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD], action: Pytest("security") } },
     Stage { tier: CI, about: "etcd's real clients, beside a real etcd",
-        step: Step { name: "etcd", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &ETCD, &ETCD_CLIENT, &GO], action: Pytest("etcd") } },
+        step: Step { name: "etcd", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &ETCD, &ETCD_CLIENT, &GO], action: Pytest("etcd") } },
     Stage { tier: CI, about: "leaders on Quorate and on a real etcd, in Rust, Go and Python; external mode",
         step: Step { name: "election", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD, &GO], action: Pytest("election") } },
     Stage { tier: CI, about: "/v1 against its description; metrics and alerts in a real Prometheus",

@@ -101,7 +101,7 @@ impl Given {
             let items = text
                 .strip_prefix('[')
                 .and_then(|it| it.strip_suffix(']'))
-                .filter(|_| path.contains("/allowed-"));
+                .filter(|_| path.contains("/allowed-") || path == "/cipher-suites");
             let text = items.map(|items| items.replace(' ', ",")).unwrap_or(text);
             given.set(&flag_of(&path[1..]), text, format!("{file}: {}", &path[1..]));
         }
@@ -162,7 +162,6 @@ mod tests {
             ("--data-dri d", "`--data-dri` is no flag"),
             ("name", "`name` is no flag"),
             ("--name --pre-vote", "--name needs a value"),
-            ("--peer-auto-tls", "--peer-auto-tls cannot be honoured: it lets anybody in"),
             ("--discovery-srv example.org", "name the members with --initial-cluster"),
         ] {
             assert!(read(line).unwrap_err().contains(said), "{line}");

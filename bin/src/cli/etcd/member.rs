@@ -1,6 +1,6 @@
 //! Runs the master of `quorate etcd`, from its first port to its exit.
 
-use super::takeover::Takeover;
+use super::{takeover::Takeover, urls::Address};
 use crate::{
     cluster,
     config::{known, server::ServerSettings},
@@ -18,9 +18,6 @@ use quorate_proto::v1 as pb;
 use std::{num::NonZeroU32, time::Duration};
 use tokio::sync::oneshot;
 
-/// An address to listen at, and whether its URL asks for TLS.
-pub(super) type Address = (String, bool);
-
 /// What etcd's flags say beyond the settings of any master.
 #[derive(Debug)]
 pub(super) struct Member {
@@ -35,6 +32,9 @@ pub(super) struct Member {
     pub(super) max_streams: Option<NonZeroU32>,
     pub(super) limits: pb::KeyLimits,
     pub(super) progress_period: Duration,
+    /// After how long a quiet client gets a ping, and how long its answer may take.
+    pub(super) pings: (Duration, Duration),
+    pub(super) request_bytes: usize,
     pub(super) bcrypt_cost: u32,
 }
 
@@ -83,11 +83,13 @@ impl Member {
         let mut options = ServerOptions::default();
         options.security = self.security.clone();
         options.max_streams = self.max_streams;
+        options.client_pings = Some(self.pings);
         options.clients_wait_for_leader = takes_over;
         let mut master = cluster::start_master(settings, options).await?;
 
         let etcd = master.etcd();
         etcd.keep_etcd_formats(self.bcrypt_cost);
+        etcd.take_requests_of(self.request_bytes);
         if !self.progress_period.is_zero() {
             etcd.notify_progress_every(self.progress_period);
         }

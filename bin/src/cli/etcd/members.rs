@@ -1,6 +1,6 @@
 //! Finds out from etcd's settings, which know members only by name and peer URL, which master this is and who the others are.
 
-use super::flags::Given;
+use super::{flags::Given, list, urls::peer_address};
 use crate::{
     cluster::storage::{Disk, FileDisk, Identity, heir, survivor::examine},
     config::{
@@ -16,7 +16,7 @@ use quorate_core::{
     state::RecoveryBlocker,
     types::{NodeId, StorageId},
 };
-use quorate_net::{Credentials, address_of_url, client::ask_peer, unknown_address};
+use quorate_net::{Credentials, client::ask_peer, unknown_address};
 use quorate_proto::v1::{ListMembersReply, ListMembersRequest};
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -33,23 +33,27 @@ const REPLACE: &str =
 pub(super) fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>, Failure> {
     let own = given.text("name");
     if given.text("initial-cluster").is_empty() {
-        return Ok([(own.to_owned(), given.parse("initial-advertise-peer-urls", address_of_url)?)].into());
+        return Ok([(
+            own.to_owned(),
+            given.parse("initial-advertise-peer-urls", |text| peer_address(list(text)))?,
+        )]
+        .into());
     }
 
     given.parse("initial-cluster", |text| {
-        let mut all = BTreeMap::new();
+        let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
         // A member that was added, and has not started, has no name.
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty() && !part.starts_with('=')) {
             let (name, url) = part
                 .split_once('=')
                 .ok_or_else(|| format!("`{part}` is no member: write NAME=http://HOST:PORT"))?;
-            if all.insert(name.to_owned(), address_of_url(url)?).is_some() {
-                return Err(format!("`{name}` is there twice: a member has exactly one peer URL"));
-            }
+            all.entry(name).or_default().push(url);
         }
 
         if all.contains_key(own) {
-            Ok(all)
+            all.into_iter()
+                .map(|(name, urls)| Ok((name.to_owned(), peer_address(urls.into_iter())?)))
+                .collect()
         } else {
             Err(format!("it has no member `{own}`, which is the --name of this one"))
         }

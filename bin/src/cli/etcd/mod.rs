@@ -1,5 +1,6 @@
 //! `quorate etcd`, or the program under the name `etcd`: a master that is started as etcd is.
 
+mod auto_tls;
 mod flags;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -8,6 +9,7 @@ mod members;
 mod security;
 mod table;
 mod takeover;
+mod urls;
 
 use crate::{
     cli::configuration::files,
@@ -22,22 +24,31 @@ use crate::{
     output, process,
 };
 use flags::Given;
-use member::{Address, Member};
+use member::Member;
 use pb::key_limits::History;
-use quorate_core::limits::TXN_OPERATIONS;
+use quorate_core::limits::{LARGE_REQUEST_BYTES, TXN_OPERATIONS};
 use quorate_net::{
-    Credentials, ETCD_VERSION, address_of_url,
+    Credentials, ETCD_VERSION,
     limits::{BCRYPT_COST, STREAMS_PER_CONNECTION},
+    rt::UNIX_PREFIX,
 };
 use quorate_proto::v1 as pb;
-use std::{num::NonZeroU32, path::PathBuf, time::Duration};
+use std::{
+    num::NonZeroU32,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 use table::HONOURED;
 use takeover::Takeover;
+use urls::{Address, addresses};
 
 /// The name of the command. A program file of this name runs only this command.
 pub(super) const NAME: &str = "etcd";
 /// etcd's default quota.
 const QUOTA_BYTES: u64 = 2 << 30;
+/// Heartbeats wait behind a large entry. With requests above this size, the election timeout grows by default: by the second
+/// number of milliseconds for each MiB, which is enough for four followers at 1 Gbit/s.
+const SLOW_REQUESTS: (u64, u64) = (4 << 20, 64);
 
 pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
     let asks = |flag: &str| {
@@ -57,18 +68,18 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
         .map(|(name, text)| (name.to_string_lossy().into(), text.to_string_lossy().into()));
     let given = Given::read(arguments, variables, files::settings_of)?;
     let layer = layer(&given)?;
-    let clients =
-        [given.parse("listen-client-urls", addresses)?, given.parse("listen-client-http-urls", addresses)?]
-            .concat();
-    let peers = given.parse("listen-peer-urls", addresses)?;
+    Logs::resolve(&layer)?.start();
+    let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
+
+    let clients = urls::listened(&given, &["listen-client-urls", "listen-client-http-urls"])?;
+    let peers = urls::listened(&given, &["listen-peer-urls"])?;
     let [(listen_client, more_clients), (listen_peer, more_peers)] =
         [first_and_others("listen-client-urls", &clients)?, first_and_others("listen-peer-urls", &peers)?];
 
-    let (mut security, client_tls) = security::read(&given)?;
+    let (mut security, client_tls) = security::read(&given, &directory)?;
     security.clients = client_tls.clone().filter(|_| listen_client.1);
     let credentials = Credentials::from(security.to_peers.clone());
 
-    Logs::resolve(&layer)?.start();
     // In a file, a bare number counts nanoseconds.
     let period = |text: &str| text.parse().map(Duration::from_nanos).or_else(|_| parse_duration(text));
     given.parse("advertise-client-urls", addresses)?;
@@ -77,16 +88,21 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
         client_urls: list(given.text("advertise-client-urls")).map(str::to_owned).collect(),
         more_clients,
         more_peers,
-        probes: given.parse("listen-metrics-urls", addresses)?,
+        probes: urls::listened(&given, &["listen-metrics-urls"])?,
         client_tls,
         security,
         max_streams: max_streams(&given)?,
         limits: limits(&given)?,
         progress_period: given.parse("watch-progress-notify-interval", period)?,
+        pings: (
+            given.parse("grpc-keepalive-interval", period)?,
+            given.parse("grpc-keepalive-timeout", period)?,
+        ),
+        request_bytes: request_bytes(&given)?.min(LARGE_REQUEST_BYTES as u64) as usize,
         bcrypt_cost: bcrypt_cost(&given)?,
     };
 
-    let (mut settings, takeover) = settings(&given, layer, &credentials)?;
+    let (mut settings, takeover) = settings(&given, layer, &directory, &credentials)?;
     settings.listen_client = listen_client.0;
     settings.listen_peer = listen_peer.0;
     warn(&given, clients.iter().chain(&peers));
@@ -106,7 +122,19 @@ fn warn<'a>(given: &Given, addresses: impl Iterator<Item = &'a Address>) {
         );
     }
 
+    if request_bytes(given).is_ok_and(|bytes| bytes > LARGE_REQUEST_BYTES as u64) {
+        tracing::warn!(
+            "max-request-bytes is {}: a request has at most {LARGE_REQUEST_BYTES}",
+            given.text("max-request-bytes")
+        );
+    }
+    if let urls @ [_, _, ..] = &Vec::from_iter(list(given.text("initial-advertise-peer-urls")))[..] {
+        let used = urls::peer_address(urls.iter().copied()).unwrap_or_default();
+        tracing::warn!("initial-advertise-peer-urls has several URLs: other members use only {used}");
+    }
+
     for (open, _) in addresses
+        .filter(|(address, _)| !address.starts_with(UNIX_PREFIX))
         .filter(|(address, tls)| config::check_loopback(&Layer::default(), "", address, *tls).is_err())
     {
         tracing::warn!(
@@ -125,7 +153,7 @@ fn help() -> Result<(), Failure> {
         output::line(&format!("  --{name:<32}{meaning}{default}"))?;
     }
     output::line(
-        "\nFlags for discovery and automatic TLS are refused. etcd's others have no effect, and are named at the start.\n\
+        "\nFlags for discovery are refused. etcd's others have no effect, and are named at the start.\n\
          The QUORATE_ variables of `quorate server` count as well, but for TLS, tokens and Kubernetes.\n\n\
          Examples:\n  A single member at localhost:2379:\n    quorate etcd --data-dir ./one",
     )
@@ -135,13 +163,8 @@ fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|url| !url.is_empty())
 }
 
-/// Parses URLs into addresses, each with whether it has TLS. `localhost` becomes IPv4, as in Go: etcd's clients count on that.
-fn addresses(urls: &str) -> Result<Vec<Address>, String> {
-    list(urls)
-        .map(|url| {
-            Ok((address_of_url(&url.replace("//localhost:", "//127.0.0.1:"))?, security::has_tls(url)))
-        })
-        .collect()
+fn request_bytes(given: &Given) -> Result<u64, Failure> {
+    given.parse("max-request-bytes", |text| parse_number(text, 1, u64::MAX))
 }
 
 fn first_and_others(flag: &str, addresses: &[Address]) -> Result<(Address, Vec<Address>), Failure> {
@@ -217,7 +240,10 @@ fn layer(given: &Given) -> Result<Layer, Failure> {
     };
     let heartbeat = time("heartbeat-interval")?;
     heartbeat.inspect(|ms| set("timing.heartbeat", format!("{ms}ms"), "heartbeat-interval"));
-    if let Some(ms) = time("election-timeout")?.or(heartbeat.map(|ms| 10 * ms)) {
+
+    let bytes = request_bytes(given)?.min(LARGE_REQUEST_BYTES as u64);
+    let for_requests = (bytes > SLOW_REQUESTS.0).then_some((bytes >> 20) * SLOW_REQUESTS.1);
+    if let Some(ms) = time("election-timeout")?.or(heartbeat.map(|ms| 10 * ms).max(for_requests)) {
         for (key, ms) in
             [("timing.election_min", ms), ("timing.election_max", 2 * ms), ("timing.disk_stall", ms)]
         {
@@ -249,18 +275,18 @@ fn layer(given: &Given) -> Result<Layer, Failure> {
 fn settings(
     given: &Given,
     mut layer: Layer,
+    directory: &Path,
     credentials: &Credentials,
 ) -> Result<(ServerSettings, Option<Takeover>), Failure> {
-    let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
     let is_forced = given.parse("force-new-cluster", parse_bool)?;
-    let takeover = Takeover::prepare(given, &directory, is_forced)?;
+    let takeover = Takeover::prepare(given, directory, is_forced)?;
     if is_forced {
-        members::force_new_cluster(&directory)?;
+        members::force_new_cluster(directory)?;
     }
 
     let (node, known) = match &takeover {
         Some(takeover) => (takeover.node, takeover.known()),
-        None => super::block(members::find(given, credentials, &directory), false)?,
+        None => super::block(members::find(given, credentials, directory), false)?,
     };
     layer.set("node", node.to_string(), Origin::Flag("name"));
     layer.set("members", format_members(&known.members), Origin::Flag("initial-cluster"));

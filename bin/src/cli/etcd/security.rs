@@ -1,18 +1,21 @@
 //! etcd's flags for TLS and tokens, as <https://etcd.io/docs/v3.6/op-guide/security/> describes them. Each URL has TLS by its scheme.
 
-use super::{flags::Given, list};
+use super::{auto_tls, flags::Given, list, urls::has_tls};
 use crate::{
     config::{
         tls::{DOMAIN, tokens},
-        values::{parse_bool, parse_number},
+        values::{one_of, parse_bool, parse_number},
     },
     failure::Failure,
 };
 use quorate_net::{
     server::Security,
-    tls::{Acceptor, ClientAuth, Tls, TlsFiles},
+    tls::{Acceptor, ClientAuth, Tls, TlsFiles, TlsOptions, Versions},
 };
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// The flags whose URLs share the certificate for clients.
 const CLIENT_URLS: [&str; 3] = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
@@ -21,15 +24,58 @@ fn any_has_tls(given: &Given, flags: &[&str]) -> bool {
     flags.iter().any(|urls| has_tls(given.text(urls)))
 }
 
-pub(super) fn has_tls(url: &str) -> bool {
-    url.to_ascii_lowercase().contains("https://")
-}
-
 /// Loads the files that these settings name: the authorities, the certificate, its key, and the revoked certificates.
-fn load(given: &Given, names: [&str; 4]) -> Result<Tls, Failure> {
+fn load(given: &Given, names: [&str; 4], options: &TlsOptions) -> Result<Tls, Failure> {
     let [ca, cert, key, crl] =
         names.map(|name| Some(given.text(name)).filter(|it| !it.is_empty()).map(PathBuf::from));
-    Ok(Tls::load(TlsFiles { ca, cert, key, crl })?)
+    Ok(Tls::load_with(TlsFiles { ca, cert, key, crl }, options.clone())?)
+}
+
+/// Whether the flags with this prefix, none or `peer-`, ask for a self-signed certificate. As in etcd, given files win.
+fn is_automatic(given: &Given, prefix: &str) -> Result<bool, Failure> {
+    let has_files =
+        ["cert-file", "key-file"].iter().any(|name| !given.text(&format!("{prefix}{name}")).is_empty());
+    Ok(given.parse(&format!("{prefix}auto-tls"), parse_bool)? && !has_files)
+}
+
+/// The versions and the ciphers that the flags ask for.
+fn options(given: &Given) -> Result<TlsOptions, Failure> {
+    let is_13 =
+        |flag| given.parse(flag, |text| one_of(text, "version", &[("TLS1.2", false), ("TLS1.3", true)]));
+    let mut options = TlsOptions::default();
+    options.versions = match (is_13("tls-min-version")?, is_13("tls-max-version")?) {
+        (false, true) => Versions::All,
+        (false, false) => Versions::Tls12,
+        (true, true) => Versions::Tls13,
+        (true, false) => {
+            return Err(Failure::usage("--tls-min-version is TLS1.3: --tls-max-version cannot be TLS1.2"));
+        }
+    };
+
+    // Go also knows the ciphers with ChaCha20 without their hash.
+    let known = Vec::from_iter(TlsOptions::known_ciphers());
+    let find = |name: &str| known.iter().find(|it| **it == name || **it == format!("{name}_SHA256"));
+    let asked = Vec::from_iter(list(given.text("cipher-suites")));
+    let offered = Vec::from_iter(asked.iter().filter_map(|name| find(name)).map(|it| (*it).to_owned()));
+    if !asked.is_empty() && offered.is_empty() && options.versions == Versions::Tls12 {
+        return Err(Failure::usage(format!(
+            "--cipher-suites has none that is offered: use {}",
+            known.join(", ")
+        )));
+    }
+
+    let is_of_tls13 = |name: &str| name.starts_with("TLS_AES_") || name.starts_with("TLS_CHACHA20_");
+    let missing =
+        Vec::from_iter(asked.iter().copied().filter(|name| find(name).is_none() && !is_of_tls13(name)));
+    if !missing.is_empty() {
+        tracing::warn!(
+            "cipher-suites: only those with ECDHE and GCM or ChaCha20 are offered, so not {}",
+            missing.join(", ")
+        );
+    }
+
+    options.ciphers = (!asked.is_empty()).then_some(offered);
+    Ok(options)
 }
 
 /// The names that certificates of a `side` (`client` or `peer`) must have. `None` if the flags ask for none.
@@ -49,7 +95,7 @@ fn allowed_names(given: &Given, side: &str) -> Result<Option<ClientAuth>, Failur
 }
 
 /// Reads the TLS and token settings. Also returns the acceptor for the client URLs with `https`, if there are any.
-pub(super) fn read(given: &Given) -> Result<(Security, Option<Acceptor>), Failure> {
+pub(super) fn read(given: &Given, directory: &Path) -> Result<(Security, Option<Acceptor>), Failure> {
     let mut security = Security::default();
     let mut clients = None;
 
@@ -58,9 +104,12 @@ pub(super) fn read(given: &Given) -> Result<(Security, Option<Acceptor>), Failur
     security.tokens = given.parse("auth-token", |text| tokens(text, ttl))?;
     security.open_metrics = true;
 
+    let options = options(given)?;
     let needs = |flags| move |error| Failure::from(error).with_next(format!("give {flags}"));
-    if any_has_tls(given, &CLIENT_URLS) {
-        let tls = load(given, ["trusted-ca-file", "cert-file", "key-file", "client-crl-file"])?;
+    if any_has_tls(given, &CLIENT_URLS) && is_automatic(given, "")? {
+        clients = Some(auto_tls::load(given, directory, "client", &options)?.acceptor(ClientAuth::Nothing)?);
+    } else if any_has_tls(given, &CLIENT_URLS) {
+        let tls = load(given, ["trusted-ca-file", "cert-file", "key-file", "client-crl-file"], &options)?;
         let checks =
             given.parse("client-cert-auth", parse_bool)? || !given.text("trusted-ca-file").is_empty();
         let client_auth = allowed_names(given, "client")?.unwrap_or(if checks {
@@ -82,8 +131,15 @@ pub(super) fn read(given: &Given) -> Result<(Security, Option<Acceptor>), Failur
         }
     }
 
-    if peers_have_tls {
-        let files = |cert, key| load(given, ["peer-trusted-ca-file", cert, key, "peer-crl-file"]);
+    if peers_have_tls && is_automatic(given, "peer-")? {
+        let mut options = options;
+        options.trusts_any_server = true;
+
+        let tls = auto_tls::load(given, directory, "peer", &options)?;
+        security.peers = Some(tls.acceptor(ClientAuth::Nothing)?);
+        security.to_peers = Some(tls.connector(None)?);
+    } else if peers_have_tls {
+        let files = |cert, key| load(given, ["peer-trusted-ca-file", cert, key, "peer-crl-file"], &options);
         let tls = files("peer-cert-file", "peer-key-file")?;
         let client_auth = allowed_names(given, "peer")?.unwrap_or(ClientAuth::Certificate);
         security.peers = Some(
@@ -107,12 +163,18 @@ pub(super) fn warnings(given: &Given) -> Vec<String> {
     let mut warnings = Vec::new();
 
     for (side, urls) in [("", &CLIENT_URLS[..]), ("peer-", &["listen-peer-urls"])] {
-        let flags = ["cert-file", "trusted-ca-file", "client-cert-auth"].map(|name| format!("{side}{name}"));
+        let flags = ["cert-file", "trusted-ca-file", "client-cert-auth", "auto-tls"]
+            .map(|name| format!("{side}{name}"));
         let is_set =
             |flag: &&String| !given.text(flag).is_empty() && parse_bool(given.text(flag)) != Ok(false);
         if let Some(flag) = flags.iter().find(is_set).filter(|_| !any_has_tls(given, urls)) {
             warnings
                 .push(format!("{flag} has no effect, because {} has no TLS: write https:// there", urls[0]));
+        } else if is_automatic(given, side) == Ok(true) {
+            warnings.push(format!(
+                "{side}auto-tls encrypts, but checks no certificate, whatever other flags say: anybody can connect at {}",
+                urls[0]
+            ));
         }
     }
 

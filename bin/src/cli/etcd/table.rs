@@ -17,7 +17,7 @@ pub(super) enum Treatment {
 
 /// The settings that have an effect, each with its default and its meaning.
 #[rustfmt::skip]
-pub(super) const HONOURED: [(&str, &str, &str); 42] = [
+pub(super) const HONOURED: [(&str, &str, &str); 52] = [
     ("name", "default", "this member's name"),
     ("data-dir", "", "where the log and the snapshots are kept [NAME.etcd]"),
     ("wal-dir", "", "where the log is of an etcd that is taken over [DATA-DIR/member/wal]"),
@@ -27,15 +27,18 @@ pub(super) const HONOURED: [(&str, &str, &str); 42] = [
     ("listen-metrics-urls", "", "where to serve only probes and metrics"),
     ("listen-peer-urls", "http://localhost:2380", "where to listen for other members"),
     ("advertise-client-urls", "http://localhost:2379", "where clients reach this member"),
-    ("initial-advertise-peer-urls", "http://localhost:2380", "where other members reach it; one URL"),
+    ("initial-advertise-peer-urls", "http://localhost:2380", "where other members reach it; of several URLs, at the first by name"),
     ("initial-cluster", "", "NAME=URL of all members, by commas [this one alone]"),
     ("initial-cluster-state", "new", "`existing` after `etcdctl member add`"),
     ("initial-cluster-token", "etcd-cluster", "tells clusters with the same members apart"),
     ("force-new-cluster", "false", "go on as the only member, with all that is in this one's log"),
     ("heartbeat-interval", "", "milliseconds [50]"),
-    ("election-timeout", "", "milliseconds [250, or 10 heartbeats if those are set]"),
+    ("election-timeout", "", "milliseconds [250; or 10 heartbeats if those are set, or 64 for each MiB of requests above 4 MiB]"),
     ("quota-backend-bytes", "0", "keys and their history; 0 = 2 GiB, below 0 = no quota"),
     ("max-txn-ops", "128", "operations of one transaction"),
+    ("max-request-bytes", "1572864", "the size of one request, up to 32 MiB"),
+    ("grpc-keepalive-interval", "3s", "after how long a quiet client gets a ping; 0 = never"),
+    ("grpc-keepalive-timeout", "20s", "how long its answer may take"),
     ("max-concurrent-streams", "131072", "open calls on one connection"),
     ("auto-compaction-mode", "periodic", "or `revision`"),
     ("auto-compaction-retention", "0", "a duration, hours, or revisions; 0 = until a client compacts"),
@@ -46,6 +49,8 @@ pub(super) const HONOURED: [(&str, &str, &str); 42] = [
     ("client-cert-auth", "false", "the same"),
     ("client-crl-file", "", "revoked certificates of clients"),
     ("client-cert-allowed-hostname", "", "their certificates must be for one of these hosts"),
+    ("client-cert-allowed-cn", "", "or have one of these common names"),
+    ("auto-tls", "false", "without --cert-file, make a self-signed certificate"),
     ("peer-cert-file", "", "the certificate for peer URLs with https"),
     ("peer-key-file", "", "its key"),
     ("peer-client-cert-file", "", "another one for connections to peers"),
@@ -55,7 +60,12 @@ pub(super) const HONOURED: [(&str, &str, &str); 42] = [
     ("peer-crl-file", "", "revoked certificates of peers"),
     ("peer-cert-allowed-cn", "", "their certificates must have one of these common names"),
     ("peer-cert-allowed-hostname", "", "or be for one of these hosts"),
-    ("auth-token", "simple", "or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE"),
+    ("peer-auto-tls", "false", "without --peer-cert-file, make a self-signed certificate, and check none"),
+    ("self-signed-cert-validity", "1", "years"),
+    ("tls-min-version", "TLS1.2", "or TLS1.3"),
+    ("tls-max-version", "TLS1.3", "or TLS1.2"),
+    ("cipher-suites", "", "of TLS 1.2, by commas [all with ECDHE and GCM or ChaCha20]"),
+    ("auth-token", "simple", "or jwt,sign-method=RS256,priv-key=FILE"),
     ("auth-token-ttl", "300", "seconds"),
     ("bcrypt-cost", "10", "of new passwords"),
     ("log-level", "", "debug, info, warn or error [info]"),
@@ -63,27 +73,21 @@ pub(super) const HONOURED: [(&str, &str, &str); 42] = [
 ];
 
 /// Settings that stop the start: the ends of their names, separated by spaces.
-const REFUSED: [(&str, &str); 3] = [
-    ("client-cert-allowed-cn", "add users of these names, and enable authentication"),
-    ("auto-tls", "it lets anybody in; `quorate certs create` makes certificates"),
-    (
-        "discovery discovery-srv discovery-token discovery-endpoints",
-        "name the members with --initial-cluster",
-    ),
-];
+const REFUSED: [(&str, &str); 1] = [(
+    "discovery discovery-srv discovery-token discovery-endpoints",
+    "name the members with --initial-cluster",
+)];
 
 /// Settings whose effect is missing: the beginnings of their names, separated by spaces.
 #[rustfmt::skip]
-const MISSING: [(&str, &str); 12] = [
-    ("cipher-suites tls-", "TLS 1.2 and 1.3 are offered, with forward secrecy and authenticated ciphers only"),
+const MISSING: [(&str, &str); 10] = [
     ("cors host-whitelist", "the JSON gateway refuses the pages of all other sites"),
     ("enable-grpc-gateway", "the JSON gateway is always on"),
     ("enable-v2", "there is no v2 API"),
     ("enable-distributed-tracing distributed-tracing", "a build with the feature `otel` sends traces, by OpenTelemetry's variables"),
-    ("grpc-keepalive-", "the times of pings are fixed, and clients may ping as often as they like"),
+    ("grpc-keepalive-min-time", "clients may ping as often as they like"),
     ("log-output log-rotation enable-log-rotation", "the log goes to stderr"),
     ("max-learners strict-reconfig-check", "the limits on members are fixed, and each new member begins as a learner"),
-    ("max-request-bytes", "a request has at most 1.5 MiB"),
     ("memory-mlock", "memory is not locked"),
     ("socket-reuse-", "a port cannot be shared with another process"),
     ("unsafe-no-fsync", "each write is synced"),
@@ -97,7 +101,7 @@ const MEANINGLESS: [(&str, &str); 12] = [
     ("compaction-", "history is freed in small steps anyway"),
     ("compact- corrupt-check initial-corrupt-check", "members always compare their states"),
     ("debug log-package logger warning-", "these tune etcd's own log"),
-    ("discovery- proxy- self-signed-", "what these tune is refused"),
+    ("discovery- proxy-", "what these tune is refused"),
     ("downgrade-check feature-gates next-cluster-version v2-deprecation", "these concern etcd's own versions; see `quorate level`"),
     ("enable-lease-checkpoint", "the time that a lease has left always outlasts its leader"),
     ("enable- metrics", "there is no Go runtime to profile, and all metrics are always on"),

@@ -13,6 +13,7 @@ use crate::{
     failure::Failure,
 };
 use quorate_core::{
+    command::is_bcrypt,
     contract::MemberAddress,
     types::{ClusterId, NodeId, StorageId},
 };
@@ -20,6 +21,7 @@ use quorate_etcd_files::directory::Directory;
 use quorate_net::{
     Credentials, RunningNode,
     limits::TAKEOVER_POLL,
+    passwords::is_affordable_bcrypt,
     takeover::{self, Candidate, Progress, TakeoverError},
     unknown_address,
 };
@@ -175,6 +177,14 @@ fn convert(etcd: &Directory, disk: &FileDisk, alone: bool) -> Result<(NodeId, pb
         revision = %content.state.revision(), index = %content.last.index, replayed = content.replayed,
         "takes over from etcd, whose files stay as they are"
     );
+
+    let users = content.state.access().users();
+    for user in users.filter(|it| is_bcrypt(&it.password_hash) && !is_affordable_bcrypt(&it.password_hash)) {
+        tracing::warn!(
+            user = user.name,
+            "cannot log in: the cost of its password's hash is too high, so set the password again"
+        );
+    }
 
     let node = NodeId(content.member);
     let fingerprint = content.fingerprint;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, fs};
 /// The flags of etcd 3.4.45, 3.5.33 and 3.6.14, without `experimental-`.
 const FLAGS: &str = "advertise-client-urls auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention auto-tls \
     backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes \
-    cert-file cipher-suites client-cert-allowed-hostname client-cert-auth client-cert-file client-crl-file client-key-file \
+    cert-file cipher-suites client-cert-allowed-cn client-cert-allowed-hostname client-cert-auth client-cert-file client-crl-file client-key-file \
     compact-hash-check-enabled compact-hash-check-time compaction-batch-limit compaction-sleep-interval config-file \
     corrupt-check-time cors data-dir debug discovery discovery-cacert discovery-cert discovery-dial-timeout discovery-endpoints \
     discovery-fallback discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-keepalive-time \

@@ -1,0 +1,67 @@
+//! Turns the URLs of etcd's flags into addresses.
+
+use super::{flags::Given, list};
+use crate::failure::Failure;
+use quorate_net::{address_of_url, rt::UNIX_PREFIX};
+use std::net::TcpListener;
+
+/// An address to listen at, and whether its URL asks for TLS.
+pub(super) type Address = (String, bool);
+
+pub(super) fn has_tls(url: &str) -> bool {
+    let url = url.to_ascii_lowercase();
+    url.contains("https://") || url.contains("unixs:")
+}
+
+/// Parses URLs into addresses. `localhost` becomes IPv4, as in Go: etcd's clients count on that.
+pub(super) fn addresses(urls: &str) -> Result<Vec<Address>, String> {
+    let address = |url: &str| match url.split_once(':') {
+        Some(("unix" | "unixs", rest)) => match rest.strip_prefix("//").unwrap_or(rest) {
+            "" => Err(format!("`{url}` has no path: write unix:///PATH")),
+            path => Ok(format!("{UNIX_PREFIX}{path}")),
+        },
+        _ => address_of_url(&url.replace("//localhost:", "//127.0.0.1:")),
+    };
+    list(urls).map(|url| Ok((address(url)?, has_tls(url)))).collect()
+}
+
+/// The addresses to listen at for these flags, each once.
+pub(super) fn listened(given: &Given, flags: &[&str]) -> Result<Vec<Address>, Failure> {
+    let mut all: Vec<Address> = Vec::new();
+    for flag in flags {
+        for (address, has_tls) in given.parse(flag, addresses)? {
+            let address = in_both_families(address);
+            match all.iter().find(|(other, _)| *other == address) {
+                None => all.push((address, has_tls)),
+                Some((_, other_has_tls)) if *other_has_tls == has_tls => {}
+                Some(_) => {
+                    return Err(Failure::usage(format!(
+                        "--{flag} has {address} both with and without TLS: give each its own port"
+                    )));
+                }
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// As in Go, `0.0.0.0` and `[::]` both mean all addresses of IPv4 and IPv6, where one socket can serve them.
+fn in_both_families(address: String) -> String {
+    let Some(("0.0.0.0" | "[::]", port)) = address.rsplit_once(':') else { return address };
+
+    match TcpListener::bind("[::]:0").map(rustix::net::sockopt::ipv6_v6only) {
+        Ok(Ok(false)) => format!("[::]:{port}"),
+        Ok(_) => address,
+        Err(_) => format!("0.0.0.0:{port}"),
+    }
+}
+
+/// The address at which other members reach a member with these peer URLs: that of the first in etcd's order.
+pub(super) fn peer_address<'a>(urls: impl Iterator<Item = &'a str>) -> Result<String, String> {
+    match urls.min().unwrap_or_default() {
+        url if url.starts_with("unix") => Err(format!(
+            "`{url}` is a Unix socket, and members reach each other over TCP: write http://HOST:PORT"
+        )),
+        url => address_of_url(url),
+    }
+}

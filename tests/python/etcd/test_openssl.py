@@ -1,0 +1,167 @@
+"""Certificates and keys for tokens as plain `openssl` commands make them. What etcd takes is taken, and no more."""
+
+import base64
+import json
+import pathlib
+import shlex
+
+import pytest
+from cluster import Cluster
+from etcdctl import distro
+from members import READY, run
+from programs import PROGRAM
+
+RSA = "-newkey rsa:2048"
+FOR_SERVER = "subjectAltName=IP:127.0.0.1"
+
+
+def curve(name):
+    return f"-newkey ec -pkeyopt ec_paramgen_curve:{name}"
+
+
+def openssl(line):
+    return run("openssl", *shlex.split(line))
+
+
+def self_signed(name, key=RSA, more=""):
+    openssl(f"req -x509 {key} -nodes -keyout {name}.key -out {name}.crt -subj /CN={name} -addext {FOR_SERVER} {more}")
+
+
+def issue(name, by, key=RSA, extensions="", more=""):
+    """Without extensions, OpenSSL before 3.2 writes version 1."""
+    openssl(f"req {key} -nodes -keyout {name}.key -out {name}.csr -subj /CN={name}")
+    pathlib.Path("extensions").write_text(extensions)
+    more += " -extfile extensions" if extensions else ""
+    openssl(f"x509 -req -in {name}.csr -CA {by}.crt -CAkey {by}.key -out {name}.crt {more}")
+
+
+class Single(Cluster):
+    def __init__(self):
+        super().__init__(1)
+        self.work_inside()
+        self.member = self.masters[0]
+        self.url = f"https://{self.member.client}"
+
+    def start(self, url, flags):
+        urls = f"--listen-client-urls {url} --listen-peer-urls {self.member.peer}"
+        self.member.running = self.spawn(PROGRAM, "etcd", *f"{urls} {flags}".split())
+        return self.member.running
+
+    def start_with_tls(self, own, authority, more=""):
+        files = f"--cert-file {own}.crt --key-file {own}.key --trusted-ca-file {authority}.crt"
+        self.start(self.url, f"{files} {more}").says(READY)
+
+    def puts(self, name, authority):
+        """Whether both Go's client and Quorate's get through."""
+        flags = f"--endpoints {self.url} --cacert {authority}.crt --cert {name}.crt --key {name}.key".split()
+        commands = [(distro("etcdctl"), *flags, "put"), (PROGRAM, *flags, "kv", "put")]
+        return all(run(*command, "k", "v", check=False).returncode == 0 for command in commands)
+
+    def handshake(self, name, flags=""):
+        line = f"s_client -connect {self.member.client} -cert {name}.crt -key {name}.key -brief -ign_eof {flags}"
+        request = "GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+        done = run("openssl", *line.split(), stdin=request, check=False)
+        return done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("key", "digest"),
+    [(RSA, ""), (curve("P-521"), "-sha256"), (curve("P-521"), "-sha512"), (curve("P-384"), "-sha512")],
+    ids=["rsa", "p521-sha256", "p521-sha512", "p384-sha512"],
+)
+def test_an_authority_serves_with_its_own_certificate_and_takes_those_of_version_1(key, digest):
+    with Single() as cluster:
+        self_signed("ca", key, digest)
+        issue("user", "ca", key, more=digest)
+        cluster.start_with_tls("ca", "ca")
+
+        assert cluster.puts("user", "ca") and cluster.puts("ca", "ca")
+
+
+def test_chain_time_name_and_use_are_checked_for_those_certificates_too():
+    key = curve("P-256")
+    marked = "basicConstraints=critical,CA:TRUE"
+    with Single() as cluster:
+        self_signed("ca", key)
+        issue("user", "ca", key)
+        issue("marked", "ca", key, marked)
+        issue("expired", "ca", key, more="-days -1")
+        issue("marked-expired", "ca", key, marked, "-days -1")
+        issue("for-servers", "ca", key, f"{marked}\nextendedKeyUsage=serverAuth")
+        issue("child", "user", key)
+        self_signed("stranger", key)
+
+        lines = pathlib.Path("user.crt").read_text().splitlines()
+        forged = base64.b64decode("".join(lines[1:-1])).replace(b"\x04user", b"\x04root")
+        pathlib.Path("forged.crt").write_text(f"{lines[0]}\n{base64.encodebytes(forged).decode()}{lines[-1]}\n")
+        pathlib.Path("forged.key").symlink_to("user.key")
+        cluster.start_with_tls("ca", "ca")
+
+        assert all("etcdserver" in cluster.handshake(name) for name in ("user", "marked"))
+        for name in ("expired", "marked-expired", "for-servers", "stranger", "forged", "child"):
+            assert "alert" in cluster.handshake(name, "-cert_chain user.crt" if name == "child" else ""), name
+
+        elsewhere = f"--endpoints https://localhost:{cluster.member.port} --cacert ca.crt --cert ca.crt --key ca.key"
+        assert "is not for localhost" in run(PROGRAM, *elsewhere.split(), "kv", "get", "k", check=False).stderr
+
+
+@pytest.mark.parametrize(
+    ("flags", "taken", "refused"),
+    [
+        ("--tls-min-version TLS1.3", "-tls1_3", "-tls1_2"),
+        ("--tls-max-version TLS1.2", "-tls1_2", "-tls1_3"),
+        (
+            "--cipher-suites TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA",
+            "-tls1_2 -cipher CHACHA20",
+            "-tls1_2 -cipher AESGCM",
+        ),
+    ],
+    ids=["min", "max", "ciphers"],
+)
+def test_versions_and_ciphers_are_those_of_the_flags(flags, taken, refused):
+    with Single() as cluster:
+        self_signed("ca", curve("P-256"))
+        cluster.start_with_tls("ca", "ca", flags)
+
+        assert "etcdserver" in cluster.handshake("ca", taken)
+        assert "alert" in cluster.handshake("ca", refused)
+
+
+@pytest.mark.parametrize(
+    ("method", "make"),
+    [
+        ("RS256", "genrsa -traditional"),
+        ("PS512", "genpkey -algorithm rsa"),
+        ("ES256", "ecparam -genkey -name prime256v1"),
+        ("ES384", "genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-384"),
+        ("ES512", "ecparam -genkey -name secp521r1"),
+        ("EdDSA", "genpkey -algorithm ed25519"),
+    ],
+)
+def test_tokens_are_signed_with_any_key_of_etcds_and_need_no_public_one(method, make):
+    with Single() as cluster:
+        member = cluster.member
+        for name in ("own", "other"):
+            openssl(f"{make} -out {name}.key")
+            openssl(f"pkey -in {name}.key -pubout -out {name}.pub")
+
+        def start(more):
+            return cluster.start(
+                member.url, f"--bcrypt-cost 4 --auth-token jwt,sign-method={method},priv-key=own.key{more}"
+            )
+
+        start(",pub-key=other.pub").says("are no pair")
+        start("").says(READY)
+        member.call("auth/user/add", name="root", password="secret")
+        member.call("auth/role/add", name="root")
+        member.call("auth/user/grant", user="root", role="root")
+        member.call("auth/enable")
+        token = member.call("auth/authenticate", name="root", password="secret")["token"]
+        header, claims, signature = token.split(".")
+        assert json.loads(base64.urlsafe_b64decode(header + "=="))["alg"] == method
+
+        member.running.kill()
+        start(",pub-key=own.pub").says(READY)
+        later = {**json.loads(base64.urlsafe_b64decode(claims + "==")), "exp": 2**32}
+        forged = f"{header}.{base64.urlsafe_b64encode(json.dumps(later).encode()).decode().rstrip('=')}.{signature}"
+        assert [member.request("/v3/auth/user/list", "{}", Authorization=it)[0] for it in (token, forged)] == [200, 401]

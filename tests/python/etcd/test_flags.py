@@ -44,7 +44,7 @@ def test_members_with_automatic_tls_go_on_with_etcds_certificates_or_make_their_
         unchecked = ("--insecure-transport=false", "--insecure-skip-tls-verify")
         return run(distro("etcdctl"), "--endpoints", f"https://{cluster.members[1].client}", *unchecked, *words).stdout
 
-with Automatic(RELEASES[1], 2, "--auto-tls", "--peer-auto-tls", *PATIENT) as cluster:
+    with Automatic(RELEASES[1], 2, "--auto-tls", "--peer-auto-tls", *PATIENT) as cluster:
         etcdctl("put", "k", "from etcd")
         of_etcd = certificates()
         cluster.stop_all()

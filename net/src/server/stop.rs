@@ -62,7 +62,8 @@ impl RunningNode {
             let asked = rt::timeout(left, ask(Ask::TransferLeader(request))).await;
             match asked.map(|it| it.map(|reply| reply.body)) {
                 Some(Ok(Some(Reply::TransferLeader(it)))) => {
-                    return tracing::info!(leader = it.leader, "another master leads");
+                    tracing::info!(leader = it.leader, "another master leads");
+                    return self.answer_proposals(until).await;
                 }
                 Some(Err(refusal)) if refusal.code() == RefusalCode::Unavailable => {
                     tracing::debug!(why = refusal.message, "nobody leads in its place yet");
@@ -72,6 +73,15 @@ impl RunningNode {
                 }
                 Some(Ok(_)) | None => return tracing::warn!("nobody leads in its place"),
             }
+            rt::sleep(HAND_OVER_PAUSE).await;
+        }
+    }
+
+    /// Waits until the changes that this master has proposed are answered. Other masters may have forwarded them, and could not
+    /// learn their outcome once this one is gone.
+    async fn answer_proposals(&self, until: Instant) {
+        let node = self.handle();
+        while rt::lock(&node.view().gauges).pending > 0 && Instant::now() < until {
             rt::sleep(HAND_OVER_PAUSE).await;
         }
     }

@@ -240,7 +240,8 @@ impl Etcd {
     async fn call_briefly(&self, request: &pb::KeysRequest, repeat: Repeat) -> Answer<pb::KeysReply> {
         /// The most that a `ClientRequest` adds.
         const ENVELOPE_BYTES: usize = 8;
-        if request.encoded_len() + ENVELOPE_BYTES > self.request_bytes() {
+        // What a master says about itself must get through under any limit.
+        if request.encoded_len() + ENVELOPE_BYTES > self.request_bytes() && !self.api.caller().master {
             return Err(error(KeyError::TooLarge));
         }
 

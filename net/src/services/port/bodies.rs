@@ -144,7 +144,7 @@ impl HttpBody for Arriving {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
-        let limit = self.message_bytes;
+        let limit = if self.is_open { OPEN_BODY_BYTES } else { self.message_bytes };
         loop {
             if let Some(inflater) = &mut self.inflater
                 && let Some(message) = inflater.next(limit)?

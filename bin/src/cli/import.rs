@@ -79,6 +79,7 @@ impl EtcdArgs {
             credentials: tls.into(),
             user,
             patience: IMPORT_PATIENCE,
+            on_outage: |error| output::note(&format!("the etcd is asked again until it answers: {error}")),
         })
     }
 }

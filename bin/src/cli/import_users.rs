@@ -12,13 +12,13 @@ use quorate_net::import::Import;
 use quorate_proto::v1 as pb;
 use std::{env, fs, io};
 
-/// Adds the source's roles and users to the target. A user who is there already keeps the password. Without the right to do so on
-/// either side, or if the source is no etcd, it says so, and the import goes on.
+/// Adds the source's roles and users to the target. A user who is there already keeps the password. If either side refuses that, or
+/// the source's backup is not in etcd's format, it says so, and the import goes on.
 pub(super) async fn copy(import: &Import, target: &Client) -> Result<(), Failure> {
     match import.source_has_users().await {
         Ok(true) => {}
         Ok(false) => return Ok(()),
-        Err(error) => return skip_if_denied(error),
+        Err(error) => return skip_if_refused(error),
     }
 
     output::note("reading a backup of the etcd, for its users and roles");
@@ -41,7 +41,7 @@ pub(super) async fn copy(import: &Import, target: &Client) -> Result<(), Failure
                     KeyError::of(&error.to_string()),
                     Some(KeyError::UserExists | KeyError::RoleExists)
                 ) => {}
-            Err(error) => return skip_if_denied(error),
+            Err(error) => return skip_if_refused(error),
         }
     }
     output::note(&format!(
@@ -50,17 +50,18 @@ pub(super) async fn copy(import: &Import, target: &Client) -> Result<(), Failure
     Ok(())
 }
 
-fn skip_if_denied(error: ClientError) -> Result<(), Failure> {
+fn skip_if_refused(error: ClientError) -> Result<(), Failure> {
     match error {
         ClientError::Refused { code: RefusalCode::Denied, message } => {
             skip(&format!("that needs root on both sides: {message}"))
         }
+        ClientError::Refused { ref message, .. } if !error.retryable() => skip(message),
         error => Err(error.into()),
     }
 }
 
 fn skip(why: &str) -> Result<(), Failure> {
-    output::note(&format!("users and roles are not copied: {why}"));
+    output::note(&format!("not all users and roles are copied: {why}"));
     Ok(())
 }
 

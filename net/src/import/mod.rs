@@ -209,6 +209,7 @@ impl Import {
             match responses.into_iter().collect::<Result<Vec<_>, _>>() {
                 Ok(responses) => {
                     failing_until = None;
+                    self.source.has_answered();
                     if responses.iter().any(|response| response.created) {
                         following();
                     }

@@ -14,7 +14,10 @@ use quorate_proto::{
     },
     v1::RefusalCode,
 };
-use std::sync::Mutex;
+use std::sync::{
+    Mutex,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 /// Connects to the source and logs in. It is used repeatedly, because a token may expire before the import ends.
 pub struct SourceConnector {
@@ -28,6 +31,8 @@ pub struct SourceConnector {
     pub user: Option<AuthenticateRequest>,
     /// For how long a call is tried again while the source does not answer.
     pub patience: Duration,
+    /// Hears of the first error of each outage.
+    pub on_outage: fn(&ClientError),
 }
 
 impl SourceConnector {
@@ -98,6 +103,8 @@ impl PageSize {
 pub(super) struct Source {
     connector: SourceConnector,
     client: Mutex<Client>,
+    /// An outage was reported, and no call has been answered since.
+    is_down: AtomicBool,
 }
 
 impl Source {
@@ -105,7 +112,7 @@ impl Source {
     pub(super) async fn open(connector: SourceConnector) -> Result<(Self, RangeResponse), ClientError> {
         let client = connector.open().await?;
         let counted = range(&client, counting(0)).await?;
-        Ok((Self { connector, client: Mutex::new(client) }, counted))
+        Ok((Self { connector, client: Mutex::new(client), is_down: AtomicBool::new(false) }, counted))
     }
 
     /// Makes a call until it is answered, or the patience ends. `call` also gets the number of its tries that have failed.
@@ -118,7 +125,10 @@ impl Source {
         loop {
             let client = lock(&self.client).clone();
             match call(client, failed).await {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    self.has_answered();
+                    return Ok(answer);
+                }
                 Err(error) => self.recover(error, until).await?,
             }
             failed += 1;
@@ -132,6 +142,10 @@ impl Source {
             return Err(error);
         }
 
+        if !needs_login && !self.is_down.swap(true, Relaxed) {
+            (self.connector.on_outage)(&error);
+        }
+
         rt::sleep(IMPORT_PAUSE).await;
         if needs_login {
             match self.connector.open().await {
@@ -143,6 +157,11 @@ impl Source {
         Ok(())
     }
 
+    pub(super) fn has_answered(&self) {
+        self.is_down.store(false, Relaxed);
+    }
+
+    /// When an outage that begins now has lasted too long.
     pub(super) fn deadline(&self) -> Instant {
         Instant::now() + self.connector.patience
     }

@@ -118,6 +118,7 @@ impl Simulation {
                 credentials: Credentials::default(),
                 user: root.map(|name| AuthenticateRequest { password: password_of(&name), name }),
                 patience: Duration::from_secs(3),
+                on_outage: |_| (),
             }
         };
 

@@ -44,18 +44,22 @@ impl Keys {
             }
         };
 
+        let wrong = |why: &str| match public {
+            [] => format!("priv-key is not for {method}: {why}"),
+            _ => format!("priv-key and pub-key are no pair for {method}: {why}"),
+        };
+
         // `openssl ecparam -genkey` writes the parameters of the curve before the key.
         let blocks = |file| pem::parse_many(file).unwrap_or_default();
-        let (keys, own_public) = blocks(private).iter().find_map(|block| pair(algorithm, block)).ok_or_else(|| {
-            format!("priv-key has no private key for {method}: it must be PEM without a passphrase, as `openssl genpkey` writes it")
+        let found = blocks(private).iter().find_map(|block| pair(algorithm, block));
+        let (keys, own_public) = found.ok_or_else(|| {
+            wrong("priv-key must be a private key of that kind, as PEM without a passphrase")
         })?;
 
         // Each form of a public key has these bytes in it, and so has a certificate.
         let is_own = |block: &pem::Pem| block.contents().windows(own_public.len()).any(|it| it == own_public);
         if !public.is_empty() && !blocks(public).iter().any(is_own) {
-            return Err(format!(
-                "priv-key and pub-key are no pair for {method}: leave pub-key out, or write it with `openssl pkey -pubout`"
-            ));
+            return Err(wrong("leave pub-key out, or write it with `openssl pkey -pubout`"));
         }
         Ok(keys)
     }

@@ -194,7 +194,8 @@ fn takes_room(command: &Command) -> bool {
         Command::Jobs { request } => match &request.body {
             Some(Ask::ControlJob(it)) => it.action() == pb::JobAction::Run,
             Some(Ask::Engine(it)) => {
-                matches!(super::declared::change_of(it), Some(pb::engine_change::Change::StartWorker(_)))
+                use pb::engine_change::Change::{Put, StartWorker};
+                matches!(super::declared::change_of(it), Some(StartWorker(_) | Put(_)))
             }
             other => matches!(other, Some(Ask::ApplyJob(_))),
         },

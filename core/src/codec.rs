@@ -17,7 +17,7 @@ use bincode::{
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorate_proto::v1 as pb;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Why bytes are not an entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -145,13 +145,13 @@ impl Writer for Appended {
 }
 
 /// Decodes a value from the front of these bytes. Returns it, and how many bytes it takes.
-pub(crate) fn unpack_front<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), CodecError> {
-    bincode::serde::decode_from_slice(bytes, configuration())
+pub(crate) fn unpack_front<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, usize), CodecError> {
+    bincode::serde::borrow_decode_from_slice(bytes, configuration())
         .map_err(|error| CodecError(format!("payload of {} bytes: {error}", bytes.len())))
 }
 
 /// Decodes a value that must take up all of these bytes.
-pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+pub(crate) fn unpack<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecError> {
     let (value, used) = unpack_front(bytes)?;
     if used != bytes.len() {
         return Err(CodecError(format!(
@@ -311,7 +311,7 @@ pub fn decode_known(bytes: &Bytes, known: u32) -> Result<Proposal, CodecError> {
     }
 
     let tag = u16::from_le_bytes([tag_low, tag_high]);
-    let (header, command) = decode_command(tag, payload)?;
+    let (header, command) = decode_command(tag, &bytes.slice_ref(payload))?;
     if command.level() > known {
         return Err(unknown(tag));
     }
@@ -321,7 +321,7 @@ pub fn decode_known(bytes: &Bytes, known: u32) -> Result<Proposal, CodecError> {
     Ok(Proposal { time: header.time, wall_ms: header.wall_ms, request, command })
 }
 
-fn decode_command(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError> {
+fn decode_command(tag: u16, payload: &Bytes) -> Result<(Header, Command), CodecError> {
     Ok(match tag {
         tag::OPEN_SESSION => {
             let (header, ttl_ms) = unpack(payload)?;
@@ -391,11 +391,11 @@ fn unknown(tag: u16) -> CodecError {
     CodecError(format!("command tag {tag}: this program does not know it"))
 }
 
-fn decode_keyvalue(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError> {
+fn decode_keyvalue(tag: u16, payload: &Bytes) -> Result<(Header, Command), CodecError> {
     Ok(match tag {
         tag::PUT => {
-            let (header, Blob(key), Blob(value)) = unpack(payload)?;
-            (header, Command::Put { key, value })
+            let (header, key, value) = unpack(payload)?;
+            (header, Command::Put { key: payload.slice_ref(key), value: payload.slice_ref(value) })
         }
         tag::DELETE => {
             let (header, Blob(key)) = unpack(payload)?;
@@ -413,11 +413,12 @@ fn decode_keyvalue(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecE
     })
 }
 
-fn decode_keys(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError> {
+fn decode_keys(tag: u16, payload: &Bytes) -> Result<(Header, Command), CodecError> {
     Ok(match tag {
         tag::KEYS => {
             let (header, request, once) = unpack(payload)?;
-            let request: pb::KeysRequest = parse_message(request)?;
+            // The values stay parts of the entry, so that memory holds each once.
+            let request: pb::KeysRequest = parse_message(Blob(payload.slice_ref(request)))?;
             // The store relies on these checks, and an unknown call fails them.
             keys::check(&request, true)
                 .map_err(|why| CodecError(format!("a call on keys: {}", why.message)))?;
@@ -434,7 +435,7 @@ fn decode_keys(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError
     })
 }
 
-fn decode_users(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecError> {
+fn decode_users(tag: u16, payload: &Bytes) -> Result<(Header, Command), CodecError> {
     if tag == tag::USERS {
         let (header, request) = unpack(payload)?;
         let change = parse_message::<pb::ChangeUsersRequest>(request)?.change.ok_or_else(|| unknown(tag))?;
@@ -446,7 +447,7 @@ fn decode_users(tag: u16, payload: &[u8]) -> Result<(Header, Command), CodecErro
         return Err(CodecError("a command with two callers: it has at most one".to_owned()));
     }
     let caller = parse_message::<pb::Caller>(caller)?.into();
-    let (header, command) = decode_command(inner, &payload[used..])?;
+    let (header, command) = decode_command(inner, &payload.slice(used..))?;
     Ok((header, Command::As { caller, command: Box::new(command) }))
 }
 

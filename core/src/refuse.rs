@@ -32,6 +32,11 @@ pub(crate) const fn exhausted(message: String) -> pb::Refusal {
     refusal(RefusalCode::Exhausted, message)
 }
 
+/// This master cannot answer now.
+pub(crate) const fn unavailable(message: String) -> pb::Refusal {
+    refusal(RefusalCode::Unavailable, message)
+}
+
 /// The session is not known, or has forgotten so old a request.
 pub(crate) const fn session_expired(message: String) -> pb::Refusal {
     refusal(RefusalCode::SessionExpired, message)

@@ -49,8 +49,11 @@ pub const LARGE_REQUESTS_LEVEL: u32 = 8;
 /// From this level on, an operator can stop puts by an alarm in the name of one member, as in etcd.
 pub const MEMBER_QUOTA_ALARMS_LEVEL: u32 = 8;
 
+/// From this level on, masters keep the values of the users' keys in files, and their snapshots are checkpoints that list those.
+pub const VALUE_FILES_LEVEL: u32 = 9;
+
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = SAFEGUARDS_LEVEL;
+pub const SHIPPED_LEVEL: u32 = VALUE_FILES_LEVEL;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

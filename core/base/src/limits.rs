@@ -358,6 +358,17 @@ pub const TXN_DEPTH: usize = 16;
 pub const REPLY_KEYS: usize = 1_024;
 /// The bytes that the node's loop reads for one answer. A larger answer is read beside the loop, in pages of this size.
 pub const REPLY_KEY_BYTES: usize = 128 * 1024;
+/// The values that one transaction compares or keeps, in bytes. They are all in memory while it is applied.
+pub const COMPARED_VALUE_BYTES: usize = 256 * 1024 * 1024;
+/// The values from files that are in memory at once for one answer, in bytes: a range that is sorted by value, the ranges of one
+/// transaction, or the events of one revision. A plain range is read page by page, and may be larger.
+pub const COLD_ANSWER_BYTES: usize = 1024 * 1024 * 1024;
+/// Answers of one node that wait for values from files.
+pub const COLD_ANSWERS: usize = 8_192;
+/// How long after a checkpoint a node saves one that only frees space, in milliseconds.
+pub const COLLECT_PAUSE_MS: u64 = 1_000;
+/// A leader that saves checkpoints keeps more of its log for slow followers, by 1/N of the size of its state. This is N.
+pub const HELD_STATE_PARTS: u64 = 8;
 /// Compacted changes that one entry frees; the next entry frees more.
 pub const FREED_CHANGES: usize = 2_048;
 /// The leader compacts 1/N of the history at a time. This is N.

@@ -1,6 +1,6 @@
 //! Applies committed entries.
 
-use super::{Divergence, Node, ticks};
+use super::{Divergence, Node, cold::lacks_value, ticks};
 use crate::{
     codec,
     command::Command,
@@ -12,6 +12,7 @@ use crate::{
     state::{ApplyContext, RecordKey, StateHash},
     types::{Index, JobId, NodeId},
 };
+use quorate_proto::v1::client_reply::Body;
 use std::collections::BTreeSet;
 
 /// The changes of a run of entries that watchers must be told of.
@@ -31,7 +32,7 @@ impl Node {
         for _ in 0..if one { 1 } else { limits::APPLY_ENTRIES } {
             let index = self.state.index().next();
             let commit = self.raft.commit();
-            if index > commit || self.stopped {
+            if index > commit || self.stopped || self.values.fetching.is_some() {
                 break;
             }
             let Some(entry) = self.raft.entry(index).cloned() else { break };
@@ -51,15 +52,16 @@ impl Node {
         self.leave_higher_level();
     }
 
-    /// Applies one entry, and answers the request that waits for it. Stops the node if it cannot read the entry.
+    /// Applies one entry, and answers the request that waits for it. Stops the node if it cannot read the entry. Does nothing
+    /// yet if the entry needs values from files.
     fn apply(&mut self, entry: &Entry, changed: &mut Changed) {
         let index = entry.index;
-        self.unsaved_bytes += entry_bytes(entry);
 
         // An empty entry, such as the first one of a leader's term, carries no command.
         if entry.data.is_empty() {
+            self.unsaved_bytes += entry_bytes(entry);
             self.state.skip(index);
-            self.entry_applied(index, entry.term, None);
+            self.entry_applied(entry, None);
             self.after_entry(index, &[]);
             return;
         }
@@ -71,9 +73,10 @@ impl Node {
                 return;
             }
         };
-        if self.is_too_old(proposal.command.bare()) {
+        if self.is_too_old(proposal.command.bare()) || self.fetches_for(&proposal.command) {
             return;
         }
+        self.unsaved_bytes += entry_bytes(entry);
 
         // Applying consumes the proposal and may change the alarms, so what is needed afterwards is noted first.
         let session = proposal.request.map(|request| request.session);
@@ -84,6 +87,12 @@ impl Node {
         let diverged = self.diverged_members();
 
         let mut applied = self.state.apply(&ApplyContext { index }, proposal);
+        self.state.values_mut().return_lent();
+        // The other masters have had the value, so this state is no longer theirs.
+        if let (true, Some(Body::Refusal(refusal))) = (lacks_value(&applied.reply), &applied.reply.body) {
+            return self.stop_unread(&refusal.message);
+        }
+
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());
         for event in applied.trace {
             self.trace(event);
@@ -113,7 +122,7 @@ impl Node {
             applied.reply = self.renew_participant(participant, applied.reply);
         }
 
-        self.entry_applied(index, entry.term, Some(applied.reply));
+        self.entry_applied(entry, Some(applied.reply));
     }
 
     /// Tells Raft and the leader's state that an entry was applied, and hashes the state at checkpoints.

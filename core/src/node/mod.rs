@@ -4,10 +4,12 @@
 //! applies committed entries. [`snapshots`] decides when a snapshot is written and how much of the log is kept behind it.
 //! [`members`] follows changes of the membership. [`disk_space`] refuses requests for which the cluster lacks disk space.
 //! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
+//! [`values`] and [`cold`] keep the node from waiting for values that are in files.
 
 mod apply;
 mod books;
 mod callers;
+mod cold;
 mod disk_space;
 mod diverged;
 mod keys;
@@ -28,6 +30,7 @@ mod tests;
 mod ticks;
 mod timestamps;
 mod transfers;
+mod values;
 mod waiting;
 mod workers;
 
@@ -42,6 +45,7 @@ use crate::{
     trace::TraceEvent,
     types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time},
 };
+pub use cold::{ColdResult, ColdWork};
 use core::time::Duration;
 pub use news::News;
 use quorate_proto::v1 as pb;
@@ -71,6 +75,7 @@ pub struct Node {
     /// Set while this node leads.
     lead: Option<LeaderState>,
     waiting: Waiting,
+    values: values::ValueBooks,
     /// Above every call key used so far.
     calls: CallKey,
     /// The snapshot that is being saved.
@@ -119,6 +124,31 @@ impl Node {
     /// same outputs. Drain [`poll_output`](Self::poll_output) before the first step.
     #[must_use]
     pub fn new(config: Config, recovered: Recovered, seed: u64, now: Now) -> Self {
+        Self::start(config, recovered, seed, now, None)
+    }
+
+    /// Like [`new`](Self::new), for a driver that keeps values in files. From
+    /// [`VALUE_FILES_LEVEL`](crate::level::VALUE_FILES_LEVEL) on, each state that the node asks to be saved is a
+    /// [`Checkpoint`](crate::state::Checkpoint), and one is due after `checkpoint_bytes` of log. The driver reports each with
+    /// [`feed_stored`](Self::feed_stored), and does the work of [`poll_cold_work`](Self::poll_cold_work).
+    #[must_use]
+    pub fn with_value_files(
+        config: Config,
+        recovered: Recovered,
+        seed: u64,
+        now: Now,
+        checkpoint_bytes: u64,
+    ) -> Self {
+        Self::start(config, recovered, seed, now, Some(checkpoint_bytes.max(1)))
+    }
+
+    fn start(
+        config: Config,
+        recovered: Recovered,
+        seed: u64,
+        now: Now,
+        checkpoint_bytes: Option<u64>,
+    ) -> Self {
         let members: std::collections::BTreeSet<_> = config.members.keys().copied().collect();
         let own = (config.node, config.storage);
         let identity = Identity::new(own, members.clone(), config.joins, recovered.voters, config.level);
@@ -151,6 +181,7 @@ impl Node {
             identity,
             lead: None,
             waiting: Waiting::new(seed),
+            values: values::ValueBooks::default(),
             calls: CallKey(1),
             saving: None,
             mending: None,
@@ -175,7 +206,10 @@ impl Node {
             now,
             config,
         };
-        node.saved_bytes = node.state.bytes();
+        node.values.checkpoint_bytes = checkpoint_bytes;
+        node.saved_bytes = node.snapshot_bytes();
+        node.plan_collection();
+        node.keep_off_disk();
 
         if let DirectoryStatus::Denied(message) = node.identity.standing().clone() {
             node.stop_serving(message);
@@ -186,6 +220,7 @@ impl Node {
         node.tell_members();
         node.follow_members(node.state.index());
         node.finish();
+        node.end_step();
         node
     }
 
@@ -199,25 +234,32 @@ impl Node {
         self.begin(now);
         self.take(input);
         self.finish();
+        self.end_step();
     }
 
     /// The first half of [`step`](Self::step): takes an input that is followed by others at once, and applies what it has
     /// committed. A batch must end with a step, which does the rest for all inputs together: their entries leave in one message
     /// to each peer, and in one write.
     pub fn feed(&mut self, now: Now, input: Input) {
+        self.feed_with(now, |node| node.take(input));
+    }
+
+    fn feed_with(&mut self, now: Now, take: impl FnOnce(&mut Self)) {
         if self.stopped {
             return;
         }
 
         self.begin(now);
-        self.take(input);
+        take(self);
         self.drain_raft();
         self.apply_committed();
+        self.end_step();
     }
 
     /// Advances the clocks. A leader that was stalled extends all leases by the stall, since nobody could renew them.
     fn begin(&mut self, now: Now) {
         self.refusal_reasons.clear();
+        self.keep_off_disk();
 
         let late = self.stall_before(now.time);
         self.now = Now { time: now.time.max(self.now.time), wall_ms: now.wall_ms };
@@ -253,6 +295,7 @@ impl Node {
                 self.waiting_due();
                 self.hello_due();
                 self.commit_news_due();
+                self.collection_due();
             }
             Input::Peer(envelope) => self.peer(*envelope),
             Input::PeerConnected(peer) => {
@@ -453,7 +496,8 @@ impl Node {
             Role::Follower | Role::PreCandidate | Role::Candidate => Reason::Election,
         };
 
-        let apply = if self.raft.commit() > self.state.index() { self.now.time } else { Time::FAR };
+        let can_apply = self.raft.commit() > self.state.index() && self.values.fetching.is_none();
+        let apply = if can_apply { self.now.time } else { self.values.collect_at.unwrap_or(Time::FAR) };
         [
             (self.raft.next_deadline(), raft),
             (apply, Reason::Apply),
@@ -500,7 +544,7 @@ impl Node {
     /// How many bytes are applied between the newest snapshot and the next, and how large the log may grow for slow followers.
     #[must_use]
     pub fn log_bounds(&self) -> (u64, u64) {
-        let log = &self.config.log_bytes;
+        let log = self.log_bytes();
         (log.between(self.saved_bytes), log.held_behind(self.saved_bytes).unwrap_or(0))
     }
 

@@ -1,6 +1,6 @@
 //! Answers the requests that renew a lease at the leader, without an entry.
 
-use super::{Node, refuse::refusal};
+use super::{Node, cold::Task, refuse::refusal, waiting::Requester};
 use crate::{
     mark::{self, CoverageMark},
     types::{ExecutorId, Incarnation, LeaseId, SessionId, Time},
@@ -11,9 +11,10 @@ impl Node {
     /// Answers an executor's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived.
     pub(super) fn heartbeat(
         &mut self,
-        request: &pb::HeartbeatRequest,
+        requester: Requester,
+        request: pb::HeartbeatRequest,
         heard: Time,
-    ) -> Result<pb::ClientReply, pb::Refusal> {
+    ) -> Result<(), pb::Refusal> {
         let id = ExecutorId(request.executor);
         let incarnation = Incarnation(request.incarnation);
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
@@ -42,18 +43,24 @@ impl Node {
         }
 
         let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
-        if let Some((kind, command)) = lead.report(&self.state, request) {
+        if let Some((kind, command)) = lead.report(&self.state, &request) {
             self.propose_tracked(kind, command);
         }
 
-        let index = self.state.index();
-        let reply = pb::HeartbeatReply {
-            sequence: request.sequence,
-            index: index.0,
-            desired: self.state.desired(id, &request.reports),
-            ttl_ms,
-        };
-        Ok(pb::ClientReply { index: index.0, body: Some(client_reply::Body::Heartbeat(reply)) })
+        let index = self.state.index().0;
+        let mut failure = None;
+        let desired = self.state.desired_noting(id, &request.reports, &mut failure);
+        let reply = pb::HeartbeatReply { sequence: request.sequence, index, desired, ttl_ms };
+
+        // If too many answers wait for the disk, a later heartbeat brings the specifications that lack a secret.
+        let again = || Task::Heartbeat { executor: id, reports: request.reports, reply: reply.clone() };
+        if failure.is_none() || !self.defer(requester, again()) {
+            self.answer(
+                requester,
+                pb::ClientReply { index, body: Some(client_reply::Body::Heartbeat(reply)) },
+            );
+        }
+        Ok(())
     }
 
     /// Renews the lease of a session as of `heard`, the moment when the request arrived.

@@ -10,14 +10,14 @@ use super::{
 use crate::{
     codec,
     command::{Command, Proposal, RequestId, request_limit},
-    contract::{Lane, Output},
+    contract::{Entry, Lane, Output},
     lead::ProposalKind,
     level::LARGE_REQUESTS_LEVEL,
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
     raft::{ProposeError, Role},
-    types::{Index, NodeId, RequestKey, Term},
+    types::{Index, NodeId, RequestKey},
 };
 use prost::Message as _;
 use quorate_proto::v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope};
@@ -72,8 +72,10 @@ impl Node {
         }
 
         if let Some(reply) = self.answer_locally(&caller, &request)? {
-            let denied = request.body.and_then(|body| self.denial(&caller, &body));
-            self.answer(requester, denied.unwrap_or(reply));
+            match request.body.as_ref().and_then(|body| self.denial(&caller, body)) {
+                Some(denial) => self.answer(requester, denial),
+                None => self.answer_query(requester, reply, (caller, request, self.state.time())),
+            }
             return Ok(());
         }
 
@@ -336,7 +338,12 @@ impl Node {
                     continue;
                 }
                 Question::Space(request) => self.answer_on_space(request.as_ref()),
-                Question::Request(Body::Heartbeat(request)) => self.heartbeat(&request, read.heard),
+                Question::Request(Body::Heartbeat(request)) => {
+                    match self.heartbeat(read.requester, request, read.heard) {
+                        Ok(()) => continue,
+                        Err(refusal) => Err(refusal),
+                    }
+                }
                 Question::Request(Body::WorkerHeartbeat(beat)) => self.worker_heartbeat(beat, read.heard),
                 Question::Request(Body::KeepSession(request)) => self.keep_session(&request, read.heard),
                 Question::Request(Body::ListMembers(_)) => {
@@ -346,11 +353,10 @@ impl Node {
                 Question::Request(body) => {
                     let time =
                         self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
-                    Ok(self.with_positions(self.state.query_as(
-                        &read.caller,
-                        &pb::ClientRequest { body: Some(body) },
-                        time,
-                    )))
+                    let request = pb::ClientRequest { body: Some(body) };
+                    let reply = self.with_positions(self.state.query_as(&read.caller, &request, time));
+                    self.answer_query(read.requester, reply, (read.caller, request, time));
+                    continue;
                 }
             };
 
@@ -363,7 +369,8 @@ impl Node {
 
     /// An entry was applied: the request that waits for it here gets its answer. If the entry has another term, it has replaced
     /// the proposal, which is lost.
-    pub(super) fn entry_applied(&mut self, index: Index, term: Term, reply: Option<pb::ClientReply>) {
+    pub(super) fn entry_applied(&mut self, entry: &Entry, reply: Option<pb::ClientReply>) {
+        let Entry { index, term, .. } = *entry;
         self.waiting.unrepeatable.remove(&index);
         let Some((proposed_in, requester)) = self.waiting.proposals.remove(&index) else {
             // A leader has proposed every entry of its term itself: so the client of this one has left, or its request has
@@ -380,7 +387,7 @@ impl Node {
                 if changed && !self.members_are_settled() {
                     self.waiting.changes.insert(index, (requester, reply));
                 } else {
-                    self.answer(requester, reply);
+                    self.answer_change(requester, reply, entry);
                 }
             }
             Some(_) | None => {
@@ -467,7 +474,12 @@ impl Node {
         self.answer_with(requester, reply, reason);
     }
 
-    fn answer_with(&mut self, requester: Requester, reply: pb::ClientReply, reason: RefusalReason) {
+    pub(super) fn answer_with(
+        &mut self,
+        requester: Requester,
+        reply: pb::ClientReply,
+        reason: RefusalReason,
+    ) {
         let has_reason = reason != RefusalReason::Unspecified;
 
         match requester {

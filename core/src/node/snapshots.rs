@@ -6,7 +6,7 @@ use crate::{
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
-    state::State,
+    state::{Reach, State},
     trace::TraceEvent,
     types::Index,
 };
@@ -34,8 +34,14 @@ impl Node {
         let index = self.state.index();
         let entries = self.config.snapshot_entries;
         let many = entries > 0 && index.0.saturating_sub(self.saved.0) >= entries;
+        // A checkpoint also gives back the space of the versions that were freed.
+        let freed = if self.saving.is_none() && self.saves_checkpoints() {
+            self.state.values().freed_bytes()
+        } else {
+            0
+        };
         let large =
-            self.unsaved_bytes >= self.config.log_bytes.between(self.saved_bytes) && index > self.saved;
+            self.unsaved_bytes + freed >= self.log_bytes().between(self.saved_bytes) && index > self.saved;
         if many || large {
             mark::hit_if(self.saving.is_some(), CoverageMark::SaveWaits);
             mark::hit_if(!many, CoverageMark::SaveForBytes);
@@ -54,7 +60,7 @@ impl Node {
 
     /// Saves a snapshot, unless it would delete one that a follower is being sent: that follower would have to start again,
     /// over and over while clients write. Meanwhile the log grows, up to its bound.
-    fn save_unless_sending(&mut self) {
+    pub(super) fn save_unless_sending(&mut self) {
         let in_the_way = self.raft.sends_older_snapshot();
         if in_the_way && self.may_hold() && self.mending.is_none() {
             mark::hit(CoverageMark::SaveInTheWay);
@@ -66,7 +72,7 @@ impl Node {
     /// Saves a snapshot, unless one is being saved already.
     pub(super) fn save(&mut self) {
         let index = self.state.index();
-        if self.saving.is_some() {
+        if self.saving.is_some() || self.stopped {
             return;
         }
         let Some(term) = self.raft.term_at(index) else { return };
@@ -74,8 +80,12 @@ impl Node {
         let at = LogPosition { term, index };
         self.saving = Some(at);
         self.unsaved_bytes = 0;
-        self.saved_bytes = self.state.bytes();
-        self.outputs.push_back(Output::SaveSnapshot(Box::new(Snapshot { at, state: self.state.clone() })));
+        self.saved_bytes = self.snapshot_bytes();
+        self.values.collect_at = None;
+
+        let state =
+            if self.saves_checkpoints() { self.state.seal() } else { self.state.reaching(Reach::Disk) };
+        self.outputs.push_back(Output::SaveSnapshot(Box::new(Snapshot { at, state })));
     }
 
     /// A snapshot is on the disk: decides how much of the log before it may go.
@@ -90,7 +100,7 @@ impl Node {
 
         // Some entries are kept, so that a follower that is slightly behind needs no snapshot.
         let few = Index(at.index.0.saturating_sub(self.config.trailing_entries));
-        let small = self.raft.trailing(at.index, self.config.log_bytes.trailing);
+        let small = self.raft.trailing(at.index, self.log_bytes().trailing);
         let index = few.max(small);
         let mended = self.mending.take_if(|through| *through <= at.index).is_some();
         if mended {
@@ -143,7 +153,7 @@ impl Node {
 
     /// Whether the log may keep entries for slow followers: not over its bound, and not while the cluster lacks disk space.
     fn may_hold(&self) -> bool {
-        let held = self.config.log_bytes.held_behind(self.saved_bytes);
+        let held = self.log_bytes().held_behind(self.saved_bytes);
         held.is_some_and(|most| self.raft.log_bytes() <= most) && self.state.out_of_space().is_none()
     }
 
@@ -167,7 +177,11 @@ impl Node {
             mark::hit_if(self.saving.is_some(), CoverageMark::InstalledWhileSaving);
             self.saved = at.index;
             self.unsaved_bytes = 0;
-            self.saved_bytes = self.state.bytes();
+            self.saved_bytes = self.snapshot_bytes();
+            self.values.fetching = None;
+            self.keep_off_disk();
+            self.plan_collection();
+
             self.raft.applied(at.index);
             self.follow_members(at.index);
             self.raft.forget_checkpoints();

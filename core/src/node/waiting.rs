@@ -26,6 +26,7 @@ pub(super) enum WaitsFor {
     Read(u64),
     Forwarded(u64),
     Transfer(u64),
+    Cold(u64),
 }
 
 /// A question that waits until this node has confirmed that it leads.
@@ -65,6 +66,8 @@ pub(super) struct Waiting {
     pub(super) forwarded: BTreeMap<u64, Forwarded>,
     /// Transfers of leadership, each of which waits until that node leads.
     pub(super) transfers: BTreeMap<u64, (NodeId, Requester)>,
+    /// Answers that wait for values from files, by the token of that work.
+    pub(super) cold: BTreeMap<u64, Requester>,
     /// In the order of their deadlines, because all requests have the same timeout.
     pub(super) deadlines: VecDeque<(Time, WaitsFor)>,
     /// What each request of this node's own clients waits for, so that it is found when its client leaves.
@@ -97,6 +100,7 @@ impl Waiting {
             + self.confirmed.len()
             + self.forwarded.len()
             + self.transfers.len()
+            + self.cold.len()
     }
 
     /// Checks that each waiting request has a deadline, and that no client is remembered whose request waits no more.
@@ -108,6 +112,7 @@ impl Waiting {
             .chain(reads.map(|token| WaitsFor::Read(*token)))
             .chain(self.forwarded.keys().map(|id| WaitsFor::Forwarded(*id)))
             .chain(self.transfers.keys().map(|id| WaitsFor::Transfer(*id)))
+            .chain(self.cold.keys().map(|token| WaitsFor::Cold(*token)))
             .collect();
 
         if let Some(endless) = waiting.iter().find(|it| self.deadlines.iter().all(|(_, timed)| timed != *it))
@@ -177,6 +182,7 @@ impl Waiting {
             },
             WaitsFor::Forwarded(id) => self.forwarded.remove(&id)?.key.map(Requester::Client),
             WaitsFor::Transfer(id) => self.transfers.remove(&id).map(|(_, requester)| requester),
+            WaitsFor::Cold(token) => self.cold.remove(&token),
         }
     }
 

@@ -36,12 +36,16 @@ pub use access::{Access, NOBODY, ROOT};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
 pub use keys::{KeyStatus, PUTS_STOPPED};
-pub use machine::{Applied, ApplyContext, InheritError, RecoveryBlocker, RestoreParams, State, Stats};
+pub use machine::{
+    Applied, ApplyContext, Checkpoint, Decoder, InheritError, RecoveryBlocker, RestoreParams, State, Stats,
+};
 pub(crate) use migration::worker_offline;
 pub use rights::{Mode, Rights};
 pub use shared::members::Members;
-pub(crate) use store::{Change, History, Space, Span};
-pub use store::{KeyLoadError, KeyLoader, range::Pages};
+pub(crate) use store::{Change, History, Space, Span, Values};
+pub use store::{
+    Freed, KeyLoadError, KeyLoader, Pages, Reach, StoredValues, ValueError, ValueFiles, Version as KeyVersion,
+};
 
 // Former names and paths.
 pub use crate::{

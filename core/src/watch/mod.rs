@@ -13,12 +13,15 @@ mod callers;
 mod index;
 #[cfg(test)]
 mod tests;
+mod unread;
 mod watcher;
+
+pub use unread::UnreadValues;
 
 use crate::{
     limits::WATCHES_BYTES,
     mark::{self, CoverageMark},
-    state::{Access, History, Space, State},
+    state::{Access, History, Reach, Space, State, Values},
     types::Revision,
 };
 use callers::Counts;
@@ -73,6 +76,8 @@ struct Stream {
 #[derive(Debug, Default)]
 struct Watched {
     history: History,
+    /// The values of the same state as the history.
+    values: Values,
     index: Index,
 }
 
@@ -96,7 +101,9 @@ impl Watches {
     pub fn advance(&mut self, state: &State) -> BTreeSet<StreamId> {
         let mut woken = self.follow_rights(state.access());
         for space in [Space::User, Space::System] {
-            let Watched { history, index } = &mut self.spaces[space as usize];
+            let Watched { history, values, index } = &mut self.spaces[space as usize];
+            values.clone_from(&state.store(space).values);
+
             let new = state.store(space).history();
             if history.bounds() == new.bounds() {
                 continue;
@@ -180,13 +187,9 @@ impl Watches {
             Some(RequestUnion::CreateRequest(create)) => self.create(name, create),
             Some(RequestUnion::CancelRequest(cancel)) => {
                 let id = cancel.watch_id;
-                let Some(watcher) = stream.watchers.remove(&id) else { return };
-                if watcher.backlog.is_some() {
-                    stream.behind.retain(|other| *other != id);
-                }
-                let revision = self.spaces[watcher.span.space as usize].history.revision;
-                stream.notes.push_back(WatchResponse { canceled: true, ..response(id, revision) });
-                self.forget((name, id), &watcher);
+                let canceled =
+                    self.cancel(name, id).map(|at| WatchResponse { canceled: true, ..response(id, at) });
+                self.streams.entry(name).and_modify(|stream| stream.notes.extend(canceled));
             }
             Some(RequestUnion::ProgressRequest(_)) => {
                 stream.progress_wanted = Some(self.spaces[Space::User as usize].history.revision);
@@ -198,7 +201,7 @@ impl Watches {
     fn create(&mut self, name: StreamId, request: &WatchCreateRequest) {
         let Some(stream) = self.streams.get_mut(&name) else { return };
         let span = watcher::span_of(request);
-        let Watched { history, index } = &mut self.spaces[span.space as usize];
+        let Watched { history, index, .. } = &mut self.spaces[span.space as usize];
         let mut watcher = Watcher::new(request, span, history);
         let created = |id| WatchResponse { created: true, ..response(id, history.revision) };
 
@@ -251,8 +254,47 @@ impl Watches {
         }
     }
 
-    /// The next response of a stream. Takes a bounded time, unless a single revision is huge.
+    /// The next response of a stream. Takes a bounded time, unless a single revision is huge. Waits for the disk if a value is in
+    /// a file, and cancels the watch if that cannot be read.
     pub fn poll(&mut self, name: StreamId) -> Polled {
+        let (mut reply, mut unread) = match self.poll_without_waiting(name) {
+            (Polled::Response(reply), Some(unread)) => (reply, unread),
+            (polled, _) => return polled,
+        };
+        let Err(error) = unread.fill(&mut reply, Reach::Disk) else { return Polled::Response(reply) };
+
+        self.cancel(name, reply.watch_id);
+        let cancel_reason = error.to_string();
+        Polled::Response(WatchResponse {
+            canceled: true,
+            cancel_reason,
+            events: Vec::new(),
+            fragment: false,
+            ..reply
+        })
+    }
+
+    /// Like [`poll`](Self::poll), but a response may lack values that are in files. The caller must fill those in.
+    pub fn poll_without_waiting(&mut self, name: StreamId) -> (Polled, Option<UnreadValues>) {
+        let mut unread = None;
+        let polled = self.poll_noting(name, &mut unread);
+        (polled, unread.filter(|unread| unread.bytes() > 0))
+    }
+
+    /// Ends a watch without a response. Returns the revision of its space, if there was such a watch.
+    fn cancel(&mut self, name: StreamId, id: i64) -> Option<Revision> {
+        let stream = self.streams.get_mut(&name)?;
+        let watcher = stream.watchers.remove(&id)?;
+        if watcher.backlog.is_some() {
+            stream.fragmented &= stream.behind.front() != Some(&id);
+            stream.behind.retain(|other| *other != id);
+        }
+
+        self.forget((name, id), &watcher);
+        Some(self.spaces[watcher.span.space as usize].history.revision)
+    }
+
+    fn poll_noting(&mut self, name: StreamId, unread: &mut Option<UnreadValues>) -> Polled {
         let Some(stream) = self.streams.get_mut(&name) else { return Polled::Idle };
         if !stream.fragmented {
             stream.answer_progress(&self.spaces);
@@ -263,7 +305,7 @@ impl Watches {
 
         let Some(id) = stream.behind.pop_front() else { return Polled::Idle };
         let Some(watcher) = stream.watchers.get_mut(&id) else { return Polled::Again };
-        let history = &self.spaces[watcher.span.space as usize].history;
+        let Watched { history, values, .. } = &self.spaces[watcher.span.space as usize];
         stream.turns_to_progress = stream.turns_to_progress.saturating_sub(1);
 
         if watcher.backlog.is_some_and(|backlog| backlog.first.revision < history.complete_from) {
@@ -276,7 +318,7 @@ impl Watches {
             return Polled::Response(ended);
         }
 
-        let reply = watcher.read(id, history);
+        let reply = watcher.read(id, history, unread.insert(UnreadValues::new(values.clone())));
         stream.fragmented = reply.fragment;
         if reply.fragment {
             stream.behind.push_front(id);

@@ -1,8 +1,9 @@
 //! One watch: which part of the history it has yet to read, and the events that it makes of that part.
 
+use super::unread::{Side, UnreadValues};
 use crate::{
     limits::{WATCH_BYTES, WATCH_REPLY_BYTES, WATCH_SCAN, piece},
-    state::{Change, History, Span},
+    state::{Change, History, KeyVersion, Span},
     types::Revision,
 };
 use bytes::Bytes;
@@ -108,8 +109,9 @@ impl Watcher {
         self.backlog.is_some()
     }
 
-    /// Reads a bounded part of the backlog. A revision is split only if the watch takes fragments.
-    pub(super) fn read(&mut self, id: i64, history: &History) -> WatchResponse {
+    /// Reads a bounded part of the backlog. A revision is split only if the watch takes fragments. Values that are not in
+    /// memory are left empty, and noted in `unread`.
+    pub(super) fn read(&mut self, id: i64, history: &History, unread: &mut UnreadValues) -> WatchResponse {
         let mut reply = response(id, history.revision);
         let Some(backlog) = self.backlog.take() else { return reply };
 
@@ -117,38 +119,50 @@ impl Watcher {
         for (scanned, (at, change)) in
             backlog.first.onwards(history).take_while(|(at, _)| *at <= backlog.last).enumerate()
         {
-            let event = self.event(change);
+            let is_wanted = self.wants(&change.version);
             let is_full = bytes >= WATCH_REPLY_BYTES;
             // A revision is split only before an event, so that the last fragment has one.
-            reply.fragment = at.nth > 0 && self.fragments && is_full && event.is_some();
+            reply.fragment = at.nth > 0 && self.fragments && is_full && is_wanted;
             if reply.fragment || (at.nth == 0 && (is_full || scanned >= piece(WATCH_SCAN))) {
                 self.backlog = Some(Backlog { first: at, ..backlog });
                 break;
             }
 
-            bytes += event.as_ref().map_or(0, prost::Message::encoded_len);
-            reply.events.extend(event);
+            if is_wanted {
+                let unread_before = unread.bytes();
+                let event = self.event(change, reply.events.len(), unread);
+                bytes += prost::Message::encoded_len(&event) + unread.bytes() - unread_before;
+                reply.events.push(event);
+            }
         }
 
         self.quiet &= reply.events.is_empty();
         reply
     }
 
-    /// The event for a change, unless the watch's span or filters leave it out.
-    fn event(&self, Change { version, previous, .. }: &Change) -> Option<Event> {
-        let (kind, wanted) =
-            if version.is_live() { (EventType::Put, self.puts) } else { (EventType::Delete, self.deletes) };
-        if !wanted || !self.span.contains(version.key()) {
-            return None;
-        }
+    /// Whether the watch's span and filters let this version through.
+    fn wants(&self, version: &KeyVersion) -> bool {
+        (if version.is_live() { self.puts } else { self.deletes }) && self.span.contains(version.key())
+    }
 
-        let prefix = self.span.space.prefix();
+    /// The event for a change, which has this place in its response.
+    fn event(
+        &self,
+        Change { version, previous, .. }: &Change,
+        place: usize,
+        unread: &mut UnreadValues,
+    ) -> Event {
+        let kind = if version.is_live() { EventType::Put } else { EventType::Delete };
         let previous =
             previous.as_ref().filter(|_| self.previous_after.is_some_and(|after| version.revision() > after));
-        Some(Event {
+
+        let mut show = |version: &KeyVersion, side| {
+            version.shown(self.span.space.prefix(), unread.value_or_note(version, place, side))
+        };
+        Event {
             r#type: kind.into(),
-            kv: Some(version.shown(prefix, false)),
-            prev_kv: previous.map(|it| it.shown(prefix, false)),
-        })
+            kv: Some(show(version, Side::New)),
+            prev_kv: previous.map(|previous| show(previous, Side::Previous)),
+        }
     }
 }

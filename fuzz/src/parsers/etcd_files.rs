@@ -94,7 +94,8 @@ fn check(state: &State) {
     let decoded = State::decode(state.encode()).expect("its snapshot can be read");
     assert_eq!(decoded.hash(), state.hash());
 
-    let file = backup::write(state, b"header").1.collect::<Vec<_>>().concat();
+    let file = backup::write(state, b"header").1.collect::<Result<Vec<_>, _>>();
+    let file = file.expect("all values are in memory").concat();
     let again = backup::read(&file).expect("its backup can be read").state;
     let compacted = state.key_status().compacted;
     assert_eq!((again.revision(), again.key_status().compacted), (state.revision(), compacted));

@@ -10,10 +10,13 @@ use crate::{
 };
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::state::State;
+use quorate_core::state::{State, ValueError};
 use quorate_proto::{etcd::KeyValue, v1::change_users_request::Change};
 use sha2::{Digest as _, Sha256};
-use std::iter;
+use std::{
+    iter,
+    sync::{Arc, OnceLock},
+};
 
 const CHECKSUM_BYTES: u64 = 32;
 /// The size of a database is a multiple of this, so the size of a file tells whether it has a checksum.
@@ -83,28 +86,41 @@ fn verify(file: Window<'_>) -> Checked<()> {
 }
 
 /// The size of a state's file, and its bytes in parts. `header` is kept in it for [`read`]. Passes over the whole state before it
-/// returns. The state must be of a feature level that has etcd's API.
+/// returns. The state must be of a feature level that has etcd's API. If a value cannot be read, the last item is that error.
 pub fn write<'state>(
     state: &'state State,
     header: &'state [u8],
-) -> (u64, impl Iterator<Item = Vec<u8>> + Send + 'state) {
+) -> (u64, impl Iterator<Item = Result<Vec<u8>, ValueError>> + Send + 'state) {
     let records = Vec::from_iter(state.clone().without_keys().encode());
-    let mut database = Writer::new(|| buckets(state, header, records.clone()));
+    let failure = Arc::new(OnceLock::new());
+    let mut database = Writer::new(|| buckets(state, header, records.clone(), Arc::clone(&failure)));
     let bytes = database.bytes() + CHECKSUM_BYTES;
 
     let mut checksum = Some(Sha256::new());
-    let parts = iter::from_fn(move || match database.next() {
-        Some(part) => {
-            checksum.as_mut()?.update(&part);
-            Some(part)
+    let parts = iter::from_fn(move || {
+        let part = database.next();
+        if let Some(error) = failure.get() {
+            return checksum.take().map(|_| Err(error.clone()));
         }
-        None => Some(checksum.take()?.finalize().to_vec()),
+
+        match part {
+            Some(part) => {
+                checksum.as_mut()?.update(&part);
+                Some(Ok(part))
+            }
+            None => Some(Ok(checksum.take()?.finalize().to_vec())),
+        }
     });
     (bytes, parts)
 }
 
 /// The content of a database. It names no members and no version, so that etcd 3.4 to 3.6 all restore it.
-fn buckets<'state>(state: &'state State, header: &[u8], records: Vec<Bytes>) -> Vec<Bucket<'state>> {
+fn buckets<'state>(
+    state: &'state State,
+    header: &[u8],
+    records: Vec<Bytes>,
+    failure: Arc<OnceLock<ValueError>>,
+) -> Vec<Bucket<'state>> {
     let Accounts { enabled, users, roles } = Accounts::of(state.access());
     let auth_revision = state.access().settings().changes.saturating_add(1);
     let auth = [
@@ -130,7 +146,7 @@ fn buckets<'state>(state: &'state State, header: &[u8], records: Vec<Bytes>) -> 
         filled(bucket::ROLES, roles.into_iter().map(|role| (role.name.clone(), role.encode_to_vec()))),
         filled(bucket::USERS, users.into_iter().map(|user| (user.name.clone(), user.encode_to_vec()))),
         filled(bucket::CLUSTER, none()),
-        filled(bucket::KEYS, versions(state)),
+        filled(bucket::KEYS, versions(state, failure)),
         filled(
             bucket::LEASES,
             leases.into_iter().map(|lease| (lease.id.to_be_bytes(), lease.encode_to_vec())),
@@ -149,10 +165,14 @@ fn filled<'state>(
     (name, Box::new(pairs.map(|(key, value)| (key.into(), value))))
 }
 
-/// Each version of each key, under its position.
-fn versions(state: &State) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + Send {
+/// Each version of each key, under its position. They end at a value that cannot be read, and `failure` says why.
+fn versions(
+    state: &State,
+    failure: Arc<OnceLock<ValueError>>,
+) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + Send {
     let mut last = Position::default();
-    state.key_versions().map(move |version| {
+    let readable = state.key_versions().map_while(move |read| read.map_err(|error| failure.set(error)).ok());
+    readable.map(move |version| {
         let revision = version.mod_revision;
         let step = if revision == last.revision { last.step + 1 } else { 0 };
         last = Position { revision, step, is_deletion: version.version == 0 };

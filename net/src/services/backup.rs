@@ -12,7 +12,14 @@ use crate::{
     },
 };
 use futures::{StreamExt as _, TryStreamExt as _};
-use quorate_core::{command::is_bcrypt, contract::Snapshot, level::KEYS_LEVEL, state::State, types::Index};
+use quorate_core::{
+    command::is_bcrypt,
+    contract::Snapshot,
+    level::KEYS_LEVEL,
+    limits::SNAPSHOT_CHUNK_BYTES,
+    state::{State, ValueError},
+    types::Index,
+};
 use quorate_proto::v1::{self as pb, RefusalCode};
 use std::sync::Arc;
 use tonic::Status;
@@ -124,7 +131,11 @@ impl Upload {
             return false;
         }
 
-        for chunk in state.encode() {
+        for chunk in state.try_encode_in(SNAPSHOT_CHUNK_BYTES) {
+            let chunk = match chunk {
+                Ok(chunk) => chunk,
+                Err(error) => return self.fail(error).await,
+            };
             let Some(bytes) = writer.chunk(&chunk) else { return false };
             if !self.send(bytes, 0).await {
                 return false;
@@ -146,12 +157,22 @@ impl Upload {
         let (header, _) = header.encode();
         let (mut remaining, parts) = quorate_etcd_files::backup::write(state, &header);
         for part in parts {
+            let part = match part {
+                Ok(part) => part,
+                Err(error) => return self.fail(error).await,
+            };
             remaining -= part.len() as u64;
             if !self.send(part, remaining).await {
                 return false;
             }
         }
         true
+    }
+
+    /// Tells the client why the snapshot ends here. Returns false.
+    async fn fail(&self, error: ValueError) -> bool {
+        timeout(BACKUP_STALL, self.sender.send(Err(status_of(&error.into())))).await;
+        false
     }
 
     async fn send(&self, data: Vec<u8>, remaining: u64) -> bool {

@@ -165,8 +165,9 @@ impl Tables {
         view: &View<'_>,
         executor: ExecutorId,
         reports: &[pb::AttemptReport],
+        failure: &mut Option<super::ValueError>,
     ) -> Vec<pb::DesiredAttempt> {
-        desired::set(self, view, executor, reports)
+        desired::set(self, view, executor, reports, failure)
     }
 
     /// See [`State::news`](crate::state::State::news).

@@ -163,7 +163,7 @@ impl Tables {
         for (at, pb::Secret { key, .. }) in
             wanted.options().secrets.iter().enumerate().filter(|(_, it)| !it.key.is_empty())
         {
-            if view.user_keys.get(key.as_bytes()).is_none_or(|item| item.value().len() > PAIR_VALUE_BYTES) {
+            if view.user_keys.get(key.as_bytes()).is_none_or(|item| item.value_bytes() > PAIR_VALUE_BYTES) {
                 warnings.push(format!(
                     "secrets[{at}].key is {key:?}: there is no such key of at most {PAIR_VALUE_BYTES} bytes"
                 ));

@@ -3,20 +3,24 @@
 use super::{Tables, Txn, leases, names};
 use crate::{
     key_error::KeyError,
-    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL},
-    limits::{REQUEST_BYTES, TXN_OPERATIONS},
-    refuse::precondition,
+    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, VALUE_FILES_LEVEL},
+    limits::{COMPARED_VALUE_BYTES, REQUEST_BYTES, TXN_OPERATIONS},
+    refuse::{exhausted, precondition, unavailable},
     state::{
         feature::Outcome,
         shared::View,
-        store::{Numbers, Space, Store, Version, range::Budget, txn::Plan},
+        store::{
+            Numbers, Reach, Space, Store, Version,
+            range::Budget,
+            txn::{Plan, decisive_versions},
+        },
     },
     types::Revision,
 };
 use pb::{client_reply::Body, keys_reply::Answer, keys_request::Call};
 use prost::Message as _;
 use quorate_proto::{
-    etcd::{KeyValue, TxnRequest, request_op::Request},
+    etcd::{TxnRequest, request_op::Request},
     v1 as pb,
 };
 
@@ -54,9 +58,42 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
         Some(Call::TimeToLive(_)) | None => {}
     }
 
+    // A node completes an answer that lacks values, beside its loop. Whoever waits for the disk has failed to read one.
+    if let Some(error) = budget.failure.as_ref().filter(|_| txn.user_keys().values.reach != Reach::Memory) {
+        return Err(unavailable(error.to_string()));
+    }
+
     let revision = txn.user_keys().revision();
     let changed = revision > before;
-    Ok(Body::Keys(pb::KeysReply { revision: revision.signed(), changed, cut: budget.exceeded, answer }))
+    let cut = budget.exceeded || budget.failure.is_some();
+    Ok(Body::Keys(pb::KeysReply { revision: revision.signed(), changed, cut, answer }))
+}
+
+/// The versions whose values must come from the files before a transaction is applied. Those are the values that decide it; with
+/// `keeps_answer` also those that it shows, because the answer then becomes a part of the state.
+pub(crate) fn cold_versions(
+    tables: &Tables,
+    view: &View<'_>,
+    request: &TxnRequest,
+    keeps_answer: bool,
+) -> Vec<Version> {
+    let store = view.user_keys;
+    let mut cold = Vec::new();
+    if check_size(view, Space::User, request).is_ok() {
+        decisive_versions(store, request, &mut |it| {
+            cold.extend(store.values.is_cold(it).then(|| it.clone()));
+        });
+    }
+
+    if cold.is_empty()
+        && keeps_answer
+        && let Ok(plan) = plan(tables, view, Space::User, request)
+    {
+        let mut budget = Budget::reply();
+        plan.run(&mut store.clone(), &mut budget);
+        return budget.missing;
+    }
+    cold
 }
 
 /// Decides a transaction's comparisons and finds its errors, without changing anything.
@@ -65,14 +102,29 @@ pub(crate) fn plan<'a>(
     view: &View<'_>,
     space: Space,
     request: &'a TxnRequest,
-) -> Result<Plan<'a>, KeyError> {
+) -> Result<Plan<'a>, pb::Refusal> {
+    check_size(view, space, request)?;
+    Plan::new(view.store(space), request, &|lease| tables.leases.get(lease).is_some())
+}
+
+/// Refuses a transaction with too many operations, or one that needs too many values in memory at once.
+fn check_size(view: &View<'_>, space: Space, request: &TxnRequest) -> Result<(), pb::Refusal> {
     let most =
         Some(view.shared.key_limits.txn_operations).filter(|most| *most > 0).unwrap_or(TXN_OPERATIONS.1);
     if operations(request) > most as usize {
-        return Err(KeyError::TooManyOperations);
+        return Err(KeyError::TooManyOperations.into());
     }
 
-    Plan::new(view.store(space), request, &|lease| tables.leases.get(lease).is_some())
+    let mut bytes = 0;
+    if view.level >= VALUE_FILES_LEVEL {
+        decisive_versions(view.store(space), request, &mut |version| bytes += version.value_bytes());
+    }
+    if bytes > COMPARED_VALUE_BYTES {
+        return Err(exhausted(format!(
+            "the transaction compares or keeps {bytes} bytes of values: {COMPARED_VALUE_BYTES} is the limit; compare revisions instead"
+        )));
+    }
+    Ok(())
 }
 
 /// Counts a transaction's operations as etcd does: its longest list, plus the largest count of a nested transaction.
@@ -114,12 +166,12 @@ fn import(txn: &mut Txn<'_>, keys: &pb::ImportedKeys) -> Result<(), pb::Refusal>
     txn.admit_keys(keys.items.iter().map(|item| (item.key.len() + item.value.len()) as u64).sum())?;
 
     let unsigned = |revision: i64| Revision::asked(revision).unwrap_or_default();
-    let version = |item: &KeyValue| {
+    let versions = keys.items.iter().map(|item| {
         let created = unsigned(item.create_revision);
         let revision = unsigned(item.mod_revision);
         let numbers = Numbers { created, revision, puts: item.version.cast_unsigned(), lease: item.lease };
-        Version::new(&item.key, &item.value, numbers)
-    };
-    txn.user_keys_mut().import(unsigned(keys.revision), keys.items.iter().map(version));
+        (&item.key[..], &item.value[..], numbers)
+    });
+    txn.user_keys_mut().import(unsigned(keys.revision), versions);
     Ok(())
 }

@@ -14,7 +14,7 @@ use super::{
     feature::{Feature, Handled, Outcome, Restore, RestoreStep},
     rights::{Rights, Verdict},
     shared::View,
-    store::range::Budget,
+    store::{Version, range::Budget},
     txn::ApplyTxn,
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
     types::{ClusterTime, NodeId},
 };
 use imbl::OrdMap;
-use pb::{client_reply::Body as Reply, client_request::Body as Request};
+use pb::{client_reply::Body as Reply, client_request::Body as Request, keys_request::Call};
 use quorate_proto::v1 as pb;
 
 /// What is recorded about the users' keys. The keys themselves are in the user store.
@@ -38,6 +38,22 @@ pub(crate) struct Tables {
 
 /// An entry as this feature's rules see it.
 pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
+
+impl Tables {
+    /// The versions whose values must come from the files before this command is applied.
+    pub(crate) fn cold_versions(&self, view: &View<'_>, command: &Command) -> Vec<Version> {
+        let store = view.user_keys;
+        match command.bare() {
+            Command::CompareAndSet { key, .. } => {
+                Vec::from_iter(store.get(key).filter(|version| store.values.is_cold(version)).cloned())
+            }
+            Command::Keys { request, once } if let Some(Call::Txn(txn)) = &request.call => {
+                calls::cold_versions(self, view, txn, *once)
+            }
+            _ => Vec::new(),
+        }
+    }
+}
 
 impl Feature for Tables {
     fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {

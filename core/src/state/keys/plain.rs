@@ -11,7 +11,7 @@ use crate::{
         page::Page,
         rights::Rights,
         shared::View,
-        store::{Space, Store, Version},
+        store::{Space, Store, ValueError, Version},
     },
 };
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub(crate) fn put(txn: &mut Txn<'_>, key: &Bytes, value: &Bytes) -> Outcome {
     txn.admit_keys((key.len() + value.len()) as u64)?;
 
     let store = txn.user_keys_mut();
-    store.put(key, value);
+    store.put_at(store.revision().next(), key, value, 0);
     Ok(Body::Put(pb::PutReply { revision: store.revision().0 }))
 }
 
@@ -42,31 +42,37 @@ pub(crate) fn compare_and_set(txn: &mut Txn<'_>, key: &Bytes, expected: &Expecte
     let item = store.get(key);
     let succeeded = match expected {
         Expected::Absent => item.is_none(),
-        Expected::Value(value) => item.is_some_and(|item| item.value() == value),
+        Expected::Value(value) => {
+            item.map(|item| store.values.get(item)).transpose()?.as_ref() == Some(value)
+        }
         Expected::ModRevision(revision) => item.is_some_and(|item| item.revision().0 == *revision),
     };
     mark::hit_if(!succeeded, CoverageMark::CompareFailed);
     mark::hit_if(succeeded && matches!(expected, Expected::ModRevision(_)), CoverageMark::CompareRevision);
 
     if succeeded {
-        store.put(key, value);
+        store.put_at(store.revision().next(), key, value, 0);
     }
 
-    let current = store.get(key).map(|item| key_value(item, b"", false));
+    let current = store.get(key).map(|item| key_value(store, item, b"", false)).transpose()?;
     Ok(Body::CompareAndSet(pb::CompareAndSetReply { revision: store.revision().0, succeeded, current }))
 }
 
 /// A version as clients of `quorate.v1` see it, with `prefix` in front of its key.
-fn key_value(version: &Version, prefix: &[u8], keys_only: bool) -> pb::KeyValue {
-    let shown = version.shown(prefix, keys_only);
+fn key_value(
+    store: &Store,
+    version: &Version,
+    prefix: &[u8],
+    keys_only: bool,
+) -> Result<pb::KeyValue, ValueError> {
     let numbers = version.numbers();
-    pb::KeyValue {
-        key: shown.key,
-        value: shown.value,
+    Ok(pb::KeyValue {
+        key: [prefix, version.key()].concat().into(),
+        value: if keys_only { Bytes::new() } else { store.values.get(version)? },
         create_revision: numbers.created.0,
         mod_revision: numbers.revision.0,
         version: numbers.puts,
-    }
+    })
 }
 
 /// The store that a key belongs to, the prefix that the store's own keys lack, and the key without that prefix.
@@ -88,7 +94,8 @@ pub(crate) fn get(view: &View<'_>, request: &pb::GetRequest) -> Outcome {
         return Err(invalid(format!("key has {} bytes: it must have 1 to {KEY_BYTES}", request.key.len())));
     }
 
-    let item = store.get(key).filter(|_| !is_secret(lacks, key)).map(|item| key_value(item, lacks, false));
+    let version = store.get(key).filter(|_| !is_secret(lacks, key));
+    let item = version.map(|version| key_value(store, version, lacks, false)).transpose()?;
     Ok(Body::Get(pb::GetReply { revision: store.revision().0, item }))
 }
 
@@ -110,7 +117,7 @@ pub(crate) fn list(view: &View<'_>, rights: &Rights<'_>, request: &pb::ListReque
         rights.readable(store, space, after.unwrap_or(prefix)).skip_while(|item| Some(item.key()) == after);
     let later = later.take_while(|item| !is_secret(lacks, item.key()));
     for item in later.take_while(|item| item.key().starts_with(prefix)) {
-        let item = key_value(item, lacks, request.keys_only);
+        let item = key_value(store, item, lacks, request.keys_only)?;
         if !page.takes(&item) {
             reply.more = true;
             break;

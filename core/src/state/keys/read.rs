@@ -60,6 +60,9 @@ impl Tables {
         };
 
         mark::hit_if(budget.exceeded, CoverageMark::KeysCut);
+        if !budget.exceeded {
+            budget.has_all_values()?;
+        }
         Ok(pb::KeysReply {
             revision: store.revision().signed(),
             changed: false,
@@ -90,17 +93,20 @@ impl Tables {
         view: &View<'_>,
         request: &pb::KeysRequest,
         cut: &pb::KeysReply,
+        mut budget: Budget,
     ) -> Result<pb::KeysReply, pb::Refusal> {
         let (Some(Call::Txn(txn)), false) = (&request.call, request.only_reads()) else {
-            return self.read(view, request, view.time, Budget::UNLIMITED);
+            return self.read(view, request, view.time, budget);
         };
 
         // The request was a change: run it again on a copy of the keys as they were before it.
         let before = Revision::asked(cut.revision - i64::from(cut.changed)).unwrap_or_default();
         let mut store = view.user_keys.clone().rewound(before).ok_or(KeyError::TimedOut)?;
         let plan = Plan::new(&store, txn, &|_| true).map_err(|_| KeyError::TimedOut)?;
-        let answer = Some(Answer::Txn(plan.run(&mut store, &mut { Budget::UNLIMITED })));
-        Ok(pb::KeysReply { cut: false, answer, ..*cut })
+        let answer = Some(Answer::Txn(plan.run(&mut store, &mut budget)));
+
+        budget.has_all_values()?;
+        Ok(pb::KeysReply { cut: budget.exceeded, answer, ..*cut })
     }
 }
 

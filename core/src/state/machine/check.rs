@@ -10,7 +10,7 @@ impl State {
     /// The first difference.
     pub fn check_touched(&self, touched: &[RecordKey]) -> Result<(), String> {
         for key in touched {
-            let stored = self.contents.records.get(&key.bytes()).map_or(&[][..], Version::value);
+            let stored = self.contents.records.get(&key.bytes()).map_or(&[][..], Version::record);
             if !self.tables.agree(key, stored).map_err(|why| format!("record {key:?}: {why}"))? {
                 return Err(format!("{key:?}: the table holds another record than the store"));
             }

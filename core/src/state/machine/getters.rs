@@ -8,7 +8,7 @@ use crate::{
         keys::KeyStatus,
         rights::{Mode, Rights},
         shared::members::Members,
-        store::{Space, Span, Store, range::Pages},
+        store::{Pages, Space, Span, Store, ValueError, range::Budget},
     },
     types::{
         ClusterTime, ExecutorId, Index, JobId, LeaseId, NodeId, ParticipantId, Revision, SessionId, TaskKey,
@@ -200,7 +200,7 @@ impl State {
         request: &pb::KeysRequest,
         cut: &pb::KeysReply,
     ) -> Result<pb::KeysReply, pb::Refusal> {
-        self.tables.keys.complete(&self.view(), request, cut)
+        self.tables.keys.complete(&self.view(), request, cut, Budget::unlimited())
     }
 
     /// The leases of keys, in order of their ids.
@@ -275,7 +275,17 @@ impl State {
     /// known, up to a limit.
     #[must_use]
     pub fn desired(&self, executor: ExecutorId, reports: &[pb::AttemptReport]) -> Vec<pb::DesiredAttempt> {
-        self.tables.jobs.desired(&self.view(), executor, reports)
+        self.desired_noting(executor, reports, &mut None)
+    }
+
+    /// Like [`desired`](Self::desired). If a specification is left out because a secret cannot be read, `failure` says why.
+    pub(crate) fn desired_noting(
+        &self,
+        executor: ExecutorId,
+        reports: &[pb::AttemptReport],
+        failure: &mut Option<ValueError>,
+    ) -> Vec<pb::DesiredAttempt> {
+        self.tables.jobs.desired(&self.view(), executor, reports, failure)
     }
 
     /// Those of an executor's reports that would change the state, and so are worth an entry.
@@ -284,9 +294,10 @@ impl State {
         self.tables.jobs.news(executor, reports)
     }
 
-    /// What the executor of a task starts: the version of its attempt, with the values of its secrets.
+    /// What the executor of a task starts: the version of its attempt, with the values of its secrets. `None` also if one of
+    /// those is not in memory: the answer to the executor's next heartbeat then brings the attempt.
     pub(crate) fn launch(&self, key: &TaskKey) -> Option<pb::JobSpecification> {
-        self.tables.jobs.launch(&self.view(), key)
+        self.tables.jobs.launch(&self.view(), key).ok()?
     }
 
     /// Whether `Place` would place a task at this time.

@@ -2,16 +2,19 @@
 
 mod apply;
 mod check;
+mod checkpoint;
+mod decoder;
 mod getters;
 mod level;
 mod offline;
-
 mod query;
 mod restore;
 mod snapshot;
 mod stats;
 
 pub use apply::{Applied, ApplyContext};
+pub use checkpoint::Checkpoint;
+pub use decoder::Decoder;
 pub use restore::{InheritError, RecoveryBlocker, RestoreParams};
 pub use stats::Stats;
 
@@ -20,7 +23,7 @@ use super::{
     feature::{Feature, Outcome},
     hash::{Kind, Sum, digest},
     shared::{Contents, View},
-    store::Version,
+    store::{ValueError, Version},
     txn::{ApplyTxn, Effects},
 };
 use crate::{codec::CodecError, level::KEYS_LEVEL, types::StateHash};
@@ -33,6 +36,8 @@ use quorate_proto::v1 as pb;
 pub struct State {
     contents: Contents,
     tables: AllTables,
+    /// Set in the clone that a node hands out to be saved as a [`Checkpoint`].
+    is_sealed: bool,
 }
 
 /// All features, in their order.
@@ -107,7 +112,8 @@ impl State {
         StateHash(all.0)
     }
 
-    /// The state as chunks of at most [`SNAPSHOT_CHUNK_BYTES`](crate::limits::SNAPSHOT_CHUNK_BYTES); at least one.
+    /// The state as chunks of at most [`SNAPSHOT_CHUNK_BYTES`](crate::limits::SNAPSHOT_CHUNK_BYTES); at least one. They end too
+    /// soon if a value cannot be read from its file: [`try_encode_in`](Self::try_encode_in) says why.
     pub fn encode(&self) -> impl Iterator<Item = Bytes> {
         self.encode_in(crate::limits::SNAPSHOT_CHUNK_BYTES)
     }
@@ -115,6 +121,11 @@ impl State {
     /// Like [`encode`](Self::encode), in smaller chunks: see
     /// [`FlowControl::snapshot_chunk_bytes`](crate::contract::FlowControl::snapshot_chunk_bytes).
     pub fn encode_in(&self, chunk_bytes: usize) -> impl Iterator<Item = Bytes> {
+        self.try_encode_in(chunk_bytes).map_while(Result::ok)
+    }
+
+    /// Like [`encode_in`](Self::encode_in). If a value cannot be read from its file, the last item is that error.
+    pub fn try_encode_in(&self, chunk_bytes: usize) -> impl Iterator<Item = Result<Bytes, ValueError>> {
         snapshot::encode(self, chunk_bytes)
     }
 
@@ -129,8 +140,10 @@ impl State {
     ///
     /// # Errors
     /// What does not decode, and where.
-    pub fn decode(chunks: impl Iterator<Item = Bytes>) -> Result<Self, CodecError> {
-        snapshot::decode(chunks)
+    pub fn decode(mut chunks: impl Iterator<Item = Bytes>) -> Result<Self, CodecError> {
+        let mut decoder = Decoder::default();
+        chunks.try_for_each(|chunk| decoder.push(&chunk))?;
+        decoder.finish()
     }
 }
 
@@ -138,13 +151,16 @@ impl State {
 fn load_record(tables: &mut AllTables, item: &Version) -> Result<(), CodecError> {
     let bad = |why: String| CodecError(format!("record {}: {why}", String::from_utf8_lossy(item.key())));
     let key = RecordKey::parse(item.key()).ok_or_else(|| bad("no such kind of key".to_owned()))?;
-    tables.load(&key, item.value()).map_err(bad)
+    tables.load(&key, item.record()).map_err(bad)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{state::store::Numbers, types::Revision};
+    use crate::{
+        state::store::{Numbers, Space, Store},
+        types::Revision,
+    };
     use prost::Message as _;
 
     #[test]
@@ -152,7 +168,7 @@ mod tests {
         let mut tables = AllTables::default();
         let mut restore = |key: &str, value: Vec<u8>| {
             let numbers = Numbers { created: Revision(1), revision: Revision(1), puts: 1, lease: 0 };
-            load_record(&mut tables, &Version::new(key.as_bytes(), &value, numbers))
+            load_record(&mut tables, &Store::new(Space::System).values.add(key.as_bytes(), &value, numbers))
         };
         let job = |id: &str| {
             let specification = Some(pb::JobSpecification::default());

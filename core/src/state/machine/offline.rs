@@ -4,7 +4,7 @@ use super::State;
 use crate::{
     command::Command,
     level::KEYS_LEVEL,
-    state::store::{KeyLoadError, KeyLoader, Space, Store},
+    state::store::{KeyLoadError, KeyLoader, Space, Store, ValueError},
 };
 use pb::client_reply::Body;
 use quorate_proto::{etcd::KeyValue, v1 as pb};
@@ -48,8 +48,9 @@ impl State {
     }
 
     /// All versions of the users' keys in the order of their revisions, as a [`KeyLoader`] takes them.
-    pub fn key_versions(&self) -> impl Iterator<Item = KeyValue> + Send {
-        self.contents.user_keys.versions_by_revision().map(|version| version.shown(&[], false))
+    pub fn key_versions(&self) -> impl Iterator<Item = Result<KeyValue, ValueError>> + Send {
+        let store = &self.contents.user_keys;
+        store.versions_by_revision().map(|version| Ok(version.shown(&[], store.values.get(version)?)))
     }
 
     /// Whether any key has this lease.

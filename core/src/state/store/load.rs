@@ -1,8 +1,8 @@
 //! Fills a store with keys and their history, as another store has them.
 
-use super::{History, Numbers, Space, Store, Version};
+use super::{History, Numbers, Space, Store, Version, shown_key as shown};
 use crate::{
-    limits::{FRAME_PREFIX, LOADED_KEY_BYTES, SHOWN_KEY_BYTES},
+    limits::{FRAME_PREFIX, LOADED_KEY_BYTES},
     types::Revision,
 };
 use quorate_proto::etcd::KeyValue;
@@ -61,16 +61,16 @@ impl KeyLoader {
             puts: u64::try_from(item.version).map_err(|_| impossible())?,
             lease: item.lease,
         };
-        let version = Version::new(&item.key, &item.value, numbers);
         if item.key.is_empty() || numbers.revision < self.store.revision().max(Revision(1)) {
             return Err(impossible());
         }
 
-        let newest = self.store.keys.get(version.key()).map(|slot| slot.newest.revision());
+        let newest = self.store.keys.get(&item.key).map(|slot| slot.newest.revision());
         if numbers.revision >= self.compacted && newest == Some(numbers.revision) {
             return Err(KeyLoadError::Twice { key: shown(&item.key), revision: item.mod_revision });
         }
 
+        let version = self.store.values.add(&item.key, &item.value, numbers);
         let fits = if numbers.revision < self.compacted {
             self.add_to_base(version)
         } else {
@@ -83,8 +83,7 @@ impl KeyLoader {
         self.store.history.revision = version.revision();
         let fits = self.store.is_plausible(&version);
         if fits {
-            self.store
-                .change(version.key(), |old| (old.is_some() || version.is_live()).then(|| version.clone()));
+            self.store.change(version.key(), |_, _| Some(version.clone()));
         }
         fits
     }
@@ -99,6 +98,7 @@ impl KeyLoader {
             && self.store.get(version.key()).is_none()
         {
             self.store.history.complete_from = self.compacted.next();
+            self.store.values.release(&version);
             return true;
         }
         self.store.restore_change(version)
@@ -122,7 +122,7 @@ impl KeyLoader {
         self.begin_history();
 
         for version in self.store.versions() {
-            let bytes = version.key().len() + version.value().len();
+            let bytes = version.key().len() + version.value_bytes();
             if version.key().starts_with(FRAME_PREFIX) {
                 return Err(KeyLoadError::Reserved { key: shown(version.key()) });
             }
@@ -140,9 +140,4 @@ fn revision(number: i64) -> Result<Revision, KeyLoadError> {
     } else {
         Err(KeyLoadError::Revision(number))
     }
-}
-
-/// The beginning of a key, for a message.
-fn shown(key: &[u8]) -> String {
-    key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii().to_string()
 }

@@ -3,27 +3,34 @@
 //! It has two views of the same [`Version`]s: by key (`tree`), and by revision (`history`). What it keeps is always a **base**,
 //! the keys as they were before the oldest change, and all changes since then. A snapshot has just these two.
 //!
+//! The values of the users' keys are apart from their versions (`values`), so that they can leave memory.
+//!
 //! The history of the users' keys is replicated. That of the records is each master's own: it is short, and in no hash or
 //! snapshot.
 
 mod history;
 mod load;
-
+mod pages;
 pub(crate) mod range;
 mod span;
 #[cfg(test)]
 mod tests;
 mod tree;
 pub(crate) mod txn;
+mod values;
 mod version;
 
 pub(crate) use history::{Change, History};
 pub use load::{KeyLoadError, KeyLoader};
+pub use pages::Pages;
 pub(crate) use span::{End, Span};
-pub(crate) use version::{Numbers, Version};
+pub(crate) use values::Values;
+pub use values::{Freed, Reach, StoredValues, ValueError, ValueFiles};
+pub(crate) use version::Numbers;
+pub use version::Version;
 
 use crate::{
-    limits::{FRAME_HISTORY, FRAME_HISTORY_BYTES, FRAME_PREFIX},
+    limits::{FRAME_HISTORY, FRAME_HISTORY_BYTES, FRAME_PREFIX, SHOWN_KEY_BYTES},
     state::hash::{Kind, Sum, digest},
     types::Revision,
 };
@@ -51,12 +58,24 @@ impl Space {
     }
 }
 
+/// The beginning of a key, for a message.
+fn shown_key(key: &[u8]) -> String {
+    key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii().to_string()
+}
+
+/// The numbers of the version that a put makes of a key's live one.
+fn numbers_after(old: Option<&Version>, revision: Revision, lease: i64) -> Numbers {
+    let (created, puts) = old.map(Version::numbers).map_or((revision, 0), |old| (old.created, old.puts));
+    Numbers { created, revision, puts: puts.saturating_add(1), lease }
+}
+
 /// The keys of one space, with their history. Cloning it takes constant time.
 #[derive(Clone, Debug)]
 pub(crate) struct Store {
     space: Space,
     keys: Tree,
     history: History,
+    pub(crate) values: Values,
     /// False below feature level 5: a version is freed when it is replaced.
     keeps_history: bool,
     /// The live keys that have a lease, by their leases.
@@ -81,6 +100,7 @@ impl Store {
             space,
             keys: Tree::default(),
             history: History::after(revision),
+            values: Values::new(space),
             keeps_history: false,
             leased: OrdSet::new(),
             sum: Sum::default(),
@@ -185,9 +205,10 @@ impl Store {
         !self.leased.is_empty()
     }
 
-    /// Sets a key, in a revision of its own.
+    /// Sets a key to a copy of a value, in a revision of its own.
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) {
-        self.put_at(self.revision().next(), key, value, 0);
+        let revision = self.revision().next();
+        self.change(key, |old, values| Some(values.add(key, value, numbers_after(old, revision, 0))));
     }
 
     /// Deletes a key, in a revision of its own. Returns false if there was no such key; the revision then stays.
@@ -196,17 +217,21 @@ impl Store {
     }
 
     /// Sets a key, as a part of this revision. Returns what it held.
-    fn put_at(&mut self, revision: Revision, key: &[u8], value: &[u8], lease: i64) -> Option<Version> {
-        self.change(key, |old| {
-            let (created, puts) =
-                old.map(Version::numbers).map_or((revision, 0), |old| (old.created, old.puts));
-            Some(Version::new(key, value, Numbers { created, revision, puts: puts.saturating_add(1), lease }))
+    pub(crate) fn put_at(
+        &mut self,
+        revision: Revision,
+        key: &[u8],
+        value: &Bytes,
+        lease: i64,
+    ) -> Option<Version> {
+        self.change(key, |old, values| {
+            Some(values.add_shared(key, value, numbers_after(old, revision, lease)))
         })
     }
 
     /// Deletes a key, as a part of this revision. Returns what it held.
     pub(crate) fn delete_at(&mut self, revision: Revision, key: &[u8]) -> Option<Version> {
-        self.change(key, |old| old.map(|_| Version::tombstone(key, revision)))
+        self.change(key, |old, values| old.map(|_| values.add(key, &[], Numbers::tombstone(revision))))
     }
 
     /// Gives a key the version that `make` derives from its live one, and keeps hash and history in step. Returns the version
@@ -214,15 +239,20 @@ impl Store {
     fn change(
         &mut self,
         key: &[u8],
-        make: impl FnOnce(Option<&Version>) -> Option<Version>,
+        make: impl FnOnce(Option<&Version>, &mut Values) -> Option<Version>,
     ) -> Option<Version> {
         let keeps = self.keeps_history;
         let (old, new) = self.keys.edit(key, |slot| {
             let old = slot.as_ref().map(|slot| &slot.newest).filter(|it| it.is_live()).cloned();
-            let new = make(old.as_ref())?;
-            slot.take_if(|_| !keeps);
+            let new = make(old.as_ref(), &mut self.values)?;
+            if let Some(replaced) = slot.take_if(|_| !keeps) {
+                self.values.release(&replaced.newest);
+            }
+
             if keeps || new.is_live() {
                 Slot::push(slot, new.clone());
+            } else {
+                self.values.release(&new);
             }
             Some((old, new))
         })?;
@@ -246,9 +276,9 @@ impl Store {
 
     /// Keeps sum, size and leases in step with the live keys. Returns the digest of the old version, or 0.
     fn account(&mut self, old: Option<&Version>, new: Option<&Version>) -> u128 {
-        let replaced = old.map_or(0, |old| self.digest(old));
+        let replaced = old.map_or(0, Version::digest);
         let leased = |it: &Version| {
-            let lease = it.numbers().lease;
+            let lease = it.lease();
             (lease != 0).then(|| (lease, Bytes::copy_from_slice(it.key())))
         };
 
@@ -261,7 +291,7 @@ impl Store {
         }
         if let Some(new) = new.filter(|it| it.is_live()) {
             self.bytes += new.bytes();
-            self.sum.add(self.digest(new));
+            self.sum.add(new.digest());
             self.leased.extend(leased(new));
         }
         replaced
@@ -282,12 +312,14 @@ impl Store {
     fn free_oldest(&mut self) -> bool {
         let Some(Change { version, previous, .. }) = self.history.pop_oldest() else { return false };
         if let Some(previous) = previous {
-            self.replaced.take(self.digest(&previous));
+            self.replaced.take(previous.digest());
+            self.values.release(&previous);
             self.keys.edit(version.key(), |slot| {
                 Slot::pop_oldest(slot);
                 // The base has no tombstones.
                 if !version.is_live() {
                     Slot::pop_oldest(slot);
+                    self.values.release(&version);
                 }
             });
         }
@@ -305,7 +337,8 @@ impl Store {
             let undone = self.history.pop_newest()?;
             self.keys.edit(undone.version.key(), Slot::pop_newest);
             self.account(Some(&undone.version), undone.previous.as_ref());
-            self.replaced.take(undone.previous.map_or(0, |it| self.digest(&it)));
+            self.replaced.take(undone.previous.as_ref().map_or(0, Version::digest));
+            self.values.release(&undone.version);
         }
 
         self.history.revision = revision;
@@ -314,11 +347,15 @@ impl Store {
     }
 
     /// Sets or deletes keys with the revisions that another store gave them. The history begins again after them.
-    pub(crate) fn import(&mut self, revision: Revision, versions: impl Iterator<Item = Version>) {
+    pub(crate) fn import<'a>(
+        &mut self,
+        revision: Revision,
+        versions: impl Iterator<Item = (&'a [u8], &'a [u8], Numbers)>,
+    ) {
         self.keep_history(false);
         self.raise(revision);
-        for version in versions {
-            self.change(version.key(), |_| Some(version.clone()));
+        for (key, value, numbers) in versions {
+            self.change(key, |_, values| Some(values.add(key, value, numbers)));
         }
         self.keep_history(true);
     }
@@ -342,13 +379,29 @@ impl Store {
         const NUMBERS_BYTES: usize = 1024;
 
         let is_large = |it: &&Version| {
-            it.key().len() + it.value().len() + NUMBERS_BYTES > crate::limits::SMALL_ENTRY_BYTES
+            it.key().len() + it.value_bytes() + NUMBERS_BYTES > crate::limits::SMALL_ENTRY_BYTES
         };
         self.versions().find(is_large).map(Version::key)
     }
 
+    /// The version that a revision made of a key, if it is still kept.
+    pub(crate) fn version(&self, key: &[u8], revision: Revision) -> Option<&Version> {
+        self.keys.get(key)?.at(revision).filter(|version| version.revision() == revision)
+    }
+
+    /// An upper bound of the number of versions that are kept.
+    pub(crate) fn most_versions(&self) -> usize {
+        self.len() + 2 * self.history.len()
+    }
+
+    /// The serial of the oldest change. All versions before it are the base.
+    pub(crate) fn first_change(&self) -> u64 {
+        let oldest = self.history.since(Revision(0)).next();
+        oldest.map_or_else(|| self.values.next_serial(), |change| change.version.serial())
+    }
+
     /// All versions that are kept, by their keys.
-    fn versions(&self) -> impl Iterator<Item = &Version> {
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
         self.keys.from(&[]).flat_map(Slot::versions)
     }
 
@@ -396,7 +449,7 @@ impl Store {
             && (version.is_live() || newest.is_some_and(Version::is_live));
 
         if fits {
-            self.change(version.key(), |_| Some(version.clone()));
+            self.change(version.key(), |_, _| Some(version.clone()));
         }
         fits
     }
@@ -405,29 +458,17 @@ impl Store {
     pub(crate) fn sum_at(&self, revision: Revision) -> Sum {
         let mut sum = Sum::default();
         for version in self.keys.from(&[]).filter_map(|slot| slot.at(revision)) {
-            sum.add(self.digest(version));
+            sum.add(version.digest());
         }
         sum
     }
 
-    /// Whether tree, history, sizes and leases agree. For oracles: takes time.
+    /// Whether tree, history, values, sizes and leases agree. For oracles: takes time.
     pub(crate) fn is_consistent(&self) -> bool {
         let kept: u64 = self.versions().map(Version::bytes).sum();
         let leased = self.iter().map(|it| (it.numbers().lease, it.key())).filter(|it| it.0 != 0);
         kept == self.bytes + self.history.bytes()
+            && self.values.matches(self.versions())
             && leased.collect::<BTreeSet<_>>().into_iter().eq(self.leased.iter().map(|it| (it.0, &it.1[..])))
-    }
-
-    /// The digest of one version. The revisions of records are left out: each replica compacts their history by itself.
-    fn digest(&self, version: &Version) -> u128 {
-        let Numbers { created, revision, puts, lease } = version.numbers();
-        let numbers = [created.0, revision.0, puts, lease.cast_unsigned()];
-        let parts = [version.key(), version.value()];
-        match self.space {
-            // Without the lease, so that programs that know no leases of keys compute the same hash.
-            Space::User if lease == 0 => digest(Kind::User, &numbers[..3], &parts),
-            Space::User => digest(Kind::User, &numbers, &parts),
-            Space::System => digest(Kind::System, &[], &parts),
-        }
     }
 }

@@ -1,34 +1,50 @@
-//! Reads a range of keys: at once and within a budget, or page by page from a clone of the store.
+//! Reads a range of keys: at once, and within a budget.
 
-use super::{End, Span, Store, Version};
+use super::{Span, Store, ValueError, Version};
 use crate::{
     key_error::KeyError,
-    limits::{REPLY_KEY_BYTES, REPLY_KEYS, piece},
+    limits::{COLD_ANSWER_BYTES, REPLY_KEY_BYTES, REPLY_KEYS, piece},
     types::Revision,
 };
 use bytes::Bytes;
-use core::cmp::Ordering;
+use core::cmp::Reverse;
 use quorate_proto::etcd::{
     KeyValue, RangeRequest, RangeResponse, ResponseHeader,
     range_request::{SortOrder, SortTarget},
 };
 
-/// How many more keys an answer may look at, and how many more bytes it may have.
-#[derive(Clone, Copy, Debug)]
+/// How many more keys an answer may look at, and how many more bytes it may have. It also notes the values that the answer
+/// lacks.
+#[derive(Clone, Debug)]
 pub(crate) struct Budget {
     keys: usize,
     bytes: usize,
     /// Whether something did not fit. It stays set.
     pub(crate) exceeded: bool,
+    /// The bytes of values that were read from files.
+    cold_bytes: usize,
+    /// The versions that the answer has without their values, because those are beyond the store's reach.
+    pub(crate) missing: Vec<Version>,
+    /// Why the first value is missing.
+    pub(crate) failure: Option<ValueError>,
 }
 
 impl Budget {
     /// For an answer that is made outside the node's loop.
-    pub(crate) const UNLIMITED: Self = Self { keys: usize::MAX, bytes: usize::MAX, exceeded: false };
+    pub(crate) const fn unlimited() -> Self {
+        Self {
+            keys: usize::MAX,
+            bytes: usize::MAX,
+            exceeded: false,
+            cold_bytes: 0,
+            missing: Vec::new(),
+            failure: None,
+        }
+    }
 
     /// For an answer that the node's loop makes.
     pub(crate) fn reply() -> Self {
-        Self { keys: piece(REPLY_KEYS), bytes: REPLY_KEY_BYTES, exceeded: false }
+        Self { keys: piece(REPLY_KEYS), bytes: REPLY_KEY_BYTES, ..Self::unlimited() }
     }
 
     /// Charges keys and bytes to the budget. Returns whether everything has fitted so far.
@@ -39,14 +55,60 @@ impl Budget {
         !self.exceeded
     }
 
-    /// Charges the bytes of an item to the budget. Returns whether everything has fitted so far.
-    pub(super) const fn holds(&mut self, item: &KeyValue) -> bool {
-        self.takes(0, item.key.len() + item.value.len())
+    /// Charges the bytes that a version has in an answer. Returns whether everything has fitted so far.
+    pub(super) fn holds(&mut self, store: &Store, version: &Version, keys_only: bool) -> bool {
+        let value_bytes = if keys_only { 0 } else { version.value_bytes() };
+        self.takes(0, store.space.prefix().len() + version.key().len() + value_bytes)
+    }
+
+    /// The value of a version. If it cannot be had, that is noted, and it is empty.
+    fn value(&mut self, store: &Store, version: &Version) -> Bytes {
+        if let Some(value) = store.values.in_memory(version) {
+            return value;
+        }
+
+        let read = match &self.failure {
+            Some(failure) => Err(failure.clone()),
+            None if self.cold_bytes > COLD_ANSWER_BYTES => Err(ValueError::TooMuch),
+            None => store.values.get(version),
+        };
+        match read {
+            Ok(value) => {
+                self.cold_bytes += value.len();
+                value
+            }
+            Err(error) => {
+                self.missing.extend((error == ValueError::Cold).then(|| version.clone()));
+                self.failure = Some(error);
+                Bytes::new()
+            }
+        }
+    }
+
+    /// A version as the answer has it.
+    pub(super) fn show(&mut self, store: &Store, version: &Version, keys_only: bool) -> KeyValue {
+        let value = if keys_only { Bytes::new() } else { self.value(store, version) };
+        version.shown(store.space.prefix(), value)
+    }
+
+    /// Fails if the answer lacks a value.
+    pub(crate) fn has_all_values(&self) -> Result<(), ValueError> {
+        self.failure.clone().map_or(Ok(()), Err)
     }
 }
 
+/// The versions that a range has found, in the order of its answer.
+#[derive(Debug, Default)]
+pub(super) struct Selection<'a> {
+    pub(super) versions: Vec<&'a Version>,
+    /// Whether the limit has left some out.
+    pub(super) more: bool,
+    /// The keys in the range, whatever the limit and the filters are.
+    pub(super) count: usize,
+}
+
 /// Whether a version passes the request's filters on its revisions. An upper bound of 0 is none.
-fn is_wanted(request: &RangeRequest, version: &Version) -> bool {
+pub(super) fn is_wanted(request: &RangeRequest, version: &Version) -> bool {
     let within = |revision: Revision, least, most| {
         revision.signed() >= least && (most == 0 || revision.signed() <= most)
     };
@@ -54,23 +116,24 @@ fn is_wanted(request: &RangeRequest, version: &Version) -> bool {
         && within(version.numbers().created, request.min_create_revision, request.max_create_revision)
 }
 
-fn is_in_key_order(request: &RangeRequest) -> bool {
+pub(super) fn is_in_key_order(request: &RangeRequest) -> bool {
     request.sort_target() == SortTarget::Key && request.sort_order() != SortOrder::Descend
 }
 
-/// Compares two versions in the order that the request asks for.
-fn order(request: &RangeRequest, one: &Version, other: &Version) -> Ordering {
-    let ascending = match request.sort_target() {
-        SortTarget::Key => one.key().cmp(other.key()),
-        SortTarget::Version => one.numbers().puts.cmp(&other.numbers().puts),
-        SortTarget::Create => one.numbers().created.cmp(&other.numbers().created),
-        SortTarget::Mod => one.revision().cmp(&other.revision()),
-        SortTarget::Value => one.value().cmp(other.value()),
-    };
-    if request.sort_order() == SortOrder::Descend { ascending.reverse() } else { ascending }
+/// Sorts versions by what `target` returns for each, in the direction that the request asks for. Equal ones keep their order.
+fn sort_by<'a, T: Ord>(
+    request: &RangeRequest,
+    versions: &mut [&'a Version],
+    mut target: impl FnMut(&'a Version) -> T,
+) {
+    if request.sort_order() == SortOrder::Descend {
+        versions.sort_by_cached_key(|version| Reverse(target(version)));
+    } else {
+        versions.sort_by_cached_key(|version| target(version));
+    }
 }
 
-fn limit(request: &RangeRequest) -> usize {
+pub(super) fn limit(request: &RangeRequest) -> usize {
     usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
 
@@ -87,10 +150,24 @@ impl Store {
 
     /// Answers a request whose revision is [readable](Self::readable). The answer is empty if it exceeds the budget.
     pub(super) fn range(&self, request: &RangeRequest, budget: &mut Budget) -> RangeResponse {
-        let span = Span::of(&request.key, &request.range_end);
-        let revision = Revision::asked(request.revision).unwrap_or_else(|| self.revision());
         let empty =
             RangeResponse { header: ResponseHeader::at(self.revision().signed()), ..Default::default() };
+        let Selection { versions, more, count } = self.select(request, budget);
+
+        // No value is read for an answer that does not fit.
+        let fits = versions.iter().all(|version| budget.holds(self, version, request.keys_only));
+        if !fits || budget.exceeded {
+            return empty;
+        }
+
+        let kvs = versions.iter().map(|version| budget.show(self, version, request.keys_only)).collect();
+        RangeResponse { kvs, more, count: count as i64, ..empty }
+    }
+
+    /// Finds the versions for the answer to a request. Finds none if there are more keys to look at than the budget allows.
+    pub(super) fn select(&self, request: &RangeRequest, budget: &mut Budget) -> Selection<'_> {
+        let span = Span::of(&request.key, &request.range_end);
+        let revision = Revision::asked(request.revision).unwrap_or_else(|| self.revision());
         let limit = if request.count_only { 0 } else { limit(request) };
         // Unless the keys must be sorted, the scan can stop at the limit.
         let stops = request.count_only || is_in_key_order(request);
@@ -107,7 +184,7 @@ impl Store {
             }
 
             if !budget.takes(1, 0) {
-                return empty;
+                return Selection::default();
             }
             let version = slot.at(revision);
             count += usize::from(version.is_some());
@@ -115,98 +192,21 @@ impl Store {
         }
 
         if !stops {
-            found.sort_by(|one, other| order(request, one, other));
+            self.sort(request, &mut found, budget);
         }
 
-        let shown = found.iter().take(limit).map(|it| it.shown(self.space.prefix(), request.keys_only));
-        let kvs = shown.take_while(|item| budget.holds(item)).collect();
         let more = found.len() > limit && !request.count_only;
-        if budget.exceeded { empty } else { RangeResponse { kvs, more, count: count as i64, ..empty } }
-    }
-}
-
-/// The answer to a range in parts of a bounded size. Merged, they are the whole answer; only the last has `header`, `more` and
-/// `count`. Later changes and compactions do not disturb it.
-#[derive(Clone, Debug)]
-pub struct Pages {
-    store: Store,
-    request: RangeRequest,
-    revision: Revision,
-    /// The keys that were not looked at yet, if they are read in their order.
-    unread: Option<Span>,
-    /// If the keys had to be sorted: those that were not given out yet.
-    sorted: std::vec::IntoIter<KeyValue>,
-    /// What is left of the limit.
-    wanted: usize,
-    /// The last page without its keys; `None` once it was given out.
-    last: Option<RangeResponse>,
-}
-
-impl Pages {
-    /// Counts the keys, and sorts them if that is asked for.
-    pub(crate) fn new(store: Store, request: RangeRequest) -> Result<Self, KeyError> {
-        let revision = store.readable(request.revision)?;
-        let span = Span::of(&request.key, &request.range_end);
-
-        let streams = is_in_key_order(&request) && !request.count_only && span.end != End::Single;
-        let at_once = RangeRequest { count_only: request.count_only || streams, ..request.clone() };
-        let mut last = store.range(&at_once, &mut { Budget::UNLIMITED });
-        let sorted = core::mem::take(&mut last.kvs).into_iter();
-        let wanted = limit(&request);
-
-        Ok(Self {
-            store,
-            request,
-            revision,
-            unread: streams.then_some(span),
-            sorted,
-            wanted,
-            last: Some(last),
-        })
+        found.truncate(limit);
+        Selection { versions: found, more, count }
     }
 
-    /// Reads one page of a span in key order, and leaves the rest in `unread`.
-    fn read(&mut self, span: &Span) -> Vec<KeyValue> {
-        let mut kvs = Vec::new();
-        let mut budget = Budget::reply();
-        for slot in self.store.slots(span) {
-            if !budget.takes(1, 0) {
-                self.unread = Some(Span { start: Bytes::copy_from_slice(slot.newest.key()), ..span.clone() });
-                break;
-            }
-
-            let Some(version) = slot.at(self.revision).filter(|it| is_wanted(&self.request, it)) else {
-                continue;
-            };
-            if self.wanted == 0 {
-                self.last.iter_mut().for_each(|last| last.more = true);
-                break;
-            }
-
-            self.wanted -= 1;
-            let item = version.shown(span.space.prefix(), self.request.keys_only);
-            budget.holds(&item);
-            kvs.push(item);
+    fn sort(&self, request: &RangeRequest, versions: &mut [&Version], budget: &mut Budget) {
+        match request.sort_target() {
+            SortTarget::Key => sort_by(request, versions, Version::key),
+            SortTarget::Version => sort_by(request, versions, |it| it.numbers().puts),
+            SortTarget::Create => sort_by(request, versions, |it| it.numbers().created),
+            SortTarget::Mod => sort_by(request, versions, Version::revision),
+            SortTarget::Value => sort_by(request, versions, |it| budget.value(self, it)),
         }
-        kvs
-    }
-}
-
-impl Iterator for Pages {
-    type Item = RangeResponse;
-
-    fn next(&mut self) -> Option<RangeResponse> {
-        let mut kvs = self.unread.take().map(|span| self.read(&span)).unwrap_or_default();
-
-        let mut budget = Budget::reply();
-        while budget.takes(1, 0)
-            && let Some(item) = self.sorted.next()
-        {
-            budget.holds(&item);
-            kvs.push(item);
-        }
-
-        let ends = self.unread.is_none() && self.sorted.as_slice().is_empty();
-        Some(RangeResponse { kvs, ..if ends { self.last.take()? } else { RangeResponse::default() } })
     }
 }

@@ -1,9 +1,6 @@
 //! The store against a copy of all keys at each revision. The simulator checks what clients are answered.
 
-use super::{
-    range::{Budget, Pages},
-    *,
-};
+use super::{range::Budget, *};
 use crate::{limits::REPLY_KEYS, random::Rng};
 use prost::Message as _;
 use quorate_proto::etcd::{RangeRequest, RangeResponse};
@@ -20,7 +17,7 @@ fn key(number: u64) -> Bytes {
 }
 
 fn whole(store: &Store, request: &RangeRequest) -> RangeResponse {
-    store.range(request, &mut { Budget::UNLIMITED })
+    store.range(request, &mut Budget::unlimited())
 }
 
 /// What a snapshot does.
@@ -28,8 +25,17 @@ fn restored(store: &Store) -> Store {
     let mut again = Store::at(Space::User, store.revision());
     again.keep_history(true);
     assert!(again.restore_history(store.history.compacted, store.history.complete_from));
-    assert!(store.base().all(|version| again.restore(version.clone())));
-    assert!(store.history.since(Revision(0)).all(|change| again.restore_change(change.version.clone())));
+    let copy = |again: &mut Store, version: &Version| {
+        again.values.add(version.key(), &store.values.get(version).unwrap(), version.numbers())
+    };
+    for version in store.base() {
+        let version = copy(&mut again, version);
+        assert!(again.restore(version));
+    }
+    for change in store.history.since(Revision(0)) {
+        let version = copy(&mut again, &change.version);
+        assert!(again.restore_change(version));
+    }
     assert_eq!(
         (again.sum(), again.history_digest(), again.bytes_in_use()),
         (store.sum(), store.history_digest(), store.bytes_in_use())
@@ -57,7 +63,7 @@ fn every_revision_reads_and_counts_as_it_was_through_compactions_and_snapshots()
                         keys.insert(key(number), key(step)),
                     ),
                 };
-                assert_eq!(old.as_ref().map(Version::value), known.as_deref());
+                assert_eq!(old.map(|old| store.values.get(&old).unwrap()), known);
             }
             past.insert(store.revision().0, (keys.clone(), store.clone()));
             store.compact(
@@ -107,6 +113,7 @@ fn pages_are_bounded_and_add_up_to_the_whole_answer() {
         assert_eq!(pages.iter().position(|page| page.header.is_some()), Some(pages.len() - 1));
         let bytes: Vec<u8> = pages.iter().flat_map(RangeResponse::encode_to_vec).collect();
         assert!(RangeResponse::decode(&bytes[..]).unwrap() == whole(&store, &request), "{request:?}");
+        assert_eq!(Pages::new(store.clone(), request).unwrap().encoded_len(), bytes.len());
     }
     let mut budget = Budget::reply();
     assert_eq!(
@@ -132,7 +139,7 @@ fn without_a_history_a_key_has_one_version_and_keeps_its_create_revision() {
 #[test]
 fn impossible_and_duplicate_versions_are_not_restored() {
     let version = |created, revision, puts| {
-        Version::new(
+        Values::default().add(
             b"a",
             b"1",
             Numbers { created: Revision(created), revision: Revision(revision), puts, lease: 0 },

@@ -1,8 +1,9 @@
 //! Transactions, in two steps. A [`Plan`] decides all comparisons and finds every error, before anything is changed. Then its
 //! operations run, and cannot fail.
 
-use super::{Numbers, Span, Store, Version, range::Budget};
+use super::{Numbers, Span, Store, ValueError, Version, range::Budget};
 use crate::{key_error::KeyError, types::Revision};
+use bytes::Bytes;
 use quorate_proto::etcd::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RequestOp,
     ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
@@ -10,6 +11,7 @@ use quorate_proto::etcd::{
     request_op::Request,
     response_op::Response,
 };
+use quorate_proto::v1 as pb;
 
 /// The branches that a transaction takes.
 pub(crate) struct Plan<'a> {
@@ -17,6 +19,8 @@ pub(crate) struct Plan<'a> {
     operations: &'a [RequestOp],
     /// One for each operation that is a transaction.
     nested: Vec<Self>,
+    /// One for each put that keeps the value of its key.
+    kept_values: Vec<Bytes>,
     /// The size of the keys and values that the transaction puts; 0 = it has no put.
     pub(crate) growth: u64,
 }
@@ -27,20 +31,24 @@ impl<'a> Plan<'a> {
         store: &Store,
         txn: &'a TxnRequest,
         is_lease: &dyn Fn(i64) -> bool,
-    ) -> Result<Self, KeyError> {
-        let succeeded = txn.compare.iter().all(|compare| holds(store, compare));
+    ) -> Result<Self, pb::Refusal> {
+        let mut succeeded = true;
+        for compare in &txn.compare {
+            succeeded = succeeded && holds(store, compare)?;
+        }
         let operations = if succeeded { &txn.success } else { &txn.failure };
 
-        let mut plan = Self { succeeded, operations, nested: Vec::new(), growth: 0 };
+        let mut plan = Self { succeeded, operations, nested: Vec::new(), kept_values: Vec::new(), growth: 0 };
         for operation in operations {
             match &operation.request {
                 Some(Request::RequestRange(range)) => _ = store.readable(range.revision)?,
                 Some(Request::RequestPut(put)) => {
                     if put.lease != 0 && !is_lease(put.lease) {
-                        return Err(KeyError::LeaseNotFound);
+                        return Err(KeyError::LeaseNotFound.into());
                     }
-                    if (put.ignore_value || put.ignore_lease) && store.get(&put.key).is_none() {
-                        return Err(KeyError::KeyNotFound);
+                    if put.ignore_value || put.ignore_lease {
+                        let old = store.get(&put.key).ok_or(KeyError::KeyNotFound)?;
+                        plan.kept_values.extend(put.ignore_value.then(|| store.values.get(old)).transpose()?);
                     }
                     plan.growth += (put.key.len() + put.value.len()) as u64;
                 }
@@ -57,7 +65,7 @@ impl<'a> Plan<'a> {
 
     /// Runs a transaction that only reads.
     pub(crate) fn read(&self, store: &Store, budget: &mut Budget) -> TxnResponse {
-        self.answer(&mut |operation| match operation {
+        self.answer(&mut |operation, _| match operation {
             Request::RequestRange(range) => Some(Response::ResponseRange(store.range(range, budget))),
             _ => None,
         })
@@ -66,10 +74,12 @@ impl<'a> Plan<'a> {
     /// Runs any transaction. The budget limits only its answer.
     pub(crate) fn run(&self, store: &mut Store, budget: &mut Budget) -> TxnResponse {
         let revision = store.revision().next();
-        self.answer(&mut |operation| {
+        self.answer(&mut |operation, kept_value| {
             Some(match operation {
                 Request::RequestRange(it) => Response::ResponseRange(store.range(it, budget)),
-                Request::RequestPut(it) => Response::ResponsePut(put(store, revision, it, budget)),
+                Request::RequestPut(it) => {
+                    Response::ResponsePut(put(store, revision, it, kept_value, budget))
+                }
                 Request::RequestDeleteRange(it) => {
                     Response::ResponseDeleteRange(delete(store, revision, it, budget))
                 }
@@ -78,12 +88,15 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Builds the response: `run` answers each simple operation, in order, and nested plans answer for themselves.
-    fn answer(&self, run: &mut dyn FnMut(&Request) -> Option<Response>) -> TxnResponse {
+    /// Builds the response: `run` answers each simple operation, in order, and nested plans answer for themselves. A put that
+    /// keeps the value of its key comes with that value.
+    fn answer(&self, run: &mut dyn FnMut(&Request, Option<&Bytes>) -> Option<Response>) -> TxnResponse {
         let mut nested = self.nested.iter();
+        let mut kept_values = self.kept_values.iter();
         let mut answer = |operation: &RequestOp| match operation.request.as_ref()? {
             Request::RequestTxn(_) => Some(Response::ResponseTxn(nested.next()?.answer(run))),
-            simple => run(simple),
+            put @ Request::RequestPut(PutRequest { ignore_value: true, .. }) => run(put, kept_values.next()),
+            simple => run(simple, None),
         };
 
         let responses = self.operations.iter().map(|it| ResponseOp { response: answer(it) }).collect();
@@ -91,14 +104,41 @@ impl<'a> Plan<'a> {
     }
 }
 
+/// Calls `each` with the versions whose values a plan of this transaction may read, in either branch and at any depth.
+pub(crate) fn decisive_versions<'a>(store: &'a Store, txn: &TxnRequest, each: &mut dyn FnMut(&'a Version)) {
+    for compare in txn.compare.iter().filter(|compare| compare.target() == CompareTarget::Value) {
+        let span = Span::of(&compare.key, &compare.range_end);
+        store.slots(&span).filter_map(|slot| slot.at(store.revision())).for_each(&mut *each);
+    }
+
+    for operation in txn.success.iter().chain(&txn.failure) {
+        match &operation.request {
+            Some(Request::RequestPut(put)) if put.ignore_value => {
+                store.get(&put.key).into_iter().for_each(&mut *each);
+            }
+            Some(Request::RequestTxn(nested)) => decisive_versions(store, nested, each),
+            Some(Request::RequestPut(_) | Request::RequestRange(_) | Request::RequestDeleteRange(_))
+            | None => {}
+        }
+    }
+}
+
 /// Whether a comparison holds for all keys of its range. A missing key has the numbers 0, and fails any comparison of values.
-fn holds(store: &Store, compare: &Compare) -> bool {
+fn holds(store: &Store, compare: &Compare) -> Result<bool, ValueError> {
+    let is_of_values = compare.target() == CompareTarget::Value;
     let span = Span::of(&compare.key, &compare.range_end);
     let mut versions = store.slots(&span).filter_map(|slot| slot.at(store.revision())).peekable();
     if versions.peek().is_none() {
-        return compare.target() != CompareTarget::Value && holds_for(compare, Numbers::default(), &[]);
+        return Ok(!is_of_values && holds_for(compare, Numbers::default(), &[]));
     }
-    versions.all(|version| holds_for(compare, version.numbers(), version.value()))
+
+    for version in versions {
+        let value = if is_of_values { store.values.get(version)? } else { Bytes::new() };
+        if !holds_for(compare, version.numbers(), &value) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn holds_for(compare: &Compare, numbers: Numbers, value: &[u8]) -> bool {
@@ -127,15 +167,20 @@ fn holds_for(compare: &Compare, numbers: Numbers, value: &[u8]) -> bool {
     }
 }
 
-fn put(store: &mut Store, revision: Revision, put: &PutRequest, budget: &mut Budget) -> PutResponse {
-    let kept = (put.ignore_value || put.ignore_lease).then(|| store.get(&put.key).cloned()).flatten();
-    let value = kept.as_ref().filter(|_| put.ignore_value).map_or(&put.value[..], Version::value);
-    let lease = kept.as_ref().filter(|_| put.ignore_lease).map_or(put.lease, |it| it.numbers().lease);
+fn put(
+    store: &mut Store,
+    revision: Revision,
+    put: &PutRequest,
+    kept_value: Option<&Bytes>,
+    budget: &mut Budget,
+) -> PutResponse {
+    let value = kept_value.unwrap_or(&put.value);
+    let lease = if put.ignore_lease { store.get(&put.key).map_or(0, Version::lease) } else { put.lease };
 
     let old = store.put_at(revision, &put.key, value, lease).filter(|_| put.prev_kv);
     PutResponse {
         header: ResponseHeader::at(revision.signed()),
-        prev_kv: old.and_then(|old| shown(&old, budget)),
+        prev_kv: old.and_then(|old| shown(store, &old, budget)),
     }
 }
 
@@ -154,11 +199,15 @@ fn delete(
     DeleteRangeResponse {
         header: ResponseHeader::at(store.revision().signed()),
         deleted: deleted.len() as i64,
-        prev_kvs: deleted.iter().take_while(|_| delete.prev_kv).map_while(|old| shown(old, budget)).collect(),
+        prev_kvs: deleted
+            .iter()
+            .take_while(|_| delete.prev_kv)
+            .map_while(|old| shown(store, old, budget))
+            .collect(),
     }
 }
 
 /// A previous version for the answer, if it fits into the budget.
-fn shown(old: &Version, budget: &mut Budget) -> Option<KeyValue> {
-    Some(old.shown(&[], false)).filter(|item| budget.takes(1, 0) && budget.holds(item))
+fn shown(store: &Store, old: &Version, budget: &mut Budget) -> Option<KeyValue> {
+    (budget.takes(1, 0) && budget.holds(store, old, false)).then(|| budget.show(store, old, false))
 }

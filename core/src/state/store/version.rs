@@ -1,15 +1,17 @@
-//! One version of a key, in a single allocation that the tree, the history and all answers share.
+//! One version of a key, in a single small allocation that the tree and the history share.
 
-use crate::types::Revision;
+use crate::{codec::CodecError, types::Revision};
 use bytes::{BufMut, Bytes};
 use core::fmt;
+use prost::encoding::{decode_varint, encode_varint};
 use quorate_proto::etcd;
-use std::sync::Arc;
+use triomphe::ThinArc;
 
-/// What a version takes in a snapshot in addition to its key and its value, in bytes.
-const SNAPSHOT_BYTES: u64 = 33;
-const LENGTH_BYTES: usize = 4;
-const NUMBERS_BYTES: usize = 32;
+/// What a version counts for in the size of a store, in addition to its key and its value, in bytes.
+const COUNTED_BYTES: u64 = 33;
+const DIGEST_BYTES: usize = 16;
+/// The most bytes of a version besides its key and its value.
+const FIELDS_BYTES: usize = 7 * 10 + DIGEST_BYTES;
 
 /// What a version has besides its key and its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,83 +26,205 @@ pub(crate) struct Numbers {
     pub(crate) lease: i64,
 }
 
-/// One version of a key. Its bytes are the length of the key, the key, the [`Numbers`], and the value. The key is in front,
-/// because a search reads nothing else.
+impl Numbers {
+    /// The numbers of a deletion.
+    pub(crate) fn tombstone(revision: Revision) -> Self {
+        Self { revision, ..Self::default() }
+    }
+}
+
+/// What a version knows of its value.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ValueTag {
+    pub(super) serial: u64,
+    pub(super) bytes: usize,
+    /// The digest of the whole version, for the hash of the state.
+    pub(super) digest: u128,
+}
+
+/// The varints that follow the key, in their order. Those that searches read come first.
+#[derive(Clone, Copy)]
+enum Field {
+    Revision,
+    Puts,
+    /// Comes after the key's age: the revision, less the one at which the key was created.
+    Lease = 3,
+    Serial,
+    ValueBytes,
+}
+
+const FIELDS: usize = Field::ValueBytes as usize + 1;
+
+/// One version of a key, without the value of a user's key.
+///
+/// Its bytes are the length of the key, the key, six varints and a digest. A record's value follows them. Value files hold
+/// these bytes as they are, so they never change.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Version(Arc<[u8]>);
+pub struct Version(ThinArc<(), u8>);
+
+/// Takes a varint from the front of a version's bytes, which were checked when it was made.
+fn take_number(bytes: &mut &[u8]) -> u64 {
+    let mut number = 0;
+    let mut shift = 0;
+    while let [byte, rest @ ..] = *bytes {
+        *bytes = rest;
+        number |= ((*byte & 0x7f) as u64) << shift;
+        if *byte < 0x80 {
+            break;
+        }
+        shift += 7;
+    }
+    number
+}
 
 impl Version {
-    pub(crate) fn new(key: &[u8], value: &[u8], numbers: Numbers) -> Self {
-        let length = u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes();
+    /// `inline`: the value of a record; empty for a user's key.
+    pub(super) fn new(key: &[u8], numbers: Numbers, tag: ValueTag, inline: &[u8]) -> Self {
         let Numbers { created, revision, puts, lease } = numbers;
-        let numbers = [created.0, revision.0, puts, lease.cast_unsigned()].map(u64::to_le_bytes);
-        let parts = [&length, key, numbers.as_flattened(), value];
+        let age = revision.0.wrapping_sub(created.0);
 
-        // The bytes are written in place, because a vector would be copied once more to become shared.
-        let size = parts.iter().map(|part| part.len()).sum();
-        let mut bytes: Arc<[u8]> = core::iter::repeat_n(0, size).collect();
-        let mut unwritten = Arc::make_mut(&mut bytes);
-        for part in parts {
-            unwritten.put_slice(part);
+        let mut bytes = Vec::with_capacity(FIELDS_BYTES + key.len() + inline.len());
+        encode_varint(key.len() as u64, &mut bytes);
+        bytes.put_slice(key);
+        for number in [revision.0, puts, age, lease.cast_unsigned(), tag.serial, tag.bytes as u64] {
+            encode_varint(number, &mut bytes);
         }
-        Self(bytes)
+        bytes.put_u128_le(tag.digest);
+        bytes.put_slice(inline);
+        Self(ThinArc::from_header_and_slice((), &bytes))
     }
 
-    /// The deletion of a key.
-    pub(crate) fn tombstone(key: &[u8], revision: Revision) -> Self {
-        Self::new(key, &[], Numbers { revision, ..Numbers::default() })
+    /// The version of a user's key that has these [bytes](Self::as_bytes).
+    ///
+    /// # Errors
+    /// The bytes are no such version.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        let is_whole = || {
+            let mut rest = bytes;
+            let key_bytes = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+            rest = rest.get(key_bytes..)?;
+
+            let mut value_bytes = 0;
+            for _ in 0..FIELDS {
+                value_bytes = decode_varint(&mut rest).ok()?;
+            }
+            (rest.len() == DIGEST_BYTES && value_bytes <= crate::limits::ENTRY_BYTES as u64).then_some(())
+        };
+
+        is_whole().ok_or_else(|| CodecError(format!("version of {} bytes: it is none", bytes.len())))?;
+        Ok(Self(ThinArc::from_header_and_slice((), bytes)))
     }
 
-    fn key_end(&self) -> usize {
-        LENGTH_BYTES + self.0.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize)
+    /// The bytes that stand for this version in a file.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0.slice
     }
 
-    /// One of the [`Numbers`], by the position of its field.
-    fn number(&self, place: usize) -> u64 {
-        self.0[self.key_end() + 8 * place..].first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+    /// The key, and the bytes after it.
+    fn split_key(&self) -> (&[u8], &[u8]) {
+        let mut bytes = self.as_bytes();
+        let length = take_number(&mut bytes);
+        bytes.split_at(length as usize)
     }
 
-    pub(crate) fn key(&self) -> &[u8] {
-        &self.0[LENGTH_BYTES..self.key_end()]
+    /// The bytes that follow so many fields.
+    fn after_fields(&self, count: usize) -> &[u8] {
+        let (_, mut bytes) = self.split_key();
+        for _ in 0..count {
+            take_number(&mut bytes);
+        }
+        bytes
     }
 
-    pub(crate) fn value(&self) -> &[u8] {
-        &self.0[self.key_end() + NUMBERS_BYTES..]
+    fn field(&self, field: Field) -> u64 {
+        take_number(&mut self.after_fields(field as usize))
+    }
+
+    /// The key.
+    #[must_use]
+    pub fn key(&self) -> &[u8] {
+        self.split_key().0
+    }
+
+    /// The revision that made this version.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        Revision(self.field(Field::Revision))
+    }
+
+    /// The version's number in its store, by which its value is found. Later versions have higher ones. Each master counts for
+    /// itself.
+    #[must_use]
+    pub fn serial(&self) -> u64 {
+        self.field(Field::Serial)
+    }
+
+    /// The length of the value.
+    #[must_use]
+    pub fn value_bytes(&self) -> usize {
+        self.field(Field::ValueBytes) as usize
     }
 
     pub(crate) fn numbers(&self) -> Numbers {
-        let created = Revision(self.number(0));
-        let lease = self.number(3).cast_signed();
-        Numbers { created, revision: self.revision(), puts: self.number(2), lease }
-    }
-
-    pub(crate) fn revision(&self) -> Revision {
-        Revision(self.number(1))
+        let (_, mut fields) = self.split_key();
+        let revision = take_number(&mut fields);
+        let puts = take_number(&mut fields);
+        let age = take_number(&mut fields);
+        let lease = take_number(&mut fields).cast_signed();
+        Numbers { created: Revision(revision.wrapping_sub(age)), revision: Revision(revision), puts, lease }
     }
 
     /// False for a deletion.
     pub(crate) fn is_live(&self) -> bool {
-        self.number(2) > 0
+        self.field(Field::Puts) > 0
     }
 
-    /// The version's approximate size in a snapshot, in bytes.
+    pub(super) fn lease(&self) -> i64 {
+        self.field(Field::Lease).cast_signed()
+    }
+
+    pub(super) fn digest(&self) -> u128 {
+        self.after_fields(FIELDS).first_chunk().map_or(0, |digest| u128::from_le_bytes(*digest))
+    }
+
+    /// The value of a record.
+    pub(crate) fn record(&self) -> &[u8] {
+        let value = &self.after_fields(FIELDS)[DIGEST_BYTES..];
+        debug_assert_eq!(value.len(), self.value_bytes(), "only records have their values with them");
+        value
+    }
+
+    /// What the version counts for in the size of its store, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        (self.0.len() - LENGTH_BYTES - NUMBERS_BYTES) as u64 + SNAPSHOT_BYTES
+        (self.key().len() + self.value_bytes()) as u64 + COUNTED_BYTES
     }
 
-    /// The version as etcd's clients see it, with `prefix` in front of the key. The value is not copied.
-    pub(crate) fn shown(&self, prefix: &[u8], keys_only: bool) -> etcd::KeyValue {
-        let whole = Bytes::from_owner(Arc::clone(&self.0));
-        let end = self.key_end();
+    /// The length of the version and its value in a snapshot that has a history.
+    #[must_use]
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.bytes() + size_of::<i64>() as u64
+    }
+
+    /// A part of this version's bytes, without a copy.
+    pub(super) fn share(&self, part: &[u8]) -> Bytes {
+        struct Owner(Version);
+        impl AsRef<[u8]> for Owner {
+            fn as_ref(&self) -> &[u8] {
+                self.0.as_bytes()
+            }
+        }
+
+        Bytes::from_owner(Owner(self.clone())).slice_ref(part)
+    }
+
+    /// The version as etcd's clients see it, with `prefix` in front of the key.
+    pub(crate) fn shown(&self, prefix: &[u8], value: Bytes) -> etcd::KeyValue {
         let Numbers { created, revision, puts, lease } = self.numbers();
 
         etcd::KeyValue {
-            key: if prefix.is_empty() {
-                whole.slice(LENGTH_BYTES..end)
-            } else {
-                [prefix, self.key()].concat().into()
-            },
-            value: if keys_only { Bytes::new() } else { whole.slice(end + NUMBERS_BYTES..) },
+            key: [prefix, self.key()].concat().into(),
+            value,
             create_revision: created.signed(),
             mod_revision: revision.signed(),
             version: puts.cast_signed(),
@@ -112,5 +236,32 @@ impl Version {
 impl fmt::Debug for Version {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} {:?}", self.key().escape_ascii(), self.numbers())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn version() -> Version {
+        let numbers = Numbers { created: Revision(298), revision: Revision(300), puts: 3, lease: 9 };
+        Version::new(b"key", numbers, ValueTag { serial: 128, bytes: 5, digest: 0x0201 }, &[])
+    }
+
+    #[test]
+    fn the_bytes_that_value_files_hold_are_pinned() {
+        let fields = [3, b'k', b'e', b'y', 0xac, 2, 3, 2, 9, 0x80, 1, 5];
+        assert_eq!(version().as_bytes(), [&fields[..], &[1, 2], &[0; 14]].concat());
+    }
+
+    #[test]
+    fn only_whole_bytes_make_a_version() {
+        let whole = version();
+        assert_eq!(Version::from_bytes(whole.as_bytes()).unwrap(), whole);
+
+        for length in 0..whole.as_bytes().len() {
+            Version::from_bytes(&whole.as_bytes()[..length]).unwrap_err();
+        }
+        Version::from_bytes(&[whole.as_bytes(), &[0]].concat()).unwrap_err();
     }
 }

@@ -14,7 +14,6 @@ use crate::{
     },
     types::{Index, JobId},
 };
-use bytes::Bytes;
 use quorate_proto::v1 as pb;
 
 /// The id of the resource that stands for all keys of a job.
@@ -78,8 +77,8 @@ pub(crate) fn list(
         let from = format!("{hidden}{}", folder.max(&range.prefix).max(&range.after));
         let items = store
             .from(from.as_bytes())
-            .map_while(|item| Some((item.key().strip_prefix(hidden.as_bytes())?, item.value())));
-        for (key, value) in items.take_while(|(key, _)| {
+            .map_while(|item| Some((item.key().strip_prefix(hidden.as_bytes())?, item)));
+        for (key, version) in items.take_while(|(key, _)| {
             key.starts_with(folder.as_bytes()) && key.starts_with(range.prefix.as_bytes())
         }) {
             let Some(key) =
@@ -88,7 +87,7 @@ pub(crate) fn list(
                 continue;
             };
 
-            let entry = pb::MetastoreEntry { key: key.to_owned(), value: Bytes::copy_from_slice(value) };
+            let entry = pb::MetastoreEntry { key: key.to_owned(), value: store.values.get(version)? };
             if !page.takes(&entry) {
                 return Ok((entries, true));
             }

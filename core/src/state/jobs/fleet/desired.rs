@@ -7,6 +7,7 @@ use crate::{
     state::{
         jobs::{lifecycle::versions, tables::Tables},
         shared::View,
+        store::ValueError,
     },
     types::{ExecutorId, TaskKey},
 };
@@ -16,12 +17,13 @@ use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
 /// All attempts that an executor is to run. Job specifications are included for attempts that its reports do not show as
-/// started, up to a limit.
+/// started, up to a limit. One whose secrets cannot be read is left out, and `failure` says why.
 pub(crate) fn set(
     tables: &Tables,
     view: &View<'_>,
     executor: ExecutorId,
     reports: &[pb::AttemptReport],
+    failure: &mut Option<ValueError>,
 ) -> Vec<pb::DesiredAttempt> {
     let started = started(reports);
     let mut specifications = 0;
@@ -34,7 +36,8 @@ pub(crate) fn set(
         let known = started.contains(&(key.job.as_str(), key.number, task.epoch));
         let tell = !known && specifications < piece(HEARTBEAT_SPECIFICATIONS) && bytes < REQUEST_BYTES;
         mark::hit_if(!known && !tell, CoverageMark::SpecificationWaits);
-        let specification = if tell { tables.launch(view, key) } else { None };
+        let launched = if tell { tables.launch(view, key) } else { Ok(None) };
+        let specification = launched.map_err(|error| failure.replace(error)).unwrap_or_default();
         if tell {
             specifications += 1;
             bytes += specification.as_ref().map_or(0, Message::encoded_len);
@@ -75,14 +78,20 @@ fn ending(tables: &Tables, executor: ExecutorId, reports: &[pb::AttemptReport]) 
 
 impl Tables {
     /// What the executor of a task starts: the version of its attempt, with the values of its secrets.
-    pub(crate) fn launch(&self, view: &View<'_>, key: &TaskKey) -> Option<pb::JobSpecification> {
-        let mut specification = versions::get(self, &key.job, self.jobs.task(key)?.version)?.clone();
+    pub(crate) fn launch(
+        &self,
+        view: &View<'_>,
+        key: &TaskKey,
+    ) -> Result<Option<pb::JobSpecification>, ValueError> {
+        let version = self.jobs.task(key).and_then(|task| versions::get(self, &key.job, task.version));
+        let Some(mut specification) = version.cloned() else { return Ok(None) };
+
+        let store = view.user_keys;
         for secret in specification.options.iter_mut().flat_map(|options| &mut options.secrets) {
-            let value = view.user_keys.get(secret.key.as_bytes()).map(|item| item.value());
-            secret.value =
-                value.filter(|value| value.len() <= PAIR_VALUE_BYTES).map(bytes::Bytes::copy_from_slice);
+            let version = store.get(secret.key.as_bytes()).filter(|it| it.value_bytes() <= PAIR_VALUE_BYTES);
+            secret.value = version.map(|version| store.values.get(version)).transpose()?;
         }
-        Some(specification)
+        Ok(Some(specification))
     }
 }
 

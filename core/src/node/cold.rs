@@ -1,0 +1,105 @@
+//! Work that needs values from files. A node never waits for a disk: it hands such work to its driver with a clone of the state,
+//! and goes on.
+//!
+//! An answer that lacks values is made again from the clone, so it is still the answer of that moment. An entry whose outcome
+//! depends on such values waits until they are read, and the entries after it wait too.
+
+use super::callers::Caller;
+use crate::{
+    state::{KeyVersion, Reach, State, ValueError},
+    types::{ClusterTime, ExecutorId},
+};
+use bytes::Bytes;
+use quorate_proto::v1::{self as pb, client_reply::Body};
+
+/// What is to be done with values from files.
+#[derive(Clone, Debug)]
+pub(super) enum Task {
+    /// Answer a request that only reads.
+    Query { caller: Caller, request: pb::ClientRequest, time: ClusterTime },
+    /// Complete the answer to the change that was applied last.
+    Change { request: Box<pb::KeysRequest>, cut: pb::KeysReply },
+    /// Add the attempts with their secrets to the answer to a heartbeat.
+    Heartbeat { executor: ExecutorId, reports: Vec<pb::AttemptReport>, reply: pb::HeartbeatReply },
+    /// Read the values that the next entry needs.
+    Fetch(Vec<KeyVersion>),
+}
+
+/// Work from [`Node::poll_cold_work`](super::Node::poll_cold_work). The driver tries it, on any thread, and hands one result to
+/// [`Node::feed_cold`](super::Node::feed_cold).
+#[derive(Clone, Debug)]
+pub struct ColdWork {
+    pub(super) token: u64,
+    pub(super) state: State,
+    pub(super) task: Task,
+}
+
+/// The result of [`ColdWork`].
+#[derive(Clone, Debug)]
+pub struct ColdResult {
+    pub(super) token: u64,
+    pub(super) outcome: Outcome,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Outcome {
+    Reply(Box<pb::ClientReply>),
+    /// Values by their serials.
+    Fetched(Result<Vec<(u64, Bytes)>, ValueError>),
+}
+
+/// Whether the state has refused a read because it lacks a value. It has no other reason to be unavailable.
+pub(super) fn lacks_value(reply: &pb::ClientReply) -> bool {
+    matches!(&reply.body, Some(Body::Refusal(refusal)) if refusal.code() == pb::RefusalCode::Unavailable)
+}
+
+impl ColdWork {
+    /// Whether the node applies no entry until this is done. If it fails, the node stops.
+    #[must_use]
+    pub const fn holds_up_log(&self) -> bool {
+        matches!(self.task, Task::Fetch(_))
+    }
+
+    /// Does the work with the values within this reach. It may be tried any number of times.
+    ///
+    /// # Errors
+    /// A value is beyond the reach, or cannot be read. The error is the result for a driver that gives up.
+    pub fn attempt(&mut self, reach: Reach) -> Result<ColdResult, ColdResult> {
+        self.state.values_mut().reach = reach;
+        let state = &self.state;
+        let reply_of =
+            |body| Outcome::Reply(Box::new(pb::ClientReply { index: state.index().0, body: Some(body) }));
+
+        let (outcome, is_complete) = match &self.task {
+            Task::Query { caller, request, time } => {
+                let mut reply = state.query_as(caller, request, *time);
+                let is_complete = !lacks_value(&reply);
+                // Clients repeat a request that is unavailable, and would only learn that their time is over.
+                if let (Some(Body::Refusal(refusal)), false) = (&mut reply.body, is_complete) {
+                    refusal.set_code(pb::RefusalCode::Precondition);
+                }
+                (Outcome::Reply(Box::new(reply)), is_complete)
+            }
+            Task::Change { request, cut } => match state.answer_again(request, cut) {
+                Ok(reply) => (reply_of(Body::Keys(reply)), true),
+                Err(_) => (reply_of(Body::Keys(cut.clone())), false),
+            },
+            Task::Heartbeat { executor, reports, reply } => {
+                let mut failure = None;
+                let desired = state.desired_noting(*executor, reports, &mut failure);
+                (reply_of(Body::Heartbeat(pb::HeartbeatReply { desired, ..*reply })), failure.is_none())
+            }
+            Task::Fetch(versions) => {
+                let values: Result<_, _> = versions
+                    .iter()
+                    .map(|version| Ok((version.serial(), state.values().get(version)?)))
+                    .collect();
+                let is_complete = values.is_ok();
+                (Outcome::Fetched(values), is_complete)
+            }
+        };
+
+        let result = ColdResult { token: self.token, outcome };
+        if is_complete { Ok(result) } else { Err(result) }
+    }
+}

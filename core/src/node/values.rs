@@ -1,0 +1,206 @@
+//! A node whose driver keeps values in files: what it hands out as [`ColdWork`], and how it takes values out of memory.
+
+use super::{
+    Node,
+    callers::Caller,
+    cold::{ColdResult, ColdWork, Outcome, Task, lacks_value},
+    refuse::refused,
+    waiting::{Requester, Waiting, WaitsFor},
+};
+use crate::{
+    codec,
+    command::Command,
+    contract::{Entry, LogBytes, LogPosition, Output, StopReason},
+    level::VALUE_FILES_LEVEL,
+    limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS},
+    state::{Reach, StoredValues},
+    types::{ClusterTime, Now, Time},
+};
+use core::time::Duration;
+use quorate_proto::v1::{self as pb, client_reply::Body};
+use std::collections::VecDeque;
+
+/// What a node knows of its values beyond the state.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ValueBooks {
+    /// The log between two checkpoints, in bytes. `None`: the driver keeps no values in files.
+    pub(super) checkpoint_bytes: Option<u64>,
+    /// Work that the driver has not taken yet.
+    queued: VecDeque<ColdWork>,
+    /// How many answers the driver has yet to bring, whether their clients still wait or not.
+    answers: usize,
+    /// The token of the work that the next entry waits for.
+    pub(super) fetching: Option<u64>,
+    /// When a checkpoint is due that only frees space.
+    pub(super) collect_at: Option<Time>,
+}
+
+impl Node {
+    /// The next work that needs values from files, until there is none. Drain it after each step, like the outputs.
+    pub fn poll_cold_work(&mut self) -> Option<ColdWork> {
+        self.values.queued.pop_front()
+    }
+
+    /// Like [`feed`](Self::feed), with the result of [`ColdWork`].
+    pub fn feed_cold(&mut self, now: Now, result: ColdResult) {
+        self.feed_with(now, |node| node.cold_done(result));
+    }
+
+    /// Like [`feed`](Self::feed): the checkpoint at this position has stored these values, so they leave memory. The driver says
+    /// so before it reports `SnapshotSaved`.
+    pub fn feed_stored(&mut self, now: Now, at: LogPosition, stored: StoredValues) {
+        self.feed_with(now, |node| {
+            // Otherwise a leader's snapshot has replaced the state since.
+            if node.saving == Some(at) && at.index >= node.saved {
+                node.outputs.push_back(Output::DropState(Box::new(node.state.clone())));
+                node.state.values_mut().adopt(stored);
+                node.plan_collection();
+            }
+        });
+    }
+
+    /// Whether snapshots are checkpoints now.
+    pub(super) const fn saves_checkpoints(&self) -> bool {
+        self.values.checkpoint_bytes.is_some() && self.state.feature_level() >= VALUE_FILES_LEVEL
+    }
+
+    /// Keeps the state from waiting for a disk, until [`end_step`](Self::end_step).
+    pub(super) const fn keep_off_disk(&mut self) {
+        let shares_entries = self.saves_checkpoints();
+        let values = self.state.values_mut();
+        values.shares_entries = shares_entries;
+        if self.values.checkpoint_bytes.is_some() {
+            values.reach = Reach::Memory;
+        }
+    }
+
+    /// Lets whoever looks at the state between two steps read all its values.
+    pub(super) const fn end_step(&mut self) {
+        self.state.values_mut().reach = Reach::Disk;
+    }
+
+    /// The bounds of the log. Checkpoints are cheap, and come so often that the values since the last one fit into memory.
+    pub(super) fn log_bytes(&self) -> LogBytes {
+        let LogBytes { snapshot, trailing, held } = self.config.log_bytes;
+        match self.values.checkpoint_bytes.filter(|_| self.saves_checkpoints()) {
+            None => self.config.log_bytes,
+            Some(bytes) => LogBytes {
+                snapshot: snapshot.min(bytes),
+                trailing: trailing.min(bytes / 2),
+                // A follower needs the log of all the time in which it receives the state.
+                held: if held == 0 { 0 } else { held.saturating_add(self.state.bytes() / HELD_STATE_PARTS) },
+            },
+        }
+    }
+
+    /// What saving a snapshot writes besides new values, in bytes.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        if self.saves_checkpoints() { self.state.checkpoint_bytes() } else { self.state.bytes() }
+    }
+
+    /// Plans another checkpoint if the files say that it would free space.
+    pub(super) fn plan_collection(&mut self) {
+        let is_wanted = self.state.value_files().is_some_and(|files| files.wants_checkpoint());
+        self.values.collect_at = is_wanted.then(|| self.now.time + Duration::from_millis(COLLECT_PAUSE_MS));
+    }
+
+    /// Saves the planned checkpoint, or plans it again if a follower's snapshot is in the way.
+    pub(super) fn collection_due(&mut self) {
+        if self.values.collect_at.take_if(|at| *at <= self.now.time).is_some() && self.saves_checkpoints() {
+            self.save_unless_sending();
+            if self.saving.is_none() {
+                self.plan_collection();
+            }
+        }
+    }
+
+    /// Sends the answer to a request that only reads. If it lacks a value, has it made again beside the loop.
+    pub(super) fn answer_query(
+        &mut self,
+        requester: Requester,
+        reply: pb::ClientReply,
+        (caller, request, time): (Caller, pb::ClientRequest, ClusterTime),
+    ) {
+        if self.values.checkpoint_bytes.is_none() || !lacks_value(&reply) {
+            return self.answer(requester, reply);
+        }
+
+        if !self.defer(requester, Task::Query { caller, request, time }) {
+            let message =
+                format!("{COLD_ANSWERS} requests wait for this master's disk already; try again later");
+            let busy = super::Refused::busy(message);
+            self.answer_with(requester, refused(busy.refusal), busy.reason);
+        }
+    }
+
+    /// Sends the answer to the entry that was just applied. If it may lack a value, has it made again beside the loop.
+    pub(super) fn answer_change(&mut self, requester: Requester, reply: pb::ClientReply, entry: &Entry) {
+        if let Some(Body::Keys(cut @ pb::KeysReply { cut: true, .. })) = &reply.body
+            && self.values.checkpoint_bytes.and(self.state.value_files()).is_some()
+            && let Ok(proposal) = codec::decode(&entry.data)
+            // The answer to a change with a request id has all its values, and may be that of an earlier entry.
+            && let (_, Command::Keys { request, once: false }) = proposal.command.split()
+            && self.defer(requester, Task::Change { request, cut: cut.clone() })
+        {
+            return;
+        }
+        self.answer(requester, reply);
+    }
+
+    /// Hands an answer to the driver. Returns false if too many wait for the disk.
+    pub(super) fn defer(&mut self, requester: Requester, task: Task) -> bool {
+        if self.values.checkpoint_bytes.is_none() || self.values.answers >= COLD_ANSWERS {
+            return false;
+        }
+
+        let token = self.hand_out(task);
+        self.values.answers += 1;
+        self.waiting.cold.insert(token, requester);
+        self.wait(WaitsFor::Cold(token), requester);
+        true
+    }
+
+    /// Whether this command must wait for values before it is applied. If so, they are asked for.
+    pub(super) fn fetches_for(&mut self, command: &Command) -> bool {
+        if self.values.checkpoint_bytes.is_none() {
+            return false;
+        }
+
+        let cold = self.state.cold_versions(command);
+        if !cold.is_empty() {
+            self.values.fetching = Some(self.hand_out(Task::Fetch(cold)));
+        }
+        self.values.fetching.is_some()
+    }
+
+    fn hand_out(&mut self, task: Task) -> u64 {
+        let token = self.waiting.token();
+        self.values.queued.push_back(ColdWork { token, state: self.state.clone(), task });
+        token
+    }
+
+    fn cold_done(&mut self, ColdResult { token, outcome }: ColdResult) {
+        match outcome {
+            Outcome::Reply(reply) => {
+                self.values.answers -= 1;
+                if let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) {
+                    self.answer(requester, *reply);
+                }
+            }
+            // A leader's snapshot has replaced the state that these values are of.
+            Outcome::Fetched(_) if self.values.fetching != Some(token) => {}
+            Outcome::Fetched(Ok(values)) => {
+                self.values.fetching = None;
+                self.state.values_mut().lend(values);
+            }
+            Outcome::Fetched(Err(error)) => self.stop_unread(&error.to_string()),
+        }
+    }
+
+    /// Stops the node, because the outcome of an entry depends on a value that it cannot read.
+    pub(super) fn stop_unread(&mut self, why: &str) {
+        // The state may lack the entry now, so nothing is answered from it.
+        self.waiting = Waiting::default();
+        self.stop(StopReason::WriteFailed { message: format!("an entry cannot be applied: {why}") });
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 35] = [
+const FILES: [&str; 36] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -38,6 +38,7 @@ const FILES: [&str; 35] = [
     "proto/quorate/v1/peer.proto",
     "proto/quorate/v1/stream.proto",
     "proto/quorate/v1/takeover.proto",
+    "proto/quorate/v1/values.proto",
 ];
 
 /// Large and often absent: inline they would make every request and reply larger.

@@ -15,6 +15,7 @@ pub(crate) use quorate_net::{
     storage::{
         self, SpaceLimits,
         space::{QUOTA_BYTES_MIN, RESERVE_BYTES},
+        values::VALUE_MEMORY_BYTES,
     },
 };
 use quorate_net::{
@@ -23,6 +24,7 @@ use quorate_net::{
     client::LockError,
     rt::Listener,
     server::{Failures, ServerOptions},
+    storage::ValueMemory,
     tape::TapeOptions,
 };
 use quorate_proto::v1 as pb;
@@ -139,6 +141,7 @@ pub(crate) async fn start_master(
     };
 
     options.probes_listen.clone_from(&settings.listen_probes);
+    options.value_memory = settings.tape.is_none().then_some(ValueMemory(settings.value_memory));
     let master = quorate_net::server::start_master(config, options).await?;
     tokio::spawn(service_manager::feed_watchdog(master.handle()));
     Ok(master)

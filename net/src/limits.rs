@@ -20,6 +20,24 @@ pub const WRITE_BATCH_BYTES: usize = 2 * 1024 * 1024;
 
 /// How much of a snapshot is written before it is synced, in bytes. A sync of the log may have to wait for this much.
 pub const SNAPSHOT_PIECE_BYTES: usize = 2 * 1024 * 1024;
+/// The size after which a value file is followed by the next one, in bytes; less where values have little memory.
+pub const VALUE_FILE_BYTES: u64 = 32 * 1024 * 1024;
+/// The size after which a block of values ends, in bytes. A value is read, checked and cached with its whole block.
+pub const VALUE_BLOCK_BYTES: usize = 2 * 1024;
+/// How much of a value file is read at once when all of it is needed, in bytes.
+pub const VALUE_SCAN_BYTES: u32 = 256 * 1024;
+/// Reads of values that wait for the disk at the same time, each on a thread.
+pub const COLD_READERS: usize = 16;
+/// How long a read of a damaged value waits for its repair: that of a client, and one that holds up the log.
+pub const REPAIR_WAIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// The shortest and the longest pause before a damaged value is asked for, or read, again.
+pub const REPAIR_RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// The keys and values of one call for lost values, in bytes. A larger value is asked for alone.
+pub const REPAIR_BATCH_BYTES: usize = 1024 * 1024;
+/// How long such a call may take.
+pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often value files that only a state in memory still reads from are checked for removal.
+pub const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 /// Writing the node's own state is stretched to this multiple of its time, to leave processor and disk to others.
 pub const SAVE_STRETCH: u32 = 4;
 /// The longest pause between two chunks of a state that is being saved.

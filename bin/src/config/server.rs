@@ -17,6 +17,7 @@ use super::{
 use crate::{
     cluster::{
         QUOTA_BYTES_MIN, RESERVE_BYTES, SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, SpaceLimits, TAPE_BYTES,
+        VALUE_MEMORY_BYTES,
     },
     failure::Failure,
 };
@@ -76,7 +77,8 @@ impl Role for ServerRole {
         key("executor.check", "executor-check", "QUORATE_EXECUTOR_CHECK", "DURATION", "How often an executor checks the end of its lease [default: 200ms]"),
         key("executor.kill", "executor-kill", "QUORATE_EXECUTOR_KILL", "DURATION", "How long killing a task takes at most [default: 500ms]"),
         key("executor.drift_ppm", "executor-drift-ppm", "QUORATE_EXECUTOR_DRIFT_PPM", "NUMBER", "How far the clocks of a master and an executor may drift apart, in parts per million [default: 1000]"),
-        key("snapshot_entries", "snapshot-entries", "QUORATE_SNAPSHOT_ENTRIES", "NUMBER", "Log entries between two snapshots; 0 = by size: when the log has grown by the size of the last snapshot, and by 128MiB at least [default: 0]"),
+        key("value_memory", "value-memory", "QUORATE_VALUE_MEMORY", "SIZE", "Memory for the values of keys: the newest, and a cache of those on disk; 1MiB at least. The keys themselves take more [default: 64MiB]"),
+        key("snapshot_entries", "snapshot-entries", "QUORATE_SNAPSHOT_ENTRIES", "NUMBER", "Log entries between two snapshots; 0 = by size: when the log has grown by a quarter of `value_memory`, or by the size of the last snapshot if that is more [default: 0]"),
         key("held_log", "held-log", "QUORATE_HELD_LOG", "SIZE", "A leader keeps its log for followers that are behind, and delays its next snapshot while it sends one, until the log has this size; 0 = it does not wait for them [default: 256MiB]"),
         key("snapshot_rate", "snapshot-rate", "QUORATE_SNAPSHOT_RATE", "SIZE", "How much of snapshots a leader sends in a second, to all followers together; 0 = no limit [default: 64MiB]"),
         key("disk.quota", "disk-quota", "QUORATE_DISK_QUOTA", "SIZE", "How large the data directory may become before the master counts as out of space, 256MiB at least; 0 = no quota [default: 0]"),
@@ -84,7 +86,7 @@ impl Role for ServerRole {
         key("scrub.rate", "scrub-rate", "QUORATE_SCRUB_RATE", "SIZE", "How much a master reads in a second of files that it does not write any more, to find damage; 0 = nothing [default: 4MiB]"),
         key("scrub.pause", "scrub-pause", "QUORATE_SCRUB_PAUSE", "DURATION", "Time between two rounds of that [default: 1h]"),
         key("threads", "threads", "QUORATE_THREADS", "NUMBER", "Threads for connections and the master's own loop, besides those for its disk; more than one costs more for each request, and pays with thousands of connections [default: 1]"),
-        key("record_tape", "record-tape", "QUORATE_RECORD_TAPE", "FILE", "Record all inputs of this master into this file, for the simulator to replay; it holds everything that clients store [default: off]"),
+        key("record_tape", "record-tape", "QUORATE_RECORD_TAPE", "FILE", "Record all inputs of this master into this file, for the simulator to replay; it holds everything that clients store, and their new values stay in memory [default: off]"),
         key("record_tape_limit", "record-tape-limit", "QUORATE_RECORD_TAPE_LIMIT", "SIZE", "Largest size of such a file; the recording ends there [default: 1GiB]"),
         logs::FORMAT,
         logs::LEVEL,
@@ -113,6 +115,7 @@ pub(crate) struct ServerSettings {
     pub(crate) insecure: bool,
     pub(crate) timing: Timing,
     pub(crate) lease: LeaseTimes,
+    pub(crate) value_memory: u64,
     pub(crate) snapshot_entries: u64,
     pub(crate) held_log: u64,
     pub(crate) snapshot_rate: u64,
@@ -204,6 +207,7 @@ impl ServerSettings {
             insecure: layer.read("insecure", false, parse_bool)?,
             timing: timing(layer)?,
             lease: lease(layer)?,
+            value_memory: layer.read("value_memory", VALUE_MEMORY_BYTES, value_memory)?,
             snapshot_entries: layer
                 .read("snapshot_entries", SNAPSHOT_ENTRIES, |text| parse_number(text, 0, u64::MAX))?,
             held_log: layer.read("held_log", limits::HELD_BYTES, size_or_0)?,
@@ -224,6 +228,12 @@ impl ServerSettings {
             join: layer.read("join", String::new(), text)?,
         };
 
+        if settings.tape.is_some() && settings.value_memory != VALUE_MEMORY_BYTES {
+            return Err(Failure::usage(
+                "value_memory has no effect with record_tape, which keeps new values in memory",
+            )
+            .with_next("leave out one of them"));
+        }
         check_loopback(layer, "listen.peer", &settings.listen_peer, settings.insecure)?;
         check_loopback(layer, "listen.client", &settings.listen_client, settings.insecure)?;
         settings.core().validate().map_err(|error| unsafe_setting(layer, &error))?;
@@ -309,6 +319,7 @@ impl ServerSettings {
         line(format!("cluster_token = {}", quote(&self.token)));
         line(format!("data_dir = {}", quote(&self.data_dir.to_string_lossy())));
         line(format!("insecure = {}", self.insecure));
+        line(format!("value_memory = {}", self.value_memory));
         line(format!("snapshot_entries = {}", self.snapshot_entries));
         line(format!("held_log = {}\nsnapshot_rate = {}", self.held_log, self.snapshot_rate));
         line(format!("threads = {}", self.threads));
@@ -406,6 +417,16 @@ fn snapshot_rate(text: &str) -> Result<u64, String> {
             "`{text}` is too slow for a follower to catch up: it must be at least 64KiB, or 0 for as fast as it takes it"
         )),
     }
+}
+
+fn value_memory(text: &str) -> Result<u64, String> {
+    const LEAST: u64 = 1024 * 1024;
+
+    let bytes = size_or_0(text)?;
+    if bytes < LEAST {
+        return Err(format!("`{text}` is too small: it must be at least 1MiB"));
+    }
+    Ok(bytes)
 }
 
 fn space(layer: &Layer) -> Result<SpaceLimits, Failure> {

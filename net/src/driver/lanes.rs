@@ -8,7 +8,12 @@ use crate::{
 };
 use prost::Message;
 use quorate_core::{
-    Input, command::request_limit, contract::Snapshot, limits::REQUEST_BYTES, node::Refused,
+    Input,
+    command::request_limit,
+    contract::{LogPosition, Snapshot},
+    limits::REQUEST_BYTES,
+    node::{ColdResult, Refused},
+    state::StoredValues,
     types::RequestKey,
 };
 use quorate_proto::v1::{self as pb, client_reply, client_request, envelope};
@@ -39,6 +44,10 @@ pub(crate) enum Work {
     },
     /// The caller of this request has stopped waiting.
     Gone(RequestKey),
+    /// The result of work that needed values from files.
+    Cold(ColdResult),
+    /// The checkpoint at this position has stored these values.
+    Stored(LogPosition, StoredValues),
     /// A request for a copy of the state.
     Snapshot(oneshot::Sender<Result<Snapshot, pb::Refusal>>),
 }
@@ -137,7 +146,12 @@ impl Lanes {
 
     /// Waits for a free slot: for inputs that must not be lost. Returns false if the driver has ended.
     pub(crate) async fn control(&self, input: Input) -> bool {
-        self.control.send(Queued { work: Work::Input(input), _room: None }).await.is_ok()
+        self.urgent(Work::Input(input)).await
+    }
+
+    /// Like [`control`](Self::control), for any item.
+    pub(crate) async fn urgent(&self, work: Work) -> bool {
+        self.control.send(Queued { work, _room: None }).await.is_ok()
     }
 
     /// Reports that a caller stopped waiting. Dropped if the queue is full: the node forgets the request by itself later.

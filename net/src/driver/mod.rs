@@ -2,6 +2,7 @@
 
 mod calls;
 mod clock;
+mod cold;
 mod handle;
 mod lanes;
 mod log_lines;
@@ -27,13 +28,16 @@ use crate::{
     rt::{self, Duration, Instant, Semaphore, Sleep, broadcast, mpsc, oneshot, select},
     tape::Recorder,
 };
+use cold::ColdReaders;
 use lanes::Work;
 use quorate_core::{
     Input, Node, Output,
     contract::{Snapshot, StopReason, Write},
     limits::{CALLS_INFLIGHT, TURN_INPUTS},
+    state::State,
     trace::TraceEvent,
-    types::{CallKey, NodeId, RequestKey, Time},
+    types::{CallKey, NodeId, Now, RequestKey, Time},
+    watch::Watches,
 };
 use quorate_proto::v1 as pb;
 use std::{
@@ -85,8 +89,12 @@ pub(crate) struct Driver {
     behind: bool,
     /// The inputs of the present turn.
     inputs: u64,
-    /// Inputs that the driver itself has for the node.
-    own: VecDeque<Input>,
+    /// Items that the driver itself has for the node.
+    own: VecDeque<Work>,
+    cold_readers: ColdReaders,
+    /// States that the node has given up in this turn. The watches share their data until the turn ends.
+    #[expect(clippy::vec_box, reason = "they come and go in their boxes")]
+    given_up: Vec<Box<State>>,
     /// One permit for each call to an executor that may be in flight.
     calls: Arc<Semaphore>,
     stop: Option<StopReason>,
@@ -115,6 +123,8 @@ impl Driver {
             gap,
             last_turn: clock.now().time,
             reader,
+            cold_readers: ColdReaders::new(outlets.lanes.clone()),
+            given_up: Vec::new(),
             outlets,
             pending: BTreeMap::new(),
             fed: false,
@@ -146,7 +156,11 @@ impl Driver {
                 return reason;
             }
 
-            self.outlets.view.publish(&self.node, self.id);
+            self.outlets.view.publish(&self.node, self.id, !self.given_up.is_empty());
+            for state in core::mem::take(&mut self.given_up) {
+                self.snapshot(SnapshotWork::Drop(state));
+            }
+
             if self.behind || !self.own.is_empty() {
                 // Work is left: does not wait, but lets other tasks run.
                 rt::yield_now().await;
@@ -190,9 +204,7 @@ impl Driver {
             if self.stop.is_some() {
                 return;
             }
-            if let Some(input) = self.own.pop_front() {
-                self.feed(input);
-            } else if let Some(work) = self.reader.try_next() {
+            if let Some(work) = self.own.pop_front().or_else(|| self.reader.try_next()) {
                 self.take(work);
             } else {
                 self.behind = false;
@@ -229,6 +241,8 @@ impl Driver {
                     self.feed(Input::RequestGone { key });
                 }
             }
+            Work::Cold(result) => self.feed_values(|node, now| node.feed_cold(now, result)),
+            Work::Stored(at, stored) => self.feed_values(|node, now| node.feed_stored(now, at, stored)),
             // Takes constant time: the copy shares its data with the state.
             Work::Snapshot(reply) => drop(reply.send(self.node.snapshot())),
         }
@@ -237,6 +251,18 @@ impl Driver {
     fn feed(&mut self, input: Input) {
         self.inputs += 1;
         self.step(input, true);
+    }
+
+    /// Feeds the node with news of its value files. No tape has those: a node that records one keeps its values in memory.
+    fn feed_values(&mut self, feed: impl FnOnce(&mut Node, Now)) {
+        if self.tenure.as_ref().is_some_and(|ended| ended().is_some()) {
+            return self.step(Input::Deadline, false);
+        }
+
+        self.inputs += 1;
+        feed(&mut self.node, self.clock.now());
+        self.fed = true;
+        self.drain();
     }
 
     /// One step of the node. All outputs are taken before the next input. `fed`: more inputs of the same batch follow.
@@ -275,6 +301,9 @@ impl Driver {
         if let Some(tape) = &mut self.tape {
             tape.end();
         }
+        while let Some(work) = self.node.poll_cold_work() {
+            self.own.extend(self.cold_readers.start(work).map(Work::Cold));
+        }
 
         let leader = self.node.raft().leader().map_or(0, |leader| leader.0);
         self.outlets.leader.store(leader, Ordering::Relaxed);
@@ -300,7 +329,7 @@ impl Driver {
                 self.snapshot(SnapshotWork::Read { peer, at, number });
             }
             Output::LoadSnapshot { at } => self.snapshot(SnapshotWork::Load { at }),
-            Output::DropState(state) => self.snapshot(SnapshotWork::Drop(state)),
+            Output::DropState(state) => self.given_up.push(state),
             Output::Reply { key, reply } => {
                 if let Some(waiting) = self.pending.remove(&key) {
                     self.outlets.work.answered(&reply);
@@ -345,7 +374,7 @@ impl Driver {
     /// Calls an executor in the background. With too many calls in flight, the call counts as unanswered at once.
     fn call(&mut self, key: CallKey, address: String, call: pb::ExecutorCall) {
         let Ok(permit) = Arc::clone(&self.calls).try_acquire_owned() else {
-            self.own.push_back(Input::CallDone { key, reply: None });
+            self.own.push_back(Work::Input(Input::CallDone { key, reply: None }));
             return;
         };
 
@@ -356,5 +385,12 @@ impl Driver {
             drop(permit);
             lanes.control(Input::CallDone { key, reply: reply.map(Box::new) }).await;
         });
+    }
+}
+
+impl Drop for Driver {
+    /// Ends all watches. Their values would keep the data directory open for as long as anybody has a handle of the node.
+    fn drop(&mut self) {
+        rt::lock(&self.outlets.view.watching).watches = Watches::default();
     }
 }

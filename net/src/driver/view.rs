@@ -93,15 +93,15 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// Brings the view up to date, and wakes the streams whose watches have news.
-    pub(super) fn publish(&self, node: &Node, me: NodeId) {
+    /// Brings the view up to date, and wakes the streams whose watches have news. `moved`: values have left the state's memory.
+    pub(super) fn publish(&self, node: &Node, me: NodeId, moved: bool) {
         let state = node.state();
         if self.access.borrow().settings() != state.access().settings() {
             self.access.send_replace(state.access().clone());
         }
 
         lock(&self.gauges).follow(node, me);
-        if node.is_serving() && *self.applied.borrow() != state.index().0 {
+        if node.is_serving() && (moved || *self.applied.borrow() != state.index().0) {
             lock(&self.gauges).state = state.stats();
             let Watching { watches, wakers } = &mut *lock(&self.watching);
             watches

@@ -1,15 +1,18 @@
 //! Writes to the disk outside the driver's task. Writes that wait share one sync.
 
-use super::{lanes::Lanes, work::Work};
+use super::{
+    lanes::{self, Lanes},
+    work::Work,
+};
 use crate::{
-    limits::{WRITE_BATCH, WRITE_BATCH_BYTES},
+    limits::{SWEEP_PAUSE, WRITE_BATCH, WRITE_BATCH_BYTES},
     rt::{Duration, Instant, mpsc, timeout},
 };
 use bytes::Bytes;
 use quorate_core::{
     Input,
     contract::{LogPosition, Snapshot, Write},
-    state::State,
+    state::{State, StoredValues},
     types::NodeId,
 };
 use std::sync::Arc;
@@ -69,6 +72,25 @@ pub trait SnapshotFiles: Clone + Send + 'static {
     /// # Errors
     /// The disk's error, or that the snapshot does not decode.
     fn load(&mut self, at: LogPosition) -> impl Future<Output = Result<Option<State>, LoadError>> + Send;
+
+    /// If values are kept in files: the log between two checkpoints, in bytes. [`save`](Self::save) must then write a state that
+    /// is a [checkpoint](State::checkpoint) as one.
+    fn checkpoint_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// What the checkpoint has stored that was saved last, once.
+    fn take_stored(&mut self) -> Option<StoredValues> {
+        None
+    }
+
+    /// Removes the value files that nothing needs any more. Returns whether more may become so without another snapshot.
+    ///
+    /// # Errors
+    /// The disk's error.
+    fn sweep(&mut self) -> Result<bool, String> {
+        Ok(false)
+    }
 }
 
 /// Why a snapshot cannot be loaded or taken over.
@@ -155,12 +177,33 @@ pub(crate) async fn save_states(
         };
         drop(snapshot);
 
+        if let Some(stored) = files.take_stored() {
+            lanes.urgent(lanes::Work::Stored(at, stored)).await;
+        }
         let ends = matches!(input, Input::WriteFailed { .. });
         if !lanes.control(input).await || ends {
             return;
         }
-        next = queue.recv().await;
+        next = sweep_until_next(&mut files, &mut queue).await;
     }
+}
+
+/// Waits for the next state to save. Meanwhile removes the value files that the last one has replaced, as their readers end.
+async fn sweep_until_next(
+    files: &mut impl SnapshotFiles,
+    queue: &mut mpsc::UnboundedReceiver<Box<Snapshot>>,
+) -> Option<Box<Snapshot>> {
+    let mut is_due = files.checkpoint_bytes().is_some();
+    while is_due {
+        if let Some(next) = timeout(SWEEP_PAUSE, queue.recv()).await {
+            return next;
+        }
+        is_due = files.sweep().unwrap_or_else(|message| {
+            tracing::warn!(%message, "value files that are no longer needed cannot be removed");
+            false
+        });
+    }
+    queue.recv().await
 }
 
 fn failed(message: String) -> Input {

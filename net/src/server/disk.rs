@@ -2,12 +2,12 @@
 
 use crate::{
     driver::{LoadError, LogWriter, SnapshotFiles},
-    storage::{SnapshotStore, Storage, StorageError},
+    storage::{SnapshotStore, Storage, StorageError, ValueMemory},
 };
 use bytes::Bytes;
 use quorate_core::{
     contract::{LogPosition, Snapshot, Write},
-    state::State,
+    state::{State, StoredValues},
 };
 use std::future::{Ready, ready};
 #[cfg(not(madsim))]
@@ -55,8 +55,18 @@ impl SnapshotFiles for SnapshotStore {
         chunk_bytes: usize,
         wanted: impl Fn() -> bool + Send,
     ) -> impl Future<Output = Result<bool, String>> + Send {
-        ready(match self.save_while(snapshot, chunk_bytes, evenly(wanted)) {
+        // A checkpoint is not paced: its values stay in memory until it is done.
+        let saved = match snapshot.state.checkpoint() {
+            Some(checkpoint) => self.save_checkpoint(snapshot.at, checkpoint, chunk_bytes, wanted),
+            None => self.save_while(snapshot, chunk_bytes, evenly(wanted)),
+        };
+
+        ready(match saved {
             Ok(saved) => Ok(saved),
+            Err(error @ StorageError::Damaged { .. }) => {
+                tracing::warn!(%error, at = ?snapshot.at, "a snapshot waits for the repair of a value");
+                Ok(false)
+            }
             Err(error) if error.may_pass() => {
                 tracing::warn!(%error, at = ?snapshot.at, "there is no room for a snapshot");
                 Ok(false)
@@ -100,5 +110,17 @@ impl SnapshotFiles for SnapshotStore {
             StorageError::TooNew { level, .. } => LoadError::TooNew(level),
             other => LoadError::Unreadable(text(&other)),
         }))
+    }
+
+    fn checkpoint_bytes(&self) -> Option<u64> {
+        self.value_memory().map(ValueMemory::checkpoint_bytes)
+    }
+
+    fn take_stored(&mut self) -> Option<StoredValues> {
+        Self::take_stored(self)
+    }
+
+    fn sweep(&mut self) -> Result<bool, String> {
+        Self::sweep(self).map_err(|error| text(&error))
     }
 }

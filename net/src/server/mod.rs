@@ -14,6 +14,7 @@ mod handshake;
 mod http;
 mod incoming;
 mod limit;
+mod repair;
 #[cfg(not(madsim))]
 mod run;
 mod scrub;
@@ -51,7 +52,7 @@ use crate::{
     },
     peers::{Directory, Links},
     rt::{self, Finished, JoinHandle, Listener, Tasks, broadcast, mpsc, oneshot, timeout},
-    services::{Api, HealthService, OverviewService, PeerService, Readable, port::Port},
+    services::{Api, HealthService, OverviewService, PeerService, Readable, ValuesService, port::Port},
     storage::{Disk, Helper, OpenError, SnapshotStore, SpaceLimits},
     takeover::TakeoverService,
     tape::TapeSource,
@@ -70,7 +71,7 @@ use quorate_proto::v1::{
     participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
     segments_server::SegmentsServer, sessions_server::SessionsServer, sources_server::SourcesServer,
     takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
-    users_server::UsersServer, workers_server::WorkersServer,
+    users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
 };
 
 use std::{
@@ -167,6 +168,8 @@ pub struct RunningNode {
     client_limits: PortLimits,
     /// The services of the peer port.
     peer_routes: Routes,
+    /// For single calls to peers.
+    peer_channels: Arc<Channels>,
     takeover: TakeoverService,
     metastore: Option<crate::metastore::Metastore>,
 }
@@ -206,6 +209,8 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape } =
         parts;
     config.validate()?;
+    // A tape has no value files to replay with.
+    let checkpoint_bytes = snapshots.checkpoint_bytes().filter(|_| tape.is_none());
 
     let identity = Identity { cluster: config.cluster, node: config.node, storage: config.storage };
     let timing = config.timing;
@@ -249,11 +254,8 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
 
     let mut servers = Tasks::default();
     let api = Api::new(handle.clone(), Arc::clone(&channels));
-    let overview = OverviewService {
-        api,
-        peers: Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone())),
-        security: Arc::new(security),
-    };
+    let peer_channels = Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone()));
+    let overview = OverviewService { api, peers: Arc::clone(&peer_channels), security: Arc::new(security) };
     let takeover = TakeoverService::default();
     let peer_routes = peer_services(&overview, &handle, takeover.clone());
     servers.spawn(serve_peers(peer_routes.clone(), peer_listener, handle.clone()));
@@ -282,7 +284,10 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let tape = tape.map(|tape| tape.begin(&start)).transpose().map_err(ServerError::Thread)?;
     let (recorder, tape) = tape.map_or((None, None), |(recorder, tape)| (Some(recorder), tape));
 
-    let node = Node::new(config, recovered, seed, now);
+    let node = match checkpoint_bytes {
+        Some(bytes) => Node::with_value_files(config, recovered, seed, now, bytes),
+        None => Node::new(config, recovered, seed, now),
+    };
     let mut driver = Driver::new(identity.node, node, clock, timing.heartbeat, reader, outlets);
     driver.record(recorder);
     driver.tenure = tenure;
@@ -297,6 +302,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         port,
         client_limits,
         peer_routes,
+        peer_channels,
         takeover,
         metastore: None,
     })
@@ -320,8 +326,8 @@ impl RunningNode {
         self.takeover.set(offered);
     }
 
-    /// Starts the tasks that look after the node's data directory: they watch its free space, search it for damage, record a
-    /// divergence in it, and log the node's alarms.
+    /// Starts the tasks that look after the node's data directory: they watch its free space, search it for damage, repair its
+    /// value files, record a divergence in it, and log the node's alarms.
     ///
     /// # Errors
     /// The system cannot start a thread.
@@ -338,6 +344,9 @@ impl RunningNode {
         }
         self.spawn("watching disk space", space::watch(disk, space, self.handle()));
         self.spawn("telling troubles", troubles::tell(self.handle()));
+
+        let repairs = repair::Repairs::new(self.handle(), Arc::clone(&self.peer_channels));
+        self.run_beside("quorate-repair", repairs.run(snapshots.clone()))?;
         self.run_beside("quorate-scrub", scrub::scrub(snapshots, scrub, self.handle()))
     }
 
@@ -406,6 +415,7 @@ fn peer_services(overview: &OverviewService, node: &NodeHandle, takeover: Takeov
         .add_service(PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES))
         .add_service(DiscoveryServer::new(api.clone()))
         .add_service(TakeoverServer::new(takeover))
+        .add_service(ValuesServer::new(ValuesService(node.clone())).max_decoding_message_size(BATCH_BYTES))
         .add_service(OverviewServer::new(OverviewService { api, ..overview.clone() }))
 }
 

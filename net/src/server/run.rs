@@ -9,7 +9,7 @@ use crate::{
     metastore::Metastore,
     rt::{self, Duration, Listener},
     storage::{
-        Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, directory,
+        Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, ValueMemory, directory,
         lineage::ClusterOrigin, others_may_read,
     },
     tape::{FileTape, TapeOptions, TapeSource},
@@ -64,6 +64,8 @@ pub struct ServerOptions {
     pub clients_wait_for_leader: bool,
     /// After how long a client's quiet connection gets a ping, and how long the answer may take. With a zero it gets none.
     pub client_pings: Option<(Duration, Duration)>,
+    /// With this, the values of keys are in files, and take so much memory. Without it, or with a tape, new ones stay in memory.
+    pub value_memory: Option<ValueMemory>,
 }
 
 /// Runs a master until `shutdown` resolves, or it stops for good.
@@ -106,6 +108,7 @@ pub async fn start_master(config: ServerConfig, options: ServerOptions) -> Resul
         max_streams,
         clients_wait_for_leader,
         client_pings,
+        value_memory,
     } = options;
     let mut limits = PortLimits::CLIENTS;
     limits.waits_for_leader = clients_wait_for_leader;
@@ -115,7 +118,10 @@ pub async fn start_master(config: ServerConfig, options: ServerOptions) -> Resul
         limits.silence = silence;
     }
 
-    match (start_parts(config, security, limits, probes_listen, metastore.as_ref()).await, metastore) {
+    match (
+        start_parts(config, security, limits, probes_listen, metastore.as_ref(), value_memory).await,
+        metastore,
+    ) {
         (Ok(mut node), metastore) => {
             node.metastore = metastore;
             Ok(node)
@@ -134,6 +140,7 @@ async fn start_parts(
     client_limits: PortLimits,
     probes_listen: Option<String>,
     metastore: Option<&Metastore>,
+    value_memory: Option<ValueMemory>,
 ) -> Result<RunningNode, Failures> {
     let ServerConfig { mut core, data_dir, peer_listen, client_listen, insecure, space, scrub, tape } =
         config;
@@ -171,7 +178,7 @@ async fn start_parts(
         return Err(failures);
     };
 
-    let opened = rt::blocking(move || open(&data_dir, external, identity)).await;
+    let opened = rt::blocking(move || open(&data_dir, external, identity, value_memory)).await;
     let Opened { disk, origin, mut log, recovered } = opened.ok_or(ServerError::Panicked)??;
     core.cluster = log.identity().cluster;
     core.storage = log.identity().storage;
@@ -228,14 +235,19 @@ fn check_directory(
     directory::check(&*disk, identity)
 }
 
-fn open(data_dir: &Path, external: Option<Arc<dyn Disk>>, identity: Identity) -> Result<Opened, OpenError> {
+fn open(
+    data_dir: &Path,
+    external: Option<Arc<dyn Disk>>,
+    identity: Identity,
+    value_memory: Option<ValueMemory>,
+) -> Result<Opened, OpenError> {
     let is_local = external.is_none();
     let (disk, options): (Arc<dyn Disk>, _) = match external {
         Some(disk) => (disk, StorageOptions { segment_bytes: METASTORE_SEGMENT_BYTES }),
         None => (Arc::new(FileDisk::open(data_dir)?), StorageOptions::default()),
     };
 
-    let (log, recovered) = directory::open(Arc::clone(&disk), identity, options)?;
+    let (log, recovered) = directory::open_with_values(Arc::clone(&disk), identity, options, value_memory)?;
     if is_local && others_may_read(data_dir) {
         let directory = data_dir.display();
         tracing::warn!(

@@ -6,6 +6,7 @@ use crate::{
     storage::{
         DiskError, SnapshotStore,
         scrub::{Finding, Scrub, SealedFile, Step},
+        values,
     },
 };
 use quorate_core::Input;
@@ -68,6 +69,8 @@ pub async fn round(snapshots: &SnapshotStore, rate: u64, node: &NodeHandle) -> R
         match scrub.step()? {
             Step::Done => break,
             Step::Read(bytes) => read += bytes,
+            // The read has set off its repair.
+            Step::Found(finding) if values::parse_file_name(&finding.file).is_some() => damaged = true,
             Step::Found(finding) => {
                 damaged = true;
                 tell(&finding);

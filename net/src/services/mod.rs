@@ -23,6 +23,7 @@ mod sessions;
 mod sources;
 mod timestamps;
 mod users;
+mod values;
 mod watch;
 
 pub use etcd::{ETCD_VERSION, Etcd, address_of_url, unknown_address};
@@ -32,6 +33,7 @@ pub(crate) use link::Link;
 pub(crate) use overview::OverviewService;
 pub(crate) use peer::PeerService;
 pub(crate) use released::Readable;
+pub(crate) use values::ValuesService;
 
 use crate::{
     driver::{Channels, NodeHandle},

@@ -1,7 +1,7 @@
 //! Opens a master's data directory, after the checks that decide whether a master may start on it.
 
 use super::{
-    Disk, Identity, OpenError, Storage, StorageOptions, differs, identity,
+    Disk, Identity, OpenError, Storage, StorageOptions, ValueMemory, differs, identity,
     lineage::{self, ClusterOrigin},
     own,
 };
@@ -32,11 +32,24 @@ pub fn open(
     configured: Identity,
     options: StorageOptions,
 ) -> Result<(Storage, Recovered), OpenError> {
+    open_with_values(disk, configured, options, None)
+}
+
+/// Like [`open`]. With `memory`, for a node that keeps its values in files.
+///
+/// # Errors
+/// Like [`open`].
+pub fn open_with_values(
+    disk: Arc<dyn Disk>,
+    configured: Identity,
+    options: StorageOptions,
+    memory: Option<ValueMemory>,
+) -> Result<(Storage, Recovered), OpenError> {
     own::check(&*disk)?;
     let identity = lineage::adopt(&*disk, configured)?;
     differs::check(&*disk)?;
 
-    Storage::open(disk, identity, options).inspect_err(|error| {
+    Storage::open_with_values(disk, identity, options, memory).inspect_err(|error| {
         if let OpenError::Lost { file, what, .. } = error {
             tracing::error!(%file, "the newest file of the log {what}: this master does not start");
         }

@@ -1,6 +1,6 @@
 //! The errors of the storage, and what to do about them.
 
-use quorate_core::level::FEATURE_LEVEL;
+use quorate_core::{level::FEATURE_LEVEL, state::ValueError};
 use std::io;
 
 /// A file operation that failed.
@@ -103,6 +103,12 @@ pub enum StorageError {
         /// What is wrong.
         what: String,
     },
+}
+
+impl From<ValueError> for StorageError {
+    fn from(error: ValueError) -> Self {
+        Self::Damaged { file: "a value file".to_owned(), offset: 0, what: error.to_string() }
+    }
 }
 
 impl StorageError {

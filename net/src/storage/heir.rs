@@ -14,7 +14,7 @@ use super::{
     record::Cursor,
     recycle,
     segment::{self, Checkpoint, Point, SegmentHeader},
-    snapshots,
+    snapshots, values,
 };
 use quorate_core::{
     contract::{HardState, LogPosition, Voters},
@@ -143,6 +143,7 @@ fn give_names(disk: &dyn Disk, at: LogPosition) -> Result<(), DiskError> {
     for name in disk.list()? {
         let old = segment::parse_file_name(&name).is_some()
             || snapshots::SnapshotStore::is_snapshot(&name)
+            || values::parse_file_name(&name).is_some()
             || recycle::is_spare(&name);
         if old && name != snapshot && name != segment {
             remove_if_there(disk, &name)?;
@@ -165,7 +166,8 @@ fn write_snapshot(disk: &dyn Disk, heir: &Heir) -> Result<(), StorageError> {
     disk.create(SNAPSHOT)?;
     disk.append(SNAPSHOT, &bytes)?;
 
-    for chunk in heir.state.encode() {
+    for chunk in heir.state.try_encode_in(limits::SNAPSHOT_CHUNK_BYTES) {
+        let chunk = chunk?;
         let size = chunk.len();
         let limit = limits::SNAPSHOT_CHUNK_BYTES;
         let too_large = StorageError::TooLarge { what: "a chunk of a snapshot", size, limit };

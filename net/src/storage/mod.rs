@@ -5,7 +5,8 @@
 //! * [`record`], [`batch`], [`segment`]: the format of the log. [`shape`]: the rules that its entries must follow.
 //! * [`scan`], [`recovery`]: reading the log, and telling an interrupted write from damage. [`wal`]: writing it.
 //! * [`recycle`]: files for segments, prepared before they are needed. [`begun`]: which segment was begun last.
-//! * [`frames`], [`snapshots`]: snapshot files. [`choice`]: which of them a start uses.
+//! * [`frames`], [`snapshots`]: snapshot files. [`choice`]: which of them a start uses. [`values`]: the files of values
+//!   that checkpoints list.
 //! * [`inspect`]: looking into the directory of a stopped master.
 //! * [`saved`], [`restore`], [`survivor`]: directories for a new cluster, made from a snapshot file or from a surviving directory.
 //!   [`heir`]: creating them atomically. [`lineage`]: where a cluster comes from.
@@ -48,6 +49,7 @@ pub mod shape;
 pub mod snapshots;
 pub mod space;
 pub mod survivor;
+pub mod values;
 pub mod wal;
 
 #[cfg(test)]
@@ -62,4 +64,5 @@ pub use inspect::{Report, verify};
 pub use recycle::Helper;
 pub use snapshots::SnapshotStore;
 pub use space::SpaceLimits;
+pub use values::ValueMemory;
 pub use wal::{Storage, StorageOptions};

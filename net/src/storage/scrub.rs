@@ -2,17 +2,18 @@
 //! has the same data in memory.
 //!
 //! A segment is checked up to the offset that the next segment's header names; without a successor it is still being
-//! written and is skipped. So this check judges the files as a start would.
+//! written and is skipped. So this check judges the files as a start would. Last come the value files of the newest checkpoint.
 
 use super::{
     disk::Disk,
-    error::DiskError,
+    error::{DiskError, StorageError},
     frames::{FrameReader, SnapshotHeader},
     identity::Identity,
     record::{Corruption, ReadError},
     scan::Scan,
     segment::{Point, SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name},
     snapshots::{self, SnapshotStore},
+    values::{FileCheck, Listed},
 };
 use quorate_core::contract::LogPosition;
 use std::{collections::BTreeMap, fmt, sync::Arc};
@@ -43,7 +44,7 @@ impl SealedFile {
 /// A file that is damaged or cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The file.
+    /// The file. For a value file, the checkpoint that lists it.
     pub cold: SealedFile,
     /// Its name.
     pub file: String,
@@ -110,6 +111,14 @@ impl Reading {
     }
 }
 
+/// An error of a read that is not damage.
+fn disk_error(error: StorageError) -> DiskError {
+    match error {
+        StorageError::Disk(error) => error,
+        other => DiskError::new("read", "the value files", &std::io::Error::other(other)),
+    }
+}
+
 /// One round over a data directory.
 pub struct Scrub {
     disk: Arc<dyn Disk>,
@@ -120,6 +129,13 @@ pub struct Scrub {
     segments: Vec<Point>,
     snapshots: Vec<LogPosition>,
     reading: Option<Reading>,
+    store: SnapshotStore,
+    /// The serial from which on the value files are still to be checked.
+    next_serial: u64,
+    /// The serial at which that ends.
+    end_serial: Option<u64>,
+    /// The value file that is being checked, and the checkpoint that lists it.
+    values: Option<(FileCheck, LogPosition)>,
 }
 
 impl fmt::Debug for Scrub {
@@ -157,7 +173,18 @@ impl Scrub {
             |end: &Point| found.iter().any(|finding| finding.cold == SealedFile::Segment(end.sequence));
         let segments = ends.into_values().filter(|end| end.sequence > 0 && !known(end)).rev().collect();
         let snapshots = store.list()?;
-        Ok(Self { disk, identity, found, segments, snapshots, reading: None })
+        Ok(Self {
+            disk,
+            identity,
+            found,
+            segments,
+            snapshots,
+            reading: None,
+            store: store.clone(),
+            next_serial: 0,
+            end_serial: None,
+            values: None,
+        })
     }
 
     fn source(&self, file: String) -> Read {
@@ -179,7 +206,7 @@ impl Scrub {
                 Some(reading) => (reading.cold(), self.go_on(reading)),
                 None => match self.next() {
                     Some(next) => (next.of(), self.begin(next).map(|()| None)),
-                    None => return Ok(Step::Done),
+                    None => return self.step_in_values(),
                 },
             };
 
@@ -189,6 +216,44 @@ impl Scrub {
                 Err(error) => self.found.extend(Finding::new(cold, error)?),
             }
         }
+    }
+
+    /// Reads the next piece of the value files. A round may take hours, so each file is taken from the checkpoint that is the
+    /// newest by then.
+    fn step_in_values(&mut self) -> Result<Step, DiskError> {
+        loop {
+            let Some((mut check, at)) =
+                self.values.take().map_or_else(|| self.next_values(), |it| Ok(Some(it)))?
+            else {
+                return Ok(Step::Done);
+            };
+
+            match check.step() {
+                Ok(None) => {}
+                Ok(Some(bytes)) => {
+                    self.values = Some((check, at));
+                    return Ok(Step::Read(bytes));
+                }
+                Err(StorageError::Damaged { file, offset, what }) => {
+                    return Ok(Step::Found(Finding { cold: SealedFile::Snapshot(at), file, offset, what }));
+                }
+                Err(error) => return Err(disk_error(error)),
+            }
+        }
+    }
+
+    fn next_values(&mut self) -> Result<Option<(FileCheck, LogPosition)>, DiskError> {
+        let Some(at) = self.store.newest()? else { return Ok(None) };
+        let files = self.store.value_files(at).map_err(disk_error)?;
+
+        // Files that were written since the round began wait for the next one, or a busy master would never end it.
+        let end = *self.end_serial.get_or_insert_with(|| files.last().map_or(0, |last| last.serials().end));
+        let is_next =
+            |listed: &&Listed| listed.serials().end > self.next_serial && listed.serials().start < end;
+        let Some(listed) = files.iter().find(is_next) else { return Ok(None) };
+
+        self.next_serial = listed.serials().end;
+        Ok(Some((listed.check(), at)))
     }
 
     fn next(&mut self) -> Option<Next> {

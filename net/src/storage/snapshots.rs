@@ -2,6 +2,10 @@
 //!
 //! A snapshot is written under a temporary name, synced, renamed, and its name synced; only then are older ones
 //! removed. So a file with a snapshot's name is complete, or damaged.
+//!
+//! A snapshot file has the whole state, or is a checkpoint. Peers and backups always get a whole one.
+
+mod checkpoints;
 
 use super::{
     disk::{Disk, remove_if_there},
@@ -9,17 +13,20 @@ use super::{
     frames::{FramePlace, FrameReader, FrameWriter, SNAPSHOT_HEADER_BYTES, SnapshotHeader, read_chunk},
     identity::Identity,
     record::ReadError,
+    values::{self, Import, Outgoing, ValueMemory},
 };
-use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::{limits::SNAPSHOT_PIECE_BYTES, rt::lock};
 use bytes::Bytes;
+use checkpoints::Found;
 use quorate_core::{
+    codec::CodecError,
     contract::{LogPosition, Snapshot},
     limits,
-    state::State,
+    state::{State, StoredValues},
     types::{Index, Term},
 };
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -49,7 +56,17 @@ pub(super) fn is_aside(name: &str) -> bool {
 /// A snapshot that is being received in chunks.
 struct Receiving {
     at: LogPosition,
-    writer: Writing,
+    /// The number of the chunk that is due.
+    next: u64,
+    sink: Sink,
+}
+
+/// Where the chunks of a peer's snapshot go.
+enum Sink {
+    /// Into one file, as they are.
+    Whole(Writing),
+    /// Into value files and a checkpoint. `chunk_bytes`: the size of the first chunk.
+    Values { import: Box<Import>, chunk_bytes: usize },
 }
 
 /// A snapshot that is being written under a temporary name.
@@ -66,6 +83,8 @@ struct Inner {
     received: Option<LogPosition>,
     /// The places of the chunks in the snapshot that was read last.
     places: Option<(LogPosition, Arc<Vec<FramePlace>>)>,
+    /// The report of the newest checkpoint, until its node is told.
+    stored: Option<StoredValues>,
     /// Damaged snapshots that are still there.
     damaged: BTreeSet<LogPosition>,
     /// Damaged segments of the log.
@@ -80,7 +99,14 @@ pub struct SnapshotStore {
     identity: Identity,
     /// Held while a snapshot is saved: one at a time.
     saving: Arc<Mutex<()>>,
+    /// Held while snapshots appear or go, and while value files are removed for not being listed in them.
+    publishing: Arc<Mutex<()>>,
     inner: Arc<Mutex<Inner>>,
+    /// The checkpoints that peers are being sent.
+    outgoing: Arc<Mutex<BTreeMap<(Index, Term), Outgoing>>>,
+    values: Arc<values::Directory>,
+    /// Whether the values of a whole snapshot are moved into files when it is loaded or received.
+    keeps_values: bool,
     accepts_loss: bool,
 }
 
@@ -97,7 +123,34 @@ impl SnapshotStore {
     /// The store for this directory.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, identity: Identity) -> Self {
-        Self { disk, identity, saving: Arc::default(), inner: Arc::default(), accepts_loss: false }
+        Self::with_values(disk, identity, None)
+    }
+
+    /// Like [`new`](Self::new). With `memory`, the store of a node that keeps its values in files.
+    #[must_use]
+    pub fn with_values(disk: Arc<dyn Disk>, identity: Identity, memory: Option<ValueMemory>) -> Self {
+        Self {
+            values: values::Directory::new(Arc::clone(&disk), identity.storage, memory.unwrap_or_default()),
+            keeps_values: memory.is_some(),
+            disk,
+            identity,
+            saving: Arc::default(),
+            publishing: Arc::default(),
+            inner: Arc::default(),
+            outgoing: Arc::default(),
+            accepts_loss: false,
+        }
+    }
+
+    /// The memory for values, if this store keeps them in files.
+    #[must_use]
+    pub fn value_memory(&self) -> Option<ValueMemory> {
+        self.keeps_values.then_some(self.values.memory)
+    }
+
+    /// Resolves when a value file was found to be damaged since the last call.
+    pub(crate) async fn value_file_damaged(&self) {
+        self.values.damaged.notified().await;
     }
 
     /// Makes this store one that lets the log be read even if its newest segment is missing.
@@ -152,9 +205,8 @@ impl SnapshotStore {
 
     /// Marks a snapshot as damaged: it is not used or sent any more. The file stays until an intact one is durable.
     pub fn set_aside(&self, at: LogPosition) {
-        let mut inner = self.inner();
-        inner.damaged.insert(at);
-        inner.places.take_if(|places| places.0 == at);
+        self.inner().damaged.insert(at);
+        self.forget_chunks(at);
     }
 
     /// Marks a segment of the log as damaged: its file is removed instead of reused, so that this part of the disk is not used again.
@@ -178,7 +230,7 @@ impl SnapshotStore {
     /// # Errors
     /// An error of the disk. The older snapshots are then unchanged, and there is no new one.
     pub fn save(&self, snapshot: &Snapshot) -> Result<(), StorageError> {
-        self.save_chunks(snapshot.at, snapshot.state.encode())
+        self.save_while(snapshot, limits::SNAPSHOT_CHUNK_BYTES, || true).map(drop)
     }
 
     /// Like [`save`](Self::save), in chunks of at most this size. Asks `wanted` before each chunk, and stops and returns false
@@ -192,21 +244,23 @@ impl SnapshotStore {
         chunk_bytes: usize,
         wanted: impl FnMut() -> bool,
     ) -> Result<bool, StorageError> {
-        self.save_chunks_while(snapshot.at, snapshot.state.encode_in(chunk_bytes), wanted)
+        let chunks = snapshot.state.try_encode_in(chunk_bytes);
+        self.save_chunks_while(snapshot.at, chunks.map(|chunk| chunk.map_err(StorageError::from)), wanted)
     }
 
+    #[cfg(test)]
     pub(crate) fn save_chunks(
         &self,
         at: LogPosition,
         chunks: impl Iterator<Item = Bytes>,
     ) -> Result<(), StorageError> {
-        self.save_chunks_while(at, chunks, || true).map(|_| ())
+        self.save_chunks_while(at, chunks.map(Ok), || true).map(|_| ())
     }
 
     fn save_chunks_while(
         &self,
         at: LogPosition,
-        chunks: impl Iterator<Item = Bytes>,
+        chunks: impl Iterator<Item = Result<Bytes, StorageError>>,
         mut wanted: impl FnMut() -> bool,
     ) -> Result<bool, StorageError> {
         let _one = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
@@ -218,7 +272,7 @@ impl SnapshotStore {
                     remove_if_there(&*self.disk, &aside)?;
                     return Ok(false);
                 }
-                self.append(&aside, &mut writer, &chunk)?;
+                self.append(&aside, &mut writer, &chunk?)?;
             }
             self.publish(at, &aside, writer).map(|()| true)
         });
@@ -229,6 +283,7 @@ impl SnapshotStore {
     fn give_room<T>(&self, result: Result<T, StorageError>, aside: &str) -> Result<T, StorageError> {
         if result.as_ref().is_err_and(StorageError::may_pass) {
             remove_if_there(&*self.disk, aside)?;
+            self.sweep()?;
         }
         result
     }
@@ -249,36 +304,72 @@ impl SnapshotStore {
             return Err(StorageError::TooNew { file: file_name(at), level });
         }
 
+        let aside = Self::received_name(at);
         let mut receiving = self.inner().receiving.take();
         if number == 0 {
-            if let Some(old) = receiving.take() {
-                remove_if_there(&*self.disk, &Self::received_name(old.at))?;
+            if let Some(Receiving { at, sink, .. }) = receiving.take() {
+                drop(sink);
+                remove_if_there(&*self.disk, &Self::received_name(at))?;
+                self.sweep()?;
             }
-            let aside = Self::received_name(at);
-            match self.begin(at, &aside) {
-                Ok(writer) => receiving = Some(Receiving { at, writer }),
-                Err(error) => return self.give_room(Err(error.into()), &aside),
-            }
+            let sink = self.give_room(self.sink_for(at, data), &aside)?;
+            receiving = Some(Receiving { at, next: 0, sink });
         }
 
-        let expected =
-            receiving.as_ref().filter(|it| it.at == at).map_or(0, |it| it.writer.frames.next_number());
-        let Some(mut current) = receiving.take_if(|it| it.at == at && number == expected) else {
+        let expected = receiving.as_ref().filter(|it| it.at == at).map_or(0, |it| it.next);
+        let Some(current) = receiving.take_if(|it| it.at == at && number == expected) else {
             self.inner().receiving = receiving;
             return Err(StorageError::ChunkOutOfOrder { snapshot: format!("{at:?}"), number, expected });
         };
 
+        let received = self.receive(current, data, last);
+        self.inner().receiving = self.give_room(received, &aside)?;
+        Ok(())
+    }
+
+    /// Chooses where a snapshot goes that begins with this chunk.
+    fn sink_for(&self, at: LogPosition, first_chunk: &[u8]) -> Result<Sink, StorageError> {
+        let mut trial = Import::new(&self.values);
+        if self.keeps_values && trial.push(first_chunk).is_ok() && trial.decoder.checkpoint().is_some() {
+            return Ok(Sink::Values {
+                import: Box::new(Import::new(&self.values)),
+                chunk_bytes: first_chunk.len(),
+            });
+        }
+        Ok(Sink::Whole(self.begin(at, &Self::received_name(at))?))
+    }
+
+    /// Stores the chunk that is due. Returns what is to take the next one; `None` after the last.
+    fn receive(
+        &self,
+        mut current: Receiving,
+        data: &[u8],
+        last: bool,
+    ) -> Result<Option<Receiving>, StorageError> {
+        let at = current.at;
         let aside = Self::received_name(at);
-        let appended = self.append(&aside, &mut current.writer, data);
-        if last && appended.is_ok() {
-            self.inner().received = Some(at);
-            let published = self.publish(at, &aside, current.writer);
-            return self.give_room(published, &aside);
+        match &mut current.sink {
+            Sink::Whole(writer) => self.append(&aside, writer, data)?,
+            Sink::Values { import, .. } => {
+                import.push(data).map_err(|error| undecodable(at, &error))?;
+                import.spill()?;
+            }
         }
-        if appended.is_ok() {
-            self.inner().receiving = Some(current);
+        if !last {
+            return Ok(Some(Receiving { next: current.next + 1, ..current }));
         }
-        self.give_room(appended, &aside)
+
+        self.inner().received = Some(at);
+        match current.sink {
+            Sink::Whole(writer) => self.publish(at, &aside, writer)?,
+            Sink::Values { import, chunk_bytes } => {
+                import.decoder.check_end().map_err(|error| undecodable(at, &error))?;
+                let checkpoint =
+                    import.decoder.checkpoint().expect("the first chunk has told the feature level");
+                self.write_checkpoint(at, &aside, checkpoint, chunk_bytes, || true)?;
+            }
+        }
+        Ok(None)
     }
 
     fn received_name(at: LogPosition) -> String {
@@ -315,21 +406,27 @@ impl SnapshotStore {
     fn publish(&self, at: LogPosition, aside: &str, writer: Writing) -> Result<(), StorageError> {
         self.disk.append(aside, &writer.frames.finish())?;
         self.disk.sync(aside)?;
+
+        let publishing = lock(&self.publishing);
         self.disk.rename(aside, &file_name(at))?;
+        self.forget_chunks(at);
         self.disk.sync_dir()?;
 
         for gone in self.outlived(at)? {
             remove_if_there(&*self.disk, &file_name(gone))?;
+            self.forget_chunks(gone);
             self.inner().damaged.remove(&gone);
         }
-        Ok(self.disk.sync_dir()?)
+        self.disk.sync_dir()?;
+
+        drop(publishing);
+        self.sweep().map(drop)
     }
 
     /// The snapshots that are no longer needed once there is an intact one at this position.
     fn outlived(&self, at: LogPosition) -> Result<Vec<LogPosition>, DiskError> {
         let found = self.list()?;
         let mut inner = self.inner();
-        inner.places = None;
         inner.damaged.retain(|known| *known != at && found.contains(known));
 
         let (mut damaged, mut whole): (Vec<_>, Vec<_>) =
@@ -360,8 +457,12 @@ impl SnapshotStore {
             return Ok(None);
         }
 
-        let read = self.read_known(at, number);
-        if let Err(StorageError::Damaged { .. }) = &read {
+        let is_whole = self.inner().places.as_ref().is_some_and(|known| known.0 == at);
+        let of_checkpoint = if is_whole { None } else { self.checkpoint_chunk(at, number) };
+        let read = of_checkpoint.unwrap_or_else(|| self.read_known(at, number));
+
+        // A damaged value file is repaired, and its checkpoint stays.
+        if matches!(&read, Err(StorageError::Damaged { file, .. }) if Self::is_snapshot(file)) {
             self.set_aside(at);
         }
         read
@@ -432,24 +533,25 @@ impl SnapshotStore {
 
     /// Decodes the state. If that fails, the first chunk tells a newer feature level from damage.
     fn decode(&self, at: LogPosition) -> Result<Option<State>, StorageError> {
+        if let Found::Checkpoint(checkpoint) = self.find(at, true)? {
+            return self.load_checkpoint(at, &checkpoint).map(Some);
+        }
+
         let mut first = true;
         let mut newer = None;
         let decoded = self.load_chunks(at, |chunks| {
-            State::decode(chunks.inspect(|chunk| {
+            let mut chunks = chunks.inspect(|chunk| {
                 if core::mem::take(&mut first) {
                     newer = State::newer(chunk);
                 }
-            }))
+            });
+            self.import(at, &mut chunks)
         })?;
 
         if let (Some(Err(_)), Some(level)) = (&decoded, newer) {
             return Err(StorageError::TooNew { file: file_name(at), level });
         }
-        decoded.transpose().map_err(|error| StorageError::Damaged {
-            file: file_name(at),
-            offset: SNAPSHOT_HEADER_BYTES as u64,
-            what: format!("the state does not decode: {error}"),
-        })
+        decoded.transpose()
     }
 
     /// Passes the chunks to `take`, in order. Its result is returned only if all of them are valid.
@@ -464,7 +566,7 @@ impl SnapshotStore {
         self.present(at, reader.take(take))
     }
 
-    /// Reads a whole snapshot and returns the hash of its state, which is its last part. `None`: the snapshot was removed,
+    /// Reads a snapshot with all its value files, and returns the hash of its state, which is its last part. `None`: the snapshot was removed,
     /// or is too short to have one.
     ///
     /// # Errors
@@ -479,9 +581,20 @@ impl SnapshotStore {
             }
         })?;
 
+        for listed in self.value_files(at)? {
+            let mut check = listed.check();
+            while check.step()?.is_some() {}
+        }
+
         let hash = end.as_slice().try_into().ok().map(u128::from_le_bytes);
         Ok(found.and(hash))
     }
+}
+
+/// The error for a snapshot whose checksums are right, and whose state does not decode.
+fn undecodable(at: LogPosition, error: &CodecError) -> StorageError {
+    let what = format!("the state does not decode: {error}");
+    StorageError::Damaged { file: file_name(at), offset: SNAPSHOT_HEADER_BYTES as u64, what }
 }
 
 /// Turns a read error into `Damaged`, unless it is an error of the disk that does not concern this file alone.

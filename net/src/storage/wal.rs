@@ -14,6 +14,7 @@ use super::{
     segment::{Checkpoint, Footer, Point, SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name},
     shape::LogMetadata,
     snapshots::SnapshotStore,
+    values::{self, ValueMemory},
 };
 use quorate_core::{
     contract::{Entry, HardState, LogPosition, Recovered, Snapshot, Voters, Write},
@@ -86,7 +87,20 @@ impl Storage {
         identity: Identity,
         options: StorageOptions,
     ) -> Result<(Self, Recovered), OpenError> {
-        Self::open_with(disk, identity, options, SnapshotStore::load)
+        Self::open_with_values(disk, identity, options, None)
+    }
+
+    /// Like [`open`](Self::open). With `memory`, for a node that keeps its values in files.
+    ///
+    /// # Errors
+    /// Like [`open`](Self::open).
+    pub fn open_with_values(
+        disk: Arc<dyn Disk>,
+        identity: Identity,
+        options: StorageOptions,
+        memory: Option<ValueMemory>,
+    ) -> Result<(Self, Recovered), OpenError> {
+        Self::open_with(disk, identity, options, memory, SnapshotStore::load)
     }
 
     /// Like [`open`](Self::open), with another way to load a snapshot.
@@ -94,20 +108,22 @@ impl Storage {
         disk: Arc<dyn Disk>,
         identity: Identity,
         options: StorageOptions,
+        memory: Option<ValueMemory>,
         load: impl FnMut(&SnapshotStore, LogPosition) -> Result<Option<State>, StorageError>,
     ) -> Result<(Self, Recovered), OpenError> {
         let Some(found) = Identity::load(&*disk)? else {
-            let storage = Self::create(disk, identity, options)?;
+            let storage = Self::create(&SnapshotStore::with_values(disk, identity, memory), options)?;
             return Ok((storage, Recovered::default()));
         };
         identity.check(&*disk, identity::FILE, &found)?;
 
-        let snapshots = SnapshotStore::new(disk, found);
+        let snapshots = SnapshotStore::with_values(disk, found, memory);
         let (recovery, choice) = begin(&snapshots, load)?;
         let recovery = if choice.longer { recovery.anew() } else { recovery };
 
         let (storage, content) = Self::resume(&snapshots, options, recovery)?;
         snapshots.clean()?;
+        snapshots.sweep().map_err(|error| snapshots.open_error(error))?;
         choice.tell();
 
         let snapshot = choice.snapshot.map(|(at, state)| Snapshot { at, state });
@@ -134,17 +150,20 @@ impl Storage {
     }
 
     /// The first use of a directory: creates the log first, then the identity, so that a directory with an identity always has a log.
-    fn create(disk: Arc<dyn Disk>, identity: Identity, options: StorageOptions) -> Result<Self, OpenError> {
+    fn create(snapshots: &SnapshotStore, options: StorageOptions) -> Result<Self, OpenError> {
+        let (disk, identity) = snapshots.directory();
         let first = file_name(1);
         for name in disk.list()? {
-            let data = parse_file_name(&name).is_some() || SnapshotStore::is_snapshot(&name);
+            let data = parse_file_name(&name).is_some()
+                || SnapshotStore::is_snapshot(&name)
+                || values::parse_file_name(&name).is_some();
             if data && !(name == first && is_beginning(&*disk, identity)?) {
                 return Err(OpenError::NoIdentity { directory: disk.location(), file: name });
             }
         }
 
         remove_if_there(&*disk, &first)?;
-        let mut storage = Self::blank(&SnapshotStore::new(disk, identity), options)?;
+        let mut storage = Self::blank(snapshots, options)?;
         storage.begin_segment(1, Point::default(), &[])?;
         identity.store(&*storage.disk)?;
         Ok(storage)

@@ -3,20 +3,22 @@
 use super::{
     Answer, Etcd, Repeat, error,
     methods::{Reply, framed, prefix},
+    status,
 };
 use crate::{
     limits::{ETCD_RETRY, RANGE_STALL},
     rt::{self, mpsc, timeout},
     services::BoxStream,
 };
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use quorate_core::{key_error::KeyError, state::Pages};
 use quorate_proto::{
     etcd::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-        PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader, TxnRequest,
-        TxnResponse, response_op::Response,
+        PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest, TxnResponse,
+        response_op::Response,
     },
     v1 as pb,
 };
@@ -39,25 +41,24 @@ fn unexpected() -> Status {
     Status::internal("the node answered something else")
 }
 
-/// Completes a page's header, if it has one, with this master's ids and term. Only the last page has a header.
-fn with_header(page: RangeResponse, own: Option<ResponseHeader>) -> RangeResponse {
-    let header = page.header.zip(own).map(|(read, own)| ResponseHeader { revision: read.revision, ..own });
-    RangeResponse { header, ..page }
-}
-
-/// Streams the pages as fast as the client takes them. The pages keep an old state in memory, so the stream fails if the client
-/// takes none for [`RANGE_STALL`].
-fn paced(mut pages: Box<Pages>, header: Option<ResponseHeader>) -> BoxStream<RangeResponse> {
+/// Streams the encoded pages as fast as the client takes them. The pages keep an old state in memory, so the stream fails if the
+/// client takes none for [`RANGE_STALL`].
+fn paced(mut pages: Box<Pages>) -> BoxStream<Bytes> {
     let (sender, receiver) = mpsc::channel(1);
     rt::spawn(async move {
-        for page in &mut pages {
-            let wanted = page.header.is_some() || !page.kvs.is_empty();
-            if wanted
-                && !matches!(timeout(RANGE_STALL, sender.send(with_header(page, header))).await, Some(Ok(())))
-            {
+        while !pages.is_done() {
+            let Some((page, rest)) = next_page(pages).await else { return };
+            pages = rest;
+
+            if page.as_ref().is_ok_and(Vec::is_empty) {
+                continue;
+            }
+
+            let has_failed = page.is_err();
+            let sent = timeout(RANGE_STALL, sender.send(page.map(|page| (page, pages.is_done())))).await;
+            if has_failed || !matches!(sent, Some(Ok(()))) {
                 break;
             }
-            rt::yield_now().await;
         }
 
         // Dropping may be slow: the pages may be the last owner of all history that was compacted meanwhile.
@@ -66,10 +67,24 @@ fn paced(mut pages: Box<Pages>, header: Option<ResponseHeader>) -> BoxStream<Ran
 
     Box::pin(stream::try_unfold(Some(receiver), |receiver| async move {
         let Some(mut receiver) = receiver else { return Ok(None) };
-        let page = receiver.recv().await.ok_or_else(|| error(KeyError::TimedOut))?;
-        let goes_on = page.header.is_none().then_some(receiver);
-        Ok(Some((page, goes_on)))
+        let (page, is_last) = receiver.recv().await.ok_or_else(|| error(KeyError::TimedOut))??;
+        Ok(Some((page.into(), (!is_last).then_some(receiver))))
     }))
+}
+
+/// Encodes the next page, on another thread if that may wait for the disk. `None`: that thread has panicked.
+async fn next_page(mut pages: Box<Pages>) -> Option<(Answer<Vec<u8>>, Box<Pages>)> {
+    let may_wait = pages.may_wait();
+    let encode = move || {
+        let page = pages.next_encoded().map_err(|error| status(pb::Refusal::from(error)));
+        (page.map(Option::unwrap_or_default), pages)
+    };
+
+    if may_wait {
+        return rt::blocking(encode).await;
+    }
+    rt::yield_now().await;
+    Some(encode())
 }
 
 impl Etcd {
@@ -78,10 +93,10 @@ impl Etcd {
         let reply = self.call_briefly(&request, Repeat::Harmless).await?;
         if reply.cut {
             let state = Box::new(Box::pin(self.state_for(&request)).await?);
-            return Box::pin(self.run_blocking(move || state.pages(range).map(Box::new)))
-                .await?
-                .map(Found::Many)
-                .map_err(error);
+            let pages = Box::pin(self.run_blocking(move || state.pages(range).map(Box::new))).await?;
+            let mut pages = pages.map_err(error)?;
+            pages.set_header(self.header(0).unwrap_or_default());
+            return Ok(Found::Many(pages));
         }
 
         let (revision, Some(Response::ResponseRange(found))) = single(reply) else {
@@ -98,20 +113,16 @@ impl Etcd {
             Found::Many(pages) => pages,
         };
 
-        let header = self.header(0);
-        let measure =
-            move || (pages.clone().map(|page| with_header(page, header).encoded_len()).sum(), pages);
-        let (length, pages) = self.run_blocking(measure).await?;
-
-        let pieces = stream::iter([Ok(prefix(length, 0)?)])
-            .chain(paced(pages, header).map_ok(|page| page.encode_to_vec()));
-        Ok(Reply::Many(pieces.map_ok(Into::into).boxed()))
+        let (length, pages) = self.run_blocking(move || (pages.encoded_len(), pages)).await?;
+        Ok(Reply::Many(stream::iter([Ok(prefix(length, 0)?.into())]).chain(paced(pages)).boxed()))
     }
 
     pub(super) async fn range_stream(&self, range: RangeRequest) -> Answer<BoxStream<RangeStreamResponse>> {
         let pages = match self.find(range).await? {
             Found::Few(found) => stream::iter([Ok(found)]).boxed(),
-            Found::Many(pages) => paced(pages, self.header(0)),
+            Found::Many(pages) => {
+                paced(pages).map(|page| RangeResponse::decode(page?).map_err(|_| unexpected())).boxed()
+            }
         };
         Ok(pages.map_ok(|page| RangeStreamResponse { range_response: Some(page) }).boxed())
     }

@@ -11,10 +11,12 @@ use futures::{
     stream::{self, Fuse},
 };
 use quorate_core::{
+    state::Reach,
     throttle::Traffic,
-    watch::{Polled, StreamId, Watches},
+    watch::{Polled, StreamId, UnreadValues, Watches},
 };
 use quorate_proto::etcd::{WatchRequest, WatchResponse, watch_request::RequestUnion};
+use quorate_proto::v1 as pb;
 use std::{
     pin::Pin,
     sync::{
@@ -94,6 +96,20 @@ impl Etcd {
         Ok(stream::try_unfold(open, |mut open| async move { Ok(Some((open.next().await?, open))) }).boxed())
     }
 
+    /// Completes a response with the values that are in files. After an error the client opens another stream, and resumes.
+    async fn with_values(
+        &self,
+        mut response: WatchResponse,
+        mut unread: UnreadValues,
+    ) -> Answer<WatchResponse> {
+        if unread.fill(&mut response, Reach::Cache).is_ok() {
+            return Ok(response);
+        }
+
+        let read = move || unread.fill(&mut response, Reach::Disk).map(|()| response);
+        self.run_blocking(read).await?.map_err(|error| status(pb::Refusal::from(error)))
+    }
+
     fn next_progress(&self) -> Instant {
         Instant::now() + *self.shared.progress_period.get().unwrap_or(&ETCD_PROGRESS.1)
     }
@@ -118,8 +134,8 @@ impl WatchStream {
 
             let etcd = &self.etcd;
             let id = self.id;
-            let polled =
-                etcd.shared.watch_pace.run(|| lock(&etcd.api.node.view().watching).watches.poll(id)).await;
+            let poll = || lock(&etcd.api.node.view().watching).watches.poll_without_waiting(id);
+            let (polled, unread) = etcd.shared.watch_pace.run(poll).await;
             idle = polled == Polled::Idle;
             if let Polled::Response(response) = polled {
                 // Clients treat a canceled watch as final. After a failed stream they log in again, and resume all their watches.
@@ -128,6 +144,10 @@ impl WatchStream {
                         "this stream has no valid login any more: open another",
                     ));
                 }
+                let response = match unread {
+                    Some(unread) => Box::pin(self.etcd.with_values(response, unread)).await?,
+                    None => response,
+                };
                 let header = self.etcd.header(response.header.unwrap_or_default().revision);
                 return Ok(WatchResponse { header, ..response });
             }

@@ -22,12 +22,13 @@ use tonic::service::Routes;
 use tonic_reflection::{pb as reflection, server::Builder};
 
 /// The services that the client port does not serve.
-const OF_OTHER_PORTS: [&str; 6] = [
+const OF_OTHER_PORTS: [&str; 7] = [
     "quorate.v1.BrokerService",
     "quorate.v1.ExecutorOutput",
     "quorate.v1.Peer",
     "quorate.v1.Discovery",
     "quorate.v1.Takeover",
+    "quorate.v1.Values",
     "quorate.v1.ExecutorService",
 ];
 /// The calls that need no login.

@@ -168,7 +168,7 @@ impl FileDisk {
         Ok(written)
     }
 
-    /// Closes the handle of a name that is about to be renamed or removed.
+    /// Closes the handle of a name that is complete, or about to be renamed or removed.
     fn forget(&self, name: &str) {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
     }
@@ -303,6 +303,10 @@ impl Disk for FileDisk {
             }
             Ok(())
         })
+    }
+
+    fn close(&self, name: &str) {
+        self.forget(name);
     }
 
     fn will_read(&self, name: &str) {

@@ -78,6 +78,9 @@ pub trait Disk: Send + Sync + 'static {
     /// `NotFound` if there is no such file.
     fn truncate(&self, name: &str, bytes: u64) -> Result<(), DiskError>;
 
+    /// Announces that a file is synced, and will not be written again.
+    fn close(&self, _name: &str) {}
+
     /// Announces that a file will be read soon from its beginning, so that the system can read ahead.
     fn will_read(&self, _name: &str) {}
 

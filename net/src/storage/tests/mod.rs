@@ -11,6 +11,7 @@ mod peers;
 mod recycle;
 mod scrub;
 mod snapshots;
+mod values;
 
 use super::{Identity, MemoryDisk, OpenError, SnapshotStore, Storage, StorageOptions};
 use ::bytes::Bytes;
@@ -53,7 +54,7 @@ fn chunks(at: LogPosition) -> Vec<Bytes> {
 /// Opens the storage, and checks that snapshots contain their [`chunks`].
 fn open_sized(disk: &Arc<MemoryDisk>, segment_bytes: u64) -> Result<(Storage, Recovered), OpenError> {
     let disk: Arc<MemoryDisk> = Arc::clone(disk);
-    Storage::open_with(disk, IDENTITY, StorageOptions { segment_bytes }, |store: &SnapshotStore, at| {
+    Storage::open_with(disk, IDENTITY, StorageOptions { segment_bytes }, None, |store: &SnapshotStore, at| {
         let right = store.load_chunks(at, |found| found.collect::<Vec<_>>() == chunks(at))?;
         assert!(right.unwrap(), "snapshot {at:?} has other content than was saved");
         Ok(Some(State::default()))

@@ -1,0 +1,168 @@
+//! What the value files of one data directory share: their numbers, a cache of their blocks, and who still reads each.
+
+use super::{ValueMemory, file_name, parse_file_name};
+use crate::{
+    rt::{Notify, lock},
+    storage::{
+        disk::{Disk, remove_if_there},
+        error::DiskError,
+    },
+};
+use bytes::Bytes;
+use lru::LruCache;
+use quorate_core::types::StorageId;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{Arc, Mutex, OnceLock, Weak},
+};
+
+/// What a block takes in the cache besides its bytes.
+const CACHED_BLOCK_BYTES: usize = 128;
+
+/// The number of a file, and the offset of a block in it.
+type BlockKey = (u64, u32);
+
+/// The blocks that were read last.
+struct Cache {
+    blocks: LruCache<BlockKey, Bytes>,
+    bytes: usize,
+}
+
+/// Where the blocks of a file are.
+#[derive(Debug, Default)]
+pub(super) struct BlockTable {
+    /// The first serial of each block.
+    pub(super) serials: Vec<u64>,
+    /// The offset at which each block ends.
+    pub(super) ends: Vec<u32>,
+}
+
+/// What is known of damage in a file.
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    pub(super) is_damaged: bool,
+    /// Values that the file has lost, and that peers have given back.
+    pub(super) spares: BTreeMap<u64, Bytes>,
+    /// Whether all values that are still needed can be read again, so that the next checkpoint can replace the file.
+    pub(super) is_repaired: bool,
+}
+
+/// A value file that is in use. The file is not removed while this exists.
+#[derive(Debug)]
+pub(super) struct OpenFile {
+    pub(super) number: u64,
+    /// Set once the file's index was written or read.
+    pub(super) blocks: OnceLock<BlockTable>,
+    pub(super) health: Mutex<Health>,
+}
+
+#[derive(Default)]
+struct Files {
+    open: BTreeMap<u64, Weak<OpenFile>>,
+    /// The highest number that a file has had. `None`: the directory was not listed yet.
+    highest: Option<u64>,
+}
+
+/// The value files of one data directory.
+pub(crate) struct Directory {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) storage: StorageId,
+    pub(crate) memory: ValueMemory,
+    files: Mutex<Files>,
+    cache: Mutex<Cache>,
+    /// Notified when a file is found to be damaged.
+    pub(crate) damaged: Notify,
+}
+
+impl fmt::Debug for Directory {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Directory").field(&self.disk.location()).finish()
+    }
+}
+
+impl Directory {
+    pub(crate) fn new(disk: Arc<dyn Disk>, storage: StorageId, memory: ValueMemory) -> Arc<Self> {
+        let cache = Mutex::new(Cache { blocks: LruCache::unbounded(), bytes: 0 });
+        Arc::new(Self { disk, storage, memory, files: Mutex::default(), cache, damaged: Notify::new() })
+    }
+
+    /// The numbers of all value files on the disk.
+    fn list(&self) -> Result<Vec<u64>, DiskError> {
+        Ok(self.disk.list()?.iter().filter_map(|name| parse_file_name(name)).collect())
+    }
+
+    pub(crate) fn has_files(&self) -> Result<bool, DiskError> {
+        Ok(!self.list()?.is_empty())
+    }
+
+    /// Keeps a file from being removed. All who use a file share what is known of it.
+    pub(super) fn open(&self, number: u64) -> Arc<OpenFile> {
+        let mut files = lock(&self.files);
+        files.open.get(&number).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let file = Arc::new(OpenFile { number, blocks: OnceLock::new(), health: Mutex::default() });
+            files.open.insert(number, Arc::downgrade(&file));
+            file
+        })
+    }
+
+    /// Creates an empty file with the next number.
+    pub(super) fn create(&self) -> Result<Arc<OpenFile>, DiskError> {
+        let known = lock(&self.files).highest;
+        let on_disk = if known.is_none() { self.list()?.into_iter().max() } else { None };
+
+        let number = {
+            let mut files = lock(&self.files);
+            let in_use = files.open.keys().next_back().copied();
+            let number = files.highest.max(on_disk).max(in_use).unwrap_or(0) + 1;
+            files.highest = Some(number);
+            number
+        };
+
+        let file = self.open(number);
+        self.disk.create(&file_name(number))?;
+        Ok(file)
+    }
+
+    /// Removes the files that are neither `listed` nor open. Returns whether an open one is not listed, and so is to be removed
+    /// later. No checkpoint may appear meanwhile.
+    pub(crate) fn sweep(&self, listed: &BTreeSet<u64>) -> Result<bool, DiskError> {
+        // A file is open before it is created, so one that is being written is never in this list without being open.
+        let mut unlisted = self.list()?;
+        unlisted.retain(|number| !listed.contains(number));
+
+        let (open, unused): (Vec<u64>, Vec<u64>) = {
+            let mut files = lock(&self.files);
+            files.open.retain(|_, file| file.strong_count() > 0);
+            unlisted.into_iter().partition(|number| files.open.contains_key(number))
+        };
+
+        for number in unused {
+            remove_if_there(&*self.disk, &file_name(number))?;
+        }
+        Ok(!open.is_empty())
+    }
+
+    pub(super) fn cached(&self, key: BlockKey) -> Option<Bytes> {
+        lock(&self.cache).blocks.get(&key).cloned()
+    }
+
+    /// Adds a block to the cache, unless it would push out much of the rest.
+    pub(super) fn cache(&self, key: BlockKey, block: &Bytes) {
+        let room = self.memory.cache_bytes();
+        let charge = |block: &Bytes| block.len() + CACHED_BLOCK_BYTES;
+        if charge(block) > room / 4 {
+            return;
+        }
+
+        let mut cache = lock(&self.cache);
+        if cache.blocks.put(key, block.clone()).is_none() {
+            cache.bytes += charge(block);
+        }
+        while cache.bytes > room
+            && let Some((_, oldest)) = cache.blocks.pop_lru()
+        {
+            cache.bytes -= charge(&oldest);
+        }
+    }
+}

@@ -151,8 +151,13 @@ impl Shared {
     /// # Errors
     /// Wrong use: an endpoint is not an address.
     pub(crate) fn cluster(&self) -> Result<Client, Failure> {
+        self.cluster_at(&self.endpoints()?)
+    }
+
+    /// Like [`cluster`](Self::cluster), for a client that begins with these endpoints.
+    fn cluster_at(&self, endpoints: &[String]) -> Result<Client, Failure> {
         let cluster = cluster::client_with(
-            &self.endpoints()?,
+            endpoints,
             self.timeout,
             self.loaded.get_or_init(|| self.credentials.load()).clone()?,
         )?;

@@ -2,10 +2,15 @@
 
 use crate::{cluster::Client, failure::Failure};
 use bytes::Bytes;
-use futures::TryStreamExt as _;
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    channel::mpsc,
+    stream::{self, BoxStream},
+};
 use quorate_proto::etcd::{
-    DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, TxnRequest,
-    WatchCreateRequest, kv_client::KvClient, lease_client::LeaseClient, prefix_end,
+    DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
+    PutRequest, RangeRequest, TxnRequest, WatchCreateRequest, kv_client::KvClient, lease_client::LeaseClient,
+    prefix_end,
 };
 use std::sync::{
     Arc,
@@ -21,7 +26,11 @@ pub(super) async fn put(cluster: &Client, request: PutRequest) -> Result<(), Fai
 }
 
 pub(super) async fn get(cluster: &Client, request: RangeRequest) -> Result<(), Failure> {
-    cluster.call_etcd(|channel| async { KvClient::new(channel).range(request.clone()).await }).await?;
+    cluster
+        .call_etcd(|channel| async {
+            KvClient::new(channel).max_decoding_message_size(usize::MAX).range(request.clone()).await
+        })
+        .await?;
     Ok(())
 }
 
@@ -55,6 +64,48 @@ pub(super) async fn revoke(cluster: &Client, id: i64) -> Result<(), Failure> {
         })
         .await?;
     Ok(())
+}
+
+/// A stream that renews one lease.
+pub(super) struct Renewals {
+    request: LeaseKeepAliveRequest,
+    requests: mpsc::UnboundedSender<LeaseKeepAliveRequest>,
+    responses: BoxStream<'static, Result<LeaseKeepAliveResponse, String>>,
+}
+
+impl Renewals {
+    pub(super) async fn open(cluster: &Client, id: i64) -> Result<Self, Failure> {
+        let request = LeaseKeepAliveRequest { id };
+        let open = |channel| async move {
+            let (requests, later) = mpsc::unbounded();
+            // etcd sends its headers only with the first answer.
+            let opened =
+                LeaseClient::new(channel).lease_keep_alive(stream::iter([request]).chain(later)).await?;
+            Ok(opened.map(|responses| {
+                let responses = responses.map_err(|status| status.message().to_owned()).boxed();
+                Self { request, requests, responses }
+            }))
+        };
+
+        let mut renewals = cluster.call_etcd(open).await?;
+        renewals.answer().await?;
+        Ok(renewals)
+    }
+
+    pub(super) async fn renew(&mut self) -> Result<(), Failure> {
+        // If the stream has ended, its responses say why.
+        let _ = self.requests.unbounded_send(self.request);
+        self.answer().await
+    }
+
+    async fn answer(&mut self) -> Result<(), Failure> {
+        match self.responses.try_next().await {
+            Ok(Some(response)) if response.ttl > 0 => Ok(()),
+            Ok(Some(_)) => Err(Failure::refused("a lease has expired")),
+            Ok(None) => Err(Failure::unreachable("a stream of keep-alives has ended")),
+            Err(why) => Err(Failure::unreachable(format!("a stream of keep-alives has failed: {why}"))),
+        }
+    }
 }
 
 /// Begins a watch of a prefix, and returns the task that counts its events.

@@ -21,15 +21,21 @@ use tokio::time::{Instant, sleep_until};
 
 /// Concurrent requests while keys are prepared and deleted.
 const AT_ONCE: usize = 256;
+/// The keys on a page of a list, as Kubernetes asks for them.
+const PAGE_KEYS: i64 = 500;
 
 /// The requests of one run, and what they leave in the cluster.
-#[derive(Debug)]
 pub(super) struct Load {
     kind: Kind,
     clusters: Vec<Client>,
     value: Bytes,
     key_space: u64,
     stale: bool,
+    in_order: bool,
+    /// What all keys begin with.
+    prefix: String,
+    /// Whether reads use the keys that an earlier run has written.
+    has_keys: bool,
     /// Distinguishes the keys and jobs of different runs.
     run: u32,
     /// The ids of the submitted jobs, for the clean-up.
@@ -42,6 +48,8 @@ pub(super) struct Load {
     collection: AtomicU64,
     api: Api,
     leases: Vec<i64>,
+    /// One for each lease, if they are renewed.
+    renewals: Vec<tokio::sync::Mutex<etcd::Renewals>>,
     /// The last known revision of each key, for transactions.
     revisions: Vec<AtomicI64>,
     /// The number of events that all watchers together have received.
@@ -50,7 +58,8 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn new(kind: Kind, clusters: Vec<Client>, args: &LoadArgs) -> Self {
-        let &LoadArgs { value_size, key_space, stale, api, .. } = args;
+        let &LoadArgs { value_size, key_space, stale, in_order, api, .. } = args;
+        let run = std::process::id();
         // Different bytes, so that no layer can compress them.
         let value: Vec<u8> = (0..value_size as u64).map(|at| mix(at) as u8).collect();
         let keys = usize::try_from(key_space).unwrap_or(usize::MAX);
@@ -62,13 +71,17 @@ impl Load {
             value: value.into(),
             key_space,
             stale,
-            run: std::process::id(),
+            in_order,
+            prefix: args.prefix.clone().unwrap_or_else(|| format!("bench/{run}/")),
+            has_keys: args.prefix.is_some(),
+            run,
             jobs: Mutex::default(),
             used: Mutex::new(used),
             asked: AtomicU64::new(0),
             collection: AtomicU64::new(0),
             api,
             leases: Vec::new(),
+            renewals: Vec::new(),
             revisions: (0..if kind == Kind::Txn { keys } else { 0 }).map(|_| AtomicI64::new(0)).collect(),
             events: Arc::default(),
         }
@@ -81,11 +94,11 @@ impl Load {
     }
 
     fn key(&self, number: u64) -> Bytes {
-        Bytes::from(format!("bench/{}/{number:08}", self.run))
+        Bytes::from(format!("{}{number:08}", self.prefix))
     }
 
     fn prefix(&self) -> Bytes {
-        Bytes::from(format!("bench/{}/", self.run))
+        self.prefix.clone().into()
     }
 
     fn put_request(&self, number: u64) -> PutRequest {
@@ -132,7 +145,13 @@ impl Load {
             self.collection.store(self.cluster(0).call(request).await?.id, Ordering::Relaxed);
         }
 
-        if self.kind == Kind::Get {
+        if self.kind == Kind::KeepAlive {
+            let streams =
+                (0..).zip(&self.leases).map(|(client, id)| etcd::Renewals::open(self.cluster(client), *id));
+            self.renewals = try_join_all(streams).await?.into_iter().map(Into::into).collect();
+        }
+
+        if matches!(self.kind, Kind::Get | Kind::List) && !self.has_keys {
             self.for_all((0..self.key_space).collect(), async |cluster, number| {
                 self.put(cluster, number).await
             })
@@ -170,7 +189,7 @@ impl Load {
     pub(super) async fn ask(&self, client: u32) -> Result<(), Failure> {
         let cluster = self.cluster(client);
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let key = mix(number) % self.key_space;
+        let key = if self.in_order { number } else { mix(number) } % self.key_space;
 
         match self.kind {
             Kind::Put => self.put(cluster, key).await?,
@@ -190,6 +209,11 @@ impl Load {
             Kind::Get => {
                 cluster.call(pb::GetRequest { key: self.key(key), stale: self.stale }).await?;
             }
+            Kind::List => {
+                let all = RangeRequest { serializable: self.stale, ..RangeRequest::prefix(self.prefix()) };
+                etcd::get(cluster, RangeRequest { key: self.key(key), limit: PAGE_KEYS, ..all }).await?;
+            }
+            Kind::KeepAlive => self.renewals[client as usize].lock().await.renew().await?,
             Kind::Timestamp => _ = cluster.timestamp().await?,
             Kind::Assign => {
                 let collection = self.collection.load(Ordering::Relaxed);

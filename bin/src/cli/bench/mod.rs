@@ -44,6 +44,8 @@ pub(super) enum Kind {
     Put,
     Get,
     Txn,
+    List,
+    KeepAlive,
     Submit,
     Timestamp,
     Assign,
@@ -55,6 +57,8 @@ impl Kind {
             Self::Put => "put",
             Self::Get => "get",
             Self::Txn => "txn",
+            Self::List => "list",
+            Self::KeepAlive => "keep-alive",
             Self::Submit => "submit",
             Self::Timestamp => "timestamp",
             Self::Assign => "assign",
@@ -79,6 +83,10 @@ pub(super) enum BenchCommand {
     Get(LoadArgs),
     /// Update keys as Kubernetes does, over etcd's API: compare the revision, put, or else read
     Txn(LoadArgs),
+    /// Read pages of 500 keys as Kubernetes does, over etcd's API
+    List(LoadArgs),
+    /// Renew leases over etcd's API: each client has a lease and a stream of its own
+    KeepAlive(LoadArgs),
     /// Submit jobs that no executor has room for
     Submit(LoadArgs),
     /// Get timestamps; clients of one connection share requests
@@ -96,6 +104,8 @@ impl BenchCommand {
             Self::Put(load)
             | Self::Get(load)
             | Self::Txn(load)
+            | Self::List(load)
+            | Self::KeepAlive(load)
             | Self::Submit(load)
             | Self::Timestamp(load)
             | Self::Assign(load) => load.threads,
@@ -108,6 +118,11 @@ impl BenchCommand {
             Self::Put(load) => load.run(Kind::Put, shared).await,
             Self::Get(load) => load.run(Kind::Get, shared).await,
             Self::Txn(load) => LoadArgs { api: Api::Etcd, ..load }.run(Kind::Txn, shared).await,
+            Self::List(load) => LoadArgs { api: Api::Etcd, ..load }.run(Kind::List, shared).await,
+            Self::KeepAlive(load) => {
+                let leases = load.leases.max(load.clients);
+                LoadArgs { api: Api::Etcd, leases, ..load }.run(Kind::KeepAlive, shared).await
+            }
             Self::Submit(load) => load.run(Kind::Submit, shared).await,
             Self::Timestamp(load) => load.run(Kind::Timestamp, shared).await,
             Self::Assign(load) => load.run(Kind::Assign, shared).await,
@@ -144,6 +159,15 @@ pub(super) struct LoadArgs {
     /// Different keys
     #[arg(long, value_name = "NUMBER", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     key_space: u64,
+    /// Take the keys one after the other, and not at random
+    #[arg(long)]
+    in_order: bool,
+    /// Use the keys with this prefix, and leave them in the cluster; reads do not write them first [default: a new prefix]
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Give each connection one of the endpoints, in turn; without this, all go to one that answers
+    #[arg(long)]
+    spread: bool,
     /// Read whatever the asked master has
     #[arg(long)]
     stale: bool,
@@ -184,14 +208,18 @@ impl LoadArgs {
         }
 
         let connections = self.connections.unwrap_or(CONNECTIONS).min(self.clients);
-        let clusters: Vec<Client> =
-            (0..connections).map(|_| shared.cluster()).collect::<Result<_, Failure>>()?;
+        let endpoints = shared.endpoints()?;
+        let connect = |number: u32| match self.spread {
+            true => shared.cluster_at(&endpoints[number as usize % endpoints.len()..][..1]),
+            false => shared.cluster(),
+        };
+        let clusters: Vec<Client> = (0..connections).map(connect).collect::<Result<_, Failure>>()?;
         let mut load = Load::new(kind, clusters, &self);
         crate::output::note(&format!(
             "{}: {} client(s) on {connections} connection(s), at {}",
             kind.name(),
             self.clients,
-            load.cluster(0).endpoints().join(",")
+            endpoints.join(",")
         ));
 
         load.prepare(self.leases).await?;
@@ -201,7 +229,7 @@ impl LoadArgs {
         let measured = measure.run(&load, &pace, self.clients).await;
 
         drop(watchers);
-        let cleaned = if self.keep { Ok(()) } else { load.clean_up().await };
+        let cleaned = if self.keep || self.prefix.is_some() { Ok(()) } else { load.clean_up().await };
         let measured = measured?;
 
         let report = Report {

@@ -58,7 +58,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 38] = [
+pub(crate) static STAGES: [Stage; 39] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -132,6 +132,8 @@ pub(crate) static STAGES: [Stage; 38] = [
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },
     Stage { tier: None, about: "measures this machine, which should be idle, and writes the figures of docs/performance.md",
         step: Step { name: "performance", load: Crowds, needs: ALONE, after: &[&RELEASE, &SIMULATOR, &PYTHON, &ETCD], action: Filtered(suites::performance) } },
+    Stage { tier: None, about: "measures Quorate and etcd in turns, and a store that is larger than memory",
+        step: Step { name: "compare", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &ETCD], action: Filtered(suites::compare) } },
     Stage { tier: None, about: "prints which share of the core's lines seeds run, and which the fuzz corpus",
         step: Step { name: "coverage", load: Builds, needs: &[], after: &[], action: Call(coverage::print) } },
     Stage { tier: None, about: "fetches what `coverage` needs where rustup has no llvm-tools",

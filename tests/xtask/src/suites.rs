@@ -78,19 +78,29 @@ pub(crate) fn cgroups() -> Outcome {
     words(root().join("tests/cgroups"), "").arg(target("release/quorate")).check("the limits of tasks")
 }
 
-/// Writes the figures of `docs/performance.md`. Unlike those of the tests, its servers keep their files on the real disk.
+/// Writes the figures of `docs/performance.md`.
 pub(crate) fn performance(options: &[String]) -> Outcome {
-    words("unshare", &namespace_flags())
+    measurement("page.py", options).check("the figures of docs/performance.md")
+}
+
+pub(crate) fn compare(options: &[String]) -> Outcome {
+    measurement("compare.py", options).check("the comparison with etcd")
+}
+
+/// A program of `tests/python/performance`. Unlike those of the tests, its servers keep their files on the real disk.
+fn measurement(program: &str, options: &[String]) -> Command {
+    let mut python = words("unshare", &namespace_flags());
+    python
         .args(["sh", "-c", r#"ip link set lo up && exec "$@""#, "sh"])
         .arg(tools::path("python/bin/python"))
-        .args(["-u", "tests/python/performance/page.py"])
+        .args(["-u", &format!("tests/python/performance/{program}")])
         .args(options)
         .current_dir(root())
         .env("QUORATE_BIN", target("release/quorate"))
         .env("QUORATE_SIM_BIN", simulator("quorate-sim"))
         .env("PYTHONPATH", "tests/python/harness:tests/python/security")
-        .env("PYTHONPYCACHEPREFIX", tools::path("python/cache"))
-        .check("the figures of docs/performance.md")
+        .env("PYTHONPYCACHEPREFIX", tools::path("python/cache"));
+    python
 }
 
 /// Runs pytest in a network where nobody else has any port. What it leaves running ends with it.

@@ -1,0 +1,148 @@
+"""One member with more data than memory: what its work takes, and how long a read waits meanwhile.
+
+The member runs in a control group that caps its memory, the system's cache of its files included. That needs root.
+"""
+
+import contextlib
+import json
+import os
+import pathlib
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import EtcdCluster, Master
+from loads import MIB, PATIENCE_SECONDS, QUOTA, bench, counter, fill, memory_mib, restart
+from members import Member, Running, b64, wait_until
+from programs import PROGRAM
+
+VALUE_BYTES = 4096
+# The cap is this part of the data: 2 GB for 10 GB.
+CAP_PARTS = 5
+HOT_KEYS = 1_000
+SECONDS = 5
+PROBE_PAUSE_SECONDS = 0.002
+CGROUPS = pathlib.Path("/sys/fs/cgroup")
+
+
+@contextlib.contextmanager
+def memory_cap(cap_bytes: int) -> Iterator[pathlib.Path]:
+    """Makes a control group below this process's own, in either version of their interface."""
+    own = dict(line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
+    if "memory" in own:
+        parent = CGROUPS / "memory" / own["memory"].lstrip("/")
+        limit = "memory.limit_in_bytes"
+    else:
+        parent = CGROUPS / own[""].lstrip("/")
+        limit = "memory.max"
+
+    group = parent / f"quorate-{os.getpid()}"
+    with contextlib.ExitStack() as cleanup:
+        try:
+            group.mkdir()
+            cleanup.callback(group.rmdir)
+            (group / limit).write_text(str(cap_bytes))
+        except OSError as error:
+            sys.exit(f"the memory of a member cannot be capped in {group} ({error}): run this as root")
+        yield group
+
+
+class CappedCluster(EtcdCluster):
+    """One member that begins in a control group."""
+
+    def __init__(self, group: pathlib.Path) -> None:
+        super().__init__(PROGRAM, 1, QUOTA)
+        self.group = group
+
+    def start_master(self, master: Master, *flags: object) -> Running:
+        enter = 'echo $$ > "$0/cgroup.procs" && exec "$@"'
+        master.running = self.spawn("sh", "-c", enter, self.group, self.program, *self.server(master), *flags)
+        return master.running
+
+    start = start_master
+
+    def disk_mib(self) -> float:
+        sizes = 0
+        for file in (self.place / self.members[0].name).rglob("*"):
+            with contextlib.suppress(FileNotFoundError):
+                sizes += file.stat().st_blocks * 512
+        return sizes / MIB
+
+
+def with_reads(member: Member, work: Callable[[], str]) -> str:
+    """Does the work while one client reads one key again and again. Returns its result, and the longest wait."""
+    longest = 0.0
+    with ThreadPoolExecutor(1) as beside:
+        working = beside.submit(work)
+        while not working.done():
+            asked = time.monotonic()
+            member.call("kv/range", key=b64("bench/00000000"))
+            longest = max(longest, time.monotonic() - asked)
+            time.sleep(PROBE_PAUSE_SECONDS)
+    return f"{working.result()}; {longest * 1000:,.0f} ms"
+
+
+def timed(work: Callable[[], object]) -> str:
+    begun = time.monotonic()
+    work()
+    return f"{time.monotonic() - begun:,.1f} s"
+
+
+def measure(cluster: CappedCluster, keys: int) -> dict[str, str]:
+    member = cluster.members[0]
+
+    def rate(load: str) -> str:
+        report = bench(cluster, f"{load} --value-size {VALUE_BYTES} --duration {SECONDS}s")
+        return f"{report['per_second']:,.0f} a second"
+
+    def load_all() -> str:
+        report = fill(cluster, keys, VALUE_BYTES)
+        written = counter(member, "io", "write_bytes") / keys
+        return f"{report['per_second']:,.0f} a second, {written:,.0f} bytes written for each"
+
+    def compact() -> None:
+        revision = member.call("kv/range", key=b64("k"))["header"]["revision"]
+        request = json.dumps({"revision": revision, "physical": True})
+        status, text = member.request("/v3/kv/compaction", request, PATIENCE_SECONDS)
+        assert status == 200, text
+
+    def replace_and_compact() -> str:
+        # So many random puts replace more than half of the values, which makes every file due for a rewrite.
+        bench(cluster, f"put --clients 256 --key-space {keys} --count {keys} --value-size {VALUE_BYTES}")
+        before = cluster.disk_mib()
+        data_mib = keys * VALUE_BYTES / MIB
+
+        def give_back() -> None:
+            compact()
+            wait_until("space", lambda: cluster.disk_mib() < 1.4 * data_mib + 256 or time.sleep(1), PATIENCE_SECONDS)
+
+        seconds = timed(give_back)
+        return f"{before:,.0f} to {cluster.disk_mib():,.0f} MiB in {seconds}"
+
+    steps: dict[str, Callable[[], str]] = {
+        "puts of new keys": load_all,
+        "reads of any key": lambda: rate(f"get --clients 64 --key-space {keys}"),
+        f"reads of {HOT_KEYS:,} keys": lambda: rate(f"get --clients 64 --key-space {HOT_KEYS}"),
+        "lists of 500 keys": lambda: rate(f"list --clients 4 --key-space {keys}"),
+        "as many puts again, then a compaction: the directory": replace_and_compact,
+    }
+    figures = {name: with_reads(member, step) for name, step in steps.items()}
+
+    figures["most memory of the process"] = f"{memory_mib(member, 'VmHWM'):,.0f} MiB"
+    figures["restart after `kill -9`"] = timed(lambda: restart(cluster, member))
+    figures["memory after that"] = f"{memory_mib(member):,.0f} MiB"
+    return figures
+
+
+def print_large(gigabytes: list[float]) -> None:
+    columns = {}
+    for size in gigabytes:
+        data_bytes = int(size * 10**9)
+        with memory_cap(data_bytes // CAP_PARTS) as group, CappedCluster(group) as cluster:
+            columns[f"{size:g} GB in {size / CAP_PARTS:g} GB"] = measure(cluster, data_bytes // VALUE_BYTES)
+
+    print(f"\n| the result; the longest wait of a read meanwhile | {' | '.join(columns)} |")
+    print("|---" * (1 + len(columns)) + "|")
+    for name in next(iter(columns.values())):
+        print(f"| {name} | {' | '.join(figures[name] for figures in columns.values())} |", flush=True)

@@ -40,5 +40,6 @@ pub mod summary;
 pub mod tapes;
 pub mod timeline;
 mod users;
+pub mod value_files;
 pub mod wgl;
 pub mod world;

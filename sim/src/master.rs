@@ -49,6 +49,8 @@ pub struct Master {
     pub cluster: ClusterId,
     /// The node; `None`: the process is not running.
     pub node: Option<Node>,
+    /// Its value files, if the plan has those.
+    pub values: crate::value_files::ValueDisk,
     /// Records the inputs and outputs of this run, if that is wanted.
     pub tape: Option<TapeWriter<TapeSink>>,
     /// How often it was started.
@@ -150,6 +152,7 @@ impl Master {
             storage: StorageId(100 + id),
             cluster: CLUSTER,
             node: None,
+            values: crate::value_files::ValueDisk::default(),
             tape: None,
             run: 0,
             pauses: 0,
@@ -295,6 +298,7 @@ impl Master {
     pub fn stop(&mut self) -> BTreeMap<RequestKey, Waiting> {
         self.node = None;
         self.tape = None;
+        self.values.news.clear();
         (self.led, self.divergence) = (false, None);
         self.held.clear();
         self.hung.clear();

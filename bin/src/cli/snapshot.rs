@@ -2,7 +2,7 @@
 
 use super::{
     Shared,
-    snapshot_file::{self, Checked},
+    snapshot_file::{self, Checked, Purpose},
 };
 use crate::{
     cluster::storage::{
@@ -149,7 +149,7 @@ impl SaveArgs {
 
 impl StatusArgs {
     fn run(self, format: Format) -> Result<(), Failure> {
-        output::line(&describe(&self.file, &snapshot_file::read(&self.file)?, format))
+        output::line(&describe(&self.file, &snapshot_file::read(&self.file, Purpose::Check)?, format))
     }
 }
 
@@ -255,7 +255,7 @@ impl RestoreArgs {
 
         let token = layer.read("cluster_token", String::new(), |text| Ok(text.to_owned()))?;
         let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
-        let (saved, _) = snapshot_file::read(&self.file)?;
+        let (saved, _) = snapshot_file::read(&self.file, Purpose::Restore)?;
         let keys = saved.state.sizes().2;
         let from = saved.header.identity.cluster;
 

@@ -7,7 +7,7 @@ use crate::{
             DiskError,
             etcd_backup::{self, EtcdBackup, SIGNATURE_BYTES, Source, begins_as_database},
             frames::begins_as_snapshot,
-            saved::{Saved, SavedError, read_saved, read_saved_file},
+            saved::{Saved, SavedError, check_saved, read_saved, read_saved_file},
         },
     },
     failure::Failure,
@@ -35,6 +35,13 @@ const PARTS: usize = 4;
 
 /// A snapshot that was read completely, and its size.
 pub(super) type Checked = (Saved, u64);
+
+/// Why a snapshot is read. A stream cannot be read again, so its values stay in memory if they are needed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Purpose {
+    Check,
+    Restore,
+}
 
 fn failed(what: &'static str, path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(format!("{what} {}: {error}", path.display()))
@@ -81,7 +88,8 @@ pub(super) async fn copy(
 ) -> Result<Checked, Failure> {
     let (sender, receiver) = sync_channel(PARTS);
     let name = path.display().to_string();
-    let check = thread::spawn(move || read_stream(&name, Parts { receiver, rest: Vec::new() }));
+    let check =
+        thread::spawn(move || read_stream(&name, Parts { receiver, rest: Vec::new() }, Purpose::Check));
 
     // An error here is returned first: the check would only report that the data ended too early.
     write_parts(parts, out, path, |data| drop(sender.send(data))).await?;
@@ -143,7 +151,7 @@ pub(super) async fn save(
         Ok(()) => out
             .sync_all()
             .map_err(failed("sync", &part))
-            .and_then(|()| read(&part).map_err(|it| not_whole(it.message))),
+            .and_then(|()| read(&part, Purpose::Check).map_err(|it| not_whole(it.message))),
         Err(failure) => Err(failure),
     };
     let saved = saved.inspect_err(|_| {
@@ -204,7 +212,7 @@ fn is_leftover(part: &Path) -> bool {
 ///
 /// # Errors
 /// What is wrong, and where.
-pub(super) fn read(path: &Path) -> Result<Checked, Failure> {
+pub(super) fn read(path: &Path, purpose: Purpose) -> Result<Checked, Failure> {
     let name = path.display().to_string();
     let failed = |error: io::Error| SavedError::from(DiskError::new("read", &name, &error));
     let file = (!is_standard(path)).then(|| File::open(path)).transpose().map_err(failed)?;
@@ -227,7 +235,7 @@ pub(super) fn read(path: &Path) -> Result<Checked, Failure> {
             read_database(&name, &bytes)
         }
         (false, Some(file)) => Ok((read_saved_file(path)?, file.size().map_err(failed)?)),
-        (false, None) => Ok(read_stream(&name, Read::chain(&bytes[..], source))?),
+        (false, None) => Ok(read_stream(&name, Read::chain(&bytes[..], source), purpose)?),
     }
 }
 
@@ -242,11 +250,11 @@ fn read_database(name: &str, source: &dyn Source) -> Result<Checked, Failure> {
 }
 
 /// Reads and checks a snapshot from a stream.
-fn read_stream(name: &str, mut from: impl Read) -> Result<Checked, SavedError> {
+fn read_stream(name: &str, mut from: impl Read, purpose: Purpose) -> Result<Checked, SavedError> {
     // Only the header is read twice, so it is enough to keep the bytes from the present offset on.
     let mut begin = 0;
     let mut bytes = Vec::new();
-    let saved = read_saved(name, |offset, length| {
+    let read = |offset: u64, length: usize| {
         let passed = usize::try_from(offset.saturating_sub(begin)).unwrap_or(usize::MAX).min(bytes.len());
         bytes.drain(..passed);
         begin = offset;
@@ -255,7 +263,12 @@ fn read_stream(name: &str, mut from: impl Read) -> Result<Checked, SavedError> {
         let read = from.by_ref().take(missing as u64).read_to_end(&mut bytes);
         read.map_err(|error| DiskError::new("read", name, &error))?;
         Ok(bytes.get(..length).unwrap_or(&bytes).to_vec())
-    })?;
+    };
+
+    let saved = match purpose {
+        Purpose::Check => check_saved(name, read)?,
+        Purpose::Restore => read_saved(name, read)?,
+    };
     Ok((saved, begin + bytes.len() as u64))
 }
 

@@ -1,6 +1,6 @@
 //! Applies committed entries.
 
-use super::{Divergence, Node, cold::lacks_value, ticks};
+use super::{Divergence, Node, ticks};
 use crate::{
     codec,
     command::Command,
@@ -9,10 +9,9 @@ use crate::{
     mark::{self, CoverageMark},
     point::Failpoint,
     raft::log::entry_bytes,
-    state::{ApplyContext, RecordKey, StateHash},
+    state::{ApplyContext, RecordKey, StateHash, missing_value},
     types::{Index, JobId, NodeId},
 };
-use quorate_proto::v1::client_reply::Body;
 use std::collections::BTreeSet;
 
 /// The changes of a run of entries that watchers must be told of.
@@ -88,9 +87,8 @@ impl Node {
 
         let mut applied = self.state.apply(&ApplyContext { index }, proposal);
         self.state.values_mut().return_lent();
-        // The other masters have had the value, so this state is no longer theirs.
-        if let (true, Some(Body::Refusal(refusal))) = (lacks_value(&applied.reply), &applied.reply.body) {
-            return self.stop_unread(&refusal.message);
+        if let Some(why) = missing_value(&applied.reply) {
+            return self.stop_unread(why);
         }
 
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());

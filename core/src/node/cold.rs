@@ -6,7 +6,7 @@
 
 use super::callers::Caller;
 use crate::{
-    state::{KeyVersion, Reach, State, ValueError},
+    state::{KeyVersion, Reach, State, ValueError, missing_value},
     types::{ClusterTime, ExecutorId},
 };
 use bytes::Bytes;
@@ -48,11 +48,6 @@ pub(super) enum Outcome {
     Fetched(Result<Vec<(u64, Bytes)>, ValueError>),
 }
 
-/// Whether the state has refused a read because it lacks a value. It has no other reason to be unavailable.
-pub(super) fn lacks_value(reply: &pb::ClientReply) -> bool {
-    matches!(&reply.body, Some(Body::Refusal(refusal)) if refusal.code() == pb::RefusalCode::Unavailable)
-}
-
 impl ColdWork {
     /// Whether the node applies no entry until this is done. If it fails, the node stops.
     #[must_use]
@@ -73,7 +68,7 @@ impl ColdWork {
         let (outcome, is_complete) = match &self.task {
             Task::Query { caller, request, time } => {
                 let mut reply = state.query_as(caller, request, *time);
-                let is_complete = !lacks_value(&reply);
+                let is_complete = missing_value(&reply).is_none();
                 // Clients repeat a request that is unavailable, and would only learn that their time is over.
                 if let (Some(Body::Refusal(refusal)), false) = (&mut reply.body, is_complete) {
                     refusal.set_code(pb::RefusalCode::Precondition);

@@ -3,7 +3,7 @@
 use super::{
     Node,
     callers::Caller,
-    cold::{ColdResult, ColdWork, Outcome, Task, lacks_value},
+    cold::{ColdResult, ColdWork, Outcome, Task},
     refuse::refused,
     waiting::{Requester, Waiting, WaitsFor},
 };
@@ -13,7 +13,7 @@ use crate::{
     contract::{Entry, LogBytes, LogPosition, Output, StopReason},
     level::VALUE_FILES_LEVEL,
     limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS},
-    state::{Reach, StoredValues},
+    state::{Reach, StoredValues, missing_value},
     types::{ClusterTime, Now, Time},
 };
 use core::time::Duration;
@@ -121,7 +121,7 @@ impl Node {
         reply: pb::ClientReply,
         (caller, request, time): (Caller, pb::ClientRequest, ClusterTime),
     ) {
-        if self.values.checkpoint_bytes.is_none() || !lacks_value(&reply) {
+        if self.values.checkpoint_bytes.is_none() || missing_value(&reply).is_none() {
             return self.answer(requester, reply);
         }
 

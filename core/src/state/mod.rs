@@ -36,6 +36,7 @@ pub use access::{Access, NOBODY, ROOT};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
 pub use keys::{KeyStatus, PUTS_STOPPED};
+pub(crate) use machine::missing_value;
 pub use machine::{
     Applied, ApplyContext, Checkpoint, Decoder, InheritError, RecoveryBlocker, RestoreParams, State, Stats,
 };

@@ -157,6 +157,13 @@ pub struct FramePlace {
     previous: u32,
 }
 
+impl FramePlace {
+    /// The length of the chunk.
+    pub(super) const fn chunk_bytes(&self) -> u64 {
+        self.length as u64
+    }
+}
+
 /// Reads a file frame by frame, with or without the chunks. `read` returns up to the given number of bytes from an
 /// offset on, fewer only at the end of the file.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::{
     frames::{FramePlace, FrameReader, FrameWriter, SNAPSHOT_HEADER_BYTES, SnapshotHeader, read_chunk},
     identity::Identity,
     record::ReadError,
-    values::{self, Import, Outgoing, ValueMemory},
+    values::{self, Import, Listed, Outgoing, ValueMemory},
 };
 use crate::{limits::SNAPSHOT_PIECE_BYTES, rt::lock};
 use bytes::Bytes;
@@ -581,10 +581,7 @@ impl SnapshotStore {
             }
         })?;
 
-        for listed in self.value_files(at)? {
-            let mut check = listed.check();
-            while check.step()?.is_some() {}
-        }
+        self.value_files(at)?.iter().try_for_each(Listed::check_all)?;
 
         let hash = end.as_slice().try_into().ok().map(u128::from_le_bytes);
         Ok(found.and(hash))

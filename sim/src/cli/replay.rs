@@ -144,6 +144,9 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
 fn text(args: &ReplayArgs, plan: &Plan, outcome: &Outcome, tapes: Option<usize>) {
     if let (Some(directory), Some(tapes)) = (&args.tape, tapes) {
         println!("{tapes} tapes in {}", directory.display());
+        if tapes == 0 && plan.has_value_files() {
+            println!("the masters of this seed keep their values in files, and no tape can hold such a run");
+        }
         if let items @ 1.. = plan.piece_items() {
             println!("replay them with --piece-items {items}");
         }

@@ -155,6 +155,8 @@ rules! {
     InflightBounded = "G7 a leader has no more on its way to a follower than it may",
     DamageFound = "G6 what is damaged and not written any more is found when it is read",
     DamageMended = "G6 what a running node is told to be damaged is written anew",
+    ValuesStored = "G6 the value files of a checkpoint have exactly the versions of its state",
+    NeverWaitsForDisk = "G6 a node reads no value file within a step",
     CompactionCovered = "G6 the log is cut only up to a durable snapshot",
     AppendRepeated = "G7 what a follower lacks is sent until it says that it has it",
     SentOnce = "G7 what is on its way is not sent again before its time",

@@ -14,6 +14,7 @@ use quorate_net::{
         scan::decode_segment,
         scrub::{Finding, Scrub, Step},
         segment::{SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name},
+        values,
     },
 };
 use std::{
@@ -106,6 +107,12 @@ fn cold(disk: &MemoryDisk, snapshot: bool) -> Vec<(String, u64)> {
     ends.into_iter().filter(|(name, end)| names.contains(name) && *end > 0).collect()
 }
 
+/// The value files that the newest checkpoint lists, with their sizes.
+fn value_files(disk: &MemoryDisk, store: Option<&OpenStore>) -> Vec<(String, u64)> {
+    let names = store.and_then(|store| store.newest_value_files().ok()).unwrap_or_default();
+    names.into_iter().filter_map(|name| Some((name.clone(), disk.size(&name).ok()?))).collect()
+}
+
 /// The valid bytes of a file.
 fn content(disk: &MemoryDisk, name: &str, bytes: u64) -> Vec<u8> {
     disk.read(name, 0, usize::try_from(bytes).unwrap_or(usize::MAX)).unwrap_or_default()
@@ -148,8 +155,9 @@ impl World {
     fn check_damage_found(&mut self, place: usize, found: &[Finding]) {
         let Troubles { damaged_files, .. } = &self.masters[place].troubles;
         let disk = &self.masters[place].disk;
+        let values = value_files(disk, self.masters[place].store.as_ref());
         let cold: BTreeMap<String, u64> =
-            [cold(disk, false), cold(disk, true)].into_iter().flatten().collect();
+            [cold(disk, false), cold(disk, true), values].into_iter().flatten().collect();
         let damaged = |name: &String, it: &DamagedFile| {
             it.right != it.wrong
                 && cold.get(name).is_some_and(|&bytes| content(disk, name, bytes) == it.wrong)
@@ -199,7 +207,7 @@ impl World {
         master.disk.set_capacity(None);
     }
 
-    /// Flips a bit in durable data of a snapshot or the log.
+    /// Flips a bit in durable data of a snapshot, a value file or the log.
     pub(super) fn rot(&mut self, fault: usize, place: usize, snapshot: bool) -> bool {
         if !self.joined_by_all() || !self.begun() || self.masters[place].wiped || !self.may_lose(place) {
             return false;
@@ -208,6 +216,7 @@ impl World {
         let master = &mut self.masters[place];
         let mut files = cold(&master.disk, snapshot);
         files.extend(hot(&master.disk).filter(|_| !snapshot));
+        files.extend(value_files(&master.disk, master.store.as_ref()));
         let Some(chosen) = (luck as usize).checked_rem(files.len()) else { return false };
         let (name, bytes) = &files[chosen];
         let right = content(&master.disk, name, *bytes);
@@ -225,7 +234,11 @@ impl World {
         if let Some(told) = &mut master.troubles.told {
             told.files.remove(name);
         }
+
         let name = name.clone();
+        if values::parse_file_name(&name).is_some() {
+            self.count("a value file rots");
+        }
         self.tell_master(place, "rots", || name);
         true
     }
@@ -234,7 +247,11 @@ impl World {
     pub(super) fn damage_is_mended(&mut self, place: usize) {
         let (now, master) = (self.ledger.time, &mut self.masters[place]);
         let (Some(told), Some(store)) = (&master.troubles.told, &master.store) else { return };
+        // The repair of a value file needs a peer.
+        let needs_peer = told.files.iter().any(|name| values::parse_file_name(name).is_some());
         let hindered = master.pauses > 0
+            || (needs_peer
+                && (!self.settling || !master.status.as_ref().is_some_and(|(_, it)| it.leader != 0)))
             || !master.slow.is_empty()
             || master.troubles.may_fail()
             || !master.troubles.hangs.is_empty()

@@ -6,7 +6,7 @@ use crate::draw::{Purpose, again, within};
 use prost::bytes::Bytes;
 use quorate_core::{
     contract::{LogPosition, Snapshot, Write},
-    state::State,
+    state::{State, StoredValues},
 };
 use quorate_net::{
     LoadError, LogWriter, SnapshotFiles,
@@ -134,6 +134,18 @@ impl SnapshotFiles for Watched<SnapshotStore> {
             return Err(LoadError::Unreadable(UNREADABLE.to_owned()));
         }
         SnapshotFiles::load(&mut self.inner, at).await
+    }
+
+    fn checkpoint_bytes(&self) -> Option<u64> {
+        self.inner.checkpoint_bytes()
+    }
+
+    fn take_stored(&mut self) -> Option<StoredValues> {
+        self.inner.take_stored().inspect(|_| self.simulation.world().count("checkpoint saved"))
+    }
+
+    fn sweep(&mut self) -> Result<bool, String> {
+        SnapshotFiles::sweep(&mut self.inner)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
     draw::{Purpose, again},
     master::{CLUSTER, WIPED_STORAGE},
     oracle::Rule,
-    plan::{Fault, FaultKind, Plan},
+    plan::{Fault, FaultKind, Plan, ServiceStep},
 };
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};
 use quorate_core::{
@@ -24,7 +24,9 @@ use quorate_net::{
     limits::BCRYPT_COST,
     rt::{Duration, Listener, oneshot, random},
     server::{Security, start_node_with},
-    storage::{Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, directory},
+    storage::{
+        Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory, directory,
+    },
     tokens::Tokens,
 };
 use quorate_proto::v1 as pb;
@@ -191,6 +193,13 @@ impl World {
             return 4 << 10;
         }
         [4 << 10, 64 << 10, 1 << 20][(again(self.plan.seed, 0x5E6) % 3) as usize]
+    }
+
+    /// The memory that the masters of this run have for values, if they keep those in files. Masters that must record tapes do not.
+    pub(super) fn value_memory(&self) -> Option<ValueMemory> {
+        let bytes = [1 << 10, 4 << 10, 8 << 10, 64 << 10][(again(self.plan.seed, 0x7A1) % 4) as usize];
+        (self.plan.has_value_files() && !self.steps.contains(&ServiceStep::ReplayTapes))
+            .then_some(ValueMemory(bytes))
     }
 
     /// The settings that a master starts with.
@@ -410,15 +419,17 @@ impl Simulation {
         options: StorageOptions,
     ) -> Result<(Storage, Recovered), String> {
         let mut world = self.world();
+        let memory = world.value_memory();
         let master = &mut world.masters[place];
         if !master.troubles.unreadable.is_empty() {
             return Err(UNREADABLE.to_owned());
         }
-        let (log, recovered) = directory::open(disk, identity, options).map_err(|error| {
-            master.may_stop |= master.troubles.rotten;
-            master.gone |= master.troubles.rotten && !master.troubles.may_fail();
-            error.to_string()
-        })?;
+        let (log, recovered) =
+            directory::open_with_values(disk, identity, options, memory).map_err(|error| {
+                master.may_stop |= master.troubles.rotten;
+                master.gone |= master.troubles.rotten && !master.troubles.may_fail();
+                error.to_string()
+            })?;
         let last = recovered.entries.last().map_or(recovered.start.index, |entry| entry.index);
         world.starts_from_older(place, &log.snapshots(), last);
         Ok((log, recovered))

@@ -1,5 +1,5 @@
 //! The tapes of masters. A plan can let them record with the shipped recorder, and replay the result. The simulator's user can ask
-//! for tapes too, which must not change the run.
+//! for tapes too, which must not change the run: so there are none of masters with value files.
 
 use super::shared::{Simulation, World};
 use crate::{
@@ -123,7 +123,12 @@ impl World {
         let planned = is_planned.then(|| RecordedTape { place, run, limit, bytes: Arc::default() });
         self.recorded.extend(planned.clone());
 
-        let wanted = self.tapes.clone().map(|tapes| (tapes, place as u8, run));
+        // A master with a tape keeps its values in memory, which would be another run.
+        let wanted = self
+            .tapes
+            .clone()
+            .filter(|_| self.value_memory().is_none())
+            .map(|tapes| (tapes, place as u8, run));
         (planned.is_some() || wanted.is_some()).then(|| Box::new(Sources { planned, wanted }) as _)
     }
 

@@ -8,6 +8,7 @@ use crate::{
     master::Master,
     network::Endpoint,
     oracle::Rule,
+    value_files::ValueNews,
 };
 use quorate_core::{
     Input,
@@ -127,9 +128,7 @@ impl World {
                 }
             }
             DiskEvent::Saved(snapshot) => {
-                let chunk_bytes = self.plan.masters.flow(at).snapshot_chunk_bytes;
-                let chunks = snapshot.state.encode_in(chunk_bytes).collect();
-                master.disk.store(StoredSnapshot { at: snapshot.at, chunks });
+                self.store_snapshot(at, &snapshot);
                 Input::SnapshotSaved { at: snapshot.at }
             }
             DiskEvent::ChunkStored(at, number, last) => {
@@ -152,10 +151,17 @@ impl World {
                 });
                 Input::SnapshotChunkRead { peer, at, number, chunk }
             }
-            DiskEvent::Loaded(at) => match master.disk.image.load(at) {
-                Ok(state) => Input::SnapshotLoaded { at, state: Some(Box::new(state)) },
-                Err(_) => Input::SnapshotLoaded { at, state: None },
-            },
+            DiskEvent::Loaded(position) => {
+                let state = master.disk.image.load(position).ok();
+                Input::SnapshotLoaded {
+                    at: position,
+                    state: state.map(|state| Box::new(self.as_loaded(at, state))),
+                }
+            }
+            DiskEvent::ValuesRead(result) => {
+                master.values.news.push(ValueNews::Cold(result));
+                Input::Deadline
+            }
         };
         let dropped = rotten && !self.masters[at].disk.image.is_damaged();
         self.marks.hit_if(dropped, SimMark::RotForgotten);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_core::{
     Input, Node, Output,
-    contract::{Lane, LogPosition, StopReason},
+    contract::{Lane, LogPosition, Snapshot, StopReason},
     point::Failpoint,
     raft::Role,
     tape::{StartRef, TapeWriter},
@@ -54,7 +54,7 @@ impl World {
         if new && master.disk.image.voters.is_empty() {
             master.joined_in = Some(master.run + 1);
         }
-        let recovered = match master.disk.image.recover() {
+        let mut recovered = match master.disk.image.recover() {
             Ok(recovered) => recovered,
             Err(error) => return self.ledger.fail(Rule::Contract, format!("node {}: {error}", master.id)),
         };
@@ -67,8 +67,17 @@ impl World {
         let now = master.clock.now(self.time);
         let run = master.run;
         let start = StartRef { config: &config, recovered: &recovered, seed, now };
-        master.tape = self.tapes.as_ref().map(|tapes| TapeWriter::begin(tapes.sink(place, run), &start));
-        master.node = Some(Node::new(config, recovered, seed, now));
+        // A master with a tape keeps its values in memory, which would be another run.
+        let tapes = self.tapes.as_ref().filter(|_| !self.plan.has_value_files());
+        master.tape = tapes.map(|tapes| TapeWriter::begin(tapes.sink(place, run), &start));
+
+        recovered.snapshot =
+            recovered.snapshot.map(|it| Snapshot { state: self.as_loaded(at, it.state), ..it });
+        self.masters[at].node = Some(match self.plan.has_value_files() {
+            // The plan's own limits of the log decide when a checkpoint is due.
+            true => Node::with_value_files(config, recovered, seed, now, u64::MAX),
+            false => Node::new(config, recovered, seed, now),
+        });
         self.mark(1, place, run, &[]);
         self.line(Endpoint::Master(place), "start", || format!("run {run}"));
         self.stepped(at);

@@ -22,6 +22,7 @@ mod settle;
 mod states;
 pub(crate) mod steps;
 mod ticks;
+mod values;
 
 pub use hosted::Hosted;
 
@@ -105,6 +106,8 @@ pub enum DiskEvent {
     ChunkRead(NodeId, LogPosition, u64),
     /// The state of this snapshot was loaded.
     Loaded(LogPosition),
+    /// Work that needed values from files is done.
+    ValuesRead(quorate_core::node::ColdResult),
 }
 
 /// The events.

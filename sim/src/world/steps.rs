@@ -6,6 +6,7 @@ use crate::{
     marks::SimMark,
     network::Endpoint,
     oracle::{Rule, disk_space},
+    value_files::ValueNews,
 };
 use quorate_core::{Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
 use quorate_proto::v1 as pb;
@@ -134,6 +135,13 @@ impl World {
         if let Some(tape) = &mut master.tape {
             if fed { tape.fed(now, &input) } else { tape.input(now, &input) }
         }
+        let reads = master.values.reads();
+        for news in master.values.news.drain(..) {
+            match news {
+                ValueNews::Stored(position, stored) => node.feed_stored(now, position, stored),
+                ValueNews::Cold(result) => node.feed_cold(now, result),
+            }
+        }
         let mut step = |input| if fed { node.feed(now, input) } else { node.step(now, input) };
         match &mut self.cost {
             Some(cost) => {
@@ -146,6 +154,9 @@ impl World {
             }
             None => step(input),
         }
+        self.ledger.hold(Rule::NeverWaitsForDisk, master.values.reads() == reads, || {
+            format!("node {} reads a value file within a step", at + 1)
+        });
         if let (Some(refused), Some(node)) = (refused, &self.masters[at].node) {
             let (id, waits) = (at + 1, node.raft().storing() == Some(refused));
             self.ledger.hold(Rule::RefusedHeard, !waits, || format!("node {id} waits for chunk {refused:?}"));
@@ -260,6 +271,8 @@ impl World {
             let master = &mut self.masters[at];
             master.tape = master.node.is_some().then_some(tape);
         }
+
+        self.read_values(at);
 
         // Nothing below changes the node, so the oracles and its next wake share one search for its deadline.
         let deadline = self.deadline_of(at);

@@ -20,6 +20,9 @@ from programs import PROGRAM
 VALUE_BYTES = 4096
 # The cap is this part of the data: 2 GB for 10 GB.
 CAP_PARTS = 5
+# Values get the default memory, or this part of the cap if that is less.
+VALUE_MEMORY_PARTS = 12
+DEFAULT_VALUE_MEMORY = 64 * MIB
 HOT_KEYS = 1_000
 SECONDS = 5
 PROBE_PAUSE_SECONDS = 0.002
@@ -51,12 +54,13 @@ def memory_cap(cap_bytes: int) -> Iterator[pathlib.Path]:
 class CappedCluster(EtcdCluster):
     """One member that begins in a control group."""
 
-    def __init__(self, group: pathlib.Path) -> None:
+    def __init__(self, group: pathlib.Path, value_memory: int) -> None:
         super().__init__(PROGRAM, 1, QUOTA)
         self.group = group
+        self.value_memory = value_memory
 
     def start_master(self, master: Master, *flags: object) -> Running:
-        enter = 'echo $$ > "$0/cgroup.procs" && exec "$@"'
+        enter = f'echo $$ > "$0/cgroup.procs" && QUORATE_VALUE_MEMORY={self.value_memory} exec "$@"'
         master.running = self.spawn("sh", "-c", enter, self.group, self.program, *self.server(master), *flags)
         return master.running
 
@@ -139,7 +143,9 @@ def print_large(gigabytes: list[float]) -> None:
     columns = {}
     for size in gigabytes:
         data_bytes = int(size * 10**9)
-        with memory_cap(data_bytes // CAP_PARTS) as group, CappedCluster(group) as cluster:
+        cap_bytes = data_bytes // CAP_PARTS
+        value_memory = min(DEFAULT_VALUE_MEMORY, cap_bytes // VALUE_MEMORY_PARTS)
+        with memory_cap(cap_bytes) as group, CappedCluster(group, value_memory) as cluster:
             columns[f"{size:g} GB in {size / CAP_PARTS:g} GB"] = measure(cluster, data_bytes // VALUE_BYTES)
 
     print(f"\n| the result; the longest wait of a read meanwhile | {' | '.join(columns)} |")

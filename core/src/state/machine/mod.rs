@@ -14,6 +14,7 @@ mod stats;
 
 pub use apply::{Applied, ApplyContext};
 pub use checkpoint::Checkpoint;
+pub(crate) use checkpoint::missing_value;
 pub use decoder::Decoder;
 pub use restore::{InheritError, RecoveryBlocker, RestoreParams};
 pub use stats::Stats;

@@ -18,6 +18,7 @@
 //!   again.
 //! * The old members are forgotten.
 
+use super::checkpoint::missing_value;
 use super::{
     Features, State,
     apply::{self, ApplyContext},
@@ -126,7 +127,10 @@ impl State {
                 return Err((entry.index, codec::CodecError(why)));
             }
 
-            self.apply(&ApplyContext { index: entry.index }, proposal);
+            let applied = self.apply(&ApplyContext { index: entry.index }, proposal);
+            if let Some(why) = missing_value(&applied.reply) {
+                return Err((entry.index, codec::CodecError(why.to_owned())));
+            }
         }
         Ok(())
     }

@@ -4,15 +4,16 @@ mod master;
 
 use crate::storage::{
     Disk as _, Identity, MemoryDisk, SnapshotStore, StorageError,
+    saved::read_saved_in_place,
     scrub::{Scrub, Step},
-    survivor,
+    snapshots, survivor,
     values::{FileSet, parse_file_name},
     verify,
 };
 use bytes::Bytes;
 use master::{CHUNK_BYTES, IDENTITY, MEMORY, Master};
 use quorate_core::{
-    contract::{LogPosition, StopReason},
+    contract::{LogPosition, Snapshot, StopReason},
     level::VALUE_FILES_LEVEL,
     random::Rng,
     state::{Reach, State},
@@ -253,6 +254,33 @@ fn a_peer_gets_a_whole_snapshot_and_stores_it_as_value_files() {
         assert!(state.value_files().is_some());
         assert_eq!(State::decode(state.encode()).unwrap().hash(), master.model.hash());
     }
+}
+
+#[test]
+fn a_backup_and_a_checkpoint_are_read_without_taking_their_values_into_memory() {
+    let mut master = Master::new();
+    work(&mut master, &mut Rng::new(4, 0), 200);
+    master.save_now();
+    let at = master.store.newest().unwrap().unwrap();
+    let name = snapshots::file_name(at);
+
+    let backup = Arc::new(MemoryDisk::new());
+    let whole = Snapshot { at, state: master.model.clone() };
+    SnapshotStore::new(Arc::<MemoryDisk>::clone(&backup), IDENTITY).save_while(&whole, 300, || true).unwrap();
+    let read = |disk: &Arc<MemoryDisk>, beside: &Arc<MemoryDisk>| {
+        let disk = Arc::clone(disk);
+        let file = name.clone();
+        let read = move |offset, length| disk.read(&file, offset, length);
+        read_saved_in_place(&name, read, Arc::<MemoryDisk>::clone(beside), 1_000)
+    };
+
+    for disk in [&backup, &master.disk] {
+        let state = read(disk, disk).unwrap().state;
+        assert!(state.value_files().is_some());
+        assert_eq!(State::decode(state.encode()).unwrap().hash(), master.model.hash());
+    }
+    let alone = read(&master.disk, &backup).unwrap_err().to_string();
+    assert!(alone.contains("checkpoint") && alone.contains("the file is missing"), "{alone}");
 }
 
 #[test]

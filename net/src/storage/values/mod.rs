@@ -13,6 +13,7 @@
 //! | `save` | writes the value files of a checkpoint, or of a snapshot that is being read |
 //! | `manifest` | the snapshot file of a checkpoint, and the state that is read from it |
 //! | `stream` | a checkpoint as the bytes of a whole snapshot, for a peer |
+//! | `in_place` | reads a backup without taking its values into memory |
 //!
 //! A value file is synced, and its name too, before a checkpoint lists it. It is removed when no checkpoint on the disk lists it,
 //! and no state in memory reads from it.
@@ -20,6 +21,7 @@
 mod collect;
 mod directory;
 mod file;
+mod in_place;
 mod manifest;
 mod save;
 mod set;
@@ -28,6 +30,7 @@ mod writer;
 
 pub(super) use directory::Directory;
 pub(super) use file::FileCheck;
+pub(super) use in_place::{ReadAt, decode_in_place};
 pub(super) use manifest::{CheckpointFile, is_checkpoint};
 pub(super) use save::{Import, write_values};
 pub(crate) use set::{FileSet, Listed};

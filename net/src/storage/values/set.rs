@@ -72,6 +72,13 @@ impl Listed {
         FileCheck::new(&self.file)
     }
 
+    /// Checks every byte of the file.
+    pub(crate) fn check_all(&self) -> Result<(), StorageError> {
+        let mut check = self.check();
+        while check.step()?.is_some() {}
+        Ok(())
+    }
+
     /// Whether the file is known to be damaged, and was not repaired yet.
     pub(crate) fn needs_repair(&self) -> bool {
         let health = lock(&self.file.open.health);

@@ -22,8 +22,10 @@ mod states;
 mod upgrades;
 mod users;
 
-use super::{ClientPlan, Damageable, FaultKind, Operation, Plan, RecoveryPlan, validate::TIME_MOST_MS};
-use quorate_core::random::Rng;
+use super::{
+    ClientPlan, Damageable, Fault, FaultKind, Operation, Plan, RecoveryPlan, validate::TIME_MOST_MS,
+};
+use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
 pub const GENERATOR: u32 = 24;
@@ -67,9 +69,13 @@ const PART_SOURCES: u64 = 19;
 const PART_ELECTION: u64 = 20;
 const PART_SERVICES: u64 = 21;
 const PART_PIECES: u64 = 22;
+const PART_VALUE_FILES: u64 = 23;
 
 /// The percentage of seeds whose cluster loses its majority at the end and is recovered.
 const RECOVERIES: u64 = 6;
+
+/// The percentage of seeds whose masters keep their values in files, of those whose programs can. The others can record tapes.
+const VALUE_FILES: u64 = 70;
 
 /// The sizes of pieces of work. A quarter of the seeds shrink them.
 const PIECE_ITEMS: [usize; 16] = [1, 2, 2, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -176,6 +182,17 @@ impl Plan {
             return 0;
         }
         *pick(&mut Rng::new(self.seed, PART_PIECES), &PIECE_ITEMS)
+    }
+
+    /// Whether the masters keep their values in files. That is drawn from the seed, in a plan whose programs can.
+    #[must_use]
+    pub fn has_value_files(&self) -> bool {
+        let is_new =
+            |fault: &Fault| matches!(fault.kind, FaultKind::NewProgram { level: VALUE_FILES_LEVEL.., .. });
+        let can = self.masters.programs.iter().any(|level| *level >= VALUE_FILES_LEVEL)
+            || self.faults.iter().any(is_new);
+
+        can && percent(&mut Rng::new(self.seed, PART_VALUE_FILES), VALUE_FILES)
     }
 }
 

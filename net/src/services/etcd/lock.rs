@@ -3,8 +3,8 @@
 
 use super::{Answer, Etcd, Repeat, error};
 use crate::{
-    limits::LOCK_LEASE_SECONDS,
-    rt::{self, select},
+    limits::{ETCD_RETRY, ETCD_TIMEOUT, LOCK_LEASE_SECONDS},
+    rt::{self, Instant, select},
     services::BoxStream,
 };
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use quorate_proto::etcd::{
     range_request::SortOrder,
 };
 use std::sync::Arc;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// A contender that waits.
 /// If its call ends without the lock, dropping this deletes its key, unless another call has taken it over.
@@ -38,12 +38,23 @@ impl Drop for Waiting {
         let leave =
             TxnRequest { compare: vec![untouched], ..TxnRequest::of(DeleteRangeRequest::of(own.key)) };
         let etcd = Arc::clone(&self.etcd);
-        // If the delete fails, the key still ends with its lease.
-        rt::spawn_detached(|| async move { drop(etcd.call(leave, Repeat::Harmless).await) });
+        rt::spawn_detached(|| async move { etcd.leave(leave).await });
     }
 }
 
 impl Etcd {
+    /// Deletes the key of a contender that has gone. No client repeats this, so it waits out a master that is too busy.
+    /// If the delete fails, the key still ends with its lease.
+    async fn leave(&self, delete: TxnRequest) {
+        let until = Instant::now() + ETCD_TIMEOUT;
+        while let Err(refused) = self.call(delete.clone(), Repeat::Harmless).await
+            && refused.code() == Code::ResourceExhausted
+            && Instant::now() < until
+        {
+            rt::sleep(ETCD_RETRY.1).await;
+        }
+    }
+
     pub(super) async fn lock(self: Arc<Self>, request: LockRequest) -> Answer<LockResponse> {
         let won = self
             .campaign(CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() })

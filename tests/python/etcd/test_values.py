@@ -65,7 +65,9 @@ def test_a_member_gets_back_from_its_peers_what_its_files_have_lost():
         assert has_all(leader, serializable=True)
 
 
-def test_a_member_that_is_far_behind_gets_value_files_and_their_space_comes_back():
+def test_a_member_that_is_far_behind_gets_value_files_and_their_space_comes_back(monkeypatch):
+    monkeypatch.setenv("QUORATE_SNAPSHOT_ENTRIES", "20")
+    monkeypatch.setenv("QUORATE_HELD_LOG", "0")
     with EtcdCluster(PROGRAM, 3, *PATIENT) as cluster:
         leader, behind = cluster.leader(), cluster.follower()
         stop(behind)

@@ -18,11 +18,9 @@ from members import Member, Running, b64, wait_until
 from programs import PROGRAM
 
 VALUE_BYTES = 4096
-# The cap is this part of the data: 2 GB for 10 GB.
+# The cap is this part of the data: 2 GB for 10 GB. A master under this load needs the least cap whatever its data.
 CAP_PARTS = 5
-# Values get the default memory, or this part of the cap if that is less.
-VALUE_MEMORY_PARTS = 12
-DEFAULT_VALUE_MEMORY = 64 * MIB
+LEAST_CAP_BYTES = 400 * 10**6
 HOT_KEYS = 1_000
 SECONDS = 5
 PROBE_PAUSE_SECONDS = 0.002
@@ -54,13 +52,12 @@ def memory_cap(cap_bytes: int) -> Iterator[pathlib.Path]:
 class CappedCluster(EtcdCluster):
     """One member that begins in a control group."""
 
-    def __init__(self, group: pathlib.Path, value_memory: int) -> None:
+    def __init__(self, group: pathlib.Path) -> None:
         super().__init__(PROGRAM, 1, QUOTA)
         self.group = group
-        self.value_memory = value_memory
 
     def start_master(self, master: Master, *flags: object) -> Running:
-        enter = f'echo $$ > "$0/cgroup.procs" && QUORATE_VALUE_MEMORY={self.value_memory} exec "$@"'
+        enter = 'echo $$ > "$0/cgroup.procs" && exec "$@"'
         master.running = self.spawn("sh", "-c", enter, self.group, self.program, *self.server(master), *flags)
         return master.running
 
@@ -143,10 +140,9 @@ def print_large(gigabytes: list[float]) -> None:
     columns = {}
     for size in gigabytes:
         data_bytes = int(size * 10**9)
-        cap_bytes = data_bytes // CAP_PARTS
-        value_memory = min(DEFAULT_VALUE_MEMORY, cap_bytes // VALUE_MEMORY_PARTS)
-        with memory_cap(cap_bytes) as group, CappedCluster(group, value_memory) as cluster:
-            columns[f"{size:g} GB in {size / CAP_PARTS:g} GB"] = measure(cluster, data_bytes // VALUE_BYTES)
+        cap_bytes = max(data_bytes // CAP_PARTS, LEAST_CAP_BYTES)
+        with memory_cap(cap_bytes) as group, CappedCluster(group) as cluster:
+            columns[f"{size:g} GB in {cap_bytes / 10**9:g} GB"] = measure(cluster, data_bytes // VALUE_BYTES)
 
     print(f"\n| the result; the longest wait of a read meanwhile | {' | '.join(columns)} |")
     print("|---" * (1 + len(columns)) + "|")

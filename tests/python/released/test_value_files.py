@@ -19,12 +19,9 @@ def test_a_rolling_upgrade_and_downgrade_under_load_lose_nothing(monkeypatch):
         def ask(line):
             return run(PROGRAM, *line.split(), "--endpoints", cluster.endpoints, "-o", "json", seconds=300).stdout
 
-        def statuses():
-            lines = (master.request("/v1/status")[1] for master in cluster.masters)
-            return [json.loads(line) for line in lines]
-
         def all_at(level):
-            return all(it.get("featureLevel") == it.get("dataLevel") == level for it in statuses())
+            shown = json.loads(ask("level show"))
+            return [master["data_level"] for master in shown["masters"]] == [level] * 3
 
         def replace_programs(program):
             cluster.program = program
@@ -38,12 +35,16 @@ def test_a_rolling_upgrade_and_downgrade_under_load_lose_nothing(monkeypatch):
         ask(f"bench put {LOAD} --in-order --count {KEYS} --warm-up 0s")
         ask(f"bench put {LOAD.replace('load/', 'kept/')} --in-order --count {KEYS} --warm-up 0s")
         kept = ask("kv list kept/")
-        old_level = statuses()[0]["featureLevel"]
+        old_level = json.loads(ask("level show"))["level"]
 
-        load = cluster.spawn(PROGRAM, *f"bench put {LOAD} --rate 200 --duration 1h".split(), "--endpoints", cluster.endpoints)
+        load = cluster.spawn(
+            PROGRAM, *f"bench put {LOAD} --rate 200 --duration 1h".split(), "--endpoints", cluster.endpoints
+        )
         monkeypatch.setenv("QUORATE_VALUE_MEMORY", "1MiB")
         replace_programs(PROGRAM)
-        wait_until("value files", lambda: all(any((cluster.place / it.name).glob("values-*")) for it in cluster.masters))
+        wait_until(
+            "value files", lambda: all(any((cluster.place / it.name).glob("values-*")) for it in cluster.masters)
+        )
         replace_programs(PROGRAM)
         assert json.loads(ask("kv list kept/"))["items"] == json.loads(kept)["items"]
 

@@ -24,7 +24,7 @@ pub const SNAPSHOT_PIECE_BYTES: usize = 2 * 1024 * 1024;
 pub const VALUE_FILE_BYTES: u64 = 32 * 1024 * 1024;
 /// The size after which a block of values ends, in bytes. A value is read, checked and cached with its whole block.
 pub const VALUE_BLOCK_BYTES: usize = 2 * 1024;
-/// How much of a value file is read at once when all of it is needed, in bytes.
+/// How much of a value file is written at once, or read when all of it is needed, in bytes.
 pub const VALUE_SCAN_BYTES: u32 = 256 * 1024;
 /// Reads of values that wait for the disk at the same time, each on a thread.
 pub const COLD_READERS: usize = 16;

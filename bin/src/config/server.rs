@@ -85,7 +85,7 @@ impl Role for ServerRole {
         key("disk.reserve", "disk-reserve", "QUORATE_DISK_RESERVE", "SIZE", "How much must stay free on the file system; with less the master counts as out of space; 0 = nothing [default: 256MiB]"),
         key("scrub.rate", "scrub-rate", "QUORATE_SCRUB_RATE", "SIZE", "How much a master reads in a second of files that it does not write any more, to find damage; 0 = nothing [default: 4MiB]"),
         key("scrub.pause", "scrub-pause", "QUORATE_SCRUB_PAUSE", "DURATION", "Time between two rounds of that [default: 1h]"),
-        key("threads", "threads", "QUORATE_THREADS", "NUMBER", "Threads for connections and the master's own loop, besides those for its disk; more than one costs more for each request, and pays with thousands of connections [default: 1]"),
+        key("threads", "threads", "QUORATE_THREADS", "NUMBER", "Threads for connections and the master's own loop, besides those for its disk; more than one costs more for each request, and pays under heavy load [default: half of the processors, 4 at most]"),
         key("record_tape", "record-tape", "QUORATE_RECORD_TAPE", "FILE", "Record all inputs of this master into this file, for the simulator to replay; it holds everything that clients store, and their new values stay in memory [default: off]"),
         key("record_tape_limit", "record-tape-limit", "QUORATE_RECORD_TAPE_LIMIT", "SIZE", "Largest size of such a file; the recording ends there [default: 1GiB]"),
         logs::FORMAT,
@@ -217,7 +217,7 @@ impl ServerSettings {
                 rate: layer.read("scrub.rate", SCRUB_RATE, size_or_0)?,
                 pause: layer.read("scrub.pause", SCRUB_PAUSE, parse_duration)?,
             },
-            threads: layer.read("threads", 1, threads)?,
+            threads: layer.read("threads", default_threads(), threads)?,
             tape: layer
                 .read("record_tape", None, |text| Ok((!text.is_empty()).then(|| PathBuf::from(text))))?,
             tape_limit: layer.read("record_tape_limit", TAPE_BYTES, parse_size)?,
@@ -393,6 +393,13 @@ fn lease(layer: &Layer) -> Result<LeaseTimes, Failure> {
         kill: layer.read("executor.kill", default.kill, parse_duration)?,
         drift_ppm: layer.read("executor.drift_ppm", default.drift_ppm, parse_drift)?,
     })
+}
+
+/// Half of the processors, which leaves the others to the disk and the system. The node's loop does about a third of the work of
+/// all these threads, so more than four would only wait for it.
+fn default_threads() -> u16 {
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    (processors / 2).clamp(1, 4) as u16
 }
 
 /// The most threads of a master.

@@ -365,6 +365,8 @@ pub const COMPARED_VALUE_BYTES: usize = 256 * 1024 * 1024;
 pub const COLD_ANSWER_BYTES: usize = 1024 * 1024 * 1024;
 /// Answers of one node that wait for values from files.
 pub const COLD_ANSWERS: usize = 8_192;
+/// How much may be applied while one checkpoint is written, in bytes. Beyond it, a leader refuses changes that take room.
+pub const UNSTORED_BYTES: u64 = 512 * 1024 * 1024;
 /// How long after a checkpoint a node saves one that only frees space, in milliseconds.
 pub const COLLECT_PAUSE_MS: u64 = 1_000;
 /// A leader that saves checkpoints keeps more of its log for slow followers, by 1/N of the size of its state. This is N.

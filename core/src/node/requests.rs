@@ -244,6 +244,8 @@ impl Node {
             return Err(refusal.into());
         }
 
+        self.check_unstored(&command)?;
+
         let mut command = self.command_to_propose(request, command)?;
         match &mut command {
             Command::OpenSession { .. } => self.close_idle_session(),

@@ -12,6 +12,7 @@ mod requests;
 mod sessions;
 mod snapshots;
 mod timestamps;
+mod values;
 
 use super::*;
 use crate::{

@@ -1,7 +1,7 @@
 //! A node whose driver keeps values in files: what it hands out as [`ColdWork`], and how it takes values out of memory.
 
 use super::{
-    Node,
+    Node, Refused,
     callers::Caller,
     cold::{ColdResult, ColdWork, Outcome, Task},
     refuse::refused,
@@ -12,7 +12,7 @@ use crate::{
     command::Command,
     contract::{Entry, LogBytes, LogPosition, Output, StopReason},
     level::VALUE_FILES_LEVEL,
-    limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS},
+    limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS, UNSTORED_BYTES},
     state::{Reach, StoredValues, missing_value},
     types::{ClusterTime, Now, Time},
 };
@@ -98,6 +98,19 @@ impl Node {
         if self.saves_checkpoints() { self.state.checkpoint_bytes() } else { self.state.bytes() }
     }
 
+    /// Refuses a change that takes room while the disk is far behind with a checkpoint, because its values would stay in memory.
+    /// The first checkpoint is exempt: it writes all values.
+    pub(super) fn check_unstored(&self, command: &Command) -> Result<(), Refused> {
+        let is_behind = self.unsaved_bytes > UNSTORED_BYTES && self.saving.is_some();
+        if is_behind && self.saves_checkpoints() && self.state.value_files().is_some() && command.takes_room()
+        {
+            let message =
+                format!("more than {UNSTORED_BYTES} bytes wait for this master's disk; try again later");
+            return Err(Refused::busy(message));
+        }
+        Ok(())
+    }
+
     /// Plans another checkpoint if the files say that it would free space.
     pub(super) fn plan_collection(&mut self) {
         let is_wanted = self.state.value_files().is_some_and(|files| files.wants_checkpoint());
@@ -128,7 +141,7 @@ impl Node {
         if !self.defer(requester, Task::Query { caller, request, time }) {
             let message =
                 format!("{COLD_ANSWERS} requests wait for this master's disk already; try again later");
-            let busy = super::Refused::busy(message);
+            let busy = Refused::busy(message);
             self.answer_with(requester, refused(busy.refusal), busy.reason);
         }
     }

@@ -12,6 +12,7 @@ const COUNTED_BYTES: u64 = 33;
 const DIGEST_BYTES: usize = 16;
 /// The most bytes of a version besides its key and its value.
 const FIELDS_BYTES: usize = 7 * 10 + DIGEST_BYTES;
+const SMALL_BYTES: usize = 256;
 
 /// What a version has besides its key and its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,15 +84,23 @@ impl Version {
         let Numbers { created, revision, puts, lease } = numbers;
         let age = revision.0.wrapping_sub(created.0);
 
-        let mut bytes = Vec::with_capacity(FIELDS_BYTES + key.len() + inline.len());
-        encode_varint(key.len() as u64, &mut bytes);
-        bytes.put_slice(key);
+        // Most versions are put together on the stack, which spares an allocation.
+        let room = FIELDS_BYTES + key.len() + inline.len();
+        let mut small = [0; SMALL_BYTES];
+        let mut large = if room > SMALL_BYTES { vec![0; room] } else { Vec::new() };
+        let bytes = small.get_mut(..room).unwrap_or(&mut large);
+
+        let mut unwritten = &mut *bytes;
+        encode_varint(key.len() as u64, &mut unwritten);
+        unwritten.put_slice(key);
         for number in [revision.0, puts, age, lease.cast_unsigned(), tag.serial, tag.bytes as u64] {
-            encode_varint(number, &mut bytes);
+            encode_varint(number, &mut unwritten);
         }
-        bytes.put_u128_le(tag.digest);
-        bytes.put_slice(inline);
-        Self(ThinArc::from_header_and_slice((), &bytes))
+        unwritten.put_u128_le(tag.digest);
+        unwritten.put_slice(inline);
+
+        let length = room - unwritten.len();
+        Self(ThinArc::from_header_and_slice((), &bytes[..length]))
     }
 
     /// The version of a user's key that has these [bytes](Self::as_bytes).

@@ -422,7 +422,10 @@ fn a_master_stops_rather_than_decide_an_entry_without_its_value() {
 
 #[test]
 fn a_recovered_directory_has_all_values_and_none_of_the_old_files() {
-    let master = filled(60);
+    let mut master = filled(60);
+    let lost = pb::AddMember { id: 2, peer_address: "p:2".into(), client_address: "c:2".into() };
+    let changes = vec![pb::MemberChange { change: Some(pb::member_change::Change::Add(lost)) }];
+    master.ask(pb::ChangeMembersRequest { changes, ..Default::default() });
     let disk: Arc<dyn crate::storage::Disk> = Arc::<MemoryDisk>::clone(&master.disk);
 
     let identity = survivor::examine(&disk).unwrap().recover(&*disk, StorageId(9), true).unwrap();

@@ -5,7 +5,10 @@ use super::{
     file::{MAGIC, Summary, ValueFile, checksum},
     file_name,
 };
-use crate::{limits::SNAPSHOT_PIECE_BYTES, storage::error::DiskError};
+use crate::{
+    limits::{SNAPSHOT_PIECE_BYTES, VALUE_SCAN_BYTES},
+    storage::error::DiskError,
+};
 use bytes::BufMut as _;
 use prost::encoding::encode_varint;
 use quorate_core::state::KeyVersion;
@@ -52,6 +55,7 @@ struct Unfinished {
     /// The bytes that the disk has yet to get, and their offset. The open block is at their end.
     unwritten: Vec<u8>,
     written: u32,
+    synced: u32,
     /// The versions, as the index has them.
     versions: Vec<u8>,
 }
@@ -66,6 +70,7 @@ impl Unfinished {
             blocks: BlockTable::default(),
             unwritten: Vec::new(),
             written: 0,
+            synced: 0,
             versions: Vec::new(),
         })
     }
@@ -106,9 +111,12 @@ impl Unfinished {
 
         if (self.end() - self.block_start()) as usize >= self.directory.memory.block_bytes() {
             self.close_block();
-            // A sync of the log may have to wait for all that is unsynced.
-            if self.unwritten.len() >= SNAPSHOT_PIECE_BYTES {
+            if self.unwritten.len() >= VALUE_SCAN_BYTES as usize {
                 self.flush()?;
+            }
+            // A sync of the log may have to wait for all that is unsynced.
+            if (self.written - self.synced) as usize >= SNAPSHOT_PIECE_BYTES {
+                self.sync()?;
             }
         }
         Ok(())
@@ -125,13 +133,15 @@ impl Unfinished {
     }
 
     fn flush(&mut self) -> Result<(), DiskError> {
-        let name = file_name(self.summary.number);
-        self.directory.disk.append(&name, &self.unwritten)?;
-        self.directory.disk.sync(&name)?;
-
+        self.directory.disk.append(&file_name(self.summary.number), &self.unwritten)?;
         self.written = self.end();
         self.unwritten.clear();
         Ok(())
+    }
+
+    fn sync(&mut self) -> Result<(), DiskError> {
+        self.synced = self.written;
+        self.directory.disk.sync(&file_name(self.summary.number))
     }
 
     fn finish(mut self) -> Result<ValueFile, DiskError> {
@@ -153,6 +163,7 @@ impl Unfinished {
         let summary =
             Summary { index_offset, index_bytes: self.end() - index_offset, index_checksum, ..self.summary };
         self.flush()?;
+        self.sync()?;
         self.directory.disk.close(&file_name(summary.number));
 
         self.blocks.serials.shrink_to_fit();

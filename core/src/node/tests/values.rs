@@ -1,0 +1,74 @@
+//! The bounds of a node whose values are in files. The storage's tests and the simulator check what it answers.
+
+use super::*;
+use crate::{
+    limits::{COLD_ANSWERS, UNSTORED_BYTES},
+    state::ValueFiles,
+};
+use bytes::Bytes;
+use quorate_proto::etcd::{DeleteRangeRequest, PutRequest, TxnRequest};
+use std::sync::Arc;
+
+/// Files that nobody reads: no test here does the node's cold work.
+#[derive(Debug)]
+struct Unread;
+
+impl ValueFiles for Unread {
+    fn cached(&self, _: u64) -> Option<Bytes> {
+        unreachable!("a node reads no file")
+    }
+
+    fn read(&self, _: u64) -> Result<Bytes, String> {
+        unreachable!("a node reads no file")
+    }
+
+    fn wants_checkpoint(&self) -> bool {
+        false
+    }
+}
+
+const ALONE: NodeId = NodeId(1);
+
+fn put(key: &'static str) -> Request {
+    Request::Keys(TxnRequest::of(PutRequest::of(key, "v")).into())
+}
+
+/// A master alone, with the key `k` in files, and in the middle of its checkpoint.
+fn with_a_cold_key() -> Cluster {
+    let mut cluster = Cluster::new(1);
+    let node = Node::with_value_files(config(1, 1), Recovered::default(), 1, cluster.now, 1 << 20);
+    cluster.nodes.insert(ALONE, node);
+    cluster.settle();
+    cluster.run(Duration::from_secs(1));
+    cluster.ask(ALONE, put("k"));
+
+    let node = cluster.nodes.get_mut(&ALONE).unwrap();
+    node.save();
+    let Some(Output::SaveSnapshot(snapshot)) = node.poll_output() else { panic!("no checkpoint is begun") };
+    let stored = snapshot.state.checkpoint().unwrap().stored_in(Arc::new(Unread));
+    node.feed_stored(cluster.now, snapshot.at, stored);
+    cluster
+}
+
+#[test]
+fn reads_beyond_those_that_may_wait_for_the_disk_are_refused_and_the_others_time_out() {
+    let mut cluster = with_a_cold_key();
+    for _ in 0..COLD_ANSWERS {
+        assert_eq!(cluster.get(ALONE, true), None);
+    }
+    assert_eq!(code(cluster.get(ALONE, true)), pb::RefusalCode::Exhausted);
+    assert!(matches!(cluster.ask(ALONE, put("other")), Some(Reply::Keys(_))));
+
+    cluster.run(Timing::default().request_timeout);
+    assert_eq!(cluster.replies.len(), COLD_ANSWERS);
+}
+
+#[test]
+fn puts_are_refused_while_a_checkpoint_is_far_behind_but_deletes_are_not() {
+    let mut cluster = with_a_cold_key();
+    cluster.nodes.get_mut(&ALONE).unwrap().unsaved_bytes = UNSTORED_BYTES + 1;
+
+    assert_eq!(cluster.reason(ALONE, put("other")), pb::RefusalReason::Busy);
+    let delete = Request::Keys(TxnRequest::of(DeleteRangeRequest::of("k")).into());
+    assert!(matches!(cluster.ask(ALONE, delete), Some(Reply::Keys(_))));
+}

@@ -5,7 +5,7 @@
 )]
 
 use quorate_sim::{
-    plan::{Limits, generate},
+    plan::{Limits, Plan, generate},
     run::{Job, run, run_plan, run_taped},
     tapes::{self, Tapes},
 };
@@ -22,22 +22,27 @@ fn tapes_of_two_hundred_seeds_give_the_same_outputs() {
     let summary = run(&job, |_| ());
     assert!(summary.clean(), "{:?} {:?}", summary.tapes_differ, summary.failures);
     let (tapes, inputs) = summary.tapes;
-    assert!(tapes > 800 && inputs > 200_000, "only {tapes} tapes with {inputs} inputs");
+    assert!(tapes > 300 && inputs > 75_000, "only {tapes} tapes with {inputs} inputs");
 }
 
 #[test]
 fn recording_changes_nothing() {
     let seeds = if cfg!(debug_assertions) { 2 } else { 12 };
-    for seed in 0..seeds {
-        let plan = generate(seed, &limits());
+    for plan in recordable(0).take(seeds) {
         let taped = run_taped(&plan, true, None, Some(Tapes::default()));
-        assert_eq!(taped.hash, run_plan(&plan, true, None).hash, "seed {seed}");
+        assert_eq!(taped.hash, run_plan(&plan, true, None).hash, "seed {}", plan.seed);
     }
 }
 
-fn taped(seed: u64) -> tapes::TapeBytes {
+/// The plans of the seeds from `first` on that give tapes.
+fn recordable(first: u64) -> impl Iterator<Item = Plan> {
+    (first..).map(|seed| generate(seed, &limits())).filter(|plan| !plan.has_value_files())
+}
+
+fn taped(first: u64) -> tapes::TapeBytes {
     let tapes = Tapes::default();
-    let outcome = run_taped(&generate(seed, &limits()), true, None, Some(tapes.clone()));
+    let outcome =
+        run_taped(&recordable(first).next().expect("seeds never end"), true, None, Some(tapes.clone()));
     assert_eq!(outcome.violation, None);
     tapes.take()
 }

@@ -3,17 +3,11 @@
 use super::{
     Answer, Etcd, Repeat, error,
     methods::{Reply, framed, prefix},
-    status,
 };
-use crate::{
-    limits::{ETCD_RETRY, RANGE_STALL},
-    rt::{self, mpsc, timeout},
-    services::BoxStream,
-};
-use bytes::Bytes;
+use crate::{limits::ETCD_RETRY, rt, services::BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
-use quorate_core::{key_error::KeyError, state::Pages};
+use quorate_core::state::Pages;
 use quorate_proto::{
     etcd::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -39,52 +33,6 @@ fn single(reply: pb::KeysReply) -> (i64, Option<Response>) {
 
 fn unexpected() -> Status {
     Status::internal("the node answered something else")
-}
-
-/// Streams the encoded pages as fast as the client takes them. The pages keep an old state in memory, so the stream fails if the
-/// client takes none for [`RANGE_STALL`].
-fn paced(mut pages: Box<Pages>) -> BoxStream<Bytes> {
-    let (sender, receiver) = mpsc::channel(1);
-    rt::spawn(async move {
-        while !pages.is_done() {
-            let Some((page, rest)) = next_page(pages).await else { return };
-            pages = rest;
-
-            if page.as_ref().is_ok_and(Vec::is_empty) {
-                continue;
-            }
-
-            let has_failed = page.is_err();
-            let sent = timeout(RANGE_STALL, sender.send(page.map(|page| (page, pages.is_done())))).await;
-            if has_failed || !matches!(sent, Some(Ok(()))) {
-                break;
-            }
-        }
-
-        // Dropping may be slow: the pages may be the last owner of all history that was compacted meanwhile.
-        rt::blocking(move || drop(pages)).await;
-    });
-
-    Box::pin(stream::try_unfold(Some(receiver), |receiver| async move {
-        let Some(mut receiver) = receiver else { return Ok(None) };
-        let (page, is_last) = receiver.recv().await.ok_or_else(|| error(KeyError::TimedOut))??;
-        Ok(Some((page.into(), (!is_last).then_some(receiver))))
-    }))
-}
-
-/// Encodes the next page, on another thread if that may wait for the disk. `None`: that thread has panicked.
-async fn next_page(mut pages: Box<Pages>) -> Option<(Answer<Vec<u8>>, Box<Pages>)> {
-    let may_wait = pages.may_wait();
-    let encode = move || {
-        let page = pages.next_encoded().map_err(|error| status(pb::Refusal::from(error)));
-        (page.map(Option::unwrap_or_default), pages)
-    };
-
-    if may_wait {
-        return rt::blocking(encode).await;
-    }
-    rt::yield_now().await;
-    Some(encode())
 }
 
 impl Etcd {
@@ -114,14 +62,14 @@ impl Etcd {
         };
 
         let (length, pages) = self.run_blocking(move || (pages.encoded_len(), pages)).await?;
-        Ok(Reply::Many(stream::iter([Ok(prefix(length, 0)?.into())]).chain(paced(pages)).boxed()))
+        Ok(Reply::Many(stream::iter([Ok(prefix(length, 0)?.into())]).chain(self.paced(pages)).boxed()))
     }
 
     pub(super) async fn range_stream(&self, range: RangeRequest) -> Answer<BoxStream<RangeStreamResponse>> {
         let pages = match self.find(range).await? {
             Found::Few(found) => stream::iter([Ok(found)]).boxed(),
             Found::Many(pages) => {
-                paced(pages).map(|page| RangeResponse::decode(page?).map_err(|_| unexpected())).boxed()
+                self.paced(pages).map(|page| RangeResponse::decode(page?).map_err(|_| unexpected())).boxed()
             }
         };
         Ok(pages.map_ok(|page| RangeStreamResponse { range_response: Some(page) }).boxed())

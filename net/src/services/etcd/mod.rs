@@ -10,6 +10,7 @@ mod lease;
 mod lock;
 mod maintenance;
 pub(super) mod methods;
+mod pages;
 pub(super) mod probes;
 mod watch;
 
@@ -106,6 +107,16 @@ pub(super) fn status(refused: impl Into<Refused>) -> Status {
         (Some(error), code) => Status::new(grpc_code(code), error.text()),
         (None, code) => Status::new(grpc_code(code), refusal.message),
     }
+}
+
+/// Runs work on another thread, once one of `threads` is free.
+async fn run_bounded<T: Send + 'static>(
+    threads: &Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Answer<T> {
+    let permit = timeout(ETCD_TIMEOUT, Arc::clone(threads).acquire_owned()).await;
+    let permit = permit.ok_or_else(|| error(KeyError::TimedOut))?;
+    rt::blocking(move || (work(), permit).0).await.ok_or_else(|| error(KeyError::Stopped))
 }
 
 impl Etcd {
@@ -276,9 +287,7 @@ impl Etcd {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Answer<T> {
-        let permit = timeout(ETCD_TIMEOUT, Arc::clone(&self.shared.large_answers).acquire_owned()).await;
-        let permit = permit.ok_or_else(|| error(KeyError::TimedOut))?;
-        rt::blocking(move || (work(), permit).0).await.ok_or_else(|| error(KeyError::Stopped))
+        run_bounded(&self.shared.large_answers, work).await
     }
 
     /// Waits until this master has applied all that it has answered; returns false after `limit`. A follower passes on the

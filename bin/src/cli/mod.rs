@@ -414,11 +414,16 @@ fn block<T>(command: impl Future<Output = Result<T, Failure>>, threads: bool) ->
 
 /// Like [`block`], on this many threads.
 fn block_on(threads: u16, command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    if threads < 2 {
-        return block(command, false);
-    }
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    finish(builder.worker_threads(usize::from(threads)), command.boxed_local())
+    /// More than all of a master's bounded blocking work takes at once. Without a limit, a burst of short work starts hundreds.
+    const BLOCKING_THREADS: usize = 48;
+
+    let mut builder = if threads < 2 {
+        tokio::runtime::Builder::new_current_thread()
+    } else {
+        tokio::runtime::Builder::new_multi_thread()
+    };
+    builder.worker_threads(threads.max(1).into()).max_blocking_threads(BLOCKING_THREADS);
+    finish(&mut builder, command.boxed_local())
 }
 
 /// Builds the runtime and runs the command, which is boxed so that the runtime's loop is compiled only once.

@@ -3,7 +3,7 @@
 use super::{Answer, Etcd, error, run_bounded, status};
 use crate::{
     limits::RANGE_STALL,
-    rt::{self, lock, mpsc, timeout},
+    rt::{self, Semaphore, lock, mpsc, timeout},
     services::BoxStream,
 };
 use bytes::Bytes;
@@ -19,10 +19,11 @@ impl Etcd {
     /// Streams the encoded pages. Each is encoded only when the client has room for it, so a slow reader holds no copy of a
     /// value. The pages keep an old state in memory, so the stream fails if the client takes none for [`RANGE_STALL`].
     pub(super) fn paced(&self, pages: Box<Pages>) -> BoxStream<Bytes> {
-        let threads = pages.may_wait().then(|| Arc::clone(&self.shared.large_answers));
+        let large_answers = &self.shared.large_answers;
+        let threads = pages.may_wait().then(|| Arc::clone(large_answers));
         let unsent = Arc::new(Mutex::new(Some(pages)));
         let (progress, reports) = mpsc::channel(1);
-        rt::spawn(release_when_stalled(Arc::clone(&unsent), reports));
+        rt::spawn(release_when_stalled(Arc::clone(&unsent), reports, Arc::clone(large_answers)));
 
         let pages = stream::try_unfold(Some((unsent, threads, progress)), |sending| async move {
             let Some((unsent, threads, progress)) = sending else { return Ok(None) };
@@ -52,10 +53,11 @@ fn encode_next(unsent: &Unsent) -> Answer<(Bytes, bool)> {
 }
 
 /// Drops the pages when their stream has ended, or has reported no progress for [`RANGE_STALL`].
-async fn release_when_stalled(unsent: Unsent, mut reports: mpsc::Receiver<()>) {
+async fn release_when_stalled(unsent: Unsent, mut reports: mpsc::Receiver<()>, threads: Arc<Semaphore>) {
     while timeout(RANGE_STALL, reports.recv()).await == Some(Some(())) {}
 
     // Dropping may be slow: the pages may be the last owner of all history that was compacted meanwhile.
+    let _thread = threads.acquire().await;
     rt::blocking(move || {
         let pages = lock(&unsent).take();
         drop(pages);

@@ -96,14 +96,22 @@ fn save_under_load(file: &Path) -> (Acknowledged, Acknowledged) {
     (before, written)
 }
 
-/// The snapshot in a master's directory can be read as well.
+/// The checkpoint in a master's directory can be read as well, beside its value files.
 fn own_file(cluster: &Cluster, id: u64, written: &Acknowledged, copy: &Path) {
-    let files = fs::read_dir(cluster.data(id)).expect("it is there").flatten().map(|file| file.path());
-    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let newest =
-        files.filter(|path| name(path).starts_with("snapshot-") && !name(path).ends_with(".tmp")).max();
-    let newest = newest.expect("there is one after some hundred entries");
-    fs::copy(newest, copy).expect("it can be copied");
+    let named = |prefix: &'static str| {
+        let files = fs::read_dir(cluster.data(id)).expect("it is there").flatten();
+        files.filter(move |file| {
+            file.file_name().to_str().is_some_and(|it| it.starts_with(prefix) && !it.ends_with(".tmp"))
+        })
+    };
+    let newest = named("snapshot-").map(|file| file.path()).max();
+    fs::copy(newest.expect("there is one after some hundred entries"), copy).expect("it can be copied");
+    for file in named("values-") {
+        // The master may remove a file meanwhile that no checkpoint lists.
+        let copied = fs::copy(file.path(), copy.with_file_name(file.file_name()));
+        assert!(copied.is_ok() || !file.path().exists(), "{copied:?}");
+    }
+
     let found = parsed(&status(copy).ok());
     let keys = found["keys"].as_u64().expect("it is a number");
     assert!(keys > 0 && keys <= written.keys.len() as u64, "{found}");

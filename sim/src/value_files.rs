@@ -7,6 +7,7 @@ use quorate_core::{
     node::ColdResult,
     random::mix,
     state::{Checkpoint, Decoder, KeyVersion, State, StoredValues, ValueFiles},
+    types::Index,
 };
 use std::{
     any::Any,
@@ -33,6 +34,8 @@ pub struct ValueDisk {
     reads: Arc<AtomicU64>,
     /// What its node has yet to be fed.
     pub news: Vec<ValueNews>,
+    /// The entry for which its node has last asked for values.
+    pub fetched_for: Index,
 }
 
 /// The files of one checkpoint.

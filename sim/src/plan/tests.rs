@@ -338,5 +338,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (24, 0xc8f2_45db_575a_f025), "{made:x?}");
+    assert_eq!(made, (25, 0x0177_09de_c401_949e), "{made:x?}");
 }

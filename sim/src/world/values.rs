@@ -68,6 +68,11 @@ impl World {
                 SimMark::AnswerNeedsValue
             });
 
+            let master = &mut self.masters[at];
+            if let Some(node) = master.node.as_ref().filter(|_| work.holds_up_log()) {
+                master.values.fetched_for = node.state().index().next();
+            }
+
             let (result, times) = match work.attempt(Reach::Cache) {
                 Ok(result) => (Ok(result), 0),
                 Err(_) => (work.attempt(Reach::Disk), 10),

@@ -71,7 +71,9 @@ impl NodeView {
         let (applied, commit) = (node.state().index(), raft.commit());
         // Committed entries are applied first, but each input applies only a limited number.
         let owed = commit.0.saturating_sub(applied.0);
-        let slowly = master.fires(Failpoint::ApplyOne) > 0 || owed >= APPLY_ENTRIES as u64;
+        let waits_for_values = master.values.fetched_for == applied.next();
+        let slowly =
+            master.fires(Failpoint::ApplyOne) > 0 || waits_for_values || owed >= APPLY_ENTRIES as u64;
         // The order to lead came before this step applied the last of them.
         let carried_slowly = self.carries_slowly;
         self.carries_slowly = slowly || (self.carries_slowly && owed > 0);

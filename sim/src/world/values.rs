@@ -49,10 +49,10 @@ impl World {
         self.marks.hit(SimMark::CheckpointSaved);
         let (bytes, stored) = self.masters[at].values.save(checkpoint, self.value_luck(at));
         let chunks = Vec::from_iter(bytes.chunks(chunk_bytes).map(Bytes::copy_from_slice));
-        if let Err(error) = State::decode(chunks.iter().cloned()) {
-            self.ledger
-                .fail(Rule::ValuesStored, format!("the files of node {} are not its state: {error}", at + 1));
-        }
+        let error = State::decode(chunks.iter().cloned()).err();
+        self.ledger.hold(Rule::ValuesStored, error.is_none(), || {
+            format!("the files of node {} are not its state: {error:?}", at + 1)
+        });
 
         let master = &mut self.masters[at];
         master.disk.store(StoredSnapshot { at: snapshot.at, chunks });

@@ -425,7 +425,11 @@ fn a_recovered_directory_has_all_values_and_none_of_the_old_files() {
     let mut master = filled(60);
     let lost = pb::AddMember { id: 2, peer_address: "p:2".into(), client_address: "c:2".into() };
     let changes = vec![pb::MemberChange { change: Some(pb::member_change::Change::Add(lost)) }];
-    master.ask(pb::ChangeMembersRequest { changes, ..Default::default() });
+    let Some(Reply::OpenSession(opened)) = master.ask(pb::OpenSessionRequest::default()) else { panic!() };
+    let request_id = Some(pb::RequestId { session: opened.session, sequence: 1, lowest_open: 1 });
+    let added = master.ask(pb::ChangeMembersRequest { request_id, changes });
+    assert!(matches!(added, Some(Reply::ChangeMembers(_))), "{added:?}");
+
     let disk: Arc<dyn crate::storage::Disk> = Arc::<MemoryDisk>::clone(&master.disk);
 
     let identity = survivor::examine(&disk).unwrap().recover(&*disk, StorageId(9), true).unwrap();

@@ -65,6 +65,12 @@ fn file(bytes: &[u8]) {
     let chunks = decoded.ok().filter(|_| whole).map(|(_, chunks)| chunks).unwrap_or_default();
     for (number, chunk) in chunks.iter().enumerate() {
         let read = store.read_chunk(at, number as u64);
+        // What begins like a checkpoint is decoded before it is sent, so its damage shows here already.
+        if matches!(read, Err(StorageError::Damaged { .. })) && State::decode(chunks.iter().cloned()).is_err()
+        {
+            break;
+        }
+
         let wanted = Some((chunk.clone(), number + 1 == chunks.len()));
         assert!(read.as_ref().ok() == Some(&wanted), "chunk {number}: {read:?}");
     }

@@ -251,7 +251,7 @@ impl World {
         let needs_peer = told.files.iter().any(|name| values::parse_file_name(name).is_some());
         let hindered = master.pauses > 0
             || (needs_peer
-                && (!self.settling || !master.status.as_ref().is_some_and(|(_, it)| it.leader != 0)))
+                && (!self.settling || master.status.as_ref().is_none_or(|(_, it)| it.leader == 0)))
             || !master.slow.is_empty()
             || master.troubles.may_fail()
             || !master.troubles.hangs.is_empty()

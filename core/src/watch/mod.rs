@@ -104,12 +104,14 @@ impl Watches {
             let Watched { history, values, index } = &mut self.spaces[space as usize];
             values.clone_from(&state.store(space).values);
 
+            // Even an equal history is taken over: after a leader's snapshot, its versions have other serials.
             let new = state.store(space).history();
-            if history.bounds() == new.bounds() {
+            let old = core::mem::replace(history, new.clone());
+            if old.bounds() == new.bounds() {
                 continue;
             }
 
-            let next = core::mem::replace(history, new.clone()).revision.next();
+            let next = old.revision.next();
             let mut changed = BTreeMap::new();
             if next < new.complete_from {
                 // Part of the history is missing, so any watched key may have changed.

@@ -186,3 +186,18 @@ fn watches_are_limited_over_all_streams_of_an_address_until_they_end() {
     served.watches.close(streams[0]);
     assert!(!served.ask(streams[1], under("a"))[0].canceled);
 }
+
+#[test]
+fn a_watch_gets_the_right_values_from_a_snapshot_with_the_same_history() {
+    let mut served = Served::new();
+    for bytes in 1..=5 {
+        served.put(&["a"], bytes);
+    }
+    served.apply(Command::CompactKeys { revision: Revision(4) });
+    served.watches.advance(&State::decode(served.state.encode()).unwrap());
+
+    let stream = served.watches.open();
+    let responses = served.ask(stream, WatchCreateRequest { start_revision: 4, ..under("a") });
+    let events = responses.iter().flat_map(|response| &response.events);
+    assert_eq!(Vec::from_iter(events.map(|event| event.kv.as_ref().unwrap().value.len())), [3, 4, 5]);
+}

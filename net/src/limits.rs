@@ -209,8 +209,6 @@ pub const HASH_COST: u64 = 512 * 1024;
 pub const BCRYPT_COST: (u32, u32) = (4, 16);
 /// How often a master that takes over from etcd asks the other members what data they have.
 pub const TAKEOVER_POLL: Duration = Duration::from_millis(200);
-/// One part of the data that it fetches from another member.
-pub const TAKEOVER_PART_BYTES: usize = 1024 * 1024;
 /// For how long an import tries again while its source does not answer.
 pub const IMPORT_PATIENCE: Duration = Duration::from_mins(10);
 /// The pause between two such tries.
@@ -269,6 +267,8 @@ pub const TASK_BEGINNING: Duration = Duration::from_secs(5);
 
 /// The most bytes of a file in one key of a metastore. etcd takes requests of 1.5 MiB.
 pub const METASTORE_PIECE_BYTES: usize = 512 * 1024;
+/// Into how many keys such a piece of a value file is cut, because a read fetches whole keys. etcd takes 128 in a transaction.
+pub const METASTORE_VALUE_PIECES: usize = 32;
 /// The size of a log segment in a metastore. A log segment has a key for each sync, and etcd stalls while it deletes them.
 pub const METASTORE_SEGMENT_BYTES: u64 = 1024 * 1024;
 /// The log in a metastore between two snapshots, if the state is smaller. An etcd has 2 GiB by default, for all its users.

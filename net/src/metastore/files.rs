@@ -9,7 +9,10 @@
 //! A sync writes only what is new, so the etcd's history grows with the log and no faster. Each transaction compares and
 //! increments `written`, so a transaction that is sent again, or arrives late, does nothing.
 
-use crate::limits::{METASTORE_PAGE_KEYS, METASTORE_PIECE_BYTES};
+use crate::{
+    limits::{METASTORE_PAGE_KEYS, METASTORE_PIECE_BYTES, METASTORE_VALUE_PIECES},
+    storage::values,
+};
 use bytes::Bytes;
 use quorate_proto::etcd::{
     Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
@@ -46,6 +49,14 @@ impl Default for FileSizes {
     }
 }
 
+impl FileSizes {
+    /// Where the pieces of one transaction with so many bytes begin. Without any byte there is still one, which cuts its file.
+    fn starts(self, length: usize, has_values: bool) -> impl Iterator<Item = usize> + Clone {
+        let pieces = if has_values { METASTORE_VALUE_PIECES } else { 1 };
+        (0..length.max(1)).step_by(self.piece_bytes.div_ceil(pieces))
+    }
+}
+
 #[derive(Clone, Default)]
 struct File {
     /// Names the file in the keys of its pieces, so that a rename moves no data.
@@ -56,6 +67,8 @@ struct File {
     stored: u64,
     /// The bytes after `stored`; `None` after a sync. Empty after a truncation that the etcd has yet to see.
     unsynced: Option<Vec<u8>>,
+    /// Whether it is written in smaller pieces, because it is read in small parts and at random.
+    has_values: bool,
 }
 
 impl File {
@@ -163,16 +176,20 @@ impl<S: Store> Keys<S> {
         while let Some(unsynced) = file.unsynced.as_mut().filter(|it| it.len() >= keep) {
             let offset = file.stored;
             let length = unsynced.len().min(self.sizes.piece_bytes);
-            let put = PutRequest::of(self.piece(file.number, offset), unsynced[..length].to_vec());
+            let starts = self.sizes.starts(length, file.has_values);
+            let puts = starts.clone().zip(starts.clone().skip(1).chain([length])).map(|(start, end)| {
+                PutRequest::of(self.piece(file.number, offset + start as u64), unsynced[start..end].to_vec())
+                    .into()
+            });
             let replaced = file
                 .pieces
                 .last()
                 .filter(|last| **last > offset)
                 .map(|_| self.delete_from(file.number, offset + 1));
-            self.commit(replaced.into_iter().chain([put.into()]).collect()).await?;
+            self.commit(replaced.into_iter().chain(puts).collect()).await?;
 
             file.pieces.truncate(file.pieces.partition_point(|it| *it < offset));
-            file.pieces.push(offset);
+            file.pieces.extend(starts.map(|start| offset + start as u64));
             file.stored += length as u64;
             unsynced.drain(..length);
             file.unsynced.take_if(|it| it.is_empty());
@@ -294,7 +311,7 @@ impl<S: Store> Keys<S> {
                         }
                         None => 0,
                     };
-                    files.insert(name.to_owned(), File { number, pieces, stored, unsynced: None });
+                    files.insert(name.to_owned(), File { number, pieces, stored, ..File::default() });
                 }
                 ["written"] => {
                     self.written = self
@@ -343,8 +360,9 @@ impl<S: Store> EtcdFiles<S> {
         }
 
         let number = self.keys.written;
+        let has_values = values::parse_file_name(name).is_some();
         self.keys.commit(vec![self.keys.put_name(name, number)]).await?;
-        self.files.insert(name.to_owned(), File { number, ..File::default() });
+        self.files.insert(name.to_owned(), File { number, has_values, ..File::default() });
         Ok(())
     }
 

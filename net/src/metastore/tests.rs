@@ -179,3 +179,21 @@ fn a_piece_that_somebody_deleted_is_damage() {
         }
     }
 }
+
+#[test]
+fn a_value_file_is_stored_in_keys_that_are_cheap_to_read() {
+    let etcd = Flaky::default();
+    let name = crate::storage::values::file_name(1);
+    let bytes = Vec::from_iter((0..METASTORE_PIECE_BYTES * 3 / 2).map(|place| (place % 251) as u8));
+
+    let disk = etcd.open().unwrap();
+    disk.create(&name).unwrap();
+    disk.append(&name, &bytes).unwrap();
+    disk.sync(&name).unwrap();
+    assert_eq!(lock(&etcd.0).keys.values().map(Bytes::len).max(), Some(16 * 1024));
+
+    for disk in [disk, etcd.open().unwrap()] {
+        assert_eq!(read_all(&disk, &name).unwrap(), bytes);
+        assert_eq!(disk.read(&name, 16_000, 2_000).unwrap(), bytes[16_000..18_000]);
+    }
+}

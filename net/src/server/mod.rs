@@ -256,7 +256,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let api = Api::new(handle.clone(), Arc::clone(&channels));
     let peer_channels = Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone()));
     let overview = OverviewService { api, peers: Arc::clone(&peer_channels), security: Arc::new(security) };
-    let takeover = TakeoverService::default();
+    let takeover = TakeoverService::new(handle.clone());
     let peer_routes = peer_services(&overview, &handle, takeover.clone());
     servers.spawn(serve_peers(peer_routes.clone(), peer_listener, handle.clone()));
     let port = open_port(&mut servers, overview, &handle, timing.request_timeout);
@@ -320,10 +320,10 @@ impl RunningNode {
         self.servers.spawn(serve_peers(self.peer_routes.clone(), listener, self.handle()));
     }
 
-    /// Offers the data in this directory to the other members of an etcd that is taken over. `None` takes the offer back.
+    /// Offers the node's state to the other members of an etcd that is taken over. `None` takes the offer back.
     #[doc(hidden)]
-    pub fn offer(&self, offered: Option<(quorate_proto::v1::TakeoverOffer, Arc<dyn Disk>)>) {
-        self.takeover.set(offered);
+    pub fn offer(&self, offer: Option<quorate_proto::v1::TakeoverOffer>) {
+        self.takeover.set(offer);
     }
 
     /// Starts the tasks that look after the node's data directory: they watch its free space, search it for damage, repair its

@@ -4,51 +4,69 @@ use super::{Candidate, TakeoverError, Verdict, cluster_id, judge, position};
 use crate::{
     Credentials,
     client::ask_peer,
-    limits::{BACKUP_STALL, CALL_TIMEOUT, TAKEOVER_PART_BYTES, TAKEOVER_POLL},
-    rt::{self, lock},
+    driver::NodeHandle,
+    limits::{BACKUP_STALL, CALL_TIMEOUT, STREAM_QUEUE, TAKEOVER_POLL},
+    rt::{self, lock, mpsc},
     services::BoxStream,
-    storage::{Disk, disk::remove_if_there, saved::read_saved, snapshots},
+    storage::{
+        Disk, Identity,
+        disk::remove_if_there,
+        frames::{FrameWriter, SnapshotHeader},
+        saved::read_saved,
+    },
 };
-use futures::{StreamExt as _, future::join_all, stream};
+use futures::{StreamExt as _, future::join_all};
 use pb::{takeover_client::TakeoverClient, takeover_server::Takeover};
-use quorate_core::types::NodeId;
+use quorate_core::{limits::SNAPSHOT_CHUNK_BYTES, state::State, types::NodeId};
 use quorate_proto::v1 as pb;
-use std::{
-    fmt,
-    sync::{Arc, Mutex},
-};
+use std::sync::{Arc, Mutex};
 use tonic::{Code, Request, Response, Status};
 
 /// Where fetched data is kept until it is checked.
 const FETCHED: &str = "taken-over-state.tmp";
 
 /// The service on the peer port. It has nothing to offer unless the master waits to found a cluster of etcd's data.
-#[derive(Clone, Default)]
-pub(crate) struct TakeoverService(Arc<Mutex<Option<Offered>>>);
-
-#[derive(Clone)]
-struct Offered {
-    offer: pb::TakeoverOffer,
-    /// The directory in which it is installed.
-    disk: Arc<dyn Disk>,
-}
-
-impl fmt::Debug for TakeoverService {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("TakeoverService").finish_non_exhaustive()
-    }
+#[derive(Clone, Debug)]
+pub(crate) struct TakeoverService {
+    node: NodeHandle,
+    offer: Arc<Mutex<Option<pb::TakeoverOffer>>>,
 }
 
 impl TakeoverService {
-    pub(crate) fn set(&self, offered: Option<(pb::TakeoverOffer, Arc<dyn Disk>)>) {
-        *lock(&self.0) = offered.map(|(offer, disk)| Offered { offer, disk });
+    pub(crate) fn new(node: NodeHandle) -> Self {
+        Self { node, offer: Arc::default() }
     }
 
-    fn offered(&self) -> Result<Offered, Status> {
+    pub(crate) fn set(&self, offer: Option<pb::TakeoverOffer>) {
+        *lock(&self.offer) = offer;
+    }
+
+    fn offer(&self) -> Result<pb::TakeoverOffer, Status> {
         let none =
             || Status::failed_precondition("its master does not wait to begin with the data of an etcd");
-        lock(&self.0).clone().ok_or_else(none)
+        lock(&self.offer).clone().ok_or_else(none)
     }
+}
+
+/// Sends a state as the bytes of a snapshot file, until the receiver leaves or stalls. Blocks its thread while it reads values.
+async fn send(header: SnapshotHeader, state: State, parts: mpsc::Sender<Result<pb::SnapshotPart, Status>>) {
+    let is_sent = async |part: Result<Vec<u8>, Status>| {
+        let is_data = part.is_ok();
+        let part = part.map(|data| pb::SnapshotPart { data: data.into() });
+        matches!(rt::timeout(BACKUP_STALL, parts.send(part)).await, Some(Ok(()))) && is_data
+    };
+
+    let (mut writer, begin) = FrameWriter::begin(&header);
+    if !is_sent(Ok(begin)).await {
+        return;
+    }
+    for chunk in state.try_encode_in(SNAPSHOT_CHUNK_BYTES) {
+        let framed = chunk.map(|chunk| writer.chunk(&chunk).expect("a chunk is within its limit"));
+        if !is_sent(framed.map_err(|error| Status::data_loss(error.to_string()))).await {
+            return;
+        }
+    }
+    is_sent(Ok(writer.finish())).await;
 }
 
 #[tonic::async_trait]
@@ -59,36 +77,27 @@ impl Takeover for TakeoverService {
         &self,
         _: Request<pb::GetTakeoverOfferRequest>,
     ) -> Result<Response<pb::TakeoverOffer>, Status> {
-        Ok(Response::new(self.offered()?.offer))
+        Ok(Response::new(self.offer()?))
     }
 
     async fn fetch(
         &self,
         request: Request<pb::FetchTakeoverRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        let Offered { offer, disk } = self.offered()?;
-        if request.get_ref().cluster != offer.cluster {
+        if request.get_ref().cluster != self.offer()?.cluster {
             return Err(Status::failed_precondition("it has taken newer data meanwhile"));
         }
 
-        // The cluster has not begun, so the directory has one snapshot.
-        let names = disk.list().map_err(|error| Status::internal(error.to_string()))?;
-        let file = names.into_iter().find(|name| snapshots::SnapshotStore::is_snapshot(name));
-        let file = file.ok_or_else(|| Status::internal("its snapshot is gone"))?;
+        // The cluster has not begun, so the node's state is still the offered one. Its file may be a checkpoint by now.
+        let snapshot = self.node.snapshot().await.map_err(|refused| Status::unavailable(refused.message))?;
+        let own = self.node.identity();
+        let header =
+            SnapshotHeader { identity: Identity::new(own.cluster, own.node, own.storage), at: snapshot.at };
 
-        let parts = stream::try_unfold(0, move |offset| {
-            let disk = Arc::clone(&disk);
-            let file = file.clone();
-            async move {
-                let read = rt::blocking(move || disk.read(&file, offset, TAKEOVER_PART_BYTES)).await;
-                let data = read.ok_or_else(|| Status::unavailable("it stops"))?;
-                let data = data.map_err(|error| Status::internal(error.to_string()))?;
-
-                let next = offset + data.len() as u64;
-                Ok((next > offset).then(|| (pb::SnapshotPart { data: data.into() }, next)))
-            }
-        });
-        Ok(Response::new(parts.boxed()))
+        let (sender, parts) = mpsc::channel(STREAM_QUEUE);
+        rt::dedicated("quorate-offer", send(header, snapshot.state, sender))
+            .map_err(|error| Status::resource_exhausted(format!("cannot start a thread: {error}")))?;
+        Ok(Response::new(rt::stream_of(parts).boxed()))
     }
 }
 

@@ -6,7 +6,7 @@ import pathlib
 import shutil
 
 import pytest
-from members import PATIENT, READY, SOON, b64, run
+from members import PATIENT, READY, SOON, b64, run, wait_until
 from programs import PROGRAM
 from swapping import PASSWORDS, RELEASES, Session, Swappable, add_users, change_at_random, checksums, everything, stop
 
@@ -130,6 +130,28 @@ def test_three_members_begin_with_the_newest_of_their_logs(release):
             file.unlink()
         output = refusal(cluster, lost)
         assert "etcd's files here are out of date" in output or "takes no part in its cluster" in output
+
+
+def test_a_member_offers_its_data_after_that_has_moved_into_value_files(monkeypatch):
+    monkeypatch.setenv("QUORATE_VALUE_MEMORY", "1MiB")
+    with Swappable(RELEASES[0], 3, *PATIENT) as cluster:
+        leader = cluster.leader()
+        oldest, newest = (member for member in cluster.members if member is not leader)
+        stop(oldest)
+        for number in range(8):
+            leader.call("kv/put", key=b64(f"large {number}"), value=b64(str(number) * 200_000))
+        before = everything(leader)
+        stop(newest)
+        leader.running.kill()
+
+        # The whole snapshot of a member that waits is replaced by a checkpoint, which is much smaller.
+        for member in (leader, newest):
+            cluster.start_quorate(member).says("waits until Quorate runs in the place of every member")
+            [snapshot] = (it for it in cluster.directory(member).glob("snapshot-*") if it.suffix != ".tmp")
+            wait_until("a checkpoint", lambda snapshot=snapshot: snapshot.stat().st_size < 200_000)
+
+        cluster.start_quorate(oldest).says(READY)
+        assert everything(oldest) == before
 
 
 def test_a_backup_keeps_what_only_quorate_has_through_either_tool(release):

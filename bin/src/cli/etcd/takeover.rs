@@ -118,7 +118,7 @@ impl Takeover {
         }
 
         let disk: Arc<dyn Disk> = Arc::new(FileDisk::unlocked(&self.directory));
-        master.offer(Some((self.offer.clone(), Arc::clone(&disk))));
+        master.offer(Some(self.offer.clone()));
         let newer = async {
             loop {
                 let (address, offer) = takeover::newer_offer(self.node, &self.offer, credentials).await?;

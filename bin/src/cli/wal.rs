@@ -118,7 +118,7 @@ impl Place {
             None => Ok(()),
             Some(damage) => Err(Failure::refused(format!("a snapshot is damaged: {damage}")).with_next(
                 "start the master: it begins with one that is whole, and with its log, and writes another one in the \
-                     place of this one",
+                     place of this one; it asks the other masters for damaged values",
             )),
         }
     }

@@ -57,11 +57,11 @@ impl Repairs {
         let files = FileSet::of(&snapshot.state).map_or(&[][..], |set| &set.files);
 
         let mut is_done = true;
-        for listed in files.iter().filter(|listed| listed.needs_repair()) {
+        for (listed, damage) in files.iter().filter_map(|listed| Some((listed, listed.damage()?))) {
             let file = listed.name();
             if self.told.insert(listed.number()) {
                 self.node.work().damaged_files.fetch_add(1, Relaxed);
-                tracing::error!(%file, "a value file is damaged: the other masters are asked for what it has lost; look at the disk");
+                tracing::error!(%file, %damage, "a value file is damaged: the other masters are asked for what it has lost; look at the disk");
             }
 
             let lost =

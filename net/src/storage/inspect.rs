@@ -14,6 +14,7 @@ use super::{
     segment::{SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name, segment_other_format},
     snapshots::SnapshotStore,
     survivor::{self, SurvivorError},
+    values::Listed,
 };
 use bytes::Bytes;
 use quorate_core::{
@@ -212,7 +213,7 @@ pub struct SnapshotReport {
     pub at: LogPosition,
     /// The hash of the state, as stored in it.
     pub hash: Option<u128>,
-    /// Why it cannot be used.
+    /// The damage in it, or in one of its value files.
     pub damage: Option<String>,
 }
 
@@ -259,18 +260,26 @@ pub fn verify(disk: Arc<dyn Disk>) -> Result<Report, OpenError> {
 
     let mut checked = BTreeMap::new();
     let (recovery, _) = begin(&store, |store, at| {
-        let hash = store.check(at);
+        let hash = store.check_for_start(at);
         checked.insert(at, hash.clone());
         hash.map(Some)
     })?;
 
+    // Checkpoints share most of their value files, so each is read once.
+    let mut files = BTreeMap::new();
+    let mut check_values = |at| {
+        let check =
+            |listed: &Listed| files.entry(listed.number()).or_insert_with(|| listed.check_all()).clone();
+        store.value_files(at)?.iter().try_for_each(check)
+    };
+
     let mut snapshots = Vec::new();
     for at in store.list()? {
-        let (hash, damage) = match checked.remove(&at).unwrap_or_else(|| store.check(at)) {
-            Ok(hash) => (hash, None),
-            Err(error) => (None, Some(error.to_string())),
+        let (hash, damage) = match checked.remove(&at).unwrap_or_else(|| store.check_for_start(at)) {
+            Ok(hash) => (hash, check_values(at).err()),
+            Err(error) => (None, Some(error)),
         };
-        snapshots.push(SnapshotReport { at, hash, damage });
+        snapshots.push(SnapshotReport { at, hash, damage: damage.map(|error| error.to_string()) });
     }
 
     let shape = &recovery.content.shape;

@@ -130,6 +130,8 @@ pub struct Scrub {
     snapshots: Vec<LogPosition>,
     reading: Option<Reading>,
     store: SnapshotStore,
+    /// The edition that the snapshot had when its check began.
+    edition: u64,
     /// The serial from which on the value files are still to be checked.
     next_serial: u64,
     /// The serial at which that ends.
@@ -181,6 +183,7 @@ impl Scrub {
             snapshots,
             reading: None,
             store: store.clone(),
+            edition: 0,
             next_serial: 0,
             end_serial: None,
             values: None,
@@ -213,9 +216,15 @@ impl Scrub {
             match result {
                 Ok(None) => {}
                 Ok(Some(bytes)) => return Ok(Step::Read(bytes)),
+                Err(_) if self.was_replaced(cold) => {}
                 Err(error) => self.found.extend(Finding::new(cold, error)?),
             }
         }
+    }
+
+    /// Whether the file that is being checked was written again meanwhile.
+    fn was_replaced(&self, file: SealedFile) -> bool {
+        matches!(file, SealedFile::Snapshot(at) if self.store.edition(at) != self.edition)
     }
 
     /// Reads the next piece of the value files. A round may take hours, so each file is taken from the checkpoint that is the
@@ -268,6 +277,7 @@ impl Scrub {
         let reading = match next {
             Next::Segment(end) => Reading::Segment(Scan::begin(source, end.offset)?, end),
             Next::Snapshot(at) => {
+                self.edition = self.store.edition(at);
                 let (found, reader) = FrameReader::begin(source)?;
                 if found != (SnapshotHeader { identity: self.identity, at }) {
                     return Err(Corruption::wrong(0, "it is another snapshot than its name says").into());

@@ -99,8 +99,9 @@ pub struct SnapshotStore {
     identity: Identity,
     /// Held while a snapshot is saved: one at a time.
     saving: Arc<Mutex<()>>,
-    /// Held while snapshots appear or go, and while value files are removed for not being listed in them.
-    publishing: Arc<Mutex<()>>,
+    /// Held while snapshots appear or go, and while value files are removed for not being listed in them. It has how often each
+    /// snapshot was written.
+    publishing: Arc<Mutex<BTreeMap<LogPosition, u64>>>,
     inner: Arc<Mutex<Inner>>,
     /// The checkpoints that peers are being sent.
     outgoing: Arc<Mutex<BTreeMap<(Index, Term), Outgoing>>>,
@@ -407,20 +408,39 @@ impl SnapshotStore {
         self.disk.append(aside, &writer.frames.finish())?;
         self.disk.sync(aside)?;
 
-        let publishing = lock(&self.publishing);
+        let mut publishing = lock(&self.publishing);
+        *publishing.entry(at).or_default() += 1;
         self.disk.rename(aside, &file_name(at))?;
         self.forget_chunks(at);
         self.disk.sync_dir()?;
 
         for gone in self.outlived(at)? {
-            remove_if_there(&*self.disk, &file_name(gone))?;
-            self.forget_chunks(gone);
-            self.inner().damaged.remove(&gone);
+            self.remove(gone, &mut publishing)?;
         }
         self.disk.sync_dir()?;
-
         drop(publishing);
+
+        // A transfer that its leader has given up would keep its keys in memory, and its value files.
+        let is_overtaken =
+            |it: &mut Receiving| it.at.index <= at.index && matches!(it.sink, Sink::Values { .. });
+        let abandoned = self.inner().receiving.take_if(is_overtaken);
+        drop(abandoned);
         self.sweep().map(drop)
+    }
+
+    /// Removes a snapshot, and all that is known of it.
+    fn remove(&self, at: LogPosition, editions: &mut BTreeMap<LogPosition, u64>) -> Result<(), DiskError> {
+        remove_if_there(&*self.disk, &file_name(at))?;
+        editions.remove(&at);
+        self.forget_chunks(at);
+        self.inner().damaged.remove(&at);
+        Ok(())
+    }
+
+    /// A number that changes when a snapshot is written again, as an idle master does while it frees space. If it has changed
+    /// during a read, that may have got parts of two files.
+    pub(super) fn edition(&self, at: LogPosition) -> u64 {
+        lock(&self.publishing).get(&at).copied().unwrap_or(0)
     }
 
     /// The snapshots that are no longer needed once there is an intact one at this position.
@@ -457,9 +477,17 @@ impl SnapshotStore {
             return Ok(None);
         }
 
-        let is_whole = self.inner().places.as_ref().is_some_and(|known| known.0 == at);
-        let of_checkpoint = if is_whole { None } else { self.checkpoint_chunk(at, number) };
-        let read = of_checkpoint.unwrap_or_else(|| self.read_known(at, number));
+        let read = loop {
+            let edition = self.edition(at);
+            let is_whole = self.inner().places.as_ref().is_some_and(|known| known.0 == at);
+            let of_checkpoint = if is_whole { None } else { self.checkpoint_chunk(at, number) };
+            let read = of_checkpoint.unwrap_or_else(|| self.read_known(at, number));
+
+            if self.edition(at) == edition {
+                break read;
+            }
+            self.forget_chunks(at);
+        };
 
         // A damaged value file is repaired, and its checkpoint stays.
         if matches!(&read, Err(StorageError::Damaged { file, .. }) if Self::is_snapshot(file)) {
@@ -572,6 +600,19 @@ impl SnapshotStore {
     /// # Errors
     /// `Damaged`, or an error of the disk.
     pub fn check(&self, at: LogPosition) -> Result<Option<u128>, StorageError> {
+        let hash = self.check_file(at)?;
+        self.value_files(at)?.iter().try_for_each(Listed::check_all)?;
+        Ok(hash)
+    }
+
+    /// Like [`check`](Self::check), but reads only what a start needs: no value.
+    pub(super) fn check_for_start(&self, at: LogPosition) -> Result<Option<u128>, StorageError> {
+        let hash = self.check_file(at)?;
+        self.value_files(at)?.iter().try_for_each(Listed::check_index)?;
+        Ok(hash)
+    }
+
+    fn check_file(&self, at: LogPosition) -> Result<Option<u128>, StorageError> {
         const HASH: usize = size_of::<u128>();
         let mut end = Vec::new();
         let found = self.load_chunks(at, |chunks| {
@@ -580,8 +621,6 @@ impl SnapshotStore {
                 end.drain(..end.len().saturating_sub(HASH));
             }
         })?;
-
-        self.value_files(at)?.iter().try_for_each(Listed::check_all)?;
 
         let hash = end.as_slice().try_into().ok().map(u128::from_le_bytes);
         Ok(found.and(hash))

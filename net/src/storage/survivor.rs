@@ -45,8 +45,11 @@ pub enum SurvivorError {
     /// The directory cannot be written. It is unchanged, or already the new one.
     #[error(transparent)]
     Write(#[from] StorageError),
-    /// An entry of the log has an unknown version.
-    #[error("the entry at {index} cannot be read ({what}): run a version that knows it")]
+    /// An entry of the log has an unknown version, or needs a value that is damaged.
+    #[error(
+        "the entry at {index} cannot be read ({what}): run a version that knows it, or, if a file is damaged, use another \
+         master's directory"
+    )]
     Entry {
         /// Its index.
         index: Index,

@@ -4,7 +4,6 @@ use super::{SAVED, SnapshotStore, file_name, undecodable};
 use crate::{
     rt::lock,
     storage::{
-        disk::remove_if_there,
         error::{DiskError, StorageError},
         values::{CheckpointFile, Import, Listed, Outgoing, is_checkpoint, write_values},
     },
@@ -108,11 +107,9 @@ impl SnapshotStore {
     }
 
     fn remove_older(&self, at: LogPosition) -> Result<(), StorageError> {
-        let publishing = lock(&self.publishing);
+        let mut publishing = lock(&self.publishing);
         for older in self.older(at)? {
-            remove_if_there(&*self.disk, &file_name(older))?;
-            self.forget_chunks(older);
-            self.inner().damaged.remove(&older);
+            self.remove(older, &mut publishing)?;
         }
         self.disk.sync_dir()?;
 

@@ -5,7 +5,7 @@ use crate::{
     rt::{Notify, lock},
     storage::{
         disk::{Disk, remove_if_there},
-        error::DiskError,
+        error::{DiskError, StorageError},
     },
 };
 use bytes::Bytes;
@@ -41,7 +41,8 @@ pub(super) struct BlockTable {
 /// What is known of damage in a file.
 #[derive(Debug, Default)]
 pub(super) struct Health {
-    pub(super) is_damaged: bool,
+    /// Where damage was found last, and what it is.
+    pub(super) damage: Option<StorageError>,
     /// Values that the file has lost, and that peers have given back.
     pub(super) spares: BTreeMap<u64, Bytes>,
     /// Whether all values that are still needed can be read again, so that the next checkpoint can replace the file.
@@ -60,8 +61,10 @@ pub(super) struct OpenFile {
 #[derive(Default)]
 struct Files {
     open: BTreeMap<u64, Weak<OpenFile>>,
-    /// The highest number that a file has had. `None`: the directory was not listed yet.
-    highest: Option<u64>,
+    /// The highest number of a file that was ever open. No number is used twice, because the cache may still have its blocks.
+    highest: u64,
+    /// Whether `highest` also covers the files that were there at the start.
+    is_listed: bool,
 }
 
 /// The value files of one data directory.
@@ -99,6 +102,7 @@ impl Directory {
     /// Keeps a file from being removed. All who use a file share what is known of it.
     pub(super) fn open(&self, number: u64) -> Arc<OpenFile> {
         let mut files = lock(&self.files);
+        files.highest = files.highest.max(number);
         files.open.get(&number).and_then(Weak::upgrade).unwrap_or_else(|| {
             let file = Arc::new(OpenFile { number, blocks: OnceLock::new(), health: Mutex::default() });
             files.open.insert(number, Arc::downgrade(&file));
@@ -108,15 +112,14 @@ impl Directory {
 
     /// Creates an empty file with the next number.
     pub(super) fn create(&self) -> Result<Arc<OpenFile>, DiskError> {
-        let known = lock(&self.files).highest;
-        let on_disk = if known.is_none() { self.list()?.into_iter().max() } else { None };
+        let is_listed = lock(&self.files).is_listed;
+        let on_disk = if is_listed { None } else { self.list()?.into_iter().max() };
 
         let number = {
             let mut files = lock(&self.files);
-            let in_use = files.open.keys().next_back().copied();
-            let number = files.highest.max(on_disk).max(in_use).unwrap_or(0) + 1;
-            files.highest = Some(number);
-            number
+            files.highest = files.highest.max(on_disk.unwrap_or(0)) + 1;
+            files.is_listed = true;
+            files.highest
         };
 
         let file = self.open(number);

@@ -128,12 +128,14 @@ impl ValueFile {
 
     /// Notes damage, so that the file is repaired, and returns the error for it.
     pub(super) fn damaged(&self, offset: u32, what: &str) -> StorageError {
+        let damage =
+            StorageError::Damaged { file: self.name(), offset: offset.into(), what: what.to_owned() };
+
         let mut health = lock(&self.open.health);
-        health.is_damaged = true;
+        health.damage = Some(damage.clone());
         health.is_repaired = false;
         self.directory.damaged.notify_one();
-
-        StorageError::Damaged { file: self.name(), offset: offset.into(), what: what.to_owned() }
+        damage
     }
 
     fn read_range(&self, range: &Range<u32>) -> Result<Bytes, DiskError> {

@@ -68,6 +68,11 @@ impl Listed {
         Ok(versions)
     }
 
+    /// Checks the index, which is all that a start reads.
+    pub(crate) fn check_index(&self) -> Result<(), StorageError> {
+        self.read_kept().map(drop)
+    }
+
     pub(crate) fn check(&self) -> FileCheck {
         FileCheck::new(&self.file)
     }
@@ -79,10 +84,14 @@ impl Listed {
         Ok(())
     }
 
-    /// Whether the file is known to be damaged, and was not repaired yet.
-    pub(crate) fn needs_repair(&self) -> bool {
+    /// The damage that the file is known to have, unless it was repaired.
+    pub(crate) fn damage(&self) -> Option<StorageError> {
         let health = lock(&self.file.open.health);
-        health.is_damaged && !health.is_repaired
+        health.damage.clone().filter(|_| !health.is_repaired)
+    }
+
+    pub(crate) fn needs_repair(&self) -> bool {
+        self.damage().is_some()
     }
 
     pub(super) fn is_repaired(&self) -> bool {

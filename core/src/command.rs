@@ -479,7 +479,7 @@ impl Command {
 
             // These wrap a request or a command, by which the methods above decide whether it has an id and whether it grows.
             Self::Catalog { request, .. } => profile(level_of(request), Client),
-            Self::Keys { .. } => profile(KEYS_LEVEL, Client),
+            Self::Keys { request, .. } => profile(keys::level(request), Client),
             Self::Jobs { .. } => profile(JOBS_LEVEL, Client),
             Self::Sources { .. } => profile(SOURCES_LEVEL, Client),
             Self::As { command, .. } if command.level() > USERS_LEVEL => profile(command.level(), Client),

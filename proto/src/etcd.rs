@@ -152,6 +152,7 @@ wraps! { pb::KeysRequest, call:
     Call::Limits => pb::KeyLimits,
     Call::Name => pb::MemberName,
     Call::Imported => pb::ImportedKeys,
+    Call::Renew => pb::RenewLeases,
 }
 
 impl pb::KeysRequest {
@@ -174,10 +175,10 @@ impl pb::KeysRequest {
         txn.has(&allows) && !txn.has(&|it| !allows(it))
     }
 
-    /// Whether the request renews a lease.
+    /// Whether the request renews leases.
     #[must_use]
     pub const fn is_keep_alive(&self) -> bool {
-        matches!(self.call, Some(Call::KeepAlive(_)))
+        matches!(self.call, Some(Call::KeepAlive(_) | Call::Renew(_)))
     }
 
     /// Wraps the call as a change with a request id, so that it is applied once.

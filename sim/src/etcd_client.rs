@@ -95,6 +95,9 @@ impl EtcdClient {
                     [None, Some(History::AgeMs(300)), Some(History::Revisions(2))][number(draws, 2) as usize];
                 pb::KeyLimits { history, ..Default::default() }.into()
             }
+            EtcdStep::KeepAlive if id != 0 && one_in(draws, 3) => {
+                pb::RenewLeases { ids: vec![number(draws, CHOSEN_IDS.unsigned_abs()), id] }.into()
+            }
             EtcdStep::KeepAlive if id != 0 => LeaseKeepAliveRequest { id }.into(),
             EtcdStep::Grant | EtcdStep::KeepAlive => {
                 LeaseGrantRequest { ttl: number(draws, 3), id: (CHOSEN_IDS - number(draws, 6)).max(0) }.into()
@@ -188,6 +191,7 @@ impl EtcdClient {
         self.revision = reply.revision;
         match (step, &reply.answer) {
             (_, Some(Answer::Lease(lease))) => self.lease = if lease.granted_ttl > 0 { lease.id } else { 0 },
+            (_, Some(Answer::Renewed(renewed))) if renewed.ttls.last() == Some(&0) => self.lease = 0,
             (EtcdStep::Update, Some(Answer::Txn(done))) if done.succeeded => self.seen = reply.revision,
             (EtcdStep::Update, Some(Answer::Txn(done))) => {
                 self.seen = done.found().map_or(0, |it| it.mod_revision);

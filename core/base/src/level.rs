@@ -52,6 +52,12 @@ pub const MEMBER_QUOTA_ALARMS_LEVEL: u32 = 8;
 /// From this level on, masters keep the values of the users' keys in files, and their snapshots are checkpoints that list those.
 pub const VALUE_FILES_LEVEL: u32 = 9;
 
+/// Programs of this level tell a follower the index at which it may answer a linearizable read itself.
+pub const FOLLOWER_READS_LEVEL: u32 = 9;
+
+/// From this level on, one entry can renew many leases of keys.
+pub const SHARED_RENEWALS_LEVEL: u32 = 9;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = VALUE_FILES_LEVEL;
 

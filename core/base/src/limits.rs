@@ -386,6 +386,8 @@ pub const FRAME_HISTORY: usize = 32 * 1024;
 pub const FRAME_HISTORY_BYTES: u64 = 8 * 1024 * 1024;
 /// Leases of keys.
 pub const KEY_LEASES: usize = 2_000_000;
+/// Leases of keys that one entry renews.
+pub const RENEWED_LEASES: usize = 1_024;
 /// The time to live of a lease of keys, in seconds, as in etcd: what a shorter one is raised to, and the maximum.
 pub const KEY_LEASE_TTL: (i64, i64) = (2, 9_000_000_000);
 /// How long a new leader ends no lease of keys, in milliseconds.

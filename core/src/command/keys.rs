@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{
     key_error::KeyError,
-    limits::{FRAME_PREFIX, KEY_LEASE_TTL, MEMBER_NAME_BYTES, TXN_DEPTH, TXN_OPERATIONS},
+    level::{KEYS_LEVEL, SHARED_RENEWALS_LEVEL},
+    limits::{FRAME_PREFIX, KEY_LEASE_TTL, MEMBER_NAME_BYTES, RENEWED_LEASES, TXN_DEPTH, TXN_OPERATIONS},
     refuse::invalid,
 };
 use bytes::Bytes;
@@ -34,6 +35,11 @@ pub(super) fn once(request: &pb::ChangeKeysRequest) -> Checked<Command> {
     let request = request.change.clone().unwrap_or_default();
     check(&request, true)?;
     Ok(Command::Keys { request: Box::new(request), once: true })
+}
+
+/// The feature level that a call came with.
+pub(crate) const fn level(request: &pb::KeysRequest) -> u32 {
+    if matches!(request.call, Some(Call::Renew(_))) { SHARED_RENEWALS_LEVEL } else { KEYS_LEVEL }
 }
 
 /// Whether a call may make the state larger.
@@ -70,6 +76,7 @@ pub(crate) fn check(request: &pb::KeysRequest, writes: bool) -> Checked<()> {
             name.encoded_len()
         ))),
         Some(Call::Imported(keys)) => imported(keys),
+        Some(Call::Renew(renew)) => at_most("ids", &renew.ids, RENEWED_LEASES),
         Some(_) => Ok(()),
     }
 }

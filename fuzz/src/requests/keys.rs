@@ -25,6 +25,7 @@ pub(super) const KINDS: &[Kind] = &[
     ("grant-lease", |_, it| call(Call::Grant(etcd::LeaseGrantRequest { id: lease(it), ttl: it.among([2, 60]) }))),
     ("revoke-lease", |_, it| call(Call::Revoke(etcd::LeaseRevokeRequest { id: lease(it) }))),
     ("keep-lease", |_, it| call(Call::KeepAlive(etcd::LeaseKeepAliveRequest { id: lease(it) }))),
+    ("renew-leases", |_, it| call(Call::Renew(pb::RenewLeases { ids: vec![lease(it), lease(it)] }))),
     ("read-lease", |_, it| call(Call::TimeToLive(etcd::LeaseTimeToLiveRequest { id: lease(it), keys: it.flag() }))),
     ("limit-keys", |_, it| {
         let history = Some(it.among([History::AgeMs(1_000), History::Revisions(1), History::Everything(true)]));

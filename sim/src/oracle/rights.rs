@@ -140,6 +140,7 @@ impl Needs<'_> {
             Call::Txn(txn) => self.of_txn(txn),
             Call::Grant(_) => Vec::new(),
             Call::KeepAlive(it) => self.of_lease(Type::Write, it.id),
+            Call::Renew(it) => it.ids.iter().flat_map(|id| self.of_lease(Type::Write, *id)).collect(),
             Call::Revoke(it) => self.of_lease(Type::Write, it.id),
             Call::TimeToLive(it) => self.of_lease(Type::Read, it.id),
             _ => return None,

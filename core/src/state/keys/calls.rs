@@ -2,8 +2,9 @@
 
 use super::{Tables, Txn, leases, names};
 use crate::{
+    command::keys,
     key_error::KeyError,
-    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, VALUE_FILES_LEVEL},
+    level::{LARGE_REQUESTS_LEVEL, VALUE_FILES_LEVEL},
     limits::{COMPARED_VALUE_BYTES, REQUEST_BYTES, TXN_OPERATIONS},
     refuse::{exhausted, precondition, unavailable},
     state::{
@@ -20,7 +21,7 @@ use crate::{
 use pb::{client_reply::Body, keys_reply::Answer, keys_request::Call};
 use prost::Message as _;
 use quorate_proto::{
-    etcd::{TxnRequest, request_op::Request},
+    etcd::{TxnRequest, TxnResponse, request_op::Request, response_op::Response},
     v1 as pb,
 };
 
@@ -30,10 +31,11 @@ pub const PUTS_STOPPED: &str = "an operator has stopped puts";
 /// Carries out one call.
 pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
     let is_large = request.encoded_len() > REQUEST_BYTES;
-    txn.view().require_level(if is_large { LARGE_REQUESTS_LEVEL } else { KEYS_LEVEL })?;
+    let level = keys::level(&request);
+    txn.view().require_level(if is_large { level.max(LARGE_REQUESTS_LEVEL) } else { level })?;
 
     let before = txn.user_keys().revision();
-    let mut budget = Budget::reply();
+    let mut budget = Budget::entry(txn.view().level);
     let mut answer = None;
     match request.call {
         Some(Call::Txn(request)) => {
@@ -41,7 +43,12 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
             if plan.growth > 0 {
                 txn.admit_keys(plan.growth)?;
             }
-            answer = Some(Answer::Txn(plan.run(txn.user_keys_mut(), &mut budget)));
+
+            let mut response = plan.run(txn.user_keys_mut(), &mut budget);
+            if budget.failure.is_some() {
+                leave_out_keys(&mut response);
+            }
+            answer = Some(Answer::Txn(response));
         }
         Some(Call::Compact(request)) => compact(txn.user_keys_mut(), request.revision)?,
         Some(Call::Grant(grant)) => {
@@ -50,6 +57,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
         }
         Some(Call::Revoke(revoke)) => leases::revoke(txn, revoke.id)?,
         Some(Call::KeepAlive(keep)) => answer = Some(leases::keep_alive(txn, keep.id)),
+        Some(Call::Renew(renew)) => answer = Some(leases::renew(txn, &renew.ids)),
         Some(Call::Limits(limits)) => txn.set_key_limits(limits),
         Some(Call::QuotaAlarm(true)) => txn.raise_quota_alarm(PUTS_STOPPED.to_owned()),
         Some(Call::QuotaAlarm(false)) => txn.disarm_quota_alarm(),
@@ -67,6 +75,28 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
     let changed = revision > before;
     let cut = budget.exceeded || budget.failure.is_some();
     Ok(Body::Keys(pb::KeysReply { revision: revision.signed(), changed, cut, answer }))
+}
+
+/// Takes all keys out of an answer in which some lack their values.
+fn leave_out_keys(txn: &mut TxnResponse) {
+    for response in txn.responses.iter_mut().filter_map(|it| it.response.as_mut()) {
+        match response {
+            Response::ResponseRange(range) => range.kvs.clear(),
+            Response::ResponsePut(put) => put.prev_kv = None,
+            Response::ResponseDeleteRange(delete) => delete.prev_kvs.clear(),
+            Response::ResponseTxn(nested) => leave_out_keys(nested),
+        }
+    }
+}
+
+/// Whether the answer to an operation may have values.
+const fn shows_values(operation: &Request) -> bool {
+    match operation {
+        Request::RequestRange(_) => true,
+        Request::RequestPut(put) => put.prev_kv,
+        Request::RequestDeleteRange(delete) => delete.prev_kv,
+        Request::RequestTxn(_) => false,
+    }
 }
 
 /// The versions whose values must come from the files before a transaction is applied. Those are the values that decide it; with
@@ -87,9 +117,10 @@ pub(crate) fn cold_versions(
 
     if cold.is_empty()
         && keeps_answer
+        && request.has(&shows_values)
         && let Ok(plan) = plan(tables, view, Space::User, request)
     {
-        let mut budget = Budget::reply();
+        let mut budget = Budget::entry(view.level);
         plan.run(&mut store.clone(), &mut budget);
         return budget.missing;
     }

@@ -1,6 +1,6 @@
-//! The leases of keys. Each keep-alive is an entry that moves the lease's end in cluster time, and an entry's time decides what
-//! has expired. So the remaining time outlives a leader, and the order of the log settles every race of a keep-alive with an
-//! expiry.
+//! The leases of keys. A keep-alive moves the lease's end in cluster time by an entry, which many share, and an entry's time
+//! decides what has expired. So the remaining time outlives a leader, and the order of the log settles every race of a keep-alive
+//! with an expiry.
 
 use super::{Tables, Txn};
 use crate::{
@@ -87,22 +87,31 @@ pub(crate) fn grant(txn: &mut Txn<'_>, request: LeaseGrantRequest) -> Result<Ans
     let drawn =
         (0..).map(|step| digest(Kind::LeaseId, &[txn.index.0, txn.wall_ms, step], &[]) as i64 & i64::MAX);
     let id = core::iter::once(request.id).chain(drawn).find(|id| *id != 0 && leases.get(*id).is_none());
-    Ok(start(txn, id.unwrap_or_default(), request.ttl.max(KEY_LEASE_TTL.0)))
+    let id = id.unwrap_or_default();
+    Ok(answer(id, start(txn, id, request.ttl.max(KEY_LEASE_TTL.0))))
 }
 
-/// Renews a lease; the TTL of the answer is 0 if there is none. An overdue lease that still exists is renewed as well, because
-/// nobody has seen its keys go.
-pub(crate) fn keep_alive(txn: &mut Txn<'_>, id: i64) -> Answer {
-    let Some(&lease) = txn.tables().leases.get(id) else { return answer(id, 0) };
+/// Renews a lease, and returns its TTL; 0 if there is none. An overdue lease that still exists is renewed as well, because nobody
+/// has seen its keys go.
+fn renew_one(txn: &mut Txn<'_>, id: i64) -> i64 {
+    let Some(&lease) = txn.tables().leases.get(id) else { return 0 };
     mark::hit_if(lease.ends_ms < txn.time.0, CoverageMark::KeyLeaseRescued);
     start(txn, id, lease.ttl)
 }
 
-/// Puts a lease that ends `ttl` seconds from now.
-fn start(txn: &mut Txn<'_>, id: i64, ttl: i64) -> Answer {
+pub(crate) fn keep_alive(txn: &mut Txn<'_>, id: i64) -> Answer {
+    answer(id, renew_one(txn, id))
+}
+
+pub(crate) fn renew(txn: &mut Txn<'_>, ids: &[i64]) -> Answer {
+    Answer::Renewed(pb::RenewedLeases { ttls: ids.iter().map(|id| renew_one(txn, *id)).collect() })
+}
+
+/// Puts a lease that ends `ttl` seconds from now. Returns `ttl`.
+fn start(txn: &mut Txn<'_>, id: i64, ttl: i64) -> i64 {
     let ends_ms = txn.time.plus_ms(ttl.unsigned_abs().saturating_mul(1_000)).0;
     txn.put(&id, pb::KeyLease { id, ttl, ends_ms });
-    answer(id, ttl)
+    ttl
 }
 
 fn answer(id: i64, ttl: i64) -> Answer {

@@ -47,6 +47,9 @@ fn may_call(store: &Store, rights: &Rights<'_>, request: &pb::KeysRequest) -> Ve
         Some(Call::Txn(txn)) => rights.user().and_then(|()| may_transact(store, rights, txn)),
         Some(Call::Revoke(it)) => rights.lease(Write, store, it.id),
         Some(Call::KeepAlive(it)) => rights.lease(Write, store, it.id),
+        Some(Call::Renew(it)) => {
+            rights.user().and_then(|()| it.ids.iter().try_for_each(|id| rights.lease(Write, store, *id)))
+        }
         Some(Call::TimeToLive(it)) if it.keys => rights.lease(Read, store, it.id),
         Some(Call::Grant(_) | Call::TimeToLive(_)) => rights.user(),
         Some(Call::QuotaAlarm(_) | Call::Name(_)) => rights.area(Write, Area::Members),

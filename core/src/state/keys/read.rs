@@ -60,9 +60,7 @@ impl Tables {
         };
 
         mark::hit_if(budget.exceeded, CoverageMark::KeysCut);
-        if !budget.exceeded {
-            budget.has_all_values()?;
-        }
+        budget.has_all_values()?;
         Ok(pb::KeysReply {
             revision: store.revision().signed(),
             changed: false,

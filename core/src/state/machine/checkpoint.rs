@@ -153,13 +153,18 @@ impl State {
         self.tables.keys.cold_versions(&self.view(), command)
     }
 
+    /// How many keys the newest revision has changed.
+    pub(crate) fn last_changes(&self) -> usize {
+        self.contents.user_keys.history().since(self.revision()).len()
+    }
+
     /// The answer to the change that was applied last, as it would have been with all values in memory.
     pub(crate) fn answer_again(
         &self,
         request: &pb::KeysRequest,
         cut: &pb::KeysReply,
     ) -> Result<pb::KeysReply, pb::Refusal> {
-        self.tables.keys.complete(&self.view(), request, cut, Budget::reply())
+        self.tables.keys.complete(&self.view(), request, cut, Budget::entry(self.contents.level))
     }
 }
 

@@ -3,7 +3,8 @@
 use super::{Span, Store, ValueError, Version};
 use crate::{
     key_error::KeyError,
-    limits::{COLD_ANSWER_BYTES, REPLY_KEY_BYTES, REPLY_KEYS, piece},
+    level::VALUE_FILES_LEVEL,
+    limits::{COLD_ANSWER_BYTES, COMPARED_VALUE_BYTES, REPLY_KEY_BYTES, REPLY_KEYS, piece},
     types::Revision,
 };
 use bytes::Bytes;
@@ -19,6 +20,8 @@ use quorate_proto::etcd::{
 pub(crate) struct Budget {
     keys: usize,
     bytes: usize,
+    /// The bytes of values that may still be sorted.
+    sorted_bytes: usize,
     /// Whether something did not fit. It stays set.
     pub(crate) exceeded: bool,
     /// The bytes of values that were read from files.
@@ -35,6 +38,7 @@ impl Budget {
         Self {
             keys: usize::MAX,
             bytes: usize::MAX,
+            sorted_bytes: usize::MAX,
             exceeded: false,
             cold_bytes: 0,
             missing: Vec::new(),
@@ -45,6 +49,22 @@ impl Budget {
     /// For an answer that the node's loop makes.
     pub(crate) fn reply() -> Self {
         Self { keys: piece(REPLY_KEYS), bytes: REPLY_KEY_BYTES, ..Self::unlimited() }
+    }
+
+    /// For the answer to an entry at this feature level. Every master may have to read the values that it sorts.
+    pub(crate) fn entry(level: u32) -> Self {
+        let sorted_bytes = if level >= VALUE_FILES_LEVEL { COMPARED_VALUE_BYTES } else { usize::MAX };
+        Self { sorted_bytes, ..Self::reply() }
+    }
+
+    /// Charges the values of versions that are to be sorted by them. Returns whether they fit.
+    fn sorts(&mut self, versions: &[&Version]) -> bool {
+        let bytes = versions.iter().map(|version| version.value_bytes()).sum();
+        let left = self.sorted_bytes.checked_sub(bytes);
+
+        self.sorted_bytes = left.unwrap_or(0);
+        self.exceeded |= left.is_none();
+        left.is_some()
     }
 
     /// Charges keys and bytes to the budget. Returns whether everything has fitted so far.
@@ -192,6 +212,9 @@ impl Store {
         }
 
         if !stops {
+            if request.sort_target() == SortTarget::Value && !budget.sorts(&found) {
+                return Selection::default();
+            }
             self.sort(request, &mut found, budget);
         }
 

@@ -100,6 +100,8 @@ pub(crate) struct Values {
     space: Space,
     /// The serial of the next version.
     next: u64,
+    /// The running total of the bytes of all values that were added.
+    added_bytes: u64,
     /// The versions from `stored` on, with their values.
     recent: OrdMap<u64, (Version, Bytes)>,
     files: Option<Arc<dyn ValueFiles>>,
@@ -150,6 +152,7 @@ impl Values {
         Self {
             space,
             next: 0,
+            added_bytes: 0,
             recent: OrdMap::new(),
             files: None,
             stored: 0,
@@ -192,6 +195,7 @@ impl Values {
         let version = Version::new(key, numbers, tag, &[]);
         self.recent.insert(self.next, (version.clone(), keep()));
         self.next += 1;
+        self.added_bytes += value.len() as u64;
         version
     }
 
@@ -273,6 +277,10 @@ impl Values {
     /// The serial of the next version.
     pub(crate) const fn next_serial(&self) -> u64 {
         self.next
+    }
+
+    pub(crate) const fn added_bytes(&self) -> u64 {
+        self.added_bytes
     }
 
     /// The versions that no file has yet, with their values, in order.

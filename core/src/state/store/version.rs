@@ -48,8 +48,10 @@ pub(super) struct ValueTag {
 enum Field {
     Revision,
     Puts,
-    /// Comes after the key's age: the revision, less the one at which the key was created.
-    Lease = 3,
+    /// The revision, less the one at which the key was created.
+    #[expect(dead_code, reason = "it is only read together with the others")]
+    Age,
+    Lease,
     Serial,
     ValueBytes,
 }

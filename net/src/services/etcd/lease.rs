@@ -42,11 +42,7 @@ impl Etcd {
         request: Answer<LeaseKeepAliveRequest>,
     ) -> Answer<LeaseKeepAliveResponse> {
         self.api.pace(Traffic::KeepAlive).await.map_err(status)?;
-        let reply = self.call(request?, Repeat::Harmless).await?;
-
-        let header = self.header(reply.revision);
-        let lease = reply.into_lease();
-        Ok(LeaseKeepAliveResponse { header, id: lease.id, ttl: lease.ttl })
+        self.renew_lease(request?.id).await
     }
 
     pub(super) async fn time_to_live(

@@ -12,6 +12,7 @@ mod maintenance;
 pub(super) mod methods;
 mod pages;
 pub(super) mod probes;
+mod renewals;
 mod watch;
 
 pub use cluster::{address_of_url, unknown_address};
@@ -66,6 +67,7 @@ struct Shared {
     request_bytes: OnceLock<usize>,
     operations: Operations,
     watch_pace: watch::Pace,
+    renewals: renewals::Batches,
     logins: Arc<Logins>,
     has_tls: PortsWithTls,
 }
@@ -132,6 +134,7 @@ impl Etcd {
                 request_bytes,
                 operations,
                 watch_pace,
+                renewals: renewals::Batches::default(),
                 logins,
                 has_tls,
             }),

@@ -281,6 +281,15 @@ impl Keys {
             }
             Some(Call::Grant(it)) => (if it.id == 0 { drawn } else { it.id }, it.ttl.max(KEY_LEASE_TTL.0)),
             Some(Call::KeepAlive(it)) => (it.id, model.leases.get(&it.id).map_or(0, |(ttl, _)| *ttl)),
+            Some(Call::Renew(it)) => {
+                let renew = |id: &i64| {
+                    let Some((ttl, ends)) = model.leases.get_mut(id) else { return 0 };
+                    *ends = time.0 + ttl.unsigned_abs() * 1_000;
+                    *ttl
+                };
+                let ttls = it.ids.iter().map(renew).collect();
+                return Ok(Some(Answer::Renewed(pb::RenewedLeases { ttls })));
+            }
             _ => return Ok(None),
         };
         model.leases.extend((ttl > 0).then_some((id, (ttl, time.0 + ttl.unsigned_abs() * 1_000))));
@@ -324,13 +333,21 @@ impl Keys {
                     format!("{} is answered {}; the model says {}", short(txn), short(&said), short(&known))
                 });
             }
-            (_, Ok(pb::KeysReply { answer: Some(Answer::Lease(lease)), .. }))
-                if lease.ttl > 0 && lease.id > CHOSEN_IDS =>
-            {
-                let promised = self.promised.entry(lease.id).or_default();
-                *promised = (*promised).max(asked + lease.ttl.unsigned_abs() * SURE_SECOND);
+            (_, Ok(pb::KeysReply { answer: Some(Answer::Lease(lease)), .. })) => {
+                self.promise(lease.id, lease.ttl, asked);
+            }
+            (Some(Call::Renew(renew)), Ok(pb::KeysReply { answer: Some(Answer::Renewed(renewed)), .. })) => {
+                renew.ids.iter().zip(&renewed.ttls).for_each(|(id, ttl)| self.promise(*id, *ttl, asked));
             }
             _ => {}
+        }
+    }
+
+    /// Notes that a client relies on a lease for `ttl` seconds from the true time `asked` on.
+    fn promise(&mut self, id: i64, ttl: i64, asked: u64) {
+        if ttl > 0 && id > CHOSEN_IDS {
+            let promised = self.promised.entry(id).or_default();
+            *promised = (*promised).max(asked + ttl.unsigned_abs() * SURE_SECOND);
         }
     }
 }

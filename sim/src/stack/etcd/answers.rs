@@ -40,7 +40,7 @@ struct Change {
 fn must_not_repeat(request: &pb::KeysRequest) -> bool {
     match &request.call {
         Some(Kind::Grant(grant)) => grant.id != 0,
-        Some(Kind::KeepAlive(_)) => false,
+        Some(Kind::KeepAlive(_) | Kind::Renew(_)) => false,
         _ => !request.only_reads(),
     }
 }

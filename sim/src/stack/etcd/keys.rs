@@ -68,6 +68,7 @@ async fn send(connection: Connection, request: pb::KeysRequest) -> Result<Respon
         Some(Kind::Grant(it)) => leases.lease_grant(it).await?.map(|it| lease(it.header, it.id, it.ttl)),
         Some(Kind::Revoke(it)) => leases.lease_revoke(it).await?.map(|done| reply(done.header, None)),
         Some(Kind::KeepAlive(it)) => Response::new(keep_alive(connection, it).await?),
+        Some(Kind::Renew(it)) => Response::new(renew(connection, it.ids).await?),
         Some(Kind::TimeToLive(it)) => {
             leases.lease_time_to_live(it).await?.map(|it| reply(it.header, Some(Answer::Lease(it))))
         }
@@ -81,6 +82,19 @@ async fn keep_alive(connection: Connection, request: LeaseKeepAliveRequest) -> R
 
     let renewed = renewed.ok_or_else(|| Status::unavailable("the stream has ended"))?;
     Ok(lease(renewed.header, renewed.id, renewed.ttl))
+}
+
+/// Sends the keep-alives of several leases on one stream without waiting, so that the master may renew them together.
+async fn renew(connection: Connection, ids: Vec<i64>) -> Result<pb::KeysReply, Status> {
+    let requests = stream::iter(ids.clone().into_iter().map(|id| LeaseKeepAliveRequest { id }));
+    let answers = LeaseClient::new(connection).lease_keep_alive(requests).await?;
+    let answers: Vec<_> = answers.into_inner().try_collect().await?;
+    assert!(answers.iter().map(|answer| answer.id).eq(ids), "each keep-alive is answered in its turn");
+    assert!(answers.iter().all(|answer| answer.id != 0 || answer.ttl == 0), "no lease has the id 0");
+
+    let header = answers.iter().filter_map(|answer| answer.header).max_by_key(|header| header.revision);
+    let ttls = answers.iter().map(|answer| answer.ttl).collect();
+    Ok(reply(header, Some(Answer::Renewed(pb::RenewedLeases { ttls }))))
 }
 
 /// Sends a transaction; or its only operation, if it has nothing else.

@@ -356,6 +356,9 @@ marks! {
     TickBehindExpiry = "node: a tick is applied while the end of its sender's lease is in the log",
     BarrierJumps = "state: the slowest writer is gone, and several ticks pass the barrier",
     DefinitionLate = "state: a definition comes behind a later one, or behind the proxies' tick",
+    ReadAtFollower = "node: a follower answers a linearizable read from its own state",
+    ReadIndexShared = "node: several reads at a follower share one question to the leader",
+    ReadLeftToLeader = "node: a follower that is behind leaves a read to the leader",
 }
 
 /// How often each mark was hit, in the order of [`CoverageMark::ALL`].

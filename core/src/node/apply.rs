@@ -75,7 +75,6 @@ impl Node {
         if self.is_too_old(proposal.command.bare()) || self.fetches_for(&proposal.command) {
             return;
         }
-        self.unsaved_bytes += entry_bytes(entry);
 
         // Applying consumes the proposal and may change the alarms, so what is needed afterwards is noted first.
         let session = proposal.request.map(|request| request.session);
@@ -84,12 +83,16 @@ impl Node {
             self.keys_changed();
         }
         let diverged = self.diverged_members();
+        let added_before = self.state.values().added_bytes();
 
         let mut applied = self.state.apply(&ApplyContext { index }, proposal);
         self.state.values_mut().return_lent();
         if let Some(why) = missing_value(&applied.reply) {
             return self.stop_unread(why);
         }
+
+        // A put that keeps the value of its key adds more to memory than to the log.
+        self.unsaved_bytes += entry_bytes(entry).max(self.state.values().added_bytes() - added_before);
 
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());
         for event in applied.trace {

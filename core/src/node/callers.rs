@@ -34,6 +34,7 @@ impl Node {
     pub(super) fn denial_of_question(&self, caller: &Caller, question: &Question) -> Option<pb::ClientReply> {
         let verdict = match question {
             Question::Request(request) => return self.denial(caller, request),
+            Question::Index => Ok(()),
             Question::Space(request) => self.state.may_use(caller, (*request)?.session),
             Question::Right(request, command) => self.may_propose(caller, *request, command),
         };

@@ -6,6 +6,8 @@
 
 use super::callers::Caller;
 use crate::{
+    command::{Command, RequestId},
+    limits::{REPLY_KEYS, piece},
     state::{KeyVersion, Reach, State, ValueError, missing_value},
     types::{ClusterTime, ExecutorId},
 };
@@ -23,6 +25,16 @@ pub(super) enum Task {
     Heartbeat { executor: ExecutorId, reports: Vec<pb::AttemptReport>, reply: pb::HeartbeatReply },
     /// Read the values that the next entry needs.
     Fetch(Vec<KeyVersion>),
+    /// Find out whether the values that a change needs can be read, before it is proposed.
+    Probe(Vec<KeyVersion>, Box<Unproposed>),
+}
+
+/// A client's change that is not in the log yet.
+#[derive(Clone, Debug)]
+pub(super) struct Unproposed {
+    pub(super) caller: Caller,
+    pub(super) request: Option<RequestId>,
+    pub(super) command: Command,
 }
 
 /// Work from [`Node::poll_cold_work`](super::Node::poll_cold_work). The driver tries it, on any thread, and hands one result to
@@ -46,6 +58,7 @@ pub(super) enum Outcome {
     Reply(Box<pb::ClientReply>),
     /// Values by their serials.
     Fetched(Result<Vec<(u64, Bytes)>, ValueError>),
+    Probed(Result<Box<Unproposed>, ValueError>),
 }
 
 impl ColdWork {
@@ -53,6 +66,19 @@ impl ColdWork {
     #[must_use]
     pub const fn holds_up_log(&self) -> bool {
         matches!(self.task, Task::Fetch(_))
+    }
+
+    /// Whether this must not wait behind the reads of clients: the log waits for it, or an executor's lease.
+    #[must_use]
+    pub const fn is_urgent(&self) -> bool {
+        matches!(self.task, Task::Fetch(_) | Task::Heartbeat { .. })
+    }
+
+    /// Whether an attempt takes so little time that the node's own thread may make it. The answer to a change is made by undoing
+    /// the change, however large that is.
+    #[must_use]
+    pub fn is_quick(&self) -> bool {
+        !matches!(self.task, Task::Change { .. }) || self.state.last_changes() <= piece(REPLY_KEYS)
     }
 
     /// Does the work with the values within this reach. It may be tried any number of times.
@@ -91,6 +117,11 @@ impl ColdWork {
                     .collect();
                 let is_complete = values.is_ok();
                 (Outcome::Fetched(values), is_complete)
+            }
+            Task::Probe(versions, change) => {
+                let read = versions.iter().try_for_each(|version| state.values().get(version).map(drop));
+                let is_complete = read.is_ok();
+                (Outcome::Probed(read.map(|()| change.clone())), is_complete)
             }
         };
 

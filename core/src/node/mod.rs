@@ -4,7 +4,8 @@
 //! applies committed entries. [`snapshots`] decides when a snapshot is written and how much of the log is kept behind it.
 //! [`members`] follows changes of the membership. [`disk_space`] refuses requests for which the cluster lacks disk space.
 //! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
-//! [`values`] and [`cold`] keep the node from waiting for values that are in files.
+//! [`values`] and [`cold`] keep the node from waiting for values that are in files. [`follower_reads`] lets a follower answer
+//! linearizable reads of keys.
 
 mod apply;
 mod books;
@@ -12,6 +13,7 @@ mod callers;
 mod cold;
 mod disk_space;
 mod diverged;
+mod follower_reads;
 mod keys;
 mod level;
 mod local;
@@ -351,6 +353,7 @@ impl Node {
         }
 
         self.serve_confirmed();
+        self.ask_for_index();
         self.lead_due();
         self.raft.start_read_round();
         self.drain_raft();
@@ -369,7 +372,7 @@ impl Node {
         while let Some(effect) = self.raft.poll_effect() {
             match effect {
                 Effect::Send(to, message) => self.send_raft(to, message),
-                Effect::ReadConfirmed { token, index } => self.waiting.read_confirmed(token, index),
+                Effect::ReadConfirmed { token, index } => self.read_confirmed(token, index),
                 Effect::Deposed => self.deposed(),
                 Effect::MembershipConfirmed => self.changes_confirmed(),
                 Effect::ReadSnapshotChunk { peer, at, number } => {

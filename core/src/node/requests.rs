@@ -3,6 +3,7 @@
 use super::{
     Node, Refused,
     callers::Caller,
+    cold::Unproposed,
     question::Question,
     refuse::{reason_in_text, refusal, refused},
     waiting::{Forwarded, Read, Requester, WaitsFor},
@@ -11,7 +12,7 @@ use crate::{
     codec,
     command::{Command, Proposal, RequestId, request_limit},
     contract::{Entry, Lane, Output},
-    lead::ProposalKind,
+    lead::{LeaderState, ProposalKind},
     level::LARGE_REQUESTS_LEVEL,
     limits,
     mark::{self, CoverageMark},
@@ -34,7 +35,10 @@ impl Node {
 
     pub(super) fn forward_asked(&mut self, from: NodeId, forward: pb::ForwardRequest) {
         let requester = Requester::Peer { node: from, id: forward.id };
-        self.asked(requester, Caller(forward.caller.map(Into::into)), forward.request.unwrap_or_default());
+        match forward.request {
+            Some(request) => self.asked(requester, Caller(forward.caller.map(Into::into)), request),
+            None => self.index_asked(requester),
+        }
     }
 
     fn asked(&mut self, requester: Requester, caller: Caller, request: pb::ClientRequest) {
@@ -44,7 +48,7 @@ impl Node {
     }
 
     /// Refuses a request that this node has neither proposed nor forwarded.
-    fn refuse_unproposed(&mut self, requester: Requester, Refused { refusal, reason }: Refused) {
+    pub(super) fn refuse_unproposed(&mut self, requester: Requester, Refused { refusal, reason }: Refused) {
         match (reason, refusal.code()) {
             (RefusalReason::Unspecified, pb::RefusalCode::Unavailable) => {
                 self.answer_with(requester, refused(refusal), RefusalReason::NotProposed);
@@ -99,13 +103,15 @@ impl Node {
         }
 
         if self.raft.role() != Role::Leader {
-            return self.forward(requester, &caller, request);
+            return self.read_or_forward(requester, caller, request);
         }
         match (command, request.body) {
             (Some((request_id, command)), _) if self.may_propose(&caller, request_id, &command).is_err() => {
                 self.read_for(requester, caller, Question::Right(request_id, Box::new(command)))
             }
-            (Some((request_id, command)), _) => self.change_for(requester, caller, request_id, command),
+            (Some((request, command)), _) => {
+                self.probe_and_change(requester, Unproposed { caller, request, command })
+            }
             (None, Some(Body::TransferLeader(ask))) => {
                 self.may_transfer(&caller, ask)?;
                 Ok(self.transfer_for(requester, ask)?)
@@ -118,7 +124,7 @@ impl Node {
     }
 
     /// Sends a client's request on to the leader.
-    fn forward(
+    pub(super) fn forward(
         &mut self,
         requester: Requester,
         caller: &Caller,
@@ -187,7 +193,10 @@ impl Node {
             self.waiting.forwarded.remove(&id);
             match key {
                 Some(key) => self.answer_with(Requester::Client(key), reply, reason),
-                None => self.close_unclaimed(&reply),
+                None => match self.waiting.sharing.remove(&id) {
+                    Some(reads) => self.index_answered(reads, &reply, reason),
+                    None => self.close_unclaimed(&reply),
+                },
             }
         }
     }
@@ -230,7 +239,7 @@ impl Node {
     }
 
     /// Proposes a requester's change as the leader. The answer is sent when the entry is applied.
-    fn change_for(
+    pub(super) fn change_for(
         &mut self,
         requester: Requester,
         caller: Caller,
@@ -303,7 +312,12 @@ impl Node {
     }
 
     /// Queues a question until a majority has confirmed that this node still leads.
-    fn read_for(&mut self, requester: Requester, caller: Caller, question: Question) -> Result<(), Refused> {
+    pub(super) fn read_for(
+        &mut self,
+        requester: Requester,
+        caller: Caller,
+        question: Question,
+    ) -> Result<(), Refused> {
         let token = self.waiting.token();
         self.raft.read(token).map_err(|error| self.not_taken(error))?;
         self.waiting.reads.insert(token, Read { requester, caller, question, heard: self.now.time });
@@ -311,12 +325,23 @@ impl Node {
         Ok(())
     }
 
+    /// A majority has confirmed a read, which is answered when the state has applied `index`. But leases are renewed at once while
+    /// the log waits for a disk, because they would end meanwhile.
+    pub(super) fn read_confirmed(&mut self, token: u64, index: Index) {
+        let Some(read) = self.waiting.reads.remove(&token) else { return };
+
+        let is_held_up =
+            self.values.fetching.is_some() && self.lead.as_ref().is_some_and(LeaderState::is_active);
+        let index = if is_held_up && read.question.renews_lease() { self.state.index() } else { index };
+        self.waiting.confirmed.insert((index, token), read);
+    }
+
     /// Answers the confirmed reads that the state has caught up with.
     pub(super) fn serve_confirmed(&mut self) {
         while let Some(entry) = self.waiting.confirmed.first_entry()
             && entry.key().0 <= self.state.index()
         {
-            let (_, token) = *entry.key();
+            let (index, token) = *entry.key();
             let read = entry.remove();
             if let Some(denial) = self.denial_of_question(&read.caller, &read.question) {
                 self.answer(read.requester, denial);
@@ -339,6 +364,7 @@ impl Node {
                     }
                     continue;
                 }
+                Question::Index => Ok(self.read_index_for(read.requester, index)),
                 Question::Space(request) => self.answer_on_space(request.as_ref()),
                 Question::Request(Body::Heartbeat(request)) => {
                     match self.heartbeat(read.requester, request, read.heard) {
@@ -462,6 +488,12 @@ impl Node {
         if let Some(requester) = self.waiting.take(waits_for) {
             let refusal = self.unavailable(why);
             self.answer(requester, refused(refusal));
+        }
+
+        if let WaitsFor::Forwarded(id) = waits_for {
+            for token in self.waiting.sharing.remove(&id).unwrap_or_default() {
+                self.fail(WaitsFor::Read(token), why);
+            }
         }
     }
 

@@ -34,14 +34,7 @@ impl Node {
         let index = self.state.index();
         let entries = self.config.snapshot_entries;
         let many = entries > 0 && index.0.saturating_sub(self.saved.0) >= entries;
-        // A checkpoint also gives back the space of the versions that were freed.
-        let freed = if self.saving.is_none() && self.saves_checkpoints() {
-            self.state.values().freed_bytes()
-        } else {
-            0
-        };
-        let large =
-            self.unsaved_bytes + freed >= self.log_bytes().between(self.saved_bytes) && index > self.saved;
+        let large = self.has_much_to_save() && index > self.saved;
         if many || large {
             mark::hit_if(self.saving.is_some(), CoverageMark::SaveWaits);
             mark::hit_if(!many, CoverageMark::SaveForBytes);
@@ -56,6 +49,18 @@ impl Node {
         } else if index > self.saved && self.raft.points.fires(Failpoint::SnapshotAtOnce) {
             self.save_unless_sending();
         }
+    }
+
+    /// Whether a snapshot would free enough of the log, of memory or of the value files to be worth its cost.
+    fn has_much_to_save(&self) -> bool {
+        let log = self.log_bytes();
+        if self.saving.is_some() || !self.saves_checkpoints() {
+            return self.unsaved_bytes >= log.between(self.saved_bytes);
+        }
+
+        // After an upgrade, all values wait for the first checkpoint, however little has changed.
+        let is_first = self.state.value_files().is_none() && self.state.bytes() >= log.snapshot;
+        is_first || self.unsaved_bytes + self.state.values().freed_bytes() >= log.between(self.saved_bytes)
     }
 
     /// Saves a snapshot, unless it would delete one that a follower is being sent: that follower would have to start again,

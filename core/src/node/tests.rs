@@ -3,6 +3,7 @@
 mod agreement;
 mod batch;
 mod disk_space;
+mod follower_reads;
 mod keys;
 #[cfg(feature = "next-format")]
 mod level;

@@ -3,8 +3,8 @@
 use super::{
     Node, Refused,
     callers::Caller,
-    cold::{ColdResult, ColdWork, Outcome, Task},
-    refuse::refused,
+    cold::{ColdResult, ColdWork, Outcome, Task, Unproposed},
+    refuse::{refusal, refused},
     waiting::{Requester, Waiting, WaitsFor},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     contract::{Entry, LogBytes, LogPosition, Output, StopReason},
     level::VALUE_FILES_LEVEL,
     limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS, UNSTORED_BYTES},
-    state::{Reach, StoredValues, missing_value},
+    state::{Reach, StoredValues, ValueError, missing_value},
     types::{ClusterTime, Now, Time},
 };
 use core::time::Duration;
@@ -33,6 +33,10 @@ pub(super) struct ValueBooks {
     pub(super) fetching: Option<u64>,
     /// When a checkpoint is due that only frees space.
     pub(super) collect_at: Option<Time>,
+}
+
+fn disk_is_busy() -> Refused {
+    Refused::busy(format!("{COLD_ANSWERS} requests wait for this master's disk already; try again later"))
 }
 
 impl Node {
@@ -65,7 +69,7 @@ impl Node {
     }
 
     /// Keeps the state from waiting for a disk, until [`end_step`](Self::end_step).
-    pub(super) const fn keep_off_disk(&mut self) {
+    pub(super) fn keep_off_disk(&mut self) {
         let shares_entries = self.saves_checkpoints();
         let values = self.state.values_mut();
         values.shares_entries = shares_entries;
@@ -139,9 +143,7 @@ impl Node {
         }
 
         if !self.defer(requester, Task::Query { caller, request, time }) {
-            let message =
-                format!("{COLD_ANSWERS} requests wait for this master's disk already; try again later");
-            let busy = Refused::busy(message);
+            let busy = disk_is_busy();
             self.answer_with(requester, refused(busy.refusal), busy.reason);
         }
     }
@@ -158,6 +160,34 @@ impl Node {
             return;
         }
         self.answer(requester, reply);
+    }
+
+    /// Proposes a client's change. A master without peers first reads the values that the change needs from files: nobody could
+    /// give a damaged one back, and the entry would stop the master at every start.
+    pub(super) fn probe_and_change(
+        &mut self,
+        requester: Requester,
+        change: Unproposed,
+    ) -> Result<(), Refused> {
+        let is_alone = self.raft.membership().members().nth(1).is_none();
+        let is_retry = || change.request.is_some_and(|request| self.state.has_answered(&request));
+        let probes = is_alone && self.values.checkpoint_bytes.is_some() && !is_retry();
+
+        let cold = if probes { self.state.cold_versions(&change.command) } else { Vec::new() };
+        if cold.is_empty() {
+            return self.change_for(requester, change.caller, change.request, change.command);
+        }
+        self.defer(requester, Task::Probe(cold, Box::new(change))).then_some(()).ok_or_else(disk_is_busy)
+    }
+
+    fn probed(&mut self, requester: Requester, result: Result<Box<Unproposed>, ValueError>) {
+        let proposed = match result {
+            Ok(change) => self.change_for(requester, change.caller, change.request, change.command),
+            Err(error) => Err(refusal(pb::RefusalCode::Precondition, error.to_string()).into()),
+        };
+        if let Err(why) = proposed {
+            self.refuse_unproposed(requester, why);
+        }
     }
 
     /// Hands an answer to the driver. Returns false if too many wait for the disk.
@@ -198,6 +228,12 @@ impl Node {
                 self.values.answers -= 1;
                 if let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) {
                     self.answer(requester, *reply);
+                }
+            }
+            Outcome::Probed(result) => {
+                self.values.answers -= 1;
+                if let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) {
+                    self.probed(requester, result);
                 }
             }
             // A leader's snapshot has replaced the state that these values are of.

@@ -43,7 +43,7 @@ pub(super) struct Read {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Forwarded {
     pub(super) leader: NodeId,
-    /// `None`: its client has left; if a session is opened for it, that is closed again.
+    /// `None`: it asks for a read index, or its client has left; if a session is opened for that, it is closed again.
     pub(super) key: Option<RequestKey>,
     pub(super) opens_session: bool,
     /// Its client cannot send it again: see [`Waiting::unrepeatable`].
@@ -64,6 +64,10 @@ pub(super) struct Waiting {
     /// Confirmed reads, each of which waits until the state has applied its index.
     pub(super) confirmed: BTreeMap<(Index, u64), Read>,
     pub(super) forwarded: BTreeMap<u64, Forwarded>,
+    /// The tokens of a follower's reads for which it has yet to ask the leader for an index.
+    pub(super) unasked: Vec<u64>,
+    /// For each such question among the forwarded requests, the tokens of the reads that share it.
+    pub(super) sharing: BTreeMap<u64, Vec<u64>>,
     /// Transfers of leadership, each of which waits until that node leads.
     pub(super) transfers: BTreeMap<u64, (NodeId, Requester)>,
     /// Answers that wait for values from files, by the token of that work.
@@ -90,7 +94,7 @@ impl Waiting {
     /// Whether no request waits, and no client of an earlier one is remembered.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.count() == 0 && self.clients.is_empty()
+        self.count() == 0 && self.clients.is_empty() && self.sharing.is_empty()
     }
 
     pub(super) fn count(&self) -> usize {
@@ -118,6 +122,9 @@ impl Waiting {
         if let Some(endless) = waiting.iter().find(|it| self.deadlines.iter().all(|(_, timed)| timed != *it))
         {
             return Err(format!("{endless:?} waits without a deadline"));
+        }
+        if let Some(id) = self.sharing.keys().find(|id| !self.forwarded.contains_key(id)) {
+            return Err(format!("reads share the question {id}, which waits no more"));
         }
         match self.clients.iter().find(|(_, waits_for)| !waiting.contains(waits_for)) {
             Some(left) => Err(format!("{left:?} is remembered, and waits no more")),
@@ -156,13 +163,6 @@ impl Waiting {
     pub(super) const fn token(&mut self) -> u64 {
         self.next += 1;
         self.next
-    }
-
-    /// A majority has confirmed a read: from now on, it waits until the state has applied `index`.
-    pub(super) fn read_confirmed(&mut self, token: u64, index: Index) {
-        if let Some(read) = self.reads.remove(&token) {
-            self.confirmed.insert((index, token), read);
-        }
     }
 
     /// Removes a waiting request, and returns who has asked.

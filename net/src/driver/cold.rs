@@ -26,7 +26,9 @@ impl ColdReaders {
 
     /// Returns the result if it takes no disk. Otherwise it arrives in the node's queue later.
     pub(super) fn start(&self, mut work: ColdWork) -> Option<ColdResult> {
-        if let Ok(result) = work.attempt(Reach::Cache) {
+        if work.is_quick()
+            && let Ok(result) = work.attempt(Reach::Cache)
+        {
             return Some(result);
         }
 
@@ -43,12 +45,10 @@ impl ColdReaders {
 
 /// Reads from the disk. If a value is damaged, waits a while for its repair. `None`: the driver has ended.
 async fn read(mut work: ColdWork, threads: &Semaphore, lanes: &Lanes) -> Option<ColdResult> {
-    let holds_up_log = work.holds_up_log();
-    let until = Instant::now() + if holds_up_log { REPAIR_WAIT.1 } else { REPAIR_WAIT.0 };
+    let until = Instant::now() + if work.holds_up_log() { REPAIR_WAIT.1 } else { REPAIR_WAIT.0 };
 
     while !lanes.is_closed() {
-        // Everything waits for the log, so that does not wait behind clients' reads.
-        let thread = if holds_up_log { None } else { threads.acquire().await.ok() };
+        let thread = if work.is_urgent() { None } else { threads.acquire().await.ok() };
         let attempt = move || match work.attempt(Reach::Disk) {
             Err(_) if Instant::now() < until => Err(Box::new(work)),
             Ok(result) | Err(result) => Ok(result),

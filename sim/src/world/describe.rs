@@ -26,7 +26,7 @@ pub(crate) fn envelope(envelope: &pb::Envelope) -> String {
         }
         Some(Body::Forward(forward)) => {
             let request = forward.request.as_ref().map(crate::oracle::answers::brief);
-            format!("forward {}: {}", forward.id, request.unwrap_or_default())
+            format!("forward {}: {}", forward.id, request.as_deref().unwrap_or("read index"))
         }
         Some(Body::ForwardReply(forward)) => {
             format!(

@@ -363,7 +363,7 @@ impl World {
             format!("<- {} {}", from + 1, describe::envelope(&envelope))
         });
         if let (Some(Peer::Forward(forward)), Some(_)) = (&envelope.body, &self.oracles) {
-            let confirmed = forward.request.as_ref().is_some_and(answers::confirmed);
+            let confirmed = forward.request.as_ref().is_none_or(answers::confirmed);
             let (quorum, asked) = self.asked_now(at);
             self.masters[at]
                 .forwarded
@@ -420,7 +420,7 @@ impl World {
     pub(super) fn deposed(&mut self, at: usize, (quorum, asked): (Term, Asked), reply: &pb::ClientReply) {
         let Some(node) = &self.masters[at].node else { return };
         let raft = node.raft();
-        if raft.role() != Role::Leader || matches!(reply.body, Some(Body::Refusal(_)) | None) {
+        if raft.role() != Role::Leader || matches!(reply.body, Some(Body::Refusal(_))) {
             return;
         }
         if let Some(oracles) = &self.oracles {

@@ -72,3 +72,15 @@ fn puts_are_refused_while_a_checkpoint_is_far_behind_but_deletes_are_not() {
     let delete = Request::Keys(TxnRequest::of(DeleteRangeRequest::of("k")).into());
     assert!(matches!(cluster.ask(ALONE, delete), Some(Reply::Keys(_))));
 }
+
+#[test]
+fn a_session_is_renewed_while_the_log_waits_for_a_value() {
+    let mut cluster = with_a_cold_key();
+    let session = cluster.session(ALONE);
+    cluster.nodes.get_mut(&ALONE).unwrap().values.fetching = Some(0);
+
+    assert_eq!(cluster.ask(ALONE, put("other")), None);
+    assert_eq!(cluster.get(ALONE, false), None);
+    let renewed = cluster.ask(ALONE, pb::KeepSessionRequest { session }.into());
+    assert!(matches!(renewed, Some(Reply::KeepSession(_))), "{renewed:?}");
+}

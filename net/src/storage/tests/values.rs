@@ -312,16 +312,19 @@ fn a_watch_gets_old_values_from_the_files() {
     assert_eq!(events(master.node.state()), events(&master.model));
 }
 
+fn hold(session: u64, sequence: u64, most: u32) -> pb::HoldLevelRequest {
+    pb::HoldLevelRequest {
+        request_id: Some(pb::RequestId { session, sequence, lowest_open: sequence }),
+        most,
+    }
+}
+
 #[test]
 fn below_the_level_of_value_files_a_directory_needs_none() {
     let mut master = filled(60);
     let Some(Reply::OpenSession(opened)) = master.ask(pb::OpenSessionRequest::default()) else { panic!() };
-    let hold = |sequence, most| {
-        let request_id = Some(pb::RequestId { session: opened.session, sequence, lowest_open: sequence });
-        pb::HoldLevelRequest { request_id, most }
-    };
 
-    master.ask(hold(1, VALUE_FILES_LEVEL - 1));
+    master.ask(hold(opened.session, 1, VALUE_FILES_LEVEL - 1));
     master.run(Duration::from_secs(2));
     assert_eq!(master.node.data_level(), VALUE_FILES_LEVEL - 1);
     let newest = master.store.load(master.store.newest().unwrap().unwrap()).unwrap().unwrap();
@@ -331,11 +334,29 @@ fn below_the_level_of_value_files_a_directory_needs_none() {
     // The running master still reads from its files, and builds on them when the level rises again.
     (0..30).for_each(|number| put(&mut master, number, value(number + 1)));
     compact(&mut master, 0);
-    master.ask(hold(2, 0));
+    master.ask(hold(opened.session, 2, 0));
     master.run(Duration::from_secs(2));
     master.save_now();
     master.check_all_values();
     master.reopen().unwrap().check_all_values();
+}
+
+#[test]
+fn the_first_checkpoint_follows_an_upgrade_at_once() {
+    let mut master = Master::new();
+    let Some(Reply::OpenSession(opened)) = master.ask(pb::OpenSessionRequest::default()) else { panic!() };
+    master.ask(hold(opened.session, 1, VALUE_FILES_LEVEL - 1));
+    master.run(Duration::from_secs(2));
+    (0..60).for_each(|number| put(&mut master, number, value(number)));
+    master.save_now();
+
+    let mut master = master.reopen().unwrap();
+    master.save_now();
+    assert!(master.node.state().value_files().is_none());
+
+    master.ask(hold(opened.session, 2, 0));
+    master.run(Duration::from_secs(2));
+    assert!(master.node.state().value_files().is_some());
 }
 
 #[test]
@@ -358,7 +379,11 @@ fn a_full_disk_delays_a_checkpoint_and_keeps_none_of_its_files() {
 }
 
 fn scrub(store: &SnapshotStore) -> Vec<String> {
-    let mut scrub = Scrub::new(store).unwrap();
+    findings(Scrub::new(store).unwrap())
+}
+
+/// The damaged files that the rest of a round finds.
+fn findings(mut scrub: Scrub) -> Vec<String> {
     let steps = std::iter::from_fn(|| Some(scrub.step().unwrap()).filter(|step| *step != Step::Done));
     steps.filter_map(|step| if let Step::Found(found) = step { Some(found.file) } else { None }).collect()
 }
@@ -409,15 +434,113 @@ fn a_lost_file_is_replaced_with_the_right_copies_of_its_values() {
     master.reopen().unwrap().check_all_values();
 }
 
+/// A master whose key 1 has a value that is too large for the cache, and a transaction that compares it.
+fn about_to_compare() -> (Master, Request) {
+    let mut master = Master::new();
+    put(&mut master, 1, vec![7; 2_000].into());
+    master.save_now();
+
+    let compare = Compare::of(key(1), CompareResult::NotEqual, TargetUnion::Value(value(1)));
+    (master, keys(TxnRequest { compare: vec![compare], ..TxnRequest::of(PutRequest::of(key(9), "x")) }))
+}
+
+#[test]
+fn a_master_without_peers_refuses_a_change_whose_value_is_damaged() {
+    let (mut master, txn) = about_to_compare();
+    master.value_files().keys().for_each(|name| assert!(master.disk.flip_bit(name, 800)));
+
+    let Some(Reply::Refusal(refusal)) = master.ask(txn.clone()) else { panic!("it is not refused") };
+    assert!(refusal.message.contains("k001"), "{refusal:?}");
+
+    let report = verify(Arc::<MemoryDisk>::clone(&master.disk)).unwrap();
+    assert!(report.damage().unwrap().contains("values-"), "{report:?}");
+
+    // The advice of the manual.
+    let mut master = master.reopen().unwrap();
+    put(&mut master, 1, value(2));
+    assert!(matches!(master.ask_both(txn), Some(Reply::Keys(_))));
+}
+
 #[test]
 fn a_master_stops_rather_than_decide_an_entry_without_its_value() {
-    let mut master = filled(5);
-    master.value_files().keys().for_each(|name| assert!(master.disk.fail_reads(name)));
+    let (mut master, txn) = about_to_compare();
+    let asked = master.send(txn);
+    master.do_cold_work();
 
-    let compare = Compare::of(key(1), CompareResult::Equal, TargetUnion::Value(value(1)));
-    let txn = TxnRequest { compare: vec![compare], ..TxnRequest::of(PutRequest::of(key(9), "x")) };
-    assert_eq!(master.ask(pb::KeysRequest::from(txn)), None);
+    master.value_files().keys().for_each(|name| assert!(master.disk.fail_reads(name)));
+    master.read_values();
+    assert_eq!(master.answer(asked), None);
     assert!(matches!(&master.stopped, Some(StopReason::WriteFailed { message }) if message.contains("k001")));
+}
+
+#[test]
+fn a_new_file_is_not_read_from_the_cached_blocks_of_a_removed_one() {
+    let mut master = Master::new();
+    put(&mut master, 0, "old".into());
+    master.save_now();
+
+    let mut master = master.reopen().unwrap();
+    master.ask_both(get(0));
+    master.ask(pb::KeysRequest::from(TxnRequest::of(DeleteRangeRequest::of(key(0)))));
+    let after = master.node.state().revision().signed();
+    // An import leaves no version behind, and no history.
+    master.ask(pb::KeysRequest::from(pb::ImportedKeys { after, revision: after + 1, items: Vec::new() }));
+    for _ in 0..3 {
+        master.ask(pb::OpenSessionRequest::default());
+        master.save_now();
+    }
+    master.store.sweep().unwrap();
+    assert_eq!(master.value_files(), [].into());
+
+    put(&mut master, 1, "new".into());
+    master.save_now();
+    master.ask_both(get(1));
+}
+
+#[test]
+fn puts_that_keep_their_values_make_a_checkpoint_due() {
+    let mut master = filled(6);
+    let before = master.store.newest().unwrap();
+
+    for _ in 0..3 {
+        master
+            .ask_both(keys(TxnRequest::of(PutRequest { ignore_value: true, ..PutRequest::of(key(5), "") })));
+    }
+    master.save();
+    assert_ne!(master.store.newest().unwrap(), before);
+}
+
+#[test]
+fn a_checkpoint_that_is_written_again_during_its_check_is_no_damage() {
+    let mut master = filled(5);
+    let at = master.store.newest().unwrap().unwrap();
+
+    for steps in 1..8 {
+        let mut scrub = Scrub::new(&master.store).unwrap();
+        (0..steps).for_each(|_| assert!(!matches!(scrub.step().unwrap(), Step::Found(_))));
+
+        let state = master.node.state().clone();
+        FileSet::of(&state).unwrap().files[0].mark_repaired();
+        master.save_now();
+        assert_eq!(master.store.newest().unwrap(), Some(at));
+        assert_eq!(findings(scrub), [""; 0], "after {steps} steps");
+    }
+}
+
+#[test]
+fn a_transfer_that_was_given_up_leaves_no_files() {
+    let (at, chunks) = chunks_for_a_peer(&filled(100).store);
+    let mut master = Master::new();
+    for (number, chunk) in (0..).zip(&chunks[..chunks.len() - 1]) {
+        master.store.store_chunk(at, number, chunk, false).unwrap();
+    }
+    assert_ne!(master.value_files(), [].into());
+
+    while master.node.state().index() < at.index {
+        master.ask(pb::OpenSessionRequest::default());
+    }
+    master.save_now();
+    assert_eq!(master.value_files(), [].into());
 }
 
 #[test]

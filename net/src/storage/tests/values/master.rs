@@ -187,14 +187,19 @@ impl Master {
     }
 
     pub(super) fn read_values(&mut self) {
-        while let Some(mut work) = self.cold.pop() {
-            *(if work.holds_up_log() { &mut self.cold_counts.1 } else { &mut self.cold_counts.0 }) += 1;
-
-            let (Ok(result) | Err(result)) =
-                work.attempt(Reach::Cache).or_else(|_| work.attempt(Reach::Disk));
-            self.node.feed_cold(self.now, result);
-            self.step(Input::Deadline);
+        while !self.cold.is_empty() {
+            self.do_cold_work();
         }
+    }
+
+    /// Does the newest piece of the work that waits.
+    pub(super) fn do_cold_work(&mut self) {
+        let mut work = self.cold.pop().expect("work waits");
+        *(if work.holds_up_log() { &mut self.cold_counts.1 } else { &mut self.cold_counts.0 }) += 1;
+
+        let (Ok(result) | Err(result)) = work.attempt(Reach::Cache).or_else(|_| work.attempt(Reach::Disk));
+        self.node.feed_cold(self.now, result);
+        self.step(Input::Deadline);
     }
 
     /// Sends a request. Its answer may wait for [`read_values`](Self::read_values).

@@ -148,6 +148,35 @@ fn a_late_answer_of_a_former_leader_to_a_read_is_dropped() {
     );
 }
 
+fn sent_by(from: &Node, to: &Node, body: pb::envelope::Body) -> Input {
+    Input::Peer(Box::new(pb::Envelope {
+        level: 1,
+        cluster: 77,
+        from: from.config.node.0,
+        to: to.config.node.0,
+        storage: from.config.node.0 * 11,
+        term: from.raft.term().0,
+        body: Some(body),
+    }))
+}
+
+/// Installs the state of a leader as its snapshot; returns the snapshot's position.
+pub(super) fn install(node: &mut Node, leader: &Node, now: Now) -> LogPosition {
+    let at = LogPosition { term: leader.raft.term(), index: leader.state().index() };
+    let chunk = pb::SnapshotChunk {
+        index: at.index.0,
+        entry_term: at.term.0,
+        number: 0,
+        data: bytes::Bytes::new(),
+        last: true,
+    };
+
+    node.step(now, sent_by(leader, node, pb::envelope::Body::SnapshotChunk(chunk)));
+    node.step(now, Input::SnapshotChunkStored { at, number: 0, last: true });
+    node.step(now, Input::SnapshotLoaded { at, state: Some(Box::new(leader.state().clone())) });
+    at
+}
+
 #[test]
 fn a_snapshot_that_is_installed_while_the_own_state_is_saved_stays() {
     let mut cluster = Cluster::new(3);
@@ -162,35 +191,10 @@ fn a_snapshot_that_is_installed_while_the_own_state_is_saved_stays() {
     for sequence in 1..=200 {
         cluster.put(leader, session, sequence, "a");
     }
+
     let newest = &cluster.nodes[&leader];
-    let at = LogPosition { term: newest.raft.term(), index: newest.state().index() };
-    let chunk = pb::SnapshotChunk {
-        index: at.index.0,
-        entry_term: at.term.0,
-        number: 0,
-        data: bytes::Bytes::new(),
-        last: true,
-    };
-    let from_leader = pb::Envelope {
-        level: 1,
-        cluster: 77,
-        from: leader.0,
-        to: follower.0,
-        storage: leader.0 * 11,
-        term: at.term.0,
-        body: None,
-    };
-    let body = Some(pb::envelope::Body::SnapshotChunk(chunk));
-    let envelope = pb::Envelope { body, ..from_leader };
-    let state = Box::new(newest.state().clone());
-    for input in [
-        Input::Peer(Box::new(envelope)),
-        Input::SnapshotChunkStored { at, number: 0, last: true },
-        Input::SnapshotLoaded { at, state: Some(state) },
-        Input::SnapshotSaved { at: saving },
-    ] {
-        node.step(cluster.now, input);
-    }
+    let at = install(&mut node, newest, cluster.now);
+    node.step(cluster.now, Input::SnapshotSaved { at: saving });
     assert_eq!(node.state().hash(), newest.state().hash());
     assert_eq!((node.state().index(), node.raft.first_index()), (at.index, at.index.next()));
     // The log on the disk does not begin there yet, but the snapshot holds everything that was acknowledged.
@@ -200,8 +204,7 @@ fn a_snapshot_that_is_installed_while_the_own_state_is_saved_stays() {
         seen_index: at.index.0,
         ..Default::default()
     };
-    let body = Some(pb::envelope::Body::Hello(hello));
-    node.step(cluster.now, Input::Peer(Box::new(pb::Envelope { body, ..from_leader })));
+    node.step(cluster.now, sent_by(newest, &node, pb::envelope::Body::Hello(hello)));
     assert_eq!(*node.identity.standing(), DirectoryStatus::Member);
     let starts = std::iter::from_fn(|| node.poll_output()).filter_map(|output| match output {
         Output::Write(write) => write.start,

@@ -84,3 +84,26 @@ fn a_session_is_renewed_while_the_log_waits_for_a_value() {
     let renewed = cluster.ask(ALONE, pb::KeepSessionRequest { session }.into());
     assert!(matches!(renewed, Some(Reply::KeepSession(_))), "{renewed:?}");
 }
+
+#[test]
+fn a_checkpoint_that_a_snapshot_has_overtaken_takes_no_value_out_of_memory() {
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(1));
+    let leader = cluster.leader();
+    let follower = cluster.follower();
+    cluster.ask(leader, put("k"));
+    cluster.run(Duration::from_secs(1));
+
+    let mut node = cluster.nodes.remove(&follower).unwrap();
+    node.values.checkpoint_bytes = Some(1 << 20);
+    node.save();
+    let Some(Output::SaveSnapshot(snapshot)) = node.poll_output() else { panic!("no checkpoint is begun") };
+    let stored = snapshot.state.checkpoint().unwrap().stored_in(Arc::new(Unread));
+
+    cluster.ask(leader, put("other"));
+    let at = peers::install(&mut node, &cluster.nodes[&leader], cluster.now);
+    node.feed_stored(cluster.now, snapshot.at, stored);
+
+    assert_eq!(node.state().index(), at.index);
+    assert!(node.state().encode().eq(cluster.nodes[&leader].state().encode()));
+}

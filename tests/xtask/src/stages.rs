@@ -74,7 +74,7 @@ pub(crate) static STAGES: [Stage; 39] = [
         step: Step { name: "sim-stack", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::sim_stack) } },
     Stage { tier: CI, about: "prints the files of net that the simulated build leaves out, and their share",
         step: Step { name: "share", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(share::print) } },
-    Stage { tier: CI, about: "a thousand seeds of the core: rules, determinism, tapes, latencies",
+    Stage { tier: CI, about: "seeds of the core: rules, determinism, tapes, latencies",
         step: Step { name: "sim", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::sim) } },
     Stage { tier: CI, about: "clippy on the build for madsim",
         step: Step { name: "lint-sim", load: Simulates, needs: &[CLIPPY], after: &[], action: Call(checks::lint_simulated) } },

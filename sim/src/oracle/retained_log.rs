@@ -26,10 +26,11 @@ struct Behind {
 
 impl Behind {
     /// Whether its log was certainly within the limit when it decided, even with everything that the step added.
+    /// With a limit of 0 a leader waits for nobody, even if its log is empty.
     fn was_within(&self, raft: &Raft, bound: u64) -> bool {
         let came = (self.last.0 + 1..=raft.last_index().0).filter_map(|index| raft.entry(Index(index)));
         let came: u64 = came.map(|entry| entry.data.len() as u64 + limits::ENTRY_HEADER_BYTES).sum();
-        self.bytes + came <= bound
+        bound > 0 && self.bytes + came <= bound
     }
 }
 

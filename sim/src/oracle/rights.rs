@@ -230,10 +230,15 @@ impl Reference {
                 short(reply)
             )
         };
-        if session.is_some() && !model.allows(caller, session, || Some(Vec::new())) {
-            ledger.hold(Rule::SessionOwned, is_denial(reply), told);
-            return false;
+
+        if session.is_some() && model.enabled {
+            let is_own = model.allows(caller, session, || Some(Vec::new()));
+            ledger.hold(Rule::SessionOwned, is_own || is_denial(reply), told);
+            if !is_own {
+                return false;
+            }
         }
+
         let is_of_client = named.is_some() || session.is_some() || matches!(command, Command::Keys { .. });
         if is_of_client && self.is_asked_anew(proposal, reply) {
             let closed = if let Command::CloseSession { session } = command { Some(session.0) } else { None };

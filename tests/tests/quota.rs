@@ -1,10 +1,9 @@
-//! Data directories that are full, handled as the operations page describes.
+//! Data directories that are full, handled as the manual describes.
 
-use quorate_tests::{Cli, Cluster, Options, wait_until};
+use quorate_tests::{Cli, Cluster, Options};
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, thread, time::Duration};
 
-const SOON: Duration = Duration::from_secs(30);
 /// Longer than the second between two checks of the disk space.
 const LOOKED: Duration = Duration::from_millis(2_500);
 /// The largest value, in bytes.
@@ -46,8 +45,12 @@ fn deleting_large_values_frees_an_exhausted_quota() {
     let before = alarms(&cluster);
     assert!(before[0]["message"].to_string().contains("disk.quota"), "{before}");
 
-    // As the operations page says: delete keys, then disarm the alarm, repeatedly if it returns.
-    for number in 0..taken {
+    // The log is read now, because it is compacted when the space comes back.
+    cluster.cli().run(&["kv", "delete", "large/0"]).ok();
+    assert_refused_puts_are_not_logged(&mut cluster);
+
+    // As the manual says: delete keys, then disarm the alarm unless it has ended by itself, repeatedly if it returns.
+    for number in 1..taken {
         cluster.cli().run(&["kv", "delete", &format!("large/{number}")]).ok();
     }
     let mut rounds = 0;
@@ -62,23 +65,25 @@ fn deleting_large_values_frees_an_exhausted_quota() {
     }
     thread::sleep(LOOKED);
     assert_eq!(alarms(&cluster), serde_json::json!([]), "after {rounds} rounds");
+}
 
+/// Checks in a follower's log that no put follows the alarm. The follower is restarted for this.
+fn assert_refused_puts_are_not_logged(cluster: &mut Cluster) {
     let id = cluster.others(cluster.leader())[0];
-    wait_until(SOON, "a follower has the last value", || {
-        let stale = cluster.cli_to(&[id]).run(&["kv", "get", "--stale", "again/9"]);
-        if stale.code == 0 { Ok(()) } else { Err(stale.to_string()) }
-    });
+    cluster.wait_caught_up(id);
     cluster.master(id).kill();
     let commands = commands(&cluster.data(id));
-    let raised =
-        commands.iter().enumerate().filter(|(_, command)| *command == "RaiseAlarm").map(|(place, _)| place);
+    cluster.master(id).start();
+    cluster.wait_caught_up(id);
+
     // One master without disk space limits nothing; the second one does.
-    let begin = raised.clone().nth(1).expect("two masters have no room");
-    let end = commands.iter().position(|command| command == "DisarmAlarm").expect("it is in the log");
-    let alarmed = &commands[begin..end];
+    let mut raised = commands.iter().enumerate().filter(|(_, command)| *command == "RaiseAlarm");
+    let (begin, _) = raised.nth(1).expect("two masters have no room");
+    let alarmed = &commands[begin..];
+
     // One write may have been in progress when the alarm was raised.
     let puts = alarmed.iter().filter(|command| *command == "Put").count();
-    assert!(alarmed.len() > taken && puts <= 1, "{puts} of {} entries are puts: {alarmed:?}", alarmed.len());
+    assert!(puts <= 1 && alarmed.iter().any(|command| command == "Delete"), "{alarmed:?}");
 }
 
 /// The commands in a master's log, in order.

@@ -110,18 +110,19 @@ impl Node {
         }
     }
 
-    /// Forwards those of these reads that still wait.
+    /// Forwards those of these reads that still wait. Each keeps its deadline.
     fn forward_reads(&mut self, reads: Vec<u64>) {
         for token in reads {
-            let Some(Read { requester, caller, question, .. }) = self.waiting.reads.remove(&token) else {
+            let Some(Read { requester, caller, question, heard }) = self.waiting.reads.remove(&token) else {
                 continue;
             };
             let Question::Request(body) = question else {
                 unreachable!("a follower keeps only reads of keys")
             };
 
-            if let Err(why) = self.forward(requester, &caller, pb::ClientRequest { body: Some(body) }) {
-                self.refuse_unproposed(requester, why);
+            match self.forward(requester, &caller, pb::ClientRequest { body: Some(body) }) {
+                Ok(()) => self.waiting.pass_deadline_on(token, heard + self.config.timing.request_timeout),
+                Err(why) => self.refuse_unproposed(requester, why),
             }
         }
     }

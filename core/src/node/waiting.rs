@@ -159,6 +159,17 @@ impl Waiting {
         }
     }
 
+    /// Makes the deadline of a read hold for the request that was queued last, which has taken the read's place.
+    pub(super) fn pass_deadline_on(&mut self, token: u64, deadline: Time) {
+        let &(_, successor) = self.deadlines.back().expect("a request was just queued");
+        let first = self.deadlines.partition_point(|(due, _)| *due < deadline);
+
+        let mut later = self.deadlines.range_mut(first..).map(|(_, waits_for)| waits_for);
+        if let Some(read) = later.find(|waits_for| **waits_for == WaitsFor::Read(token)) {
+            *read = successor;
+        }
+    }
+
     /// A new id for a read, a forwarded request or a transfer.
     pub(super) const fn token(&mut self) -> u64 {
         self.next += 1;

@@ -60,6 +60,26 @@ fn a_follower_that_is_behind_leaves_its_reads_to_the_leader() {
 }
 
 #[test]
+fn a_read_that_is_left_to_the_leader_keeps_its_deadline() {
+    let (mut cluster, follower) = after_a_put(true);
+    let deadline = cluster.now.time + Timing::default().request_timeout;
+    cluster.cut.push(cluster.leader());
+    assert_eq!(read_together(&mut cluster, follower, 1), [None]);
+    cluster.run(Timing::default().heartbeat);
+
+    let node = cluster.nodes.get_mut(&follower).unwrap();
+    let (question, reads) = node.waiting.sharing.pop_first().unwrap();
+    node.waiting.forwarded.remove(&question);
+    let ahead = pb::ClientReply { index: node.state.index().next().0, body: None };
+    node.index_answered(reads, &ahead, pb::RefusalReason::Unspecified);
+    assert_eq!(node.waiting.forwarded.len(), 1);
+
+    node.now.time = deadline;
+    node.waiting_due();
+    assert!(node.waiting.is_empty());
+}
+
+#[test]
 fn an_older_leader_is_forwarded_each_read() {
     let (mut cluster, follower) = after_a_put(false);
     let leader = cluster.leader();

@@ -26,6 +26,8 @@ pub(super) struct SessionRequest {
 enum Answer {
     /// The answer belongs to another request, or the request will be repeated.
     Nothing,
+    /// The masters are overloaded, and did not log the request. It will be repeated in the same session.
+    Overloaded(pb::Refusal),
     Refused(pb::Refusal),
     Body(Box<client_reply::Body>),
 }
@@ -85,8 +87,16 @@ impl SessionRequest {
         }
 
         self.pending = None;
+        let logged = reply.as_ref().is_some_and(|reply| reply.index > 0);
         let body = reply.and_then(|reply| reply.body);
         match body {
+            // A new session would add two entries to the log, and so keep the masters overloaded.
+            Some(client_reply::Body::Refusal(refusal))
+                if refusal.code() == pb::RefusalCode::Exhausted && !logged =>
+            {
+                self.later(now, jitter);
+                Answer::Overloaded(refusal)
+            }
             Some(client_reply::Body::Refusal(refusal))
                 if refusal.code() != pb::RefusalCode::Unavailable
                     && refusal.code() != pb::RefusalCode::Unspecified =>
@@ -175,6 +185,9 @@ impl Agent {
         let Stage::Joining(joining) = &mut self.stage else { return };
         match joining.request.take(now, key, reply, &mut self.jitter) {
             Answer::Nothing => {}
+            Answer::Overloaded(refusal) => {
+                self.trace(AgentTrace::Refused { code: refusal.code(), message: refusal.message });
+            }
             Answer::Refused(refusal) => {
                 mark::hit(CoverageMark::AgentRefused);
                 let session = joining.request.session;
@@ -295,6 +308,9 @@ impl Agent {
         let Stage::Leaving(leaving) = &mut self.stage else { return };
         match leaving.request.take(now, key, reply, &mut self.jitter) {
             Answer::Nothing => {}
+            Answer::Overloaded(refusal) => {
+                self.trace(AgentTrace::Refused { code: refusal.code(), message: refusal.message });
+            }
             Answer::Body(body) if matches!(*body, client_reply::Body::DeregisterExecutor(_)) => self.stop(),
             Answer::Body(_) => leaving.request.later(now, &mut self.jitter),
             Answer::Refused(refusal) => {

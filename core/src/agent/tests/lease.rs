@@ -94,6 +94,25 @@ fn a_refused_registration_is_reported_and_retried() {
 }
 
 #[test]
+fn overloaded_masters_are_asked_again_in_the_same_session() {
+    let mut world = World::new();
+    let (key, _) = world.request();
+    world.answer(key, opened());
+    let (key, first) = world.request();
+    world.answer(key, Some(refused(pb::RefusalCode::Exhausted)));
+    assert!(world.requests().is_empty(), "the session stays open");
+
+    world.pass(ms(100));
+    let (key, second) = world.request();
+    assert_eq!(first, second);
+
+    // The session keeps a refusal from the log, so the next try needs another one.
+    world.answer(key, Some(pb::ClientReply { index: 7, ..refused(pb::RefusalCode::Exhausted) }));
+    let (_, next) = world.request();
+    assert!(matches!(next.body, Some(client_request::Body::CloseSession(_))), "{next:?}");
+}
+
+#[test]
 fn the_lease_counts_from_the_sending_of_the_newest_acknowledged_heartbeat() {
     let mut world = World::serving();
     let sent_first = world.now;

@@ -29,6 +29,11 @@ impl Stamps {
             self.highest.insert(time, newest_before(&self.highest, u64::MAX).max(at.0));
         }
     }
+
+    /// Counts all entries as committed at `time`: a recovery commits entries that clients still wait for.
+    pub fn recovered_at(&mut self, time: u64) {
+        self.highest = BTreeMap::from([(time, newest_before(&self.highest, u64::MAX))]);
+    }
 }
 
 fn newest_before(by_time: &BTreeMap<u64, u64>, time: u64) -> u64 {

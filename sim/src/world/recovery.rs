@@ -177,6 +177,7 @@ impl World {
                 .hold(Rule::HeirWhole, lost.is_none(), || format!("the new cluster has lost {lost:?}"));
 
             reference.inherits(start.heir.state.clone(), start.sessions);
+            reference.stamps.recovered_at(self.ledger.time);
             oracles.consensus = oracles.consensus.heir(start.heir.at);
             oracles.reference = reference;
             (oracles.contact, oracles.logs, oracles.retained_log) =

@@ -65,6 +65,10 @@ fn deleting_large_values_frees_an_exhausted_quota() {
     }
     thread::sleep(LOOKED);
     assert_eq!(alarms(&cluster), serde_json::json!([]), "after {rounds} rounds");
+
+    let follower = cluster.others(cluster.leader())[0];
+    cluster.wait_caught_up(follower);
+    cluster.cli_to(&[follower]).run(&["kv", "get", "--stale", "again/9"]).ok();
 }
 
 /// Checks in a follower's log that no put follows the alarm. The follower is restarted for this.

@@ -165,9 +165,8 @@ impl Waiting {
         let first = self.deadlines.partition_point(|(due, _)| *due < deadline);
 
         let mut later = self.deadlines.range_mut(first..).map(|(_, waits_for)| waits_for);
-        if let Some(read) = later.find(|waits_for| **waits_for == WaitsFor::Read(token)) {
-            *read = successor;
-        }
+        let read = later.find(|waits_for| **waits_for == WaitsFor::Read(token));
+        *read.expect("a read that waits has a deadline") = successor;
     }
 
     /// A new id for a read, a forwarded request or a transfer.

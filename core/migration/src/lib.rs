@@ -1,0 +1,7 @@
+//! The rules by which a database is loaded into another, and then kept in step with it.
+
+pub mod error;
+pub mod gtid;
+pub mod limits;
+pub mod name;
+pub mod position;

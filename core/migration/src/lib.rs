@@ -4,4 +4,7 @@ pub mod error;
 pub mod gtid;
 pub mod limits;
 pub mod name;
+pub mod pattern;
 pub mod position;
+pub mod rules;
+pub mod task;

@@ -1,0 +1,311 @@
+//! Decides which tables and changes a task takes from a source, and under which names. The rules mean what they mean in DM:
+//! <https://docs.pingcap.com/tidb/stable/dm-block-allow-table-lists>, and the pages on routing and filters beside it.
+
+use crate::{
+    error::{Error, Outcome},
+    name::TableName,
+    pattern::{Pattern, TablePattern},
+    task::{Action, Filter, Instance, Task},
+};
+use regex_lite::Regex;
+
+/// Schemas that belong to a server.
+const SYSTEM_SCHEMAS: [&str; 6] =
+    ["mysql", "sys", "information_schema", "performance_schema", "metrics_schema", "inspection_schema"];
+
+/// A kind of change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each is the statement of its name")]
+pub enum Event {
+    Insert,
+    Update,
+    Delete,
+    CreateSchema,
+    AlterSchema,
+    DropSchema,
+    CreateTable,
+    AlterTable,
+    RenameTable,
+    TruncateTable,
+    DropTable,
+    CreateIndex,
+    DropIndex,
+}
+
+const ROW_EVENTS: [Event; 3] = [Event::Insert, Event::Update, Event::Delete];
+const DEFINITIONS: [Event; 10] = {
+    use Event::*;
+    [
+        CreateSchema,
+        AlterSchema,
+        DropSchema,
+        CreateTable,
+        AlterTable,
+        RenameTable,
+        TruncateTable,
+        DropTable,
+        CreateIndex,
+        DropIndex,
+    ]
+};
+
+impl Event {
+    /// The events that a name in a filter stands for.
+    ///
+    /// # Errors
+    /// Lists the names that there are.
+    pub fn named(name: &str) -> Result<Vec<Self>, String> {
+        Ok(match name.to_lowercase().replace("schema", "database").as_str() {
+            "all" => [&ROW_EVENTS[..], &DEFINITIONS].concat(),
+            "all dml" => ROW_EVENTS.into(),
+            "all ddl" => DEFINITIONS.into(),
+            // Views are never copied.
+            "none" | "none dml" | "none ddl" | "create view" | "drop view" => Vec::new(),
+            "insert" => vec![Self::Insert],
+            "update" => vec![Self::Update],
+            "delete" => vec![Self::Delete],
+            "create database" => vec![Self::CreateSchema],
+            "alter database" => vec![Self::AlterSchema],
+            "drop database" => vec![Self::DropSchema],
+            "create table" => vec![Self::CreateTable],
+            "alter table" => vec![Self::AlterTable],
+            "rename table" => vec![Self::RenameTable],
+            "truncate table" => vec![Self::TruncateTable],
+            "drop table" => vec![Self::DropTable],
+            "create index" => vec![Self::CreateIndex],
+            "drop index" => vec![Self::DropIndex],
+            _ => {
+                return Err(format!(
+                    "the event {name:?} is not supported: it must be all, none, all dml, all ddl, insert, update, delete, \
+                     create, alter or drop database, create, alter, rename, truncate or drop table, or create or drop \
+                     index. A `sql-pattern` can match a part of an ALTER TABLE"
+                ));
+            }
+        })
+    }
+}
+
+/// Compiles one of a filter's expressions for statements.
+///
+/// # Errors
+/// Says why the text is no regular expression.
+pub fn statement_pattern(text: &str) -> Result<Regex, String> {
+    Regex::new(&format!("(?i){text}")).map_err(|error| format!("{text:?} is no regular expression: {error}"))
+}
+
+#[derive(Clone, Debug)]
+struct CompiledFilter {
+    tables: TablePattern,
+    events: Vec<Event>,
+    statements: Vec<Regex>,
+    action: Action,
+}
+
+impl CompiledFilter {
+    fn new(filter: &Filter, case_sensitive: bool) -> Result<Self, String> {
+        let mut events = Vec::new();
+        let mut excluded = Vec::new();
+        for name in &filter.events {
+            // In DM's lists, a `none` hides the names after it.
+            if let Some(kind) = name.to_lowercase().strip_prefix("none") {
+                excluded.extend(Event::named(&format!("all{kind}"))?);
+            }
+            events.extend(Event::named(name)?.into_iter().filter(|event| !excluded.contains(event)));
+        }
+
+        Ok(Self {
+            tables: TablePattern::new(&filter.tables, case_sensitive)?,
+            events,
+            statements: all(&filter.statements, |text| statement_pattern(text))?,
+            action: filter.action,
+        })
+    }
+
+    /// `Action::Do` if this filter lets the change pass.
+    fn decide(&self, event: Option<Event>, texts: &[&str]) -> Action {
+        let by_event = event.map(|event| self.events.contains(&event));
+        let by_text = (!texts.is_empty() && !self.statements.is_empty())
+            .then(|| self.statements.iter().any(|regex| texts.iter().any(|text| regex.is_match(text))));
+
+        match self.action {
+            Action::Do if [by_event, by_text].contains(&Some(false)) => Action::Ignore,
+            action if [by_event, by_text].contains(&Some(true)) => action,
+            _ => Action::Do,
+        }
+    }
+}
+
+fn all<T, U>(items: &[T], compile: impl Fn(&T) -> Result<U, String>) -> Result<Vec<U>, String> {
+    items.iter().map(compile).collect()
+}
+
+/// The rules of a task for one source.
+#[derive(Clone, Debug)]
+pub struct Rules {
+    meta_schema: String,
+    do_schemas: Vec<Pattern>,
+    ignore_schemas: Vec<Pattern>,
+    do_tables: Vec<TablePattern>,
+    ignore_tables: Vec<TablePattern>,
+    routes: Vec<(TablePattern, TableName)>,
+    filters: Vec<CompiledFilter>,
+}
+
+impl Rules {
+    /// # Errors
+    /// Names the pattern or the event that is wrong.
+    pub fn new(task: &Task, instance: &Instance) -> Result<Self, String> {
+        let schema = |text: &String| Pattern::new(text, task.case_sensitive);
+        let table = |name: &TableName| TablePattern::new(name, task.case_sensitive);
+        let selection = &instance.selection;
+
+        Ok(Self {
+            meta_schema: task.meta_schema.clone(),
+            do_schemas: all(&selection.do_schemas, schema)?,
+            ignore_schemas: all(&selection.ignore_schemas, schema)?,
+            do_tables: all(&selection.do_tables, table)?,
+            ignore_tables: all(&selection.ignore_tables, table)?,
+            routes: all(&instance.routes, |route| Ok((table(&route.from)?, route.to.clone())))?,
+            filters: all(&instance.filters, |filter| CompiledFilter::new(filter, task.case_sensitive))?,
+        })
+    }
+
+    fn is_reserved(&self, schema: &str) -> bool {
+        SYSTEM_SCHEMAS.iter().any(|it| it.eq_ignore_ascii_case(schema)) || schema == self.meta_schema
+    }
+
+    /// Whether the task takes this table or schema.
+    #[must_use]
+    pub fn selects(&self, name: &TableName) -> bool {
+        let has_schema = |patterns: &[Pattern]| patterns.iter().any(|it| it.matches(&name.schema));
+        let has_table = |patterns: &[TablePattern]| patterns.iter().any(|it| it.matches(name));
+
+        let takes_schema = if self.do_schemas.is_empty() {
+            !has_schema(&self.ignore_schemas)
+        } else {
+            has_schema(&self.do_schemas)
+        };
+        let takes_table = if self.do_tables.is_empty() {
+            !has_table(&self.ignore_tables)
+        } else {
+            has_table(&self.do_tables)
+        };
+        takes_schema && (name.is_schema() || takes_table) && !self.is_reserved(&name.schema)
+    }
+
+    /// The name of a table or a schema in the target.
+    ///
+    /// # Errors
+    /// Two routes of the same kind match, or the route leads into a schema of the server's own.
+    pub fn route(&self, name: &TableName) -> Outcome<TableName> {
+        let matching = self.routes.iter().filter(|(from, _)| from.matches(name));
+        let (of_table, of_schema): (Vec<_>, Vec<_>) = matching.partition(|(from, _)| from.names_tables());
+
+        let to = match if of_table.is_empty() { &of_schema[..] } else { &of_table[..] } {
+            [] => return Ok(name.clone()),
+            [(_, to)] => to,
+            _ => return Err(Error::Permanent(format!("{name} matches several routes: it must match one"))),
+        };
+        if self.is_reserved(&to.schema) {
+            return Err(Error::Permanent(format!("{name} is routed into {}, which is reserved", to.schema)));
+        }
+
+        let schema = if to.schema.is_empty() { &name.schema } else { &to.schema };
+        let table = if to.table.is_empty() || name.is_schema() { &name.table } else { &to.table };
+        Ok(TableName::new(schema, table))
+    }
+
+    /// Whether the filters let a change pass. `texts` are the spellings of a statement; rows have none. A statement of an
+    /// unknown kind has no `event`.
+    ///
+    /// # Errors
+    /// A filter with the action `Error` matches.
+    pub fn passes(&self, name: &TableName, event: Option<Event>, texts: &[&str]) -> Outcome<bool> {
+        let filters = self.filters.iter().filter(|filter| filter.tables.matches(name));
+
+        match filters.map(|filter| filter.decide(event, texts)).find(|action| *action != Action::Do) {
+            None => Ok(true),
+            Some(Action::Error) => Err(Error::Rejected(format!("a filter for {name} has the action Error"))),
+            Some(_) => Ok(false),
+        }
+    }
+
+    /// Whether filters leave out changes of this table's rows, so that the target may have other rows than the source.
+    #[must_use]
+    pub fn lets_differ(&self, name: &TableName) -> bool {
+        ROW_EVENTS.iter().any(|event| self.passes(name, Some(*event), &[]) == Ok(false))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::task::{Route, Selection};
+
+    fn name(text: &str) -> TableName {
+        let (schema, table) = text.split_once('.').unwrap_or((text, ""));
+        TableName::new(schema, table)
+    }
+
+    fn rules(instance: &Instance) -> Rules {
+        Rules::new(&Task { meta_schema: "dm_meta".into(), ..Task::default() }, instance).unwrap()
+    }
+
+    #[test]
+    fn an_allow_list_counts_instead_of_a_block_list() {
+        let selection = Selection {
+            do_schemas: vec!["*".into()],
+            ignore_schemas: vec!["shop".into()],
+            do_tables: vec![name("shop.o*")],
+            ignore_tables: vec![name("shop.orders")],
+        };
+        let rules = rules(&Instance { selection, ..Instance::default() });
+
+        for (table, is_taken) in [
+            ("shop.orders", true),
+            ("shop.users", false),
+            ("other", true),
+            ("mysql", false),
+            ("dm_meta", false),
+        ] {
+            assert_eq!(rules.selects(&name(table)), is_taken, "{table}");
+        }
+    }
+
+    #[test]
+    fn the_route_of_a_table_goes_before_that_of_its_schema() {
+        let routes = [("s*", "all"), ("s*.t*", "merged.t"), ("s1.tx", "x"), ("m", "mysql")];
+        let routes = routes.map(|(from, to)| Route { from: name(from), to: name(to) }).into();
+        let rules = rules(&Instance { routes, ..Instance::default() });
+
+        for (from, to) in [("s1.t2", "merged.t"), ("s1.u", "all.u"), ("s1", "all"), ("o.t", "o.t")] {
+            assert_eq!(rules.route(&name(from)), Ok(name(to)));
+        }
+        assert!(rules.route(&name("s1.tx")).is_err() && rules.route(&name("m.user")).is_err());
+    }
+
+    #[test]
+    fn filters_leave_out_what_they_ignore_and_what_they_do_not_do() {
+        let filter = |tables, events: &[&str], statements: &[&str], action| Filter {
+            tables: name(tables),
+            events: events.iter().map(ToString::to_string).collect(),
+            statements: statements.iter().map(ToString::to_string).collect(),
+            action,
+        };
+        let filters = vec![
+            filter("a.*", &["delete"], &[r"drop\s+column"], Action::Ignore),
+            filter("b", &["none ddl", "all"], &[], Action::Do),
+            filter("c", &["DROP SCHEMA"], &[], Action::Error),
+        ];
+        let rules = rules(&Instance { filters, ..Instance::default() });
+        let passes = |table, event, texts: &[&str]| rules.passes(&name(table), Some(event), texts).ok();
+
+        assert_eq!(passes("a.t", Event::Delete, &[]), Some(false));
+        assert_eq!(passes("a.t", Event::AlterTable, &["ALTER TABLE t DROP COLUMN c"]), Some(false));
+        assert_eq!(passes("a.t", Event::AlterTable, &["ALTER TABLE t ADD c INT"]), Some(true));
+        assert_eq!(passes("b.t", Event::Insert, &[]), Some(true));
+        assert_eq!(passes("b.t", Event::DropTable, &["DROP TABLE t"]), Some(false));
+        assert_eq!(passes("c", Event::DropSchema, &["DROP DATABASE c"]), None);
+        assert!(rules.lets_differ(&name("a.t")) && !rules.lets_differ(&name("b.t")));
+    }
+}

@@ -7,4 +7,5 @@ pub mod name;
 pub mod pattern;
 pub mod position;
 pub mod rules;
+pub mod statement;
 pub mod task;

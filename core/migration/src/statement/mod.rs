@@ -1,0 +1,168 @@
+//! Finds the kind of a data definition statement, and the tables that it names.
+//!
+//! The rest of the statement is the target's to understand, and stays as it was written. A parser of all SQL would refuse what
+//! a newer server takes.
+
+mod parser;
+#[cfg(test)]
+mod tests;
+mod tokens;
+
+pub use tokens::Dialect;
+
+use crate::{error::Outcome, name::TableName, rules::Event};
+use core::ops::Range;
+
+/// What a statement does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// `CREATE DATABASE`.
+    CreateSchema(TableName),
+    /// `ALTER DATABASE`.
+    AlterSchema(TableName),
+    /// `DROP DATABASE`.
+    DropSchema(TableName),
+    /// `CREATE TABLE`.
+    CreateTable {
+        /// The new table.
+        table: TableName,
+        /// MariaDB's `OR REPLACE`.
+        replaces: bool,
+    },
+    /// `ALTER TABLE`, `CREATE INDEX` or `DROP INDEX`.
+    AlterTable {
+        /// Which of the three.
+        event: Event,
+        /// The table.
+        table: TableName,
+        /// Its new name.
+        renamed: Option<TableName>,
+        /// A table that gets or gives the rows of a partition.
+        partner: Option<TableName>,
+    },
+    /// `RENAME TABLE`: old and new names, in the order in which they change.
+    RenameTables(Vec<(TableName, TableName)>),
+    /// `TRUNCATE TABLE`.
+    TruncateTable(TableName),
+    /// `DROP TABLE`.
+    DropTables(Vec<TableName>),
+    /// It changes no table: it is about accounts, views, stored programs, statistics or temporary tables. Has its keyword.
+    NoTable(&'static str),
+    /// None of these.
+    Unknown,
+}
+
+/// A foreign key, as the table that has it defines it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ForeignKey {
+    /// The columns that refer to the parent.
+    pub columns: Vec<String>,
+    /// The table that they refer to.
+    pub parent: TableName,
+    /// Whether a delete of a parent deletes or changes its children.
+    pub cascades_deletes: bool,
+    /// Whether a change of a parent's key changes its children.
+    pub cascades_updates: bool,
+}
+
+/// The foreign keys in what `SHOW CREATE TABLE` prints for a table of `schema`. `None`: the text is not understood.
+#[must_use]
+pub fn foreign_keys(definition: &str, schema: &str) -> Option<Vec<ForeignKey>> {
+    parser::foreign_keys(&tokens::tokens(definition, Dialect::default())?, schema)
+}
+
+/// A statement with its meaning.
+#[derive(Clone, Debug)]
+pub struct Statement<'a> {
+    /// What it does.
+    pub effect: Effect,
+    text: &'a str,
+    /// Each table or schema that it names, in their order, with the place of the name.
+    names: Vec<(Range<usize>, TableName)>,
+}
+
+impl<'a> Statement<'a> {
+    /// Reads a statement. `schema` is the one that its session was using, or empty.
+    #[must_use]
+    pub fn parse(text: &'a str, schema: &str, dialect: Dialect) -> Self {
+        let parsed =
+            tokens::tokens(text, dialect).and_then(|tokens| parser::parse(&tokens, text, schema, dialect));
+        parsed.unwrap_or(Self { effect: Effect::Unknown, text, names: Vec::new() })
+    }
+
+    /// Whether the text has no second statement after a `;`.
+    #[must_use]
+    pub fn is_single(&self) -> bool {
+        let tokens = tokens::tokens(self.text, Dialect::default()).unwrap_or_default();
+        tokens.iter().all(|token| {
+            token.kind != tokens::Kind::Sign(';') || token.span.end == self.text.trim_end().len()
+        })
+    }
+
+    /// The tables or the schema that the statement changes.
+    #[must_use]
+    pub fn subjects(&self) -> Vec<&TableName> {
+        match &self.effect {
+            Effect::CreateSchema(name)
+            | Effect::AlterSchema(name)
+            | Effect::DropSchema(name)
+            | Effect::CreateTable { table: name, .. }
+            | Effect::TruncateTable(name) => vec![name],
+            Effect::AlterTable { table, renamed, partner, .. } => {
+                [table].into_iter().chain(renamed).chain(partner).collect()
+            }
+            Effect::RenameTables(pairs) => pairs.iter().flat_map(|(old, new)| [old, new]).collect(),
+            Effect::DropTables(tables) => tables.iter().collect(),
+            Effect::NoTable(_) | Effect::Unknown => Vec::new(),
+        }
+    }
+
+    /// The kind by which filters know the statement.
+    #[must_use]
+    pub const fn event(&self) -> Option<Event> {
+        Some(match self.effect {
+            Effect::CreateSchema(_) => Event::CreateSchema,
+            Effect::AlterSchema(_) => Event::AlterSchema,
+            Effect::DropSchema(_) => Event::DropSchema,
+            Effect::CreateTable { .. } => Event::CreateTable,
+            Effect::AlterTable { event, .. } => event,
+            Effect::RenameTables(_) => Event::RenameTable,
+            Effect::TruncateTable(_) => Event::TruncateTable,
+            Effect::DropTables(_) => Event::DropTable,
+            Effect::NoTable(_) | Effect::Unknown => return None,
+        })
+    }
+
+    /// The statement with each name replaced by what `rename` makes of it, and written with its schema.
+    ///
+    /// # Errors
+    /// Those of `rename`.
+    pub fn rewritten(&self, rename: impl Fn(&TableName) -> Outcome<TableName>) -> Outcome<String> {
+        let mut text = String::new();
+        let mut copied = 0;
+
+        for (span, name) in &self.names {
+            text.push_str(&self.text[copied..span.start]);
+            // `ALTER DATABASE` may leave its name out.
+            let space = if span.is_empty() { " " } else { "" };
+            text.push_str(&format!("{space}{}", rename(name)?));
+            copied = span.end;
+        }
+        Ok(text + &self.text[copied..])
+    }
+
+    /// Whether tables may be defined after the statement as before it, although running it twice is not running it once.
+    #[must_use]
+    pub fn swaps_rows(&self) -> bool {
+        match &self.effect {
+            Effect::AlterTable { partner, .. } => partner.is_some(),
+            Effect::RenameTables(pairs) => {
+                let count = |name, side: fn(&(TableName, TableName)) -> &TableName| {
+                    pairs.iter().filter(|pair| side(pair) == name).count()
+                };
+                pairs.iter().all(|(old, _)| count(old, |pair| &pair.0) == count(old, |pair| &pair.1))
+            }
+            _ => false,
+        }
+    }
+}

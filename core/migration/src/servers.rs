@@ -1,0 +1,219 @@
+//! What a migration asks of its source and its target. The worker answers with MySQL's protocol, and the simulator with models.
+
+use crate::{error::Outcome, name::TableName, position::Position, rules::Event, statement::Dialect};
+
+/// The values of a row's key, as the source writes them in SQL. Only the source compares them.
+pub type Key = Vec<String>;
+
+/// A table of the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Table {
+    /// Its name.
+    pub name: TableName,
+    /// Its `CREATE TABLE`, without the next value of `AUTO_INCREMENT`.
+    pub definition: String,
+    /// When the table was made. It helps to tell the table from an equal one that takes its name.
+    pub created: String,
+    /// Columns that identify a row and order the table. Empty: there are none.
+    pub key: Vec<String>,
+    /// Whether a foreign key can change the key of a row, which the log does not show.
+    pub has_cascading_key: bool,
+    /// The tables whose changes cascade into this one without being logged.
+    pub cascade_parents: Vec<TableName>,
+    /// Why the table cannot be copied.
+    pub obstacle: Option<String>,
+}
+
+/// What a task takes from a source.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    /// The schemas, each with its `CREATE DATABASE`.
+    pub schemas: Vec<(TableName, String)>,
+    /// The tables, by their names.
+    pub tables: Vec<Table>,
+    /// About how many rows the tables have.
+    pub rows: u64,
+}
+
+/// Consecutive rows of a table.
+#[derive(Debug)]
+pub struct Chunk<R> {
+    /// The rows.
+    pub rows: R,
+    /// How many they are.
+    pub count: u64,
+    /// The key of the last.
+    pub last: Key,
+}
+
+/// A transaction of the source. It may have no content, and only move the position.
+#[derive(Clone, Debug)]
+pub struct Transaction<S: Servers> {
+    /// The position after it.
+    pub end: Position,
+    /// The statement with which it begins.
+    pub definition: Option<Definition<S::Context>>,
+    /// Its changes of rows, in their order.
+    pub changes: Vec<Change<S::Changes>>,
+    /// Why its events cannot be understood. It then has no content.
+    pub problem: Option<String>,
+}
+
+/// A statement in the log.
+#[derive(Clone, Debug)]
+pub struct Definition<C> {
+    /// The statement.
+    pub text: String,
+    /// The schema that its session was using, or empty.
+    pub schema: String,
+    /// How the source has read it.
+    pub dialect: Dialect,
+    /// The variables of its session.
+    pub context: C,
+}
+
+/// Changes of one kind to rows of one table.
+#[derive(Clone, Debug)]
+pub struct Change<R> {
+    /// The table, by its name in the source.
+    pub table: TableName,
+    /// An insert, an update or a delete.
+    pub event: Event,
+    /// The rows.
+    pub rows: R,
+}
+
+/// What the target may have when a change is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expectation {
+    /// What the source had before the change. A missing row, or one in the way, is an error.
+    SameRows,
+    /// A row may be missing, because a filter has left it out. It stays missing.
+    FilteredRows,
+    /// Anything. The old row is deleted if it is there, and the new one replaces what is in its way.
+    AnyRows,
+}
+
+/// Changes with their place in the target.
+#[derive(Debug)]
+pub struct Write<'a, R> {
+    /// The table, by its name in the target.
+    pub table: TableName,
+    /// The changes.
+    pub rows: &'a R,
+    /// What they may meet.
+    pub expectation: Expectation,
+}
+
+/// What the worker tells about a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Report {
+    /// The target has all changes up to this position.
+    Reached(Position),
+    /// A load begins, or is resumed.
+    Preparing,
+    /// The load has written `rows` of about `total`.
+    #[expect(missing_docs, reason = "the variant says it")]
+    Loading { rows: u64, total: u64 },
+    /// The load is done.
+    Loaded,
+    /// Something was left out on purpose.
+    LeftOut(String),
+}
+
+/// The source and the target of one subtask.
+pub trait Servers: Sized + Sync {
+    /// The rows of a chunk.
+    type Rows: Send + Sync;
+    /// The rows of a change.
+    type Changes: Send + Sync;
+    /// The variables of a session that has run a statement.
+    type Context: Send + Sync;
+    /// A consistent read of the source.
+    type Snapshot: Snapshot<Self>;
+    /// A reader of the source's log.
+    type Log: Log<Self>;
+    /// A connection to the target.
+    type Session: Session<Self>;
+
+    /// The schemas and tables that the task's rules select, as they are now.
+    fn catalog(&self) -> impl Future<Output = Outcome<Catalog>> + Send;
+
+    /// Begins a consistent read, and returns it with the position up to which it has all transactions, and none after.
+    fn snapshot(&self) -> impl Future<Output = Outcome<(Self::Snapshot, Position)>> + Send;
+
+    /// Checks a position that an operator has named. An empty text is where the task is to begin.
+    fn position(&self, text: &str) -> impl Future<Output = Outcome<Position>> + Send;
+
+    /// Starts to read the transactions after a position.
+    fn log(&self, after: &Position) -> impl Future<Output = Outcome<Self::Log>> + Send;
+
+    /// Connects to the target.
+    fn session(&self) -> impl Future<Output = Outcome<Self::Session>> + Send;
+
+    /// Takes note of progress.
+    fn report(&self, report: Report);
+}
+
+/// A consistent read of the source.
+pub trait Snapshot<S: Servers>: Send {
+    /// Begins to read a table in the order of its key, after the row with the key `after`. Fails with `Error::Redefined` if
+    /// the table is not as described.
+    fn open(&mut self, table: &Table, after: Option<&Key>) -> impl Future<Output = Outcome> + Send;
+
+    /// The next chunk of that table. `None`: the table has no more rows.
+    fn next(&mut self) -> impl Future<Output = Outcome<Option<Chunk<S::Rows>>>> + Send;
+}
+
+/// A reader of the source's log.
+pub trait Log<S: Servers>: Send {
+    /// Waits for the next transactions. Returns none now and then while the source is idle.
+    fn next(&mut self) -> impl Future<Output = Outcome<Vec<Transaction<S>>>> + Send;
+}
+
+/// A connection to the target. It is never opened again: what holds for it ends with it.
+///
+/// A subtask keeps *records* in a table of the target, each a text under a name. They are part of the session's transactions.
+pub trait Session<S: Servers>: Send {
+    /// Ends all sessions that hold a lane of this subtask.
+    fn evict(&mut self) -> impl Future<Output = Outcome> + Send;
+    /// Takes a lane until this session ends. Waits until the session that has it has ended, with all that it was running.
+    fn hold(&mut self, lane: u32) -> impl Future<Output = Outcome> + Send;
+
+    /// Begins a transaction.
+    fn begin(&mut self) -> impl Future<Output = Outcome> + Send;
+    /// Commits the transaction.
+    fn commit(&mut self) -> impl Future<Output = Outcome> + Send;
+    /// Rolls the transaction back.
+    fn roll_back(&mut self) -> impl Future<Output = Outcome> + Send;
+
+    /// Reads a record. With `locks`, nobody else can lock or change it until the transaction ends.
+    fn record(&mut self, name: &str, locks: bool) -> impl Future<Output = Outcome<Option<String>>> + Send;
+    /// Writes a record, or deletes it.
+    fn set_record(&mut self, name: &str, value: Option<&str>) -> impl Future<Output = Outcome> + Send;
+    /// The records whose names have a prefix, of all subtasks of the task. Each comes with whether it is of this subtask.
+    fn records(&mut self, prefix: &str) -> impl Future<Output = Outcome<Vec<(bool, String)>>> + Send;
+
+    /// Adds loaded rows to a table. With `replaces`, they take the place of rows that are in their way.
+    fn insert(
+        &mut self,
+        table: &TableName,
+        rows: &S::Rows,
+        replaces: bool,
+    ) -> impl Future<Output = Outcome> + Send;
+    /// Applies changes in their order.
+    fn apply(&mut self, writes: &[Write<'_, S::Changes>]) -> impl Future<Output = Outcome> + Send;
+    /// Runs a statement. One that defines data commits by itself, so it must not be run inside a transaction.
+    fn execute(&mut self, text: &str, context: Option<&S::Context>) -> impl Future<Output = Outcome> + Send;
+
+    /// The definition of a table or a schema, if it exists.
+    fn definition(&mut self, name: &TableName) -> impl Future<Output = Outcome<Option<String>>> + Send;
+    /// Whether a table has no rows, or a schema nothing in it.
+    fn is_empty(&mut self, name: &TableName) -> impl Future<Output = Outcome<bool>> + Send;
+    /// Whether a table has a unique key of exactly these columns.
+    fn has_key(
+        &mut self,
+        table: &TableName,
+        columns: &[String],
+    ) -> impl Future<Output = Outcome<bool>> + Send;
+}

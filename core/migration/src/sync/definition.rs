@@ -1,0 +1,167 @@
+//! Applies a transaction that has a statement, or that an operator has given an order about.
+//!
+//! A statement that defines data commits by itself. So the checkpoint first notes how its tables are defined. A run that finds
+//! such a note, and other definitions, knows that the statement was run.
+
+use super::{
+    Applier,
+    steps::{Condition, Step, Tables},
+};
+use crate::{
+    error::{Error, Outcome, excerpt},
+    name::TableName,
+    record::{Checkpoint, Pending, TableRecord, TableState},
+    servers::{Report, Servers, Session, Transaction},
+    statement::{Effect, Statement},
+    writer::TableEdits,
+};
+use core::hash::Hasher as _;
+use siphasher::sip::SipHasher13;
+use std::collections::BTreeSet;
+
+impl<S: Servers> Applier<'_, S> {
+    pub(super) async fn apply_alone(&mut self, transaction: &Transaction<S>) -> Outcome {
+        let Transaction { end, definition, changes, problem } = transaction;
+        let order = self.order.take();
+        if let (Some(problem), None) = (problem, order) {
+            return Err(Error::Rejected(problem.clone()));
+        }
+
+        let mut steps = Vec::new();
+        let mut edits = TableEdits::new();
+        if let Some(definition) = definition {
+            let statement = Statement::parse(&definition.text, &definition.schema, definition.dialect);
+            let is_ours = statement.subjects().iter().any(|name| self.subtask.rules.selects(name));
+            let of_others = if is_ours { self.writer.targets_of_others().await? } else { BTreeSet::new() };
+            self.unload(&statement, &of_others).await?;
+
+            let tables =
+                Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others: &of_others };
+            edits = tables.edits(&statement.effect)?;
+            if order.is_none() {
+                steps = tables.steps(&statement, &definition.text, &definition.schema)?;
+            }
+            if let Effect::NoTable(keyword) = statement.effect {
+                self.servers.report(Report::LeftOut(format!("a statement at {}: {keyword}", self.position)));
+            }
+        }
+
+        // An operator's statements that change rows share the transaction of the checkpoint.
+        let mut statements = Vec::new();
+        for text in order.iter().flat_map(|order| &order.replace) {
+            match Step::of_operator(text) {
+                Some(step) => steps.push(step),
+                None => statements.push(text.as_str()),
+            }
+        }
+        let context = definition.as_ref().map(|definition| &definition.context);
+        self.run_steps(&steps, order.map(|order| order.id), context).await?;
+
+        // The rows of a `CREATE TABLE … SELECT` also follow a statement that replaces it.
+        self.destinations.clear();
+        let keeps_rows = order.is_none_or(|order| definition.is_some() && !order.replace.is_empty());
+        let writes = if keeps_rows { self.writes(changes, &edits)? } else { Vec::new() };
+
+        let begun = self.position.to_string();
+        let obeyed = order.map(|order| order.id).or(self.writer.checkpoint.obeyed);
+        self.commit(&statements, &writes, Checkpoint { obeyed, ..self.checkpoint_at(end) }, edits).await?;
+        if order.is_some() {
+            self.servers
+                .report(Report::LeftOut(format!("the transaction at {begun}, as an operator has said")));
+        }
+        Ok(())
+    }
+
+    /// Lets the load of tables begin again before an `ALTER` of them: it may change their keys, or move rows between them.
+    async fn unload(&mut self, statement: &Statement<'_>, of_others: &BTreeSet<TableName>) -> Outcome {
+        let Effect::AlterTable { table, partner, .. } = &statement.effect else { return Ok(()) };
+        let records = [table].into_iter().chain(partner).filter_map(|name| self.writer.tables.get(name));
+        let records = Vec::from_iter(records.cloned());
+        if !self.writer.checkpoint.is_loading
+            || records.iter().all(|record| record.state == TableState::Loaded)
+        {
+            return Ok(());
+        }
+
+        for record in records.into_iter().filter(|record| record.state != TableState::Waiting) {
+            let tables = Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others };
+            let has_other_rows = self.subtask.allows_rows_in_target || tables.is_merged(&record.name)?;
+
+            let record = TableRecord { state: TableState::Partial(None), rows: 0, ..record };
+            self.save_position().await?;
+            self.writer.save_tables([record.clone()]).await?;
+            if !has_other_rows {
+                self.writer.session().execute(&format!("TRUNCATE TABLE {}", record.target), None).await?;
+                self.writer.save_tables([TableRecord { state: TableState::Waiting, ..record }]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs each step once, however often this is interrupted. `order` is the order that the steps come from.
+    async fn run_steps(
+        &mut self,
+        steps: &[Step],
+        order: Option<u64>,
+        context: Option<&S::Context>,
+    ) -> Outcome {
+        let is_at_checkpoint = self.unsaved == 0;
+        let pending =
+            self.writer.checkpoint.pending.filter(|pending| is_at_checkpoint && pending.order == order);
+
+        for (done, step) in steps.iter().enumerate().skip(pending.map_or(0, |pending| pending.done)) {
+            let (before, exists) = self.hash_definitions(&step.subjects).await?;
+
+            match pending.filter(|pending| pending.done == done).and_then(|pending| pending.before) {
+                Some(noted) if noted != before => continue,
+                Some(_) if step.swaps_rows => {
+                    return Err(Error::Rejected(format!(
+                        "a worker was interrupted at this statement, and only the rows show whether the target has run it. \
+                         Skip it if so, and otherwise replace it by itself: {}",
+                        excerpt(&step.text)
+                    )));
+                }
+                _ => {}
+            }
+
+            let is_wanted = match step.condition {
+                Condition::Always => true,
+                Condition::IfAbsent => !exists,
+                Condition::IfPresent => exists,
+                Condition::IfEmpty => exists && self.writer.session().is_empty(&step.subjects[0]).await?,
+            };
+            if !is_wanted {
+                continue;
+            }
+
+            self.note(Pending { order, done, before: Some(before) }).await?;
+            let result = self.writer.session().execute(&step.text, context).await;
+            // An operator who now mends the target must not make it look as if the statement had been run.
+            if matches!(result, Err(Error::Rejected(_))) {
+                self.note(Pending { order, done, before: None }).await?;
+            }
+            result?;
+        }
+        Ok(())
+    }
+
+    async fn note(&mut self, pending: Pending) -> Outcome {
+        self.unsaved = 0;
+        let checkpoint = Checkpoint { pending: Some(pending), ..self.checkpoint_at(&self.position) };
+        self.writer.save(checkpoint, TableEdits::new()).await
+    }
+
+    /// Returns a hash of how the target defines these, and whether it has the first.
+    async fn hash_definitions(&mut self, names: &[TableName]) -> Outcome<(u64, bool)> {
+        let mut hasher = SipHasher13::new();
+        let mut has_first = None;
+
+        for name in names {
+            let definition = self.writer.session().definition(name).await?;
+            has_first.get_or_insert(definition.is_some());
+            hasher.write(definition.unwrap_or_default().as_bytes());
+            hasher.write(&[0]);
+        }
+        Ok((hasher.finish(), has_first == Some(true)))
+    }
+}

@@ -1,0 +1,221 @@
+//! Decides what the target runs for a statement of the source, and what becomes of the records of its tables.
+
+use crate::{
+    error::{Error, Outcome, excerpt},
+    name::TableName,
+    record::{TableRecord, TableState},
+    rules::Rules,
+    statement::{Dialect, Effect, Statement},
+    writer::TableEdits,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A statement for the target, which commits by itself.
+#[derive(Debug)]
+pub(super) struct Step {
+    pub(super) text: String,
+    /// The tables or the schema that it changes.
+    pub(super) subjects: Vec<TableName>,
+    pub(super) condition: Condition,
+    /// See [`Statement::swaps_rows`].
+    pub(super) swaps_rows: bool,
+}
+
+/// When a step is run, by its first subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    Always,
+    IfAbsent,
+    IfPresent,
+    IfEmpty,
+}
+
+impl Step {
+    fn new(text: String, subject: TableName, condition: Condition) -> Self {
+        Self { text, subjects: vec![subject], condition, swaps_rows: false }
+    }
+
+    /// The step for an operator's statement. `None`: the statement defines no table or schema.
+    pub(super) fn of_operator(text: &str) -> Option<Self> {
+        let statement = Statement::parse(text, "", Dialect::default());
+        let subjects = Vec::from_iter(statement.subjects().into_iter().cloned());
+
+        let swaps_rows = statement.swaps_rows();
+        (!subjects.is_empty()).then(|| Self {
+            text: text.to_owned(),
+            subjects,
+            condition: Condition::Always,
+            swaps_rows,
+        })
+    }
+}
+
+/// What is known of the tables of a task.
+pub(super) struct Tables<'a> {
+    pub(super) rules: &'a Rules,
+    pub(super) records: &'a BTreeMap<TableName, TableRecord>,
+    /// The tables of the target that other sources are copied to.
+    pub(super) of_others: &'a BTreeSet<TableName>,
+}
+
+impl Tables<'_> {
+    /// Whether the table's target also has the rows of another table.
+    pub(super) fn is_merged(&self, name: &TableName) -> Outcome<bool> {
+        let target = self.rules.route(name)?;
+        let has_sibling = self.records.values().any(|record| record.target == target && record.name != *name);
+        Ok(has_sibling || self.of_others.contains(&target))
+    }
+
+    /// The name in the target of a table that has its target for itself.
+    fn own_target(&self, name: &TableName, text: &str) -> Outcome<TableName> {
+        let target = self.rules.route(name)?;
+        if self.is_merged(name)? {
+            let why =
+                format!("several tables are merged into {target}, and this is for one: {}", excerpt(text));
+            return Err(Error::Rejected(why));
+        }
+        Ok(target)
+    }
+
+    fn in_schema<'a>(&'a self, schema: &'a TableName) -> impl Iterator<Item = &'a TableName> {
+        self.records.keys().filter(|name| name.schema == schema.schema)
+    }
+
+    /// The steps for a statement, whose text is `text`. `schema` is the one that its session was using.
+    pub(super) fn steps(&self, statement: &Statement<'_>, text: &str, schema: &str) -> Outcome<Vec<Step>> {
+        let qualified = statement.rewritten(|name| Ok(name.clone()))?;
+        let passes = |name: &TableName| {
+            self.rules
+                .passes(name, statement.event(), &[text, &qualified])
+                .map_err(|error| Error::Rejected(format!("{error}: {}", excerpt(text))))
+        };
+        let is_taken = |name: &TableName| Ok::<_, Error>(self.rules.selects(name) && passes(name)?);
+        let routed = || statement.rewritten(|name| self.rules.route(name));
+        let drop_table = |name: &TableName| {
+            let target = self.own_target(name, text)?;
+            Ok::<_, Error>(Step::new(format!("DROP TABLE {target}"), target, Condition::IfPresent))
+        };
+
+        let mut steps = Vec::new();
+        match &statement.effect {
+            Effect::NoTable(_) => {}
+            Effect::Unknown if !passes(&TableName::of_schema(schema))? => {}
+            Effect::Unknown => {
+                return Err(Error::Rejected(format!("this statement is not understood: {}", excerpt(text))));
+            }
+
+            Effect::DropTables(names) => {
+                for name in names {
+                    if is_taken(name)? {
+                        steps.push(drop_table(name)?);
+                    }
+                }
+            }
+            Effect::RenameTables(_) | Effect::AlterTable { .. } => {
+                steps.extend(self.change_in_place(statement, text, is_taken)?);
+            }
+
+            _ if !is_taken(statement.subjects()[0])? => {}
+            Effect::CreateSchema(name) => {
+                steps.push(Step::new(routed()?, self.rules.route(name)?, Condition::IfAbsent))
+            }
+            Effect::AlterSchema(name) => {
+                steps.push(Step::new(routed()?, self.rules.route(name)?, Condition::IfPresent))
+            }
+            // The target's schema may have tables that are not from here.
+            Effect::DropSchema(name) => {
+                steps = self.in_schema(name).map(drop_table).collect::<Outcome<_>>()?;
+                let target = self.rules.route(name)?;
+                steps.push(Step::new(format!("DROP DATABASE {target}"), target, Condition::IfEmpty));
+            }
+            Effect::CreateTable { table, replaces } => {
+                let target = self.rules.route(table)?;
+                let schema = TableName::of_schema(&target.schema);
+                steps.push(Step::new(
+                    format!("CREATE DATABASE IF NOT EXISTS {schema}"),
+                    schema,
+                    Condition::IfAbsent,
+                ));
+                steps.extend(replaces.then(|| drop_table(table)).transpose()?);
+                steps.push(Step::new(routed()?, target, Condition::IfAbsent));
+            }
+            Effect::TruncateTable(name) => {
+                let target = self.own_target(name, text)?;
+                steps.push(Step::new(format!("TRUNCATE TABLE {target}"), target, Condition::Always));
+            }
+        }
+        Ok(steps)
+    }
+
+    /// The step for a statement that alters or renames tables.
+    fn change_in_place(
+        &self,
+        statement: &Statement<'_>,
+        text: &str,
+        is_taken: impl Fn(&TableName) -> Outcome<bool>,
+    ) -> Outcome<Option<Step>> {
+        let mut subjects = Vec::new();
+        let mut left_out = None;
+        for name in statement.subjects() {
+            if is_taken(name)? {
+                subjects.push(self.own_target(name, text)?);
+            } else {
+                left_out = Some(name);
+            }
+        }
+
+        match left_out {
+            Some(_) if subjects.is_empty() => Ok(None),
+            Some(name) => Err(Error::Rejected(format!(
+                "it moves rows between {name}, which the task leaves out, and a table that it takes: {}",
+                excerpt(text)
+            ))),
+            None => {
+                let text = statement.rewritten(|name| self.rules.route(name))?;
+                Ok(Some(Step {
+                    text,
+                    subjects,
+                    condition: Condition::Always,
+                    swaps_rows: statement.swaps_rows(),
+                }))
+            }
+        }
+    }
+
+    /// The records that change with a statement. They follow the source, whatever the target runs.
+    pub(super) fn edits(&self, effect: &Effect) -> Outcome<TableEdits> {
+        let mut edits = TableEdits::new();
+        let record = |name: &TableName, state| {
+            let target = self.rules.selects(name).then(|| self.rules.route(name)).transpose()?;
+            Ok::<_, Error>(target.map(|target| TableRecord { name: name.clone(), target, state, rows: 0 }))
+        };
+        let mut rename = |old: &TableName, new: &TableName| {
+            let known = edits.insert(old.clone(), None).unwrap_or_else(|| self.records.get(old).cloned());
+            let state = known.map_or(TableState::Loaded, |known| known.state);
+            record(new, state).map(|record| _ = edits.insert(new.clone(), record))
+        };
+
+        match effect {
+            Effect::RenameTables(pairs) => pairs.iter().try_for_each(|(old, new)| rename(old, new))?,
+            Effect::AlterTable { table, renamed: Some(new), .. } => rename(table, new)?,
+            // MySQL also logs a `CREATE TABLE IF NOT EXISTS` of a table that exists.
+            Effect::CreateTable { table, replaces } if *replaces || !self.records.contains_key(table) => {
+                edits.insert(table.clone(), record(table, TableState::Loaded)?);
+            }
+            Effect::DropTables(names) => edits.extend(names.iter().map(|name| (name.clone(), None))),
+            Effect::DropSchema(schema) => {
+                edits.extend(self.in_schema(schema).map(|name| (name.clone(), None)))
+            }
+            Effect::CreateTable { .. }
+            | Effect::AlterTable { .. }
+            | Effect::TruncateTable(_)
+            | Effect::CreateSchema(_)
+            | Effect::AlterSchema(_)
+            | Effect::NoTable(_)
+            | Effect::Unknown => {}
+        }
+
+        edits.retain(|name, record| record.as_ref() != self.records.get(name));
+        Ok(edits)
+    }
+}

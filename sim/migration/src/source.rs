@@ -1,0 +1,180 @@
+//! The source: a database that is written to at random, with its log and all its past states.
+
+use crate::database::{Database, IDS, KeyKind, Row, RowChange};
+use quorate_base::random::Rng;
+use quorate_migration::{name::TableName, position::Position};
+
+/// A transaction has this many bytes in the log. Events without content may follow it within them.
+const TRANSACTION_BYTES: u64 = 10;
+
+/// The tables at the start, which are never renamed or dropped. Each child's name comes before that of its parent.
+const LASTING: [&str; 8] = [
+    "`shop`.`a_child` Id 1 REFERENCES `shop`.`parent`",
+    "`shop`.`a_keyed_child` ParentAndId 1 REFERENCES `shop`.`parent`",
+    "`shop`.`parent` Id 1",
+    "`shop`.`tree` Id 1 REFERENCES `shop`.`tree`",
+    "`shop`.`keyless` None 1",
+    "`shard`.`t1` Id 1",
+    "`shard`.`t2` Id 1",
+    "`ignored`.`t` Id 1",
+];
+/// The schemas of tables that come and go.
+const PASSING_SCHEMAS: [&str; 2] = ["app", "extra"];
+
+/// A transaction in the log.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Logged {
+    pub(crate) statement: Option<String>,
+    /// Each with its table, and the number of that table's columns.
+    pub(crate) changes: Vec<(TableName, u64, RowChange)>,
+}
+
+pub(crate) struct Source {
+    /// The state before each transaction, and the present one.
+    pub(crate) states: Vec<Database>,
+    pub(crate) log: Vec<Logged>,
+    /// Whether it is followed by transaction ids.
+    pub(crate) has_gtids: bool,
+    /// Counts failovers, each of which brings other files.
+    pub(crate) server: u64,
+}
+
+pub(crate) fn chance(rng: &mut Rng, one_in: u64) -> bool {
+    rng.range(1, one_in) == 1
+}
+
+pub(crate) fn pick<T>(rng: &mut Rng, items: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut items = Vec::from_iter(items);
+    let last = items.len().checked_sub(1)?;
+    Some(items.swap_remove(rng.range(0, last as u64) as usize))
+}
+
+/// The shard of a table's rows.
+pub(crate) fn shard_of(name: &TableName) -> u64 {
+    u64::from(name.table == "t2" && name.schema == "shard")
+}
+
+impl Source {
+    pub(crate) fn new(rng: &mut Rng) -> Self {
+        let mut database = Database::default();
+        database
+            .schemas
+            .extend(["shop", "shard", "ignored"].into_iter().chain(PASSING_SCHEMAS).map(String::from));
+        for table in LASTING.into_iter().chain(["`app`.`t0` Id 1", "`app`.`t1` Id 1", "`extra`.`t0` Id 1"]) {
+            database.execute(&format!("CREATE TABLE {table}")).expect("the names differ");
+        }
+
+        for _ in 0..rng.range(0, 250) {
+            change_row(rng, &mut database, true);
+        }
+        Self { states: vec![database], log: Vec::new(), has_gtids: chance(rng, 2), server: 1 }
+    }
+
+    pub(crate) fn now(&self) -> &Database {
+        self.states.last().expect("there is a first state")
+    }
+
+    /// The position after so many transactions. `is_padded`: behind the events without content that follow them.
+    pub(crate) fn position(&self, count: usize, is_padded: bool) -> Position {
+        // Offsets of an earlier server are higher, so that none can be compared by mistake.
+        let log = format!("log.{}", 1_000 - self.server);
+        let offset = count as u64 * TRANSACTION_BYTES + u64::from(is_padded);
+        let gtids = self.has_gtids.then(|| format!("0-1-{count}").parse().expect("that is an id"));
+        Position { log, offset, fingerprint: None, gtids }
+    }
+
+    /// How many transactions are before a position.
+    pub(crate) const fn count(position: &Position) -> usize {
+        (position.offset / TRANSACTION_BYTES) as usize
+    }
+
+    /// Commits a random transaction. One in `statements` defines something.
+    pub(crate) fn write(&mut self, rng: &mut Rng, statements: u64) {
+        let mut database = self.now().clone();
+        let mut logged = Logged::default();
+
+        if chance(rng, statements) {
+            let text = statement(rng, &database);
+            if database.execute(&text).is_err() {
+                return;
+            }
+            // `CREATE TABLE … SELECT` has its rows in the same transaction.
+            let created = database
+                .tables
+                .keys()
+                .find(|name| text.starts_with(&format!("CREATE TABLE {name}")))
+                .cloned();
+            if let Some(name) = created.filter(|_| chance(rng, 2)) {
+                logged
+                    .changes
+                    .extend((0..3).filter_map(|_| change_row_of(rng, &mut database, name.clone(), true)));
+            }
+            logged.statement = Some(text);
+        } else {
+            logged.changes.extend((0..rng.range(1, 4)).filter_map(|_| change_row(rng, &mut database, false)));
+        }
+
+        self.states.push(database);
+        self.log.push(logged);
+    }
+}
+
+/// A statement, which may fail.
+fn statement(rng: &mut Rng, database: &Database) -> String {
+    let schema = PASSING_SCHEMAS[usize::from(chance(rng, 3))];
+    let [one, other] = [(); 2].map(|()| TableName::new(schema, format!("t{}", rng.range(0, 2))));
+    let lasting =
+        pick(rng, database.tables.keys().filter(|name| name.schema != "shard")).expect("tables last");
+
+    match rng.range(0, 15) {
+        0..=2 => format!("CREATE TABLE {one} {} 1", if chance(rng, 3) { "None" } else { "Id" }),
+        3 => format!("DROP TABLE {one}"),
+        4 => format!("DROP TABLE {one}, {other}"),
+        5 => format!("TRUNCATE TABLE {one}"),
+        6 | 7 => format!("RENAME TABLE {one} TO {other}"),
+        8 => format!("RENAME TABLE {one} TO `{schema}`.`x`, {other} TO {one}, `{schema}`.`x` TO {other}"),
+        9 | 10 => format!("ALTER TABLE {one} REVERSE"),
+        11 | 12 => format!("ALTER TABLE {lasting} ADD"),
+        13 if database.schemas.contains("extra") => "DROP DATABASE `extra`".to_owned(),
+        13 | 14 => "CREATE DATABASE `extra`".to_owned(),
+        _ => "GRANT ALL ON *.* TO someone".to_owned(),
+    }
+}
+
+fn change_row(rng: &mut Rng, database: &mut Database, inserts: bool) -> Option<(TableName, u64, RowChange)> {
+    let name = pick(rng, database.tables.keys())?.clone();
+    change_row_of(rng, database, name, inserts)
+}
+
+/// Inserts, updates or deletes a row, unless its key or its parent forbids that.
+fn change_row_of(
+    rng: &mut Rng,
+    database: &mut Database,
+    name: TableName,
+    inserts: bool,
+) -> Option<(TableName, u64, RowChange)> {
+    let table = &database.tables[&name];
+    let old = pick(rng, &table.rows).copied().filter(|_| !inserts && !chance(rng, 3));
+    let parent =
+        table.parent.as_ref().and_then(|parent| pick(rng, &database.tables[parent].rows)).map(|row| row.id);
+    // Rows without a key are often equal.
+    let ids = if table.key == KeyKind::None { 3 } else { IDS };
+    let fresh = Row { shard: shard_of(&name), id: rng.range(0, ids - 1), parent, value: rng.range(0, ids) };
+
+    let new = match (old, rng.range(0, 3)) {
+        (None, _) if table.key == KeyKind::ParentAndId && parent.is_none() => return None,
+        (None, _) => Some(fresh),
+        (Some(_), 0) => None,
+        (Some(old), 1) if table.parent.as_ref() != Some(&name) => Some(Row { id: fresh.id, ..old }),
+        (Some(old), _) => Some(Row { value: fresh.value, ..old }),
+    };
+    let is_in_the_way = |new: &Row| table.find(new).is_some_and(|place| Some(table.rows[place]) != old);
+    if table.key != KeyKind::None && new.as_ref().is_some_and(is_in_the_way) {
+        return None;
+    }
+
+    let change = RowChange { old, new };
+    let columns = table.columns;
+    database.change(&name, change, true).expect("the change is allowed");
+    Some((name, columns, change))
+}

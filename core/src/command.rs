@@ -5,8 +5,7 @@
 use crate::{
     config::LeaseTimes,
     level::{
-        FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, SOURCES_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL,
-        USERS_LEVEL,
+        FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL,
     },
     limits::{CANCEL_TIMEOUT_MS, LARGE_REQUEST_BYTES, REQUEST_BYTES, SESSION_TTL_MS, TIMESTAMPS},
     mark::{self, CoverageMark},
@@ -481,7 +480,7 @@ impl Command {
             Self::Catalog { request, .. } => profile(level_of(request), Client),
             Self::Keys { request, .. } => profile(keys::level(request), Client),
             Self::Jobs { .. } => profile(JOBS_LEVEL, Client),
-            Self::Sources { .. } => profile(SOURCES_LEVEL, Client),
+            Self::Sources { request } => profile(sources::level(request), Client),
             Self::As { command, .. } if command.level() > USERS_LEVEL => profile(command.level(), Client),
             Self::As { .. } => profile(USERS_LEVEL, Client),
         }

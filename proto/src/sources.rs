@@ -12,11 +12,17 @@ impl pb::Source {
     /// The source's path, or its server as `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
-        match self.upstream() {
-            Some(pb::source_config::Upstream::File(it)) => it.path.clone(),
-            Some(pb::source_config::Upstream::Mysql(it)) => format!("{}:{}", it.host, it.port),
-            None => String::new(),
+        match (self.upstream(), self.server()) {
+            (Some(pb::source_config::Upstream::File(it)), _) => it.path.clone(),
+            (_, Some(it)) => format!("{}:{}", it.host, it.port),
+            (_, None) => String::new(),
         }
+    }
+
+    /// The source's server, unless it is a file.
+    #[must_use]
+    pub fn server(&self) -> Option<&pb::MysqlUpstream> {
+        self.upstream()?.server()
     }
 
     /// Where the source's data comes from.
@@ -32,8 +38,24 @@ impl pb::source_config::Upstream {
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::File(_) => "file",
-            Self::Mysql(_) => "mysql",
+            Self::Mysql(_) | Self::MysqlTls(_) => "mysql",
         }
+    }
+
+    /// The server, unless this is a file.
+    #[must_use]
+    pub const fn server(&self) -> Option<&pb::MysqlUpstream> {
+        match self {
+            Self::File(_) => None,
+            Self::Mysql(server) => Some(server),
+            Self::MysqlTls(it) => it.server.as_ref(),
+        }
+    }
+
+    /// The files for TLS, if the server is behind it.
+    #[must_use]
+    pub const fn tls(&self) -> Option<&pb::TlsUpstream> {
+        if let Self::MysqlTls(it) = self { Some(it) } else { None }
     }
 }
 
@@ -47,7 +69,7 @@ impl pb::Subtask {
     /// See [`pb::SourceStatus::lacks_beginning`].
     #[must_use]
     pub fn lacks_beginning_in(&self, source: &pb::Source) -> bool {
-        let is_server = matches!(source.upstream(), Some(pb::source_config::Upstream::Mysql(_)));
+        let is_server = source.server().is_some();
         let follows = self.mode() <= pb::TaskMode::Incremental && self.expected() == Stage::Running;
         is_server && follows && self.from.is_empty() && !self.begun
     }

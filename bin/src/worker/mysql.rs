@@ -1,29 +1,34 @@
 //! Connects to a MySQL or MariaDB server, and checks what DM checks before it follows one
 //! (<https://docs.pingcap.com/tidb/v6.1/dm-precheck>): the version, `server_id`, the binary log, and the rights to read it.
 
-use super::{Outcome, Position};
+use super::{
+    Outcome, Position,
+    endpoint::{ANSWER_TIMEOUT, Endpoint, to_worker},
+};
 use futures::TryStreamExt as _;
 use mysql_async::{
-    BinlogStream, BinlogStreamRequest, Conn, Error, Opts, OptsBuilder, Row,
-    binlog::{EventType, events::Event},
+    BinlogStream, BinlogStreamRequest, Conn, Error, GnoInterval, Row, Sid,
+    binlog::{
+        BinlogVersion, EventType,
+        events::{Event, RotateEvent},
+    },
     prelude::{FromRow, Queryable as _},
 };
+use quorate_migration::{
+    gtid::GtidSet,
+    task::{Database, Tls},
+};
 use quorate_net::{rt, worker::WorkerError};
-use quorate_proto::v1 as pb;
+use quorate_proto::v1::source_config::Upstream;
 use std::{
     collections::{BTreeMap, HashMap},
     time::Duration,
 };
 
-/// The time limit for a connection with its checks, and between two packets of the log. The server is asked for a heartbeat
-/// every third of this time.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Server errors that no retry mends: a wrong password, a missing right (twice), and a position that the log does not have.
-const LASTING: [u16; 4] = [1045, 1044, 1227, 1236];
-/// `ER_PARSE_ERROR`.
-const SYNTAX: u16 = 1064;
-/// The largest event. It can be larger than the server's own `max_allowed_packet`: an update has its row twice.
-const EVENT_BYTES: usize = 1024 * 1024 * 1024;
+/// How long a server may send nothing of its log before it sends a heartbeat.
+const HEARTBEAT: Duration = Duration::from_secs(ANSWER_TIMEOUT.as_secs() / 3);
+/// Where the first event of a log is.
+pub(super) const FIRST_OFFSET: u64 = 4;
 /// Settings, with what they must be where the server has them.
 const NEEDED: [(&str, &[&str]); 5] = [
     ("log_bin", &["ON"]),
@@ -34,22 +39,49 @@ const NEEDED: [(&str, &[&str]); 5] = [
     ("binlog_row_value_options", &[""]),
 ];
 
-type Settings = BTreeMap<String, String>;
+/// The global variables of a server.
+#[derive(Clone, Debug)]
+pub(super) struct Settings(BTreeMap<String, String>);
+
+impl Settings {
+    pub(super) async fn read(connection: &mut Conn) -> mysql_async::Result<Self> {
+        let all: Vec<(String, Option<String>)> = connection.query("SHOW GLOBAL VARIABLES").await?;
+        Ok(Self(all.into_iter().map(|(name, value)| (name, value.unwrap_or_default())).collect()))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    pub(super) fn flavor(&self) -> Flavor {
+        if self.get("version").is_some_and(|it| it.contains("MariaDB")) {
+            Flavor::MariaDb
+        } else {
+            Flavor::MySql
+        }
+    }
+
+    pub(super) fn is_at_least(&self, least: [u32; 3]) -> bool {
+        let parts = self.get("version").unwrap_or_default().split(['.', '-']);
+        Vec::from_iter(parts.map_while(|part| part.parse::<u32>().ok()))[..] >= least[..]
+    }
+
+    /// The statement that shows where the log ends. MySQL has renamed it.
+    pub(super) fn status_query(&self) -> &'static str {
+        let is_renamed = self.flavor() == Flavor::MySql && self.is_at_least([8, 2, 0]);
+        if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }
+    }
+
+    /// Whether the log has the rows that foreign keys change, as it has from MySQL 9.6 on.
+    pub(super) fn logs_cascades(&self) -> bool {
+        self.get("innodb_native_foreign_keys") == Some("OFF")
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flavor {
     MySql,
     MariaDb,
-}
-
-impl Flavor {
-    fn of(settings: &Settings) -> Self {
-        if settings.get("version").is_some_and(|it| it.contains("MariaDB")) {
-            Self::MariaDb
-        } else {
-            Self::MySql
-        }
-    }
 }
 
 /// A collation of a server, with its character set.
@@ -79,73 +111,59 @@ impl Log {
 
 #[derive(Clone)]
 pub(crate) struct Server {
-    options: Opts,
-    /// `user@host:port`.
-    name: String,
+    pub(super) endpoint: Endpoint,
     flavor: String,
-    enable_gtid: bool,
+    /// Whether the source asks to be followed by transaction ids.
+    pub(super) enable_gtid: bool,
 }
 
 impl Server {
-    pub(crate) fn new(upstream: &pb::MysqlUpstream, password: &str) -> Self {
-        let pb::MysqlUpstream { host, port, user, flavor, enable_gtid } = upstream;
-        let options = OptsBuilder::default().ip_or_hostname(host).tcp_port(*port as u16).prefer_socket(false);
-        let options = options.user(Some(user)).pass(Some(password).filter(|it| !it.is_empty()));
-        let options = options.max_allowed_packet(Some(EVENT_BYTES)).into();
+    /// `None`: the source is no server.
+    pub(crate) fn of(upstream: &Upstream, password: &str) -> Option<Self> {
+        let server = upstream.server()?;
+        let tls = upstream.tls().map(|it| Tls {
+            ca: it.ca.clone(),
+            certificate: it.certificate.clone(),
+            key: it.key.clone(),
+        });
+        let database = Database {
+            host: server.host.clone(),
+            port: server.port as u16,
+            user: server.user.clone(),
+            tls,
+            session: BTreeMap::new(),
+        };
 
-        Self {
-            options,
-            name: format!("{user}@{host}:{port}"),
-            flavor: flavor.clone(),
-            enable_gtid: *enable_gtid,
-        }
+        let endpoint = Endpoint::new(&database, password);
+        Some(Self { endpoint, flavor: server.flavor.clone(), enable_gtid: server.enable_gtid })
     }
 
-    /// Sorts an error of the library into lasting and passing.
-    fn classify(&self, error: &Error) -> WorkerError {
-        match error {
-            Error::Server(it) if LASTING.contains(&it.code) => {
-                WorkerError::Lasting(format!("{}: {it}", self.name))
-            }
-            _ => WorkerError::Passing(format!("{}: {error}", self.name)),
-        }
+    fn name(&self) -> &str {
+        &self.endpoint.name
     }
 
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Outcome<T> {
-        let silent = || WorkerError::Passing(format!("{}: no answer within {ANSWER_TIMEOUT:?}", self.name));
-        rt::timeout(ANSWER_TIMEOUT, work).await.ok_or_else(silent)?.map_err(|error| self.classify(&error))
+        self.endpoint.in_time(work).await.map_err(to_worker)
     }
 
     /// Connects, and checks the server's settings. Returns the connection and the settings.
-    async fn connect(&self) -> Outcome<(Conn, Settings)> {
-        if self.enable_gtid {
-            let why =
-                "enable-gtid is true: the worker that comes with Quorate follows positions; set it to false";
-            return Err(WorkerError::Lasting(why.to_owned()));
-        }
+    pub(super) async fn connect(&self) -> Outcome<(Conn, Settings)> {
+        let mut connection = self.endpoint.connect().await.map_err(to_worker)?;
+        let settings = self.in_time(Settings::read(&mut connection)).await?;
 
-        let mut connection = self.in_time(Conn::new(self.options.clone())).await?;
-        let settings: Vec<(String, Option<String>)> =
-            self.in_time(connection.query("SHOW GLOBAL VARIABLES")).await?;
-        let settings: BTreeMap<_, _> =
-            settings.into_iter().map(|(name, value)| (name, value.unwrap_or_default())).collect();
-
-        let wrong = mistakes(&settings, &self.flavor);
+        let wrong = self.mistakes(&settings);
         if wrong.is_empty() {
             Ok((connection, settings))
         } else {
-            Err(WorkerError::Lasting(format!("{}: {}", self.name, wrong.join("; "))))
+            Err(WorkerError::Lasting(format!("{}: {}", self.name(), wrong.join("; "))))
         }
     }
 
     /// Runs a query on a connection of its own.
     pub(super) async fn ask<T: FromRow + Send + 'static>(&self, query: &str) -> Outcome<Vec<T>> {
-        self.in_time(async {
-            let mut connection = Conn::new(self.options.clone()).await?;
-            let rows = connection.query(query).await?;
-            connection.disconnect().await.map(|()| rows)
-        })
-        .await
+        let mut connection = self.endpoint.connect().await.map_err(to_worker)?;
+        let rows = self.in_time(connection.query(query)).await?;
+        self.in_time(connection.disconnect()).await.map(|()| rows)
     }
 
     /// The character set of each collation, by its id.
@@ -160,62 +178,63 @@ impl Server {
 
     /// The position at which the server's log ends.
     pub(super) async fn position(&self) -> Outcome<Position> {
-        let (mut connection, _) = self.connect().await?;
-        let status = async {
-            match connection.query_first::<Row, _>("SHOW MASTER STATUS").await {
-                // MySQL 8.4 has renamed the statement.
-                Err(Error::Server(it)) if it.code == SYNTAX => {
-                    connection.query_first("SHOW BINARY LOG STATUS").await
-                }
-                row => row,
-            }
-        };
+        let (mut connection, settings) = self.connect().await?;
+        let status = self.in_time(connection.query_first(settings.status_query())).await?;
+        self.position_in(status.as_ref())
+    }
 
-        let position = |row: Row| {
+    /// The position in the answer to [`Settings::status_query`].
+    pub(super) fn position_in(&self, status: Option<&Row>) -> Outcome<Position> {
+        let position = |row: &Row| {
             Some(Position { log: row.get_opt(0)?.ok()?, offset: row.get_opt(1)?.ok()?, fingerprint: None })
         };
-        let missing = || WorkerError::Lasting(format!("{}: it names no binary log", self.name));
-        self.in_time(status).await?.and_then(position).ok_or_else(missing)
+        let missing = || WorkerError::Lasting(format!("{}: it names no binary log", self.name()));
+        status.and_then(position).ok_or_else(missing)
     }
 
     /// Opens the server's log at `from`, and fails if `from` has the fingerprint of another log. Also returns `from` with its
     /// fingerprint.
     pub(super) async fn log(&self, from: &Position) -> Outcome<(Log, Position)> {
-        let mut log = self.request_log(from).await?;
+        let (log, start) = self.request_log(from, None).await?;
 
-        // A server begins with the name of the log and with its description, wherever it is asked to begin.
-        let description = loop {
-            let event = log.next().await?;
-            let event =
-                event.ok_or_else(|| WorkerError::Passing(format!("{}: it sends no log", self.name)))?;
-            if event.header().event_type_raw() == EventType::FORMAT_DESCRIPTION_EVENT as u8 {
-                break event;
-            }
-        };
-
-        let found = Log::fingerprint(&description);
+        let found = start.fingerprint.unwrap_or_default();
         if let Some(known) = from.fingerprint.as_ref().filter(|known| **known != found) {
             return Err(WorkerError::Lasting(format!(
                 "{} has another {} than the one that was read: it was begun by {found}, not by {known}. \
                  Bring that server back and resume, or name the same place in this log with `quorate task skip --to`",
-                self.name, from.log
+                self.name(),
+                from.log
             )));
         }
         Ok((log, Position { fingerprint: Some(found), ..from.clone() }))
     }
 
-    async fn request_log(&self, from: &Position) -> Outcome<Log> {
+    /// Opens the server's log at the first transaction that is not among `gtids`. Also returns the start of that file.
+    pub(super) async fn log_after(&self, gtids: &GtidSet) -> Outcome<(Log, Position)> {
+        self.request_log(&Position::default(), Some(gtids)).await
+    }
+
+    /// Returns the log, and the start of the file that it begins in.
+    async fn request_log(&self, from: &Position, gtids: Option<&GtidSet>) -> Outcome<(Log, Position)> {
         let (mut connection, settings) = self.connect().await?;
+        let flavor = settings.flavor();
 
         // With capability 4, MariaDB sends its own events as they are.
-        let period = (ANSWER_TIMEOUT / 3).as_nanos();
-        let variables = format!("SET @master_heartbeat_period = {period}, @mariadb_slave_capability = 4");
+        let mut variables =
+            format!("SET @master_heartbeat_period = {}, @mariadb_slave_capability = 4", HEARTBEAT.as_nanos());
+        // The id is random, because a server ends the connection of a replica when another comes with the same id.
+        let mut request = BinlogStreamRequest::new(rt::random() as u32 | 1 << 31)
+            .with_filename(from.log.as_bytes())
+            .with_pos(from.offset.max(FIRST_OFFSET));
+        match (gtids, flavor) {
+            (None, _) => {}
+            (Some(gtids), Flavor::MySql) => request = request.with_gtid().with_gtid_set(sids(gtids)),
+            (Some(gtids), Flavor::MariaDb) => {
+                variables += &format!(", @slave_connect_state = '{gtids}', @slave_gtid_strict_mode = 1");
+            }
+        }
         self.in_time(connection.query_drop(variables)).await?;
 
-        // The id is random, because a server ends the connection of a replica when another comes with the same id.
-        let id = rt::random() as u32 | 1 << 31;
-        let request =
-            BinlogStreamRequest::new(id).with_filename(from.log.as_bytes()).with_pos(from.offset.max(4));
         let events =
             self.in_time(connection.get_binlog_stream(request)).await.map_err(|error| match error {
                 WorkerError::Lasting(why) => {
@@ -223,8 +242,23 @@ impl Server {
                 }
                 passing => passing,
             })?;
+        let mut log = Log { server: self.clone(), events, flavor };
 
-        Ok(Log { server: self.clone(), events, flavor: Flavor::of(&settings) })
+        // A server begins with the name of the log and with its description, wherever it is asked to begin.
+        let mut start = Position { offset: FIRST_OFFSET, ..Position::default() };
+        while start.fingerprint.is_none() {
+            let event = log.next().await?;
+            let event =
+                event.ok_or_else(|| WorkerError::Passing(format!("{}: it sends no log", self.name())))?;
+
+            let kind = event.header().event_type_raw();
+            if kind == EventType::ROTATE_EVENT as u8 {
+                start.log = first_log_name(&event)?;
+            } else if kind == EventType::FORMAT_DESCRIPTION_EVENT as u8 {
+                start.fingerprint = Some(Log::fingerprint(&event));
+            }
+        }
+        Ok((log, start))
     }
 
     /// Tries all that a worker would do, and says what was found.
@@ -237,47 +271,78 @@ impl Server {
             let position = self.position().await?;
             self.log(&position).await?;
 
-            let note = match settings.get("binlog_row_metadata").map(String::as_str) {
+            let note = match settings.get("binlog_row_metadata") {
                 Some("FULL") => "",
                 Some(_) => "; without binlog_row_metadata=FULL columns have no names",
                 None => "; its log has no names, signs or character sets, so text is copied as hex",
             };
             Ok(format!(
                 "{} is {}, and its log is at {position}{note}",
-                self.name,
-                settings.get("version").map_or("", |it| it)
+                self.name(),
+                settings.get("version").unwrap_or_default()
             ))
         };
         tried.await.map_err(|(WorkerError::Passing(why) | WorkerError::Lasting(why))| why)
     }
+
+    /// Lists what keeps a worker from following a server with these settings.
+    fn mistakes(&self, settings: &Settings) -> Vec<String> {
+        let (found, least) = match settings.flavor() {
+            Flavor::MariaDb => ("mariadb", [10, 1, 2]),
+            Flavor::MySql => ("mysql", [5, 6, 0]),
+        };
+
+        let mut wrong = Vec::new();
+        if !settings.is_at_least(least) {
+            let version = settings.get("version").unwrap_or_default();
+            wrong.push(format!(
+                "version is {version}: it must be at least {}.{}.{}",
+                least[0], least[1], least[2]
+            ));
+        }
+
+        if !self.flavor.is_empty() && self.flavor != found {
+            wrong.push(format!("flavor is {}: the server is {found}", self.flavor));
+        }
+        if settings.get("server_id").is_none_or(|id| id == "0") {
+            wrong.push("server_id is 0: it must be set".to_owned());
+        }
+        if let Some(mode) = settings.get("gtid_mode").filter(|mode| self.enable_gtid && *mode != "ON") {
+            wrong.push(format!("gtid_mode is {mode}: it must be ON for enable-gtid"));
+        }
+        for (name, right) in NEEDED {
+            let found =
+                settings.get(name).filter(|value| !right.iter().any(|it| value.eq_ignore_ascii_case(it)));
+            wrong.extend(found.map(|value| format!("{name} is {value}: it must be {:?}", right[0])));
+        }
+        wrong
+    }
 }
 
-/// Lists what keeps a worker from following a server with these settings.
-fn mistakes(settings: &Settings, flavor: &str) -> Vec<String> {
-    let version = settings.get("version").map_or("", |it| it);
-    let (found, least) = match Flavor::of(settings) {
-        Flavor::MariaDb => ("mariadb", [10, 1, 2]),
-        Flavor::MySql => ("mysql", [5, 6, 0]),
-    };
-    let numbers: Vec<u32> = version.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
+/// The name in the rotation with which a server begins. The library cannot know yet whether a checksum follows it.
+fn first_log_name(rotation: &Event) -> Outcome<String> {
+    let mut bytes = Vec::new();
+    rotation.write(BinlogVersion::Version4, &mut bytes)?;
+    let has_checksum = bytes.split_last_chunk().is_some_and(|(rest, last)| {
+        let mut checksum = flate2::Crc::new();
+        checksum.update(rest);
+        checksum.sum() == u32::from_le_bytes(*last)
+    });
 
-    let mut wrong = Vec::new();
-    if numbers[..] < least[..] {
-        wrong.push(format!(
-            "version is {version}: it must be at least {}.{}.{}",
-            least[0], least[1], least[2]
-        ));
-    }
+    let rotation = rotation.read_event::<RotateEvent<'_>>()?;
+    let name = rotation.name_raw();
+    let length = name.len().saturating_sub(if has_checksum { size_of::<u32>() } else { 0 });
+    Ok(String::from_utf8_lossy(&name[..length]).into_owned())
+}
 
-    if !flavor.is_empty() && flavor != found {
-        wrong.push(format!("flavor is {flavor}: the server is {found}"));
+/// MySQL's transaction ids, as the request for its log has them.
+fn sids(gtids: &GtidSet) -> Vec<Sid<'static>> {
+    let mut intervals = BTreeMap::<u128, Vec<_>>::new();
+    for (uuid, first, last) in gtids.intervals() {
+        intervals.entry(uuid).or_default().push(GnoInterval::new(first, last + 1));
     }
-    if settings.get("server_id").is_none_or(|id| id == "0") {
-        wrong.push("server_id is 0: it must be set".to_owned());
-    }
-    for (name, right) in NEEDED {
-        let found = settings.get(name).filter(|value| !right.iter().any(|it| value.eq_ignore_ascii_case(it)));
-        wrong.extend(found.map(|value| format!("{name} is {value}: it must be {:?}", right[0])));
-    }
-    wrong
+    intervals
+        .into_iter()
+        .map(|(uuid, intervals)| Sid::new(uuid.to_be_bytes()).with_intervals(intervals))
+        .collect()
 }

@@ -73,8 +73,8 @@ impl Upstream {
     pub(super) fn of(work: &Work, shared: &Path) -> Outcome<Self> {
         match work.source.upstream() {
             Some(source_config::Upstream::File(file)) => Ok(Self::File(shared.join(&file.path))),
-            Some(source_config::Upstream::Mysql(it)) => Ok(Self::Mysql(Server::new(it, &work.password))),
-            None => Err(WorkerError::Lasting(
+            Some(it) if let Some(server) = Server::of(it, &work.password) => Ok(Self::Mysql(server)),
+            _ => Err(WorkerError::Lasting(
                 "this worker does not know the kind of the source: upgrade it".to_owned(),
             )),
         }

@@ -58,6 +58,9 @@ pub const FOLLOWER_READS_LEVEL: u32 = 9;
 /// From this level on, one entry can renew many leases of keys.
 pub const SHARED_RENEWALS_LEVEL: u32 = 9;
 
+/// From this level on, a source of a migration can be behind TLS.
+pub const SOURCE_TLS_LEVEL: u32 = 9;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = VALUE_FILES_LEVEL;
 

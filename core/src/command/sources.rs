@@ -7,6 +7,7 @@ use super::{
     is_relative_path,
 };
 use crate::{
+    level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
     limits::{
         NAMED_SOURCES, REBALANCED, SOURCE_NAME_BYTES, SOURCE_RELAYS, SOURCE_SUBTASKS, SOURCE_TEXT_BYTES,
         TASK_BYTES, WORKER_TTL_MS,
@@ -28,6 +29,24 @@ pub(crate) fn command(request: impl Into<Body>) -> Command {
 pub(super) const fn grows(request: &pb::ClientRequest) -> bool {
     let Some(Body::ChangeSources(request)) = &request.body else { return false };
     matches!(request.change, Some(Change::Create(_) | Change::StartTask(_) | Change::UpdateTask(_)))
+}
+
+/// The feature level that a request needs.
+pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
+    let Some(Body::ChangeSources(request)) = &request.body else { return SOURCES_LEVEL };
+    let mut sources = match &request.change {
+        Some(Change::Create(it)) => it.sources.as_slice(),
+        Some(Change::Update(it)) => core::slice::from_ref(it),
+        _ => &[],
+    };
+
+    while let [source, rest @ ..] = sources {
+        if let Some(pb::SourceConfig { upstream: Some(Upstream::MysqlTls(_)), .. }) = source.config {
+            return SOURCE_TLS_LEVEL;
+        }
+        sources = rest;
+    }
+    SOURCES_LEVEL
 }
 
 pub(super) fn change(request: &pb::ChangeSourcesRequest) -> Checked<Command> {
@@ -73,28 +92,35 @@ pub fn check_source(source: &mut pb::PutSource) -> Checked<()> {
         None => require(false, "upstream is missing: it must be a file or a mysql"),
         Some(Upstream::File(it)) => path("path", &it.path)
             .and(require(source.password.is_empty(), "password is set: a source of the kind file has none")),
-        Some(Upstream::Mysql(it)) => {
-            text("host", &it.host).and(text("user", &it.user))?;
-            // The refusal does not show the host: it may be a URL with a password.
-            let is_host = |letter: char| letter.is_ascii_alphanumeric() || "._-:".contains(letter);
-            let is_host = !it.host.is_empty() && it.host.chars().all(is_host);
+        Some(Upstream::Mysql(it)) => server(it),
+        Some(Upstream::MysqlTls(it)) => {
+            text("ca", &it.ca).and(text("certificate", &it.certificate)).and(text("key", &it.key))?;
             require(
-                is_host && it.host.matches(':').count() != 1,
-                "host is no host: it must be a name or an address alone, without user and port",
+                it.certificate.is_empty() == it.key.is_empty(),
+                "key and certificate must be given together",
             )?;
-
-            require(!it.user.is_empty(), "user is missing: it names the account at the server")?;
-            it.port = number("port", it.port, 1, u16::MAX.into(), MYSQL_PORT)?;
-            it.flavor.make_ascii_lowercase();
-            require(
-                ["", "mysql", "mariadb"].contains(&it.flavor.as_str()),
-                &format!(
-                    "flavor is \"{:.80}\": it must be mysql or mariadb",
-                    it.flavor.escape_debug().to_string()
-                ),
-            )
+            server(it.server.get_or_insert_default())
         }
     }
+}
+
+fn server(it: &mut pb::MysqlUpstream) -> Checked<()> {
+    text("host", &it.host).and(text("user", &it.user))?;
+    // The refusal does not show the host: it may be a URL with a password.
+    let is_host = |letter: char| letter.is_ascii_alphanumeric() || "._-:".contains(letter);
+    let is_host = !it.host.is_empty() && it.host.chars().all(is_host);
+    require(
+        is_host && it.host.matches(':').count() != 1,
+        "host is no host: it must be a name or an address alone, without user and port",
+    )?;
+
+    require(!it.user.is_empty(), "user is missing: it names the account at the server")?;
+    it.port = number("port", it.port, 1, u16::MAX.into(), MYSQL_PORT)?;
+    it.flavor.make_ascii_lowercase();
+    require(
+        ["", "mysql", "mariadb"].contains(&it.flavor.as_str()),
+        &format!("flavor is \"{:.80}\": it must be mysql or mariadb", it.flavor.escape_debug().to_string()),
+    )
 }
 
 /// Checks a migration task, and fills in its defaults.

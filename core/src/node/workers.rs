@@ -34,6 +34,11 @@ impl Node {
         Ok(pb::ClientReply { index: self.state.index().0, body: Some(Body::WorkerAssignment(assignment)) })
     }
 
+    /// What migration workers have last reported of their relays and subtasks. Only a leader knows it.
+    pub fn worker_reports(&self) -> impl Iterator<Item = &pb::UnitReport> {
+        self.lead.iter().flat_map(|lead| lead.worker_reports.values().flatten())
+    }
+
     /// Fills the newest reported positions into a list of sources. Other replies are returned unchanged.
     pub(super) fn with_positions(&self, mut reply: pb::ClientReply) -> pb::ClientReply {
         let (Some(Body::ListSources(list)), Some(lead)) = (&mut reply.body, &self.lead) else { return reply };

@@ -112,13 +112,8 @@ impl SourceFiles {
 
         let mut notes = Vec::new();
         for (config, password) in sources.iter().filter_map(|it| Some((it.config.as_ref()?, &it.password))) {
-            let found = match &config.upstream {
-                Some(Upstream::Mysql(server)) if self.connect => Server::new(server, password).check().await,
-                Some(Upstream::Mysql(server)) if server.enable_gtid => {
-                    let warning = "enable-gtid needs a worker of your own: the one that comes with Quorate pauses its tasks";
-                    output::stderr::note(&format!("warning: source {}: {warning}", config.name));
-                    Ok("its file is right".to_owned())
-                }
+            let found = match config.upstream.as_ref().and_then(|it| Server::of(it, password)) {
+                Some(server) if self.connect => server.check().await,
                 _ => Ok("its file is right".to_owned()),
             };
 

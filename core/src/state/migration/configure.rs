@@ -54,9 +54,6 @@ pub(crate) fn update(txn: &mut Txn<'_>, new: pb::PutSource) -> Notes {
     let name = name_of(&new);
     let old = tables.source(&name)?;
     let is_same_account = match (old.upstream(), new.config.as_ref().and_then(|it| it.upstream.as_ref())) {
-        (Some(Upstream::Mysql(old)), Some(Upstream::Mysql(new))) => {
-            (&old.host, old.port, &old.user) == (&new.host, new.port, &new.user)
-        }
         (Some(old), Some(new)) if old.kind() != new.kind() => {
             let old = old.kind();
             let new = new.kind();
@@ -64,6 +61,7 @@ pub(crate) fn update(txn: &mut Txn<'_>, new: pb::PutSource) -> Notes {
                 "kind is {new}: source {name} is of the kind {old}, and stays so"
             )));
         }
+        (Some(old), Some(new)) => account(old).is_some() && account(old) == account(new),
         _ => false,
     };
 
@@ -129,6 +127,12 @@ pub(crate) fn enable(txn: &mut Txn<'_>, pb::EnableSource { name, enabled }: &pb:
     let paused: Vec<_> = txn.tables().subtasks_of(name).filter(|_| !enabled).cloned().collect();
     notes.extend(paused.iter().map(|subtask| subtasks::pause(txn, subtask)));
     Ok(notes)
+}
+
+/// Who gets a source's password: host, port and user, and the authority that vouches for the server.
+fn account(upstream: &Upstream) -> Option<(&str, u32, &str, Option<&str>)> {
+    let server = upstream.server()?;
+    Some((&server.host, server.port, &server.user, upstream.tls().map(|tls| tls.ca.as_str())))
 }
 
 fn name_of(source: &pb::PutSource) -> String {

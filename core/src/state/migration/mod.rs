@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     command::Command,
-    level::SOURCES_LEVEL,
+    level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
     limits::SOURCE_NOTES,
     refuse::{invalid, precondition},
     types::{ClusterTime, LeaseId},
@@ -104,8 +104,9 @@ impl Feature for Tables {
 
 /// Carries out a [`Command::Sources`](crate::command::Command::Sources).
 fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
-    txn.view().require_reached(SOURCES_LEVEL)?;
-    txn.view().require_level(SOURCES_LEVEL)?;
+    let level = crate::command::sources::level(&request);
+    txn.view().require_reached(level)?;
+    txn.view().require_level(level)?;
 
     let before = txn.touched().len();
     let reply = match request.body {
@@ -149,6 +150,15 @@ fn settle(txn: &mut Txn<'_>) {
 
 /// Refuses a downgrade to level `most` if sources, workers or the fence of a restore would be lost.
 fn downgrade_blocker(tables: &Tables, most: u32) -> Option<pb::Refusal> {
+    let has_tls = |source: &pb::Source| source.upstream().is_some_and(|it| it.tls().is_some());
+    if most < SOURCE_TLS_LEVEL
+        && let Some((name, _)) = tables.sources.iter().find(|(_, source)| has_tls(source))
+    {
+        return Some(precondition(format!(
+            "source {name} has TLS, which needs feature level {SOURCE_TLS_LEVEL}: update or delete it first"
+        )));
+    }
+
     let sources = tables.sources.keys().map(|name| format!("source {name}"));
     let workers = tables.workers.keys().map(|name| format!("worker {name}"));
     let fence =

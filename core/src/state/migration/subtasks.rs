@@ -71,7 +71,7 @@ impl Tables {
                     Some("that is the file of the source itself")
                 }
                 // The subtask would be pinned to a worker that cannot do the load.
-                Some(Upstream::Mysql(_))
+                Some(Upstream::Mysql(_) | Upstream::MysqlTls(_))
                     if task.mode() > pb::TaskMode::Incremental && !task.target.is_empty() =>
                 {
                     Some("the tables of a server are not loaded into files; use the mode incremental")

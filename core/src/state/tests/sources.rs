@@ -1,7 +1,12 @@
 //! Sources and workers. The simulator tries them under faults; here is what it does not reach.
 
 use super::*;
-use crate::{level::SOURCES_LEVEL, limits::SOURCE_SUBTASKS, state::RestoreParams, types::LeaseId};
+use crate::{
+    level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
+    limits::SOURCE_SUBTASKS,
+    state::RestoreParams,
+    types::LeaseId,
+};
 use pb::{change_sources_request::Change, client_request::Body as Ask, source_config::Upstream};
 
 impl World {
@@ -143,4 +148,36 @@ fn a_source_has_only_so_many_subtasks() {
     };
     assert_eq!((0..SOURCE_SUBTASKS).find_map(&mut start), None);
     assert_eq!(start(SOURCE_SUBTASKS), Some(RefusalCode::Exhausted));
+}
+
+#[test]
+fn a_source_behind_tls_needs_its_level_and_keeps_its_password_only_with_its_authority() {
+    let source = |ca: Option<&str>, password: &str| {
+        let server = pb::MysqlUpstream { host: "db".into(), user: "dm".into(), ..Default::default() };
+        let upstream = match ca {
+            Some(ca) => Upstream::MysqlTls(pb::TlsUpstream {
+                server: Some(server),
+                ca: ca.into(),
+                ..Default::default()
+            }),
+            None => Upstream::Mysql(server),
+        };
+        let config = Some(pb::SourceConfig { name: "a".into(), upstream: Some(upstream) });
+        pb::PutSource { config, password: password.into(), ..Default::default() }
+    };
+    let create = || Change::Create(pb::PutSources { sources: vec![source(Some("ca.pem"), "secret")] });
+    let mut world = World::migrating();
+    assert!(world.operate(create()).is_some());
+
+    world.internal(Command::SetLevel { level: SOURCE_TLS_LEVEL });
+    assert_eq!(world.operate(create()), None);
+    let hold = world.client(Command::HoldLevel { most: SOURCE_TLS_LEVEL - 1 });
+    assert_eq!(code(&hold), Some(RefusalCode::Precondition));
+
+    world.add_worker("w");
+    for (ca, kept) in [(Some("ca.pem"), "secret"), (None, "")] {
+        assert_eq!(world.operate(Change::Update(source(ca, ""))), None);
+        let beat = pb::WorkerHeartbeatRequest { name: "w".into(), incarnation: 1, ..Default::default() };
+        assert_eq!(world.state.hear_worker(&beat).unwrap().1.password, kept);
+    }
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod binlog;
 mod config;
+mod endpoint;
 mod file;
 pub(crate) mod mysql;
 mod relay;
@@ -11,7 +12,7 @@ mod upstream;
 
 pub(crate) use config::Skip;
 
-pub(crate) use binlog::CAN_BE_SKIPPED;
+pub(crate) use quorate_migration::error::CAN_BE_SKIPPED;
 
 use crate::failure::Failure;
 use quorate_net::{

@@ -2,12 +2,16 @@
 //!
 //! The tables of a server differ from those of any standard in some characters. So the server is asked for each character, once.
 
-use super::value::{binary, hex, hex_digits};
+use super::{
+    output::Unread,
+    value::{binary, hex, hex_digits},
+    variables::Variables,
+};
 use crate::worker::{
     Outcome,
     mysql::{Collation, Server},
 };
-use mysql_async::Row;
+use mysql_async::{Row, binlog::events::QueryEvent};
 use quorate_net::worker::WorkerError;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
@@ -25,7 +29,7 @@ struct Characters {
 }
 
 /// Decodes the texts of one server.
-pub(super) struct Charsets {
+pub(in crate::worker) struct Charsets {
     server: Server,
     collations: HashMap<usize, Collation>,
     /// By collation: `latin2_czech_cs` has other characters than the rest of `latin2`.
@@ -39,6 +43,22 @@ impl Charsets {
 
     pub(super) fn new(server: Server, collations: HashMap<usize, Collation>) -> Self {
         Self { server, collations, characters: HashMap::new() }
+    }
+
+    pub(in crate::worker) fn collation(&self, id: usize) -> Option<&Collation> {
+        self.collations.get(&id)
+    }
+
+    /// Decodes a statement, which is in the character set of the client that has sent it.
+    pub(in crate::worker) async fn decode_statement(
+        &mut self,
+        event: &QueryEvent<'_>,
+        text: &[u8],
+    ) -> Result<Value, Unread> {
+        match Variables::of(event)?.client_collation {
+            Some(collation) => Ok(self.decode(collation, text).await?),
+            None => Ok(binary(text)),
+        }
     }
 
     /// Decodes bytes in the collation `id` to text, or to their hexadecimal form if text would lose any of them.

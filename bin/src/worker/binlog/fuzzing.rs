@@ -1,6 +1,6 @@
 //! Reads a binary log without a server: the worker's part of [`crate::fuzzing`].
 
-use super::{Reader, charsets::Charsets};
+use super::{Lines, Reader, charsets::Charsets};
 use crate::worker::mysql::{Collation, Flavor, Server};
 use futures::FutureExt as _;
 use mysql_async::binlog::{
@@ -33,15 +33,16 @@ pub fn binlog_records(
     from: Position,
     skip: Option<String>,
 ) -> (Vec<Record>, Option<WorkerError>) {
-    // With `enable_gtid`, each attempt to open the log fails before it connects.
-    let server = Server::new(&pb::MysqlUpstream { enable_gtid: true, ..Default::default() }, "");
+    // No file has this name, so each attempt to open the log fails before it connects.
+    let tls = pb::TlsUpstream { server: Some(Default::default()), ca: "\0".to_owned(), ..Default::default() };
+    let server = Server::of(&pb::source_config::Upstream::MysqlTls(tls), "").expect("it is a server");
     let collation = |(id, name): (usize, &str)| (id, Collation { name: name.into(), charset: name.into() });
     let charsets = Charsets::new(server.clone(), COLLATIONS.map(collation).into());
     let flavor = if is_mariadb { Flavor::MariaDb } else { Flavor::MySql };
 
     // An event ends two records at most, so the reader never waits.
     let (sender, mut receiver) = tokio::sync::mpsc::channel(2 * events.len() + 1);
-    let mut reader = Reader::new(server, flavor, charsets, from, skip, sender);
+    let mut reader = Reader::new(server, flavor, charsets, from, Lines::new(sender, skip));
     let description = FormatDescriptionEvent::new(BinlogVersion::Version4);
     let read = async {
         for event in events {

@@ -1,36 +1,41 @@
-//! Turns a binary log into lines of JSON, one for each changed row and each statement. A record is one transaction, so that a
-//! checkpoint is never inside one.
+//! Reads a binary log as transactions.
 //!
-//! The reader accepts an event that it understands, or that is known to change no data. At any other event it stops, unless an
-//! operator has said to skip that transaction.
+//! The reader accepts an event that it understands, or that is known to change no data. Any other event becomes the problem of
+//! its transaction, at which a subtask pauses.
 
-mod bytes;
-mod charsets;
+pub(super) mod bytes;
+pub(super) mod charsets;
 mod decimal;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod jsonb;
-mod rows;
-mod table;
+mod lines;
+pub(super) mod output;
+pub(super) mod rows;
+pub(super) mod table;
 mod transaction;
-mod value;
+pub(super) mod value;
+pub(super) mod variables;
+
+pub(super) use lines::skipped;
 
 use super::{
-    Outcome, Position, Record, Sender,
-    mysql::{Flavor, Log, Server},
+    Outcome, Position, Sender,
+    mysql::{FIRST_OFFSET, Flavor, Log, Server},
 };
 use charsets::Charsets;
+use lines::Lines;
 use mysql_async::binlog::{
     BinlogChecksumAlg,
     events::{Event, RotateEvent},
 };
+use output::{Output, Unread};
 use quorate_net::worker::WorkerError;
 use rows::Format;
-use serde_json::json;
-use transaction::{STATEMENT, Transaction, Unread, XA};
+use transaction::{STATEMENT, Transaction, XA};
 
 /// The types of events: `Log_event_type` in the sources of both servers. From 160 on they are MariaDB's own.
-mod event {
+pub(super) mod event {
     pub(super) const QUERY: u8 = 2;
     pub(super) const ROTATE: u8 = 4;
     pub(super) const FORMAT_DESCRIPTION: u8 = 15;
@@ -40,11 +45,14 @@ mod event {
     pub(super) const XA_PREPARE: u8 = 38;
     pub(super) const PARTIAL_UPDATE_ROWS: u8 = 39;
     pub(super) const TRANSACTION_PAYLOAD: u8 = 40;
-    pub(super) const MARIADB_GTID: u8 = 162;
+    pub(in crate::worker) const GTID: u8 = 33;
+    pub(in crate::worker) const ANONYMOUS_GTID: u8 = 34;
+    pub(in crate::worker) const TAGGED_GTID: u8 = 42;
+    pub(in crate::worker) const MARIADB_GTID: u8 = 162;
     pub(super) const QUERY_COMPRESSED: u8 = 165;
 
-    /// GTID, ANONYMOUS_GTID, GTID_TAGGED_LOG, and that of MariaDB: each begins a transaction.
-    pub(super) const GTIDS: [u8; 4] = [33, 34, 42, MARIADB_GTID];
+    /// Each of these begins a transaction.
+    pub(super) const GTIDS: [u8; 4] = [GTID, ANONYMOUS_GTID, TAGGED_GTID, MARIADB_GTID];
     /// HEARTBEAT, in both versions. The server sends these events, but writes them to no file.
     pub(super) const HEARTBEATS: [u8; 2] = [27, 41];
     /// Events that change no data: STOP, IGNORABLE, ROWS_QUERY, PREVIOUS_GTIDS, TRANSACTION_CONTEXT, VIEW_CHANGE, ANNOTATE_ROWS,
@@ -54,23 +62,16 @@ mod event {
     pub(super) const OF_STATEMENTS: [u8; 7] = [5, 9, 11, 13, 14, 17, 18];
 }
 
-/// Where the first event of a log is.
-const FIRST_OFFSET: u64 = 4;
-
 /// After this many heartbeats in a row, the reader checks that the log is still the one that it waits for.
 const IDLE_HEARTBEATS: u32 = 6;
-/// The end of the error for a transaction that can be skipped. `quorate task skip` recognizes such an error by this text.
-pub(crate) const CAN_BE_SKIPPED: &str = "`quorate task skip` leaves it out";
 
-struct Reader {
+struct Reader<O> {
     server: Server,
     flavor: Flavor,
     /// Heartbeats since the last event.
     heartbeats: u32,
     charsets: Charsets,
-    sender: Sender,
-    /// The position of the transaction that is left out if it cannot be copied.
-    skip: Option<String>,
+    output: O,
     /// The end of the last record, and so the beginning of the transaction.
     begun: Position,
     /// The end of the last event.
@@ -80,34 +81,31 @@ struct Reader {
     transaction: Transaction,
 }
 
-/// Sends a record for each transaction after `from`, until the server closes the connection.
+/// Sends a record of JSON lines for each transaction after `from`, until the server closes the connection.
 pub(super) async fn follow(server: Server, from: Position, skip: Option<String>, sender: Sender) -> Outcome {
-    let charsets = Charsets::of(&server).await?;
-    let (mut log, begun) = server.log(&from).await?;
+    let (log, begun) = server.log(&from).await?;
+    read(server, log, begun, Lines::new(sender, skip)).await
+}
 
-    let mut reader = Reader::new(server, log.flavor, charsets, begun, skip, sender);
+/// Hands each transaction of a log that was opened at `begun` to `output`, until the server closes the connection.
+pub(super) async fn read(server: Server, mut log: Log, begun: Position, output: impl Output) -> Outcome {
+    let charsets = Charsets::of(&server).await?;
+
+    let mut reader = Reader::new(server, log.flavor, charsets, begun, output);
     while let Some(event) = log.next().await? {
         reader.take(&event).await?;
     }
     Ok(())
 }
 
-impl Reader {
-    fn new(
-        server: Server,
-        flavor: Flavor,
-        charsets: Charsets,
-        begun: Position,
-        skip: Option<String>,
-        sender: Sender,
-    ) -> Self {
+impl<O: Output> Reader<O> {
+    fn new(server: Server, flavor: Flavor, charsets: Charsets, begun: Position, output: O) -> Self {
         Self {
             server,
             flavor,
             heartbeats: 0,
             charsets,
-            sender,
-            skip,
+            output,
             offset: begun.offset,
             begun,
             next_log: None,
@@ -145,6 +143,7 @@ impl Reader {
             Err(Unread::Server(error)) => return Err(error),
             Err(Unread::Event(why)) => {
                 self.transaction.fail(why);
+                self.output.truncate(0);
                 let is_alone = !self.transaction.is_open && !event::OF_STATEMENTS.contains(&kind);
                 is_alone || [event::XID, event::XA_PREPARE].contains(&kind)
             }
@@ -162,7 +161,9 @@ impl Reader {
                 self.server.log(&self.begun).await?;
             }
         }
-        Ok(())
+
+        let offset = if self.transaction.is_open { self.begun.offset } else { self.offset };
+        self.output.idle(Position { offset, ..self.begun.clone() }).await
     }
 
     /// Moves the offset to the end of an event, if the event has a position.
@@ -184,19 +185,18 @@ impl Reader {
 
     /// Adds an event to the transaction. Returns whether the event ends it.
     async fn read(&mut self, kind: u8, event: &Event) -> Result<bool, Unread> {
-        let transaction = &mut self.transaction;
+        let Self { transaction, charsets, output, .. } = self;
         let not_understood = |why: &str| Err(why.to_owned().into());
+        output.event(event)?;
 
         match kind {
             event::XID => return Ok(true),
             event::QUERY | event::QUERY_COMPRESSED => {
-                return transaction
-                    .statement(event, kind == event::QUERY_COMPRESSED, &mut self.charsets)
-                    .await;
+                return transaction.statement(event, kind == event::QUERY_COMPRESSED, charsets, output).await;
             }
             event::TABLE_MAP => transaction.table(event, self.flavor)?,
             _ if let Some(format) = Format::of(kind) => {
-                transaction.rows(event, format, &mut self.charsets).await?;
+                transaction.rows(event, format, charsets, output).await?;
             }
 
             event::MARIADB_GTID => transaction.begin_in_mariadb(event.data()),
@@ -238,6 +238,7 @@ impl Reader {
             self.finish().await?;
         }
         self.transaction = Transaction::default();
+        self.output.truncate(0);
 
         if event.header().event_type_raw() == event::ROTATE {
             // No rotation has ended the last log: the server was restarted, or that log was reset and another has its name.
@@ -248,34 +249,21 @@ impl Reader {
         } else if let Some(log) = self.next_log.take() {
             self.offset = FIRST_OFFSET;
             self.begun = Position { log, offset: FIRST_OFFSET, fingerprint: Some(Log::fingerprint(event)) };
-            self.sender.send(Ok(Record { end: self.begun.clone(), bytes: Vec::new() })).await?;
+            self.output.rotated(self.begun.clone()).await?;
         }
         Ok(())
     }
 
-    /// Sends the transaction as a record. Fails if it cannot be copied, unless an operator has said to skip it.
     async fn finish(&mut self) -> Outcome {
         let end = Position { offset: self.offset, ..self.begun.clone() };
-        let begun = std::mem::replace(&mut self.begun, end.clone()).to_string();
-        let mut transaction = std::mem::take(&mut self.transaction);
+        let begun = std::mem::replace(&mut self.begun, end.clone());
 
-        if let Some(why) = transaction.problem.take() {
-            if self.skip.as_ref() != Some(&begun) {
-                return Err(WorkerError::Lasting(format!(
-                    "the transaction at {begun} cannot be copied: {why}; {CAN_BE_SKIPPED}"
-                )));
-            }
-            tracing::warn!(from = begun, to = %end, why, "a transaction is skipped");
-            transaction.lines = skipped(&begun, &end.to_string(), &why);
+        let problem = std::mem::take(&mut self.transaction).problem;
+        if problem.is_some() {
+            self.output.truncate(0);
         }
-
-        Ok(self.sender.send(Ok(Record { end, bytes: transaction.lines })).await?)
+        self.output.finish(&begun, end, problem).await
     }
-}
-
-/// The line that stands in the target for a part of the log that is left out.
-pub(super) fn skipped(from: &str, to: &str, why: &str) -> Vec<u8> {
-    format!("{}\n", json!({ "type": "skipped", "from": from, "to": to, "why": why })).into_bytes()
 }
 
 fn has_right_checksum(event: &Event) -> bool {

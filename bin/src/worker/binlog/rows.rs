@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::borrow::Cow;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(in crate::worker) enum Change {
     Insert,
     Update,
     Delete,
@@ -17,8 +17,8 @@ pub(super) enum Change {
 
 /// What the type of an event says about its rows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Format {
-    pub(super) change: Change,
+pub(in crate::worker) struct Format {
+    pub(in crate::worker) change: Change,
     /// The second version has more data in its header.
     is_second_version: bool,
     is_compressed: bool,
@@ -39,21 +39,28 @@ impl Format {
     }
 }
 
+/// The value of each column of a table. `None`: the event leaves it out.
+pub(in crate::worker) type Image<'a> = Vec<Option<Cell<'a>>>;
+
 /// A rows event whose images are not decoded yet.
-pub(super) struct Rows<'a> {
+pub(in crate::worker) struct Rows<'a> {
     pub(super) table_id: u64,
     columns: usize,
     /// For the images before and after a change: a bit for each column that is in them.
-    pub(super) before: Option<&'a [u8]>,
-    pub(super) after: Option<&'a [u8]>,
-    pub(super) images: Cow<'a, [u8]>,
+    before: Option<Cow<'a, [u8]>>,
+    after: Option<Cow<'a, [u8]>>,
+    /// Whether the session had `foreign_key_checks` on.
+    pub(in crate::worker) checks_foreign_keys: bool,
+    pub(in crate::worker) images: Cow<'a, [u8]>,
 }
 
 impl<'a> Rows<'a> {
     pub(super) fn read(event: &'a [u8], format: Format) -> Parsed<Self> {
+        const NO_FOREIGN_KEY_CHECKS: u64 = 2;
+
         let mut input = Input(event);
         let table_id = input.little_endian(6)?;
-        let _flags = input.take(2)?;
+        let checks_foreign_keys = input.little_endian(2)? & NO_FOREIGN_KEY_CHECKS == 0;
         if format.is_second_version {
             // The length counts its own two bytes. The rest names partitions.
             let length = input.little_endian(2)?;
@@ -62,39 +69,68 @@ impl<'a> Rows<'a> {
 
         let columns = input.packed()?;
         let mut bitmap = |is_there: bool| is_there.then(|| input.take(columns.div_ceil(8))).transpose();
-        let before = bitmap(format.change != Change::Insert)?;
-        let after = bitmap(format.change != Change::Delete)?;
+        let before = bitmap(format.change != Change::Insert)?.map(Cow::from);
+        let after = bitmap(format.change != Change::Delete)?.map(Cow::from);
 
         let images = if format.is_compressed { inflate(input.0)?.into() } else { input.0.into() };
-        Ok(Self { table_id, columns, before, after, images })
+        Ok(Self { table_id, columns, before, after, checks_foreign_keys, images })
     }
 
-    /// Reads one image of a row, and returns the name and the value of each column that is `present`.
-    pub(super) fn image<'b>(
+    /// Whether these are updates or deletes.
+    pub(in crate::worker) const fn has_old_rows(&self) -> bool {
+        self.before.is_some()
+    }
+
+    /// Keeps the rows beyond their event.
+    pub(in crate::worker) fn into_owned(self) -> Rows<'static> {
+        let own = |bytes: Cow<'_, [u8]>| Cow::from(bytes.into_owned());
+        Rows { before: self.before.map(own), after: self.after.map(own), images: own(self.images), ..self }
+    }
+
+    /// Reads the next row of `images`: its image before the change, and that after.
+    pub(in crate::worker) fn next<'b>(
         &self,
-        table: &'b Table,
-        present: &[u8],
+        table: &Table,
         input: &mut Input<'b>,
-    ) -> Parsed<Vec<(&'b str, Cell<'b>)>> {
+    ) -> Parsed<[Option<Image<'b>>; 2]> {
         let Table { schema, name, columns, .. } = table;
         if columns.len() != self.columns {
             return Err(format!("{schema}.{name} has {} columns, and a row {}", columns.len(), self.columns));
         }
 
-        let columns = Vec::from_iter(columns.iter().enumerate().filter(|(place, _)| is_set(present, *place)));
-        let nulls = input.take(columns.len().div_ceil(8))?;
-
-        let mut cells = Vec::with_capacity(columns.len());
-        for (place, (_, column)) in columns.into_iter().enumerate() {
-            let cell =
-                if is_set(nulls, place) { Ok(Cell::Ready(Value::Null)) } else { value::read(column, input) };
-            cells.push((
-                column.name.as_str(),
-                cell.map_err(|why| format!("{schema}.{name}.{}: {why}", column.name))?,
-            ));
+        let left = input.0.len();
+        let mut read =
+            |present: &Option<Cow<'_, [u8]>>| present.as_ref().map(|it| image(table, it, input)).transpose();
+        let images = [read(&self.before)?, read(&self.after)?];
+        if input.0.len() == left {
+            Err(format!("a row of {schema}.{name} has no columns"))
+        } else {
+            Ok(images)
         }
-        Ok(cells)
     }
+}
+
+/// Reads one image of a row, which has the columns that are `present`.
+fn image<'a>(table: &Table, present: &[u8], input: &mut Input<'a>) -> Parsed<Image<'a>> {
+    let count = (0..table.columns.len()).filter(|place| is_set(present, *place)).count();
+    let nulls = input.take(count.div_ceil(8))?;
+
+    let mut cells = Vec::with_capacity(table.columns.len());
+    let mut read = 0;
+    for (place, column) in table.columns.iter().enumerate() {
+        if !is_set(present, place) {
+            cells.push(None);
+            continue;
+        }
+
+        let cell =
+            if is_set(nulls, read) { Ok(Cell::Ready(Value::Null)) } else { value::read(column, input) };
+        cells.push(Some(
+            cell.map_err(|why| format!("{}.{}.{}: {why}", table.schema, table.name, column.name))?,
+        ));
+        read += 1;
+    }
+    Ok(cells)
 }
 
 const fn is_set(bitmap: &[u8], place: usize) -> bool {

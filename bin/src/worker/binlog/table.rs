@@ -14,7 +14,7 @@ const COLUMN_NAME: u8 = 4;
 
 /// How the values of a column are laid out. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Layout {
+pub(in crate::worker) enum Layout {
     Integer {
         size: usize,
     },
@@ -65,22 +65,24 @@ pub(super) enum Layout {
 }
 
 #[derive(Debug)]
-pub(super) struct Column {
+pub(in crate::worker) struct Column {
     /// `@` and its number if the log has no names.
-    pub(super) name: String,
-    pub(super) layout: Layout,
+    pub(in crate::worker) name: String,
+    pub(in crate::worker) layout: Layout,
     /// `None`: the log does not say.
     pub(super) is_unsigned: Option<bool>,
     /// `None`: the log does not say, or the column has no text.
-    pub(super) collation: Option<usize>,
+    pub(in crate::worker) collation: Option<usize>,
 }
 
 #[derive(Debug)]
-pub(super) struct Table {
+pub(in crate::worker) struct Table {
     pub(super) id: u64,
-    pub(super) schema: String,
-    pub(super) name: String,
-    pub(super) columns: Vec<Column>,
+    pub(in crate::worker) schema: String,
+    pub(in crate::worker) name: String,
+    pub(in crate::worker) columns: Vec<Column>,
+    /// Whether the log has the names of the columns.
+    pub(in crate::worker) has_names: bool,
 }
 
 impl Layout {
@@ -173,7 +175,7 @@ impl Table {
         };
         let columns = codes.iter().enumerate().map(column).collect::<Parsed<_>>()?;
 
-        let mut table = Self { id, schema, name, columns };
+        let mut table = Self { id, schema, name, columns, has_names: false };
         while !input.is_empty() {
             let kind = input.byte()?;
             table.describe(kind, Input(input.packed_string()?), flavor)?;
@@ -211,6 +213,7 @@ impl Table {
                 }
             }
             COLUMN_NAME => {
+                self.has_names = true;
                 for column in &mut self.columns {
                     column.name = utf8(field.packed_string()?)?;
                 }

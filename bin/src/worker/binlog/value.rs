@@ -1,5 +1,4 @@
-//! One value of a row, as JSON. docs/sources.md has the form of each type; the layouts are those of MySQL's `field.cc` and
-//! `my_time.cc`.
+//! One value of a row. docs/sources.md has the JSON of each type; the layouts are those of MySQL's `field.cc` and `my_time.cc`.
 
 use super::{
     bytes::{Input, Parsed, inflate},
@@ -13,10 +12,17 @@ use std::{borrow::Cow, fmt::Write as _};
 const BINARY: usize = 63;
 
 /// A value that may still be in the character set of its column.
-#[derive(Debug, PartialEq)]
-pub(super) enum Cell<'a> {
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::worker) enum Cell<'a> {
     Ready(Value),
-    Text { collation: usize, bytes: Cow<'a, [u8]> },
+    /// A finite `FLOAT`.
+    Float(f32),
+    Binary(Cow<'a, [u8]>),
+    /// Without a collation, the log does not say what the bytes are.
+    Text {
+        collation: Option<usize>,
+        bytes: Cow<'a, [u8]>,
+    },
 }
 
 /// The JSON for bytes that are no text, or whose character set is not known.
@@ -24,7 +30,7 @@ pub(super) fn hex(bytes: &[u8]) -> Value {
     json!({ "hex": hex_digits(bytes) })
 }
 
-pub(super) fn hex_digits(bytes: &[u8]) -> String {
+pub(in crate::worker) fn hex_digits(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut digits, byte| {
         _ = write!(digits, "{byte:02x}");
         digits
@@ -40,8 +46,11 @@ pub(super) fn binary(bytes: &[u8]) -> Value {
 pub(super) fn read<'a>(column: &Column, input: &mut Input<'a>) -> Parsed<Cell<'a>> {
     let value = match column.layout {
         Layout::Integer { size } => integer(input.little_endian(size)?, size, column.is_unsigned),
-        Layout::Float => float(f32::from_bits(input.little_endian(4)? as u32).to_string().parse().ok())?,
-        Layout::Double => float(Some(f64::from_bits(input.little_endian(8)?)))?,
+        Layout::Float => {
+            let number = f32::from_bits(input.little_endian(4)? as u32);
+            return finite(number.into()).map(|_| Cell::Float(number));
+        }
+        Layout::Double => finite(f64::from_bits(input.little_endian(8)?))?.into(),
         Layout::Decimal { precision, scale } => decimal::read(input, precision, scale)?.into(),
         Layout::Bit { size } => input.big_endian(size)?.into(),
         Layout::Choice { size } => input.little_endian(size)?.into(),
@@ -91,7 +100,7 @@ pub(super) fn read<'a>(column: &Column, input: &mut Input<'a>) -> Parsed<Cell<'a
             };
             return Ok(string(column, bytes));
         }
-        Layout::Geometry { prefix } => binary(input.string(prefix)?),
+        Layout::Geometry { prefix } => return Ok(Cell::Binary(input.string(prefix)?.into())),
         Layout::Json { prefix } => jsonb::text(input.string(prefix)?)?.into(),
     };
     Ok(Cell::Ready(value))
@@ -99,10 +108,8 @@ pub(super) fn read<'a>(column: &Column, input: &mut Input<'a>) -> Parsed<Cell<'a
 
 fn string<'a>(column: &Column, bytes: Cow<'a, [u8]>) -> Cell<'a> {
     match column.collation {
-        Some(BINARY) => Cell::Ready(binary(&bytes)),
-        Some(collation) => Cell::Text { collation, bytes },
-        // Even what looks like ASCII may be Chinese in UTF-16.
-        None => Cell::Ready(hex(&bytes)),
+        Some(BINARY) => Cell::Binary(bytes),
+        collation => Cell::Text { collation, bytes },
     }
 }
 
@@ -122,9 +129,8 @@ fn integer(bits: u64, size: usize, is_unsigned: Option<bool>) -> Value {
     }
 }
 
-/// The JSON for a finite number. The caller converts a `FLOAT` by way of its shortest digits, so that 1.1 stays 1.1.
-fn float(number: Option<f64>) -> Parsed<Value> {
-    number.filter(|it| it.is_finite()).map(Value::from).ok_or_else(|| "it is no finite number".to_owned())
+fn finite(number: f64) -> Parsed<f64> {
+    if number.is_finite() { Ok(number) } else { Err("it is no finite number".to_owned()) }
 }
 
 fn date(year: u64, month: u64, day: u64) -> String {
@@ -201,7 +207,17 @@ mod tests {
     fn what_the_log_leaves_open_is_not_guessed() {
         assert_eq!(value(Layout::Integer { size: 1 }, &[127]), 127);
         assert_eq!(value(Layout::Integer { size: 1 }, &[255]), json!({ "signed": -1, "unsigned": 255 }));
-        assert_eq!(value(Layout::Fixed { size: 4 }, b"\x02O`"), json!({ "hex": "4f60" }));
+
+        let text = Column {
+            name: String::new(),
+            layout: Layout::Fixed { size: 4 },
+            is_unsigned: None,
+            collation: None,
+        };
+        assert_eq!(
+            read(&text, &mut Input(b"\x02O`")),
+            Ok(Cell::Text { collation: None, bytes: b"O`".into() })
+        );
     }
 
     /// No server that the tests run writes these.

@@ -1,0 +1,72 @@
+//! What the reader of a binary log hands its transactions to.
+
+use super::{
+    charsets::Charsets,
+    rows::{Format, Rows},
+    table::Table,
+};
+use crate::worker::{Outcome, Position};
+use mysql_async::binlog::events::{Event, QueryEvent};
+use quorate_net::worker::WorkerError;
+use std::sync::Arc;
+
+/// Why an event adds nothing to its transaction.
+pub(in crate::worker) enum Unread {
+    /// The event is not understood.
+    Event(String),
+    /// The server does not answer a query that decoding the event needs.
+    Server(WorkerError),
+}
+
+impl From<String> for Unread {
+    fn from(why: String) -> Self {
+        Self::Event(why)
+    }
+}
+
+impl From<WorkerError> for Unread {
+    fn from(error: WorkerError) -> Self {
+        Self::Server(error)
+    }
+}
+
+/// Collects the content of one transaction after the other.
+pub(in crate::worker) trait Output {
+    /// Sees each event of a transaction before it is read.
+    fn event(&mut self, _: &Event) -> Result<(), Unread> {
+        Ok(())
+    }
+
+    async fn rows(
+        &mut self,
+        table: &Arc<Table>,
+        format: Format,
+        rows: Rows<'_>,
+        charsets: &mut Charsets,
+    ) -> Result<(), Unread>;
+
+    /// Adds a statement. `text` is its query, unpacked.
+    async fn statement(
+        &mut self,
+        event: &QueryEvent<'_>,
+        text: &[u8],
+        charsets: &mut Charsets,
+    ) -> Result<(), Unread>;
+
+    /// How much content the transaction has, for [`truncate`](Self::truncate).
+    fn length(&self) -> usize;
+
+    /// Forgets the content that came after [`length`](Self::length) had this value.
+    fn truncate(&mut self, length: usize);
+
+    /// Ends the transaction, which lies between two positions. With a `problem`, it has no content.
+    async fn finish(&mut self, begun: &Position, end: Position, problem: Option<String>) -> Outcome;
+
+    /// The server has begun another file.
+    async fn rotated(&mut self, start: Position) -> Outcome;
+
+    /// The server has sent all that it has, which ends here.
+    async fn idle(&mut self, _: Position) -> Outcome {
+        Ok(())
+    }
+}

@@ -1,0 +1,218 @@
+//! The columns and the keys of a table, as its server shows them.
+
+use super::sql;
+use mysql_async::{Conn, Row, prelude::Queryable as _};
+use quorate_migration::name::{TableName, quote};
+use std::collections::BTreeMap;
+
+/// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
+const ABSENT: [u16; 2] = [1049, 1146];
+/// Engines whose tables take part in transactions.
+const TRANSACTIONAL: [&str; 2] = ["InnoDB", "ROCKSDB"];
+
+/// How the values of a column are read and written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// An integer, a decimal or a year.
+    Number,
+    /// `FLOAT` or `DOUBLE`. Their own text is rounded.
+    Real,
+    /// `ENUM`, whose values are copied by their numbers.
+    Enum,
+    /// `SET` or `BIT`, likewise.
+    Bits,
+    /// A type whose text is its value: a time, or MariaDB's `UUID` and `INET`.
+    Printed,
+    /// MySQL's `JSON`.
+    Json,
+    /// Text of this character set.
+    Text(String),
+    /// Bytes, a geometry or a vector.
+    Binary,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    /// Empty unless it has text.
+    pub(super) collation: String,
+    pub(super) is_unsigned: bool,
+    pub(super) is_generated: bool,
+    /// `ON UPDATE CURRENT_TIMESTAMP`.
+    pub(super) updates_itself: bool,
+    is_nullable: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Layout {
+    pub(super) columns: Vec<Column>,
+    /// The keys that identify a row by whole columns, the primary key first. Each has the places of its columns.
+    pub(super) keys: Vec<Vec<usize>>,
+}
+
+/// A text in the answer to a `SHOW`; empty for NULL.
+pub(super) fn field(row: &Row, name: &str) -> String {
+    let bytes = row.get_opt::<Option<Vec<u8>>, _>(name).and_then(Result::ok).flatten();
+    String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+}
+
+impl Column {
+    fn of(row: &Row) -> Self {
+        let declared = field(row, "Type").to_lowercase();
+        let collation = field(row, "Collation");
+        let charset = collation.split('_').next().unwrap_or_default();
+        let extra = field(row, "Extra").to_uppercase();
+
+        let kind = match declared.split(['(', ' ']).next().unwrap_or_default() {
+            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" | "year" => Kind::Number,
+            "float" | "double" => Kind::Real,
+            "enum" => Kind::Enum,
+            "set" | "bit" => Kind::Bits,
+            "date" | "time" | "datetime" | "timestamp" | "uuid" | "inet4" | "inet6" => Kind::Printed,
+            "json" => Kind::Json,
+            _ if sql::is_word(charset) && charset != sql::BINARY => Kind::Text(charset.to_owned()),
+            _ => Kind::Binary,
+        };
+        Self {
+            name: field(row, "Field"),
+            is_unsigned: kind == Kind::Number && declared.contains("unsigned"),
+            kind,
+            collation,
+            is_generated: extra.split([' ', ',']).any(|word| word == "GENERATED"),
+            updates_itself: extra.contains("ON UPDATE"),
+            is_nullable: field(row, "Null") == "YES",
+        }
+    }
+
+    /// The expression by which a `SELECT` gets the exact value.
+    pub(super) fn selected(&self) -> String {
+        let name = quote(&self.name);
+        match self.kind {
+            Kind::Real => format!("{name} + 0e0"),
+            Kind::Enum | Kind::Bits => format!("CAST({name} AS UNSIGNED)"),
+            Kind::Number | Kind::Printed | Kind::Json | Kind::Text(_) | Kind::Binary => name,
+        }
+    }
+
+    /// The character set of what [`selected`](Self::selected) gives. `None`: it is a number.
+    pub(super) fn charset(&self) -> Option<&str> {
+        match &self.kind {
+            Kind::Number | Kind::Real | Kind::Enum | Kind::Bits => None,
+            Kind::Printed | Kind::Json => Some("utf8mb4"),
+            Kind::Text(charset) => Some(charset),
+            Kind::Binary => Some(sql::BINARY),
+        }
+    }
+}
+
+impl Layout {
+    pub(super) async fn read(connection: &mut Conn, table: &TableName) -> mysql_async::Result<Self> {
+        let columns: Vec<Row> = connection.query(format!("SHOW FULL COLUMNS FROM {table}")).await?;
+        let parts: Vec<Row> = connection.query(format!("SHOW INDEX FROM {table}")).await?;
+        let mut layout = Self { columns: columns.iter().map(Column::of).collect(), keys: Vec::new() };
+
+        // A part without a place spoils its key: a prefix, an expression, or a column that may be NULL or is computed.
+        let mut keys = BTreeMap::<_, Vec<Option<usize>>>::new();
+        for part in parts.iter().filter(|part| field(part, "Non_unique") == "0") {
+            let name = field(part, "Key_name");
+            let is_ordered = field(part, "Sub_part").is_empty() && field(part, "Index_type") != "HASH";
+            let is_plain =
+                |place: &usize| !layout.columns[*place].is_nullable && !layout.columns[*place].is_generated;
+
+            let place = layout.place(&field(part, "Column_name")).filter(is_plain).filter(|_| is_ordered);
+            keys.entry((name != "PRIMARY", name)).or_default().push(place);
+        }
+        layout.keys = keys.into_values().filter_map(|places| places.into_iter().collect()).collect();
+        Ok(layout)
+    }
+
+    /// The place of a column. Case does not count in its name.
+    pub(super) fn place(&self, name: &str) -> Option<usize> {
+        let exact = self.columns.iter().position(|column| column.name == name);
+        exact.or_else(|| {
+            self.columns.iter().position(|column| column.name.to_lowercase() == name.to_lowercase())
+        })
+    }
+
+    /// The columns of the first key; none if there is no key.
+    pub(super) fn key(&self) -> Vec<&Column> {
+        self.keys.first().into_iter().flatten().map(|place| &self.columns[*place]).collect()
+    }
+
+    /// The columns that have values of their own.
+    pub(super) fn stored(&self) -> Vec<&Column> {
+        self.columns.iter().filter(|column| !column.is_generated).collect()
+    }
+}
+
+/// What `SHOW CREATE` prints for a table or a schema, without the next value of `AUTO_INCREMENT`. `None`: there is none.
+pub(super) async fn definition(
+    connection: &mut Conn,
+    name: &TableName,
+) -> mysql_async::Result<Option<Vec<u8>>> {
+    let kind = if name.is_schema() { "DATABASE" } else { "TABLE" };
+    let row = match connection.query_first::<Row, _>(format!("SHOW CREATE {kind} {name}")).await {
+        Err(mysql_async::Error::Server(error)) if ABSENT.contains(&error.code) => None,
+        row => row?,
+    };
+
+    let text = row.and_then(|row| row.get_opt::<Vec<u8>, _>(1)?.ok());
+    Ok(text.map(|text| String::from_utf8(text).map_or_else(|error| error.into_bytes(), without_counter)))
+}
+
+/// Removes the `AUTO_INCREMENT=` that follows the engine.
+fn without_counter(definition: String) -> Vec<u8> {
+    let Some((columns, options)) = definition.split_once(" ENGINE=") else { return definition.into_bytes() };
+
+    let mut words = Vec::from_iter(options.splitn(3, ' '));
+    if words.get(1).is_some_and(|word| word.starts_with("AUTO_INCREMENT=")) {
+        words.remove(1);
+    }
+    format!("{columns} ENGINE={}", words.join(" ")).into_bytes()
+}
+
+/// What a server's `information_schema` says about a table.
+#[derive(Clone, Debug)]
+pub(super) struct Status {
+    pub(super) name: TableName,
+    pub(super) is_view: bool,
+    pub(super) created: String,
+    /// An estimate.
+    pub(super) rows: u64,
+    /// Why the table can be neither read nor written as of one position.
+    pub(super) obstacle: Option<String>,
+}
+
+/// The status of a table, or of each in a schema.
+pub(super) async fn statuses(connection: &mut Conn, name: &TableName) -> mysql_async::Result<Vec<Status>> {
+    let mut query = format!(
+        "SELECT TABLE_SCHEMA AS s, TABLE_NAME AS t, TABLE_TYPE AS kind, ENGINE AS engine, CREATE_TIME AS created, \
+         TABLE_ROWS AS estimate FROM information_schema.TABLES WHERE TABLE_SCHEMA = {}",
+        sql::text(&name.schema)
+    );
+    if !name.is_schema() {
+        query += &format!(" AND TABLE_NAME = {}", sql::text(&name.table));
+    }
+
+    let status = |row: Row| {
+        let kind = field(&row, "kind");
+        let engine = field(&row, "engine");
+        let obstacle = if kind != "BASE TABLE" {
+            Some(format!("it is of the type {kind}, and no plain table"))
+        } else {
+            let is_transactional = TRANSACTIONAL.iter().any(|it| it.eq_ignore_ascii_case(&engine));
+            (!is_transactional)
+                .then(|| format!("its engine is {engine}, which has no transactions; use InnoDB"))
+        };
+
+        Status {
+            name: TableName::new(field(&row, "s"), field(&row, "t")),
+            is_view: kind.ends_with("VIEW"),
+            created: field(&row, "created"),
+            rows: field(&row, "estimate").parse().unwrap_or(0),
+            obstacle,
+        }
+    };
+    Ok(connection.query::<Row, _>(query).await?.into_iter().map(status).collect())
+}

@@ -1,0 +1,197 @@
+//! Asks a source for its tables and its positions.
+
+use super::layout::{self, Layout, Status};
+use crate::worker::{
+    Position as FilePosition,
+    endpoint::from_worker,
+    mysql::{Flavor, Server, Settings},
+};
+use mysql_async::{Conn, Row, prelude::Queryable as _};
+use quorate_migration::{
+    error::{Error, Outcome},
+    gtid::GtidSet,
+    name::TableName,
+    position::Position,
+    rules::Rules,
+    servers::{Catalog, Table},
+    statement::{ForeignKey, foreign_keys},
+};
+
+/// A session that reads gets values and definitions as they are stored, and is not ended while the target is slow.
+const READING: &str = "SET NAMES utf8mb4, character_set_results = binary, time_zone = '+00:00', sql_mode = '', \
+    sql_quote_show_create = 1, net_write_timeout = 3600, wait_timeout = 604800 /*M!100102 , max_statement_time = 0 */ \
+    /*!50708 , max_execution_time = 0 */";
+
+/// Sets a session of either server up for reading rows.
+pub(super) async fn set_up_reading(connection: &mut Conn) -> mysql_async::Result<()> {
+    connection.query_drop(READING).await
+}
+
+/// A connection to a source.
+pub(super) struct Source {
+    pub(super) server: Server,
+    pub(super) connection: Conn,
+    pub(super) settings: Settings,
+}
+
+impl Source {
+    pub(super) async fn connect(server: &Server) -> Outcome<Self> {
+        let (mut connection, settings) = server.connect().await.map_err(from_worker)?;
+        server.endpoint.in_time(set_up_reading(&mut connection)).await?;
+        Ok(Self { server: server.clone(), connection, settings })
+    }
+
+    pub(super) fn failed(&self, error: &mysql_async::Error) -> Error {
+        self.server.endpoint.failed(error)
+    }
+
+    /// The schemas that the rules select, and the status of each of their tables and views that they select.
+    pub(super) async fn statuses(&mut self, rules: &Rules) -> Outcome<(Vec<TableName>, Vec<Status>)> {
+        let schemas =
+            self.connection.query_map("SHOW DATABASES", |name: String| TableName::of_schema(name)).await;
+        let mut schemas = schemas.map_err(|error| self.failed(&error))?;
+        schemas.retain(|schema| rules.selects(schema));
+
+        let mut statuses = Vec::new();
+        for schema in &schemas {
+            let all =
+                layout::statuses(&mut self.connection, schema).await.map_err(|error| self.failed(&error))?;
+            // The server may also list the tables of a schema whose name differs in case.
+            statuses.extend(
+                all.into_iter().filter(|it| it.name.schema == schema.schema && rules.selects(&it.name)),
+            );
+        }
+        statuses.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok((schemas, statuses))
+    }
+
+    pub(super) async fn catalog(&mut self, rules: &Rules) -> Outcome<Catalog> {
+        let (schemas, statuses) = self.statuses(rules).await?;
+        let mut catalog = Catalog::default();
+
+        for schema in schemas {
+            let definition = layout::definition(&mut self.connection, &schema).await;
+            let definition = definition.map_err(|error| self.failed(&error))?;
+            catalog
+                .schemas
+                .extend(definition.map(|text| (schema, String::from_utf8_lossy(&text).into_owned())));
+        }
+        for status in statuses.into_iter().filter(|status| !status.is_view) {
+            catalog.rows += status.rows;
+            catalog.tables.extend(self.table(status).await?.map(|(table, _)| table));
+        }
+        Ok(catalog)
+    }
+
+    /// Describes a table. `None`: it is gone.
+    pub(super) async fn table(&mut self, status: Status) -> Outcome<Option<(Table, Layout)>> {
+        let Status { name, created, mut obstacle, .. } = status;
+        let layout = Layout::read(&mut self.connection, &name).await;
+        let definition = layout::definition(&mut self.connection, &name).await;
+        let Some(definition) = definition.map_err(|error| self.failed(&error))? else { return Ok(None) };
+        let layout = layout.map_err(|error| self.failed(&error))?;
+
+        let definition = String::from_utf8(definition).unwrap_or_default();
+        let keys = foreign_keys(&definition, &name.schema).filter(|_| !definition.is_empty());
+        if keys.is_none() {
+            obstacle.get_or_insert_with(|| "its definition is not understood, or is no UTF-8".to_owned());
+        }
+
+        let mut cascades = keys.unwrap_or_default();
+        cascades.retain(|it| (it.cascades_deletes || it.cascades_updates) && !self.settings.logs_cascades());
+        let key = Vec::from_iter(layout.key().iter().map(|column| column.name.clone()));
+        let changes_key =
+            |it: &ForeignKey| it.cascades_updates && it.columns.iter().any(|column| key.contains(column));
+
+        let has_cascading_key = cascades.iter().any(changes_key);
+        let cascade_parents = cascades.into_iter().map(|it| it.parent).collect();
+        Ok(Some((
+            Table { name, definition, created, key, has_cascading_key, cascade_parents, obstacle },
+            layout,
+        )))
+    }
+
+    /// The position at which the log ends.
+    pub(super) async fn end(&mut self) -> Outcome<Position> {
+        let status =
+            self.server.endpoint.in_time(self.connection.query_first(self.settings.status_query())).await?;
+        self.position_in(status.as_ref()).await
+    }
+
+    /// The position in the answer to [`Settings::status_query`].
+    pub(super) async fn position_in(&mut self, status: Option<&Row>) -> Outcome<Position> {
+        let at = self.server.position_in(status).map_err(from_worker)?;
+        self.identify(at, status.map(|row| layout::field(row, "Executed_Gtid_Set"))).await
+    }
+
+    /// Completes a place in a file with the file's fingerprint, and with transaction ids if the source is followed by them.
+    /// `executed` are those ids, if MySQL has told them.
+    pub(super) async fn identify(&mut self, at: FilePosition, executed: Option<String>) -> Outcome<Position> {
+        let (_, FilePosition { log, offset, fingerprint }) =
+            self.server.log(&at).await.map_err(from_worker)?;
+        if !self.server.enable_gtid {
+            return Ok(Position { log, offset, fingerprint, gtids: None });
+        }
+
+        let text = match self.settings.flavor() {
+            Flavor::MySql => executed,
+            Flavor::MariaDb => {
+                let query = format!("SELECT BINLOG_GTID_POS({}, {offset})", super::sql::text(&log));
+                // The server reads the file up to there.
+                self.connection.query_first(query).await.map_err(|error| self.failed(&error))?.flatten()
+            }
+        };
+        let unknown = || {
+            format!(
+                "the transaction ids at {at} are not known: name those instead, or set enable-gtid to false"
+            )
+        };
+        let gtids = text.ok_or_else(unknown).and_then(|text| text.parse()).map_err(Error::Permanent)?;
+        Ok(Position { log, offset, fingerprint, gtids: Some(gtids) })
+    }
+
+    /// Checks a position that is written as `binlog.000007:4`, or as transaction ids.
+    pub(super) async fn position(&mut self, text: &str) -> Outcome<Position> {
+        let not_gtids = match text.parse() {
+            Ok(gtids) => return self.position_after(gtids).await,
+            Err(why) => why,
+        };
+
+        match text.rsplit_once(':').map(|(log, offset)| (log, offset.parse())) {
+            Some((log, Ok(offset))) if !log.is_empty() => {
+                self.identify(FilePosition { log: log.to_owned(), offset, fingerprint: None }, None).await
+            }
+            _ => {
+                Err(Error::Permanent(format!("a position must be such as binlog.000007:4, and {not_gtids}")))
+            }
+        }
+    }
+
+    pub(super) async fn position_after(&mut self, gtids: GtidSet) -> Outcome<Position> {
+        if !self.server.enable_gtid {
+            return Err(Error::Permanent(
+                "a position by transaction ids needs a source with enable-gtid".to_owned(),
+            ));
+        }
+
+        self.require_history(&gtids).await?;
+        Ok(Position { gtids: Some(gtids), ..Position::default() })
+    }
+
+    /// Fails unless the server has all these transactions. One that has just taken over may still get them.
+    pub(super) async fn require_history(&mut self, gtids: &GtidSet) -> Outcome {
+        let variable =
+            if self.settings.flavor() == Flavor::MariaDb { "gtid_binlog_pos" } else { "gtid_executed" };
+        let own = self.connection.query_first::<String, _>(format!("SELECT @@global.{variable}"));
+        let own: GtidSet =
+            self.server.endpoint.in_time(own).await?.unwrap_or_default().parse().map_err(Error::Permanent)?;
+
+        if own.includes(gtids) {
+            return Ok(());
+        }
+        let name = &self.server.endpoint.name;
+        Err(Error::Transient(format!(
+            "{name} lacks transactions that the target has: it has {own}, and not {gtids}"
+        )))
+    }
+}

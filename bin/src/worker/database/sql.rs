@@ -1,0 +1,74 @@
+//! Writes values as SQL. All sessions of a migration read SQL as utf8mb4, with backslashes as escapes.
+
+use crate::worker::binlog::value::hex_digits;
+
+/// The name of the character set that stands for bytes.
+pub(super) const BINARY: &str = "binary";
+
+/// Appends bytes as a literal of a character set, whose name must be [a word](is_word). The server converts the literal if its
+/// column has another character set.
+pub(super) fn push_string(sql: &mut Vec<u8>, charset: &str, bytes: &[u8]) {
+    sql.push(b'_');
+    // Older servers know it by this name alone.
+    sql.extend_from_slice(if charset == "utf8mb3" { "utf8" } else { charset }.as_bytes());
+    sql.push(b'\'');
+
+    // No character of UTF-8 has an ASCII byte inside, so each is seen as itself.
+    for piece in bytes.split_inclusive(|byte| matches!(byte, b'\'' | b'\\')) {
+        sql.extend_from_slice(piece);
+        sql.extend(piece.last().filter(|byte| matches!(byte, b'\'' | b'\\')));
+    }
+    sql.push(b'\'');
+}
+
+/// A text as a literal, which means the same in every `sql_mode`.
+pub(super) fn text(text: &str) -> String {
+    hex_string("utf8mb4", text.as_bytes())
+}
+
+/// Bytes as a literal that is plain ASCII.
+pub(super) fn hex_string(charset: &str, bytes: &[u8]) -> String {
+    format!("_{} x'{}'", if charset == "utf8mb3" { "utf8" } else { charset }, hex_digits(bytes))
+}
+
+/// Whether a name can stand in SQL as it is.
+pub(crate) fn is_word(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_')
+}
+
+/// Whether a text is a number, and nothing else.
+pub(super) fn is_number(text: &[u8]) -> bool {
+    str::from_utf8(text)
+        .is_ok_and(|text| text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok())
+}
+
+/// Whether a text is a number, or what [`hex_string`] makes.
+pub(super) fn is_plain_literal(text: &str) -> bool {
+    let parts = text.strip_suffix('\'').and_then(|text| text.split_once(" x'"));
+    let is_string = |(charset, digits): (&str, &str)| {
+        charset.starts_with('_') && is_word(charset) && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+    };
+    is_number(text.as_bytes()) || parts.is_some_and(is_string)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_value_can_end_its_literal() {
+        let mut sql = Vec::new();
+        push_string(&mut sql, "latin1", b"a'); \\'\xff\\");
+        assert_eq!(sql, b"_latin1'a''); \\\\''\xff\\\\'");
+    }
+
+    #[test]
+    fn a_stored_key_is_a_value_and_no_more() {
+        for literal in ["-1.5e-7", "18446744073709551615", &text("it's"), &hex_string(BINARY, b"")] {
+            assert!(is_plain_literal(literal), "{literal}");
+        }
+        for other in ["", "1 OR 1", "inf", "_a x'00' OR x'00'", "f() x'00'"] {
+            assert!(!is_plain_literal(other), "{other}");
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Turns the rows of the log into statements for a table of the target.
+
+use super::{
+    json,
+    layout::{Column, Kind, Layout},
+    log::RowsEvent,
+    sql,
+};
+use crate::worker::binlog::{bytes::Input, rows::Image, table::Layout as Stored, value::Cell};
+use quorate_migration::{
+    error::{Error, Outcome},
+    name::{TableName, quote},
+    servers::Expectation,
+};
+use serde_json::Value;
+use std::io::Write as _;
+
+/// What a statement needs of its session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Modes {
+    /// Foreign keys are checked only where they must cascade. All else the source has checked, with tables that the target may lack.
+    pub(super) cascades: bool,
+    /// An `ENUM` has the value that stands for a wrong one, which a strict session refuses.
+    pub(super) has_invalid_enum: bool,
+}
+
+/// A statement for one row.
+#[derive(Debug, Default)]
+pub(super) struct Statement {
+    pub(super) sql: Vec<u8>,
+    /// For an insert, where its values begin. Inserts with the same beginning can be joined.
+    pub(super) values_at: Option<usize>,
+    pub(super) must_find_row: bool,
+    pub(super) modes: Modes,
+}
+
+/// A table of the target.
+pub(super) struct TargetTable {
+    pub(super) name: TableName,
+    pub(super) layout: Layout,
+    /// The places of the columns that foreign keys refer to. `None`: that was not asked yet.
+    pub(super) referenced: Option<Vec<usize>>,
+}
+
+/// A column that both the log and the target have.
+struct Shared<'a> {
+    in_log: usize,
+    in_target: usize,
+    column: &'a Column,
+    quoted: String,
+}
+
+/// Writes the statements for the rows of one event.
+pub(super) struct Renderer<'a> {
+    event: &'a RowsEvent,
+    table: &'a TargetTable,
+    table_sql: String,
+    expectation: Expectation,
+    columns: Vec<Shared<'a>>,
+    /// Which of `columns` identify a row. `None`: all of them, and several rows may be equal.
+    key: Option<Vec<usize>>,
+    input: Input<'a>,
+}
+
+impl<'a> Renderer<'a> {
+    pub(super) fn new(
+        event: &'a RowsEvent,
+        table: &'a TargetTable,
+        expectation: Expectation,
+    ) -> Outcome<Self> {
+        let mut columns = Vec::new();
+        for (in_log, logged) in event.table.columns.iter().enumerate() {
+            let place = if event.table.has_names { table.layout.place(&logged.name) } else { Some(in_log) };
+
+            match place.and_then(|place| Some((place, table.layout.columns.get(place)?))) {
+                Some((_, column)) if column.is_generated => {}
+                Some((in_target, column)) => {
+                    columns.push(Shared { in_log, in_target, column, quoted: quote(&column.name) });
+                }
+                // MariaDB logs the hidden hash of a long unique key.
+                None if logged.name.starts_with("DB_ROW_HASH_") => {}
+                None => return Err(Error::Rejected(format!("{} has no column {}", table.name, logged.name))),
+            }
+        }
+
+        let shared = |place: &usize| columns.iter().position(|it| it.in_target == *place);
+        let key = table.layout.keys.iter().find_map(|key| key.iter().map(shared).collect());
+        let input = Input(&event.rows.images);
+        Ok(Self { event, table, table_sql: table.name.to_string(), expectation, columns, key, input })
+    }
+
+    /// The statements for the next row; none after the last.
+    pub(super) fn next(&mut self) -> Outcome<Vec<Statement>> {
+        if self.input.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let [before, mut after] =
+            self.event.rows.next(&self.event.table, &mut self.input).map_err(Error::Rejected)?;
+        // With `binlog_row_image=FULL_NODUP`, an update leaves out what it has not changed.
+        for (old, new) in
+            before.iter().flatten().zip(after.iter_mut().flatten()).filter(|(_, new)| new.is_none())
+        {
+            new.clone_from(old);
+        }
+
+        let replaces = self.expectation == Expectation::AnyRows && self.key.is_some();
+        match (before, after) {
+            (None, Some(new)) => Ok(vec![self.insert(&new, replaces)?]),
+            (Some(old), None) => Ok(vec![self.delete(&old)?]),
+            (Some(old), Some(new)) if replaces => Ok(vec![self.delete(&old)?, self.insert(&new, true)?]),
+            (Some(old), Some(new)) => Ok(vec![self.update(&old, &new)?]),
+            (None, None) => unreachable!("a row has an image"),
+        }
+    }
+
+    fn insert(&self, row: &Image<'_>, replaces: bool) -> Outcome<Statement> {
+        let mut statement = Statement::default();
+        let verb = if replaces { "REPLACE" } else { "INSERT" };
+        _ = write!(statement.sql, "{verb} INTO {} (", self.table_sql);
+        for (place, shared) in self.columns.iter().enumerate() {
+            _ = write!(statement.sql, "{}{}", if place == 0 { "" } else { "," }, shared.quoted);
+        }
+        statement.sql.extend_from_slice(b") VALUES ");
+        statement.values_at = Some(statement.sql.len());
+
+        statement.sql.push(b'(');
+        for (place, shared) in self.columns.iter().enumerate() {
+            statement.sql.extend((place > 0).then_some(b','));
+            self.push_value(&mut statement, shared, row)?;
+        }
+        statement.sql.push(b')');
+        Ok(statement)
+    }
+
+    fn delete(&self, row: &Image<'_>) -> Outcome<Statement> {
+        let mut statement = Statement::default();
+        statement.modes.cascades = self.cascades(|_| true);
+
+        _ = write!(statement.sql, "DELETE FROM {}", self.table_sql);
+        self.with_condition(statement, row)
+    }
+
+    fn update(&self, old: &Image<'_>, new: &Image<'_>) -> Outcome<Statement> {
+        let is_changed = |shared: &Shared<'_>| old[shared.in_log] != new[shared.in_log];
+        let mut statement = Statement::default();
+        statement.modes.cascades =
+            self.cascades(|place| self.columns.iter().any(|it| it.in_target == place && is_changed(it)));
+
+        // A target that may have other values gets all.
+        let sets_all = self.expectation != Expectation::SameRows || !self.columns.iter().any(is_changed);
+        let set = self.columns.iter().filter(|it| sets_all || is_changed(it) || it.column.updates_itself);
+        _ = write!(statement.sql, "UPDATE {} SET ", self.table_sql);
+        for (place, shared) in set.enumerate() {
+            _ = write!(statement.sql, "{}{}=", if place == 0 { "" } else { "," }, shared.quoted);
+            self.push_value(&mut statement, shared, new)?;
+        }
+        self.with_condition(statement, old)
+    }
+
+    /// Whether a change of the columns at these places may cascade. A table that is partly loaded has no children yet.
+    fn cascades(&self, is_changed: impl Fn(usize) -> bool) -> bool {
+        let is_referenced = self.table.referenced.iter().flatten().any(|place| is_changed(*place));
+        is_referenced && self.event.may_cascade && self.expectation != Expectation::AnyRows
+    }
+
+    /// Ends a statement with the condition that finds a row.
+    fn with_condition(&self, mut statement: Statement, row: &Image<'_>) -> Outcome<Statement> {
+        statement.must_find_row = self.expectation == Expectation::SameRows;
+        statement.sql.extend_from_slice(b" WHERE ");
+
+        if let Some(key) = &self.key {
+            for (place, shared) in key.iter().map(|place| &self.columns[*place]).enumerate() {
+                _ = write!(statement.sql, "{}{}=", if place == 0 { "" } else { " AND " }, shared.quoted);
+                self.push_value(&mut statement, shared, row)?;
+            }
+            return Ok(statement);
+        }
+
+        for (place, shared) in self.columns.iter().enumerate() {
+            statement.sql.extend_from_slice(if place == 0 { b"" } else { b" AND " });
+            self.push_exact_match(&mut statement, shared, row)?;
+        }
+        statement.sql.extend_from_slice(b" LIMIT 1");
+        Ok(statement)
+    }
+
+    /// Writes a condition that only the very value meets, and not one that its collation takes for equal.
+    fn push_exact_match(&self, statement: &mut Statement, shared: &Shared<'_>, row: &Image<'_>) -> Outcome {
+        let name = &shared.quoted;
+        let comparisons = match &shared.column.kind {
+            _ if row[shared.in_log] == Some(Cell::Ready(Value::Null)) => {
+                vec![(format!("{name}<=>"), String::new())]
+            }
+            Kind::Number | Kind::Real | Kind::Printed => vec![(format!("{name}="), String::new())],
+            Kind::Enum | Kind::Bits => vec![(format!("{}=", shared.column.selected()), String::new())],
+            Kind::Json => vec![(format!("{name}=CAST("), " AS JSON)".to_owned())],
+            Kind::Binary => vec![(format!("CAST({name} AS BINARY)="), String::new())],
+            // The first can use an index.
+            Kind::Text(charset) => vec![
+                (format!("{name}="), String::new()),
+                (
+                    format!(" AND CAST({name} AS BINARY)=CAST(CONVERT("),
+                    format!(" USING {charset}) AS BINARY)"),
+                ),
+            ],
+        };
+
+        for (before, after) in comparisons {
+            statement.sql.extend_from_slice(before.as_bytes());
+            self.push_value(statement, shared, row)?;
+            statement.sql.extend_from_slice(after.as_bytes());
+        }
+        Ok(())
+    }
+
+    fn push_value(&self, statement: &mut Statement, shared: &Shared<'_>, row: &Image<'_>) -> Outcome {
+        let Statement { sql, modes, .. } = statement;
+        let Some(cell) = &row[shared.in_log] else {
+            return Err(Error::Rejected(format!(
+                "the log lacks the column {} of {}: binlog_row_image must be FULL in every session",
+                shared.quoted, self.table.name
+            )));
+        };
+
+        match (cell, self.event.table.columns[shared.in_log].layout) {
+            (Cell::Ready(Value::Null), _) => sql.extend_from_slice(b"NULL"),
+            (Cell::Float(number), _) => _ = write!(sql, "{:e}", f64::from(*number)),
+            (Cell::Binary(bytes), _) => sql::push_string(sql, sql::BINARY, bytes),
+            (Cell::Text { bytes, .. }, _) => {
+                let charset = self.event.charsets[shared.in_log].as_deref().or(shared.column.charset());
+                sql::push_string(sql, charset.unwrap_or(sql::BINARY), bytes);
+            }
+
+            (Cell::Ready(value), Stored::Timestamp { .. } | Stored::OldTimestamp) => {
+                let seconds = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                _ = if seconds == "0" {
+                    write!(sql, "'0000-00-00 00:00:00'")
+                } else {
+                    write!(sql, "FROM_UNIXTIME({seconds})")
+                };
+            }
+            (Cell::Ready(Value::String(digits)), Stored::Decimal { .. } | Stored::Year) => {
+                sql.extend(digits.bytes())
+            }
+            (Cell::Ready(Value::String(text)), Stored::Json { .. }) => {
+                json::push(sql, json::printed(text).as_bytes())
+            }
+            (Cell::Ready(Value::String(text)), _) => sql::push_string(sql, "utf8mb4", text.as_bytes()),
+            (Cell::Ready(value), Stored::Double) if let Some(number) = value.as_f64() => {
+                _ = write!(sql, "{number:e}")
+            }
+            // The log does not say whether the integer has a sign.
+            (Cell::Ready(Value::Object(readings)), _) => {
+                _ = write!(
+                    sql,
+                    "{}",
+                    readings[if shared.column.is_unsigned { "unsigned" } else { "signed" }]
+                );
+            }
+            (Cell::Ready(number), _) => {
+                modes.has_invalid_enum |= shared.column.kind == Kind::Enum && *number == 0;
+                _ = write!(sql, "{number}");
+            }
+        }
+        Ok(())
+    }
+}

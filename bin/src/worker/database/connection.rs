@@ -1,0 +1,193 @@
+//! A connection to a target, which sends many statements in one packet.
+
+use super::{
+    changes::{Modes, Statement},
+    sql,
+};
+use crate::worker::{
+    endpoint::{Endpoint, quoted},
+    mysql::Settings,
+};
+use mysql_async::{Conn, prelude::Queryable as _};
+use quorate_migration::error::{Error, Outcome};
+use std::collections::BTreeMap;
+
+/// A packet is sent when it has this many bytes.
+const PACKET_BYTES: usize = 256 * 1024;
+
+/// Rows are written as they are, and one that the target cannot hold is an error.
+const STRICT: &str = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES,STRICT_ALL_TABLES'";
+const LENIENT: &str = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'";
+/// The variables on which the data depends. A task cannot set them.
+pub(crate) const OWN_VARIABLES: [(&str, &str); 9] = [
+    ("character_set_client", "utf8mb4"),
+    ("character_set_connection", "utf8mb4"),
+    ("character_set_results", "utf8mb4"),
+    ("time_zone", "'+00:00'"),
+    ("sql_mode", STRICT),
+    ("foreign_key_checks", "0"),
+    ("autocommit", "1"),
+    ("sql_safe_updates", "0"),
+    // The first lane is idle while the others load.
+    ("wait_timeout", "604800"),
+];
+
+/// A statement in the packet that is not sent yet.
+struct Queued {
+    start: usize,
+    /// See [`Statement::values_at`].
+    values_at: Option<usize>,
+    must_find_row: bool,
+}
+
+pub(super) struct Connection {
+    pub(super) endpoint: Endpoint,
+    pub(super) conn: Conn,
+    pub(super) settings: Settings,
+    /// The modes that the session has after the packet. `None`: a packet has failed, so they are not known.
+    modes: Option<Modes>,
+    packet: Vec<u8>,
+    queued: Vec<Queued>,
+}
+
+impl Connection {
+    /// Connects, and sets the task's variables and then its own.
+    pub(super) async fn open(endpoint: &Endpoint, variables: &BTreeMap<String, String>) -> Outcome<Self> {
+        let mut conn = endpoint.connect().await?;
+        let settings = endpoint.in_time(Settings::read(&mut conn)).await?;
+
+        let mut assignments = Vec::new();
+        for (name, value) in variables {
+            if !sql::is_word(name) {
+                return Err(Error::Permanent(format!("session has {name:?}, which is no variable")));
+            }
+            let value = if sql::is_number(value.as_bytes()) { value.clone() } else { sql::text(value) };
+            assignments.push(format!("{name} = {value}"));
+        }
+        assignments.extend(OWN_VARIABLES.map(|(name, value)| format!("{name} = {value}")));
+
+        // Without locks on gaps, lanes hardly wait for each other. A server that logs statements cannot do without.
+        let mut set_up = format!("SET {}", assignments.join(", "));
+        if settings.get("binlog_format") != Some("STATEMENT") || settings.get("log_bin") != Some("ON") {
+            set_up += "; SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
+        }
+
+        let modes = Some(Modes::default());
+        let mut connection = Self {
+            endpoint: endpoint.clone(),
+            conn,
+            settings,
+            modes,
+            packet: Vec::new(),
+            queued: Vec::new(),
+        };
+        connection.run(set_up.as_bytes()).await.map_err(lasting)?;
+        Ok(connection)
+    }
+
+    /// Runs statements at once.
+    pub(super) async fn run(&mut self, statements: &[u8]) -> Outcome {
+        self.check_size(statements)?;
+        self.conn.query_drop(statements).await.map_err(|error| self.endpoint.refused(&error, statements))
+    }
+
+    /// A server ends the connection at a packet that is too large, which would look like a passing error.
+    fn check_size(&self, packet: &[u8]) -> Outcome {
+        let most =
+            self.settings.get("max_allowed_packet").and_then(|it| it.parse().ok()).unwrap_or(usize::MAX);
+        if packet.len() < most {
+            return Ok(());
+        }
+        Err(Error::Rejected(format!(
+            "a statement has {} bytes, and max_allowed_packet of {} is {most}: {}",
+            packet.len(),
+            self.endpoint.name,
+            quoted(packet)
+        )))
+    }
+
+    /// Adds a statement to the packet, and sends that if it is full.
+    pub(super) async fn queue(&mut self, statement: &Statement) -> Outcome {
+        let Statement { sql, values_at, must_find_row, modes } = statement;
+        if self.packet.len() + sql.len() > PACKET_BYTES {
+            self.flush().await?;
+        }
+        self.set_modes(*modes);
+
+        let joins = |last: &&Queued| {
+            last.values_at
+                .is_some_and(|at| Some(at) == *values_at && self.packet[last.start..].starts_with(&sql[..at]))
+        };
+        match self.queued.last().filter(joins).and(*values_at) {
+            Some(at) => {
+                self.packet.push(b',');
+                self.packet.extend_from_slice(&sql[at..]);
+            }
+            None => self.push(sql, *values_at, *must_find_row),
+        }
+        Ok(())
+    }
+
+    /// Adds what changes the session's modes to the packet.
+    pub(super) fn set_modes(&mut self, modes: Modes) {
+        if self.modes.replace(modes) != Some(modes) {
+            let mode = if modes.has_invalid_enum { LENIENT } else { STRICT };
+            let set = format!("SET foreign_key_checks = {}, sql_mode = {mode}", u8::from(modes.cascades));
+            self.push(set.as_bytes(), None, false);
+        }
+    }
+
+    fn push(&mut self, sql: &[u8], values_at: Option<usize>, must_find_row: bool) {
+        self.packet.extend((!self.queued.is_empty()).then_some(b';'));
+        self.queued.push(Queued { start: self.packet.len(), values_at, must_find_row });
+        self.packet.extend_from_slice(sql);
+    }
+
+    /// Forgets the packet.
+    pub(super) fn discard(&mut self) {
+        self.packet.clear();
+        self.queued.clear();
+        self.modes = None;
+    }
+
+    /// Sends the packet, and checks the result of each of its statements.
+    pub(super) async fn flush(&mut self) -> Outcome {
+        let packet = std::mem::take(&mut self.packet);
+        let queued = std::mem::take(&mut self.queued);
+        if queued.is_empty() {
+            return Ok(());
+        }
+        let modes = self.modes.take();
+        self.check_size(&packet)?;
+
+        let text = |place: usize| {
+            let end = queued.get(place + 1).map_or(packet.len(), |next| next.start - 1);
+            &packet[queued[place].start..end]
+        };
+        let refused = |error, place: usize| self.endpoint.refused(&error, text(place));
+
+        // All results are read, so that the connection can go on.
+        let mut result = self.conn.query_iter(&packet[..]).await.map_err(|error| refused(error, 0))?;
+        let mut missed = None;
+        for (place, statement) in queued.iter().enumerate() {
+            let found = result.affected_rows();
+            // This ends the result, or returns its error, and reads that of the next statement.
+            match result.next().await {
+                Err(error) if missed.is_none() => return Err(refused(error, place)),
+                Err(_) => break,
+                Ok(_) if statement.must_find_row && found != 1 => _ = missed.get_or_insert(place),
+                Ok(_) => {}
+            }
+        }
+
+        self.modes = modes.filter(|_| missed.is_none());
+        missed.map_or(Ok(()), |place| {
+            Err(Error::Rejected(format!("{} lacks the row of {}", self.endpoint.name, quoted(text(place)))))
+        })
+    }
+}
+
+/// Makes a rejection permanent: it is of no change that could be skipped.
+pub(super) fn lasting(error: Error) -> Error {
+    if let Error::Rejected(why) = error { Error::Permanent(why) } else { error }
+}

@@ -1,0 +1,117 @@
+//! The session in which a source has run a statement, and the same session in the target.
+
+use super::sql;
+use crate::worker::{
+    binlog::{charsets::Charsets, variables::Variables},
+    mysql::{Flavor, Settings},
+};
+use quorate_migration::{
+    error::{Error, Outcome},
+    statement::Dialect,
+};
+
+const ANSI_QUOTES: u32 = 2;
+const NO_BACKSLASH_ESCAPES: u32 = 20;
+/// The bits of `sql_mode` that MySQL, MariaDB and TiDB share, and that bear on a definition.
+const MODES: [(u32, &str); 15] = [
+    (0, "REAL_AS_FLOAT"),
+    (1, "PIPES_AS_CONCAT"),
+    (ANSI_QUOTES, "ANSI_QUOTES"),
+    (3, "IGNORE_SPACE"),
+    (6, "NO_UNSIGNED_SUBTRACTION"),
+    (7, "NO_DIR_IN_CREATE"),
+    (19, "NO_AUTO_VALUE_ON_ZERO"),
+    (NO_BACKSLASH_ESCAPES, "NO_BACKSLASH_ESCAPES"),
+    (21, "STRICT_TRANS_TABLES"),
+    (22, "STRICT_ALL_TABLES"),
+    (23, "NO_ZERO_IN_DATE"),
+    (24, "NO_ZERO_DATE"),
+    (25, "ALLOW_INVALID_DATES"),
+    (26, "ERROR_FOR_DIVISION_BY_ZERO"),
+    (30, "NO_ENGINE_SUBSTITUTION"),
+];
+/// `OPTION_EXPLICIT_DEF_TIMESTAMP` among the flags of MariaDB, from 10.10 on.
+const EXPLICIT_DEFAULTS_FLAG: u64 = 1 << 24;
+const EXPLICIT_DEFAULTS: &str = "explicit_defaults_for_timestamp";
+
+pub(super) struct Context {
+    variables: Variables,
+    flavor: Flavor,
+    /// When the statement began, in seconds since 1970.
+    began: u32,
+    /// The name of the source's own time zone, such as `CET`.
+    system_time_zone: String,
+    /// The default for a new schema: a character set and its collation.
+    pub(super) server_collation: Option<(String, String)>,
+    pub(super) dialect: Dialect,
+}
+
+impl Context {
+    pub(super) fn new(mut variables: Variables, began: u32, source: &Settings, charsets: &Charsets) -> Self {
+        let flavor = source.flavor();
+        if flavor == Flavor::MariaDb && source.is_at_least([10, 10, 0]) {
+            variables.explicit_defaults_for_timestamp = Some(variables.flags & EXPLICIT_DEFAULTS_FLAG != 0);
+        }
+        variables.explicit_defaults_for_timestamp.get_or_insert(source.get(EXPLICIT_DEFAULTS) == Some("ON"));
+
+        let collation = variables.server_collation.and_then(|id| charsets.collation(id));
+        let dialect = Dialect {
+            has_ansi_quotes: variables.sql_mode >> ANSI_QUOTES & 1 == 1,
+            has_plain_backslashes: variables.sql_mode >> NO_BACKSLASH_ESCAPES & 1 == 1,
+            folds_names: source.get("lower_case_table_names") == Some("1"),
+        };
+        Self {
+            variables,
+            flavor,
+            began,
+            system_time_zone: source.get("system_time_zone").unwrap_or_default().to_owned(),
+            server_collation: collation.map(|it| (it.charset.clone(), it.name.clone())),
+            dialect,
+        }
+    }
+
+    /// The variables that a session of the target sets, with their values. `time_zone` is what the task says that of the
+    /// source is.
+    pub(super) fn assignments(
+        &self,
+        target: &Settings,
+        time_zone: &str,
+    ) -> Outcome<Vec<(&'static str, String)>> {
+        let Variables { sql_mode, auto_increment, microseconds, .. } = self.variables;
+        let shared = MODES.iter().filter(|(bit, _)| sql_mode >> bit & 1 == 1).map(|(_, name)| *name);
+        let mode = if [self.flavor, target.flavor()] == [Flavor::MariaDb; 2] {
+            sql_mode.to_string()
+        } else {
+            format!("'{}'", Vec::from_iter(shared).join(","))
+        };
+        let mut all = vec![("sql_mode", mode), ("timestamp", format!("{}.{microseconds:06}", self.began))];
+
+        if let Some(zone) = &self.variables.time_zone {
+            all.push(("time_zone", sql::text(self.zone_in_target(zone, target, time_zone)?)));
+        }
+        if let Some((increment, offset)) = auto_increment {
+            all.push(("auto_increment_increment", increment.to_string()));
+            all.push(("auto_increment_offset", offset.to_string()));
+        }
+
+        // Older servers cannot set it for a session.
+        let explicit = self.variables.explicit_defaults_for_timestamp == Some(true);
+        if explicit != (target.get(EXPLICIT_DEFAULTS) == Some("ON")) {
+            all.push((EXPLICIT_DEFAULTS, u8::from(explicit).to_string()));
+        }
+        Ok(all)
+    }
+
+    fn zone_in_target<'a>(&self, zone: &'a str, target: &Settings, of_task: &'a str) -> Outcome<&'a str> {
+        match self.system_time_zone.as_str() {
+            _ if zone != "SYSTEM" => Ok(zone),
+            _ if !of_task.is_empty() => Ok(of_task),
+            "UTC" => Ok("+00:00"),
+            own if target.get("system_time_zone") == Some(own) => Ok(zone),
+            own => Err(Error::Rejected(format!(
+                "its statement depends on the source's own time zone {own}, and the target has another: name it as `timezone` \
+                 in the task"
+            ))),
+        }
+    }
+}

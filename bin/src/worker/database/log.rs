@@ -1,0 +1,329 @@
+//! Reads a source's log ahead, as the transactions that the sync applies.
+
+use super::{Databases, context::Context, progress::Meter, source::Source};
+use crate::worker::{
+    self, Position as FilePosition,
+    binlog::{
+        self,
+        bytes::Input,
+        charsets::Charsets,
+        event,
+        output::{Output, Unread},
+        rows::{Change as Kind, Format, Rows},
+        table::Table,
+        variables::Variables,
+    },
+    endpoint::from_worker,
+    mysql::Settings,
+};
+use mysql_async::binlog::events::{Event, QueryEvent};
+use quorate_migration::{
+    error::{Error, Outcome},
+    gtid::{Gtid, GtidSet},
+    limits::BATCH_TRANSACTIONS,
+    name::TableName,
+    position::Position,
+    rules::{self, Rules},
+    servers::{self, Change, Definition, Transaction},
+};
+use quorate_net::rt::Tasks;
+use serde_json::Value;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+/// The most bytes that the events of one transaction may have: it is held in memory until its end is read.
+const TRANSACTION_BYTES: usize = 1024 * 1024 * 1024;
+/// What is read ahead and being applied, in bytes. A larger transaction is applied alone.
+const AHEAD_BYTES: usize = 32 * 1024 * 1024;
+/// What an event takes in memory beside its rows, about.
+const EVENT_BYTES: usize = 512;
+
+/// The rows of one event.
+pub(super) struct RowsEvent {
+    pub(super) table: Arc<Table>,
+    pub(super) rows: Rows<'static>,
+    /// The character set of each column, if it has text and the log says which.
+    pub(super) charsets: Arc<[Option<String>]>,
+    /// Whether foreign keys may have changed rows that the log does not have.
+    pub(super) may_cascade: bool,
+}
+
+enum Item {
+    /// A transaction with the time of its commit, and its share of what may be read ahead.
+    Transaction(Box<Transaction<Databases>>, u32, OwnedSemaphorePermit),
+    Idle,
+    Failed(Error),
+}
+
+pub(super) struct Log {
+    items: mpsc::Receiver<Item>,
+    /// The shares of the transactions that are being applied.
+    shares: Vec<OwnedSemaphorePermit>,
+    /// The error that ended reading. It is returned after the transactions that were read before it.
+    error: Option<Error>,
+    meter: Arc<Meter>,
+    _task: Tasks,
+}
+
+impl Log {
+    pub(super) async fn open(
+        mut source: Source,
+        rules: Rules,
+        after: &Position,
+        meter: Arc<Meter>,
+    ) -> Outcome<Self> {
+        let Position { log, offset, fingerprint, gtids } = after.clone();
+        let at = FilePosition { log, offset, fingerprint };
+        let server = source.server.clone();
+
+        // The source may have been changed since the checkpoint was written.
+        let gtids = match gtids {
+            None if server.enable_gtid => source.identify(at.clone(), None).await?.gtids,
+            Some(_) if !server.enable_gtid && at.log.is_empty() => {
+                return Err(Error::Permanent(
+                    "the task has begun at transaction ids: it needs enable-gtid".to_owned(),
+                ));
+            }
+            gtids => gtids.filter(|_| server.enable_gtid),
+        };
+        let opened = match &gtids {
+            Some(gtids) => {
+                source.require_history(gtids).await?;
+                server.log_after(gtids).await
+            }
+            None => server.log(&at).await,
+        };
+        let (log, begun) = opened.map_err(from_worker)?;
+
+        let (sender, items) = mpsc::channel(BATCH_TRANSACTIONS.0 as usize);
+        let collector = Collector::new(sender.clone(), source.settings, rules, begun.clone(), gtids);
+        let mut task = Tasks::default();
+        task.spawn(async move {
+            if let Err(error) = binlog::read(server, log, begun, collector).await {
+                let _gone = sender.send(Item::Failed(from_worker(error))).await;
+            }
+        });
+        Ok(Self { items, shares: Vec::new(), error: None, meter, _task: task })
+    }
+}
+
+impl servers::Log<Databases> for Log {
+    async fn next(&mut self) -> Outcome<Vec<Transaction<Databases>>> {
+        self.shares.clear();
+        self.meter.applied();
+        if let Some(error) = self.error.take() {
+            return Err(error);
+        }
+
+        let mut items = Vec::new();
+        if self.items.recv_many(&mut items, BATCH_TRANSACTIONS.0 as usize).await == 0 {
+            return Err(Error::Transient("the source has closed the connection".to_owned()));
+        }
+
+        let mut transactions = Vec::new();
+        let mut times = None;
+        for item in items {
+            match item {
+                Item::Transaction(transaction, time, share) => {
+                    transactions.push(*transaction);
+                    self.shares.push(share);
+                    times = Some((times.map_or(time, |(first, _)| first), time));
+                }
+                Item::Idle => {}
+                Item::Failed(error) => self.error = Some(error),
+            }
+        }
+
+        if times.is_some() || self.error.is_none() {
+            self.meter.applying(times);
+        }
+        Ok(transactions)
+    }
+}
+
+/// Collects the transaction that is being read.
+struct Collector {
+    sender: mpsc::Sender<Item>,
+    ahead: Arc<Semaphore>,
+    settings: Settings,
+    rules: Rules,
+    /// The end of the last transaction that was sent.
+    sent: FilePosition,
+    /// All transactions up to there, if the source is followed by their ids.
+    gtids: Option<GtidSet>,
+
+    gtid: Option<Gtid>,
+    /// The time of the last event.
+    time: u32,
+    definition: Option<Definition<Context>>,
+    changes: Vec<Change<RowsEvent>>,
+    bytes: usize,
+}
+
+impl Collector {
+    fn new(
+        sender: mpsc::Sender<Item>,
+        settings: Settings,
+        rules: Rules,
+        sent: FilePosition,
+        gtids: Option<GtidSet>,
+    ) -> Self {
+        Self {
+            sender,
+            ahead: Arc::new(Semaphore::new(AHEAD_BYTES)),
+            settings,
+            rules,
+            sent,
+            gtids,
+            gtid: None,
+            time: 0,
+            definition: None,
+            changes: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    async fn send(&mut self, end: FilePosition, problem: Option<String>) -> worker::Outcome {
+        self.sent = end.clone();
+        let FilePosition { log, offset, fingerprint } = end;
+        let transaction = Transaction {
+            end: Position { log, offset, fingerprint, gtids: self.gtids.clone() },
+            definition: self.definition.take(),
+            changes: std::mem::take(&mut self.changes),
+            problem,
+        };
+
+        let bytes = (std::mem::take(&mut self.bytes) + EVENT_BYTES).min(AHEAD_BYTES);
+        let share = Arc::clone(&self.ahead).acquire_many_owned(bytes as u32).await?;
+        Ok(self.sender.send(Item::Transaction(Box::new(transaction), self.time, share)).await?)
+    }
+
+    /// Moves the position without a transaction. Ids do not move so.
+    async fn move_to(&mut self, position: FilePosition) -> worker::Outcome {
+        if self.gtids.is_some() || position == self.sent { Ok(()) } else { self.send(position, None).await }
+    }
+}
+
+impl Output for Collector {
+    fn event(&mut self, event: &Event) -> Result<(), Unread> {
+        let header = event.header();
+        // The events that a server makes up have no time.
+        self.time = if header.timestamp() == 0 { self.time } else { header.timestamp() };
+        if self.gtids.is_none() {
+            return Ok(());
+        }
+
+        let mut input = Input(event.data());
+        match header.event_type_raw() {
+            event::GTID => {
+                let _flags = input.take(1)?;
+                let uuid = input.take(16)?.iter().fold(0, |sum, byte| sum << 8 | u128::from(*byte));
+                self.gtid = Some(Gtid::MySql { uuid, number: input.little_endian(8)? });
+            }
+            event::MARIADB_GTID => {
+                let sequence = input.little_endian(8)?;
+                let domain = input.little_endian(4)? as u32;
+                self.gtid = Some(Gtid::MariaDb { domain, server: header.server_id(), sequence });
+            }
+            event::ANONYMOUS_GTID | event::TAGGED_GTID => {
+                let why = "the log has a transaction without an id, or with a tag: set enable-gtid to false";
+                return Err(quorate_net::worker::WorkerError::Lasting(why.to_owned()).into());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn rows(
+        &mut self,
+        table: &Arc<Table>,
+        format: Format,
+        rows: Rows<'_>,
+        charsets: &mut Charsets,
+    ) -> Result<(), Unread> {
+        // The sync would leave them out too, but they need not be held until then.
+        let name = TableName::new(&table.schema, &table.name);
+        if !self.rules.selects(&name) {
+            return Ok(());
+        }
+
+        self.bytes += rows.images.len() + EVENT_BYTES;
+        if self.bytes > TRANSACTION_BYTES {
+            return Err(format!("it has over {TRANSACTION_BYTES} bytes, which is the limit").into());
+        }
+
+        let charset = |id: usize| {
+            let known =
+                charsets.collation(id).map(|it| it.charset.clone()).filter(|it| super::sql::is_word(it));
+            known.ok_or_else(|| format!("{name} has the collation {id}, which the server does not list"))
+        };
+        let charsets = table.columns.iter().map(|column| column.collation.map(charset).transpose());
+        let rows = RowsEvent {
+            table: Arc::clone(table),
+            charsets: charsets.collect::<Result<_, _>>()?,
+            may_cascade: rows.checks_foreign_keys && !self.settings.logs_cascades(),
+            rows: rows.into_owned(),
+        };
+
+        let event = match format.change {
+            Kind::Insert => rules::Event::Insert,
+            Kind::Update => rules::Event::Update,
+            Kind::Delete => rules::Event::Delete,
+        };
+        self.changes.push(Change { table: name, event, rows });
+        Ok(())
+    }
+
+    async fn statement(
+        &mut self,
+        event: &QueryEvent<'_>,
+        text: &[u8],
+        charsets: &mut Charsets,
+    ) -> Result<(), Unread> {
+        if self.length() > 0 {
+            return Err("it has a statement after other changes".to_owned().into());
+        }
+        let Value::String(text) = charsets.decode_statement(event, text).await? else {
+            return Err("it has a statement with bytes that are no text".to_owned().into());
+        };
+
+        let context = Context::new(Variables::of(event)?, self.time, &self.settings, charsets);
+        self.bytes += text.len();
+        self.definition =
+            Some(Definition { text, schema: event.schema().into(), dialect: context.dialect, context });
+        Ok(())
+    }
+
+    fn length(&self) -> usize {
+        usize::from(self.definition.is_some()) + self.changes.len()
+    }
+
+    fn truncate(&mut self, length: usize) {
+        if length == 0 {
+            self.definition = None;
+            self.bytes = 0;
+        }
+        self.changes.truncate(length - usize::from(self.definition.is_some()));
+    }
+
+    async fn finish(
+        &mut self,
+        _: &FilePosition,
+        end: FilePosition,
+        problem: Option<String>,
+    ) -> worker::Outcome {
+        if let Some((gtids, gtid)) = self.gtids.as_mut().zip(self.gtid.take()) {
+            gtids.add(gtid);
+        }
+        self.send(end, problem).await
+    }
+
+    async fn rotated(&mut self, start: FilePosition) -> worker::Outcome {
+        self.move_to(start).await
+    }
+
+    async fn idle(&mut self, end: FilePosition) -> worker::Outcome {
+        self.move_to(end).await?;
+        Ok(self.sender.send(Item::Idle).await?)
+    }
+}

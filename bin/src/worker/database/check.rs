@@ -1,0 +1,263 @@
+//! Finds what would make a subtask fail, or surprise its operator. It changes nothing on either server.
+
+use super::{Target, layout, session::Session, source::Source, sql};
+use crate::worker::mysql::{Flavor, Server};
+use mysql_async::{Conn, prelude::Queryable as _};
+use quorate_migration::{
+    error::{Error, Outcome},
+    name::TableName,
+    pattern::Pattern,
+    record::CHECKPOINT,
+    servers::{Session as _, Table},
+    subtask::Mode,
+};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// What the target's user needs in each schema that is written. In the meta schema, the first five do.
+const TARGET_RIGHTS: [&str; 8] = ["SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "DROP", "ALTER", "INDEX"];
+
+#[derive(Debug)]
+pub(crate) enum Finding {
+    /// The subtask would pause.
+    Failure(String),
+    Warning(String),
+}
+
+/// The rights of a server's user, as `SHOW GRANTS` prints them: a list of rights, and what they are on.
+struct Grants(Vec<(String, String)>);
+
+impl Grants {
+    async fn read(connection: &mut Conn) -> mysql_async::Result<Self> {
+        let parts = |line: &String| {
+            let (rights, rest) = line.strip_prefix("GRANT ")?.split_once(" ON ")?;
+            Some((rights.to_owned(), rest.rsplit_once(" TO ")?.0.to_owned()))
+        };
+        Ok(Self(connection.query::<String, _>("SHOW GRANTS").await?.iter().filter_map(parts).collect()))
+    }
+
+    /// Whether the user has a right on a table or a schema, or on the server for an empty name.
+    fn has(&self, right: &str, name: &TableName) -> bool {
+        let covers = |object: &str| match object.strip_prefix('`').and_then(|it| it.strip_suffix("`.*")) {
+            Some(schemas) => is_like(&schemas.replace("``", "`"), &name.schema),
+            None => object == "*.*" || object == name.to_string(),
+        };
+        let mut granted =
+            self.0.iter().filter(|(_, object)| covers(object)).flat_map(|(rights, _)| rights.split(", "));
+        granted.any(|it| it == right || it == "ALL PRIVILEGES")
+    }
+}
+
+/// Whether a name matches a pattern of `LIKE`.
+fn is_like(pattern: &str, name: &str) -> bool {
+    let mut expression = String::from("~^");
+    let mut letters = pattern.chars();
+    while let Some(letter) = letters.next() {
+        expression += &match letter {
+            '%' => ".*".to_owned(),
+            '_' => ".".to_owned(),
+            '\\' => format!("\\x{{{:x}}}", u32::from(letters.next().unwrap_or(letter))),
+            _ => format!("\\x{{{:x}}}", u32::from(letter)),
+        };
+    }
+    !name.is_empty() && Pattern::new(&(expression + "$"), true).is_ok_and(|pattern| pattern.matches(name))
+}
+
+/// Checks a subtask against its target, and against its source if that is given.
+pub(crate) async fn check(server: Option<&Server>, target: &Arc<Target>, mode: Mode) -> Vec<Finding> {
+    let mut check = Check { target, mode, findings: Vec::new() };
+
+    let mut tables = Vec::new();
+    if let Some(server) = server {
+        match check.source(server).await {
+            Ok(found) => tables = found,
+            Err(error) => check.fail(error.to_string()),
+        }
+    }
+    if let Err(error) = check.target(&tables).await {
+        check.fail(error.to_string());
+    }
+    check.findings
+}
+
+struct Check<'a> {
+    target: &'a Arc<Target>,
+    mode: Mode,
+    findings: Vec<Finding>,
+}
+
+impl Check<'_> {
+    fn fail(&mut self, what: String) {
+        self.findings.push(Finding::Failure(what));
+    }
+
+    fn warn(&mut self, what: String) {
+        self.findings.push(Finding::Warning(what));
+    }
+
+    /// Returns the tables that the task takes.
+    async fn source(&mut self, server: &Server) -> Outcome<Vec<(Table, layout::Layout)>> {
+        server.check().await.map_err(Error::Permanent)?;
+        let mut source = Source::connect(server).await?;
+        let grants = server.endpoint.in_time(Grants::read(&mut source.connection)).await?;
+        let user = &server.endpoint.name;
+
+        let loads = self.mode != Mode::Incremental;
+        let may_lock =
+            ["RELOAD", "FLUSH_TABLES"].iter().any(|right| grants.has(right, &TableName::default()));
+        if loads && source.settings.flavor() == Flavor::MySql && !may_lock {
+            self.fail(format!(
+                "{user} lacks the right RELOAD, which MySQL needs for a snapshot with a position"
+            ));
+        }
+
+        let (schemas, statuses) = source.statuses(&self.target.rules).await?;
+        if statuses.is_empty() {
+            self.warn(format!("the task takes no table that {user} can see"));
+        }
+        for schema in schemas.iter().filter(|schema| loads && !grants.has("SELECT", schema)) {
+            self.warn(format!("{user} lacks the right SELECT on {schema}, and may not see all its tables"));
+        }
+
+        let mut tables = Vec::new();
+        for status in statuses {
+            if status.is_view {
+                self.warn(format!("{} is a view, and is not copied", status.name));
+            } else if loads && !grants.has("SELECT", &status.name) {
+                self.fail(format!("{user} lacks the right SELECT on {}", status.name));
+            } else {
+                tables.extend(source.table(status).await?);
+            }
+        }
+        tables.iter().for_each(|(table, _)| self.source_table(table));
+        Ok(tables)
+    }
+
+    fn source_table(&mut self, table: &Table) {
+        let Table { name, key, obstacle, cascade_parents, .. } = table;
+        if let Some(obstacle) = obstacle {
+            self.fail(format!("{name} cannot be copied: {obstacle}"));
+        }
+        if key.is_empty() {
+            self.warn(format!(
+                "{name} has no key: it is loaded in one transaction, and each change may search all its rows"
+            ));
+        }
+
+        for parent in cascade_parents {
+            if !self.target.rules.selects(parent) {
+                self.fail(format!(
+                    "{name} would miss what cascades from {parent}, which the task leaves out"
+                ));
+            } else if self.target.instance.safe_mode {
+                self.fail(format!("safe-mode would lose what cascades from {parent}: turn it off"));
+            }
+        }
+    }
+
+    async fn target(&mut self, tables: &[(Table, layout::Layout)]) -> Outcome {
+        let mut session = Session::open(self.target).await?;
+        let endpoint = &self.target.endpoint;
+        let grants = endpoint.in_time(Grants::read(&mut session.connection.conn)).await?;
+        if session.connection.settings.get("read_only").is_some_and(|value| value != "OFF") {
+            self.warn(format!("{} is read-only", endpoint.name));
+        }
+
+        let mut routed = Vec::new();
+        for (table, layout) in tables {
+            match self.target.rules.route(&table.name) {
+                Ok(name) => routed.push((name, layout)),
+                Err(error) => self.fail(error.to_string()),
+            }
+        }
+
+        let records = session.records_table();
+        let needs = routed
+            .iter()
+            .map(|(name, _)| (name, &TARGET_RIGHTS[..]))
+            .chain([(&records, &TARGET_RIGHTS[..5])]);
+        let mut lacks = BTreeSet::new();
+        for (name, rights) in needs {
+            let lacking = Vec::from_iter(rights.iter().copied().filter(|right| !grants.has(right, name)));
+            lacks.extend(
+                (!lacking.is_empty()).then(|| (TableName::of_schema(&name.schema), lacking.join(", "))),
+            );
+        }
+        if !lacks.is_empty() {
+            for (schema, rights) in lacks {
+                self.fail(format!("{} lacks the rights {rights} on {schema}", self.target.endpoint.name));
+            }
+            return Ok(());
+        }
+
+        let has_records = session.definition(&records).await?.is_some();
+        let is_resumed = has_records && session.record(CHECKPOINT, false).await?.is_some();
+        if is_resumed {
+            self.warn("the target has a checkpoint of this task, at which it goes on".to_owned());
+        }
+        for (name, layout) in routed {
+            self.target_table(&mut session, &name, layout, is_resumed).await?;
+        }
+        Ok(())
+    }
+
+    async fn target_table(
+        &mut self,
+        session: &mut Session,
+        name: &TableName,
+        in_source: &layout::Layout,
+        is_resumed: bool,
+    ) -> Outcome {
+        if session.definition(name).await?.is_none() {
+            if self.mode == Mode::Incremental {
+                self.warn(format!("{name} is not in the target, and the mode incremental does not load it"));
+            }
+            return Ok(());
+        }
+
+        match session.describe(name).await {
+            Err(Error::Rejected(why)) => self.fail(why),
+            described => {
+                let layout = &described?.layout;
+                for column in in_source.stored().iter().filter(|column| layout.place(&column.name).is_none())
+                {
+                    self.fail(format!("{name} has no column {} in the target", column.name));
+                }
+            }
+        }
+
+        let must_be_empty =
+            self.mode != Mode::Incremental && !is_resumed && !self.target.task.allows_rows_in_target;
+        if must_be_empty && !session.is_empty(name).await? {
+            self.fail(format!(
+                "{name} has rows in the target: empty it, or add target_empty to ignore-checking-items"
+            ));
+        }
+
+        let triggers = format!(
+            "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = {} AND EVENT_OBJECT_TABLE = {}",
+            sql::text(&name.schema),
+            sql::text(&name.table)
+        );
+        for trigger in session.query::<String>(&triggers).await? {
+            self.warn(format!(
+                "{name} has the trigger {trigger} in the target, which runs for each row that is copied"
+            ));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_right_holds_for_what_its_grant_names() {
+        let grants = [("SELECT, RELOAD", "*.*"), ("ALL PRIVILEGES", r"`shop\_%`.*"), ("DROP", "`a`.`t`")];
+        let grants = Grants(grants.map(|(rights, object)| (rights.to_owned(), object.to_owned())).into());
+        let has = |right, schema: &str, table: &str| grants.has(right, &TableName::new(schema, table));
+
+        assert!(has("RELOAD", "", "") && has("ALTER", "shop_1", "t") && has("DROP", "a", "t"));
+        assert!(!has("ALTER", "shop21", "t") && !has("DROP", "a", "") && !has("DROP", "", ""));
+    }
+}

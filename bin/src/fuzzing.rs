@@ -76,12 +76,16 @@ fn remove_sources(node: &mut Node) {
 
 /// The sources of a file.
 pub fn sources(name: &Path, text: &str) -> Parsed<Vec<pb::PutSource>> {
-    files::all(name, document::parse(name, text), files::checked_source).map_err(message)
+    files::all(name, document::parse(name, text), |node| {
+        files::checked_source(node).map(|(source, _)| source)
+    })
+    .map_err(message)
 }
 
 /// The migration tasks of a file.
 pub fn tasks(name: &Path, text: &str) -> Parsed<Vec<pb::PutTask>> {
-    files::all(name, document::parse(name, text), files::checked_task).map_err(message)
+    files::all(name, document::parse(name, text), |node| files::checked_task(node).map(|(task, _)| task))
+        .map_err(message)
 }
 
 /// The settings that `quorate config load` finds in a file.

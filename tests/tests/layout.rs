@@ -13,7 +13,8 @@ const LINES: usize = 600;
 /// The folders with Quorate's own sources.
 const FOLDERS: [&str; 7] = ["core", "proto", "net", "sim", "bin", "tests", "fuzz"];
 /// The sources of the core, and of the crates below it. `core/clippy.toml` holds for all of them.
-const PURE_SOURCES: [&str; 4] = ["core/base/src", "core/raft/src", "core/election/src", "core/src"];
+const PURE_SOURCES: [&str; 5] =
+    ["core/base/src", "core/raft/src", "core/election/src", "core/migration/src", "core/src"];
 
 /// The names of all crates that a package depends on in a normal build.
 fn crates(package: &str) -> BTreeSet<String> {
@@ -52,13 +53,12 @@ fn code(path: &Path) -> String {
 
 #[test]
 fn the_core_depends_on_no_runtime() {
-    let crates = crates("quorate-core");
-    for name in &crates {
+    for name in crates("quorate-core").union(&crates("quorate-migration")) {
         // The persistent maps depend on `rand_core` and a generator that is seeded explicitly; `rand` could seed itself.
         let runtimes =
             ["tokio", "tonic", "tracing", "madsim", "hyper", "async", "mio", "rustix", "getrandom"];
         let runtime = name.split(['-', '_']).next().is_some_and(|word| runtimes.contains(&word));
-        assert!(!runtime && name != "rand", "quorate-core depends on {name}");
+        assert!(!runtime && name != "rand", "the core depends on {name}");
     }
 }
 
@@ -73,20 +73,25 @@ fn the_binary_links_no_simulator() {
 fn crates_depend_only_on_lower_ones() {
     let base = ["quorate-proto", "quorate-base"];
     let core = [&base[..], &["quorate-raft", "quorate-election-core", "quorate-core"]].concat();
-    let net =
-        [&core[..], &["quorate-client", "quorate-election", "quorate-etcd-files", "quorate-net"]].concat();
+    let net = [
+        &core[..],
+        &["quorate-client", "quorate-election", "quorate-etcd-files", "quorate-migration", "quorate-net"],
+    ]
+    .concat();
 
     let allowed = [
         ("quorate-proto", &[][..]),
         ("quorate-base", &base),
         ("quorate-raft", &base),
         ("quorate-election-core", &base),
+        ("quorate-migration", &base),
         ("quorate-core", &core),
         ("quorate-client", &base),
         ("quorate-election", &["quorate-proto", "quorate-base", "quorate-election-core"]),
         ("quorate-etcd-files", &core),
         ("quorate-net", &net),
         ("quorate-sim", &[&core[..], &["quorate-client", "quorate-net"]].concat()),
+        ("quorate-migration-sim", &["quorate-proto", "quorate-base", "quorate-migration"]),
         ("quorate", &net),
     ];
     for (package, allowed) in allowed {

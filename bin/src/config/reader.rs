@@ -14,6 +14,8 @@ pub(crate) struct Findings {
     pub(crate) errors: Vec<(usize, String)>,
     /// The line of each value, by a path such as `steps[1].after`.
     pub(crate) lines: BTreeMap<String, usize>,
+    /// The paths of values that are taken, but have no effect.
+    pub(crate) without_effect: Vec<String>,
 }
 
 /// A value of the document. A value that is absent or wrong reads as the default of its type.
@@ -43,6 +45,16 @@ impl<'a> Keys<'a> {
         found.for_each(|again| self.of.below(key, Some(again)).fail("it is there twice"));
         field
     }
+
+    /// Takes keys of another program's files that mean nothing here, and records those that are set.
+    pub(crate) fn without_effect(&self, keys: &[&'static str]) {
+        keys.iter().for_each(|key| self.get(key).without_effect());
+    }
+
+    /// Records an error for each of these keys that is set.
+    pub(crate) fn refuse(&self, keys: &[&'static str], why: &str) {
+        keys.iter().map(|key| self.get(key)).filter(Field::is_set).for_each(|field| field.fail(why));
+    }
 }
 
 impl<'a> Field<'a> {
@@ -70,6 +82,21 @@ impl<'a> Field<'a> {
         self.node
             .map(|node| &node.value)
             .filter(|value| !matches!(value, Value::Text(text) if text.is_empty()))
+    }
+
+    /// Records that the value has no effect, if it is set.
+    pub(crate) fn without_effect(&self) {
+        self.findings.borrow_mut().without_effect.extend(self.is_set().then(|| self.path.clone()));
+    }
+
+    /// Whether the value is there, and is none of those that programs write for a key that is not set.
+    pub(crate) fn is_set(&self) -> bool {
+        match self.value() {
+            None => false,
+            Some(Value::Text(text)) => text != "0" && parse_bool(text) != Ok(false),
+            Some(Value::List(items)) => !items.is_empty(),
+            Some(Value::Map(map)) => !map.is_empty(),
+        }
     }
 
     pub(crate) fn is_list(&self) -> bool {

@@ -1,8 +1,9 @@
 //! The migration worker that comes with Quorate. It copies the lines of a file, or the changes of a MySQL server as lines of
-//! JSON, into a file below the migration task's target.
+//! JSON, into a file below the migration task's target. Or it loads a server's tables into another, and keeps them in step.
 
 pub(crate) mod binlog;
 mod config;
+pub(crate) mod database;
 mod endpoint;
 mod file;
 pub(crate) mod mysql;
@@ -10,11 +11,10 @@ mod relay;
 mod shared_directory;
 mod upstream;
 
-pub(crate) use config::Skip;
-
-pub(crate) use quorate_migration::error::CAN_BE_SKIPPED;
+pub(crate) use config::with_order;
 
 use crate::failure::Failure;
+use quorate_migration::task::Order;
 use quorate_net::{
     agent::remove_tree,
     rt::lock,
@@ -38,6 +38,10 @@ use upstream::{Reader, Upstream};
 const OWN: &str = "quorate-worker";
 /// How often a file, or the relay log, is asked for more.
 const POLL: Duration = Duration::from_millis(50);
+
+/// Why a source with `enable-gtid` is not copied into a directory.
+pub(crate) const GTID_NEEDS_DATABASE: &str =
+    "enable-gtid is true: a task into a directory follows positions; set it to false";
 
 type Outcome<T = ()> = Result<T, WorkerError>;
 /// Where the reader of a source sends its records.
@@ -146,12 +150,10 @@ impl Copier {
 
     /// Runs a subtask: claims its target, obeys an order to skip, loads the dump if there is one, and then follows the source.
     async fn subtask(&self, unit: &Unit, upstream: &Upstream, subtask: &pb::Subtask) -> Outcome {
-        if subtask.target.is_empty() {
-            return Err(WorkerError::Lasting(
-                "its target is no directory: that needs a worker of your own".to_owned(),
-            ));
+        if matches!(upstream, Upstream::Mysql(server) if server.enable_gtid) {
+            return Err(WorkerError::Lasting(GTID_NEEDS_DATABASE.to_owned()));
         }
-        let skip = Skip::of(subtask)?;
+        let skip = config::order_for_directory(subtask)?;
 
         let dump = self.own.join(dump_name(subtask));
         if subtask.is_loading() && unless_stopped(unit, upstream.dump(dump.clone())).await?.is_none() {
@@ -171,7 +173,7 @@ impl Copier {
 
         let skip =
             skip.filter(|order| order.at == target.position().to_string() && !target.has_obeyed(order.id));
-        if let Some(order @ Skip { at, to: Some(to), .. }) = &skip {
+        if let Some(order @ Order { at, to: Some(to), .. }) = &skip {
             let Some(end) = unless_stopped(unit, upstream.beginning(to)).await? else { return Ok(()) };
             tracing::warn!(from = at, to, "{} goes on elsewhere, as an operator has said", unit.work);
             let bytes = if end.log.is_empty() {
@@ -262,6 +264,7 @@ impl Migration for Copier {
     async fn run(&self, unit: Unit) -> Outcome {
         let upstream = Upstream::of(&unit.work, &self.shared)?;
         match &unit.work.subtask {
+            Some(subtask) if subtask.target.is_empty() => database::run(&unit, upstream, subtask).await,
             Some(subtask) => self.subtask(&unit, &upstream, subtask).await,
             None => self.relay(&unit, &upstream).await,
         }

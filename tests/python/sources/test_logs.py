@@ -59,7 +59,8 @@ def test_what_is_committed_after_the_start_is_copied(cluster):
 def test_settings_that_the_worker_cannot_follow_fail_the_check(cluster):
     db = MariaDb(cluster)
     db.add_user()
-    has(cluster("source check - --connect", db.file(enable_gtid=True), 1), "enable-gtid")
+    cluster("source create - --connect", db.file(enable_gtid=True))
+    has(cluster.task("t", "db", code=1), "enable-gtid")
 
     db("SET GLOBAL binlog_row_metadata = NO_LOG")
     has(cluster("source check - --connect", db.file(), 1), "binlog_row_metadata is NO_LOG")

@@ -132,7 +132,7 @@ fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
     let findings = RefCell::default();
     let read = Field::new(String::new(), Some(node), &findings)
         .table(|keys| (keys.get("id").text(), specification(keys, path)));
-    let Findings { mut errors, lines } = findings.into_inner();
+    let Findings { mut errors, lines, .. } = findings.into_inner();
     let (id, specification) = read.unwrap_or_default();
 
     if errors.is_empty() && id.is_empty() {

@@ -1,16 +1,18 @@
-//! Sources and tasks in files. `docs/sources.md` lists the keys; those of a source are DM's.
+//! Sources and tasks in files. `docs/sources.md` lists the keys; those of a source, and of a task into a database, are DM's.
 
+use super::dm;
 use crate::{
     config::{
         document::{self, Node},
         reader::{Field, Findings, Keys},
-        values::one_of,
+        values::{one_of, parse_bool},
     },
     failure::Failure,
-    output::harmless,
+    output::{harmless, stderr},
 };
 use pb::{TaskMode, source_config::Upstream};
 use quorate_core::command::{check_source, check_task};
+use quorate_migration::task::Tls;
 use quorate_proto::v1 as pb;
 use std::{cell::RefCell, path::Path};
 
@@ -25,19 +27,40 @@ const SOURCE_KEYS: [(&str, &str); 6] = [
 ];
 
 pub(super) fn sources(path: &Path) -> Result<Vec<pb::PutSource>, Failure> {
-    all(path, document::all(path), checked_source)
+    Ok(noted(path, all(path, document::all(path), checked_source)?))
 }
 
 pub(super) fn tasks(path: &Path) -> Result<Vec<pb::PutTask>, Failure> {
-    all(path, document::all(path), checked_task)
+    Ok(noted(path, all(path, document::all(path), checked_task)?))
 }
 
-pub(crate) fn checked_source(node: &Node) -> Result<pb::PutSource, Vec<String>> {
+/// What a document says, and the keys in it that have no effect.
+type Read<T> = (T, Vec<String>);
+
+/// Names the keys that have no effect.
+fn noted<T>(path: &Path, documents: Vec<Read<T>>) -> Vec<T> {
+    let (read, keys): (Vec<_>, Vec<_>) = documents.into_iter().unzip();
+
+    let keys = keys.concat().join(", ");
+    if !keys.is_empty() {
+        stderr::note(&harmless(&format!("note: {}: these keys have no effect here: {keys}", path.display())));
+    }
+    read
+}
+
+pub(crate) fn checked_source(node: &Node) -> Result<Read<pb::PutSource>, Vec<String>> {
     one(node, source, check_source, &SOURCE_KEYS)
 }
 
-pub(crate) fn checked_task(node: &Node) -> Result<pb::PutTask, Vec<String>> {
-    one(node, task, check_task, &[])
+pub(crate) fn checked_task(node: &Node) -> Result<Read<pb::PutTask>, Vec<String>> {
+    let findings = RefCell::default();
+    let whole = Field::new(String::new(), Some(node), &findings);
+
+    if whole.has_key("mysql_instances") || whole.has_key("target_database") {
+        one(node, dm::task, check_task, &[("sources", "mysql_instances")])
+    } else {
+        one(node, task, check_task, &[])
+    }
 }
 
 /// Reads each document of a file with `read`, whose errors begin with their lines.
@@ -59,10 +82,10 @@ fn one<T: Default>(
     read: fn(&Keys<'_>) -> T,
     check: fn(&mut T) -> Result<(), pb::Refusal>,
     keys: &[(&str, &str)],
-) -> Result<T, Vec<String>> {
+) -> Result<Read<T>, Vec<String>> {
     let findings = RefCell::default();
     let mut read = Field::new(String::new(), Some(node), &findings).table(read).unwrap_or_default();
-    let Findings { mut errors, lines } = findings.into_inner();
+    let Findings { mut errors, lines, without_effect } = findings.into_inner();
 
     if let Some(refusal) = check(&mut read).err().filter(|_| errors.is_empty()) {
         let (field, rest) = refusal.message.split_once(' ').unwrap_or_default();
@@ -72,7 +95,7 @@ fn one<T: Default>(
 
     errors.sort();
     if errors.is_empty() {
-        Ok(read)
+        Ok((read, without_effect))
     } else {
         Err(errors.iter().map(|(line, why)| format!("line {line}: {why}")).collect())
     }
@@ -90,6 +113,25 @@ fn source(keys: &Keys<'_>) -> pb::PutSource {
         (keys.get("flavor").text(), keys.get("enable_gtid").flag())
     };
 
+    if !is_file {
+        keys.refuse(
+            &["filters", "case_sensitive"],
+            "it is not supported in a source: move it into each task",
+        );
+        keys.without_effect(&[
+            "server_id",
+            "charset",
+            "auto_fix_gtid",
+            "meta_dir",
+            "relay_dir",
+            "relay_binlog_name",
+            "relay_binlog_gtid",
+            "purge",
+            "checker",
+            "tracer",
+        ]);
+    }
+
     let read = from.table(|from| {
         if is_file {
             return (Upstream::File(pb::FileUpstream { path: from.get("path").text() }), String::new());
@@ -97,10 +139,16 @@ fn source(keys: &Keys<'_>) -> pb::PutSource {
         let host = from.get("host").text();
         let port = from.get("port").count(u16::MAX.into());
         let user = from.get("user").text();
-        (
-            Upstream::Mysql(pb::MysqlUpstream { host, port, user, flavor, enable_gtid }),
-            from.get("password").text(),
-        )
+        let server = pb::MysqlUpstream { host, port, user, flavor, enable_gtid };
+        from.without_effect(&["max_allowed_packet", "session"]);
+
+        let upstream = match dm::security(&from.get("security")) {
+            None => Upstream::Mysql(server),
+            Some(Tls { ca, certificate, key }) => {
+                Upstream::MysqlTls(pb::TlsUpstream { server: Some(server), ca, certificate, key })
+            }
+        };
+        (upstream, from.get("password").text())
     });
     if read.is_none() {
         from.fail("it is needed: a `path` for the kind file, or `host` and `user` for the kind mysql");
@@ -111,6 +159,7 @@ fn source(keys: &Keys<'_>) -> pb::PutSource {
         config: Some(pb::SourceConfig { name: keys.get("source_id").text(), upstream }),
         password: password.unwrap_or_default(),
         enable_relay: keys.get("enable_relay").flag(),
+        disabled: keys.get("enable").parsed(|text| parse_bool(text).map(|enabled| !enabled)),
         ..Default::default()
     }
 }

@@ -1,5 +1,7 @@
 //! `quorate source`, `worker`, `relay` and `task`: a data migration. The verbs of `dmctl` are aliases.
 
+mod databases;
+mod dm;
 pub(crate) mod files;
 mod skip;
 mod source;

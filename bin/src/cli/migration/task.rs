@@ -1,8 +1,10 @@
 //! `quorate task`: migration tasks. The tasks of jobs are under `quorate job`.
 
 use super::{
-    Change, Shared, change, files, obeyed, or_dash, say,
-    skip::{SKIP_EXAMPLES, SkipArgs},
+    Change, Shared, change,
+    databases::{self, TaskFiles},
+    files, obeyed, or_dash,
+    skip::{REPLACE_EXAMPLES, ReplaceArgs, SKIP_EXAMPLES, SkipArgs},
     sources,
 };
 use crate::{
@@ -11,6 +13,7 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use pb::{Stage, StageAction};
+use quorate_migration::{progress::Progress, task::Task};
 use quorate_proto::v1 as pb;
 use serde_json::json;
 use std::path::PathBuf;
@@ -22,6 +25,9 @@ Examples:
   Start one, and see how far it is:
     quorate task start copy.yaml
     quorate task status copy
+  Check one into a database before it is started, and compare the tables afterwards:
+    quorate task check shop.yaml source.yaml
+    quorate task verify shop.yaml source.yaml
   Pause all that one worker does, and let it go on:
     quorate task pause -w worker-1
     quorate task resume -w worker-1";
@@ -38,6 +44,9 @@ pub(crate) enum TaskCommand {
         /// Only on these of its sources
         #[arg(short, long = "source", value_name = "SOURCE", value_delimiter = ',')]
         sources: Vec<String>,
+        /// First delete its checkpoints in the target database, so that it begins anew
+        #[arg(long)]
+        remove_meta: bool,
     },
     /// Change the sources, `config` or `password` of a task that is paused
     #[command(after_help = EXAMPLES)]
@@ -45,12 +54,12 @@ pub(crate) enum TaskCommand {
         /// Its file
         file: PathBuf,
     },
-    /// Say what is wrong in a file, and change nothing
+    /// Say what is wrong in a file, and what would fail on its servers; change nothing
     #[command(after_help = EXAMPLES)]
-    Check {
-        /// The file
-        file: PathBuf,
-    },
+    Check(TaskFiles),
+    /// Compare the tables of a target database with those of the sources, and name the rows that differ
+    #[command(after_help = EXAMPLES)]
+    Verify(TaskFiles),
     /// Pause subtasks, and wait until they have stopped writing
     #[command(after_help = EXAMPLES)]
     Pause(Choice),
@@ -60,6 +69,9 @@ pub(crate) enum TaskCommand {
     /// Let a subtask that an error has paused go on, without what it cannot copy
     #[command(after_help = SKIP_EXAMPLES)]
     Skip(SkipArgs),
+    /// Let a subtask that an error has paused go on, with other statements in the place of a transaction
+    #[command(after_help = REPLACE_EXAMPLES)]
+    Replace(ReplaceArgs),
     /// Stop subtasks and forget them; their targets and checkpoints stay
     #[command(after_help = EXAMPLES)]
     Stop(Choice),
@@ -111,11 +123,14 @@ impl Choice {
 
     /// Waits until the migration workers have fixed where these subtasks begin, so that all later commits are copied.
     ///
-    /// A subtask without a migration worker is not waited for: the cluster's answer has said so. Nor is one without a target,
-    /// which is for a migration worker of the user's own.
+    /// A subtask without a migration worker is not waited for: the cluster's answer has said so. Nor is one
+    /// for a migration worker of the user's own.
     async fn wait_for_beginnings(&self, shared: &Shared) -> Result<(), Failure> {
         let behind = |status: &pb::SourceStatus| {
-            let is_open = |it: &&pb::Subtask| status.lacks_beginning(it) && !it.target.is_empty();
+            let is_ours = |it: &pb::Subtask| {
+                !it.target.is_empty() || matches!(Task::of_config(&it.config), Ok(Some(_)))
+            };
+            let is_open = |it: &&pb::Subtask| status.lacks_beginning(it) && is_ours(it);
             let subtask = self.of(status).find(is_open).filter(|_| status.bound.is_some())?;
 
             let error = subtask.observed.as_ref().map(|it| it.error.as_str()).filter(|it| !it.is_empty());
@@ -132,7 +147,7 @@ impl Choice {
 impl TaskCommand {
     pub(crate) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         match self {
-            Self::Start { file, sources } => {
+            Self::Start { file, sources, remove_meta } => {
                 for mut task in files::tasks(&file)? {
                     if let Some(other) =
                         sources.iter().find(|name| task.sources.iter().all(|it| it.name != **name))
@@ -143,6 +158,11 @@ impl TaskCommand {
                         )));
                     }
                     task.sources.retain(|it| sources.is_empty() || sources.contains(&it.name));
+
+                    databases::check_sources(shared, &task, &[]).await?;
+                    if remove_meta {
+                        databases::remove_meta(shared, &task).await?;
+                    }
 
                     let choice = Choice {
                         task: Some(task.name.clone()),
@@ -160,21 +180,8 @@ impl TaskCommand {
                 }
                 Ok(())
             }
-            Self::Check { file } => {
-                let tasks = files::tasks(&file)?;
-                let cluster = shared.cluster()?;
-                for source in tasks.iter().flat_map(|task| &task.sources) {
-                    sources(&cluster, &source.name, "").await?;
-                }
-
-                say(
-                    shared,
-                    None,
-                    &Vec::from_iter(
-                        tasks.iter().map(|task| format!("task {}: its file is right", task.name)),
-                    ),
-                )
-            }
+            Self::Check(files) => files.check(shared).await,
+            Self::Verify(files) => files.verify(shared).await,
             Self::Pause(choice) => {
                 choice.control(shared, StageAction::Pause).await?;
 
@@ -194,6 +201,7 @@ impl TaskCommand {
                 choice.wait_for_beginnings(shared).await
             }
             Self::Skip(arguments) => arguments.run(shared).await,
+            Self::Replace(arguments) => arguments.run(shared).await,
             Self::Stop(choice) => choice.control(shared, StageAction::Stop).await,
             Self::Status(choice) => status(shared, &choice).await,
         }
@@ -212,17 +220,23 @@ async fn status(shared: &Shared, choice: &Choice) -> Result<(), Failure> {
     for (it, status) in rows {
         let observed = it.observed.clone().unwrap_or_default();
         let worker = status.bound.as_ref().map(|it| it.worker.as_str());
-        let unit = if it.is_loading() || it.mode() == pb::TaskMode::Full { "load" } else { "sync" };
+        let progress = Progress::parse(&observed.position);
+        let loads = it.is_loading() || progress.load.is_some() || it.mode() == pb::TaskMode::Full;
+        let unit = if loads { "load" } else { "sync" };
+        let load = progress.load.map(|it| {
+            json!({ "rows": it.rows, "total": it.total, "rate": it.rate, "seconds_left": it.seconds_left() })
+        });
         let expected = it.expected().word();
         let stage = it.stage().word();
 
         all.push(json!({
             "task": it.task, "source": it.source, "worker": worker, "mode": it.mode().word(), "target": it.target, "expected": expected,
-            "stage": stage, "unit": unit, "position": observed.position, "error": observed.error, "waiting": status.waiting,
+            "stage": stage, "unit": unit, "position": progress.position, "error": observed.error, "waiting": status.waiting,
+            "gtids": progress.gtids, "lag_seconds": progress.lag, "load": load,
         }));
         let note = if it.stage() == Stage::New { &status.waiting } else { &observed.error };
         let worker = or_dash(worker.unwrap_or_default());
-        let position = or_dash(&observed.position);
+        let position = or_dash(&Progress { gtids: String::new(), ..progress }.to_string());
         table.row([&it.task, &it.source, &worker, expected, stage, unit, &position, note].map(str::to_owned));
     }
 

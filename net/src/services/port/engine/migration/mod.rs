@@ -79,6 +79,15 @@ fn listed(items: impl Iterator<Item = Value>) -> Answer {
     shown(json!({ "total": data.len(), "data": data }))
 }
 
+/// A task with what its check has found, if anything.
+fn checked(task: Option<Value>, check_result: String) -> Option<Value> {
+    let mut task = task?;
+    if !check_result.is_empty() {
+        task["check_result"] = check_result.into();
+    }
+    Some(task)
+}
+
 impl Caller {
     /// Answers a call, or refuses it in DM's shape.
     pub(super) async fn migration(
@@ -255,14 +264,17 @@ impl Caller {
             TaskCall::Create => {
                 let new = shapes::new_task(body)?;
                 let name = new.name.clone();
+                let check_result = shapes::check_result(&new);
                 self.operate(Change::StartTask(new)).await?;
-                Ok((StatusCode::CREATED, whole(&self.task(&name).await?)))
+                Ok((StatusCode::CREATED, checked(whole(&self.task(&name).await?), check_result)))
             }
             TaskCall::Get => Ok((StatusCode::OK, whole(&self.task(name).await?))),
             TaskCall::Update => {
                 shapes::same_name("task.name", &body["task"]["name"], name)?;
-                self.operate(Change::UpdateTask(shapes::new_task(body)?)).await?;
-                Ok((StatusCode::OK, whole(&self.task(name).await?)))
+                let new = shapes::new_task(body)?;
+                let check_result = shapes::check_result(&new);
+                self.operate(Change::UpdateTask(new)).await?;
+                Ok((StatusCode::OK, checked(whole(&self.task(name).await?), check_result)))
             }
             TaskCall::Delete => {
                 let sources = self.task(name).await?;

@@ -3,6 +3,7 @@
 
 use super::Answer;
 use pb::{Stage, TaskMode, source_config::Upstream};
+use quorate_migration::{gtid::GtidSet, openapi, progress::Progress};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -96,11 +97,7 @@ pub(crate) fn new_source(body: &Value) -> Answer<pb::PutSource> {
 
 pub(crate) fn source(status: &pb::SourceStatus, with_status: bool) -> Value {
     let source = status.source.clone().unwrap_or_default();
-    let mysql = if let Some(Upstream::Mysql(it)) = source.upstream() {
-        it.clone()
-    } else {
-        pb::MysqlUpstream::default()
-    };
+    let mysql = source.server().cloned().unwrap_or_default();
 
     let mut shown = json!({
         "source_name": source.name(),
@@ -172,15 +169,17 @@ pub(crate) fn new_task(body: &Value) -> Answer<pb::PutTask> {
     let mode =
         [TaskMode::Incremental, TaskMode::Full, TaskMode::All].into_iter().find(|mode| mode.word() == word);
     let source = |it: &Value| {
-        absent(it, &["binlog_gtid"])?;
+        if !path.is_empty() {
+            absent(it, &["binlog_gtid"])?;
+        }
         let file = text(it, "binlog_name")?;
         let offset = number(it, "binlog_pos")?;
-        let from = if file.is_empty() { file } else { format!("{file}:{offset}") };
+        let from = if file.is_empty() { text(it, "binlog_gtid")? } else { format!("{file}:{offset}") };
         Ok(pb::TaskSource { name: text(it, "source_name")?, from })
     };
 
     let mut rest = task.clone();
-    rest.as_object_mut().map(|fields| fields.remove("status_list"));
+    rest.as_object_mut().map(|fields| ["status_list", "check_result"].map(|field| fields.remove(field)));
     rest.pointer_mut("/target_config/password").map(|password| *password = HIDDEN.into()).unwrap_or_default();
 
     Ok(pb::PutTask {
@@ -192,6 +191,18 @@ pub(crate) fn new_task(body: &Value) -> Answer<pb::PutTask> {
         password: password(target)?,
         paused: true,
     })
+}
+
+/// What Quorate's worker makes of a task into a database. A task that it refuses may be for a worker of the user's own.
+pub(super) fn check_result(task: &pb::PutTask) -> String {
+    if !task.target.is_empty() {
+        return String::new();
+    }
+
+    match openapi::read(&serde_json::from_str(&task.config).unwrap_or_default()) {
+        Ok((_, notes)) => notes.join("; "),
+        Err(why) => format!("the worker that comes with Quorate will pause this task: {why}"),
+    }
 }
 
 /// Groups the subtasks of these sources by the name of their migration task.
@@ -220,6 +231,9 @@ pub(crate) fn task(parts: &[Part<'_>], with_status: bool) -> Value {
     });
 
     let source = |(it, _): &Part<'_>| match it.from.rsplit_once(':') {
+        _ if !it.from.is_empty() && it.from.parse::<GtidSet>().is_ok() => {
+            json!({ "source_name": it.source, "binlog_gtid": it.from })
+        }
         Some((file, offset)) => {
             json!({ "source_name": it.source, "binlog_name": file, "binlog_pos": offset.parse::<u32>().ok() })
         }
@@ -245,14 +259,30 @@ pub(super) fn stage(subtask: &pb::Subtask) -> &'static str {
 
 pub(super) fn subtask_status(&(subtask, worker): &Part<'_>) -> Value {
     let observed = subtask.observed.clone().unwrap_or_default();
+    let progress = Progress::parse(&observed.position);
     let mut shown = json!({
         "name": subtask.task,
         "source_name": subtask.source,
         "worker_name": worker,
         "stage": stage(subtask),
-        "unit": if subtask.is_loading() { "Load" } else { "Sync" },
-        "position": observed.position,
+        "unit": if subtask.is_loading() || progress.load.is_some() { "Load" } else { "Sync" },
+        "position": progress.position,
     });
+
+    if let Some(load) = progress.load {
+        shown["load_status"] = json!({
+            "progress": format!("{} %", load.rows.saturating_mul(100) / load.total.max(1)),
+            "meta_binlog": progress.position,
+            "meta_binlog_gtid": progress.gtids,
+        });
+    } else if let Some(lag) = progress.lag {
+        shown["sync_status"] = json!({
+            "syncer_binlog": progress.position,
+            "syncer_binlog_gtid": progress.gtids,
+            "seconds_behind_master": lag,
+            "synced": lag == 0,
+        });
+    }
     if !observed.error.is_empty() {
         shown["error_msg"] = observed.error.into();
     }

@@ -1,0 +1,184 @@
+//! The commands that connect to the servers of a task themselves: `task check`, `task verify`, and `--remove-meta`.
+//!
+//! Only workers get passwords from the cluster, so these commands take them from the files.
+
+use super::{Shared, files, say, sources};
+use crate::{
+    failure::Failure,
+    output::{self, Format, harmless},
+    worker::{
+        GTID_NEEDS_DATABASE,
+        database::{self, Finding, TableReport, Target},
+        mysql::Server,
+    },
+};
+use clap::Args;
+use quorate_migration::{error::Error, task::Task};
+use quorate_proto::v1 as pb;
+use serde_json::json;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+
+#[derive(Debug, Args)]
+pub(crate) struct TaskFiles {
+    /// The file of the task
+    file: PathBuf,
+    /// The files of its sources, with their passwords
+    #[arg(value_name = "SOURCE_FILE")]
+    sources: Vec<PathBuf>,
+}
+
+fn failure(error: Error) -> Failure {
+    Failure::refused(harmless(error.text()))
+}
+
+/// The target of a task for each of its sources; none unless it is a database.
+fn targets(task: &pb::PutTask) -> Result<Vec<(&str, Arc<Target>)>, Failure> {
+    let Some(settings) = Task::of_config(&task.config).map_err(Failure::usage)? else {
+        return Ok(Vec::new());
+    };
+
+    let target =
+        |source: &str| Target::new(&task.name, source, settings.clone(), &task.password).map_err(failure);
+    task.sources.iter().map(|source| Ok((source.name.as_str(), target(&source.name)?))).collect()
+}
+
+/// Fails if a task cannot run on one of its sources in the cluster. Those in `except` are not looked up.
+pub(super) async fn check_sources(
+    shared: &Shared,
+    task: &pb::PutTask,
+    except: &[&String],
+) -> Result<(), Failure> {
+    let is_into_database = !targets(task)?.is_empty();
+    let names = task.sources.iter().map(|source| &source.name);
+
+    for name in names.filter(|name| !except.contains(name)) {
+        let status = sources(&shared.cluster()?, name, "").await?.pop().unwrap_or_default();
+        let why = match status.source.as_ref().and_then(pb::Source::server) {
+            None if is_into_database => "it is a file, and the target is a database",
+            Some(server) if server.enable_gtid && !task.target.is_empty() => GTID_NEEDS_DATABASE,
+            _ => continue,
+        };
+        return Err(Failure::refused(format!("source {name}: {why}")));
+    }
+    Ok(())
+}
+
+/// Deletes the checkpoints of a task that does not exist on these sources.
+pub(super) async fn remove_meta(shared: &Shared, task: &pb::PutTask) -> Result<(), Failure> {
+    let targets = targets(task)?;
+    if targets.is_empty() {
+        return Err(Failure::usage("--remove-meta is for a task whose target is a database"));
+    }
+
+    for (source, _) in &targets {
+        let statuses = sources(&shared.cluster()?, source, "").await?;
+        if statuses.iter().flat_map(|status| &status.subtasks).any(|subtask| subtask.task == task.name) {
+            return Err(Failure::refused(format!("task {} exists on {source}: stop it first", task.name)));
+        }
+    }
+    for (_, target) in targets {
+        target.remove_meta().await.map_err(failure)?;
+    }
+    Ok(())
+}
+
+impl TaskFiles {
+    /// The servers in the files of sources, by their names.
+    fn servers(&self) -> Result<BTreeMap<String, Server>, Failure> {
+        let mut servers = BTreeMap::new();
+
+        for path in &self.sources {
+            for source in files::sources(path)? {
+                let pb::SourceConfig { name, upstream } = source.config.unwrap_or_default();
+                let server = upstream.and_then(|it| Server::of(&it, &source.password));
+                servers.insert(
+                    name,
+                    server.ok_or_else(|| Failure::usage(format!("{} is of no server", path.display())))?,
+                );
+            }
+        }
+        Ok(servers)
+    }
+
+    pub(super) async fn check(&self, shared: &Shared) -> Result<(), Failure> {
+        let servers = self.servers()?;
+        let mut notes = Vec::new();
+        let mut failures = 0;
+
+        for task in files::tasks(&self.file)? {
+            check_sources(shared, &task, &Vec::from_iter(servers.keys())).await?;
+            notes.push(format!("task {}: its file is right", task.name));
+
+            for (source, target) in targets(&task)? {
+                let mut findings =
+                    database::check(servers.get(source), &target, database::mode(task.mode())).await;
+                if !servers.contains_key(source) {
+                    findings
+                        .push(Finding::Warning("its tables are not checked: name its file too".to_owned()));
+                }
+
+                failures += findings.iter().filter(|it| matches!(it, Finding::Failure(_))).count();
+                notes.extend(findings.is_empty().then(|| format!("source {source}: nothing is in the way")));
+                notes.extend(findings.into_iter().map(|finding| match finding {
+                    Finding::Failure(what) => format!("source {source}: fails: {what}"),
+                    Finding::Warning(what) => format!("source {source}: warning: {what}"),
+                }));
+            }
+        }
+
+        say(shared, None, &notes)?;
+        if failures == 0 {
+            Ok(())
+        } else {
+            Err(Failure::refused(format!("{failures} of the checks have failed")))
+        }
+    }
+
+    pub(super) async fn verify(&self, shared: &Shared) -> Result<(), Failure> {
+        let servers = self.servers()?;
+        let mut reports = Vec::new();
+
+        for task in files::tasks(&self.file)? {
+            let with_server = |(source, target): (&str, _)| {
+                let missing =
+                    || Failure::usage(format!("the file of source {source} is needed too, for its password"));
+                Ok::<_, Failure>((servers.get(source).ok_or_else(missing)?.clone(), target))
+            };
+            let subtasks = targets(&task)?.into_iter().map(with_server).collect::<Result<Vec<_>, _>>()?;
+            if subtasks.is_empty() {
+                return Err(Failure::usage(format!("the target of task {} is no database", task.name)));
+            }
+            reports.extend(database::verify(&subtasks).await.map_err(failure)?);
+        }
+
+        if shared.output == Format::Json {
+            output::json(&json!({ "tables": reports }))?;
+        } else {
+            reports.iter().try_for_each(print)?;
+        }
+
+        let differing = reports.iter().filter(|report| !report.differences.is_empty()).count();
+        let failure = Failure::refused(format!("{differing} of {} tables differ", reports.len()));
+        match differing {
+            _ if reports.is_empty() => {
+                Err(Failure::refused("the task takes no table that its users can see"))
+            }
+            0 => Ok(()),
+            _ if reports.iter().any(|report| report.was_behind) => {
+                Err(failure.with_next("the task is behind its source: see `quorate task status`"))
+            }
+            _ => Err(failure),
+        }
+    }
+}
+
+fn print(TableReport { table, rows, differing, differences, .. }: &TableReport) -> Result<(), Failure> {
+    let verdict = match differing {
+        0 if differences.is_empty() => format!("{rows} rows are equal"),
+        0 => "cannot be compared".to_owned(),
+        _ => format!("{differing} of {rows} rows differ"),
+    };
+
+    output::line(&harmless(&format!("{table}: {verdict}")))?;
+    differences.iter().try_for_each(|difference| output::line(&harmless(&format!("  {difference}"))))
+}

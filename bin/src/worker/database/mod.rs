@@ -1,0 +1,191 @@
+//! A migration into a database: answers what `quorate_migration` asks, with real servers.
+
+mod changes;
+mod check;
+mod connection;
+mod context;
+mod json;
+mod layout;
+mod log;
+mod progress;
+mod ranges;
+mod session;
+mod snapshot;
+mod source;
+mod sql;
+mod verify;
+
+pub(crate) use check::{Finding, check};
+pub(crate) use connection::OWN_VARIABLES;
+pub(crate) use sql::is_word;
+pub(crate) use verify::{TableReport, verify};
+
+use super::{
+    config,
+    endpoint::{Endpoint, to_worker},
+    mysql::Server,
+    upstream::Upstream,
+};
+use log::{Log, RowsEvent};
+use mysql_async::prelude::Queryable as _;
+use progress::Meter;
+use quorate_migration::{
+    error::{Error, Outcome},
+    position::Position,
+    rules::Rules,
+    servers::{Catalog, Report, Servers},
+    subtask::{Mode, Subtask},
+    task::{Instance, Task},
+};
+use quorate_net::worker::{Unit, WorkerError};
+use quorate_proto::v1 as pb;
+use session::Session;
+use snapshot::{Snapshot, Values};
+use source::Source;
+use std::{pin::pin, sync::Arc, time::Duration};
+
+/// How often the masters are told the progress.
+const REPORT_PERIOD: Duration = Duration::from_millis(200);
+
+/// The target of a subtask.
+pub(crate) struct Target {
+    endpoint: Endpoint,
+    /// The name of the task.
+    name: String,
+    /// The name of the source.
+    source: String,
+    task: Task,
+    instance: Instance,
+    rules: Rules,
+}
+
+impl Target {
+    /// The target of the task `name` for one of its sources.
+    pub(crate) fn new(name: &str, source: &str, task: Task, password: &str) -> Outcome<Arc<Self>> {
+        let missing =
+            || Error::Permanent(format!("the config of task {name} has nothing for source {source}"));
+        let instance = task.instances.get(source).ok_or_else(missing)?.clone();
+        let rules = Rules::new(&task, &instance).map_err(Error::Permanent)?;
+
+        let endpoint = Endpoint::new(&task.target, password);
+        Ok(Arc::new(Self {
+            endpoint,
+            name: name.to_owned(),
+            source: source.to_owned(),
+            task,
+            instance,
+            rules,
+        }))
+    }
+
+    /// Deletes the subtask's checkpoint, so that it begins anew.
+    pub(crate) async fn remove_meta(self: &Arc<Self>) -> Outcome {
+        Session::open(self).await?.remove_records().await
+    }
+}
+
+/// The source and the target of a subtask.
+struct Databases {
+    server: Server,
+    target: Arc<Target>,
+    /// Where the subtask is to begin without a load.
+    from: String,
+    meter: Arc<Meter>,
+}
+
+impl Servers for Databases {
+    type Rows = Values;
+    type Changes = RowsEvent;
+    type Context = context::Context;
+    type Snapshot = Snapshot;
+    type Log = Log;
+    type Session = Session;
+
+    async fn catalog(&self) -> Outcome<Catalog> {
+        Source::connect(&self.server).await?.catalog(&self.target.rules).await
+    }
+
+    async fn snapshot(&self) -> Outcome<(Snapshot, Position)> {
+        Snapshot::begin(&self.server, self.target.instance.chunk_bytes as usize).await
+    }
+
+    async fn position(&self, text: &str) -> Outcome<Position> {
+        let mut source = Source::connect(&self.server).await?;
+
+        match self.target.instance.start_gtids.clone() {
+            _ if !text.is_empty() => source.position(text).await,
+            Some(gtids) if self.server.enable_gtid => source.position_after(gtids).await,
+            _ if self.from.is_empty() => source.end().await,
+            _ => source.position(&self.from).await,
+        }
+    }
+
+    async fn log(&self, after: &Position) -> Outcome<Log> {
+        let mut source = Source::connect(&self.server).await?;
+        let clock =
+            self.server.endpoint.in_time(source.connection.query_first("SELECT UNIX_TIMESTAMP()")).await?;
+        self.meter.set_clock(clock.unwrap_or_default());
+
+        Log::open(source, self.target.rules.clone(), after, Arc::clone(&self.meter)).await
+    }
+
+    async fn session(&self) -> Outcome<Session> {
+        let mut session = Session::open(&self.target).await?;
+        session.create_records().await.map(|()| session)
+    }
+
+    fn report(&self, report: Report) {
+        self.meter.take(report);
+    }
+}
+
+/// Runs a subtask whose target is a database, until it is told to stop.
+pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask) -> super::Outcome {
+    let task = config::task(assigned)?;
+    let Upstream::Mysql(server) = upstream else {
+        return Err(WorkerError::Lasting("its source is a file, and its target a database".to_owned()));
+    };
+    let target =
+        Target::new(&assigned.task, &assigned.source, task, &unit.work.target_password).map_err(to_worker)?;
+
+    let subtask = Subtask {
+        epoch: unit.work.epoch,
+        has_begun: assigned.begun,
+        mode: mode(assigned.mode()),
+        instance: target.instance.clone(),
+        rules: target.rules.clone(),
+        allows_rows_in_target: target.task.allows_rows_in_target,
+        order: config::order(assigned)?,
+    };
+    let databases = Databases { server, target, from: assigned.from.clone(), meter: Arc::default() };
+
+    // The load has no dump on this worker, so the source may move at any time.
+    let report = async || {
+        if let Some(progress) = databases.meter.progress() {
+            unit.progress(progress.to_string(), true).await;
+        }
+    };
+    let mut migration = pin!(quorate_migration::run(&databases, &subtask));
+    let mut ticks = tokio::time::interval(REPORT_PERIOD);
+    loop {
+        let ended = tokio::select! {
+            biased;
+            () = unit.stopped() => Some(Ok(())),
+            _ = ticks.tick() => None,
+            result = &mut migration => Some(result),
+        };
+
+        report().await;
+        if let Some(result) = ended {
+            return result.map_err(to_worker);
+        }
+    }
+}
+
+pub(crate) const fn mode(mode: pb::TaskMode) -> Mode {
+    match mode {
+        pb::TaskMode::Unspecified | pb::TaskMode::Incremental => Mode::Incremental,
+        pb::TaskMode::Full => Mode::Full,
+        pb::TaskMode::All => Mode::All,
+    }
+}

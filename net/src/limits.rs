@@ -229,6 +229,8 @@ pub const CLIENTS_MEMORY: (usize, usize) = (1024 * 1024 * 1024, 1024 * 1024);
 pub const CALL_BYTES: (usize, usize) = (8 * 1024, 512);
 /// How often a stream that waits for memory checks again.
 pub const MEMORY_POLL: Duration = Duration::from_millis(100);
+/// How often a leader sums up the reports of migration workers for its metrics.
+pub const MIGRATION_GAUGES_PERIOD: Duration = Duration::from_secs(2);
 /// How often the round trip to each peer is measured.
 pub const ROUND_TRIP_PERIOD: Duration = Duration::from_secs(5);
 /// How often a leader asks Kubernetes for the number of replicas.

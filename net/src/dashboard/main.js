@@ -6,6 +6,7 @@ import { badge, button, empty, h, heading, notice, part, patch, time } from "./d
 import { executorView, executorsView } from "./executors.js";
 import { jobView, jobsView } from "./jobs.js";
 import { keyView, keysView, leaseView, leasesView, watchesView } from "./keys.js";
+import { migrationView } from "./migration.js";
 import { segmentsView } from "./segments.js";
 /** @import { Child, View } from "./dom.js" */
 
@@ -18,6 +19,7 @@ const ROUTES = [
   { name: "keys", title: "Keys", list: keysView, item: keyView },
   { name: "leases", title: "Leases", list: leasesView, item: leaseView },
   { name: "watches", title: "Watches", list: watchesView },
+  { name: "migration", title: "Migration", list: migrationView },
 ];
 /** The pause after a read is `factor` times as long as the read took, so that a busy master is asked less. */
 const PAUSE = { factor: 4, leastMs: 1000, mostMs: 10_000, overviewMostMs: 2000, hurriedMs: 150 };

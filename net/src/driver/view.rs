@@ -1,12 +1,16 @@
 //! What the driver publishes after each turn, for services that read beside its loop.
 
-use crate::rt::{Instant, Notify, lock, watch};
+use crate::{
+    limits::MIGRATION_GAUGES_PERIOD,
+    rt::{Instant, Notify, lock, watch},
+};
 use quorate_core::{
     Node,
     state::{Access, Stats},
     types::NodeId,
     watch::{StreamId, Watches},
 };
+use quorate_migration::progress::Progress;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -55,8 +59,41 @@ pub(crate) struct Gauges {
     pub(crate) is_learner: bool,
     /// At a leader: how many entries each other member lacks.
     pub(crate) lags: Vec<(NodeId, u64)>,
+    pub(crate) migration: MigrationGauges,
     /// Measured outside the loop.
     pub(crate) disk_bytes: Option<DiskBytes>,
+}
+
+/// At a leader: what migration workers report.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MigrationGauges {
+    /// Of the subtask that is furthest behind.
+    pub(crate) lag_seconds: u64,
+    /// About how many rows all loads have yet to write.
+    pub(crate) rows_left: u64,
+    /// Subtasks and relays that an error has paused.
+    pub(crate) errors: u64,
+    read_at: Option<Instant>,
+}
+
+impl MigrationGauges {
+    /// Reads the reports, unless that was just done: they may be many.
+    fn follow(&mut self, node: &Node) {
+        let mut reports = node.worker_reports().filter_map(|report| report.observed.as_ref()).peekable();
+        if reports.peek().is_none() {
+            *self = Self::default();
+        } else if self.read_at.is_none_or(|at| at.elapsed() >= MIGRATION_GAUGES_PERIOD) {
+            *self = Self { read_at: Some(Instant::now()), ..Self::default() };
+
+            for observed in reports {
+                let Progress { lag, load, .. } = Progress::parse(&observed.position);
+                let rows_left = load.map_or(0, |load| load.total.saturating_sub(load.rows));
+                self.lag_seconds = self.lag_seconds.max(lag.unwrap_or(0));
+                self.rows_left = self.rows_left.saturating_add(rows_left);
+                self.errors += u64::from(!observed.error.is_empty());
+            }
+        }
+    }
 }
 
 impl Gauges {
@@ -70,6 +107,7 @@ impl Gauges {
         self.pending = node.pending_proposals() as u64;
         self.log_bytes = raft.log_bytes();
         self.is_learner = membership.part(me) == MemberRole::Learner;
+        self.migration.follow(node);
 
         self.voters = 0;
         self.lags.clear();

@@ -17,6 +17,7 @@ def test_empty_and_missing_things_have_words(tab: Tab, cluster: Backend) -> None
         "segments": "No segments",
         "keys": "No keys",
         "leases": "No leases",
+        "migration": "No migration tasks",
         "jobs/none": "Not found",
         "keys/%": "No such page",
         "keys/bm9uZQ==": "There is no such key",
@@ -25,6 +26,27 @@ def test_empty_and_missing_things_have_words(tab: Tab, cluster: Backend) -> None
     }.items():
         tab.go(route)
         tab.shows(words)
+
+
+def test_a_migration_shows_its_load_and_then_its_lag(tab: Tab, cluster: Backend) -> None:
+    source = {"config": {"name": "old", "mysql": {"host": "db", "user": "dm"}}}
+    worker = {"name": "own", "incarnation": 1}
+    cluster.call("/v1/sources/change", create={"sources": [source]})
+    cluster.call("/v1/sources/change", start_task={"name": "shop", "sources": [{"name": "old"}], "config": "own"})
+    cluster.call("/v1/workers/register", **worker, ttl_ms=600_000)
+    assignment = cluster.call("/v1/workers/heartbeat", **worker)
+    unit = {"source": "old", "task": "shop", "serial": assignment["subtasks"][0]["subtask"]["serial"]}
+
+    tab.go("migration")
+    for position, shown in {
+        "binlog.000001:4, loaded 1200 of 50000 rows, 400 rows/s, 122 s left": "1,200 of 50,000 rows",
+        "binlog.000002:4711, lag 3600 s, gtids 0-1-5": "3,600 s",
+    }.items():
+        observed = {"stage": "STAGE_RUNNING", "position": position}
+        report = {**unit, "epoch": assignment["bound"]["epoch"], "observed": observed}
+        cluster.call("/v1/workers/heartbeat", **worker, reports=[report])
+        expect(tab.rows("Subtasks", "shop")).to_contain_text(shown)
+        tab.shot(f"migration-{'lag' if 'lag' in position else 'load'}")
 
 
 def test_a_lost_connection_is_shown_and_mended(tab: Tab, cluster: Backend) -> None:

@@ -45,6 +45,9 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_term", "The term of the consensus", standing.term);
     page.gauge("quorate_voters", "Members with a vote", gauges.voters);
     page.gauges("quorate_follower_lag_entries", "At the leader: committed entries that each other member lacks", "node", gauges.lags);
+    page.gauge("quorate_migration_lag_seconds", "At the leader: the lag of the subtask that is furthest behind", gauges.migration.lag_seconds);
+    page.gauge("quorate_migration_rows_left", "At the leader: about how many rows all loads have yet to write", gauges.migration.rows_left);
+    page.gauge("quorate_migration_errors", "At the leader: subtasks and relays that an error has paused", gauges.migration.errors);
     page.gauge("quorate_log_bytes", "The log that this master keeps", gauges.log_bytes);
     page.gauge("quorate_feature_level", "The feature level of the cluster", standing.level);
     page.gauge("quorate_auth_enabled", "Whether requests need a user", view.access.borrow().settings().enabled);

@@ -55,7 +55,7 @@ def has(text: str, *parts: str) -> None:
     assert all(part in text for part in parts), f"{[part for part in parts if part not in text]} not in:\n{text}"
 
 
-def tour(page: str) -> str:
+def tour(page: str, seconds: float = 180) -> str:
     """Runs the `sh` blocks of a page on `quorate dev`, and finds its `text` blocks in what they print."""
     script, shown = ("".join(re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL)) for kind in ("sh", "text"))
     with Cluster(0) as empty:
@@ -64,7 +64,7 @@ def tour(page: str) -> str:
         endpoints = re.findall(r"QUORATE_ENDPOINTS=\S+", dev.says("QUORATE_ENDPOINTS="))[0]
         pathlib.Path("quorate").symlink_to(PROGRAM)
         try:
-            printed = run("env", endpoints, f"PATH={os.getcwd()}:{os.environ['PATH']}", "bash", "-ec", script, seconds=180).stdout
+            printed = run("env", endpoints, f"PATH={os.getcwd()}:{os.environ['PATH']}", "bash", "-ec", script, seconds=seconds).stdout
         finally:
             dev.process.terminate()
             dev.process.wait()

@@ -53,10 +53,13 @@ def fraction(text: str) -> str:
 
 
 class Columns:
-    def __init__(self, dice: random.Random, is_mariadb: bool, collations: dict[str, list[str]]) -> None:
+    def __init__(
+        self, dice: random.Random, is_mariadb: bool, collations: dict[str, list[str]], has_vectors: bool = True
+    ) -> None:
         self.dice = dice
         self.is_mariadb = is_mariadb
         self.collations = collations
+        self.has_vectors = has_vectors
 
     def every_kind(self) -> list[Column]:
         """One of each type and of each character set, with random sizes."""
@@ -192,10 +195,11 @@ class Columns:
         ]
 
     def of_mysql(self) -> list[Column]:
+        vector = Column("VECTOR(2)", lambda: f"STRING_TO_VECTOR('[{self.dice.random()}, 1]')", ["{}"], fits_bytes)
         return [
             *(Column("JSON", lambda: f"JSON_ARRAY({self.document(3)})", ["{}"], fits_json) for _ in range(4)),
             Column("JSON", lambda: f"CAST({self.decimal().value()[1:-1]} AS JSON)", ["{}"], fits_json),
-            Column("VECTOR(2)", lambda: f"STRING_TO_VECTOR('[{self.dice.random()}, 1]')", ["{}"], fits_bytes),
+            *([vector] if self.has_vectors else []),
         ]
 
     def document(self, depth: int) -> str:

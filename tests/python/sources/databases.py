@@ -8,7 +8,7 @@ from members import PORTS, run, wait_until
 from migration import Migration, read
 from programs import TOOLS
 
-DEBIAN, CONDA = TOOLS / "mariadb", TOOLS / "mysql"
+DEBIAN, CONDA, CONDA_8 = TOOLS / "mariadb", TOOLS / "mysql", TOOLS / "mysql-8"
 LIBRARIES = ("env", "LD_LIBRARY_PATH=" + ":".join(str(it) for it in DEBIAN.glob("**/lib/*-linux-gnu")))
 FLAGS = [
     "--user=root",
@@ -30,9 +30,9 @@ class Database:
     daemon: tuple[object, ...]
     client: tuple[object, ...]
 
-    def __init__(self, cluster: Migration, name: str = "db", *flags: object) -> None:
+    def __init__(self, cluster: Migration, name: str = "db", *flags: object, port: int = 0) -> None:
         self.cluster = cluster
-        self.port = next(PORTS)
+        self.port = port or next(PORTS)
         self.directory = pathlib.Path(name).absolute()
         self.install()
         self.start(*flags)
@@ -51,14 +51,19 @@ class Database:
         return [line.split("\t") for line in said.splitlines()]
 
     def file(self, password: str = "secret", **keys: object) -> str:
-        address = {"host": "127.0.0.1", "port": self.port, "user": "dm", "password": password}
-        return json.dumps({"source-id": "db", "from": address, **keys})
+        return json.dumps({"source-id": "db", "from": self.login(password=password), **keys})
 
     def add_user(self) -> None:
         self(
             "SET sql_log_bin = 0; CREATE USER dm@'%' IDENTIFIED BY 'secret';"
             "GRANT REPLICATION CLIENT, REPLICATION SLAVE ON *.* TO dm@'%'"
         )
+
+    def add_admin(self) -> None:
+        self("SET sql_log_bin = 0; CREATE USER dm@'%' IDENTIFIED BY 'secret'; GRANT ALL ON *.* TO dm@'%'")
+
+    def login(self, **keys: object) -> dict[str, object]:
+        return {"host": "127.0.0.1", "port": self.port, "user": "dm", "password": "secret", **keys}
 
     def follow(self) -> None:
         """Starts a worker, and the task t, which writes t/db. Makes the schema s."""
@@ -98,8 +103,14 @@ class MariaDb(Database):
 
 
 class MySql(Database):
-    daemon = (CONDA / "bin/mysqld", "--no-defaults", "--performance-schema=0", "--mysqlx=0")
+    common = ("--no-defaults", "--performance-schema=0", "--mysqlx=0")
+    daemon = (CONDA / "bin/mysqld", *common)
     client = (CONDA / "bin/mysql",)
 
     def install(self) -> None:
         run(*self.daemon, "--user=root", f"--datadir={self.directory}", "--initialize-insecure", seconds=180)
+
+
+class MySql8(MySql):
+    daemon = (CONDA_8 / "bin/mysqld", *MySql.common)
+    client = (CONDA_8 / "bin/mysql",)

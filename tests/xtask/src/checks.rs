@@ -141,7 +141,12 @@ pub(crate) fn sim_stack() -> Outcome {
 }
 
 pub(crate) fn long_seeds() -> Outcome {
-    all([core_seeds(SEEDS_FOR_ALL_MARKS), stack_seeds(200)])
+    let mut migration = cargo("test --locked --profile seeds --package quorate-migration-sim");
+    all([
+        core_seeds(SEEDS_FOR_ALL_MARKS),
+        stack_seeds(200),
+        migration.env("MIGRATION_SEEDS", "0..5000").run(),
+    ])
 }
 
 /// The property tests, with many more cases than they have by themselves, and new ones each time.

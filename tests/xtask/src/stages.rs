@@ -15,7 +15,7 @@ use crate::{
     suites,
     tools::{
         BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, LLVM_TOOLS, MARIADB, MINIO, MYSQL,
-        NODE, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN,
+        MYSQL_8, NODE, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN,
     },
 };
 
@@ -101,7 +101,7 @@ pub(crate) static STAGES: [Stage; 39] = [
         step: Step { name: "bugs", load: Simulates, needs: &[], after: &[&SIMULATOR, &PLANTED], action: Call(checks::gate) } },
     Stage { tier: LONG, about: "tests notice the planted bugs that seeds hardly find",
         step: Step { name: "noticed", load: Crowds, needs: &[], after: &[&TESTS, &SHIPPED, &PLANTED], action: Call(checks::noticed) } },
-    Stage { tier: LONG, about: "20,000 seeds of the core, which reach every mark, and 200 on madsim",
+    Stage { tier: LONG, about: "20,000 seeds of the core, which reach every mark, 200 on madsim, and 5,000 of a migration",
         step: Step { name: "seeds", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::long_seeds) } },
     Stage { tier: LONG, about: "the property tests of the core, with 2,000 new cases each",
         step: Step { name: "properties", load: Builds, needs: &[], after: &[], action: Filtered(checks::properties) } },
@@ -111,8 +111,8 @@ pub(crate) static STAGES: [Stage; 39] = [
         step: Step { name: "runbooks", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&SHIPPED, &PYTHON], action: Pytest("runbooks") } },
     Stage { tier: LONG, about: "etcd's Go client keeps 100,000 leases through a stall and a change of leader",
         step: Step { name: "leases", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &GO], action: Pytest("etcd") } },
-    Stage { tier: LONG, about: "a migration from a real MariaDB and a real MySQL",
-        step: Step { name: "mariadb", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &MARIADB, &MYSQL], action: Pytest("sources") } },
+    Stage { tier: LONG, about: "migrations between real servers of MariaDB and MySQL",
+        step: Step { name: "mariadb", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &MARIADB, &MYSQL, &MYSQL_8], action: Pytest("sources") } },
     Stage { tier: LONG, about: "the dashboard in a real browser",
         step: Step { name: "dashboard", load: Waits, needs: &[Need::Namespaces, IP, CHROMIUM], after: &[&SHIPPED, &PYTHON], action: Pytest("dashboard") } },
     Stage { tier: LONG, about: "the simulator's timelines in a real browser",
@@ -134,6 +134,8 @@ pub(crate) static STAGES: [Stage; 39] = [
         step: Step { name: "performance", load: Crowds, needs: ALONE, after: &[&RELEASE, &SIMULATOR, &PYTHON, &ETCD], action: Filtered(suites::performance) } },
     Stage { tier: None, about: "measures Quorate and etcd in turns, and a store that is larger than memory",
         step: Step { name: "compare", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &ETCD], action: Filtered(suites::compare) } },
+    Stage { tier: None, about: "measures a migration in turns with MariaDB's dump and replica",
+        step: Step { name: "migration", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &MARIADB], action: Filtered(suites::migration) } },
     Stage { tier: None, about: "prints which share of the core's lines seeds run, and which the fuzz corpus",
         step: Step { name: "coverage", load: Builds, needs: &[], after: &[], action: Call(coverage::print) } },
     Stage { tier: None, about: "fetches what `coverage` needs where rustup has no llvm-tools",

@@ -87,6 +87,12 @@ pub(crate) fn compare(options: &[String]) -> Outcome {
     measurement("compare.py", options).check("the comparison with etcd")
 }
 
+pub(crate) fn migration(options: &[String]) -> Outcome {
+    measurement("migrating.py", options)
+        .env("PYTHONPATH", "tests/python/harness:tests/python/jobs:tests/python/sources")
+        .check("the comparison with MariaDB's tools")
+}
+
 /// A program of `tests/python/performance`. Unlike those of the tests, its servers keep their files on the real disk.
 fn measurement(program: &str, options: &[String]) -> Command {
     let mut python = words("unshare", &namespace_flags());

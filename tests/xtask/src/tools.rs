@@ -39,6 +39,7 @@ tool!(KUBERNETES, "kubernetes", CONDA, Source::Conda("kubernetes-server=1.34 kub
 tool!(LLVM_TOOLS, "llvm-tools", CONDA, Source::Conda("llvm-tools=22"));
 tool!(MINIO, "minio", CONDA, Source::Conda("minio-server=2025.01"));
 tool!(MYSQL, "mysql", CONDA, Source::Conda("mysql-server=9.6 mysql-client=9.6"));
+tool!(MYSQL_8, "mysql-8", CONDA, Source::Conda("mysql-server=8.4 mysql-client=8.4"));
 tool!(SUPPLY_CHAIN, "supply-chain", CONDA, Source::Conda("cargo-deny=0.19.0 syft=1.44.0"));
 
 tool!(CARGO_DEB, "cargo-deb", &[], Source::Crate("cargo-deb@3.8.0"));
@@ -52,8 +53,7 @@ const GO_PACKAGES: &str = "golang-go>golang- golang-src>golang- golang-goprotobu
     golang-go.uber-zap-dev golang-go.uber-atomic-dev golang-go.uber-multierr-dev \
     golang-github-gogo-protobuf-dev golang-github-google-uuid-dev golang-github-coreos-go-semver-dev \
     golang-github-coreos-go-systemd-dev golang-github-coreos-pkg-dev";
-const MARIADB_PACKAGES: &str =
-    "mariadb-server mariadb-server-core mariadb-client-core liburing2 libnuma1 libncurses6 libedit2";
+const MARIADB_PACKAGES: &str = "mariadb-server mariadb-server-core mariadb-client mariadb-client-core liburing2 libnuma1 libncurses6 libedit2";
 
 const PYTHON_LOCK: &str = "tests/python/requirements.lock";
 const NODE_LOCK: &str = "tests/javascript/package-lock.json";

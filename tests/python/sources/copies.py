@@ -1,0 +1,104 @@
+"""A task from one real server into another, and whether their tables are equal."""
+
+import json
+import pathlib
+from typing import Any
+
+from databases import Database, MariaDb
+from members import wait_until
+from migration import Migration
+
+
+def contents(db: Database, schema: str) -> dict[str, list[list[str]]]:
+    """Each table's columns, and then its rows in hex. Quorate has no part in reading them."""
+    listed = db(
+        "SELECT c.TABLE_NAME, COLUMN_NAME, DATA_TYPE FROM information_schema.COLUMNS c JOIN information_schema.TABLES t "
+        f"USING (TABLE_SCHEMA, TABLE_NAME) WHERE c.TABLE_SCHEMA = '{schema}' AND t.TABLE_SCHEMA = '{schema}' "
+        "AND TABLE_TYPE = 'BASE TABLE' ORDER BY 1, ORDINAL_POSITION"
+    )
+    columns: dict[str, list[str]] = {}
+    for table, name, kind in listed:
+        quoted = f"`{name.replace('`', '``')}`"
+        exact = {"float": f"{quoted} + 0e0", "enum": f"CONCAT({quoted} + 0, {quoted})"}.get(kind, quoted)
+        columns.setdefault(table, []).append(f"HEX(CAST({exact} AS BINARY))")
+
+    def rows(table: str) -> list[list[str]]:
+        query = f"SELECT {', '.join(columns[table])} FROM `{schema}`.`{table.replace('`', '``')}`"
+        return sorted(db(f"SET time_zone = '+00:00'; {query}"))
+
+    return {
+        table: [[f"{name} {kind}" for own, name, kind in listed if own == table], *rows(table)] for table in columns
+    }
+
+
+class Copy:
+    """The task `name`, which copies the schema of that name from the source db."""
+
+    def __init__(self, cluster: Migration, source: Database, target: Database, name: str) -> None:
+        self.cluster = cluster
+        self.source = source
+        self.target = target
+        self.name = name
+        self.files = f"{name}.json db.json"
+
+    def write(self, instance: dict[str, object] | None = None, **keys: object) -> None:
+        """Writes the file of the task."""
+        task = {
+            "name": self.name,
+            "task-mode": "all",
+            "target-database": self.target.login(),
+            "mysql-instances": [{"source-id": "db", "block-allow-list": "own", **(instance or {})}],
+            "block-allow-list": {"own": {"do-dbs": [self.name]}},
+            **{key.replace("_", "-"): value for key, value in keys.items()},
+        }
+        pathlib.Path(f"{self.name}.json").write_text(json.dumps(task))
+
+    def start(self, instance: dict[str, object] | None = None, **keys: object) -> None:
+        self.write(instance, **keys)
+        self.cluster(f"task start {self.name}.json")
+
+    def status(self) -> dict[str, Any]:
+        (status,) = self.cluster.json(f"task status {self.name} -s db")["subtasks"]
+        return dict(status)
+
+    def error(self, text: str) -> str:
+        """Waits until the task has paused at an error with this text."""
+        return str(self.cluster.row(f"task status {self.name}", stage="Paused", error=text)["error"])
+
+    def catch_up(self, passing: tuple[str, ...] = (), seconds: float = 120) -> None:
+        """Waits until the target has all that was committed. Fails at an error that has none of the `passing` texts."""
+        self.source("CREATE DATABASE IF NOT EXISTS no_table; DROP DATABASE no_table")
+        end = self.source.position()
+
+        def has_all() -> bool:
+            status = self.status()
+            assert not status["error"] or any(text in status["error"] for text in passing), status["error"]
+            return bool(status["unit"] == "sync" and status["position"] == end)
+
+        wait_until(f"task {self.name} is at {end}", has_all, seconds)
+
+    def assert_equal(self, passing: tuple[str, ...] = ()) -> None:
+        self.catch_up(passing)
+        wanted = contents(self.source, self.name)
+        found = contents(self.target, self.name)
+
+        assert wanted and sorted(found) == sorted(wanted)
+        for table, rows in wanted.items():
+            assert (found[table][0], len(found[table])) == (rows[0], len(rows)), table
+            pairs = (zip(rows[0], *pair, strict=True) for pair in zip(rows, found[table], strict=True))
+            wrong = [
+                f"{column}: {one:.200} is {other:.200}" for row in pairs for column, one, other in row if one != other
+            ]
+            assert not wrong, f"{table}: {wrong[:5]}"
+
+
+def connect(cluster: Migration, source: Database, target: Database, **keys: object) -> None:
+    """Makes `source` the source db, whose file is db.json."""
+    source.add_admin()
+    target.add_admin()
+    pathlib.Path("db.json").write_text(source.file(**keys))
+    cluster("source create db.json --connect")
+
+
+def gtid_flags(kind: type[Database]) -> list[str]:
+    return ["--log-slave-updates"] if kind is MariaDb else ["--gtid-mode=ON", "--enforce-gtid-consistency=ON"]

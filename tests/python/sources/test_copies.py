@@ -1,0 +1,261 @@
+"""What an operator meets in a migration from one real server into another."""
+
+import json
+
+import pytest
+from copies import Copy, connect
+from databases import MariaDb
+from fleet import has
+from members import run, wait_until
+from migration import started
+
+pytestmark = pytest.mark.stage("mariadb")
+SYSTEM_SCHEMAS = {"mysql", "sys", "information_schema", "performance_schema"}
+
+
+@pytest.fixture(scope="module")
+def servers():
+    with started() as cluster:
+        source, target = MariaDb(cluster, "source"), MariaDb(cluster, "target", "--server-id=2")
+        connect(cluster, source, target)
+        cluster.worker("w")
+        yield cluster, source, target
+
+
+@pytest.fixture
+def copy(servers):
+    """A task of the schema s, whose table t has three rows."""
+    cluster, source, target = servers
+    source("CREATE DATABASE s; CREATE TABLE s.t (id INT PRIMARY KEY, v TEXT)")
+    source("INSERT INTO s.t VALUES (1, 'a'), (2, 'b'), (3, 'c')")
+    yield Copy(cluster, source, target, "s")
+
+    run(*cluster.words, "task", "pause", "s", check=False)
+    run(*cluster.words, "task", "stop", "s", check=False)
+    for db in source, target:
+        schemas = {row[0] for row in db("SHOW DATABASES")} - SYSTEM_SCHEMAS
+        db("SET foreign_key_checks = 0;" + "".join(f"DROP DATABASE `{schema}`;" for schema in schemas))
+
+
+def test_an_error_pauses_at_its_transaction_until_it_is_mended_skipped_or_replaced(copy):
+    cluster, source, target = copy.cluster, copy.source, copy.target
+    copy.start()
+    copy.catch_up()
+
+    target("INSERT INTO s.t VALUES (5, 'in the way')")
+    cluster("task pause s")
+    source("INSERT INTO s.t VALUES (4, 'd')")
+    at = source.position()
+    source("BEGIN; DELETE FROM s.t WHERE id = 1; INSERT INTO s.t VALUES (5, 'e'); COMMIT")
+    cluster("task resume s")
+    has(copy.error("Duplicate entry"), f"the transaction at {at} ", "INSERT INTO `s`.`t`")
+    assert target("SELECT id FROM s.t") == [["1"], ["2"], ["3"], ["4"], ["5"]]
+    target("DELETE FROM s.t WHERE id = 5")
+    cluster("task resume s")
+    copy.catch_up(("Duplicate entry",))
+
+    target("DELETE FROM s.t WHERE id = 2")
+    source("DELETE FROM s.t WHERE id = 2")
+    copy.error("lacks the row of DELETE FROM `s`.`t` WHERE `id`=2")
+    has(cluster("task skip s", code=1), "--file")
+    copy.error("lacks the row")
+    has(cluster("task skip s --file s.json"), "skips the transaction")
+    copy.catch_up(("lacks the row",))
+
+    target("ALTER TABLE s.t ADD n INT")
+    source("ALTER TABLE s.t ADD n INT DEFAULT 7, ADD m INT")
+    has(copy.error("Duplicate column"), "ALTER TABLE `s`.`t` ADD n")
+    replace = (*cluster.words, "task", "replace", "s", "--file", "s.json")
+    has(run(*replace, "ALTER TABLE t ADD m INT", check=False).stderr, "with its schema")
+    run(*replace, "ALTER TABLE s.t ADD m INT", "UPDATE s.t SET n = 7")
+    copy.assert_equal(("Duplicate column",))
+
+
+def test_shards_are_merged_and_filters_leave_out_what_they_name(copy):
+    cluster, source, target = copy.cluster, copy.source, copy.target
+    source("USE s; CREATE TABLE t2 LIKE t; INSERT INTO t2 VALUES (9, 'z'); CREATE TABLE log (id INT) ENGINE = MyISAM")
+    source("CREATE TABLE s.kept (id INT PRIMARY KEY); INSERT INTO s.kept VALUES (1)")
+    keep = {"schema-pattern": "s", "table-pattern": "kept", "events": ["delete", "drop table"], "action": "Ignore"}
+    copy.start(
+        {"route-rules": ["shards", "rest"], "filter-rules": ["keep"]},
+        block_allow_list={"own": {"do-dbs": ["~^s$"], "ignore-tables": [{"db-name": "s", "tbl-name": "log"}]}},
+        routes={
+            "shards": {"schema-pattern": "s", "table-pattern": "t*", "target-schema": "m", "target-table": "all"},
+            "rest": {"schema-pattern": "s", "target-schema": "m"},
+        },
+        filters={"keep": keep},
+    )
+    copy.catch_up()
+    source("USE s; CREATE TABLE t3 LIKE t; INSERT INTO t3 VALUES (10, 'y'); DELETE FROM t WHERE id = 1")
+    source("USE s; INSERT INTO log VALUES (1); INSERT INTO kept VALUES (2); DELETE FROM kept; DROP TABLE kept, log")
+    copy.catch_up()
+
+    assert target("SELECT id FROM m.all") == [["2"], ["3"], ["9"], ["10"]]
+    assert target("SELECT id FROM m.kept; SHOW TABLES IN m") == [["1"], ["2"], ["all"], ["kept"]]
+    has(cluster(f"task verify {copy.files}"), "`m`.`all`: 4 rows are equal")
+
+    source("TRUNCATE s.t2")
+    copy.error("several tables are merged into `m`.`all`")
+
+
+def test_two_sources_are_merged_into_one_table(copy):
+    cluster, source = copy.cluster, copy.source
+    source("CREATE DATABASE s2; CREATE TABLE s2.t LIKE s.t; INSERT INTO s2.t VALUES (4, 'd')")
+    cluster("source create -", source.file(**{"source-id": "second"}))
+    worker = cluster.worker("of-second")
+    copy.start(
+        mysql_instances=[
+            {"source-id": "db", "block-allow-list": "own"},
+            {"source-id": "second", "block-allow-list": "other", "route-rules": ["merge"]},
+        ],
+        block_allow_list={"own": {"do-dbs": ["s"]}, "other": {"do-dbs": ["s2"]}},
+        routes={"merge": {"schema-pattern": "s2", "target-schema": "s"}},
+    )
+    copy.catch_up()
+    wait_until("both loads", lambda: len(copy.target("SELECT id FROM s.t")) == 4)
+
+    source("DROP TABLE s2.t")
+    copy.error("several tables are merged into `s`.`t`")
+    assert len(copy.target("SELECT id FROM s.t")) == 4
+    cluster("source delete second --force")
+    worker.process.terminate()
+
+
+def test_a_dropped_schema_keeps_the_tables_that_are_not_the_tasks(copy):
+    copy.target("CREATE DATABASE s; CREATE TABLE s.mine (id INT)")
+    copy.start()
+    copy.catch_up()
+    copy.source("CREATE VIEW s.v AS SELECT 1; CREATE PROCEDURE s.p() SELECT 1; DROP DATABASE s")
+    copy.catch_up()
+    assert copy.target("SHOW TABLES IN s") == [["mine"]]
+
+
+def test_names_and_values_stay_text(copy):
+    table = "s.`a``; DROP 'ü`"
+    copy.source(rf"CREATE TABLE {table} (`k``ä` VARCHAR(30) PRIMARY KEY); INSERT INTO {table} VALUES ('\'); --\\')")
+    copy.start()
+    copy.catch_up()
+    copy.source(rf"UPDATE {table} SET `k``ä` = CONCAT(`k``ä`, ';\0'); CREATE TABLE s.made SELECT * FROM {table}")
+    copy.assert_equal()
+
+
+def test_a_row_without_a_key_is_told_from_those_that_its_collation_takes_for_equal(copy):
+    copy.source("CREATE TABLE s.heap (v VARCHAR(9)); INSERT INTO s.heap VALUES ('a'), ('a '), ('A'), ('A')")
+    copy.start()
+    copy.catch_up()
+    copy.source("DELETE FROM s.heap WHERE v = BINARY 'A' LIMIT 1; UPDATE s.heap SET v = 'b' WHERE v = BINARY 'a '")
+    copy.assert_equal()
+
+
+def test_the_check_names_what_would_fail_and_changes_nothing(copy):
+    cluster, source, target = copy.cluster, copy.source, copy.target
+    source("CREATE TABLE s.heap (id INT); CREATE TABLE s.old (id INT) ENGINE = MyISAM; CREATE VIEW s.v AS SELECT 1")
+    target("CREATE DATABASE s; CREATE TABLE s.t (id INT PRIMARY KEY); INSERT INTO s.t VALUES (8)")
+    copy.write()
+
+    checked = run(*cluster.words, "task", "check", *copy.files.split(), check=False)
+    assert checked.returncode == 1
+    has(checked.stdout, "`heap` has no key", "engine is MyISAM", "`v` is a view", "has rows in the", "no column v")
+    assert target("SHOW DATABASES LIKE 'dm_meta'") == []
+
+    target("CREATE OR REPLACE USER weak IDENTIFIED BY 'secret'; GRANT SELECT, INSERT ON s.* TO weak")
+    copy.write(target_database=target.login(user="weak"))
+    checked = run(*cluster.words, "task", "check", *copy.files.split(), check=False)
+    has(checked.stdout, "lacks the rights UPDATE, DELETE, CREATE, DROP, ALTER, INDEX on `s`", "on `dm_meta`")
+
+    source("DROP TABLE s.old")
+    copy.start()
+    copy.error("`s`.`t` has rows in the target")
+    assert target("SELECT * FROM s.t; SHOW TABLES IN s") == [["8"], ["t"]]
+
+
+def test_the_rights_that_the_manual_names_are_enough(copy):
+    rights = "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, ALTER, INDEX"
+    copy.target(f"CREATE USER writer IDENTIFIED BY 'secret'; GRANT {rights} ON s.* TO writer")
+    copy.target("GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON dm_meta.* TO writer")
+    copy.source("CREATE USER reader IDENTIFIED BY 'secret'; GRANT SELECT ON s.* TO reader")
+    copy.source("GRANT REPLICATION CLIENT, REPLICATION SLAVE ON *.* TO reader")
+    copy.source("CREATE TABLE s.child (id INT, FOREIGN KEY (id) REFERENCES s.t (id) ON DELETE CASCADE)")
+    copy.source("INSERT INTO s.child VALUES (1), (2)")
+
+    copy.cluster("source update -", json.dumps({"source-id": "db", "from": copy.source.login(user="reader")}))
+    copy.start(target_database=copy.target.login(user="writer"))
+    copy.catch_up()
+    copy.source("DELETE FROM s.t WHERE id = 1; CREATE INDEX i ON s.t (v(3)); TRUNCATE s.child; DELETE FROM s.t")
+    copy.source("INSERT INTO s.t VALUES (1, ''); INSERT INTO s.child VALUES (1); DELETE FROM s.t")
+    copy.assert_equal()
+
+    copy.cluster("task pause s")
+    copy.cluster("source update db.json")
+
+
+def test_verify_names_the_rows_that_differ(copy):
+    copy.source("USE s; INSERT INTO t SELECT seq, seq FROM seq_4_to_250000")
+    copy.source("CREATE TABLE s.heap (v TEXT); INSERT INTO s.heap VALUES ('a'), ('a'), ('b')")
+    copy.start()
+    copy.catch_up()
+    copy.target("USE s; UPDATE t SET v = 'A' WHERE id = 1; DELETE FROM t WHERE id = 100000")
+    copy.target("USE s; INSERT INTO t VALUES (999999, ''); DELETE FROM heap WHERE v = 'a' LIMIT 1")
+
+    verified = run(*copy.cluster.words, "task", "verify", *copy.files.split(), check=False, seconds=180)
+    assert verified.returncode == 1
+    assert verified.stdout.splitlines() == [
+        "`s`.`heap`: 1 of 3 rows differ",
+        '  v="a" is missing in the target',
+        "`s`.`t`: 3 of 250000 rows differ",
+        "  id=1 has other values in the target",
+        "  id=100000 is missing in the target",
+        "  id=999999 is only in the target",
+    ]
+
+
+def test_a_full_load_finishes_and_an_incremental_task_goes_on_from_it(copy):
+    copy.start(task_mode="full")
+    copy.cluster.row("task status", stage="Finished")
+    copy.cluster("task stop s")
+    copy.source("DELETE FROM s.t WHERE id = 1")
+    copy.start(task_mode="incremental")
+    copy.assert_equal()
+
+    # Without its checkpoint, it begins where `meta` says, and safe-mode lets it apply that again.
+    log, offset = copy.source.position().split(":")
+    copy.source("INSERT INTO s.t VALUES (7, 'x'); UPDATE s.t SET id = 8 WHERE id = 7")
+    copy.catch_up()
+    copy.target("DELETE FROM s.t WHERE id = 8; INSERT INTO s.t VALUES (7, 'old')")
+    meta = {"binlog-name": log, "binlog-pos": int(offset)}
+    copy.write({"meta": meta, "syncer": {"safe-mode": True}}, task_mode="incremental")
+    has(copy.cluster("task start s.json --remove-meta", code=1), "stop it first")
+    copy.cluster("task stop s")
+    copy.cluster("task start s.json --remove-meta")
+    copy.assert_equal()
+
+
+def test_a_task_of_dms_routes_runs_and_shows_its_lag(copy):
+    cluster = copy.cluster
+    task = {
+        "name": "s",
+        "task_mode": "all",
+        "on_duplicate": "error",
+        "enhance_online_schema_change": True,
+        "target_config": copy.target.login(),
+        "table_migrate_rule": [{"source": {"source_name": "db", "schema": "s", "table": "*"}}],
+        "source_config": {"source_conf": [{"source_name": "db"}]},
+    }
+    created = cluster.http("POST", "/api/v1/tasks", {"task": task | {"shard_mode": "optimistic"}}, 201)
+    has(created["check_result"], "shard_mode")
+    cluster.http("POST", "/api/v1/tasks/s/start", {})
+    copy.error("shard_mode")
+
+    cluster.http("POST", "/api/v1/tasks/s/stop", {})
+    has(cluster.http("PUT", "/api/v1/tasks/s", {"task": task})["check_result"], "enhance_online_schema_change has no")
+    cluster.http("POST", "/api/v1/tasks/s/start", {})
+    copy.assert_equal(("shard_mode",))
+
+    # A transaction that was committed an hour ago, and that the target cannot apply.
+    copy.target("DELETE FROM s.t")
+    copy.source("SET timestamp = UNIX_TIMESTAMP() - 3600; DELETE FROM s.t")
+    copy.error("lacks the row")
+    (status,) = cluster.http("GET", "/api/v1/tasks/s/status")["data"]
+    assert status["sync_status"]["seconds_behind_master"] >= 3599
+    wait_until("the metric", lambda: cluster.masters[0].metric("quorate_migration_lag_seconds") >= 3599)
+    assert cluster.masters[0].metric("quorate_migration_errors") == 1

@@ -150,9 +150,8 @@ def main() -> None:
         fill(source, ROWS, options.millions * ROWS)
         worker = cluster.worker("large").process.pid
         cluster("source transfer db large")
-        print(
-            f"| load of {options.millions} million rows, rows a second | {options.millions * ROWS / load(copy):,.0f} | | |"
-        )
+        rate = options.millions * ROWS / load(copy)
+        print(f"| load of {options.millions} million rows, rows a second | {rate:,.0f} | | |")
         print(f"| a new worker's memory after that, at most | {peak_mib(worker)} MiB | | |")
 
 

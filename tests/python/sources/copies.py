@@ -1,6 +1,7 @@
 """A task from one real server into another, and whether their tables are equal."""
 
 import json
+import os
 import pathlib
 from typing import Any
 
@@ -12,8 +13,9 @@ from migration import Migration
 def contents(db: Database, schema: str) -> dict[str, list[list[str]]]:
     """Each table's columns, and then its rows in hex. Quorate has no part in reading them."""
     listed = db(
-        "SELECT c.TABLE_NAME, COLUMN_NAME, DATA_TYPE FROM information_schema.COLUMNS c JOIN information_schema.TABLES t "
-        f"USING (TABLE_SCHEMA, TABLE_NAME) WHERE c.TABLE_SCHEMA = '{schema}' AND t.TABLE_SCHEMA = '{schema}' "
+        "SELECT c.TABLE_NAME, COLUMN_NAME, DATA_TYPE FROM information_schema.COLUMNS c "
+        "JOIN information_schema.TABLES t USING (TABLE_SCHEMA, TABLE_NAME) "
+        f"WHERE c.TABLE_SCHEMA = '{schema}' AND t.TABLE_SCHEMA = '{schema}' "
         "AND TABLE_TYPE = 'BASE TABLE' ORDER BY 1, ORDINAL_POSITION"
     )
     columns: dict[str, list[str]] = {}
@@ -29,6 +31,11 @@ def contents(db: Database, schema: str) -> dict[str, list[list[str]]]:
     return {
         table: [[f"{name} {kind}" for own, name, kind in listed if own == table], *rows(table)] for table in columns
     }
+
+
+def difference(column: str, wanted: str, found: str) -> str:
+    start = max(0, len(os.path.commonprefix([wanted, found])) // 2 * 2 - 60)
+    return f"{column}, from digit {start}: {wanted[start:]:.160} is {found[start:]:.160}"
 
 
 class Copy:
@@ -86,9 +93,7 @@ class Copy:
         for table, rows in wanted.items():
             assert (found[table][0], len(found[table])) == (rows[0], len(rows)), table
             pairs = (zip(rows[0], *pair, strict=True) for pair in zip(rows, found[table], strict=True))
-            wrong = [
-                f"{column}: {one:.200} is {other:.200}" for row in pairs for column, one, other in row if one != other
-            ]
+            wrong = [difference(*cell) for row in pairs for cell in row if cell[1] != cell[2]]
             assert not wrong, f"{table}: {wrong[:5]}"
 
 

@@ -16,8 +16,8 @@ KEYS = {
 }
 IDS = 120
 FAMILY = """
-CREATE TABLE parent (id INT PRIMARY KEY, code INT UNIQUE, twice INT AS (code * 2) STORED, next INT AS (code + 1) VIRTUAL,
-    changed TIMESTAMP(6) NOT NULL DEFAULT NOW(6) ON UPDATE NOW(6));
+CREATE TABLE parent (id INT PRIMARY KEY, code INT UNIQUE, twice INT AS (code * 2) STORED,
+    next INT AS (code + 1) VIRTUAL, changed TIMESTAMP(6) NOT NULL DEFAULT NOW(6) ON UPDATE NOW(6));
 CREATE TABLE a_child (id INT, parent INT, PRIMARY KEY (parent, id),
     FOREIGN KEY (parent) REFERENCES parent (id) ON DELETE CASCADE ON UPDATE CASCADE);
 CREATE TABLE orphan (id INT PRIMARY KEY, parent INT,
@@ -91,7 +91,8 @@ class Workload:
             f"INSERT IGNORE INTO tree VALUES ({one}, IF({other} < {one}, {other}, NULL));",
         ]
         changes = [
-            f"SET @taken = {one} IN (SELECT id FROM parent); UPDATE parent SET id = {one} WHERE id = {other} AND NOT @taken;",
+            f"SET @taken = {one} IN (SELECT id FROM parent);"
+            f"UPDATE parent SET id = {one} WHERE id = {other} AND NOT @taken;",
             f"UPDATE IGNORE parent SET code = {one} WHERE id = {other};",
             f"DELETE FROM parent WHERE id = {one};",
             f"DELETE FROM tree WHERE id = {one};",

@@ -1,7 +1,7 @@
 //! Writes a value of MySQL's `JSON` as SQL.
 //!
-//! MySQL keeps decimals inside JSON, but reads each number of a text as an integer or a double. So a number that this would change
-//! is set again, as a decimal.
+//! MySQL keeps decimals inside JSON, but reads each number of a text as an integer or a double, and a long one inexactly. So a
+//! number that this would change is set again, from a literal of SQL.
 
 use super::sql;
 use serde_json::{Value, value::RawValue};
@@ -9,53 +9,58 @@ use std::collections::BTreeMap;
 
 /// MySQL prints a double within this range without an exponent.
 const PLAIN_DOUBLES: std::ops::Range<f64> = 1e-15..1e15;
+/// MySQL reads a double of up to so many characters exactly, unless it has an exponent.
+const EXACT_CHARACTERS: usize = 16;
 
 /// Appends an expression with the value of a JSON text.
 pub(super) fn push(sql: &mut Vec<u8>, text: &[u8]) {
-    let mut decimals = Vec::new();
+    let mut literals = Vec::new();
     let numbers = text.split(|byte| !matches!(byte, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e'));
-    if numbers.filter_map(|number| str::from_utf8(number).ok()).any(is_decimal)
+    if numbers.filter_map(|number| str::from_utf8(number).ok()).any(|number| literal(number).is_some())
         && let Ok(value) = serde_json::from_slice(text)
     {
-        find_decimals(value, "$", &mut decimals);
+        find_literals(value, "$", &mut literals);
     }
 
-    if decimals.is_empty() {
+    if literals.is_empty() {
         return sql::push_string(sql, "utf8mb4", text);
     }
     sql.extend_from_slice(b"JSON_REPLACE(");
     sql::push_string(sql, "utf8mb4", text);
-    for (path, number) in decimals {
+    for (path, number) in literals {
         sql.extend_from_slice(format!(",{},{number}", sql::text(&path)).as_bytes());
     }
     sql.push(b')');
 }
 
-/// Whether a text is a number that MySQL would print in another way after reading it.
-fn is_decimal(text: &str) -> bool {
+/// The literal for a number that MySQL would not read back from its text. `None`: it would, or this is no number.
+fn literal(text: &str) -> Option<String> {
     let is_integer = text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok();
-    let Some(double) = text.parse::<f64>().ok().filter(|_| !is_integer && !text.contains('e')) else {
-        return false;
-    };
+    let double = text.parse::<f64>().ok().filter(|_| !is_integer)?;
 
     let printed = if double.fract() == 0.0 { format!("{double}.0") } else { double.to_string() };
-    printed != text || !(double == 0.0 || PLAIN_DOUBLES.contains(&double.abs()))
+    let is_plain_double = printed == text && (double == 0.0 || PLAIN_DOUBLES.contains(&double.abs()));
+    if is_plain_double {
+        (text.len() > EXACT_CHARACTERS).then(|| format!("{text}e0"))
+    } else {
+        Some(text.to_owned())
+    }
 }
 
-/// Adds the path and the digits of each decimal. MySQL nests values 100 deep at most.
-fn find_decimals<'a>(value: &'a RawValue, path: &str, decimals: &mut Vec<(String, &'a str)>) {
+/// Adds the path and the literal of each such number. MySQL nests values 100 deep at most.
+fn find_literals(value: &RawValue, path: &str, literals: &mut Vec<(String, String)>) {
     let text = value.get();
 
     if text.starts_with('[') {
         for (place, item) in serde_json::from_str::<Vec<_>>(text).into_iter().flatten().enumerate() {
-            find_decimals(item, &format!("{path}[{place}]"), decimals);
+            find_literals(item, &format!("{path}[{place}]"), literals);
         }
     } else if text.starts_with('{') {
         for (key, member) in serde_json::from_str::<BTreeMap<String, _>>(text).into_iter().flatten() {
-            find_decimals(member, &format!("{path}.{}", Value::from(key)), decimals);
+            find_literals(member, &format!("{path}.{}", Value::from(key)), literals);
         }
-    } else if is_decimal(text) {
-        decimals.push((path.to_owned(), text));
+    } else {
+        literals.extend(literal(text).map(|literal| (path.to_owned(), literal)));
     }
 }
 
@@ -81,13 +86,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_numbers_that_a_double_would_change_are_set_again() {
-        let mut written = Vec::new();
-        push(&mut written, br#"[0.1, 7, 1e300, "1.50", {"a": 1.50}, 18446744073709551616]"#);
+    fn only_numbers_that_their_text_would_change_are_set_again() {
+        let mut literals = Vec::new();
+        let text = r#"[0.1, 7, "1.50", {"a": 1.50}, 18446744073709551616, 0.30000000000000004, 1e300]"#;
+        find_literals(serde_json::from_str(text).unwrap(), "$", &mut literals);
 
-        let ending =
-            format!(",{},1.50,{},18446744073709551616)", sql::text(r#"$[4]."a""#), sql::text("$[5]"));
-        assert_eq!(str::from_utf8(&written).unwrap().rsplit_once("]'").unwrap().1, ending);
+        assert_eq!(
+            Vec::from_iter(literals.iter().map(|(path, literal)| format!("{path} {literal}"))),
+            [r#"$[3]."a" 1.50"#, "$[4] 18446744073709551616", "$[5] 0.30000000000000004e0", "$[6] 1e300"]
+        );
     }
 
     #[test]

@@ -87,7 +87,11 @@ impl Servers for Models {
     }
 
     async fn snapshot(&self) -> Outcome<(Snapshot, Position)> {
-        call(&self.world, |World { source, rng, .. }| {
+        call(&self.world, |World { source, rng, has_faults, .. }| {
+            if *has_faults && chance(rng, 6) {
+                source.write(rng, 1);
+            }
+
             let count = source.log.len();
             let snapshot = Snapshot { world: self.world.clone(), count, columns: 0, rows: Vec::new() };
             Some(Ok((snapshot, source.position(count, chance(rng, 4)))))
@@ -277,6 +281,12 @@ impl servers::Session<Models> for Session {
         self.call(|World { target, rng, marks, .. }, _| {
             for connection in target.connections.values_mut().filter(|it| it.lane.is_some() && !it.is_closing)
             {
+                // A lane of the load must not depend on being ended: it has the fence in its transaction.
+                if connection.lane != Some(0) && !connection.locks_checkpoint && chance(rng, 2) {
+                    connection.lane = None;
+                    continue;
+                }
+
                 connection.is_closing = true;
                 // A statement may be too far to be aborted.
                 connection.running.take_if(|_| chance(rng, 2));

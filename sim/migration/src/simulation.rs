@@ -4,7 +4,7 @@ use crate::{
     oracle::{self, Oracle},
     servers::Models,
     source::{Source, chance, pick},
-    target::Target,
+    target::{Connection, Request, Target},
     world::{Shared, World},
 };
 use quorate_base::random::Rng;
@@ -153,9 +153,12 @@ impl Simulation {
     }
 
     fn inject_faults(&mut self) {
-        let Self { rng, odds, runs, subtask, step, .. } = self;
+        let Self { rng, odds, runs, subtask, step, world, .. } = self;
 
-        if chance(rng, odds.kill) {
+        // A rename is over so soon that hardly any kill would meet it.
+        let renames = |it: &Connection| matches!(&it.running, Some(Request::Execute(text)) if text.starts_with("RENAME"));
+        let is_renaming = world.lock().target.connections.values().any(|it| !it.is_closing && renames(it));
+        if chance(rng, if is_renaming { 6 } else { odds.kill }) {
             runs.retain(|run| run.epoch != subtask.epoch);
             // Either the same worker starts again, or the masters bind the source to another.
             subtask.epoch += rng.range(0, 1);

@@ -18,6 +18,9 @@ const LASTING: [&str; 8] = [
     "`shard`.`t2` Id 1",
     "`ignored`.`t` Id 1",
 ];
+/// A seed takes one of these, and changes its tables more often than the others.
+const FAVOURITES: [&[(&str, &str)]; 3] =
+    [&[], &[("shop", "parent"), ("shop", "a_keyed_child")], &[("shard", "t1")]];
 /// The schemas of tables that come and go.
 const PASSING_SCHEMAS: [&str; 2] = ["app", "extra"];
 
@@ -35,6 +38,8 @@ pub(crate) struct Source {
     pub(crate) log: Vec<Logged>,
     /// Whether it is followed by transaction ids.
     pub(crate) has_gtids: bool,
+    /// The tables that most changes are of.
+    favourites: &'static [(&'static str, &'static str)],
     /// Counts failovers, each of which brings other files.
     pub(crate) server: u64,
 }
@@ -64,10 +69,11 @@ impl Source {
             database.execute(&format!("CREATE TABLE {table}")).expect("the names differ");
         }
 
+        let favourites = pick(rng, FAVOURITES).expect("there are some");
         for _ in 0..rng.range(0, 250) {
-            change_row(rng, &mut database, true);
+            change_row(rng, &mut database, favourites, true);
         }
-        Self { states: vec![database], log: Vec::new(), has_gtids: chance(rng, 2), server: 1 }
+        Self { states: vec![database], log: Vec::new(), has_gtids: chance(rng, 2), favourites, server: 1 }
     }
 
     pub(crate) fn now(&self) -> &Database {
@@ -111,7 +117,9 @@ impl Source {
             }
             logged.statement = Some(text);
         } else {
-            logged.changes.extend((0..rng.range(1, 4)).filter_map(|_| change_row(rng, &mut database, false)));
+            logged.changes.extend(
+                (0..rng.range(1, 4)).filter_map(|_| change_row(rng, &mut database, self.favourites, false)),
+            );
         }
 
         self.states.push(database);
@@ -141,8 +149,16 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
     }
 }
 
-fn change_row(rng: &mut Rng, database: &mut Database, inserts: bool) -> Option<(TableName, u64, RowChange)> {
-    let name = pick(rng, database.tables.keys())?.clone();
+fn change_row(
+    rng: &mut Rng,
+    database: &mut Database,
+    favourites: &[(&str, &str)],
+    inserts: bool,
+) -> Option<(TableName, u64, RowChange)> {
+    let name = match pick(rng, favourites).filter(|_| !chance(rng, 4)) {
+        Some((schema, table)) => TableName::new(*schema, *table),
+        None => pick(rng, database.tables.keys())?.clone(),
+    };
     change_row_of(rng, database, name, inserts)
 }
 

@@ -58,7 +58,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 39] = [
+pub(crate) static STAGES: [Stage; 40] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 

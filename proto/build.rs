@@ -42,7 +42,8 @@ const FILES: [&str; 36] = [
 ];
 
 /// Large and often absent: inline they would make every request and reply larger.
-const BOXED: [&str; 6] = [
+const BOXED: [&str; 7] = [
+    ".quorate.v1.SourceConfig.upstream.mysql_tls",
     ".quorate.v1.JobSpecification.options",
     ".quorate.v1.Job.progress",
     ".quorate.v1.PlanJobReply.current",

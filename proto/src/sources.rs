@@ -54,7 +54,7 @@ impl pb::source_config::Upstream {
 
     /// The files for TLS, if the server is behind it.
     #[must_use]
-    pub const fn tls(&self) -> Option<&pb::TlsUpstream> {
+    pub fn tls(&self) -> Option<&pb::TlsUpstream> {
         if let Self::MysqlTls(it) = self { Some(it) } else { None }
     }
 }

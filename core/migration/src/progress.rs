@@ -47,7 +47,7 @@ impl Progress {
 
             match (&words[..], &numbers[..], &mut progress.load) {
                 (["loaded", _, "of", _, "rows"], &[rows, total], load) => {
-                    *load = Some(Load { rows, total, rate: 0 })
+                    *load = Some(Load { rows, total, rate: 0 });
                 }
                 ([_, "rows/s"], &[rate], Some(load)) => load.rate = rate,
                 ([_, "s", "left"], _, Some(_)) => {}

@@ -63,7 +63,7 @@ impl Stored {
 
         match operation {
             Operation::Record { name, value: Some(value) } => {
-                _ = self.records.insert(name.clone(), value.clone())
+                _ = self.records.insert(name.clone(), value.clone());
             }
             Operation::Record { name, value: None } => _ = self.records.remove(name),
             Operation::Insert { table, rows, replaces, .. } => {

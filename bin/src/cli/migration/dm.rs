@@ -257,7 +257,7 @@ fn dumper(keys: &Keys<'_>) -> Option<u32> {
         text.split_whitespace().filter(|word| word.starts_with('-')).flat_map(|it| it.split('=').next());
     match options.find(|option| !HARMLESS_ARGUMENTS.contains(option)) {
         Some(option) => {
-            arguments.fail(&format!("{option} is not supported; block-allow-list chooses the tables"))
+            arguments.fail(&format!("{option} is not supported; block-allow-list chooses the tables"));
         }
         None => arguments.without_effect(),
     }

@@ -145,7 +145,7 @@ fn source(keys: &Keys<'_>) -> pb::PutSource {
         let upstream = match dm::security(&from.get("security")) {
             None => Upstream::Mysql(server),
             Some(Tls { ca, certificate, key }) => {
-                Upstream::MysqlTls(pb::TlsUpstream { server: Some(server), ca, certificate, key })
+                Upstream::MysqlTls(pb::TlsUpstream { server: Some(server), ca, certificate, key }.into())
             }
         };
         (upstream, from.get("password").text())

@@ -35,7 +35,7 @@ pub fn binlog_records(
 ) -> (Vec<Record>, Option<WorkerError>) {
     // No file has this name, so each attempt to open the log fails before it connects.
     let tls = pb::TlsUpstream { server: Some(Default::default()), ca: "\0".to_owned(), ..Default::default() };
-    let server = Server::of(&pb::source_config::Upstream::MysqlTls(tls), "").expect("it is a server");
+    let server = Server::of(&pb::source_config::Upstream::MysqlTls(tls.into()), "").expect("it is a server");
     let collation = |(id, name): (usize, &str)| (id, Collation { name: name.into(), charset: name.into() });
     let charsets = Charsets::new(server.clone(), COLLATIONS.map(collation).into());
     let flavor = if is_mariadb { Flavor::MariaDb } else { Flavor::MySql };

@@ -155,11 +155,11 @@ fn a_source_behind_tls_needs_its_level_and_keeps_its_password_only_with_its_auth
     let source = |ca: Option<&str>, password: &str| {
         let server = pb::MysqlUpstream { host: "db".into(), user: "dm".into(), ..Default::default() };
         let upstream = match ca {
-            Some(ca) => Upstream::MysqlTls(pb::TlsUpstream {
+            Some(ca) => Upstream::MysqlTls(Box::new(pb::TlsUpstream {
                 server: Some(server),
                 ca: ca.into(),
                 ..Default::default()
-            }),
+            })),
             None => Upstream::Mysql(server),
         };
         let config = Some(pb::SourceConfig { name: "a".into(), upstream: Some(upstream) });

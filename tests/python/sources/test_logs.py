@@ -6,6 +6,7 @@ import pathlib
 import pytest
 from databases import MariaDb, MySql
 from fleet import has
+from members import run
 from migration import started
 
 pytestmark = pytest.mark.stage("mariadb")
@@ -60,7 +61,8 @@ def test_settings_that_the_worker_cannot_follow_fail_the_check(cluster):
     db = MariaDb(cluster)
     db.add_user()
     cluster("source create - --connect", db.file(enable_gtid=True))
-    has(cluster.task("t", "db", code=1), "enable-gtid")
+    pathlib.Path("t.json").write_text(json.dumps({"name": "t", "sources": ["db"], "target": "t"}))
+    has(run(*cluster.words, "task", "check", "t.json").stderr, "warning", "enable-gtid")
 
     db("SET GLOBAL binlog_row_metadata = NO_LOG")
     has(cluster("source check - --connect", db.file(), 1), "binlog_row_metadata is NO_LOG")

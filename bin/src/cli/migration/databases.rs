@@ -53,12 +53,18 @@ pub(super) async fn check_sources(
 
     for name in names.filter(|name| !except.contains(name)) {
         let status = sources(&shared.cluster()?, name, "").await?.pop().unwrap_or_default();
-        let why = match status.source.as_ref().and_then(pb::Source::server) {
-            None if is_into_database => "it is a file, and the target is a database",
-            Some(server) if server.enable_gtid && !task.target.is_empty() => GTID_NEEDS_DATABASE,
-            _ => continue,
-        };
-        return Err(Failure::refused(format!("source {name}: {why}")));
+        match status.source.as_ref().and_then(pb::Source::server) {
+            None if is_into_database => {
+                return Err(Failure::refused(format!(
+                    "source {name} is a file, and the target is a database"
+                )));
+            }
+            // A worker of the user's own may run the task.
+            Some(server) if server.enable_gtid && !task.target.is_empty() => {
+                output::stderr::note(&format!("warning: source {name}: {GTID_NEEDS_DATABASE}"));
+            }
+            _ => {}
+        }
     }
     Ok(())
 }

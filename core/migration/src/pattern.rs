@@ -71,6 +71,12 @@ impl TablePattern {
         self.table.is_some()
     }
 
+    /// As [`matches`](Self::matches), but a pattern for all tables of a schema is also for the schema, as in DM's filters.
+    pub(crate) fn covers(&self, name: &TableName) -> bool {
+        self.schema.matches(&name.schema)
+            && self.table.as_ref().is_none_or(|table| table.matches(&name.table))
+    }
+
     /// A pattern that names tables matches no schema.
     pub(crate) fn matches(&self, name: &TableName) -> bool {
         let has_table = |table: &Pattern| !name.is_schema() && table.matches(&name.table);

@@ -193,6 +193,12 @@ impl Rules {
         takes_schema && (name.is_schema() || takes_table) && !self.is_reserved(&name.schema)
     }
 
+    /// Whether the tables of a schema are taken unless they are named.
+    #[must_use]
+    pub const fn takes_whole_schemas(&self) -> bool {
+        self.do_tables.is_empty()
+    }
+
     /// The name of a table or a schema in the target.
     ///
     /// # Errors
@@ -221,7 +227,7 @@ impl Rules {
     /// # Errors
     /// A filter with the action `Error` matches.
     pub fn passes(&self, name: &TableName, event: Option<Event>, texts: &[&str]) -> Outcome<bool> {
-        let filters = self.filters.iter().filter(|filter| filter.tables.matches(name));
+        let filters = self.filters.iter().filter(|filter| filter.tables.covers(name));
 
         match filters.map(|filter| filter.decide(event, texts)).find(|action| *action != Action::Do) {
             None => Ok(true),
@@ -293,7 +299,7 @@ mod tests {
             action,
         };
         let filters = vec![
-            filter("a.*", &["delete"], &[r"drop\s+column"], Action::Ignore),
+            filter("a.*", &["delete", "drop database"], &[r"drop\s+column"], Action::Ignore),
             filter("b", &["none ddl", "all"], &[], Action::Do),
             filter("c", &["DROP SCHEMA"], &[], Action::Error),
         ];
@@ -303,6 +309,7 @@ mod tests {
         assert_eq!(passes("a.t", Event::Delete, &[]), Some(false));
         assert_eq!(passes("a.t", Event::AlterTable, &["ALTER TABLE t DROP COLUMN c"]), Some(false));
         assert_eq!(passes("a.t", Event::AlterTable, &["ALTER TABLE t ADD c INT"]), Some(true));
+        assert_eq!(passes("a", Event::DropSchema, &["DROP DATABASE a"]), Some(false));
         assert_eq!(passes("b.t", Event::Insert, &[]), Some(true));
         assert_eq!(passes("b.t", Event::DropTable, &["DROP TABLE t"]), Some(false));
         assert_eq!(passes("c", Event::DropSchema, &["DROP DATABASE c"]), None);

@@ -35,12 +35,11 @@ impl<S: Servers> Applier<'_, S> {
             let of_others = if is_ours { self.writer.targets_of_others().await? } else { BTreeSet::new() };
             self.unload(&statement, &of_others).await?;
 
-            let tables =
-                Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others: &of_others };
-            edits = tables.edits(&statement.effect)?;
+            let tables = self.tables(&of_others);
             if order.is_none() {
                 steps = tables.steps(&statement, &definition.text, &definition.schema)?;
             }
+            edits = tables.edits(&statement.effect, &steps)?;
             if let Effect::NoTable(keyword) = statement.effect {
                 self.servers.report(Report::LeftOut(format!("a statement at {}: {keyword}", self.position)));
             }
@@ -72,6 +71,11 @@ impl<S: Servers> Applier<'_, S> {
         Ok(())
     }
 
+    fn tables<'a>(&'a self, of_others: &'a BTreeSet<TableName>) -> Tables<'a> {
+        let allows_rows = self.subtask.allows_rows_in_target;
+        Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others, allows_rows }
+    }
+
     /// Lets the load of tables begin again before an `ALTER` of them: it may change their keys, or move rows between them.
     async fn unload(&mut self, statement: &Statement<'_>, of_others: &BTreeSet<TableName>) -> Outcome {
         let Effect::AlterTable { table, partner, .. } = &statement.effect else { return Ok(()) };
@@ -84,8 +88,8 @@ impl<S: Servers> Applier<'_, S> {
         }
 
         for record in records.into_iter().filter(|record| record.state != TableState::Waiting) {
-            let tables = Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others };
-            let has_other_rows = self.subtask.allows_rows_in_target || tables.is_merged(&record.name)?;
+            let has_other_rows =
+                self.subtask.allows_rows_in_target || self.tables(of_others).is_merged(&record.name)?;
 
             let record = TableRecord { state: TableState::Partial(None), rows: 0, ..record };
             self.save_position().await?;
@@ -124,13 +128,7 @@ impl<S: Servers> Applier<'_, S> {
                 _ => {}
             }
 
-            let is_wanted = match step.condition {
-                Condition::Always => true,
-                Condition::IfAbsent => !exists,
-                Condition::IfPresent => exists,
-                Condition::IfEmpty => exists && self.writer.session().is_empty(&step.subjects[0]).await?,
-            };
-            if !is_wanted {
+            if !self.is_wanted(step, exists).await? {
                 continue;
             }
 
@@ -143,6 +141,25 @@ impl<S: Servers> Applier<'_, S> {
             result?;
         }
         Ok(())
+    }
+
+    /// Whether a step is to be run. `exists`: the target has its first subject.
+    async fn is_wanted(&mut self, step: &Step, exists: bool) -> Outcome<bool> {
+        let name = &step.subjects[0];
+        let session = self.writer.session();
+
+        match step.condition {
+            Condition::Always => Ok(true),
+            Condition::IfPresent => Ok(exists),
+            Condition::IfEmpty => Ok(exists && session.is_empty(name).await?),
+            Condition::IfAbsent => Ok(!exists),
+            Condition::IfAbsentAndFree if !exists || session.is_empty(name).await? => Ok(!exists),
+            Condition::Foreign if !exists => Ok(false),
+            Condition::IfAbsentAndFree | Condition::Foreign => Err(Error::Rejected(format!(
+                "the target has a table {name} that is not from this task: {}",
+                excerpt(&step.text)
+            ))),
+        }
     }
 
     async fn note(&mut self, pending: Pending) -> Outcome {

@@ -4,7 +4,7 @@ use crate::{
     error::{Error, Outcome, excerpt},
     name::TableName,
     record::{TableRecord, TableState},
-    rules::Rules,
+    rules::{Event, Rules},
     statement::{Dialect, Effect, Statement},
     writer::TableEdits,
 };
@@ -28,6 +28,10 @@ pub(super) enum Condition {
     IfAbsent,
     IfPresent,
     IfEmpty,
+    /// As `IfAbsent`, but a table that has rows is the user's, and an error.
+    IfAbsentAndFree,
+    /// Never: a table that exists is the user's, and an error.
+    Foreign,
 }
 
 impl Step {
@@ -56,6 +60,8 @@ pub(super) struct Tables<'a> {
     pub(super) records: &'a BTreeMap<TableName, TableRecord>,
     /// The tables of the target that other sources are copied to.
     pub(super) of_others: &'a BTreeSet<TableName>,
+    /// Whether the task may take tables of the target that have rows.
+    pub(super) allows_rows: bool,
 }
 
 impl Tables<'_> {
@@ -81,6 +87,20 @@ impl Tables<'_> {
         self.records.keys().filter(|name| name.schema == schema.schema)
     }
 
+    /// Whether a schema's own route leads to where the task has put that schema.
+    fn owns_schema(&self, schema: &TableName) -> Outcome<bool> {
+        let target = self.rules.route(schema)?.schema;
+        let mut tables =
+            self.records.values().filter(|record| record.name.schema == schema.schema).peekable();
+
+        let is_empty = tables.peek().is_none();
+        Ok(if is_empty {
+            self.rules.takes_whole_schemas()
+        } else {
+            tables.any(|it| it.target.schema == target)
+        })
+    }
+
     /// The steps for a statement, whose text is `text`. `schema` is the one that its session was using.
     pub(super) fn steps(&self, statement: &Statement<'_>, text: &str, schema: &str) -> Outcome<Vec<Step>> {
         let qualified = statement.rewritten(|name| Ok(name.clone()))?;
@@ -93,7 +113,10 @@ impl Tables<'_> {
         let routed = || statement.rewritten(|name| self.rules.route(name));
         let drop_table = |name: &TableName| {
             let target = self.own_target(name, text)?;
-            Ok::<_, Error>(Step::new(format!("DROP TABLE {target}"), target, Condition::IfPresent))
+            // A source logs a `DROP TABLE IF EXISTS` of a table that it never had.
+            let condition =
+                if self.records.contains_key(name) { Condition::IfPresent } else { Condition::Foreign };
+            Ok::<_, Error>(Step::new(format!("DROP TABLE {target}"), target, condition))
         };
 
         let mut steps = Vec::new();
@@ -117,16 +140,23 @@ impl Tables<'_> {
 
             _ if !is_taken(statement.subjects()[0])? => {}
             Effect::CreateSchema(name) => {
-                steps.push(Step::new(routed()?, self.rules.route(name)?, Condition::IfAbsent))
+                steps.push(Step::new(routed()?, self.rules.route(name)?, Condition::IfAbsent));
             }
+            Effect::AlterSchema(name) if !self.owns_schema(name)? => {}
             Effect::AlterSchema(name) => {
-                steps.push(Step::new(routed()?, self.rules.route(name)?, Condition::IfPresent))
+                steps.push(Step::new(routed()?, self.rules.route(name)?, Condition::IfPresent));
             }
             // The target's schema may have tables that are not from here.
             Effect::DropSchema(name) => {
-                steps = self.in_schema(name).map(drop_table).collect::<Outcome<_>>()?;
+                for table in self.in_schema(name) {
+                    if self.rules.selects(table) && self.rules.passes(table, Some(Event::DropTable), &[])? {
+                        steps.push(drop_table(table)?);
+                    }
+                }
+
                 let target = self.rules.route(name)?;
-                steps.push(Step::new(format!("DROP DATABASE {target}"), target, Condition::IfEmpty));
+                let step = Step::new(format!("DROP DATABASE {target}"), target, Condition::IfEmpty);
+                steps.extend(self.owns_schema(name)?.then_some(step));
             }
             Effect::CreateTable { table, replaces } => {
                 let target = self.rules.route(table)?;
@@ -137,7 +167,11 @@ impl Tables<'_> {
                     Condition::IfAbsent,
                 ));
                 steps.extend(replaces.then(|| drop_table(table)).transpose()?);
-                steps.push(Step::new(routed()?, target, Condition::IfAbsent));
+
+                let may_have_rows =
+                    self.allows_rows || self.records.contains_key(table) || self.is_merged(table)?;
+                let condition = if may_have_rows { Condition::IfAbsent } else { Condition::IfAbsentAndFree };
+                steps.push(Step::new(routed()?, target, condition));
             }
             Effect::TruncateTable(name) => {
                 let target = self.own_target(name, text)?;
@@ -182,8 +216,8 @@ impl Tables<'_> {
         }
     }
 
-    /// The records that change with a statement. They follow the source, whatever the target runs.
-    pub(super) fn edits(&self, effect: &Effect) -> Outcome<TableEdits> {
+    /// The records that change with a statement. `steps` are those that the target runs for it.
+    pub(super) fn edits(&self, effect: &Effect, steps: &[Step]) -> Outcome<TableEdits> {
         let mut edits = TableEdits::new();
         let record = |name: &TableName, state| {
             let target = self.rules.selects(name).then(|| self.rules.route(name)).transpose()?;
@@ -195,6 +229,12 @@ impl Tables<'_> {
             record(new, state).map(|record| _ = edits.insert(new.clone(), record))
         };
 
+        // A table whose rows stay in the target keeps its record, so that a target that it was merged into stays merged.
+        let dropped = |name: &TableName| {
+            let target = &self.records.get(name)?.target;
+            steps.iter().any(|step| step.subjects.contains(target)).then(|| (name.clone(), None))
+        };
+
         match effect {
             Effect::RenameTables(pairs) => pairs.iter().try_for_each(|(old, new)| rename(old, new))?,
             Effect::AlterTable { table, renamed: Some(new), .. } => rename(table, new)?,
@@ -202,10 +242,8 @@ impl Tables<'_> {
             Effect::CreateTable { table, replaces } if *replaces || !self.records.contains_key(table) => {
                 edits.insert(table.clone(), record(table, TableState::Loaded)?);
             }
-            Effect::DropTables(names) => edits.extend(names.iter().map(|name| (name.clone(), None))),
-            Effect::DropSchema(schema) => {
-                edits.extend(self.in_schema(schema).map(|name| (name.clone(), None)))
-            }
+            Effect::DropTables(names) => edits.extend(names.iter().filter_map(dropped)),
+            Effect::DropSchema(schema) => edits.extend(self.in_schema(schema).filter_map(dropped)),
             Effect::CreateTable { .. }
             | Effect::AlterTable { .. }
             | Effect::TruncateTable(_)

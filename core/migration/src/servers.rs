@@ -1,6 +1,13 @@
 //! What a migration asks of its source and its target. The worker answers with MySQL's protocol, and the simulator with models.
 
-use crate::{error::Outcome, name::TableName, position::Position, rules::Event, statement::Dialect};
+use crate::{
+    error::Outcome,
+    name::TableName,
+    position::Position,
+    rules::{Event, Rules},
+    statement::Dialect,
+};
+use std::collections::BTreeMap;
 
 /// The values of a row's key, as the source writes them in SQL. Only the source compares them.
 pub type Key = Vec<String>;
@@ -24,6 +31,17 @@ pub struct Table {
     pub obstacle: Option<String>,
 }
 
+impl Table {
+    /// Says why the table cannot be copied under these rules, if so.
+    #[must_use]
+    pub fn refusal(&self, rules: &Rules) -> Option<String> {
+        let left_out = self.cascade_parents.iter().find(|parent| !rules.selects(parent));
+        let misses = left_out
+            .map(|parent| format!("it would miss what cascades from {parent}, which the task leaves out"));
+        self.obstacle.clone().or(misses).map(|why| format!("{} cannot be copied: {why}", self.name))
+    }
+}
+
 /// What a task takes from a source.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
@@ -31,6 +49,8 @@ pub struct Catalog {
     pub schemas: Vec<(TableName, String)>,
     /// The tables, by their names.
     pub tables: Vec<Table>,
+    /// The `CREATE TABLE` of those tables that have a next value of `AUTO_INCREMENT`, with that value.
+    pub with_counters: BTreeMap<TableName, String>,
     /// About how many rows the tables have.
     pub rows: u64,
 }
@@ -138,6 +158,9 @@ pub trait Servers: Sized + Sync {
 
     /// The schemas and tables that the task's rules select, as they are now.
     fn catalog(&self) -> impl Future<Output = Outcome<Catalog>> + Send;
+
+    /// Fails if one of these tables would get other data in the target, as that has defined it, without an error.
+    fn require_fit(&self, tables: &[&Table]) -> impl Future<Output = Outcome> + Send;
 
     /// Begins a consistent read, and returns it with the position up to which it has all transactions, and none after.
     fn snapshot(&self) -> impl Future<Output = Outcome<(Self::Snapshot, Position)>> + Send;

@@ -80,10 +80,14 @@ impl Servers for Models {
             Some(Ok(Catalog {
                 schemas: schemas.map(|name| (name.clone(), format!("CREATE DATABASE {name}"))).collect(),
                 tables: tables.map(|(name, table)| describe(name, table)).collect(),
-                rows: 0,
+                ..Catalog::default()
             }))
         })
         .await
+    }
+
+    async fn require_fit(&self, _: &[&Table]) -> Outcome {
+        Ok(())
     }
 
     async fn snapshot(&self) -> Outcome<(Snapshot, Position)> {

@@ -1,7 +1,6 @@
 """A task from one real server into another, and whether their tables are equal."""
 
 import json
-import os
 import pathlib
 from typing import Any
 
@@ -34,7 +33,8 @@ def contents(db: Database, schema: str) -> dict[str, list[list[str]]]:
 
 
 def difference(column: str, wanted: str, found: str) -> str:
-    start = max(0, len(os.path.commonprefix([wanted, found])) // 2 * 2 - 60)
+    pairs = enumerate(zip(wanted, found, strict=False))
+    start = max(0, next((place for place, (one, other) in pairs if one != other), 0) // 2 * 2 - 60)
     return f"{column}, from digit {start}: {wanted[start:]:.160} is {found[start:]:.160}"
 
 

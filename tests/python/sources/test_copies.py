@@ -259,3 +259,76 @@ def test_a_task_of_dms_routes_runs_and_shows_its_lag(copy):
     assert status["sync_status"]["seconds_behind_master"] >= 3599
     wait_until("the metric", lambda: cluster.masters[0].metric("quorate_migration_lag_seconds") >= 3599)
     assert cluster.masters[0].metric("quorate_migration_errors") == 1
+
+
+def test_a_table_of_the_user_is_neither_dropped_nor_taken_over(copy):
+    copy.target("CREATE DATABASE s; CREATE TABLE s.notes (id INT); INSERT INTO s.notes VALUES (1)")
+    copy.start()
+    copy.catch_up()
+
+    copy.source("DROP TABLE IF EXISTS s.notes; CREATE TABLE s.notes (id INT)")
+    copy.error("that is not from this task: DROP TABLE")
+    copy.cluster("task skip s --file s.json")
+    copy.error("that is not from this task: CREATE TABLE")
+    assert copy.target("SELECT id FROM s.notes") == [["1"]]
+
+
+def test_a_merged_table_stays_merged_when_its_last_shard_goes(copy):
+    copy.source("CREATE TABLE s.t2 LIKE s.t")
+    shards = {"schema-pattern": "s", "table-pattern": "t*", "target-schema": "m", "target-table": "all"}
+    copy.start({"route-rules": ["shards"]}, routes={"shards": shards})
+    copy.catch_up()
+
+    copy.source("DROP TABLE s.t; TRUNCATE s.t2")
+    copy.error("this is for one: DROP TABLE")
+    copy.cluster("task skip s --file s.json")
+    copy.error("this is for one: TRUNCATE")
+    assert len(copy.target("SELECT id FROM m.all")) == 3
+
+
+@pytest.mark.parametrize(
+    ("columns", "said"),
+    [
+        ("id INT PRIMARY KEY, e ENUM('b', 'a'), t INT", "lists other values for e"),
+        ("id INT PRIMARY KEY, t INT, e ENUM('a', 'b')", "in their order"),
+        ("id INT PRIMARY KEY, e ENUM('a', 'b', 'c'), t INT", "the cascading foreign keys"),
+    ],
+)
+def test_a_table_that_would_get_other_values_is_not_loaded(copy, columns, said):
+    cascade = "FOREIGN KEY (t) REFERENCES s.t (id) ON DELETE CASCADE"
+    copy.source(f"CREATE TABLE s.u (id INT PRIMARY KEY, e ENUM('a', 'b'), t INT, {cascade})")
+    copy.target(f"CREATE DATABASE s; CREATE TABLE s.u ({columns})")
+
+    copy.source("SET GLOBAL binlog_row_metadata = MINIMAL")
+    try:
+        copy.start()
+        copy.error(said)
+        has(run(*copy.cluster.words, "task", "check", *copy.files.split(), check=False).stdout, said)
+    finally:
+        copy.source("SET GLOBAL binlog_row_metadata = FULL")
+
+
+def test_a_server_is_copied_into_itself_only_by_a_route(copy):
+    copy.start(target_database=copy.source.login())
+    copy.error("the source's own server")
+    copy.cluster("task stop s")
+
+    routes = {"aside": {"schema-pattern": "s", "target-schema": "s2"}}
+    copy.start({"route-rules": ["aside"]}, target_database=copy.source.login(), routes=routes)
+    copy.cluster.row("task status", lag_seconds=0)
+    copy.source("DELETE FROM s.t WHERE id = 1")
+    wait_until("the delete", lambda: copy.source("SELECT id FROM s2.t") == [["2"], ["3"]])
+
+
+def test_counters_large_rows_and_changes_of_a_shadow_table_come_over(copy):
+    copy.source("CREATE TABLE s.big (id INT AUTO_INCREMENT PRIMARY KEY, b LONGBLOB) AUTO_INCREMENT = 5000")
+    copy.source("INSERT INTO s.big VALUES (1, REPEAT(x'00ff275c', 1000000))")
+    copy.start()
+    copy.catch_up()
+    has(copy.target("SHOW CREATE TABLE s.big")[0][1], "AUTO_INCREMENT=5000")
+
+    copy.source(
+        "USE s; CREATE TABLE _t_new LIKE t; ALTER TABLE _t_new ADD n INT; INSERT INTO _t_new SELECT *, 1 FROM t"
+    )
+    copy.source("USE s; RENAME TABLE t TO _t_old, _t_new TO t; DROP TABLE _t_old; UPDATE big SET b = REVERSE(b)")
+    copy.assert_equal()

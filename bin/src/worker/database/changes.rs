@@ -68,6 +68,14 @@ impl<'a> Renderer<'a> {
         table: &'a TargetTable,
         expectation: Expectation,
     ) -> Outcome<Self> {
+        let counts = [event.table.columns.len(), table.layout.columns.len()];
+        if !event.table.has_names && counts[0] != counts[1] {
+            return Err(Error::Rejected(format!(
+                "a row has {} columns, and {} has {}; to match them by name, the source needs binlog_row_metadata=FULL",
+                counts[0], table.name, counts[1]
+            )));
+        }
+
         let mut columns = Vec::new();
         for (in_log, logged) in event.table.columns.iter().enumerate() {
             let place = if event.table.has_names { table.layout.place(&logged.name) } else { Some(in_log) };
@@ -241,14 +249,14 @@ impl<'a> Renderer<'a> {
                 };
             }
             (Cell::Ready(Value::String(digits)), Stored::Decimal { .. } | Stored::Year) => {
-                sql.extend(digits.bytes())
+                sql.extend(digits.bytes());
             }
             (Cell::Ready(Value::String(text)), Stored::Json { .. }) => {
-                json::push(sql, json::printed(text).as_bytes())
+                json::push(sql, json::printed(text).as_bytes());
             }
             (Cell::Ready(Value::String(text)), _) => sql::push_string(sql, "utf8mb4", text.as_bytes()),
             (Cell::Ready(value), Stored::Double) if let Some(number) = value.as_f64() => {
-                _ = write!(sql, "{number:e}")
+                _ = write!(sql, "{number:e}");
             }
             // The log does not say whether the integer has a sign.
             (Cell::Ready(Value::Object(readings)), _) => {

@@ -1,6 +1,11 @@
 //! Finds what would make a subtask fail, or surprise its operator. It changes nothing on either server.
 
-use super::{Target, layout, session::Session, source::Source, sql};
+use super::{
+    Target, fit,
+    session::Session,
+    source::{Described, Source},
+    sql,
+};
 use crate::worker::mysql::{Flavor, Server};
 use mysql_async::{Conn, prelude::Queryable as _};
 use quorate_migration::{
@@ -66,14 +71,14 @@ fn is_like(pattern: &str, name: &str) -> bool {
 pub(crate) async fn check(server: Option<&Server>, target: &Arc<Target>, mode: Mode) -> Vec<Finding> {
     let mut check = Check { target, mode, findings: Vec::new() };
 
-    let mut tables = Vec::new();
+    let mut source = None;
     if let Some(server) = server {
         match check.source(server).await {
-            Ok(found) => tables = found,
+            Ok(found) => source = Some(found),
             Err(error) => check.fail(error.to_string()),
         }
     }
-    if let Err(error) = check.target(&tables).await {
+    if let Err(error) = check.target(source).await {
         check.fail(error.to_string());
     }
     check.findings
@@ -94,67 +99,65 @@ impl Check<'_> {
         self.findings.push(Finding::Warning(what));
     }
 
-    /// Returns the tables that the task takes.
-    async fn source(&mut self, server: &Server) -> Outcome<Vec<(Table, layout::Layout)>> {
+    /// Returns the connection, and the tables that the task takes.
+    async fn source(&mut self, server: &Server) -> Outcome<(Source, Vec<Described>)> {
         server.check().await.map_err(Error::Permanent)?;
         let mut source = Source::connect(server).await?;
         let grants = server.endpoint.in_time(Grants::read(&mut source.connection)).await?;
         let user = &server.endpoint.name;
 
-        let loads = self.mode != Mode::Incremental;
-        let may_lock =
-            ["RELOAD", "FLUSH_TABLES"].iter().any(|right| grants.has(right, &TableName::default()));
-        if loads && source.settings.flavor() == Flavor::MySql && !may_lock {
-            self.fail(format!(
-                "{user} lacks the right RELOAD, which MySQL needs for a snapshot with a position"
-            ));
-        }
-
+        let locks = self.mode != Mode::Incremental && source.settings.flavor() == Flavor::MySql;
         let (schemas, statuses) = source.statuses(&self.target.rules).await?;
         if statuses.is_empty() {
             self.warn(format!("the task takes no table that {user} can see"));
         }
-        for schema in schemas.iter().filter(|schema| loads && !grants.has("SELECT", schema)) {
-            self.warn(format!("{user} lacks the right SELECT on {schema}, and may not see all its tables"));
+        for schema in &schemas {
+            if !grants.has("SELECT", schema) {
+                self.warn(format!(
+                    "{user} lacks the right SELECT on {schema}, and may not see all its tables"
+                ));
+            }
+            if locks
+                && !grants.has("LOCK TABLES", schema)
+                && statuses.iter().any(|it| it.name.schema == schema.schema)
+            {
+                self.fail(format!(
+                    "{user} lacks the right LOCK TABLES on {schema}, which a load from MySQL needs"
+                ));
+            }
         }
 
         let mut tables = Vec::new();
         for status in statuses {
             if status.is_view {
                 self.warn(format!("{} is a view, and is not copied", status.name));
-            } else if loads && !grants.has("SELECT", &status.name) {
+            } else if !grants.has("SELECT", &status.name) {
                 self.fail(format!("{user} lacks the right SELECT on {}", status.name));
             } else {
                 tables.extend(source.table(status).await?);
             }
         }
-        tables.iter().for_each(|(table, _)| self.source_table(table));
-        Ok(tables)
+        tables.iter().for_each(|described| self.source_table(&described.table));
+        Ok((source, tables))
     }
 
     fn source_table(&mut self, table: &Table) {
-        let Table { name, key, obstacle, cascade_parents, .. } = table;
-        if let Some(obstacle) = obstacle {
-            self.fail(format!("{name} cannot be copied: {obstacle}"));
-        }
+        let Table { name, key, cascade_parents, .. } = table;
+        self.findings.extend(table.refusal(&self.target.rules).map(Finding::Failure));
         if key.is_empty() {
             self.warn(format!(
                 "{name} has no key: it is loaded in one transaction, and each change may search all its rows"
             ));
         }
 
-        for parent in cascade_parents {
-            if !self.target.rules.selects(parent) {
-                self.fail(format!(
-                    "{name} would miss what cascades from {parent}, which the task leaves out"
-                ));
-            } else if self.target.instance.safe_mode {
-                self.fail(format!("safe-mode would lose what cascades from {parent}: turn it off"));
-            }
+        if let Some(parent) = cascade_parents.first().filter(|_| self.target.instance.safe_mode) {
+            self.fail(format!("safe-mode would lose what cascades from {parent}: turn it off"));
         }
     }
 
-    async fn target(&mut self, tables: &[(Table, layout::Layout)]) -> Outcome {
+    async fn target(&mut self, source: Option<(Source, Vec<Described>)>) -> Outcome {
+        let (mut source, tables) = source.unzip();
+        let tables = tables.unwrap_or_default();
         let mut session = Session::open(self.target).await?;
         let endpoint = &self.target.endpoint;
         let grants = endpoint.in_time(Grants::read(&mut session.connection.conn)).await?;
@@ -163,9 +166,9 @@ impl Check<'_> {
         }
 
         let mut routed = Vec::new();
-        for (table, layout) in tables {
-            match self.target.rules.route(&table.name) {
-                Ok(name) => routed.push((name, layout)),
+        for described in &tables {
+            match self.target.rules.route(&described.table.name) {
+                Ok(name) => routed.push((name, described)),
                 Err(error) => self.fail(error.to_string()),
             }
         }
@@ -194,17 +197,54 @@ impl Check<'_> {
         if is_resumed {
             self.warn("the target has a checkpoint of this task, at which it goes on".to_owned());
         }
-        for (name, layout) in routed {
-            self.target_table(&mut session, &name, layout, is_resumed).await?;
+
+        let Some(source) = &mut source else { return Ok(()) };
+        let all = Vec::from_iter(tables.iter().map(|described| described.table.clone()));
+        fit::require_no_loop(source, &mut session, self.target, &all).await?;
+
+        let schemas =
+            BTreeSet::from_iter(routed.iter().map(|(name, it)| (&it.table.name.schema, &name.schema)));
+        for (own, copy) in schemas {
+            self.target_schema(source, &mut session, own, copy).await?;
+        }
+        for (name, described) in &routed {
+            self.target_table(source, &mut session, name, described, is_resumed).await?;
+        }
+        Ok(())
+    }
+
+    async fn target_schema(
+        &mut self,
+        source: &mut Source,
+        session: &mut Session,
+        own: &str,
+        copy: &str,
+    ) -> Outcome {
+        let query = |schema| {
+            format!(
+                "SELECT DEFAULT_COLLATION_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = {}",
+                sql::text(schema)
+            )
+        };
+        let wanted: Option<String> =
+            source.server.endpoint.in_time(source.connection.query_first(query(own))).await?;
+
+        if let Some((found, wanted)) = session.query::<String>(&query(copy)).await?.pop().zip(wanted)
+            && found != wanted
+        {
+            self.warn(format!(
+                "tables that the sync creates in {copy} get the collation {found}, and not {wanted}"
+            ));
         }
         Ok(())
     }
 
     async fn target_table(
         &mut self,
+        source: &Source,
         session: &mut Session,
         name: &TableName,
-        in_source: &layout::Layout,
+        Described { table, layout, .. }: &Described,
         is_resumed: bool,
     ) -> Outcome {
         if session.definition(name).await?.is_none() {
@@ -214,16 +254,8 @@ impl Check<'_> {
             return Ok(());
         }
 
-        match session.describe(name).await {
-            Err(Error::Rejected(why)) => self.fail(why),
-            described => {
-                let layout = &described?.layout;
-                for column in in_source.stored().iter().filter(|column| layout.place(&column.name).is_none())
-                {
-                    self.fail(format!("{name} has no column {} in the target", column.name));
-                }
-            }
-        }
+        let mismatches = fit::mismatches(source, (table, layout), session, name).await?;
+        self.findings.extend(mismatches.into_iter().map(Finding::Failure));
 
         let must_be_empty =
             self.mode != Mode::Incremental && !is_resumed && !self.target.task.allows_rows_in_target;

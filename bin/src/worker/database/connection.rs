@@ -19,7 +19,7 @@ const PACKET_BYTES: usize = 256 * 1024;
 const STRICT: &str = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES,STRICT_ALL_TABLES'";
 const LENIENT: &str = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'";
 /// The variables on which the data depends. A task cannot set them.
-pub(crate) const OWN_VARIABLES: [(&str, &str); 9] = [
+pub(crate) const OWN_VARIABLES: [(&str, &str); 10] = [
     ("character_set_client", "utf8mb4"),
     ("character_set_connection", "utf8mb4"),
     ("character_set_results", "utf8mb4"),
@@ -28,6 +28,7 @@ pub(crate) const OWN_VARIABLES: [(&str, &str); 9] = [
     ("foreign_key_checks", "0"),
     ("autocommit", "1"),
     ("sql_safe_updates", "0"),
+    ("sql_select_limit", "18446744073709551615"),
     // The first lane is idle while the others load.
     ("wait_timeout", "604800"),
 ];
@@ -65,6 +66,10 @@ impl Connection {
             assignments.push(format!("{name} = {value}"));
         }
         assignments.extend(OWN_VARIABLES.map(|(name, value)| format!("{name} = {value}")));
+        // It would give a table without a key a column that the source does not have.
+        if settings.get("sql_generate_invisible_primary_key") == Some("ON") {
+            assignments.push("sql_generate_invisible_primary_key = 0".to_owned());
+        }
 
         // Without locks on gaps, lanes hardly wait for each other. A server that logs statements cannot do without.
         let mut set_up = format!("SET {}", assignments.join(", "));

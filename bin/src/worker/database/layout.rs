@@ -37,6 +37,8 @@ pub(super) struct Column {
     pub(super) kind: Kind,
     /// Empty unless it has text.
     pub(super) collation: String,
+    /// The values of an `ENUM` or a `SET`, as its type lists them. Otherwise empty.
+    pub(super) members: String,
     pub(super) is_unsigned: bool,
     pub(super) is_generated: bool,
     /// `ON UPDATE CURRENT_TIMESTAMP`.
@@ -59,7 +61,9 @@ pub(super) fn field(row: &Row, name: &str) -> String {
 
 impl Column {
     fn of(row: &Row) -> Self {
-        let declared = field(row, "Type").to_lowercase();
+        let written = field(row, "Type");
+        let members = written.strip_prefix("enum(").or_else(|| written.strip_prefix("set("));
+        let declared = written.to_lowercase();
         let collation = field(row, "Collation");
         let charset = collation.split('_').next().unwrap_or_default();
         let extra = field(row, "Extra").to_uppercase();
@@ -79,6 +83,7 @@ impl Column {
             is_unsigned: kind == Kind::Number && declared.contains("unsigned"),
             kind,
             collation,
+            members: members.map(|list| list.trim_end_matches(')').to_owned()).unwrap_or_default(),
             is_generated: extra.split([' ', ',']).any(|word| word == "GENERATED"),
             updates_itself: extra.contains("ON UPDATE"),
             is_nullable: field(row, "Null") == "YES",
@@ -146,7 +151,7 @@ impl Layout {
     }
 }
 
-/// What `SHOW CREATE` prints for a table or a schema, without the next value of `AUTO_INCREMENT`. `None`: there is none.
+/// What `SHOW CREATE` prints for a table or a schema. `None`: there is none.
 pub(super) async fn definition(
     connection: &mut Conn,
     name: &TableName,
@@ -157,19 +162,18 @@ pub(super) async fn definition(
         row => row?,
     };
 
-    let text = row.and_then(|row| row.get_opt::<Vec<u8>, _>(1)?.ok());
-    Ok(text.map(|text| String::from_utf8(text).map_or_else(|error| error.into_bytes(), without_counter)))
+    Ok(row.and_then(|row| row.get_opt(1)?.ok()))
 }
 
-/// Removes the `AUTO_INCREMENT=` that follows the engine.
-fn without_counter(definition: String) -> Vec<u8> {
-    let Some((columns, options)) = definition.split_once(" ENGINE=") else { return definition.into_bytes() };
+/// A definition without the `AUTO_INCREMENT=` that follows the engine, which changes with the rows.
+pub(super) fn without_counter(definition: &str) -> String {
+    let Some((columns, options)) = definition.split_once("\n) ENGINE=") else { return definition.to_owned() };
 
     let mut words = Vec::from_iter(options.splitn(3, ' '));
     if words.get(1).is_some_and(|word| word.starts_with("AUTO_INCREMENT=")) {
         words.remove(1);
     }
-    format!("{columns} ENGINE={}", words.join(" ")).into_bytes()
+    format!("{columns}\n) ENGINE={}", words.join(" "))
 }
 
 /// What a server's `information_schema` says about a table.

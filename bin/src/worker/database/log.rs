@@ -37,6 +37,8 @@ const TRANSACTION_BYTES: usize = 1024 * 1024 * 1024;
 const AHEAD_BYTES: usize = 32 * 1024 * 1024;
 /// What an event takes in memory beside its rows, about.
 const EVENT_BYTES: usize = 512;
+/// What it takes for each column of its table.
+const COLUMN_BYTES: usize = 160;
 
 /// The rows of one event.
 pub(super) struct RowsEvent {
@@ -247,7 +249,7 @@ impl Output for Collector {
             return Ok(());
         }
 
-        self.bytes += rows.images.len() + EVENT_BYTES;
+        self.bytes += rows.images.len() + EVENT_BYTES + table.columns.len() * COLUMN_BYTES;
         if self.bytes > TRANSACTION_BYTES {
             return Err(format!("it has over {TRANSACTION_BYTES} bytes, which is the limit").into());
         }

@@ -4,6 +4,7 @@ mod changes;
 mod check;
 mod connection;
 mod context;
+mod fit;
 mod json;
 mod layout;
 mod log;
@@ -33,7 +34,7 @@ use quorate_migration::{
     error::{Error, Outcome},
     position::Position,
     rules::Rules,
-    servers::{Catalog, Report, Servers},
+    servers::{Catalog, Report, Servers, Table},
     subtask::{Mode, Subtask},
     task::{Instance, Task},
 };
@@ -42,10 +43,18 @@ use quorate_proto::v1 as pb;
 use session::Session;
 use snapshot::{Snapshot, Values};
 use source::Source;
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
+use tokio::{runtime::Runtime, task::JoinSet};
 
 /// How often the masters are told the progress.
 const REPORT_PERIOD: Duration = Duration::from_millis(200);
+
+/// Migrations have threads of their own: a large row keeps one busy for seconds, which must not delay a heartbeat.
+static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(Runtime::new);
 
 /// The target of a subtask.
 pub(crate) struct Target {
@@ -102,11 +111,31 @@ impl Servers for Databases {
     type Session = Session;
 
     async fn catalog(&self) -> Outcome<Catalog> {
-        Source::connect(&self.server).await?.catalog(&self.target.rules).await
+        let mut source = Source::connect(&self.server).await?;
+        let catalog = source.catalog(&self.target.rules).await?;
+
+        let mut session = Session::open(&self.target).await?;
+        fit::require_no_loop(&mut source, &mut session, &self.target, &catalog.tables).await.map(|()| catalog)
+    }
+
+    async fn require_fit(&self, tables: &[&Table]) -> Outcome {
+        let mut source = Source::connect(&self.server).await?;
+        let mut session = Session::open(&self.target).await?;
+
+        for table in tables {
+            // The snapshot will notice that it was defined anew.
+            let Some(layout) = source.layout(table).await? else { continue };
+            let name = self.target.rules.route(&table.name)?;
+            let mismatches = fit::mismatches(&source, (table, &layout), &mut session, &name).await?;
+            if !mismatches.is_empty() {
+                return Err(Error::Permanent(mismatches.join("; ")));
+            }
+        }
+        Ok(())
     }
 
     async fn snapshot(&self) -> Outcome<(Snapshot, Position)> {
-        Snapshot::begin(&self.server, self.target.instance.chunk_bytes as usize).await
+        Snapshot::begin(&self.server, &self.target.rules, self.target.instance.chunk_bytes as usize).await
     }
 
     async fn position(&self, text: &str) -> Outcome<Position> {
@@ -157,25 +186,27 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
         allows_rows_in_target: target.task.allows_rows_in_target,
         order: config::order(assigned)?,
     };
-    let databases = Databases { server, target, from: assigned.from.clone(), meter: Arc::default() };
+    let meter = Arc::<Meter>::default();
+    let databases = Databases { server, target, from: assigned.from.clone(), meter: Arc::clone(&meter) };
+    let mut migration = JoinSet::new();
+    migration.spawn_on(
+        async move { quorate_migration::run(&databases, &subtask).await },
+        RUNTIME.as_ref()?.handle(),
+    );
 
-    // The load has no dump on this worker, so the source may move at any time.
-    let report = async || {
-        if let Some(progress) = databases.meter.progress() {
-            unit.progress(progress.to_string(), true).await;
-        }
-    };
-    let mut migration = pin!(quorate_migration::run(&databases, &subtask));
     let mut ticks = tokio::time::interval(REPORT_PERIOD);
     loop {
         let ended = tokio::select! {
             biased;
             () = unit.stopped() => Some(Ok(())),
             _ = ticks.tick() => None,
-            result = &mut migration => Some(result),
+            Some(joined) = migration.join_next() => Some(joined.unwrap_or_else(|error| Err(Error::Permanent(error.to_string())))),
         };
 
-        report().await;
+        // The load has no dump on this worker, so the source may move at any time.
+        if let Some(progress) = meter.progress() {
+            unit.progress(progress.to_string(), true).await;
+        }
         if let Some(result) = ended {
             return result.map_err(to_worker);
         }

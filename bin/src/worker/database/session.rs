@@ -92,6 +92,12 @@ impl Session {
         format!("'quorate/{hash:016x}/{lane}'")
     }
 
+    pub(super) async fn text_of_definition(&mut self, name: &TableName) -> Outcome<Option<String>> {
+        let text = layout::definition(&mut self.connection.conn, name).await;
+        let text = text.map_err(|error| self.target.endpoint.failed(&error))?;
+        Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned()))
+    }
+
     /// Reads what is to be known of a table, unless it is known. A table that cannot be written is a rejection.
     pub(super) async fn describe(&mut self, name: &TableName) -> Outcome<&TargetTable> {
         if !self.tables.contains_key(name) {
@@ -289,9 +295,7 @@ impl servers::Session<Databases> for Session {
     }
 
     async fn definition(&mut self, name: &TableName) -> Outcome<Option<String>> {
-        let text = layout::definition(&mut self.connection.conn, name).await;
-        let text = text.map_err(|error| self.target.endpoint.failed(&error))?;
-        Ok(text.map(|text| text.escape_ascii().to_string()))
+        Ok(self.text_of_definition(name).await?.as_deref().map(layout::without_counter))
     }
 
     async fn is_empty(&mut self, name: &TableName) -> Outcome<bool> {

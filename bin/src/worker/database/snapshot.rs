@@ -2,7 +2,7 @@
 
 use super::{
     Databases, json,
-    layout::{self, Column, Kind, Layout},
+    layout::{self, Column, Kind},
     ranges::{self, Range},
     source::Source,
     sql,
@@ -16,12 +16,15 @@ use quorate_migration::{
     error::{Error, Outcome},
     name::quote,
     position::Position,
+    rules::Rules,
     servers::{self, Chunk, Key, Table},
 };
 use quorate_net::rt::Tasks;
 use tokio::sync::mpsc;
 
-/// How long MySQL may take to stop its commits for a snapshot, in seconds. Its writers wait meanwhile.
+const BEGIN: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT; \
+    SAVEPOINT start";
+/// How long MySQL waits for the lock of a table, and keeps it for a silent worker, in seconds. Its writers wait meanwhile.
 const LOCK_SECONDS: u32 = 5;
 /// `ER_TABLE_DEF_CHANGED` and `ER_NO_SUCH_TABLE`.
 const REDEFINED: [u16; 2] = [1412, 1146];
@@ -45,9 +48,16 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) async fn begin(server: &Server, chunk_bytes: usize) -> Outcome<(Self, Position)> {
+    pub(super) async fn begin(
+        server: &Server,
+        rules: &Rules,
+        chunk_bytes: usize,
+    ) -> Outcome<(Self, Position)> {
         let mut source = Source::connect(server).await?;
-        let position = begin_transaction(&mut source).await?;
+        let position = match source.settings.flavor() {
+            Flavor::MariaDb => begin_in_mariadb(&mut source).await?,
+            Flavor::MySql => begin_in_mysql(&mut source, rules).await?,
+        };
 
         let (tables, mut requests) = mpsc::channel::<(Table, Option<Key>)>(1);
         let (sender, chunks) = mpsc::channel(1);
@@ -77,35 +87,39 @@ impl servers::Snapshot<Databases> for Snapshot {
     }
 }
 
-/// Begins a transaction with a snapshot, and returns the snapshot's position.
-async fn begin_transaction(source: &mut Source) -> Outcome<Position> {
-    const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT";
+/// Begins the snapshot, and returns its position. MySQL does not know that, so the tables are locked until it has told where
+/// its log ends. Unlike `FLUSH TABLES WITH READ LOCK`, this lock is not held up by long reads, and holds up none.
+async fn begin_in_mysql(source: &mut Source, rules: &Rules) -> Outcome<Position> {
+    let (_, statuses) = source.statuses(rules).await?;
+    let tables =
+        Vec::from_iter(statuses.iter().filter(|it| !it.is_view).map(|it| format!("{} READ", it.name)));
+    let server = source.server.clone();
+    let endpoint = &server.endpoint;
 
-    // MariaDB knows the position of a snapshot. MySQL must commit nothing until it has told where its log ends. All of that is
-    // sent at once, so that a worker that freezes does not keep the lock.
-    let statements = match source.settings.flavor() {
-        Flavor::MariaDb => format!("{BEGIN}; SHOW STATUS LIKE 'binlog_snapshot_%'"),
-        Flavor::MySql => format!(
-            "SET lock_wait_timeout = {LOCK_SECONDS}; FLUSH TABLES WITH READ LOCK; {BEGIN}; {}; UNLOCK TABLES; \
-             SET lock_wait_timeout = DEFAULT",
-            source.settings.status_query()
-        ),
-    };
-    let statements =
-        format!("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; {statements}; SAVEPOINT start");
-
-    let answered = source.server.endpoint.in_time(async {
-        let mut result = source.connection.query_iter(statements).await?;
-        let mut rows = Vec::<Row>::new();
-        while !result.is_empty() {
-            rows.extend(result.collect::<Row>().await?);
-        }
-        result.drop_result().await.map(|()| rows)
-    });
-    let rows = answered.await?;
-    if source.settings.flavor() == Flavor::MySql {
-        return source.position_in(rows.first()).await;
+    // The server ends the session, and so the lock, if the worker freezes.
+    let mut locker = endpoint.connect().await?;
+    if !tables.is_empty() {
+        let limits = format!("lock_wait_timeout = {LOCK_SECONDS}, wait_timeout = {LOCK_SECONDS}");
+        endpoint
+            .in_time(
+                locker.query_drop(format!("SET NAMES utf8mb4, {limits}; LOCK TABLES {}", tables.join(", "))),
+            )
+            .await?;
     }
+    endpoint.in_time(source.connection.query_drop(BEGIN)).await?;
+    let status = endpoint.in_time(source.connection.query_first(source.settings.status_query())).await?;
+
+    // This fails unless the lock was held all the time.
+    endpoint.in_time(locker.query_drop("UNLOCK TABLES")).await?;
+    source.position_in(status.as_ref()).await
+}
+
+/// Begins the snapshot, and returns its position, which MariaDB knows without a lock.
+async fn begin_in_mariadb(source: &mut Source) -> Outcome<Position> {
+    let endpoint = &source.server.endpoint;
+    endpoint.in_time(source.connection.query_drop(BEGIN)).await?;
+    let rows: Vec<Row> =
+        endpoint.in_time(source.connection.query("SHOW STATUS LIKE 'binlog_snapshot_%'")).await?;
 
     let value = |name: &str| {
         let row = rows.iter().find(|row| layout::field(row, "Variable_name").eq_ignore_ascii_case(name));
@@ -149,7 +163,7 @@ impl Reader {
         // The first query locks the table's definition. Going back to the savepoint frees that of the table before.
         let lock = format!("ROLLBACK TO SAVEPOINT start; SELECT 1 FROM {} LIMIT 1", table.name);
         source.connection.query_drop(lock).await.map_err(failed)?;
-        let layout = layout_of(source, table).await?;
+        let layout = source.layout(table).await?.ok_or_else(|| redefined(table))?;
 
         let columns = layout.stored();
         let key = layout.key();
@@ -181,17 +195,6 @@ impl Reader {
 
 fn redefined(table: &Table) -> Error {
     Error::Redefined(format!("{} was defined anew while it was to be loaded", table.name))
-}
-
-/// The columns of a table, if that is still as described.
-async fn layout_of(source: &mut Source, table: &Table) -> Outcome<Layout> {
-    let statuses =
-        layout::statuses(&mut source.connection, &table.name).await.map_err(|error| source.failed(&error))?;
-    let status =
-        statuses.into_iter().find(|status| status.name == table.name).ok_or_else(|| redefined(table))?;
-
-    let found = source.table(status).await?.filter(|(found, _)| found == table);
-    found.map(|(_, layout)| layout).ok_or_else(|| redefined(table))
 }
 
 fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row) -> Outcome {

@@ -19,12 +19,21 @@ use quorate_migration::{
 
 /// A session that reads gets values and definitions as they are stored, and is not ended while the target is slow.
 const READING: &str = "SET NAMES utf8mb4, character_set_results = binary, time_zone = '+00:00', sql_mode = '', \
-    sql_quote_show_create = 1, net_write_timeout = 3600, wait_timeout = 604800 /*M!100102 , max_statement_time = 0 */ \
+    sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, \
+    net_write_timeout = 3600, wait_timeout = 604800 /*M!100102 , max_statement_time = 0 */ \
     /*!50708 , max_execution_time = 0 */";
 
 /// Sets a session of either server up for reading rows.
 pub(super) async fn set_up_reading(connection: &mut Conn) -> mysql_async::Result<()> {
     connection.query_drop(READING).await
+}
+
+/// A table of a source.
+pub(super) struct Described {
+    pub(super) table: Table,
+    pub(super) layout: Layout,
+    /// Its definition with the next value of `AUTO_INCREMENT`.
+    with_counter: String,
 }
 
 /// A connection to a source.
@@ -78,20 +87,26 @@ impl Source {
         }
         for status in statuses.into_iter().filter(|status| !status.is_view) {
             catalog.rows += status.rows;
-            catalog.tables.extend(self.table(status).await?.map(|(table, _)| table));
+            let Some(Described { table, with_counter, .. }) = self.table(status).await? else { continue };
+
+            if with_counter != table.definition {
+                catalog.with_counters.insert(table.name.clone(), with_counter);
+            }
+            catalog.tables.push(table);
         }
         Ok(catalog)
     }
 
     /// Describes a table. `None`: it is gone.
-    pub(super) async fn table(&mut self, status: Status) -> Outcome<Option<(Table, Layout)>> {
+    pub(super) async fn table(&mut self, status: Status) -> Outcome<Option<Described>> {
         let Status { name, created, mut obstacle, .. } = status;
         let layout = Layout::read(&mut self.connection, &name).await;
         let definition = layout::definition(&mut self.connection, &name).await;
         let Some(definition) = definition.map_err(|error| self.failed(&error))? else { return Ok(None) };
         let layout = layout.map_err(|error| self.failed(&error))?;
 
-        let definition = String::from_utf8(definition).unwrap_or_default();
+        let with_counter = String::from_utf8(definition).unwrap_or_default();
+        let definition = layout::without_counter(&with_counter);
         let keys = foreign_keys(&definition, &name.schema).filter(|_| !definition.is_empty());
         if keys.is_none() {
             obstacle.get_or_insert_with(|| "its definition is not understood, or is no UTF-8".to_owned());
@@ -105,10 +120,19 @@ impl Source {
 
         let has_cascading_key = cascades.iter().any(changes_key);
         let cascade_parents = cascades.into_iter().map(|it| it.parent).collect();
-        Ok(Some((
-            Table { name, definition, created, key, has_cascading_key, cascade_parents, obstacle },
-            layout,
-        )))
+        let table = Table { name, definition, created, key, has_cascading_key, cascade_parents, obstacle };
+        Ok(Some(Described { table, layout, with_counter }))
+    }
+
+    /// The columns of a table. `None`: it is no longer as described.
+    pub(super) async fn layout(&mut self, table: &Table) -> Outcome<Option<Layout>> {
+        let statuses =
+            layout::statuses(&mut self.connection, &table.name).await.map_err(|error| self.failed(&error))?;
+        let Some(status) = statuses.into_iter().find(|status| status.name == table.name) else {
+            return Ok(None);
+        };
+
+        Ok(self.table(status).await?.filter(|found| found.table == *table).map(|found| found.layout))
     }
 
     /// The position at which the log ends.

@@ -8,7 +8,7 @@ use super::{
     layout::{self, Column, Kind, Layout},
     ranges::{self, Range},
     session::Session,
-    source::{self, Source},
+    source::{self, Described, Source},
 };
 use crate::worker::{endpoint::Endpoint, mysql::Server};
 use mysql_async::{Conn, Row, prelude::Queryable as _};
@@ -84,7 +84,7 @@ pub(crate) async fn verify(subtasks: &[(Server, Arc<Target>)]) -> Outcome<Vec<Ta
     for (server, target) in subtasks {
         let mut source = Source::connect(server).await?;
         for status in source.statuses(&target.rules).await?.1.into_iter().filter(|status| !status.is_view) {
-            let Some((table, layout)) = source.table(status).await? else { continue };
+            let Some(Described { table, layout, .. }) = source.table(status).await? else { continue };
             let routed = target.rules.route(&table.name)?;
             tables.entry(routed).or_default().push(Side { server: sources.len(), name: table.name, layout });
         }
@@ -310,8 +310,10 @@ impl<'a> Comparison<'a> {
             if !all.iter().all(is_alike) && key.iter().any(|part| part.name == column.name) {
                 key.clear();
             }
-            let is_converted = all.iter().any(|own| matches!(own.kind, Kind::Text(_)))
+            let has_other_text = all.iter().any(|own| matches!(own.kind, Kind::Text(_)))
                 && all.iter().any(|own| own.charset() != column.charset());
+            // An `ENUM` is copied by its number, which may stand for another value.
+            let is_converted = has_other_text || !column.members.is_empty();
             for (own, selected) in all.iter().zip(&mut expressions) {
                 let converted = || format!("CONVERT({} USING utf8mb4)", quote(&own.name));
                 selected.push(if is_converted { converted() } else { own.selected() });

@@ -33,13 +33,15 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
     if writer.checkpoint.position.is_some() {
         sync::follow(servers, subtask, writer, Some(&position)).await?;
     }
-    let records = plan::prepare(subtask, writer, &catalog).await?;
+    let records = plan::prepare(subtask, writer, &again).await?;
     let checkpoint =
         Checkpoint { position: Some(position.clone()), is_loading: true, ..writer.checkpoint.clone() };
     writer.save(checkpoint, writer::edits(records)).await?;
     servers.report(Report::Reached(position));
     plan::create_tables(writer).await?;
 
+    let is_waiting = |table: &&Table| writer.tables[&table.name].state == TableState::Waiting;
+    servers.require_fit(&Vec::from_iter(catalog.tables.iter().filter(is_waiting))).await?;
     let waves = waves(writer, &catalog).await?;
     lanes::copy(servers, subtask, writer, snapshot, &waves, catalog.rows).await?;
 

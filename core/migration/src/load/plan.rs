@@ -29,11 +29,12 @@ pub(super) async fn prepare<S: Servers>(
 ) -> Outcome<Vec<TableRecord>> {
     let mut records = Vec::new();
     for table in catalog.tables.iter().filter(|table| !writer.tables.contains_key(&table.name)) {
-        if let Some(obstacle) = &table.obstacle {
-            return Err(Error::Permanent(format!("{} cannot be copied: {obstacle}", table.name)));
+        if let Some(why) = table.refusal(&subtask.rules) {
+            return Err(Error::Permanent(why));
         }
 
-        let statement = Statement::parse(&table.definition, &table.name.schema, Dialect::default());
+        let definition = catalog.with_counters.get(&table.name).unwrap_or(&table.definition);
+        let statement = Statement::parse(definition, &table.name.schema, Dialect::default());
         let state = TableState::Planned(statement.rewritten(|name| subtask.rules.route(name))?);
         records.push(TableRecord {
             name: table.name.clone(),
@@ -51,7 +52,7 @@ pub(super) async fn prepare<S: Servers>(
         let tables = records.iter().filter(|record| record.name.schema == schema.schema);
         let mut targets =
             BTreeSet::from_iter(tables.map(|record| TableName::of_schema(&record.target.schema)));
-        if subtask.instance.selection.do_tables.is_empty()
+        if subtask.rules.takes_whole_schemas()
             && catalog.tables.iter().all(|table| table.name.schema != schema.schema)
         {
             targets.insert(subtask.rules.route(schema)?);

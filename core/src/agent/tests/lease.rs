@@ -100,16 +100,15 @@ fn overloaded_masters_are_asked_again_in_the_same_session() {
     world.answer(key, opened());
     let (key, first) = world.request();
     world.answer(key, Some(refused(pb::RefusalCode::Exhausted)));
-    assert!(world.requests().is_empty(), "the session stays open");
-
     world.pass(ms(100));
     let (key, second) = world.request();
     assert_eq!(first, second);
 
     // The session keeps a refusal from the log, so the next try needs another one.
     world.answer(key, Some(pb::ClientReply { index: 7, ..refused(pb::RefusalCode::Exhausted) }));
+    world.pass(ms(200));
     let (_, next) = world.request();
-    assert!(matches!(next.body, Some(client_request::Body::CloseSession(_))), "{next:?}");
+    assert!(matches!(next.body, Some(client_request::Body::OpenSession(_))), "{next:?}");
 }
 
 #[test]

@@ -3,7 +3,6 @@
 //! The tables of a server differ from those of any standard in some characters. So the server is asked for each character, once.
 
 use super::{
-    output::Unread,
     value::{binary, hex, hex_digits},
     variables::Variables,
 };
@@ -11,7 +10,7 @@ use crate::worker::{
     Outcome,
     mysql::{Collation, Server},
 };
-use mysql_async::{Row, binlog::events::QueryEvent};
+use mysql_async::Row;
 use quorate_net::worker::WorkerError;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
@@ -52,11 +51,11 @@ impl Charsets {
     /// Decodes a statement, which is in the character set of the client that has sent it.
     pub(in crate::worker) async fn decode_statement(
         &mut self,
-        event: &QueryEvent<'_>,
+        variables: &Variables,
         text: &[u8],
-    ) -> Result<Value, Unread> {
-        match Variables::of(event)?.client_collation {
-            Some(collation) => Ok(self.decode(collation, text).await?),
+    ) -> Outcome<Value> {
+        match variables.client_collation {
+            Some(collation) => self.decode(collation, text).await,
             None => Ok(binary(text)),
         }
     }

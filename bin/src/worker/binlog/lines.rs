@@ -8,6 +8,7 @@ use super::{
     rows::{Change, Format, Rows},
     table::{Column, Table},
     value::{Cell, binary, hex},
+    variables::Variables,
 };
 use crate::worker::{Outcome, Position, Record, Sender};
 use mysql_async::binlog::events::QueryEvent;
@@ -76,7 +77,7 @@ impl Output for Lines {
         text: &[u8],
         charsets: &mut Charsets,
     ) -> Result<(), Unread> {
-        let query = charsets.decode_statement(event, text).await?;
+        let query = charsets.decode_statement(&Variables::of(event)?, text).await?;
         self.add(&json!({ "type": "statement", "schema": event.schema(), "query": query }))
     }
 

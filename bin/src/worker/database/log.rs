@@ -285,11 +285,12 @@ impl Output for Collector {
         if self.length() > 0 {
             return Err("it has a statement after other changes".to_owned().into());
         }
-        let Value::String(text) = charsets.decode_statement(event, text).await? else {
+        let variables = Variables::of(event)?;
+        let Value::String(text) = charsets.decode_statement(&variables, text).await? else {
             return Err("it has a statement with bytes that are no text".to_owned().into());
         };
 
-        let context = Context::new(Variables::of(event)?, self.time, &self.settings, charsets);
+        let context = Context::new(variables, self.time, &self.settings, charsets);
         self.bytes += text.len();
         self.definition =
             Some(Definition { text, schema: event.schema().into(), dialect: context.dialect, context });

@@ -56,11 +56,11 @@ def test_an_error_pauses_at_its_transaction_until_it_is_mended_skipped_or_replac
 
     target("DELETE FROM s.t WHERE id = 2")
     source("DELETE FROM s.t WHERE id = 2")
-    copy.error("lacks the row of DELETE FROM `s`.`t` WHERE `id`=2")
+    copy.error("lacks a row of DELETE FROM `s`.`t` WHERE `id`=2")
     has(cluster("task skip s", code=1), "--file")
-    copy.error("lacks the row")
+    copy.error("lacks a row")
     has(cluster("task skip s --file s.json"), "skips the transaction")
-    copy.catch_up(("lacks the row",))
+    copy.catch_up(("lacks a row",))
 
     target("ALTER TABLE s.t ADD n INT")
     source("ALTER TABLE s.t ADD n INT DEFAULT 7, ADD m INT")
@@ -254,7 +254,7 @@ def test_a_task_of_dms_routes_runs_and_shows_its_lag(copy):
     # A transaction that was committed an hour ago, and that the target cannot apply.
     copy.target("DELETE FROM s.t")
     copy.source("SET timestamp = UNIX_TIMESTAMP() - 3600; DELETE FROM s.t")
-    copy.error("lacks the row")
+    copy.error("lacks a row")
     (status,) = cluster.http("GET", "/api/v1/tasks/s/status")["data"]
     assert status["sync_status"]["seconds_behind_master"] >= 3599
     wait_until("the metric", lambda: cluster.masters[0].metric("quorate_migration_lag_seconds") >= 3599)

@@ -85,7 +85,7 @@ def test_keys_without_effect_are_named_and_the_others_reach_the_subtask(cluster)
         ("truncate table", "drop column", 'line 27: filters.keep.events[0]: the event "drop column" is not supported'),
         ('["shop_*"]', '["~shop_("]', 'line 23: black_white_list.old.do_dbs[0]: "~shop_(" is no pattern'),
         ("0-1-7", "7", 'line 15: mysql_instances[0].meta.binlog_gtid: "7" is no set of transaction ids'),
-        ("  host:", "  hots:", "is it `host`?"),
+        ("  host:", "  hots:", "line 8: target_database.hots: there is no such key"),
     ],
 )
 def test_what_would_change_the_data_or_is_wrong_is_refused_with_its_line(cluster, old, new, said):

@@ -70,12 +70,16 @@ class Workload:
     def change(self, name: str) -> str:
         columns = self.tables[name].columns
         changes = [f"{column} = {self.value(kind)}" for column, kind in columns.items() if self.dice.random() < 0.4]
+        one = self.dice.choice(list(columns))
+        keys = [self.some_key(name) for _ in range(8)]
         some = f"k >= {self.some_key(name)} LIMIT {self.dice.randint(1, 5)}"
 
         return self.dice.choice(
             [
                 self.insert(name),
                 f"UPDATE {name} SET {', '.join(['k = k', *changes])} WHERE {some};",
+                # Updates that differ only in their values are merged.
+                "".join(f"UPDATE {name} SET {one} = {self.value(columns[one])} WHERE k = {key};" for key in keys),
                 f"UPDATE IGNORE {name} SET k = {self.some_key(name)} WHERE {some};",
                 f"DELETE FROM {name} WHERE {some};",
             ]

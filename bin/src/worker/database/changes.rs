@@ -13,7 +13,7 @@ use quorate_migration::{
     servers::Expectation,
 };
 use serde_json::Value;
-use std::io::Write as _;
+use std::{io::Write as _, ops::Range};
 
 /// What a statement needs of its session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,14 +24,34 @@ pub(super) struct Modes {
     pub(super) has_invalid_enum: bool,
 }
 
-/// A statement for one row.
+/// A statement that changes rows.
 #[derive(Debug, Default)]
 pub(super) struct Statement {
     pub(super) sql: Vec<u8>,
     /// For an insert, where its values begin. Inserts with the same beginning can be joined.
     pub(super) values_at: Option<usize>,
-    pub(super) must_find_row: bool,
+    /// How many rows it must find.
+    pub(super) must_find: Option<u64>,
     pub(super) modes: Modes,
+    /// `None`: it must keep its place among all other statements.
+    pub(super) row: Option<RowParts>,
+}
+
+/// What a statement is made of, so that it can be merged with others. All of it is SQL.
+#[derive(Debug)]
+pub(super) struct RowParts {
+    pub(super) table: String,
+    pub(super) key_column: String,
+    pub(super) key: String,
+    pub(super) change: RowChange,
+}
+
+#[derive(Debug)]
+pub(super) enum RowChange {
+    Insert,
+    Delete,
+    /// Each column that is set, and where the statement has its value.
+    Update(Vec<(String, Range<usize>)>),
 }
 
 /// A table of the target.
@@ -138,7 +158,7 @@ impl<'a> Renderer<'a> {
             self.push_value(&mut statement, shared, row)?;
         }
         statement.sql.push(b')');
-        Ok(statement)
+        Ok(self.with_parts(statement, row, RowChange::Insert))
     }
 
     fn delete(&self, row: &Image<'_>) -> Outcome<Statement> {
@@ -146,7 +166,7 @@ impl<'a> Renderer<'a> {
         statement.modes.cascades = self.cascades(|_| true);
 
         _ = write!(statement.sql, "DELETE FROM {}", self.table_sql);
-        self.with_condition(statement, row)
+        Ok(self.with_parts(self.with_condition(statement, row)?, row, RowChange::Delete))
     }
 
     fn update(&self, old: &Image<'_>, new: &Image<'_>) -> Outcome<Statement> {
@@ -159,11 +179,44 @@ impl<'a> Renderer<'a> {
         let sets_all = self.expectation != Expectation::SameRows || !self.columns.iter().any(is_changed);
         let set = self.columns.iter().filter(|it| sets_all || is_changed(it) || it.column.updates_itself);
         _ = write!(statement.sql, "UPDATE {} SET ", self.table_sql);
-        for (place, shared) in set.enumerate() {
+        let mut values = Vec::new();
+        for (place, shared) in set.clone().enumerate() {
             _ = write!(statement.sql, "{}{}=", if place == 0 { "" } else { "," }, shared.quoted);
+            let start = statement.sql.len();
             self.push_value(&mut statement, shared, new)?;
+            values.push((shared.quoted.clone(), start..statement.sql.len()));
         }
-        self.with_condition(statement, old)
+        let statement = self.with_condition(statement, old)?;
+
+        // A `CASE` gives its values one type, which leaves only those of these kinds as they are.
+        let is_plain =
+            |it: &Shared<'_>| matches!(it.column.kind, Kind::Number | Kind::Printed | Kind::Text(_));
+        let keeps_key = self.key.iter().flatten().all(|place| !is_changed(&self.columns[*place]));
+        let can_merge = keeps_key && set.into_iter().all(is_plain);
+        Ok(if can_merge { self.with_parts(statement, old, RowChange::Update(values)) } else { statement })
+    }
+
+    /// Lets a statement be merged, if an integer is the only unique key of its table: equal keys then have equal texts.
+    fn with_parts(&self, statement: Statement, row: &Image<'_>, change: RowChange) -> Statement {
+        let Some(&[place]) = self.key.as_deref() else { return statement };
+        let shared = &self.columns[place];
+        let Some(Cell::Ready(Value::Number(key))) = &row[shared.in_log] else { return statement };
+
+        let is_free = self.table.layout.unique_keys == 1 && statement.modes == Modes::default();
+        if !is_free
+            || key.is_f64()
+            || shared.column.kind != Kind::Number
+            || self.expectation != Expectation::SameRows
+        {
+            return statement;
+        }
+        let row = RowParts {
+            table: self.table_sql.clone(),
+            key_column: shared.quoted.clone(),
+            key: key.to_string(),
+            change,
+        };
+        Statement { row: Some(row), ..statement }
     }
 
     /// Whether a change of the columns at these places may cascade. A table that is partly loaded has no children yet.
@@ -174,7 +227,7 @@ impl<'a> Renderer<'a> {
 
     /// Ends a statement with the condition that finds a row.
     fn with_condition(&self, mut statement: Statement, row: &Image<'_>) -> Outcome<Statement> {
-        statement.must_find_row = self.expectation == Expectation::SameRows;
+        statement.must_find = (self.expectation == Expectation::SameRows).then_some(1);
         statement.sql.extend_from_slice(b" WHERE ");
 
         if let Some(key) = &self.key {

@@ -38,7 +38,7 @@ struct Queued {
     start: usize,
     /// See [`Statement::values_at`].
     values_at: Option<usize>,
-    must_find_row: bool,
+    must_find: Option<u64>,
 }
 
 pub(super) struct Connection {
@@ -113,7 +113,7 @@ impl Connection {
 
     /// Adds a statement to the packet, and sends that if it is full.
     pub(super) async fn queue(&mut self, statement: &Statement) -> Outcome {
-        let Statement { sql, values_at, must_find_row, modes } = statement;
+        let Statement { sql, values_at, must_find, modes, .. } = statement;
         if self.packet.len() + sql.len() > PACKET_BYTES {
             self.flush().await?;
         }
@@ -128,7 +128,7 @@ impl Connection {
                 self.packet.push(b',');
                 self.packet.extend_from_slice(&sql[at..]);
             }
-            None => self.push(sql, *values_at, *must_find_row),
+            None => self.push(sql, *values_at, *must_find),
         }
         Ok(())
     }
@@ -138,13 +138,13 @@ impl Connection {
         if self.modes.replace(modes) != Some(modes) {
             let mode = if modes.has_invalid_enum { LENIENT } else { STRICT };
             let set = format!("SET foreign_key_checks = {}, sql_mode = {mode}", u8::from(modes.cascades));
-            self.push(set.as_bytes(), None, false);
+            self.push(set.as_bytes(), None, None);
         }
     }
 
-    fn push(&mut self, sql: &[u8], values_at: Option<usize>, must_find_row: bool) {
+    fn push(&mut self, sql: &[u8], values_at: Option<usize>, must_find: Option<u64>) {
         self.packet.extend((!self.queued.is_empty()).then_some(b';'));
-        self.queued.push(Queued { start: self.packet.len(), values_at, must_find_row });
+        self.queued.push(Queued { start: self.packet.len(), values_at, must_find });
         self.packet.extend_from_slice(sql);
     }
 
@@ -180,14 +180,16 @@ impl Connection {
             match result.next().await {
                 Err(error) if missed.is_none() => return Err(refused(error, place)),
                 Err(_) => break,
-                Ok(_) if statement.must_find_row && found != 1 => _ = missed.get_or_insert(place),
+                Ok(_) if statement.must_find.is_some_and(|rows| rows != found) => {
+                    _ = missed.get_or_insert(place);
+                }
                 Ok(_) => {}
             }
         }
 
         self.modes = modes.filter(|_| missed.is_none());
         missed.map_or(Ok(()), |place| {
-            Err(Error::Rejected(format!("{} lacks the row of {}", self.endpoint.name, quoted(text(place)))))
+            Err(Error::Rejected(format!("{} lacks a row of {}", self.endpoint.name, quoted(text(place)))))
         })
     }
 }

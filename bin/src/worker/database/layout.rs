@@ -51,6 +51,8 @@ pub(super) struct Layout {
     pub(super) columns: Vec<Column>,
     /// The keys that identify a row by whole columns, the primary key first. Each has the places of its columns.
     pub(super) keys: Vec<Vec<usize>>,
+    /// How many unique keys there are, with those that identify no row.
+    pub(super) unique_keys: usize,
 }
 
 /// A text in the answer to a `SHOW`; empty for NULL.
@@ -115,7 +117,8 @@ impl Layout {
     pub(super) async fn read(connection: &mut Conn, table: &TableName) -> mysql_async::Result<Self> {
         let columns: Vec<Row> = connection.query(format!("SHOW FULL COLUMNS FROM {table}")).await?;
         let parts: Vec<Row> = connection.query(format!("SHOW INDEX FROM {table}")).await?;
-        let mut layout = Self { columns: columns.iter().map(Column::of).collect(), keys: Vec::new() };
+        let mut layout =
+            Self { columns: columns.iter().map(Column::of).collect(), keys: Vec::new(), unique_keys: 0 };
 
         // A part without a place spoils its key: a prefix, an expression, or a column that may be NULL or is computed.
         let mut keys = BTreeMap::<_, Vec<Option<usize>>>::new();
@@ -128,6 +131,7 @@ impl Layout {
             let place = layout.place(&field(part, "Column_name")).filter(is_plain).filter(|_| is_ordered);
             keys.entry((name != "PRIMARY", name)).or_default().push(place);
         }
+        layout.unique_keys = keys.len();
         layout.keys = keys.into_values().filter_map(|places| places.into_iter().collect()).collect();
         Ok(layout)
     }

@@ -8,6 +8,7 @@ mod fit;
 mod json;
 mod layout;
 mod log;
+mod merge;
 mod progress;
 mod ranges;
 mod session;

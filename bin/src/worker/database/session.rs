@@ -7,6 +7,7 @@ use super::{
     context::Context,
     layout::{self, Layout},
     log::RowsEvent,
+    merge::Merger,
     snapshot::Values,
     sql,
 };
@@ -136,7 +137,7 @@ impl Session {
         Ok(())
     }
 
-    async fn queue(&mut self, write: &Write<'_, RowsEvent>) -> Outcome {
+    async fn queue(&mut self, write: &Write<'_, RowsEvent>, merger: &mut Merger) -> Outcome {
         let needs_references = write.rows.may_cascade && write.rows.rows.has_old_rows();
         if self.describe(&write.table).await?.referenced.is_none() && needs_references {
             self.find_references(&write.table).await?;
@@ -157,8 +158,8 @@ impl Session {
             if statements.is_empty() {
                 return Ok(());
             }
-            for statement in &statements {
-                self.connection.queue(statement).await?;
+            for statement in Vec::from_iter(statements.into_iter().flat_map(|it| merger.add(it))) {
+                self.connection.queue(&statement).await?;
             }
         }
     }
@@ -276,8 +277,13 @@ impl servers::Session<Databases> for Session {
     }
 
     async fn apply(&mut self, writes: &[Write<'_, RowsEvent>]) -> Outcome {
+        let mut merger = Merger::default();
         for write in writes {
-            self.queue(write).await?;
+            self.queue(write, &mut merger).await?;
+        }
+
+        for statement in merger.take() {
+            self.connection.queue(&statement).await?;
         }
         self.connection.flush().await
     }

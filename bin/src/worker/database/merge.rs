@@ -1,0 +1,133 @@
+//! Merges the statements for many rows into few, which a server runs several times as fast.
+//!
+//! Changes of different rows may change places within a transaction, unless a second unique key or a cascade ties the rows
+//! together. So each change goes into the first *wave* after the last change of its row, and alike changes of a wave are merged.
+
+use super::changes::{RowChange, RowParts, Statement};
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::Write as _,
+};
+
+/// The most rows of a merged statement. A `CASE` is searched for each of them.
+const MERGED_ROWS: usize = 64;
+/// The statement for a row is merged up to this size, so that the merged one fits a packet.
+const ROW_BYTES: usize = 4 * 1024;
+/// What is held before it is sent.
+const HELD_BYTES: usize = 2 * 1024 * 1024;
+
+#[derive(Default)]
+pub(super) struct Merger {
+    /// In each wave, alike statements by what they have in common. No two of a wave are for the same row.
+    waves: Vec<BTreeMap<Vec<u8>, Vec<Statement>>>,
+    /// How many waves must come before the next change of a row, by its table and its key.
+    next_wave: HashMap<(String, String), usize>,
+    bytes: usize,
+}
+
+impl Merger {
+    /// Takes the next statement. Returns those that are to be sent now.
+    pub(super) fn add(&mut self, statement: Statement) -> Vec<Statement> {
+        let Some(row) = statement.row.as_ref().filter(|_| statement.sql.len() <= ROW_BYTES) else {
+            let mut all = self.take();
+            all.push(statement);
+            return all;
+        };
+
+        let common = match &row.change {
+            RowChange::Insert => statement.sql[..statement.values_at.unwrap_or(0)].to_vec(),
+            RowChange::Delete => row.table.clone().into_bytes(),
+            RowChange::Update(set) => {
+                set.iter().fold(row.table.clone(), |text, (name, _)| text + " " + name).into_bytes()
+            }
+        };
+        let wave = self.next_wave.entry((row.table.clone(), row.key.clone())).or_default();
+        if *wave == self.waves.len() {
+            self.waves.push(BTreeMap::new());
+        }
+
+        self.bytes += statement.sql.len();
+        self.waves[*wave].entry(common).or_default().push(statement);
+        *wave += 1;
+        if self.bytes < HELD_BYTES { Vec::new() } else { self.take() }
+    }
+
+    /// All statements that are held.
+    pub(super) fn take(&mut self) -> Vec<Statement> {
+        let mut statements = Vec::new();
+
+        for alike in std::mem::take(self).waves.into_iter().flat_map(BTreeMap::into_values) {
+            // The connection joins inserts.
+            if alike.len() == 1 || alike[0].values_at.is_some() {
+                statements.extend(alike);
+            } else {
+                statements.extend(alike.chunks(MERGED_ROWS).map(merged));
+            }
+        }
+        statements
+    }
+}
+
+/// One statement for alike deletes or updates.
+fn merged(alike: &[Statement]) -> Statement {
+    let rows =
+        Vec::from_iter(alike.iter().filter_map(|statement| Some((&statement.sql, statement.row.as_ref()?))));
+    let RowParts { table, key_column, change, .. } = rows[0].1;
+    let mut sql = Vec::new();
+
+    if let RowChange::Update(set) = change {
+        _ = write!(sql, "UPDATE {table} SET ");
+        for (place, (name, _)) in set.iter().enumerate() {
+            _ = write!(sql, "{}{name}=CASE {key_column}", if place == 0 { "" } else { "," });
+            for (own_sql, row) in &rows {
+                let RowChange::Update(own) = &row.change else { unreachable!("the statements are alike") };
+                _ = write!(sql, " WHEN {} THEN ", row.key);
+                sql.extend_from_slice(&own_sql[own[place].1.clone()]);
+            }
+            sql.extend_from_slice(b" END");
+        }
+    } else {
+        _ = write!(sql, "DELETE FROM {table}");
+    }
+
+    _ = write!(
+        sql,
+        " WHERE {key_column} IN ({})",
+        Vec::from_iter(rows.iter().map(|(_, row)| &*row.key)).join(",")
+    );
+    Statement { sql, must_find: Some(rows.len() as u64), ..Statement::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_row(key: u32, change: RowChange, sql: &str) -> Statement {
+        let row = RowParts { table: "t".into(), key_column: "k".into(), key: key.to_string(), change };
+        Statement { sql: sql.into(), row: Some(row), ..Statement::default() }
+    }
+
+    #[test]
+    fn changes_of_a_row_keep_their_order_and_none_passes_a_statement_that_is_not_merged() {
+        let update = |key, value: &str| of_row(key, RowChange::Update(vec![("v".into(), 0..1)]), value);
+        let delete = |key| of_row(key, RowChange::Delete, "delete");
+        let other = Statement { sql: "other".into(), ..Statement::default() };
+
+        let mut merger = Merger::default();
+        let statements = [update(1, "a"), delete(1), delete(2), update(3, "b"), delete(3), other, delete(4)];
+        let mut sent = Vec::from_iter(statements.into_iter().flat_map(|statement| merger.add(statement)));
+        sent.extend(merger.take());
+
+        assert_eq!(
+            Vec::from_iter(sent.iter().map(|statement| str::from_utf8(&statement.sql).unwrap())),
+            [
+                "delete",
+                "UPDATE t SET v=CASE k WHEN 1 THEN a WHEN 3 THEN b END WHERE k IN (1,3)",
+                "DELETE FROM t WHERE k IN (1,3)",
+                "other",
+                "delete"
+            ]
+        );
+        assert_eq!(sent[1].must_find, Some(2));
+    }
+}

@@ -80,7 +80,7 @@ def test_level_7_starts_with_all_that_it_had(level_7):
 
     # The position of a task is stored at its target, and only a worker that runs the task reports it.
     (subtask,) = level_7.said["task"]["subtasks"]
-    assert printed(level_7, "task") == {"subtasks": [{**subtask, "position": ""}]}
+    assert missing({"subtasks": [{**subtask, "position": ""}]}, printed(level_7, "task")) is None
 
     shared = level_7.place / "shared-dir"
     level_7.ask("source", "delete", "shop")

@@ -17,6 +17,7 @@ pub mod limits;
 mod load;
 pub mod name;
 pub mod openapi;
+pub mod order;
 pub mod pattern;
 pub mod position;
 pub mod progress;

@@ -9,6 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The ids of rows are below this.
 pub(crate) const IDS: u64 = 40;
 
+/// A table of the target that is the user's, in a schema that the source drops now and then.
+pub(crate) fn foreign_table() -> TableName {
+    TableName::new("extra", "users_own")
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Row {
     /// Tells the rows of merged tables apart.

@@ -1,7 +1,7 @@
 //! Holds the target against the source's past, after each commit.
 
 use crate::{
-    database::{KeyKind, Row},
+    database::{KeyKind, Row, foreign_table},
     source::{Source, shard_of},
     target::Stored,
 };
@@ -11,11 +11,6 @@ use quorate_migration::{
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
-
-/// A table of the target that is the user's, in a schema that the source drops now and then.
-pub(crate) fn foreign_table() -> TableName {
-    TableName::new("extra", "users_own")
-}
 
 /// The name in the target of a table, by the rules that the simulated task has. `None`: it is left out.
 fn routed(name: &TableName) -> Option<TableName> {

@@ -9,6 +9,7 @@ use crate::{
 use quorate_migration::{
     error::{Error, Outcome},
     name::TableName,
+    order::{Rounds, Ties},
     position::Position,
     record::CHECKPOINT,
     rules::{Event, Rules},
@@ -238,6 +239,20 @@ fn own(world: &mut World, id: u64) -> &mut Connection {
     world.target.connections.get_mut(&id).expect("the connection is open")
 }
 
+/// The row of a change that nothing ties to other rows, by its table and its key.
+fn free_row(database: &Database, name: &TableName, change: RowChange) -> Option<(TableName, u64)> {
+    let table = database.tables.get(name)?;
+    let is_parent = database.tables.values().any(|child| child.parent.as_ref() == Some(name));
+    let RowChange { old, new } = change;
+
+    let ties = Ties {
+        has_sole_key: table.key != KeyKind::None,
+        changes_key: old.zip(new).is_some_and(|(old, new)| table.order(&old) != table.order(&new)),
+        cascades: is_parent && old.is_some_and(|old| new.is_none_or(|new| new.id != old.id)),
+    };
+    old.or(new).filter(|_| ties.is_free()).map(|row| (name.clone(), table.order(&row)))
+}
+
 impl Session {
     /// A call that fails if the session was ended.
     async fn call<T>(&self, mut step: impl FnMut(&mut World, u64) -> Option<Outcome<T>>) -> Outcome<T> {
@@ -384,18 +399,22 @@ impl servers::Session<Models> for Session {
     }
 
     async fn apply(&mut self, writes: &[Write<'_, (u64, RowChange)>]) -> Outcome {
-        let mut operations = Vec::new();
+        let mut rounds = Rounds::default();
         let mut broken = Ok(());
         for &Write { ref table, rows: &(columns, change), expectation } in writes {
             broken = broken.and_then(|()| self.check_broken(&table.to_string()));
             if broken.is_ok() {
-                operations.push(Operation::Change { table: table.clone(), columns, change, expectation });
+                let row = free_row(&self.world.lock().target.stored.database, table, change);
+                rounds.add(row, Operation::Change { table: table.clone(), columns, change, expectation });
             }
             self.world
                 .lock()
                 .mark("a change meets a table that is partly loaded", expectation == Expectation::AnyRows);
         }
-        self.write(&operations).await.and(broken)
+
+        // Any order within a round must do, and this one is the furthest from the log's.
+        let operations = rounds.finish().into_iter().flat_map(|round| round.into_iter().rev());
+        self.write(&Vec::from_iter(operations)).await.and(broken)
     }
 
     async fn execute(&mut self, text: &str, context: Option<&()>) -> Outcome {

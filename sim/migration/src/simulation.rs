@@ -1,6 +1,7 @@
 //! One seed: the source is written to while workers run the subtask, and are killed, frozen and replaced.
 
 use crate::{
+    database::foreign_table,
     oracle::{self, Oracle},
     servers::Models,
     source::{Source, chance, pick},
@@ -26,6 +27,9 @@ use std::{
 const STEPS: u64 = 5_000;
 /// The steps after those, within which the target must have all.
 const SETTLING_STEPS: u64 = 60_000;
+
+/// The pauses that an operator can mend, by a part of their errors.
+const MENDABLE: [&str; 3] = ["is broken", "only the rows show", "`users_own` that is not from this task"];
 
 /// How often each rare thing has happened.
 pub type Marks = BTreeMap<&'static str, u64>;
@@ -110,9 +114,7 @@ impl Simulation {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed, 0);
         let mut target = Target::default();
-        for text in
-            ["CREATE DATABASE `extra`".to_owned(), format!("CREATE TABLE {} Id 1", oracle::foreign_table())]
-        {
+        for text in ["CREATE DATABASE `extra`".to_owned(), format!("CREATE TABLE {} Id 1", foreign_table())] {
             target.stored.database.execute(&text).expect("the target is empty");
         }
 
@@ -238,9 +240,7 @@ impl Simulation {
                 Ok(())
             }
             Err(error) if error.is_transient() => Ok(()),
-            Err(Error::Permanent(why)) if why.contains("is broken") || why.contains("only the rows show") => {
-                self.mend(&why)
-            }
+            Err(Error::Permanent(why)) if MENDABLE.iter().any(|cause| why.contains(cause)) => self.mend(&why),
             other => Err(format!("MG6: a run has ended with {other:?}")),
         }
     }
@@ -272,6 +272,9 @@ impl Simulation {
             if !replaces {
                 return Ok(());
             }
+        } else if why.contains("not from this task") {
+            order.replace.clear();
+            world.mark("an operator skips the drop of the user's table", true);
         } else {
             // A real operator looks at the rows.
             if world.target.executed_at == Some(count) {

@@ -1,6 +1,6 @@
 //! The source: a database that is written to at random, with its log and all its past states.
 
-use crate::database::{Database, IDS, KeyKind, Row, RowChange};
+use crate::database::{Database, IDS, KeyKind, Row, RowChange, foreign_table};
 use quorate_base::random::Rng;
 use quorate_migration::{name::TableName, position::Position};
 
@@ -101,7 +101,7 @@ impl Source {
 
         if chance(rng, statements) {
             let text = statement(rng, &database);
-            if database.execute(&text).is_err() {
+            if database.execute(&text).is_err() && !text.contains("IF EXISTS") {
                 return;
             }
             // `CREATE TABLE … SELECT` has its rows in the same transaction.
@@ -134,7 +134,7 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
     let lasting =
         pick(rng, database.tables.keys().filter(|name| name.schema != "shard")).expect("tables last");
 
-    match rng.range(0, 15) {
+    match rng.range(0, 16) {
         0..=2 => format!("CREATE TABLE {one} {} 1", if chance(rng, 3) { "None" } else { "Id" }),
         3 => format!("DROP TABLE {one}"),
         4 => format!("DROP TABLE {one}, {other}"),
@@ -145,6 +145,7 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
         11 | 12 => format!("ALTER TABLE {lasting} ADD"),
         13 if database.schemas.contains("extra") => "DROP DATABASE `extra`".to_owned(),
         13 | 14 => "CREATE DATABASE `extra`".to_owned(),
+        15 => format!("DROP TABLE IF EXISTS {}", foreign_table()),
         _ => "GRANT ALL ON *.* TO someone".to_owned(),
     }
 }

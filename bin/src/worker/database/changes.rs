@@ -10,6 +10,7 @@ use crate::worker::binlog::{bytes::Input, rows::Image, table::Layout as Stored, 
 use quorate_migration::{
     error::{Error, Outcome},
     name::{TableName, quote},
+    order::Ties,
     servers::Expectation,
 };
 use serde_json::Value;
@@ -158,7 +159,7 @@ impl<'a> Renderer<'a> {
             self.push_value(&mut statement, shared, row)?;
         }
         statement.sql.push(b')');
-        Ok(self.with_parts(statement, row, RowChange::Insert))
+        Ok(self.with_parts(statement, row, RowChange::Insert, false))
     }
 
     fn delete(&self, row: &Image<'_>) -> Outcome<Statement> {
@@ -166,7 +167,7 @@ impl<'a> Renderer<'a> {
         statement.modes.cascades = self.cascades(|_| true);
 
         _ = write!(statement.sql, "DELETE FROM {}", self.table_sql);
-        Ok(self.with_parts(self.with_condition(statement, row)?, row, RowChange::Delete))
+        Ok(self.with_parts(self.with_condition(statement, row)?, row, RowChange::Delete, false))
     }
 
     fn update(&self, old: &Image<'_>, new: &Image<'_>) -> Outcome<Statement> {
@@ -191,25 +192,33 @@ impl<'a> Renderer<'a> {
         // A `CASE` gives its values one type, which leaves only those of these kinds as they are.
         let is_plain =
             |it: &Shared<'_>| matches!(it.column.kind, Kind::Number | Kind::Printed | Kind::Text(_));
-        let keeps_key = self.key.iter().flatten().all(|place| !is_changed(&self.columns[*place]));
-        let can_merge = keeps_key && set.into_iter().all(is_plain);
-        Ok(if can_merge { self.with_parts(statement, old, RowChange::Update(values)) } else { statement })
+        if !set.into_iter().all(is_plain) {
+            return Ok(statement);
+        }
+
+        let changes_key = self.key.iter().flatten().any(|place| is_changed(&self.columns[*place]));
+        Ok(self.with_parts(statement, old, RowChange::Update(values), changes_key))
     }
 
-    /// Lets a statement be merged, if an integer is the only unique key of its table: equal keys then have equal texts.
-    fn with_parts(&self, statement: Statement, row: &Image<'_>, change: RowChange) -> Statement {
+    /// Lets a statement be merged, if nothing ties it to other rows. Its key must be an integer: equal keys then have equal texts.
+    fn with_parts(
+        &self,
+        statement: Statement,
+        row: &Image<'_>,
+        change: RowChange,
+        changes_key: bool,
+    ) -> Statement {
         let Some(&[place]) = self.key.as_deref() else { return statement };
         let shared = &self.columns[place];
         let Some(Cell::Ready(Value::Number(key))) = &row[shared.in_log] else { return statement };
 
-        let is_free = self.table.layout.unique_keys == 1 && statement.modes == Modes::default();
-        if !is_free
-            || key.is_f64()
-            || shared.column.kind != Kind::Number
-            || self.expectation != Expectation::SameRows
-        {
+        let Modes { cascades, has_invalid_enum } = statement.modes;
+        let ties = Ties { has_sole_key: self.table.layout.unique_keys == 1, changes_key, cascades };
+        let is_integer = !key.is_f64() && shared.column.kind == Kind::Number;
+        if !ties.is_free() || !is_integer || has_invalid_enum || self.expectation != Expectation::SameRows {
             return statement;
         }
+
         let row = RowParts {
             table: self.table_sql.clone(),
             key_column: shared.quoted.clone(),

@@ -1,13 +1,8 @@
 //! Merges the statements for many rows into few, which a server runs several times as fast.
-//!
-//! Changes of different rows may change places within a transaction, unless a second unique key or a cascade ties the rows
-//! together. So each change goes into the first *wave* after the last change of its row, and alike changes of a wave are merged.
 
 use super::changes::{RowChange, RowParts, Statement};
-use std::{
-    collections::{BTreeMap, HashMap},
-    io::Write as _,
-};
+use quorate_migration::order::Rounds;
+use std::{collections::BTreeMap, io::Write as _};
 
 /// The most rows of a merged statement. A `CASE` is searched for each of them.
 const MERGED_ROWS: usize = 64;
@@ -18,37 +13,18 @@ const HELD_BYTES: usize = 2 * 1024 * 1024;
 
 #[derive(Default)]
 pub(super) struct Merger {
-    /// In each wave, alike statements by what they have in common. No two of a wave are for the same row.
-    waves: Vec<BTreeMap<Vec<u8>, Vec<Statement>>>,
-    /// How many waves must come before the next change of a row, by its table and its key.
-    next_wave: HashMap<(String, String), usize>,
+    /// A row is known by its key and its table.
+    rounds: Rounds<(String, String), Statement>,
     bytes: usize,
 }
 
 impl Merger {
     /// Takes the next statement. Returns those that are to be sent now.
     pub(super) fn add(&mut self, statement: Statement) -> Vec<Statement> {
-        let Some(row) = statement.row.as_ref().filter(|_| statement.sql.len() <= ROW_BYTES) else {
-            let mut all = self.take();
-            all.push(statement);
-            return all;
-        };
-
-        let common = match &row.change {
-            RowChange::Insert => statement.sql[..statement.values_at.unwrap_or(0)].to_vec(),
-            RowChange::Delete => row.table.clone().into_bytes(),
-            RowChange::Update(set) => {
-                set.iter().fold(row.table.clone(), |text, (name, _)| text + " " + name).into_bytes()
-            }
-        };
-        let wave = self.next_wave.entry((row.table.clone(), row.key.clone())).or_default();
-        if *wave == self.waves.len() {
-            self.waves.push(BTreeMap::new());
-        }
-
+        let row = statement.row.as_ref().filter(|_| statement.sql.len() <= ROW_BYTES);
         self.bytes += statement.sql.len();
-        self.waves[*wave].entry(common).or_default().push(statement);
-        *wave += 1;
+        self.rounds.add(row.map(|row| (row.key.clone(), row.table.clone())), statement);
+
         if self.bytes < HELD_BYTES { Vec::new() } else { self.take() }
     }
 
@@ -56,15 +32,36 @@ impl Merger {
     pub(super) fn take(&mut self) -> Vec<Statement> {
         let mut statements = Vec::new();
 
-        for alike in std::mem::take(self).waves.into_iter().flat_map(BTreeMap::into_values) {
-            // The connection joins inserts.
-            if alike.len() == 1 || alike[0].values_at.is_some() {
-                statements.extend(alike);
-            } else {
-                statements.extend(alike.chunks(MERGED_ROWS).map(merged));
+        for round in std::mem::take(self).rounds.finish() {
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            for statement in round {
+                groups.entry(common_part(&statement)).or_default().push(statement);
+            }
+
+            for alike in groups.into_values() {
+                // The connection joins inserts.
+                if alike.len() == 1 || alike[0].values_at.is_some() {
+                    statements.extend(alike);
+                } else {
+                    statements.extend(alike.chunks(MERGED_ROWS).map(merged));
+                }
             }
         }
         statements
+    }
+}
+
+/// What a statement has in common with those that it can be merged with.
+fn common_part(statement: &Statement) -> Vec<u8> {
+    // Such a statement is alone in its round.
+    let Some(row) = &statement.row else { return Vec::new() };
+
+    match &row.change {
+        RowChange::Insert => statement.sql[..statement.values_at.unwrap_or(0)].to_vec(),
+        RowChange::Delete => row.table.clone().into_bytes(),
+        RowChange::Update(set) => {
+            set.iter().fold(row.table.clone(), |text, (name, _)| text + " " + name).into_bytes()
+        }
     }
 }
 

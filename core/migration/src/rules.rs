@@ -236,6 +236,14 @@ impl Rules {
         }
     }
 
+    /// Whether a change of this table can be left out although the log has its statement, and not its rows. It is not enough that
+    /// the task leaves the table out: a trigger may write to others. A server's own tables have none; for others, a filter says so.
+    #[must_use]
+    pub fn ignores_statements_for(&self, name: &TableName) -> bool {
+        self.is_reserved(&name.schema)
+            || ROW_EVENTS.iter().all(|event| self.passes(name, Some(*event), &[]) == Ok(false))
+    }
+
     /// Whether filters leave out changes of this table's rows, so that the target may have other rows than the source.
     #[must_use]
     pub fn lets_differ(&self, name: &TableName) -> bool {
@@ -302,6 +310,7 @@ mod tests {
             filter("a.*", &["delete", "drop database"], &[r"drop\s+column"], Action::Ignore),
             filter("b", &["none ddl", "all"], &[], Action::Do),
             filter("c", &["DROP SCHEMA"], &[], Action::Error),
+            filter("d", &["all dml"], &[], Action::Ignore),
         ];
         let rules = rules(&Instance { filters, ..Instance::default() });
         let passes = |table, event, texts: &[&str]| rules.passes(&name(table), Some(event), texts).ok();
@@ -314,5 +323,8 @@ mod tests {
         assert_eq!(passes("b.t", Event::DropTable, &["DROP TABLE t"]), Some(false));
         assert_eq!(passes("c", Event::DropSchema, &["DROP DATABASE c"]), None);
         assert!(rules.lets_differ(&name("a.t")) && !rules.lets_differ(&name("b.t")));
+
+        let ignores = |table| rules.ignores_statements_for(&name(table));
+        assert!(ignores("d.t") && ignores("mysql.t") && !ignores("a.t"));
     }
 }

@@ -332,3 +332,30 @@ def test_counters_large_rows_and_changes_of_a_shadow_table_come_over(copy):
     )
     copy.source("USE s; RENAME TABLE t TO _t_old, _t_new TO t; DROP TABLE _t_old; UPDATE big SET b = REVERSE(b)")
     copy.assert_equal()
+
+
+def test_what_cannot_be_read_of_tables_that_are_left_out_does_not_pause(copy):
+    source = copy.source
+    source("CREATE DATABASE tools; CREATE TABLE tools.sums (id INT AUTO_INCREMENT PRIMARY KEY, v DOUBLE)")
+    source("SET GLOBAL mysql56_temporal_format = OFF")
+    source("CREATE TABLE tools.old (t TIME(3)); SET GLOBAL mysql56_temporal_format = ON")
+    copy.start()
+    copy.catch_up()
+
+    as_statement = "SET binlog_format = STATEMENT, @v = 1;"
+    source("INSERT INTO tools.old VALUES (1)")
+    source(f"{as_statement} CREATE TABLE mysql.beat LIKE tools.sums; INSERT INTO mysql.beat (v) VALUES (@v)")
+    source("DROP TABLE mysql.beat")
+    copy.catch_up()
+
+    source(f"{as_statement} BEGIN; INSERT INTO tools.sums (v) VALUES (RAND()); UPDATE tools.sums SET v = @v; COMMIT")
+    copy.error("rows of `tools`.`sums`. Unless")
+    ignore = {"schema-pattern": "tools", "events": ["all dml"], "action": "Ignore"}
+    copy.write({"filter-rules": ["tools"]}, filters={"tools": ignore})
+    copy.cluster("task pause s")
+    copy.cluster("task update s.json")
+    copy.cluster("task resume s")
+    copy.catch_up(("Unless",))
+
+    source(f"{as_statement} UPDATE tools.sums, s.t SET t.v = 'both'")
+    copy.error("binlog_format must be ROW")

@@ -58,8 +58,10 @@ pub(super) mod event {
     /// Events that change no data: STOP, IGNORABLE, ROWS_QUERY, PREVIOUS_GTIDS, TRANSACTION_CONTEXT, VIEW_CHANGE, ANNOTATE_ROWS,
     /// BINLOG_CHECKPOINT, GTID_LIST and START_ENCRYPTION.
     pub(super) const HARMLESS: [u8; 10] = [3, 28, 29, 35, 36, 37, 160, 161, 163, 164];
-    /// The context of a statement: INTVAR, APPEND_BLOCK, DELETE_FILE, RAND, USER_VAR, BEGIN_LOAD_QUERY and EXECUTE_LOAD_QUERY.
-    pub(super) const OF_STATEMENTS: [u8; 7] = [5, 9, 11, 13, 14, 17, 18];
+    /// The variables of the next statement: INTVAR, RAND and USER_VAR.
+    pub(super) const VARIABLES: [u8; 3] = [5, 13, 14];
+    /// A `LOAD DATA` with its file: APPEND_BLOCK, DELETE_FILE, BEGIN_LOAD_QUERY and EXECUTE_LOAD_QUERY.
+    pub(super) const OF_LOAD_DATA: [u8; 4] = [9, 11, 17, 18];
 }
 
 /// After this many heartbeats in a row, the reader checks that the log is still the one that it waits for.
@@ -144,7 +146,7 @@ impl<O: Output> Reader<O> {
             Err(Unread::Event(why)) => {
                 self.transaction.fail(why);
                 self.output.truncate(0);
-                let is_alone = !self.transaction.is_open && !event::OF_STATEMENTS.contains(&kind);
+                let is_alone = !self.transaction.is_open && !event::OF_LOAD_DATA.contains(&kind);
                 is_alone || [event::XID, event::XA_PREPARE].contains(&kind)
             }
         };
@@ -194,7 +196,7 @@ impl<O: Output> Reader<O> {
             event::QUERY | event::QUERY_COMPRESSED => {
                 return transaction.statement(event, kind == event::QUERY_COMPRESSED, charsets, output).await;
             }
-            event::TABLE_MAP => transaction.table(event, self.flavor)?,
+            event::TABLE_MAP => transaction.table(event, self.flavor, output)?,
             _ if let Some(format) = Format::of(kind) => {
                 transaction.rows(event, format, charsets, output).await?;
             }
@@ -206,6 +208,7 @@ impl<O: Output> Reader<O> {
                 transaction.is_open = true;
                 transaction.is_unpacked = true;
             }
+            _ if event::VARIABLES.contains(&kind) => transaction.has_variables = true,
             _ if event::GTIDS.contains(&kind) || event::HARMLESS.contains(&kind) => {}
 
             event::XA_PREPARE => return not_understood(XA),
@@ -217,7 +220,7 @@ impl<O: Output> Reader<O> {
                     "it has only the changed part of a JSON value: binlog_row_value_options must be empty",
                 );
             }
-            _ if event::OF_STATEMENTS.contains(&kind) => {
+            _ if event::OF_LOAD_DATA.contains(&kind) => {
                 return not_understood(STATEMENT);
             }
             _ => {

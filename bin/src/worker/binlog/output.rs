@@ -37,6 +37,16 @@ pub(in crate::worker) trait Output {
         Ok(())
     }
 
+    /// Whether the rows of a table are wanted.
+    fn takes(&self, _schema: &str, _table: &str) -> bool {
+        true
+    }
+
+    /// Whether a statement that is logged in the place of its rows can be left out.
+    fn ignores(&self, _: &QueryEvent<'_>, _text: &str) -> Result<bool, Unread> {
+        Ok(false)
+    }
+
     async fn rows(
         &mut self,
         table: &Arc<Table>,

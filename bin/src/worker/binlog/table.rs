@@ -77,7 +77,6 @@ pub(in crate::worker) struct Column {
 
 #[derive(Debug)]
 pub(in crate::worker) struct Table {
-    pub(super) id: u64,
     pub(in crate::worker) schema: String,
     pub(in crate::worker) name: String,
     pub(in crate::worker) columns: Vec<Column>,
@@ -157,12 +156,20 @@ impl Layout {
 }
 
 impl Table {
-    pub(super) fn read(event: &[u8], flavor: Flavor) -> Parsed<Self> {
+    /// Returns the table's id, and the table if `is_wanted` takes its schema and name. Another may have columns of any type.
+    pub(super) fn read(
+        event: &[u8],
+        flavor: Flavor,
+        is_wanted: impl Fn(&str, &str) -> bool,
+    ) -> Parsed<(u64, Option<Self>)> {
         let mut input = Input(event);
         let id = input.little_endian(6)?;
         let _flags = input.take(2)?;
         let schema = read_name(&mut input)?;
         let name = read_name(&mut input)?;
+        if !is_wanted(&schema, &name) {
+            return Ok((id, None));
+        }
 
         let codes = input.packed_string()?;
         let mut metadata = Input(input.packed_string()?);
@@ -175,12 +182,12 @@ impl Table {
         };
         let columns = codes.iter().enumerate().map(column).collect::<Parsed<_>>()?;
 
-        let mut table = Self { id, schema, name, columns, has_names: false };
+        let mut table = Self { schema, name, columns, has_names: false };
         while !input.is_empty() {
             let kind = input.byte()?;
             table.describe(kind, Input(input.packed_string()?), flavor)?;
         }
-        Ok(table)
+        Ok((id, Some(table)))
     }
 
     /// Applies one field of the optional metadata to the columns.

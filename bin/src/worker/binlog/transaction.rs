@@ -25,7 +25,10 @@ pub(super) struct Transaction {
     pub(super) problem: Option<String>,
     /// Whether this is the start of an `ALTER` that MariaDB logs in two phases, or its rollback. Neither has content.
     is_void: bool,
-    tables: BTreeMap<u64, Arc<Table>>,
+    /// Whether the log has given variables for the next statement.
+    pub(super) has_variables: bool,
+    /// `None`: the output does not take the table.
+    tables: BTreeMap<u64, Option<Arc<Table>>>,
     /// The length of the output at each savepoint, by the savepoint's name.
     savepoints: BTreeMap<String, usize>,
 }
@@ -62,10 +65,15 @@ impl Transaction {
         self.problem.is_none() && !self.is_void
     }
 
-    pub(super) fn table(&mut self, event: &Event, flavor: Flavor) -> Result<(), Unread> {
+    pub(super) fn table(
+        &mut self,
+        event: &Event,
+        flavor: Flavor,
+        output: &impl Output,
+    ) -> Result<(), Unread> {
         self.require_open()?;
-        let table = Table::read(event.data(), flavor)?;
-        self.tables.insert(table.id, Arc::new(table));
+        let (id, table) = Table::read(event.data(), flavor, |schema, name| output.takes(schema, name))?;
+        self.tables.insert(id, table.map(Arc::new));
         Ok(())
     }
 
@@ -83,7 +91,9 @@ impl Transaction {
         if rows.images.is_empty() || !self.has_content() {
             return Ok(());
         }
-        let table = self.tables.get(&rows.table_id).ok_or_else(|| INSIDE.to_owned())?;
+        let Some(table) = self.tables.get(&rows.table_id).ok_or_else(|| INSIDE.to_owned())? else {
+            return Ok(());
+        };
         output.rows(table, format, rows, charsets).await
     }
 
@@ -131,7 +141,13 @@ impl Transaction {
                 )
                 .into());
             }
-            query if self.is_open && !is_definition(query) => return Err(STATEMENT.to_owned().into()),
+            query if self.is_open && !is_definition(query) => {
+                if !output.ignores(&event, query)? {
+                    return Err(STATEMENT.to_owned().into());
+                }
+                self.has_variables = false;
+            }
+            _ if self.has_variables => return Err(STATEMENT.to_owned().into()),
             _ => {
                 if self.has_content() {
                     output.statement(&event, bytes.trim_ascii(), charsets).await?;

@@ -14,6 +14,7 @@ use quorate_migration::{
     pattern::Pattern,
     record::CHECKPOINT,
     servers::{Session as _, Table},
+    statement::collations,
     subtask::Mode,
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -229,14 +230,35 @@ impl Check<'_> {
         let wanted: Option<String> =
             source.server.endpoint.in_time(source.connection.query_first(query(own))).await?;
 
-        if let Some((found, wanted)) = session.query::<String>(&query(copy)).await?.pop().zip(wanted)
-            && found != wanted
-        {
-            self.warn(format!(
+        match (session.query::<String>(&query(copy)).await?.pop(), wanted) {
+            (Some(found), Some(wanted)) if found != wanted => self.warn(format!(
                 "tables that the sync creates in {copy} get the collation {found}, and not {wanted}"
-            ));
+            )),
+            (None, Some(wanted)) if self.mode != Mode::Incremental => {
+                self.require_collation(session, &TableName::of_schema(copy), &wanted).await?;
+            }
+            _ => {}
         }
         Ok(())
+    }
+
+    /// Checks that the target knows a collation with which the load would create a table or a schema.
+    async fn require_collation(
+        &mut self,
+        session: &mut Session,
+        name: &TableName,
+        collation: &str,
+    ) -> Outcome {
+        // MariaDB does not list all collations by the names that its definitions have.
+        let probe = format!("SET collation_server = {}", sql::text(collation));
+
+        match session.connection.run(probe.as_bytes()).await {
+            Err(Error::Rejected(_)) => {
+                self.fail(format!("the target lacks the collation {collation}: create {name} yourself"));
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     async fn target_table(
@@ -250,6 +272,11 @@ impl Check<'_> {
         if session.definition(name).await?.is_none() {
             if self.mode == Mode::Incremental {
                 self.warn(format!("{name} is not in the target, and the mode incremental does not load it"));
+                return Ok(());
+            }
+
+            for collation in BTreeSet::from_iter(collations(&table.definition)) {
+                self.require_collation(session, name, &collation).await?;
             }
             return Ok(());
         }

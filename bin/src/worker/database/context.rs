@@ -46,6 +46,15 @@ pub(super) struct Context {
     pub(super) dialect: Dialect,
 }
 
+/// How a source has read a statement.
+pub(super) fn dialect(variables: &Variables, source: &Settings) -> Dialect {
+    Dialect {
+        has_ansi_quotes: variables.sql_mode >> ANSI_QUOTES & 1 == 1,
+        has_plain_backslashes: variables.sql_mode >> NO_BACKSLASH_ESCAPES & 1 == 1,
+        folds_names: source.get("lower_case_table_names") == Some("1"),
+    }
+}
+
 impl Context {
     pub(super) fn new(mut variables: Variables, began: u32, source: &Settings, charsets: &Charsets) -> Self {
         let flavor = source.flavor();
@@ -55,11 +64,7 @@ impl Context {
         variables.explicit_defaults_for_timestamp.get_or_insert(source.get(EXPLICIT_DEFAULTS) == Some("ON"));
 
         let collation = variables.server_collation.and_then(|id| charsets.collation(id));
-        let dialect = Dialect {
-            has_ansi_quotes: variables.sql_mode >> ANSI_QUOTES & 1 == 1,
-            has_plain_backslashes: variables.sql_mode >> NO_BACKSLASH_ESCAPES & 1 == 1,
-            folds_names: source.get("lower_case_table_names") == Some("1"),
-        };
+        let dialect = dialect(&variables, source);
         Self {
             variables,
             flavor,

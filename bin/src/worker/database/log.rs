@@ -1,6 +1,11 @@
 //! Reads a source's log ahead, as the transactions that the sync applies.
 
-use super::{Databases, context::Context, progress::Meter, source::Source};
+use super::{
+    Databases,
+    context::{self, Context},
+    progress::Meter,
+    source::Source,
+};
 use crate::worker::{
     self, Position as FilePosition,
     binlog::{
@@ -25,6 +30,7 @@ use quorate_migration::{
     position::Position,
     rules::{self, Rules},
     servers::{self, Change, Definition, Transaction},
+    statement::changed_table,
 };
 use quorate_net::rt::Tasks;
 use serde_json::Value;
@@ -236,6 +242,24 @@ impl Output for Collector {
         Ok(())
     }
 
+    fn takes(&self, schema: &str, table: &str) -> bool {
+        self.rules.selects(&TableName::new(schema, table))
+    }
+
+    fn ignores(&self, event: &QueryEvent<'_>, text: &str) -> Result<bool, Unread> {
+        let dialect = context::dialect(&Variables::of(event)?, &self.settings);
+
+        match changed_table(text, &event.schema(), dialect) {
+            Some(name) if self.rules.ignores_statements_for(&name) => Ok(true),
+            Some(name) if !self.rules.selects(&name) => Err(format!(
+                "it has a statement in the place of rows of {name}. Unless a trigger or a function of that writes to \
+                 tables of the task, let a filter ignore `all dml` of it"
+            )
+            .into()),
+            _ => Ok(false),
+        }
+    }
+
     async fn rows(
         &mut self,
         table: &Arc<Table>,
@@ -243,12 +267,7 @@ impl Output for Collector {
         rows: Rows<'_>,
         charsets: &mut Charsets,
     ) -> Result<(), Unread> {
-        // The sync would leave them out too, but they need not be held until then.
         let name = TableName::new(&table.schema, &table.name);
-        if !self.rules.selects(&name) {
-            return Ok(());
-        }
-
         self.bytes += rows.images.len() + EVENT_BYTES + table.columns.len() * COLUMN_BYTES;
         if self.bytes > TRANSACTION_BYTES {
             return Err(format!("it has over {TRANSACTION_BYTES} bytes, which is the limit").into());

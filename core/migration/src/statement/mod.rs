@@ -71,6 +71,18 @@ pub fn foreign_keys(definition: &str, schema: &str) -> Option<Vec<ForeignKey>> {
     parser::foreign_keys(&tokens::tokens(definition, Dialect::default())?, schema)
 }
 
+/// The collations that a definition names.
+#[must_use]
+pub fn collations(definition: &str) -> Vec<String> {
+    parser::collations(&tokens::tokens(definition, Dialect::default()).unwrap_or_default())
+}
+
+/// The table of an `INSERT`, `REPLACE`, `UPDATE` or `DELETE`. `None`: the statement is another, or may name several.
+#[must_use]
+pub fn changed_table(text: &str, schema: &str, dialect: Dialect) -> Option<TableName> {
+    parser::changed_table(&tokens::tokens(text, dialect)?, schema, dialect)
+}
+
 /// A statement with its meaning.
 #[derive(Clone, Debug)]
 pub struct Statement<'a> {

@@ -44,7 +44,7 @@ pub(super) fn parse<'a>(
     schema: &str,
     dialect: Dialect,
 ) -> Option<Statement<'a>> {
-    let mut parser = Parser { rest: tokens, offset: 0, schema, dialect, names: Vec::new() };
+    let mut parser = Parser::new(tokens, schema, dialect);
     let effect = parser.statement()?;
 
     // MySQL logs a `CREATE TABLE … SELECT` with an ending that only a replica may send.
@@ -57,8 +57,7 @@ pub(super) fn parse<'a>(
 }
 
 pub(super) fn foreign_keys(tokens: &[Token], schema: &str) -> Option<Vec<ForeignKey>> {
-    let mut parser =
-        Parser { rest: tokens, offset: 0, schema, dialect: Dialect::default(), names: Vec::new() };
+    let mut parser = Parser::new(tokens, schema, Dialect::default());
     let mut keys = Vec::new();
 
     while parser.pass("FOREIGN").is_some() {
@@ -79,7 +78,41 @@ pub(super) fn foreign_keys(tokens: &[Token], schema: &str) -> Option<Vec<Foreign
     Some(keys)
 }
 
+pub(super) fn collations(tokens: &[Token]) -> Vec<String> {
+    let mut parser = Parser::new(tokens, "", Dialect::default());
+    let mut names = Vec::new();
+
+    while parser.pass("COLLATE").is_some() {
+        parser.take_sign('=');
+        names.extend(parser.identifier());
+    }
+    names
+}
+
+pub(super) fn changed_table(tokens: &[Token], schema: &str, dialect: Dialect) -> Option<TableName> {
+    let mut parser = Parser::new(tokens, schema, dialect);
+    let verb = parser.take_any(&["INSERT", "REPLACE", "UPDATE", "DELETE"])?;
+    while parser.take_any(&["LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "INTO"]).is_some()
+    {
+    }
+    if verb == "DELETE" && !parser.take("FROM") {
+        return None;
+    }
+
+    let table = parser.table()?;
+    let is_alone = match verb {
+        "UPDATE" => parser.take("SET"),
+        "DELETE" => parser.rest.is_empty() || parser.take_any(&["WHERE", "ORDER", "LIMIT"]).is_some(),
+        _ => true,
+    };
+    is_alone.then_some(table)
+}
+
 impl<'a> Parser<'a> {
+    const fn new(tokens: &'a [Token], schema: &'a str, dialect: Dialect) -> Self {
+        Self { rest: tokens, offset: 0, schema, dialect, names: Vec::new() }
+    }
+
     fn next(&mut self) -> Option<&'a Token> {
         let token = self.rest.split_off_first()?;
         self.offset = token.span.end;

@@ -113,3 +113,34 @@ fn foreign_keys_are_found_with_what_they_cascade() {
         [(2, "`o`.`p`".to_owned(), false, true), (1, "`s`.`q`".to_owned(), true, false)]
     );
 }
+
+#[test]
+fn a_change_of_rows_has_a_table_only_if_it_can_have_no_second() {
+    let table = |text| changed_table(text, "s", Dialect::default()).map(|name| name.to_string());
+
+    for text in [
+        "INSERT INTO t VALUES (1) ON DUPLICATE KEY UPDATE v = 2",
+        "REPLACE /* tool */ LOW_PRIORITY `s`.`t` SELECT * FROM other",
+        "UPDATE IGNORE t SET v = 1",
+        "DELETE FROM s.t",
+        "DELETE QUICK FROM t WHERE v = 1",
+    ] {
+        assert_eq!(table(text).as_deref(), Some("`s`.`t`"), "{text}");
+    }
+    for text in [
+        "UPDATE t, other SET other.v = 1",
+        "UPDATE t JOIN other SET other.v = 1",
+        "DELETE t, other FROM t JOIN other",
+        "DELETE FROM t, other USING t JOIN other",
+        "DELETE FROM t USING other AS t",
+        "SELECT f()",
+    ] {
+        assert_eq!(table(text), None, "{text}");
+    }
+}
+
+#[test]
+fn collations_are_found_for_columns_and_tables() {
+    let definition = "CREATE TABLE `t` (`a` text COLLATE one COMMENT 'COLLATE no') ENGINE=InnoDB COLLATE=two";
+    assert_eq!(collations(definition), ["one", "two"]);
+}

@@ -191,6 +191,28 @@ groups:
           description: >-
             Compare what `quorate job show` needs with the free slots in `quorate executor list`. Add or undrain executors.
 
+  - name: quorate-migration
+    rules:
+      - alert: QuorateMigrationPaused
+        expr: max by (job) (quorate_migration_errors{job=~"quorate.*"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "An error has paused a migration of {{ $labels.job }}."
+          description: >-
+            `quorate task status` and `quorate relay status` show it. Mend it before the source deletes its binary log. See
+            "When a task pauses" in docs/databases.md.
+
+      - alert: QuorateMigrationBehind
+        expr: max by (job) (quorate_migration_lag_seconds{job=~"quorate.*"}) > 600
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A migration of {{ $labels.job }} is over ten minutes behind its source."
+          description: >-
+            Find it with `quorate task status`. Look for a long statement or a held lock in its target, and for large tables
+            without a key.
+
   - name: quorate-access
     rules:
       - alert: QuorateCertificateExpires

@@ -3,7 +3,7 @@
 use mysql_async::{ClientIdentity, Conn, Opts, OptsBuilder, SslOpts};
 use quorate_migration::{
     error::{Error, Outcome},
-    task::Database,
+    task::{Database, is_pem},
 };
 use quorate_net::{rt, worker::WorkerError};
 use std::{path::PathBuf, time::Duration};
@@ -37,12 +37,13 @@ pub(super) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(database: &Database, password: &str) -> Self {
         let Database { host, port, user, tls, .. } = database;
-        let file = |path: &String| Some(PathBuf::from(path)).filter(|_| !path.is_empty());
+        let file = |path: &String| Some(PathBuf::from(path)).filter(|_| !path.is_empty() && !is_pem(path));
 
         let ssl = tls.as_ref().map(|tls| {
             let identity = file(&tls.certificate).zip(file(&tls.key));
+            let pem = is_pem(&tls.ca).then(|| tls.ca.clone().into_bytes().into());
             SslOpts::default()
-                .with_root_certs(Vec::from_iter(file(&tls.ca).map(Into::into)))
+                .with_root_certs(Vec::from_iter(file(&tls.ca).map(Into::into).or(pem)))
                 .with_disable_built_in_roots(!tls.ca.is_empty())
                 .with_client_identity(
                     identity.map(|(chain, key)| ClientIdentity::new(chain.into(), key.into())),

@@ -4,7 +4,7 @@ use crate::{
     limits::{BATCH_TRANSACTIONS, LANES},
     name::TableName,
     rules::Rules,
-    task::{Action, Database, Filter, Instance, META_SCHEMA, Route, Task},
+    task::{Action, Database, Filter, Instance, META_SCHEMA, Route, Task, Tls, is_pem},
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -34,8 +34,18 @@ struct Target {
     host: String,
     port: u16,
     user: String,
+    security: Value,
     #[serde(flatten)]
     others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Security {
+    ssl_ca_content: String,
+    ssl_cert_content: String,
+    ssl_key_content: String,
+    cert_allowed_cn: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -131,6 +141,33 @@ fn without_nulls(mut value: Value) -> Value {
     value
 }
 
+/// Reads the `security` of a source or a target. `None`: it asks for no TLS.
+///
+/// # Errors
+/// Names the field that is wrong, or that asks for what is not supported.
+pub fn security(json: &Value) -> Result<Option<Tls>, String> {
+    let security = Option::<Security>::deserialize(without_nulls(json.clone()));
+    let Security { ssl_ca_content: ca, ssl_cert_content, ssl_key_content, cert_allowed_cn } =
+        security.map_err(|error| format!("security: {error}"))?.unwrap_or_default();
+
+    // All who may list sources could read a key.
+    if !ssl_cert_content.is_empty() || !ssl_key_content.is_empty() || ca.contains("PRIVATE KEY") {
+        return Err(
+            "security must have no key and no ssl_cert_content: the masters keep no keys. The command line \
+            takes `ssl-cert` and `ssl-key`, which name files on the workers"
+                .to_owned(),
+        );
+    }
+    if !cert_allowed_cn.is_empty() {
+        return Err("cert_allowed_cn must be left out: the certificate must be for the host".to_owned());
+    }
+    if !ca.is_empty() && !is_pem(&ca) {
+        return Err("ssl_ca_content must be certificates in PEM".to_owned());
+    }
+
+    Ok((!ca.is_empty()).then(|| Tls { ca, ..Tls::default() }))
+}
+
 /// Reads a task whose target is a database. Also returns a note for each field that has no effect.
 ///
 /// # Errors
@@ -139,7 +176,7 @@ pub fn read(json: &Value) -> Result<(Task, Vec<String>), String> {
     let whole = Whole::deserialize(without_nulls(json.clone())).map_err(|error| format!("task: {error}"))?;
     let Sources { full_migrate_conf: load, incr_migrate_conf: sync, source_conf: sources } =
         &whole.source_config;
-    let Target { host, port, user, others } = &whole.target_config;
+    let Target { host, port, user, security: tls, others } = &whole.target_config;
 
     let mut notes = Vec::new();
     let others = [&whole.others, others, &load.others, &sync.others].into_iter().flatten();
@@ -155,7 +192,13 @@ pub fn read(json: &Value) -> Result<(Task, Vec<String>), String> {
     }
 
     let mut task = Task {
-        target: Database { host: host.clone(), port: *port, user: user.clone(), ..Database::default() },
+        target: Database {
+            host: host.clone(),
+            port: *port,
+            user: user.clone(),
+            tls: security(tls)?,
+            ..Database::default()
+        },
         meta_schema: if whole.meta_schema.is_empty() { META_SCHEMA } else { &whole.meta_schema }.to_owned(),
         case_sensitive: false,
         allows_rows_in_target: Task::allows_rows(&whole.ignore_checking_items),
@@ -246,6 +289,25 @@ mod tests {
         assert!(rules.selects(&TableName::new("whole", "x")) && !rules.selects(&TableName::new("s", "x")));
         assert!(rules.selects(&shard) && rules.lets_differ(&shard));
         assert_eq!(rules.route(&shard), Ok(TableName::new("s", "t")));
+    }
+
+    #[test]
+    fn an_authority_is_taken_and_no_key() {
+        let ca = "-----BEGIN CERTIFICATE-----";
+        let mut task = task();
+        task["target_config"]["security"] =
+            json!({ "ssl_ca_content": ca, "ssl_key_content": "", "cert_allowed_cn": null });
+        assert_eq!(read(&task).unwrap().0.target.tls.unwrap().ca, ca);
+        assert_eq!(security(&json!({ "ssl_ca_content": "" })), Ok(None));
+
+        for (field, value) in [
+            ("ssl_key_content", "secret"),
+            ("ssl_key", "secret"),
+            ("ssl_ca_content", "/etc/ca.pem"),
+            ("ssl_ca_content", &format!("{ca} -----BEGIN PRIVATE KEY-----")),
+        ] {
+            assert!(security(&json!({ field: value })).is_err(), "{field}: {value}");
+        }
     }
 
     #[test]

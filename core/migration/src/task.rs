@@ -74,12 +74,18 @@ pub struct Database {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
-    /// The authority of the server's certificate; empty: the public authorities.
+    /// The authority of the server's certificate, as a path or as [PEM](is_pem); empty: the public authorities.
     pub ca: String,
     /// The client's certificate, or empty.
     pub certificate: String,
     /// The key of that certificate.
     pub key: String,
+}
+
+/// Whether a text is certificates, and not the path of their file.
+#[must_use]
+pub fn is_pem(text: &str) -> bool {
+    text.contains("-----BEGIN CERTIFICATE-----")
 }
 
 /// What a task takes from one source, and how.

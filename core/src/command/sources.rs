@@ -9,8 +9,8 @@ use super::{
 use crate::{
     level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
     limits::{
-        NAMED_SOURCES, REBALANCED, SOURCE_NAME_BYTES, SOURCE_RELAYS, SOURCE_SUBTASKS, SOURCE_TEXT_BYTES,
-        TASK_BYTES, WORKER_TTL_MS,
+        NAMED_SOURCES, REBALANCED, SOURCE_AUTHORITY_BYTES, SOURCE_NAME_BYTES, SOURCE_RELAYS, SOURCE_SUBTASKS,
+        SOURCE_TEXT_BYTES, TASK_BYTES, WORKER_TTL_MS,
     },
     refuse::invalid,
     types::JobId,
@@ -94,7 +94,11 @@ pub fn check_source(source: &mut pb::PutSource) -> Checked<()> {
             .and(require(source.password.is_empty(), "password is set: a source of the kind file has none")),
         Some(Upstream::Mysql(it)) => server(it),
         Some(Upstream::MysqlTls(it)) => {
-            text("ca", &it.ca).and(text("certificate", &it.certificate)).and(text("key", &it.key))?;
+            text("certificate", &it.certificate).and(text("key", &it.key))?;
+            require(
+                it.ca.len() <= SOURCE_AUTHORITY_BYTES,
+                &format!("ca has {} bytes: {SOURCE_AUTHORITY_BYTES} is the limit", it.ca.len()),
+            )?;
             require(
                 it.certificate.is_empty() == it.key.is_empty(),
                 "key and certificate must be given together",

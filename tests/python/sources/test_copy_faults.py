@@ -145,3 +145,50 @@ def test_both_ends_are_reached_over_tls():
         copy.catch_up()
         source("INSERT INTO s.t VALUES (2)")
         copy.assert_equal()
+
+
+def test_dms_routes_take_the_authority_of_both_ends():
+    with started() as cluster:
+        for authority in "tls", "other":
+            run(PROGRAM, "certs", "create", authority)
+        here = pathlib.Path.cwd()
+        flags = (f"--ssl-cert={here}/tls/master.pem", f"--ssl-key={here}/tls/master-key.pem")
+        source, target = MySql8(cluster, "source", *flags), MariaDb(cluster, "target", "--server-id=2", *flags)
+        for db in source, target:
+            db.add_admin()
+            db("ALTER USER dm@'%' REQUIRE SSL")
+        source("CREATE DATABASE s COLLATE utf8mb4_0900_ai_ci")
+        source("CREATE TABLE s.t (id INT PRIMARY KEY); INSERT INTO s.t VALUES (1)")
+
+        def security(authority, key=""):
+            ca = pathlib.Path(authority, "ca.pem").read_text()
+            return {"ssl_ca_content": ca, "ssl_cert_content": "", "ssl_key_content": key}
+
+        def task(**keys):
+            rules = [{"source": {"source_name": "db", "schema": "s", "table": "*"}}]
+            sources = {"source_conf": [{"source_name": "db"}]}
+            task = {"name": "s", "task_mode": "all", "table_migrate_rule": rules, "source_config": sources}
+            return {"task": task | {"target_config": target.login(**keys)}}
+
+        new = source.login(source_name="db", security=security("tls"))
+        assert cluster.http("POST", "/api/v1/sources", {"source": new}, 201)["security"] == security("tls")
+        has(cluster.http("POST", "/api/v1/tasks", task(security=security("tls", "a key")), 400)["error_msg"], "no keys")
+
+        cluster.worker("w")
+        cluster.http("POST", "/api/v1/tasks", task(security=security("other")), 201)
+        cluster.http("POST", "/api/v1/tasks/s/start", {})
+        copy = Copy(cluster, source, target, "s")
+        copy.error("invalid peer certificate")
+
+        # MariaDB lacks MySQL's default collation, which the check names.
+        files = {"security": {"ssl-ca": "tls/ca.pem"}}
+        copy.write(target_database=target.login(**files))
+        pathlib.Path("db.json").write_text(json.dumps({"source-id": "db", "from": source.login(**files)}))
+        checked = run(PROGRAM, "task", "check", *copy.files.split(), check=False).stdout
+        has(checked, "utf8mb4_0900_ai_ci: create `s` yourself", "utf8mb4_0900_ai_ci: create `s`.`t` yourself")
+        target("CREATE DATABASE s; CREATE TABLE s.t (id INT PRIMARY KEY)")
+
+        cluster.http("POST", "/api/v1/tasks/s/stop", {})
+        cluster.http("PUT", "/api/v1/tasks/s", task(security=security("tls")))
+        cluster.http("POST", "/api/v1/tasks/s/start", {})
+        wait_until("the load", lambda: target("SELECT id FROM s.t") == [["1"]])

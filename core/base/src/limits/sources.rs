@@ -18,6 +18,8 @@ pub const TASK_BYTES: usize = 16 * 1024 * 1024;
 pub const SOURCE_RELAYS: usize = 16;
 /// A password, a host, a path, a position or an error of a source or a subtask, in bytes.
 pub const SOURCE_TEXT_BYTES: usize = 1_024;
+/// The certificates of the authorities that vouch for a source's server, in bytes of PEM.
+pub const SOURCE_AUTHORITY_BYTES: usize = 16 * 1024;
 /// Notes in the answer to one change.
 pub const SOURCE_NOTES: usize = 100;
 /// Sources that one rebalance moves: at most, and by default.

@@ -3,7 +3,12 @@
 
 use super::Answer;
 use pb::{Stage, TaskMode, source_config::Upstream};
-use quorate_migration::{gtid::GtidSet, openapi, progress::Progress};
+use quorate_migration::{
+    gtid::GtidSet,
+    openapi,
+    progress::Progress,
+    task::{Tls, is_pem},
+};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -69,20 +74,38 @@ pub(super) fn same_name(field: &str, named: &Value, name: &str) -> Answer<()> {
     if named == name { Ok(()) } else { Err(wrong(field, &format!("{name:?}, as in the path"))) }
 }
 
+fn security(of: &Value) -> Answer<Option<Tls>> {
+    openapi::security(&of["security"]).map_err(Status::invalid_argument)
+}
+
+fn server(source: &Value, host: String) -> Answer<Upstream> {
+    let server = pb::MysqlUpstream {
+        host,
+        port: number(source, "port")?,
+        user: text(source, "user")?,
+        flavor: text(source, "flavor")?,
+        enable_gtid: flag(source, "enable_gtid", false)?,
+    };
+
+    Ok(match security(source)? {
+        None => Upstream::Mysql(server),
+        Some(Tls { ca, certificate, key }) => {
+            Upstream::MysqlTls(Box::new(pb::TlsUpstream { server: Some(server), ca, certificate, key }))
+        }
+    })
+}
+
 pub(crate) fn new_source(body: &Value) -> Answer<pb::PutSource> {
     let source = &body["source"];
     let relay = &source["relay_config"];
-    absent(source, &["security"]).and(absent(relay, &["relay_binlog_name", "relay_binlog_gtid"]))?;
+    absent(relay, &["relay_binlog_name", "relay_binlog_gtid"])?;
 
     let upstream = match (text(source, "path")?, text(source, "host")?) {
-        (path, host) if path.is_empty() => Upstream::Mysql(pb::MysqlUpstream {
-            host,
-            port: number(source, "port")?,
-            user: text(source, "user")?,
-            flavor: text(source, "flavor")?,
-            enable_gtid: flag(source, "enable_gtid", false)?,
-        }),
-        (path, host) if host.is_empty() => Upstream::File(pb::FileUpstream { path }),
+        (path, host) if path.is_empty() => server(source, host)?,
+        (path, host) if host.is_empty() => {
+            absent(source, &["security"])?;
+            Upstream::File(pb::FileUpstream { path })
+        }
         _ => return Err(wrong("host", "left out beside a path: a source is of one kind")),
     };
 
@@ -114,6 +137,10 @@ pub(crate) fn source(status: &pb::SourceStatus, with_status: bool) -> Value {
 
     if let Some(Upstream::File(file)) = source.upstream() {
         shown["path"] = file.path.as_str().into();
+    }
+    if let Some(tls) = source.upstream().and_then(Upstream::tls).filter(|tls| is_pem(&tls.ca)) {
+        shown["security"] =
+            json!({ "ssl_ca_content": tls.ca, "ssl_cert_content": "", "ssl_key_content": "" });
     }
     if with_status {
         shown["status_list"] = source_statuses(status).into();
@@ -159,8 +186,12 @@ pub(super) fn source_statuses(status: &pb::SourceStatus) -> Vec<Value> {
 pub(crate) fn new_task(body: &Value) -> Answer<pb::PutTask> {
     let task = &body["task"];
     let target = &task["target_config"];
-    absent(target, &["security"])?;
     let path = text(target, "path")?;
+    if path.is_empty() {
+        security(target)?;
+    } else {
+        absent(target, &["security"])?;
+    }
     if let Some(why) = crate::worker::rule_for_tables(task).filter(|_| !path.is_empty()) {
         return Err(Status::invalid_argument(why));
     }

@@ -63,6 +63,8 @@ impl Writer {
                 self.account(value.data_raw().len())?;
                 opaque(&value)
             }
+            // Without an exponent, it would be taken for a decimal.
+            jsonb::Value::F64(number) if (1e15..1e16).contains(&number.abs()) => Ok(format!("{number:e}")),
             scalar => {
                 let scalar = Value::try_from(scalar)?;
                 self.account(scalar.as_str().map_or(0, str::len))?;

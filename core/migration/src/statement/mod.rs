@@ -3,6 +3,7 @@
 //! The rest of the statement is the target's to understand, and stays as it was written. A parser of all SQL would refuse what
 //! a newer server takes.
 
+mod new_columns;
 mod parser;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,8 @@ pub enum Effect {
         renamed: Option<TableName>,
         /// A table that gets or gives the rows of a partition.
         partner: Option<TableName>,
+        /// Whether it adds a column whose values each server chooses for itself: by `AUTO_INCREMENT`, or by chance.
+        invents_values: bool,
     },
     /// `RENAME TABLE`: old and new names, in the order in which they change.
     RenameTables(Vec<(TableName, TableName)>),
@@ -89,6 +92,8 @@ pub struct Statement<'a> {
     /// What it does.
     pub effect: Effect,
     text: &'a str,
+    /// The place of the `OR REPLACE` of a table, which MySQL does not know. Otherwise empty.
+    or_replace: Range<usize>,
     /// Each table or schema that it names, in their order, with the place of the name.
     names: Vec<(Range<usize>, TableName)>,
 }
@@ -99,7 +104,7 @@ impl<'a> Statement<'a> {
     pub fn parse(text: &'a str, schema: &str, dialect: Dialect) -> Self {
         let parsed =
             tokens::tokens(text, dialect).and_then(|tokens| parser::parse(&tokens, text, schema, dialect));
-        parsed.unwrap_or(Self { effect: Effect::Unknown, text, names: Vec::new() })
+        parsed.unwrap_or(Self { effect: Effect::Unknown, text, or_replace: 0..0, names: Vec::new() })
     }
 
     /// Whether the text has no second statement after a `;`.
@@ -145,13 +150,14 @@ impl<'a> Statement<'a> {
         })
     }
 
-    /// The statement with each name replaced by what `rename` makes of it, and written with its schema.
+    /// The statement with each name replaced by what `rename` makes of it, and written with its schema. It lacks
+    /// an `OR REPLACE`: that table is dropped by itself.
     ///
     /// # Errors
     /// Those of `rename`.
     pub fn rewritten(&self, rename: impl Fn(&TableName) -> Outcome<TableName>) -> Outcome<String> {
-        let mut text = String::new();
-        let mut copied = 0;
+        let mut text = self.text[..self.or_replace.start].to_owned();
+        let mut copied = self.or_replace.end;
 
         for (span, name) in &self.names {
             text.push_str(&self.text[copied..span.start]);

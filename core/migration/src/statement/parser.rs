@@ -1,7 +1,7 @@
 //! Reads the kind and the names of a statement from its tokens.
 
 use super::{
-    Effect, ForeignKey, Statement,
+    Effect, ForeignKey, Statement, new_columns,
     tokens::{Dialect, Kind, Token},
 };
 use crate::{name::TableName, rules::Event};
@@ -35,6 +35,7 @@ struct Parser<'a> {
     offset: usize,
     schema: &'a str,
     dialect: Dialect,
+    or_replace: Range<usize>,
     names: Vec<(Range<usize>, TableName)>,
 }
 
@@ -53,7 +54,7 @@ pub(super) fn parse<'a>(
         _ => text,
     };
     let is_whole = parser.names.last().is_none_or(|(span, _)| span.end <= text.len());
-    is_whole.then_some(Statement { effect, text, names: parser.names })
+    is_whole.then_some(Statement { effect, text, or_replace: parser.or_replace, names: parser.names })
 }
 
 pub(super) fn foreign_keys(tokens: &[Token], schema: &str) -> Option<Vec<ForeignKey>> {
@@ -110,7 +111,7 @@ pub(super) fn changed_table(tokens: &[Token], schema: &str, dialect: Dialect) ->
 
 impl<'a> Parser<'a> {
     const fn new(tokens: &'a [Token], schema: &'a str, dialect: Dialect) -> Self {
-        Self { rest: tokens, offset: 0, schema, dialect, names: Vec::new() }
+        Self { rest: tokens, offset: 0, schema, dialect, or_replace: 0..0, names: Vec::new() }
     }
 
     fn next(&mut self) -> Option<&'a Token> {
@@ -211,9 +212,13 @@ impl<'a> Parser<'a> {
     }
 
     fn create(&mut self) -> Option<Effect> {
+        let words = self.rest;
         let replaces = self.take("OR REPLACE");
 
         if self.take("TABLE") {
+            if replaces {
+                self.or_replace = words[0].span.start..words[1].span.end;
+            }
             self.take("IF NOT EXISTS");
             let table = self.table()?;
             self.take_sign('(');
@@ -243,7 +248,13 @@ impl<'a> Parser<'a> {
 
     fn index(&mut self, event: Event) -> Option<Effect> {
         self.pass("ON")?;
-        Some(Effect::AlterTable { event, table: self.table()?, renamed: None, partner: None })
+        Some(Effect::AlterTable {
+            event,
+            table: self.table()?,
+            renamed: None,
+            partner: None,
+            invents_values: false,
+        })
     }
 
     /// Reads what may stand before the kind of a view or a stored program, and that kind.
@@ -282,6 +293,7 @@ impl<'a> Parser<'a> {
 
         self.take("IF EXISTS");
         let table = self.table()?;
+        let invents_values = new_columns::invent_values(self.rest);
         let mut renamed = None;
         let mut partner = None;
         while !self.rest.is_empty() {
@@ -302,7 +314,7 @@ impl<'a> Parser<'a> {
                 self.reference_or_token(&table)?;
             }
         }
-        Some(Effect::AlterTable { event: Event::AlterTable, table, renamed, partner })
+        Some(Effect::AlterTable { event: Event::AlterTable, table, renamed, partner, invents_values })
     }
 
     fn drop(&mut self) -> Option<Effect> {

@@ -154,6 +154,12 @@ impl<S: Servers> Applier<'_, S> {
             Condition::IfEmpty => Ok(exists && session.is_empty(name).await?),
             Condition::IfAbsent => Ok(!exists),
             Condition::IfAbsentAndFree if !exists || session.is_empty(name).await? => Ok(!exists),
+            Condition::RequireEmpty if !exists || session.is_empty(name).await? => Ok(true),
+            Condition::RequireEmpty => Err(Error::Rejected(format!(
+                "the rows of {name} may get other values in the new column than the source has. Load the table anew, or \
+                 replace this by itself and run `quorate task verify`: {}",
+                excerpt(&step.text)
+            ))),
             Condition::Foreign if !exists => Ok(false),
             Condition::IfAbsentAndFree | Condition::Foreign => Err(Error::Rejected(format!(
                 "the target has a table {name} that is not from this task: {}",

@@ -123,9 +123,9 @@ impl<S: Servers> Applier<'_, S> {
         let Err(Error::Rejected(why)) = applied else { return applied };
 
         self.save_position().await?;
-        let why = &why[..why.floor_char_boundary(CAUSE_BYTES)];
+        let why = why[..why.floor_char_boundary(CAUSE_BYTES)].replace(['\n', '\r', '\t'], " ");
         Err(Error::Permanent(format!(
-            "the transaction at {} cannot be copied: {why}; {CAN_BE_SKIPPED}",
+            "the transaction at {} cannot be copied: {why}; `quorate task replace` runs other statements, and {CAN_BE_SKIPPED}",
             self.position
         )))
     }

@@ -30,6 +30,8 @@ pub(super) enum Condition {
     IfEmpty,
     /// As `IfAbsent`, but a table that has rows is the user's, and an error.
     IfAbsentAndFree,
+    /// As `Always`, but a table that has rows would get values that the source does not have, and is an error.
+    RequireEmpty,
     /// Never: a table that exists is the user's, and an error.
     Foreign,
 }
@@ -201,15 +203,18 @@ impl Tables<'_> {
         match left_out {
             Some(_) if subjects.is_empty() => Ok(None),
             Some(name) => Err(Error::Rejected(format!(
-                "it moves rows between {name}, which the task leaves out, and a table that it takes: {}",
+                "it moves rows between {name}, which the task leaves out, and a table that it takes. For an online change \
+                 of a table, replace this by its ALTER: {}",
                 excerpt(text)
             ))),
             None => {
                 let text = statement.rewritten(|name| self.rules.route(name))?;
+                let invents_values =
+                    matches!(statement.effect, Effect::AlterTable { invents_values: true, .. });
                 Ok(Some(Step {
                     text,
                     subjects,
-                    condition: Condition::Always,
+                    condition: if invents_values { Condition::RequireEmpty } else { Condition::Always },
                     swaps_rows: statement.swaps_rows(),
                 }))
             }

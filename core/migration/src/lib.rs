@@ -23,6 +23,7 @@ pub mod position;
 pub mod progress;
 pub mod record;
 pub mod rules;
+mod scope;
 pub mod servers;
 pub mod statement;
 pub mod subtask;
@@ -53,6 +54,8 @@ pub async fn run<S: Servers>(servers: &S, subtask: &Subtask) -> Outcome {
 
 async fn run_once<S: Servers>(servers: &S, subtask: &Subtask) -> Outcome {
     let mut writer = Writer::claim(servers, subtask.epoch, subtask.has_begun).await?;
+    scope::require_tables(subtask, &mut writer).await?;
+    scope::adopt(servers, subtask, &mut writer).await?;
 
     let is_new = writer.checkpoint.position.is_none();
     if is_new && subtask.mode == Mode::Incremental {

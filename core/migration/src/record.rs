@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// The name of the [`Checkpoint`].
 pub const CHECKPOINT: &str = "checkpoint";
+/// The name of the record of which tables the subtask takes, and where they go.
+pub(crate) const SCOPE: &str = "scope";
 /// What the name of each [`TableRecord`] begins with.
 pub(crate) const TABLES: &str = "table/";
 

@@ -5,9 +5,10 @@ use crate::{
     error::{Error, Outcome},
     name::TableName,
     pattern::{Pattern, TablePattern},
-    task::{Action, Filter, Instance, Task},
+    task::{Action, Filter, Instance, Route, Selection, Task},
 };
 use regex_lite::Regex;
+use serde::{Deserialize, Serialize};
 
 /// Schemas that belong to a server.
 const SYSTEM_SCHEMAS: [&str; 6] =
@@ -139,9 +140,19 @@ fn all<T, U>(items: &[T], compile: impl Fn(&T) -> Result<U, String>) -> Result<V
     items.iter().map(compile).collect()
 }
 
+/// The settings that decide which tables a subtask takes, and where they go.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Scope {
+    case_sensitive: bool,
+    selection: Selection,
+    routes: Vec<Route>,
+}
+
 /// The rules of a task for one source.
 #[derive(Clone, Debug)]
 pub struct Rules {
+    pub(crate) scope: Scope,
     meta_schema: String,
     do_schemas: Vec<Pattern>,
     ignore_schemas: Vec<Pattern>,
@@ -160,6 +171,11 @@ impl Rules {
         let selection = &instance.selection;
 
         Ok(Self {
+            scope: Scope {
+                case_sensitive: task.case_sensitive,
+                selection: selection.clone(),
+                routes: instance.routes.clone(),
+            },
             meta_schema: task.meta_schema.clone(),
             do_schemas: all(&selection.do_schemas, schema)?,
             ignore_schemas: all(&selection.ignore_schemas, schema)?,
@@ -168,6 +184,15 @@ impl Rules {
             routes: all(&instance.routes, |route| Ok((table(&route.from)?, route.to.clone())))?,
             filters: all(&instance.filters, |filter| CompiledFilter::new(filter, task.case_sensitive))?,
         })
+    }
+
+    /// The rules that the task had with another scope, without its filters.
+    pub(crate) fn with_scope(
+        &self,
+        Scope { case_sensitive, selection, routes }: Scope,
+    ) -> Result<Self, String> {
+        let task = Task { meta_schema: self.meta_schema.clone(), case_sensitive, ..Task::default() };
+        Self::new(&task, &Instance { selection, routes, ..Instance::default() })
     }
 
     fn is_reserved(&self, schema: &str) -> bool {
@@ -254,7 +279,6 @@ impl Rules {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::task::{Route, Selection};
 
     fn name(text: &str) -> TableName {
         let (schema, table) = text.split_once('.').unwrap_or((text, ""));

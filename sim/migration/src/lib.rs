@@ -34,7 +34,7 @@ mod tests {
 
         println!("{marks:#?}");
         let reached = marks.values().filter(|count| **count > 0).count();
-        assert!(reached == 11 || seeds.count() < SEEDS as usize, "{marks:#?}");
+        assert!(reached == 12 || seeds.count() < SEEDS as usize, "{marks:#?}");
     }
 
     #[test]

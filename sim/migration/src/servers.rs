@@ -349,7 +349,7 @@ impl servers::Session<Models> for Session {
     }
 
     async fn record(&mut self, name: &str, locks: bool) -> Outcome<Option<String>> {
-        assert_eq!(name, CHECKPOINT);
+        assert!(name == CHECKPOINT || !locks, "only the checkpoint is locked");
 
         self.call(|world, id| {
             let is_held =

@@ -190,7 +190,7 @@ impl Simulation {
         self.advance_target()?;
 
         if !self.is_finished && self.runs.iter().all(|run| run.epoch != self.subtask.epoch) {
-            let subtask = self.subtask.clone();
+            let subtask = self.next_subtask();
             let models = Models { world: self.world.clone(), rules: subtask.rules.clone() };
             let future = Box::pin(async move { quorate_migration::run(&models, &subtask).await });
             self.runs.push(Run { epoch: self.subtask.epoch, future, wakes_at: 0 });
@@ -207,6 +207,19 @@ impl Simulation {
             poll.map(|result| ended.push((run.epoch, result))).is_pending()
         });
         ended.into_iter().try_for_each(|(epoch, result)| self.ended(epoch, result))
+    }
+
+    /// The subtask of the next run. Now and then, an operator has let a task that has begun take all tables, and then undoes that.
+    fn next_subtask(&mut self) -> Subtask {
+        let mut subtask = self.subtask.clone();
+        let world = self.world.lock();
+        let has_position = oracle::checkpoint(&world.target.stored).is_some_and(|it| it.position.is_some());
+
+        if world.has_faults && has_position && chance(&mut self.rng, 10) {
+            subtask.instance.selection = Selection::default();
+            subtask.rules = Rules::new(&Task::default(), &subtask.instance).expect("the rules are right");
+        }
+        subtask
     }
 
     fn advance_target(&mut self) -> Result<(), String> {
@@ -240,6 +253,10 @@ impl Simulation {
                 Ok(())
             }
             Err(error) if error.is_transient() => Ok(()),
+            Err(Error::Permanent(why)) if why.contains("now takes `ignored`") => {
+                self.world.lock().mark("a table that was not loaded is refused", true);
+                Ok(())
+            }
             Err(Error::Permanent(why)) if MENDABLE.iter().any(|cause| why.contains(cause)) => self.mend(&why),
             other => Err(format!("MG6: a run has ended with {other:?}")),
         }

@@ -134,7 +134,7 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
     let lasting =
         pick(rng, database.tables.keys().filter(|name| name.schema != "shard")).expect("tables last");
 
-    match rng.range(0, 16) {
+    match rng.range(0, 15) {
         0..=2 => format!("CREATE TABLE {one} {} 1", if chance(rng, 3) { "None" } else { "Id" }),
         3 => format!("DROP TABLE {one}"),
         4 => format!("DROP TABLE {one}, {other}"),
@@ -145,7 +145,7 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
         11 | 12 => format!("ALTER TABLE {lasting} ADD"),
         13 if database.schemas.contains("extra") => "DROP DATABASE `extra`".to_owned(),
         13 | 14 => "CREATE DATABASE `extra`".to_owned(),
-        15 => format!("DROP TABLE IF EXISTS {}", foreign_table()),
+        15 if chance(rng, 2) => format!("DROP TABLE IF EXISTS {}", foreign_table()),
         _ => "GRANT ALL ON *.* TO someone".to_owned(),
     }
 }

@@ -1,0 +1,59 @@
+//! Notices when a task or its target has other tables than those that its checkpoint is of.
+
+use crate::{
+    error::{Error, Outcome},
+    record::{self, SCOPE},
+    servers::{Servers, Session, Table},
+    subtask::{Mode, Subtask},
+    writer::{TableEdits, Writer},
+};
+
+/// Stores the subtask's scope in the target. Fails if that would add a table whose rows the target lacks.
+pub(crate) async fn adopt<S: Servers>(servers: &S, subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
+    let rules = &subtask.rules;
+    let stored = writer.session().record(SCOPE, false).await?.as_deref().map(record::decode).transpose()?;
+    if stored.as_ref() == Some(&rules.scope) {
+        return Ok(());
+    }
+
+    if let Some(stored) = stored.filter(|_| writer.checkpoint.position.is_some()) {
+        let before = rules.with_scope(stored).map_err(Error::Permanent)?;
+        let is_added =
+            |Table { name, .. }: &&Table| !before.selects(name) || before.route(name) != rules.route(name);
+        let catalog = servers.catalog().await?;
+        let added = Vec::from_iter(catalog.tables.iter().filter(is_added));
+
+        // Without a load, the operator brings the rows of all tables.
+        if let Some(Table { name, .. }) = added.first().filter(|_| subtask.mode != Mode::Incremental) {
+            return Err(Error::Permanent(format!(
+                "the task now takes {name}, or routes it elsewhere, and has not loaded it there: undo that change, and \
+                 start a second task for such tables"
+            )));
+        }
+        servers.require_fit(&added).await?;
+    }
+
+    writer.session().begin().await?;
+    writer.session().set_record(SCOPE, Some(&record::encode(&rules.scope))).await?;
+    writer.commit(writer.checkpoint.clone(), TableEdits::new()).await
+}
+
+/// Fails if a task is started again at an old checkpoint, whose tables are all gone from the target.
+pub(crate) async fn require_tables<S: Servers>(subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
+    let Writer { lane, checkpoint, tables } = writer;
+    let may_lack_all =
+        subtask.mode == Mode::Incremental || checkpoint.is_loading || checkpoint.pending.is_some();
+    if subtask.has_begun || may_lack_all || tables.is_empty() {
+        return Ok(());
+    }
+
+    for record in tables.values() {
+        if lane.session.definition(&record.target).await?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(Error::Permanent(
+        "the target has a checkpoint of this task, but none of its tables: stop the task, and start it with --remove-meta"
+            .to_owned(),
+    ))
+}

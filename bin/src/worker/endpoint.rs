@@ -15,13 +15,17 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 /// The largest packet. An event can be larger than the server's own `max_allowed_packet`: an update has its row twice.
 const PACKET_BYTES: usize = 1024 * 1024 * 1024;
 
-/// Server errors that no retry mends: a wrong password, a missing right (four times), a position that the log does not have,
-/// and a connection without the TLS that the server demands.
-const LASTING: [u16; 7] = [1045, 1044, 1142, 1143, 1227, 1236, 3159];
+/// `ER_SOURCE_FATAL_ERROR_READING_BINLOG`.
+const LOG_UNREADABLE: u16 = 1236;
+/// Other server errors that no retry mends: a wrong password, a missing right (four times), and a connection without the TLS that
+/// the server demands.
+const LASTING: [u16; 6] = [1045, 1044, 1142, 1143, 1227, 3159];
 /// Server errors that say nothing against the statement: too many connections (twice), a shutdown, a lock that was held for too
 /// long, a server that is read-only (twice), a session that was killed (twice) or idle, and TiDB's own timeouts and conflicts.
-const PASSING: [u16; 16] =
-    [1040, 1203, 1053, 1205, 1290, 1836, 1317, 1927, 4031, 8027, 8028, 9001, 9002, 9003, 9005, 9007];
+const PASSING: [u16; 18] = [
+    1040, 1203, 1053, 1205, 1290, 1836, 1317, 1927, 4031, 8022, 8027, 8028, 9001, 9002, 9003, 9004, 9005,
+    9007,
+];
 /// `ER_LOCK_DEADLOCK`.
 const DEADLOCK: u16 = 1213;
 
@@ -83,9 +87,15 @@ impl Endpoint {
     /// Sorts an error that is not about the user's data.
     pub(super) fn failed(&self, error: &mysql_async::Error) -> Error {
         match error {
+            mysql_async::Error::Server(it) if it.code == LOG_UNREADABLE => Error::Permanent(format!(
+                "{}: {it}; if the server has deleted this part of its log, the target must be loaded anew",
+                self.name
+            )),
             mysql_async::Error::Server(it) if LASTING.contains(&it.code) => {
                 Error::Permanent(format!("{}: {it}", self.name))
             }
+            // The outer error would say the same beginning again.
+            mysql_async::Error::Io(cause) => Error::Transient(format!("{}: {cause}", self.name)),
             _ => Error::Transient(format!("{}: {error}", self.name)),
         }
     }

@@ -61,6 +61,15 @@ impl Settings {
         }
     }
 
+    /// TiDB's own version, from a text such as `8.0.11-TiDB-v8.5.1`.
+    pub(super) fn tidb_version(&self) -> Option<&str> {
+        Some(self.get("version")?.split_once("-TiDB-")?.1)
+    }
+
+    pub(super) fn is_tidb(&self) -> bool {
+        self.tidb_version().is_some()
+    }
+
     pub(super) fn is_at_least(&self, least: [u32; 3]) -> bool {
         let parts = self.get("version").unwrap_or_default().split(['.', '-']);
         Vec::from_iter(parts.map_while(|part| part.parse::<u32>().ok()))[..] >= least[..]

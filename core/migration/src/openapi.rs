@@ -4,7 +4,7 @@ use crate::{
     limits::{BATCH_TRANSACTIONS, LANES},
     name::TableName,
     rules::Rules,
-    task::{Action, Database, Filter, Instance, META_SCHEMA, Route, Task, Tls, is_pem},
+    task::{Action, Database, Filter, Instance, META_SCHEMA, Precondition, Route, Task, Tls, is_pem},
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -200,10 +200,9 @@ pub fn read(json: &Value) -> Result<(Task, Vec<String>), String> {
             ..Database::default()
         },
         meta_schema: if whole.meta_schema.is_empty() { META_SCHEMA } else { &whole.meta_schema }.to_owned(),
-        case_sensitive: false,
-        allows_rows_in_target: Task::allows_rows(&whole.ignore_checking_items),
         time_zone: whole.timezone.clone(),
-        instances: BTreeMap::new(),
+        ignored: Precondition::among(&whole.ignore_checking_items),
+        ..Task::default()
     };
     let is_known = |rule: &&TableRule| sources.iter().any(|it| it.source_name == rule.source.source_name);
     if let Some(rule) = whole.table_migrate_rule.iter().find(|rule| !is_known(rule)) {

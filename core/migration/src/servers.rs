@@ -27,6 +27,8 @@ pub struct Table {
     pub has_cascading_key: bool,
     /// The tables whose changes cascade into this one without being logged.
     pub cascade_parents: Vec<TableName>,
+    /// What `definition` may have lost, so that the table must be created by hand.
+    pub loss: Option<&'static str>,
     /// Why the table cannot be copied.
     pub obstacle: Option<String>,
 }
@@ -161,6 +163,10 @@ pub trait Servers: Sized + Sync {
 
     /// Fails if one of these tables would get other data in the target, as that has defined it, without an error.
     fn require_fit(&self, tables: &[&Table]) -> impl Future<Output = Outcome> + Send;
+
+    /// Ends the snapshots of earlier runs. That of a frozen worker would keep the source from altering a table, and so from
+    /// writing to it.
+    fn end_snapshots(&self) -> impl Future<Output = Outcome> + Send;
 
     /// Begins a consistent read, and returns it with the position up to which it has all transactions, and none after.
     fn snapshot(&self) -> impl Future<Output = Outcome<(Self::Snapshot, Position)>> + Send;

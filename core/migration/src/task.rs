@@ -6,7 +6,7 @@ use crate::{
     name::TableName,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The key of a [`Task`] in a subtask's config.
 const CONFIG_KEY: &str = "migration";
@@ -23,8 +23,8 @@ pub struct Task {
     pub meta_schema: String,
     /// Whether patterns tell upper from lower case.
     pub case_sensitive: bool,
-    /// Whether the load may begin although tables of the target have rows.
-    pub allows_rows_in_target: bool,
+    /// The checks that the operator has turned off.
+    pub ignored: BTreeSet<Precondition>,
     /// The time zone of a source whose own is `SYSTEM`, or empty.
     pub time_zone: String,
     /// What is taken from each source, by the source's name.
@@ -41,16 +41,43 @@ impl Task {
         Option::deserialize(&config[CONFIG_KEY]).map_err(|error| format!("config: {CONFIG_KEY}: {error}"))
     }
 
-    /// Whether DM's `ignore-checking-items` turn off the check for rows in the target.
+    /// Whether the operator has turned a check off.
     #[must_use]
-    pub fn allows_rows(ignored_checks: &[String]) -> bool {
-        ignored_checks.iter().any(|check| check == "all" || check == "target_empty")
+    pub fn ignores(&self, check: Precondition) -> bool {
+        self.ignored.contains(&check)
     }
 
     /// The config of the task's subtasks.
     #[must_use]
     pub fn to_config(&self) -> String {
         serde_json::json!({ CONFIG_KEY: self }).to_string()
+    }
+}
+
+/// A check before a task begins, which an operator can turn off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Precondition {
+    /// The target's tables have no rows before the load.
+    TargetEmpty,
+    /// They are defined so that they take the source's values as they are.
+    TableSchema,
+    /// The source logs all changes of the task's schemas.
+    BinlogDb,
+}
+
+impl Precondition {
+    /// The checks among DM's `ignore-checking-items`.
+    #[must_use]
+    pub fn among(items: &[String]) -> BTreeSet<Self> {
+        let all = [
+            ("target_empty", Self::TargetEmpty),
+            ("table_schema", Self::TableSchema),
+            ("binlog_db", Self::BinlogDb),
+        ];
+        let named =
+            all.into_iter().filter(|(name, _)| items.iter().any(|item| item == "all" || item == name));
+        named.map(|(_, check)| check).collect()
     }
 }
 

@@ -59,6 +59,7 @@ fn describe(name: &TableName, table: &ModelTable) -> Table {
         key: Vec::from_iter((table.key != KeyKind::None).then(|| "id".to_owned())),
         has_cascading_key: table.key == KeyKind::ParentAndId,
         cascade_parents: Vec::from_iter(table.parent.clone()),
+        loss: None,
         obstacle: None,
     }
 }
@@ -88,6 +89,11 @@ impl Servers for Models {
     }
 
     async fn require_fit(&self, _: &[&Table]) -> Outcome {
+        Ok(())
+    }
+
+    /// Snapshots of the model lock nothing.
+    async fn end_snapshots(&self) -> Outcome {
         Ok(())
     }
 

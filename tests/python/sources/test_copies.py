@@ -291,17 +291,20 @@ def test_a_merged_table_stays_merged_when_its_last_shard_goes(copy):
     [
         ("id INT PRIMARY KEY, e ENUM('b', 'a'), t INT", "lists other values for e"),
         ("id INT PRIMARY KEY, t INT, e ENUM('a', 'b')", "in their order"),
+        ("id FLOAT PRIMARY KEY, e ENUM('a', 'b'), t INT", "has id as float, which would change values of int"),
         ("id INT PRIMARY KEY, e ENUM('a', 'b', 'c'), t INT", "the cascading foreign keys"),
     ],
 )
-def test_a_table_that_would_get_other_values_is_not_loaded(copy, columns, said):
+@pytest.mark.parametrize("mode", ["all", "incremental"])
+def test_a_table_that_would_get_other_values_is_not_written(copy, mode, columns, said):
     cascade = "FOREIGN KEY (t) REFERENCES s.t (id) ON DELETE CASCADE"
     copy.source(f"CREATE TABLE s.u (id INT PRIMARY KEY, e ENUM('a', 'b'), t INT, {cascade})")
     copy.target(f"CREATE DATABASE s; CREATE TABLE s.u ({columns})")
 
     copy.source("SET GLOBAL binlog_row_metadata = MINIMAL")
     try:
-        copy.start()
+        copy.write(task_mode=mode)
+        run(*copy.cluster.words, "task", "start", "s.json", check=False)
         copy.error(said)
         has(run(*copy.cluster.words, "task", "check", *copy.files.split(), check=False).stdout, said)
     finally:
@@ -359,3 +362,73 @@ def test_what_cannot_be_read_of_tables_that_are_left_out_does_not_pause(copy):
 
     source(f"{as_statement} UPDATE tools.sums, s.t SET t.v = 'both'")
     copy.error("binlog_format must be ROW")
+
+
+def test_a_table_that_an_update_adds_is_not_taken_without_its_rows(copy):
+    def update(*schemas):
+        copy.write(block_allow_list={"own": {"do-dbs": schemas}})
+        for command in "pause s", "update s.json", "resume s":
+            copy.cluster(f"task {command}")
+
+    copy.source("CREATE DATABASE s2; CREATE TABLE s2.t LIKE s.t")
+    copy.start(block_allow_list={"own": {"do-dbs": ["s", "s2"]}})
+    copy.catch_up()
+
+    update("s", "later")
+    copy.catch_up()
+    copy.source("INSERT INTO s2.t VALUES (1, 'missed'); CREATE DATABASE later; CREATE TABLE later.t LIKE s.t")
+    copy.catch_up()
+    assert copy.target("SHOW TABLES IN later") == [["t"]]
+
+    update("s", "s2", "later")
+    copy.error("now takes `s2`.`t`")
+    update("s", "later")
+    copy.assert_equal(("now takes",))
+
+
+def test_a_column_that_is_computed_in_another_time_zone_is_warned_of_and_compared(copy):
+    copy.source("CREATE TABLE s.u (id INT PRIMARY KEY, at TIMESTAMP, day DATE AS (DATE(at)) STORED)")
+    copy.source("SET time_zone = '+08:00'; INSERT INTO s.u (id, at) VALUES (1, '2024-01-02 03:00')")
+    copy.write()
+    has(copy.cluster(f"task check {copy.files}"), "computes day from a TIMESTAMP")
+
+    copy.start()
+    copy.catch_up()
+    has(run(*copy.cluster.words, "task", "verify", *copy.files.split(), check=False).stdout, "id=1 has other values")
+
+
+def test_a_new_column_with_values_of_the_servers_choice_pauses_unless_the_table_is_empty(copy):
+    copy.source("CREATE TABLE s.empty (v INT)")
+    copy.start()
+    copy.catch_up()
+
+    copy.source("ALTER TABLE s.empty ADD id SERIAL; ALTER TABLE s.t ADD u UUID DEFAULT UUID()")
+    copy.error("the rows of `s`.`t` may get other values")
+
+
+@pytest.mark.parametrize("column", ["ENUM('👍', 'ok') CHARSET utf8mb4", "VARBINARY(4) DEFAULT 0xff80"])
+def test_a_table_whose_printed_definition_is_not_its_own_is_created_by_hand(copy, column):
+    table = f"CREATE TABLE s.u (id INT PRIMARY KEY, v {column})"
+    copy.source(f"{table}; INSERT INTO s.u VALUES (1, '👍')")
+    copy.start()
+    copy.error("create `s`.`u` yourself")
+
+    copy.target(f"CREATE DATABASE s; {table}")
+    copy.cluster("task resume s")
+    copy.assert_equal(("yourself",))
+
+
+def test_a_task_that_would_copy_nothing_says_so(copy):
+    copy.start(block_allow_list={"own": {"do-dbs": ["typo"]}})
+    copy.error("takes no schema")
+    copy.cluster("task stop s")
+    copy.start()
+    copy.catch_up()
+
+    copy.cluster("task stop s")
+    copy.target("DROP DATABASE s")
+    copy.start()
+    copy.error("none of its tables")
+    copy.cluster("task stop s")
+    copy.cluster("task start s.json --remove-meta")
+    copy.assert_equal()

@@ -63,6 +63,61 @@ def test_a_frozen_worker_that_holds_locks_is_fenced():
         assert target("SELECT n FROM s.heap") == [["1"]]
 
 
+@on_both
+def test_the_snapshot_of_a_frozen_worker_does_not_hold_up_its_source(kind):
+    with started() as cluster:
+        source, target = kind(cluster, "source"), MariaDb(cluster, "target", "--server-id=2")
+        connect(cluster, source, target)
+        source("CREATE DATABASE s COLLATE utf8mb4_bin; CREATE TABLE s.t (id INT PRIMARY KEY)")
+        source(f"INSERT INTO s.t VALUES {', '.join(f'({number})' for number in range(100))}")
+        target("CREATE DATABASE s; CREATE TABLE s.t (id INT PRIMARY KEY)")
+        target("CREATE TRIGGER s.slow AFTER INSERT ON s.t FOR EACH ROW SET @slept = SLEEP(60)")
+
+        frozen = cluster.worker("frozen", lease=SHORT)
+        copy = Copy(cluster, source, target, "s")
+        copy.start({"mydumper": {"statement-size": 1}})
+        wait_until(
+            "the load", lambda: target("SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'")
+        )
+        frozen.process.send_signal(signal.SIGSTOP)
+
+        cluster.worker("next")
+        target("DROP TRIGGER s.slow")
+        source("SET lock_wait_timeout = 30; ALTER TABLE s.t ADD n INT")
+        copy.assert_equal()
+
+
+@pytest.mark.parametrize(("source_kind", "target_kind"), [(MariaDb, MySql8), (MySql8, MariaDb)])
+def test_a_statement_has_the_same_effect_in_the_other_flavour(source_kind, target_kind):
+    with started() as cluster:
+        source, target = source_kind(cluster, "source"), target_kind(cluster, "target", "--server-id=2")
+        connect(cluster, source, target)
+        source("CREATE DATABASE s COLLATE utf8mb4_bin; CREATE TABLE s.t (id INT PRIMARY KEY, at DATETIME(6))")
+        source("INSERT INTO s.t VALUES (1, '2024-01-01 23:59:59.9')")
+        cluster.worker("w")
+        copy = Copy(cluster, source, target, "s")
+        copy.start()
+        copy.catch_up()
+
+        source("ALTER TABLE s.t MODIFY at DATETIME; CREATE TABLE s.u (id INT)")
+        if source_kind is MariaDb:
+            source("CREATE OR REPLACE TABLE s.u AS SELECT * FROM s.t")
+        copy.assert_equal()
+
+
+@pytest.mark.parametrize(("version", "said"), [("7.5.0", "it must be 8.5 or newer"), ("8.5.1", "has text in latin1")])
+def test_the_check_names_what_tidb_cannot_take(version, said):
+    with started() as cluster:
+        source = MariaDb(cluster, "source")
+        target = MariaDb(cluster, "target", "--server-id=2", f"--version=8.0.11-TiDB-v{version}")
+        connect(cluster, source, target)
+        source("CREATE DATABASE s; CREATE TABLE s.t (id INT PRIMARY KEY, v TEXT CHARSET latin1)")
+
+        copy = Copy(cluster, source, target, "s")
+        copy.write()
+        has(run(*cluster.words, "task", "check", *copy.files.split(), check=False).stdout, said)
+
+
 def replicate(replica, primary):
     if isinstance(replica, MariaDb):
         settings = f"MASTER_HOST = '127.0.0.1', MASTER_PORT = {primary.port}, MASTER_USE_GTID = slave_pos"
@@ -110,6 +165,29 @@ def test_a_task_follows_a_failover_of_its_source(kind):
         copy.assert_equal(("refused",))
         assert copy.status()["position"].startswith("other.")
         assert len(target("SELECT n FROM s.heap")) == 5
+
+
+@on_both
+def test_a_source_that_does_not_log_all_changes_is_refused(kind):
+    with started() as cluster:
+        primary = kind(cluster, "primary", *gtid_flags(kind))
+        flags = (*gtid_flags(kind), "--server-id=2", "--log-slave-updates=OFF", "--binlog-ignore-db=s")
+        source = kind(cluster, "source", *flags)
+        connect(cluster, source, primary)
+        source("SET sql_log_bin = 0; CREATE DATABASE s; CREATE DATABASE other")
+        cluster.worker("w")
+
+        copy = Copy(cluster, source, primary, "s")
+        copy.start()
+        copy.error("leaves `s` out of its log")
+
+        def checked():
+            return run(*cluster.words, "task", "check", *copy.files.split(), check=False).stdout
+
+        copy.write(block_allow_list={"own": {"do-dbs": ["other"]}})
+        assert "log_slave_updates" not in checked()
+        replicate(source, primary)
+        wait_until("the refusal", lambda: "log_slave_updates is OFF" in checked())
 
 
 def test_both_ends_are_reached_over_tls():

@@ -16,7 +16,7 @@ use quorate_migration::{
     name::TableName,
     pattern::Pattern,
     rules::{Event, statement_pattern},
-    task::{Action, Database, Filter, Instance, META_SCHEMA, Route, Selection, Task, Tls},
+    task::{Action, Database, Filter, Instance, META_SCHEMA, Precondition, Route, Selection, Task, Tls},
 };
 use quorate_proto::v1 as pb;
 use std::collections::BTreeMap;
@@ -95,14 +95,14 @@ pub(super) fn task(keys: &Keys<'_>) -> pb::PutTask {
             .filter(|it| !it.is_empty())
             .unwrap_or(META_SCHEMA.into()),
         case_sensitive: keys.get("case_sensitive").flag(),
-        allows_rows_in_target: Task::allows_rows(&ignored_checks.list(Field::text)),
         time_zone: keys.get("timezone").text(),
         instances: instances
             .iter()
             .map(|(source, instance)| (source.name.clone(), instance.clone()))
             .collect(),
+        ignored: Precondition::among(&ignored_checks.list(Field::text)),
     };
-    if !task.allows_rows_in_target {
+    if task.ignored.is_empty() {
         ignored_checks.without_effect();
     }
 

@@ -2,20 +2,23 @@
 
 use super::{
     Target, fit,
+    layout::{Column, Layout},
     session::Session,
     source::{Described, Source},
     sql,
 };
-use crate::worker::mysql::{Flavor, Server};
+use crate::worker::mysql::{Flavor, Server, Settings};
 use mysql_async::{Conn, prelude::Queryable as _};
 use quorate_migration::{
     error::{Error, Outcome},
-    name::TableName,
+    name::{TableName, quote},
     pattern::Pattern,
     record::CHECKPOINT,
+    rules::Event,
     servers::{Session as _, Table},
     statement::collations,
     subtask::Mode,
+    task::Precondition,
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -47,8 +50,11 @@ impl Grants {
             Some(schemas) => is_like(&schemas.replace("``", "`"), &name.schema),
             None => object == "*.*" || object == name.to_string(),
         };
-        let mut granted =
-            self.0.iter().filter(|(_, object)| covers(object)).flat_map(|(rights, _)| rights.split(", "));
+        let mut granted = self
+            .0
+            .iter()
+            .filter(|(_, object)| covers(object))
+            .flat_map(|(rights, _)| rights.split(',').map(str::trim));
         granted.any(|it| it == right || it == "ALL PRIVILEGES")
     }
 }
@@ -66,6 +72,24 @@ fn is_like(pattern: &str, name: &str) -> bool {
         };
     }
     !name.is_empty() && Pattern::new(&(expression + "$"), true).is_ok_and(|pattern| pattern.matches(name))
+}
+
+/// The stored generated columns whose values may depend on the time zone of the session that writes them.
+fn computed_from_timestamps<'a>(table: &Table, layout: &'a Layout) -> Vec<&'a Column> {
+    let timestamps = layout.columns.iter().filter(|column| column.declared.starts_with("timestamp"));
+    let timestamps = Vec::from_iter(timestamps.map(|column| quote(&column.name)));
+
+    let names_one = |column: &&Column| {
+        let beginning = format!("  {} ", quote(&column.name));
+        let line = table.definition.lines().find_map(|line| line.strip_prefix(&beginning));
+        line.is_some_and(|line| timestamps.iter().any(|name| line.contains(name)))
+    };
+    layout
+        .columns
+        .iter()
+        .filter(|column| column.is_generated && !column.is_virtual)
+        .filter(names_one)
+        .collect()
 }
 
 /// Checks a subtask against its target, and against its source if that is given.
@@ -112,6 +136,11 @@ impl Check<'_> {
         if statuses.is_empty() {
             self.warn(format!("the task takes no table that {user} can see"));
         }
+        if !self.target.task.ignores(Precondition::BinlogDb)
+            && let Err(error) = source.require_logged(&schemas).await
+        {
+            self.fail(error.to_string());
+        }
         for schema in &schemas {
             if !grants.has("SELECT", schema) {
                 self.warn(format!(
@@ -138,16 +167,30 @@ impl Check<'_> {
                 tables.extend(source.table(status).await?);
             }
         }
-        tables.iter().for_each(|described| self.source_table(&described.table));
+        tables.iter().for_each(|described| self.source_table(described, &source.settings));
         Ok((source, tables))
     }
 
-    fn source_table(&mut self, table: &Table) {
+    fn source_table(&mut self, Described { table, layout, .. }: &Described, settings: &Settings) {
         let Table { name, key, cascade_parents, .. } = table;
         self.findings.extend(table.refusal(&self.target.rules).map(Finding::Failure));
         if key.is_empty() {
             self.warn(format!(
                 "{name} has no key: it is loaded in one transaction, and each change may search all its rows"
+            ));
+        }
+
+        for column in computed_from_timestamps(table, layout) {
+            self.warn(format!(
+                "{name} computes {} from a TIMESTAMP, which the target does in UTC",
+                column.name
+            ));
+        }
+
+        let drops_alters = self.target.rules.passes(name, Some(Event::AlterTable), &[]) == Ok(false);
+        if drops_alters && settings.get("binlog_row_metadata") != Some("FULL") {
+            self.warn(format!(
+                "a filter ignores each ALTER of {name}: without binlog_row_metadata=FULL, one that moves a column goes unnoticed"
             ));
         }
 
@@ -164,6 +207,15 @@ impl Check<'_> {
         let grants = endpoint.in_time(Grants::read(&mut session.connection.conn)).await?;
         if session.connection.settings.get("read_only").is_some_and(|value| value != "OFF") {
             self.warn(format!("{} is read-only", endpoint.name));
+        }
+
+        let zone = &self.target.task.time_zone;
+        let converted = format!("SELECT CONVERT_TZ('2020-01-01', '+00:00', {}) IS NULL", sql::text(zone));
+        if !zone.is_empty() && session.query::<bool>(&converted).await? == [true] {
+            self.warn(format!(
+                "{} does not know the timezone {zone}: load its tables of time zones",
+                endpoint.name
+            ));
         }
 
         let mut routed = Vec::new();
@@ -269,12 +321,16 @@ impl Check<'_> {
         Described { table, layout, .. }: &Described,
         is_resumed: bool,
     ) -> Outcome {
+        self.findings.extend(fit::refusal(session, table, layout).map(Finding::Failure));
         if session.definition(name).await?.is_none() {
             if self.mode == Mode::Incremental {
                 self.warn(format!("{name} is not in the target, and the mode incremental does not load it"));
                 return Ok(());
             }
 
+            if let Some(loss) = table.loss {
+                self.fail(format!("{}: {loss}; create {name} yourself", table.name));
+            }
             for collation in BTreeSet::from_iter(collations(&table.definition)) {
                 self.require_collation(session, name, &collation).await?;
             }
@@ -282,10 +338,16 @@ impl Check<'_> {
         }
 
         let mismatches = fit::mismatches(source, (table, layout), session, name).await?;
-        self.findings.extend(mismatches.into_iter().map(Finding::Failure));
+        let finding = if self.target.task.ignores(Precondition::TableSchema) {
+            Finding::Warning
+        } else {
+            Finding::Failure
+        };
+        self.findings.extend(mismatches.into_iter().map(finding));
 
-        let must_be_empty =
-            self.mode != Mode::Incremental && !is_resumed && !self.target.task.allows_rows_in_target;
+        let must_be_empty = self.mode != Mode::Incremental
+            && !is_resumed
+            && !self.target.task.ignores(Precondition::TargetEmpty);
         if must_be_empty && !session.is_empty(name).await? {
             self.fail(format!(
                 "{name} has rows in the target: empty it, or add target_empty to ignore-checking-items"
@@ -312,11 +374,17 @@ mod tests {
 
     #[test]
     fn a_right_holds_for_what_its_grant_names() {
-        let grants = [("SELECT, RELOAD", "*.*"), ("ALL PRIVILEGES", r"`shop\_%`.*"), ("DROP", "`a`.`t`")];
+        let grants =
+            [("SELECT,INDEX, RELOAD", "*.*"), ("ALL PRIVILEGES", r"`shop\_%`.*"), ("DROP", "`a`.`t`")];
         let grants = Grants(grants.map(|(rights, object)| (rights.to_owned(), object.to_owned())).into());
         let has = |right, schema: &str, table: &str| grants.has(right, &TableName::new(schema, table));
 
-        assert!(has("RELOAD", "", "") && has("ALTER", "shop_1", "t") && has("DROP", "a", "t"));
+        assert!(
+            has("RELOAD", "", "")
+                && has("INDEX", "", "")
+                && has("ALTER", "shop_1", "t")
+                && has("DROP", "a", "t")
+        );
         assert!(!has("ALTER", "shop21", "t") && !has("DROP", "a", "") && !has("DROP", "", ""));
     }
 }

@@ -73,7 +73,9 @@ impl Connection {
 
         // Without locks on gaps, lanes hardly wait for each other. A server that logs statements cannot do without.
         let mut set_up = format!("SET {}", assignments.join(", "));
-        if settings.get("binlog_format") != Some("STATEMENT") || settings.get("log_bin") != Some("ON") {
+        let logs_statements =
+            settings.get("binlog_format") == Some("STATEMENT") && settings.get("log_bin") == Some("ON");
+        if !logs_statements || settings.is_tidb() {
             set_up += "; SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
         }
 

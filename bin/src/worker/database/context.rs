@@ -6,12 +6,16 @@ use crate::worker::{
     mysql::{Flavor, Settings},
 };
 use quorate_migration::{
-    error::{Error, Outcome},
+    error::{Error, Outcome, excerpt},
     statement::Dialect,
 };
 
 const ANSI_QUOTES: u32 = 2;
 const NO_BACKSLASH_ESCAPES: u32 = 20;
+/// Only MySQL has this bit.
+const TIME_TRUNCATE_FRACTIONAL: u32 = 32;
+/// Only MariaDB has this one.
+const TIME_ROUND_FRACTIONAL: u32 = 34;
 /// The bits of `sql_mode` that MySQL, MariaDB and TiDB share, and that bear on a definition.
 const MODES: [(u32, &str); 15] = [
     (0, "REAL_AS_FLOAT"),
@@ -79,17 +83,15 @@ impl Context {
     /// source is.
     pub(super) fn assignments(
         &self,
+        statement: &str,
         target: &Settings,
         time_zone: &str,
     ) -> Outcome<Vec<(&'static str, String)>> {
-        let Variables { sql_mode, auto_increment, microseconds, .. } = self.variables;
-        let shared = MODES.iter().filter(|(bit, _)| sql_mode >> bit & 1 == 1).map(|(_, name)| *name);
-        let mode = if [self.flavor, target.flavor()] == [Flavor::MariaDb; 2] {
-            sql_mode.to_string()
-        } else {
-            format!("'{}'", Vec::from_iter(shared).join(","))
-        };
-        let mut all = vec![("sql_mode", mode), ("timestamp", format!("{}.{microseconds:06}", self.began))];
+        let Variables { auto_increment, microseconds, .. } = self.variables;
+        let mut all = vec![
+            ("sql_mode", self.mode_in(target)),
+            ("timestamp", format!("{}.{microseconds:06}", self.began)),
+        ];
 
         if let Some(zone) = &self.variables.time_zone {
             all.push(("time_zone", sql::text(self.zone_in_target(zone, target, time_zone)?)));
@@ -99,12 +101,41 @@ impl Context {
             all.push(("auto_increment_offset", offset.to_string()));
         }
 
-        // Older servers cannot set it for a session.
+        // Older servers cannot set it for a session, and TiDB not at all.
         let explicit = self.variables.explicit_defaults_for_timestamp == Some(true);
-        if explicit != (target.get(EXPLICIT_DEFAULTS) == Some("ON")) {
+        let differs = explicit != (target.get(EXPLICIT_DEFAULTS) == Some("ON"));
+        if differs && !target.is_tidb() {
             all.push((EXPLICIT_DEFAULTS, u8::from(explicit).to_string()));
+        } else if differs && statement.to_lowercase().contains("timestamp") {
+            return Err(Error::Rejected(format!(
+                "TiDB has no {EXPLICIT_DEFAULTS}=OFF; write out the NULL and the DEFAULT of each TIMESTAMP in: {}",
+                excerpt(statement)
+            )));
         }
         Ok(all)
+    }
+
+    /// The statement's `sql_mode`, as the target knows it.
+    fn mode_in(&self, target: &Settings) -> String {
+        let mode = self.variables.sql_mode;
+        if [self.flavor, target.flavor()] == [Flavor::MariaDb; 2] {
+            return mode.to_string();
+        }
+
+        let has = |bit: u32| mode >> bit & 1 == 1;
+        let mut names = Vec::from_iter(MODES.iter().filter(|(bit, _)| has(*bit)).map(|(_, name)| *name));
+
+        // By default, MySQL rounds the fraction of a second that a column loses, and MariaDB cuts it off.
+        let rounds = match self.flavor {
+            Flavor::MySql => !has(TIME_TRUNCATE_FRACTIONAL),
+            Flavor::MariaDb => has(TIME_ROUND_FRACTIONAL),
+        };
+        names.extend(match target.flavor() {
+            Flavor::MySql => (!rounds && target.is_at_least([8, 0, 1]) && !target.is_tidb())
+                .then_some("TIME_TRUNCATE_FRACTIONAL"),
+            Flavor::MariaDb => (rounds && target.is_at_least([10, 4, 1])).then_some("TIME_ROUND_FRACTIONAL"),
+        });
+        format!("'{}'", names.join(","))
     }
 
     fn zone_in_target<'a>(&self, zone: &'a str, target: &Settings, of_task: &'a str) -> Outcome<&'a str> {

@@ -35,12 +35,16 @@ pub(super) enum Kind {
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) kind: Kind,
+    /// Its type in lower case, such as `decimal(10,2) unsigned`.
+    pub(super) declared: String,
     /// Empty unless it has text.
     pub(super) collation: String,
     /// The values of an `ENUM` or a `SET`, as its type lists them. Otherwise empty.
     pub(super) members: String,
     pub(super) is_unsigned: bool,
     pub(super) is_generated: bool,
+    /// Whether it is computed whenever it is read.
+    pub(super) is_virtual: bool,
     /// `ON UPDATE CURRENT_TIMESTAMP`.
     pub(super) updates_itself: bool,
     is_nullable: bool,
@@ -53,6 +57,8 @@ pub(super) struct Layout {
     pub(super) keys: Vec<Vec<usize>>,
     /// How many unique keys there are, with those that identify no row.
     pub(super) unique_keys: usize,
+    /// Whether MariaDB keeps one of them as a hash, in a hidden column.
+    pub(super) has_hashed_key: bool,
 }
 
 /// A text in the answer to a `SHOW`; empty for NULL.
@@ -84,9 +90,11 @@ impl Column {
             name: field(row, "Field"),
             is_unsigned: kind == Kind::Number && declared.contains("unsigned"),
             kind,
+            declared,
             collation,
             members: members.map(|list| list.trim_end_matches(')').to_owned()).unwrap_or_default(),
             is_generated: extra.split([' ', ',']).any(|word| word == "GENERATED"),
+            is_virtual: extra.contains("VIRTUAL"),
             updates_itself: extra.contains("ON UPDATE"),
             is_nullable: field(row, "Null") == "YES",
         }
@@ -117,8 +125,12 @@ impl Layout {
     pub(super) async fn read(connection: &mut Conn, table: &TableName) -> mysql_async::Result<Self> {
         let columns: Vec<Row> = connection.query(format!("SHOW FULL COLUMNS FROM {table}")).await?;
         let parts: Vec<Row> = connection.query(format!("SHOW INDEX FROM {table}")).await?;
-        let mut layout =
-            Self { columns: columns.iter().map(Column::of).collect(), keys: Vec::new(), unique_keys: 0 };
+        let mut layout = Self {
+            columns: columns.iter().map(Column::of).collect(),
+            keys: Vec::new(),
+            unique_keys: 0,
+            has_hashed_key: parts.iter().any(|part| field(part, "Index_type") == "HASH"),
+        };
 
         // A part without a place spoils its key: a prefix, an expression, or a column that may be NULL or is computed.
         let mut keys = BTreeMap::<_, Vec<Option<usize>>>::new();
@@ -149,6 +161,11 @@ impl Layout {
         self.keys.first().into_iter().flatten().map(|place| &self.columns[*place]).collect()
     }
 
+    /// The character sets of the columns that have text.
+    pub(super) fn charsets(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().filter(|column| matches!(column.kind, Kind::Text(_))).filter_map(Column::charset)
+    }
+
     /// The columns that have values of their own.
     pub(super) fn stored(&self) -> Vec<&Column> {
         self.columns.iter().filter(|column| !column.is_generated).collect()
@@ -169,13 +186,14 @@ pub(super) async fn definition(
     Ok(row.and_then(|row| row.get_opt(1)?.ok()))
 }
 
-/// A definition without the `AUTO_INCREMENT=` that follows the engine, which changes with the rows.
+/// A definition without the `AUTO_INCREMENT=` among its options, which changes with the rows.
 pub(super) fn without_counter(definition: &str) -> String {
     let Some((columns, options)) = definition.split_once("\n) ENGINE=") else { return definition.to_owned() };
 
-    let mut words = Vec::from_iter(options.splitn(3, ' '));
-    if words.get(1).is_some_and(|word| word.starts_with("AUTO_INCREMENT=")) {
-        words.remove(1);
+    let mut words = Vec::from_iter(options.split(' '));
+    let mut before_texts = words.iter().take_while(|word| !word.contains(['\'', '\n']));
+    if let Some(place) = before_texts.position(|word| word.starts_with("AUTO_INCREMENT=")) {
+        words.remove(place);
     }
     format!("{columns}\n) ENGINE={}", words.join(" "))
 }

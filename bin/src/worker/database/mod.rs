@@ -15,6 +15,7 @@ mod session;
 mod snapshot;
 mod source;
 mod sql;
+mod tidb;
 mod verify;
 
 pub(crate) use check::{Finding, check};
@@ -37,11 +38,12 @@ use quorate_migration::{
     rules::Rules,
     servers::{Catalog, Report, Servers, Table},
     subtask::{Mode, Subtask},
-    task::{Instance, Task},
+    task::{Instance, Precondition, Task},
 };
 use quorate_net::worker::{Unit, WorkerError};
 use quorate_proto::v1 as pb;
 use session::Session;
+use siphasher::sip::SipHasher13;
 use snapshot::{Snapshot, Values};
 use source::Source;
 use std::{
@@ -88,6 +90,13 @@ impl Target {
         }))
     }
 
+    /// What the names of the subtask's locks begin with. Such a name holds for a whole server, and may have 64 characters.
+    fn lock_prefix(&self) -> String {
+        let Self { task, name, source, .. } = self;
+        let hash = SipHasher13::new().hash(format!("{name}/{source}/{}", task.meta_schema).as_bytes());
+        format!("quorate/{hash:016x}/")
+    }
+
     /// Deletes the subtask's checkpoint, so that it begins anew.
     pub(crate) async fn remove_meta(self: &Arc<Self>) -> Outcome {
         Session::open(self).await?.remove_records().await
@@ -114,6 +123,10 @@ impl Servers for Databases {
     async fn catalog(&self) -> Outcome<Catalog> {
         let mut source = Source::connect(&self.server).await?;
         let catalog = source.catalog(&self.target.rules).await?;
+        if !self.target.task.ignores(Precondition::BinlogDb) {
+            let schemas: Vec<_> = catalog.schemas.iter().map(|(name, _)| name.clone()).collect();
+            source.require_logged(&schemas).await?;
+        }
 
         let mut session = Session::open(&self.target).await?;
         fit::require_no_loop(&mut source, &mut session, &self.target, &catalog.tables).await.map(|()| catalog)
@@ -126,17 +139,31 @@ impl Servers for Databases {
         for table in tables {
             // The snapshot will notice that it was defined anew.
             let Some(layout) = source.layout(table).await? else { continue };
+            if let Some(why) = fit::refusal(&session, table, &layout) {
+                return Err(Error::Permanent(why));
+            }
+
+            // Without a load, the log may yet create it.
             let name = self.target.rules.route(&table.name)?;
+            if self.target.task.ignores(Precondition::TableSchema)
+                || session.text_of_definition(&name).await?.is_none()
+            {
+                continue;
+            }
             let mismatches = fit::mismatches(&source, (table, &layout), &mut session, &name).await?;
             if !mismatches.is_empty() {
-                return Err(Error::Permanent(mismatches.join("; ")));
+                return Err(Error::Permanent(format!("{}; {}", mismatches.join("; "), fit::ADVICE)));
             }
         }
         Ok(())
     }
 
+    async fn end_snapshots(&self) -> Outcome {
+        snapshot::end_earlier(&self.server, &self.target).await
+    }
+
     async fn snapshot(&self) -> Outcome<(Snapshot, Position)> {
-        Snapshot::begin(&self.server, &self.target.rules, self.target.instance.chunk_bytes as usize).await
+        Snapshot::begin(&self.server, &self.target).await
     }
 
     async fn position(&self, text: &str) -> Outcome<Position> {
@@ -184,7 +211,7 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
         mode: mode(assigned.mode()),
         instance: target.instance.clone(),
         rules: target.rules.clone(),
-        allows_rows_in_target: target.task.allows_rows_in_target,
+        allows_rows_in_target: target.task.ignores(Precondition::TargetEmpty),
         order: config::order(assigned)?,
     };
     let meter = Arc::<Meter>::default();

@@ -9,7 +9,7 @@ use super::{
     log::RowsEvent,
     merge::Merger,
     snapshot::Values,
-    sql,
+    sql, tidb,
 };
 use mysql_async::prelude::{FromRow, Queryable as _};
 use quorate_migration::{
@@ -18,7 +18,6 @@ use quorate_migration::{
     name::TableName,
     servers::{self, Expectation, Write},
 };
-use siphasher::sip::SipHasher13;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -43,6 +42,8 @@ pub(super) struct Session {
 impl Session {
     pub(super) async fn open(target: &Arc<Target>) -> Outcome<Self> {
         let connection = Connection::open(&target.endpoint, &target.task.target.session).await?;
+        tidb::require_version(&target.endpoint.name, &connection.settings)?;
+
         Ok(Self { target: Arc::clone(target), connection, tables: BTreeMap::new(), references: None })
     }
 
@@ -86,11 +87,14 @@ impl Session {
         rows.map_err(|error| lasting(self.target.endpoint.refused(&error, query.as_bytes())))
     }
 
-    /// The name of a lane's lock. It holds for the whole server, and may have 64 characters.
+    /// The name of a lane's lock.
     fn lock_name(&self, lane: u32) -> String {
-        let Target { task, name, source, .. } = &*self.target;
-        let hash = SipHasher13::new().hash(format!("{name}/{source}/{}", task.meta_schema).as_bytes());
-        format!("'quorate/{hash:016x}/{lane}'")
+        format!("'{}{lane}'", self.target.lock_prefix())
+    }
+
+    /// Whether the server takes names of tables and schemas that differ only in case for the same.
+    fn folds_names(&self) -> bool {
+        self.connection.settings.get("lower_case_table_names") != Some("0")
     }
 
     pub(super) async fn text_of_definition(&mut self, name: &TableName) -> Outcome<Option<String>> {
@@ -126,7 +130,7 @@ impl Session {
                 Some(rows.map(|(schema, table, column)| (TableName::new(schema, table), column)).collect());
         }
 
-        let folds_names = self.connection.settings.get("lower_case_table_names") != Some("0");
+        let folds_names = self.folds_names();
         let is_it = |parent: &TableName| {
             parent == name
                 || (folds_names && parent.to_string().to_lowercase() == name.to_string().to_lowercase())
@@ -152,6 +156,13 @@ impl Session {
             )));
         }
 
+        let logged = write.rows.charsets.iter().flatten().map(String::as_str);
+        if let Some(why) =
+            tidb::refusal(&self.connection.settings, &table.name, logged.chain(table.layout.charsets()))
+        {
+            return Err(Error::Rejected(why));
+        }
+
         let mut renderer = Renderer::new(write.rows, table, write.expectation)?;
         loop {
             let statements = renderer.next()?;
@@ -165,8 +176,9 @@ impl Session {
     }
 
     /// Sets the variables of a source's session. Returns the statement that sets them back.
-    async fn enter(&mut self, context: &Context) -> Outcome<String> {
-        let assignments = context.assignments(&self.connection.settings, &self.target.task.time_zone)?;
+    async fn enter(&mut self, context: &Context, statement: &str) -> Outcome<String> {
+        let assignments =
+            context.assignments(statement, &self.connection.settings, &self.target.task.time_zone)?;
         let set = Vec::from_iter(assignments.iter().map(|(name, value)| format!("{name} = {value}")));
         self.connection.run(format!("SET {}", set.join(", ")).as_bytes()).await?;
 
@@ -191,6 +203,10 @@ fn bytes(text: &str) -> String {
 
 impl servers::Session<Databases> for Session {
     async fn evict(&mut self) -> Outcome {
+        if self.connection.settings.is_tidb() {
+            return tidb::evict(&mut self.connection, &self.target.lock_prefix()).await;
+        }
+
         let holders = Vec::from_iter(
             (0..=LANES.0).map(|lane| format!("SELECT IS_USED_LOCK({})", self.lock_name(lane))),
         );
@@ -205,6 +221,10 @@ impl servers::Session<Databases> for Session {
     }
 
     async fn hold(&mut self, lane: u32) -> Outcome {
+        if self.connection.settings.is_tidb() {
+            self.run_own(&format!("SET tidb_session_alias = {}", self.lock_name(lane))).await?;
+        }
+
         let query = format!("SELECT GET_LOCK({}, {LANE_SECONDS})", self.lock_name(lane));
         if self.query::<Option<u8>>(&query).await? == [Some(1)] {
             return Ok(());
@@ -216,7 +236,8 @@ impl servers::Session<Databases> for Session {
     }
 
     async fn begin(&mut self) -> Outcome {
-        self.run_own("BEGIN").await
+        // In an optimistic transaction of TiDB, the fence would lock nothing. Other servers see a comment.
+        self.run_own("BEGIN /*T! PESSIMISTIC */").await
     }
 
     async fn commit(&mut self) -> Outcome {
@@ -295,7 +316,7 @@ impl servers::Session<Databases> for Session {
         self.connection.flush().await?;
 
         let Some(context) = context else { return self.connection.run(text.as_bytes()).await };
-        let leave = self.enter(context).await?;
+        let leave = self.enter(context, text).await?;
         let result = self.connection.run(text.as_bytes()).await;
         self.run_own(&leave).await.and(result)
     }
@@ -305,10 +326,11 @@ impl servers::Session<Databases> for Session {
     }
 
     async fn is_empty(&mut self, name: &TableName) -> Outcome<bool> {
+        let fold = if self.folds_names() { "LOWER" } else { "" };
         let within = |table: &str, column: &str| {
+            let schema = sql::text(&name.schema);
             format!(
-                "(SELECT 1 FROM information_schema.{table} WHERE {column} = {} LIMIT 1)",
-                sql::text(&name.schema)
+                "(SELECT 1 FROM information_schema.{table} WHERE {fold}({column}) = {fold}({schema}) LIMIT 1)"
             )
         };
         let query = if name.is_schema() {

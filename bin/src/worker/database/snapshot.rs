@@ -1,7 +1,7 @@
 //! A consistent read of a source, as chunks of SQL.
 
 use super::{
-    Databases, json,
+    Databases, Target, json,
     layout::{self, Column, Kind},
     ranges::{self, Range},
     source::Source,
@@ -20,6 +20,7 @@ use quorate_migration::{
     servers::{self, Chunk, Key, Table},
 };
 use quorate_net::rt::Tasks;
+use siphasher::sip::SipHasher13;
 use tokio::sync::mpsc;
 
 const BEGIN: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT; \
@@ -48,20 +49,23 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) async fn begin(
-        server: &Server,
-        rules: &Rules,
-        chunk_bytes: usize,
-    ) -> Outcome<(Self, Position)> {
+    pub(super) async fn begin(server: &Server, target: &Target) -> Outcome<(Self, Position)> {
         let mut source = Source::connect(server).await?;
+        // By this lock, a later run finds the session. Galera has no such locks, and the load does not depend on it.
+        let mark = format!("DO GET_LOCK({}, {LOCK_SECONDS})", lock_name(target));
+        if let Err(error) = server.endpoint.in_time(source.connection.query_drop(mark)).await {
+            tracing::warn!("a later worker cannot end this snapshot: {error}");
+        }
+
         let position = match source.settings.flavor() {
             Flavor::MariaDb => begin_in_mariadb(&mut source).await?,
-            Flavor::MySql => begin_in_mysql(&mut source, rules).await?,
+            Flavor::MySql => begin_in_mysql(&mut source, &target.rules).await?,
         };
 
         let (tables, mut requests) = mpsc::channel::<(Table, Option<Key>)>(1);
         let (sender, chunks) = mpsc::channel(1);
-        let mut reader = Reader { source: Some(source), chunk_bytes, sender };
+        let mut reader =
+            Reader { source: Some(source), chunk_bytes: target.instance.chunk_bytes as usize, sender };
         let mut task = Tasks::default();
         task.spawn(async move {
             while let Some((table, after)) = requests.recv().await {
@@ -71,6 +75,27 @@ impl Snapshot {
         });
         Ok((Self { tables, chunks, _task: task }, position))
     }
+}
+
+/// The lock that the session of a snapshot holds. Equal tasks may copy one source into several targets.
+fn lock_name(target: &Target) -> String {
+    format!("'{}{:016x}'", target.lock_prefix(), SipHasher13::new().hash(target.endpoint.name.as_bytes()))
+}
+
+/// Ends the session of the subtask's earlier snapshot, if the source still has it and allows that.
+pub(super) async fn end_earlier(server: &Server, target: &Target) -> Outcome {
+    let mut connection = server.endpoint.connect().await?;
+    let end = async {
+        let holder =
+            connection.query_first::<Option<u64>, _>(format!("SELECT IS_USED_LOCK({})", lock_name(target)));
+        let Some(id) = holder.await?.flatten() else { return Ok(()) };
+        connection.query_drop(format!("KILL {id}")).await
+    };
+
+    if let Err(error) = server.endpoint.in_time(end).await {
+        tracing::warn!("an earlier snapshot may still be open: {error}");
+    }
+    Ok(())
 }
 
 fn ended() -> Error {
@@ -100,11 +125,13 @@ async fn begin_in_mysql(source: &mut Source, rules: &Rules) -> Outcome<Position>
     let mut locker = endpoint.connect().await?;
     if !tables.is_empty() {
         let limits = format!("lock_wait_timeout = {LOCK_SECONDS}, wait_timeout = {LOCK_SECONDS}");
-        endpoint
-            .in_time(
-                locker.query_drop(format!("SET NAMES utf8mb4, {limits}; LOCK TABLES {}", tables.join(", "))),
-            )
-            .await?;
+        let lock = format!("SET NAMES utf8mb4, {limits}; LOCK TABLES {}", tables.join(", "));
+        endpoint.in_time(locker.query_drop(lock)).await.map_err(|error| match error {
+            Error::Transient(why) => {
+                Error::Transient(format!("the snapshot could not lock its tables: {why}"))
+            }
+            other => other,
+        })?;
     }
     endpoint.in_time(source.connection.query_drop(BEGIN)).await?;
     let status = endpoint.in_time(source.connection.query_first(source.settings.status_query())).await?;

@@ -1,6 +1,6 @@
 //! Asks a source for its tables and its positions.
 
-use super::layout::{self, Layout, Status};
+use super::layout::{self, Column, Layout, Status};
 use crate::worker::{
     Position as FilePosition,
     endpoint::from_worker,
@@ -22,6 +22,9 @@ const READING: &str = "SET NAMES utf8mb4, character_set_results = binary, time_z
     sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, \
     net_write_timeout = 3600, wait_timeout = 604800 /*M!100102 , max_statement_time = 0 */ \
     /*!50708 , max_execution_time = 0 */";
+
+/// Without this, MySQL hides the primary keys that it has generated, which its log has all the same.
+const SHOWS_GENERATED_KEYS: &str = "show_gipk_in_create_table_and_information_schema";
 
 /// Sets a session of either server up for reading rows.
 pub(super) async fn set_up_reading(connection: &mut Conn) -> mysql_async::Result<()> {
@@ -47,6 +50,13 @@ impl Source {
     pub(super) async fn connect(server: &Server) -> Outcome<Self> {
         let (mut connection, settings) = server.connect().await.map_err(from_worker)?;
         server.endpoint.in_time(set_up_reading(&mut connection)).await?;
+        if settings.get(SHOWS_GENERATED_KEYS) == Some("OFF") {
+            server
+                .endpoint
+                .in_time(connection.query_drop(format!("SET {SHOWS_GENERATED_KEYS} = ON")))
+                .await?;
+        }
+
         Ok(Self { server: server.clone(), connection, settings })
     }
 
@@ -105,11 +115,25 @@ impl Source {
         let Some(definition) = definition.map_err(|error| self.failed(&error))? else { return Ok(None) };
         let layout = layout.map_err(|error| self.failed(&error))?;
 
-        let with_counter = String::from_utf8(definition).unwrap_or_default();
+        let hides_members =
+            |column: &Column| column.members.contains('?') && column.collation.starts_with("utf8mb4");
+        let loss = if str::from_utf8(&definition).is_err() {
+            Some("its definition has bytes that are no text")
+        } else {
+            let loss = "an ENUM or a SET has a \"?\", which the server also prints for an emoji";
+            layout.columns.iter().any(hides_members).then_some(loss)
+        };
+
+        let with_counter = String::from_utf8_lossy(&definition).into_owned();
         let definition = layout::without_counter(&with_counter);
-        let keys = foreign_keys(&definition, &name.schema).filter(|_| !definition.is_empty());
+        let keys = foreign_keys(&definition, &name.schema);
         if keys.is_none() {
-            obstacle.get_or_insert_with(|| "its definition is not understood, or is no UTF-8".to_owned());
+            obstacle.get_or_insert_with(|| "its definition is not understood".to_owned());
+        }
+        if layout.has_hashed_key && self.settings.get("binlog_row_metadata") != Some("FULL") {
+            let why =
+                "the log has a hidden column for its long unique key, so it needs binlog_row_metadata=FULL";
+            obstacle.get_or_insert_with(|| why.to_owned());
         }
 
         let mut cascades = keys.unwrap_or_default();
@@ -120,7 +144,8 @@ impl Source {
 
         let has_cascading_key = cascades.iter().any(changes_key);
         let cascade_parents = cascades.into_iter().map(|it| it.parent).collect();
-        let table = Table { name, definition, created, key, has_cascading_key, cascade_parents, obstacle };
+        let table =
+            Table { name, definition, created, key, has_cascading_key, cascade_parents, loss, obstacle };
         Ok(Some(Described { table, layout, with_counter }))
     }
 
@@ -135,10 +160,57 @@ impl Source {
         Ok(self.table(status).await?.filter(|found| found.table == *table).map(|found| found.layout))
     }
 
+    /// Fails if the server changes these schemas without logging that.
+    pub(super) async fn require_logged(&mut self, schemas: &[TableName]) -> Outcome {
+        let status = self.first_row(self.settings.status_query()).await?;
+        let [only, ignored] = ["Binlog_Do_DB", "Binlog_Ignore_DB"]
+            .map(|name| status.as_ref().map(|row| layout::field(row, name)).unwrap_or_default());
+        let has = |list: &str, name: &TableName| list.split(',').any(|it| it == name.schema);
+        let is_left_out =
+            |name: &&TableName| if only.is_empty() { has(&ignored, name) } else { !has(&only, name) };
+
+        let why = match schemas.iter().find(is_left_out) {
+            Some(schema) => format!("its binlog-do-db or binlog-ignore-db leaves {schema} out of its log"),
+            None if self.replicates_unlogged().await? => {
+                "it is a replica, and log_slave_updates is OFF".to_owned()
+            }
+            None => return Ok(()),
+        };
+        Err(Error::Permanent(format!(
+            "{} would not log all changes: {why}; if none are lost so, add binlog_db to ignore-checking-items",
+            self.server.endpoint.name
+        )))
+    }
+
+    /// Whether the server applies another server's changes, and does not log them.
+    async fn replicates_unlogged(&mut self) -> Outcome<bool> {
+        if ["log_replica_updates", "log_slave_updates"]
+            .iter()
+            .all(|name| self.settings.get(name) != Some("OFF"))
+        {
+            return Ok(false);
+        }
+
+        // MariaDB's `SHOW REPLICA STATUS` needs a right of its own.
+        let (query, column) =
+            if self.settings.flavor() == Flavor::MySql && self.settings.is_at_least([8, 0, 22]) {
+                ("SHOW REPLICA STATUS", "Replica_SQL_Running")
+            } else {
+                ("SHOW GLOBAL STATUS LIKE 'Slave_running'", "Value")
+            };
+        Ok(self
+            .first_row(query)
+            .await?
+            .is_some_and(|row| ["Yes", "ON"].contains(&&*layout::field(&row, column))))
+    }
+
+    async fn first_row(&mut self, query: &str) -> Outcome<Option<Row>> {
+        self.server.endpoint.in_time(self.connection.query_first(query)).await
+    }
+
     /// The position at which the log ends.
     pub(super) async fn end(&mut self) -> Outcome<Position> {
-        let status =
-            self.server.endpoint.in_time(self.connection.query_first(self.settings.status_query())).await?;
+        let status = self.first_row(self.settings.status_query()).await?;
         self.position_in(status.as_ref()).await
     }
 

@@ -274,7 +274,7 @@ impl Verifier {
 /// How the rows of a target's table and of its sources are read, so that equal values give equal bytes.
 struct Comparison<'a> {
     sides: &'a [Side],
-    /// The stored columns of the first source.
+    /// The columns of the first source, except those that are computed when they are read.
     columns: Vec<&'a Column>,
     /// Its key, if all sides order it alike. Otherwise empty.
     key: Vec<&'a Column>,
@@ -287,7 +287,7 @@ struct Comparison<'a> {
 impl<'a> Comparison<'a> {
     fn of(sides: &'a [Side]) -> Result<Self, String> {
         let first = &sides[0].layout;
-        let columns = first.stored();
+        let columns = Vec::from_iter(first.columns.iter().filter(|column| !column.is_virtual));
         let mut key = first.key();
         let place = |part: &&Column| columns.iter().position(|column| column.name == part.name);
         let naming = if key.is_empty() {

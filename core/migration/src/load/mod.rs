@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 
 /// Loads what the target still lacks.
 pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
+    servers.end_snapshots().await?;
     plan::create_tables(writer).await?;
 
     // Definitions are not part of a snapshot. They are its own if they are the same before and after it.
@@ -32,6 +33,9 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
 
     if writer.checkpoint.position.is_some() {
         sync::follow(servers, subtask, writer, Some(&position)).await?;
+    } else if catalog.schemas.is_empty() {
+        let why = "the task takes no schema that the source's user can see: check block-allow-list, and the right SELECT";
+        return Err(Error::Permanent(why.to_owned()));
     }
     let records = plan::prepare(subtask, writer, &again).await?;
     let checkpoint =
@@ -51,9 +55,11 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
 /// Begins a task without a load, at the position that it names.
 pub(crate) async fn omit<S: Servers>(servers: &S, subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
     let position = servers.position("").await?;
+    let catalog = servers.catalog().await?;
+    servers.require_fit(&Vec::from_iter(&catalog.tables)).await?;
 
     let mut records = Vec::new();
-    for Table { name, .. } in servers.catalog().await?.tables {
+    for Table { name, .. } in catalog.tables {
         records.push(TableRecord {
             target: subtask.rules.route(&name)?,
             name,

@@ -28,20 +28,26 @@ pub(super) async fn prepare<S: Servers>(
     catalog: &Catalog,
 ) -> Outcome<Vec<TableRecord>> {
     let mut records = Vec::new();
-    for table in catalog.tables.iter().filter(|table| !writer.tables.contains_key(&table.name)) {
+    let unplanned = catalog.tables.iter().filter(|table| !writer.tables.contains_key(&table.name));
+    for table in Vec::from_iter(unplanned) {
         if let Some(why) = table.refusal(&subtask.rules) {
             return Err(Error::Permanent(why));
+        }
+
+        let target = subtask.rules.route(&table.name)?;
+        if let Some(loss) = table.loss
+            && writer.session().definition(&target).await?.is_none()
+        {
+            return Err(Error::Permanent(format!(
+                "{}: {loss}; create {target} yourself, and resume",
+                table.name
+            )));
         }
 
         let definition = catalog.with_counters.get(&table.name).unwrap_or(&table.definition);
         let statement = Statement::parse(definition, &table.name.schema, Dialect::default());
         let state = TableState::Planned(statement.rewritten(|name| subtask.rules.route(name))?);
-        records.push(TableRecord {
-            name: table.name.clone(),
-            target: subtask.rules.route(&table.name)?,
-            state,
-            rows: 0,
-        });
+        records.push(TableRecord { name: table.name.clone(), target, state, rows: 0 });
     }
     if !subtask.allows_rows_in_target {
         require_empty(writer, &records).await?;

@@ -301,7 +301,13 @@ impl Caller {
                 )
             }
             TaskCall::Start | TaskCall::Stop => {
-                shapes::absent(body, &["remove_meta", "start_time"])?;
+                shapes::absent(body, &["start_time"])?;
+                shapes::absent(body, &["remove_meta"]).map_err(|refusal| {
+                    let advice =
+                        "delete the task's rows from quorate_records in the target's meta schema instead";
+                    Status::invalid_argument(format!("{}; {advice}", refusal.message()))
+                })?;
+
                 let action =
                     if matches!(call, TaskCall::Start) { StageAction::Resume } else { StageAction::Pause };
 

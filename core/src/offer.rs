@@ -12,6 +12,8 @@ pub const OPTIONS: &str = "quorate/options";
 pub const UNENFORCED: &str = "quorate/unenforced";
 /// The label that names the bucket in which an executor keeps resources.
 pub const STORE: &str = "quorate/store";
+/// The label with the range of user ids that an executor gives its tasks; absent if they run as the executor's own user.
+pub const TASK_USERS: &str = "quorate/task-users";
 const AMOUNT_OF: &str = "quorate/has/";
 
 /// Thousandths of a processor.

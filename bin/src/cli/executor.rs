@@ -241,7 +241,7 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
         }));
     }
 
-    let mut table = Table::new(["ID", "NAME", "ADDRESS", "SLOTS", "USED", "LABELS", "STATE"]);
+    let mut table = Table::new(["ID", "NAME", "ADDRESS", "SLOTS", "USED", "LABELS", "STATE", "ISOLATED"]);
     for status in executors {
         let state = records::executor_state(&status).to_owned();
         let executor = status.executor.unwrap_or_default();
@@ -249,6 +249,8 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
             .iter()
             .map(|pair| format!("{}={}", pair.name, pair.value))
             .collect();
+        let is_isolated = executor.label(offer::TASK_USERS).is_some();
+
         table.row([
             executor.id.to_string(),
             executor.name,
@@ -257,6 +259,7 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
             status.slots_used.to_string(),
             labels.join(","),
             state,
+            if is_isolated { "yes" } else { "no" }.to_owned(),
         ]);
     }
 
@@ -271,6 +274,7 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
             none(),
             none(),
             state.to_owned(),
+            none(),
         ]);
     }
     table.print()
@@ -299,6 +303,11 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
             unenforced.unwrap_or_default()
         )))?;
     }
+
+    output::line(&output::harmless(&match executor.label(offer::TASK_USERS) {
+        Some(ids) => format!("its tasks run as users of their own: {ids}"),
+        None => "its tasks run as its own user, and can read its key and each other's secrets".to_owned(),
+    }))?;
 
     if executor.drain != 0 || executor.unable != 0 {
         let why = match executor.unable {

@@ -34,7 +34,9 @@ impl Role for AgentRole {
         Key { name: "labels", flag: "labels", variable: "QUORATE_LABELS", value: "LIST", help: "Labels of this executor: zone=a,disk=fast" },
         Key { name: "resources", flag: "resources", variable: "QUORATE_RESOURCES", value: "LIST", help: "What its tasks may take together: cpu=4,memory=8GiB,gpu=1 [default: the machine's processors and memory]" },
         Key { name: "cgroup", flag: "cgroup", variable: "QUORATE_CGROUP", value: "GROUP", help: "Where processors and memory are enforced: auto (the control group that systemd delegates), off, or the path of a group for it alone [default: auto]" },
-        Key { name: "secrets_dir", flag: "secrets-dir", variable: "QUORATE_SECRETS_DIR", value: "DIRECTORY", help: "The files that secrets of jobs refer to; every job can ask for each" },
+        Key { name: "secrets_dir", flag: "secrets-dir", variable: "QUORATE_SECRETS_DIR", value: "DIRECTORY", help: "The files that secrets of jobs refer to; with task_users, those in a folder are only for the project of that name" },
+        Key { name: "task_users", flag: "task-users", variable: "QUORATE_TASK_USERS", value: "RANGE", help: "User ids that nobody else has, such as 1900000000-1900065535: each task runs as one of them; needs root or capabilities [default: off, tasks run as the executor's user]" },
+        Key { name: "project_users", flag: "project-users", variable: "QUORATE_PROJECT_USERS", value: "LIST", help: "With task_users: projects whose tasks run as a user of this machine instead, as reports=etl,web=www-data:ssl-cert" },
         Key { name: "s3.url", flag: "s3-url", variable: "QUORATE_S3_URL", value: "URL", help: "The bucket for resources of job types, https://HOST/BUCKET/PREFIX; its keys are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" },
         Key { name: "s3.region", flag: "s3-region", variable: "QUORATE_S3_REGION", value: "NAME", help: "The region of that bucket [default: us-east-1]" },
         Key { name: "executor.heartbeat", flag: "executor-heartbeat", variable: "QUORATE_EXECUTOR_HEARTBEAT", value: "DURATION", help: "Time between two heartbeats to the masters [default: 500ms]" },
@@ -98,6 +100,8 @@ impl AgentSettings {
             tls: TlsSettings::resolve(layer)?,
             logs: Logs::resolve(layer)?,
         };
+
+        super::task_users::require_private(&settings.host, layer)?;
 
         let insecure = layer.read("insecure", false, parse_bool)?;
         check_loopback(layer, "listen", &settings.listen, insecure)?;

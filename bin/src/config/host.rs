@@ -80,6 +80,8 @@ pub(super) fn resolve(layer: &Layer) -> Result<HostConfig, Failure> {
             .map_err(|error| format!("{text} cannot be read: {error}"))
     })?;
 
+    host.users = super::task_users::resolve(layer)?;
+
     let region = layer.read("s3.region", "us-east-1".to_owned(), |text| Ok(text.to_owned()))?;
     host.object_store = layer.read("s3.url", None, |url| ObjectStore::new(url, &region).map(Some))?;
     Ok(host)

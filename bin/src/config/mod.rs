@@ -17,6 +17,7 @@ mod paths;
 pub(crate) mod pod;
 pub(crate) mod reader;
 pub(crate) mod server;
+mod task_users;
 pub(crate) mod tls;
 pub(crate) mod values;
 

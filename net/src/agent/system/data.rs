@@ -17,9 +17,9 @@ use rustix::{
     io::Errno,
 };
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, DirBuilder, File, OpenOptions, Permissions},
     io::{self, Read as _, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
@@ -37,6 +37,8 @@ const LOST_AND_FOUND: &str = "lost+found";
 const ID_BITS: u32 = 48;
 const PRIVATE_DIRECTORY: u32 = 0o700;
 const PRIVATE_FILE: u32 = 0o600;
+/// The right of other users to pass through a directory, without listing it.
+const OTHERS_PASS: u32 = 0o001;
 
 /// A data directory that this process has locked.
 #[derive(Debug)]
@@ -95,6 +97,28 @@ impl DataDirectory {
 
     pub(super) fn resources(&self) -> PathBuf {
         self.path.join("job-resources")
+    }
+
+    /// Lets tasks of other users pass through to their working directories, and closes all else to them.
+    pub(super) fn admit_tasks(&self) -> io::Result<()> {
+        for directory in [self.output(), self.resources(), self.path.join(TRASH)] {
+            fs::create_dir_all(&directory)?;
+            make_private(&directory)?;
+        }
+
+        let mode = |path: &Path| fs::metadata(path).map(|found| found.permissions().mode());
+        for directory in [&self.path, &self.path.join(WORK)] {
+            fs::set_permissions(directory, Permissions::from_mode(mode(directory)? | OTHERS_PASS))?;
+        }
+
+        let is_closed = |above: &&Path| mode(above).is_ok_and(|mode| mode & OTHERS_PASS == 0);
+        if let Some(closed) = self.path.ancestors().find(is_closed) {
+            tracing::warn!(
+                directory = %closed.display(),
+                "tasks cannot pass through this, so they reach their own files only by relative paths"
+            );
+        }
+        Ok(())
     }
 
     pub(super) fn work(&self) -> WorkDirectories {
@@ -161,6 +185,11 @@ pub(super) fn make_place(directory: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => fs::create_dir_all(directory),
         made => made,
     }
+}
+
+/// Closes a directory to all but its owner.
+pub(super) fn make_private(directory: &Path) -> io::Result<()> {
+    fs::set_permissions(directory, Permissions::from_mode(PRIVATE_DIRECTORY))
 }
 
 /// Creates the data directory so that only its owner may look into it. To let others in, change the mode of this one
@@ -352,7 +381,7 @@ fn clear_attempts(work: &Path) {
 mod tests {
     use super::*;
     use quorate_core::types::{Epoch, TaskKey};
-    use std::os::unix::fs::{PermissionsExt as _, symlink};
+    use std::os::unix::fs::symlink;
 
     struct Place(PathBuf);
 

@@ -3,6 +3,7 @@
 use super::{
     cgroups::{self, CgroupChoice},
     object_store::ObjectStore,
+    users::TaskUsers,
 };
 use crate::agent::error::AgentError;
 use quorate_core::offer::{self, CPU, MEMORY};
@@ -23,6 +24,8 @@ pub struct HostConfig {
     pub secrets: Option<PathBuf>,
     /// Where the resources `/s3/...` are.
     pub object_store: Option<ObjectStore>,
+    /// As which users tasks run. `None`: as the executor's own, so that they can read all that it can.
+    pub users: Option<TaskUsers>,
 }
 
 impl HostConfig {
@@ -54,7 +57,26 @@ impl HostConfig {
                 labels.push(pb::Pair { name: offer::UNENFORCED.to_owned(), value: why.clone() });
             }
         }
+
+        labels.extend(self.users_label()?);
         Ok((cgroup.ok(), labels))
+    }
+
+    /// Checks the users of tasks, and returns the label that tells the masters of them.
+    fn users_label(&self) -> Result<Option<pb::Pair>, AgentError> {
+        let Some(users) = &self.users else {
+            tracing::warn!(
+                "tasks run as the executor's user, and can read its key and each other's secrets: task_users keeps them apart"
+            );
+            return Ok(None);
+        };
+
+        let refused = |why| AgentError::System { source: io::Error::other(format!("task_users: {why}")) };
+        users.check().map_err(refused)?;
+
+        let ids = format!("{}-{}", users.ids.start(), users.ids.end());
+        tracing::info!(ids, "tasks run as users of their own");
+        Ok(Some(pb::Pair { name: offer::TASK_USERS.to_owned(), value: ids }))
     }
 }
 

@@ -43,6 +43,18 @@ pub(super) fn provide(
     Ok(variables)
 }
 
+/// Refuses the files of secrets in another project's folder. Files outside of any folder are for all jobs.
+pub(super) fn require_own_secrets(options: &pb::JobOptions) -> Result<(), ProcessEvent> {
+    for pb::Secret { file, .. } in &options.secrets {
+        if let Some((folder, _)) = file.split_once('/')
+            && folder != options.placement().project
+        {
+            return Err(not_started(false, format!("secret {file}: it is only for the project {folder}")));
+        }
+    }
+    Ok(())
+}
+
 /// Returns a secret's value: the one that came with the job, or the content of a file in the directory of secrets.
 fn value(
     pb::Secret { key, file, value, .. }: &pb::Secret,

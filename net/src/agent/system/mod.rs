@@ -3,6 +3,7 @@
 mod address;
 mod cgroups;
 mod data;
+mod environment;
 mod fault;
 mod files;
 mod guard;
@@ -13,6 +14,7 @@ mod object_store;
 mod process;
 mod remove;
 mod run;
+mod users;
 
 pub use address::own_address;
 pub use cgroups::CgroupChoice;
@@ -21,3 +23,4 @@ pub use host::HostConfig;
 pub use object_store::ObjectStore;
 pub use remove::{Left, remove_tree};
 pub use run::{AgentRuntimeConfig, run_agent, run_agent_on, run_agent_with};
+pub use users::{Account, TaskUsers};

@@ -2,17 +2,18 @@
 
 use super::{
     cgroups::{self, Group},
-    data::{WorkDirectories, make_place},
+    data::{WorkDirectories, make_place, make_private},
+    environment::{Environment, port},
     fault::{is_of_the_machine, not_started},
-    guard::{GuardCommand, Report, Terms, groups_in_session},
+    guard::{GuardCommand, Report, Terms, groups_in_session, user},
     health, inputs,
+    users::{TaskUser, UserPool},
 };
 use crate::{
     agent::{
         clock,
         machine::{Attempt, Guard, Machine, Order, Output},
     },
-    engine::{ADDRESS_VARIABLE, TOKEN_VARIABLE},
     limits::{LAST_OUTPUT, START_ALONE},
     rt::lock,
 };
@@ -24,7 +25,14 @@ use quorate_core::{
 };
 use quorate_proto::v1 as pb;
 use rustix::process::{Pid, Signal, kill_process_group};
-use std::{ffi::OsString, io, path::PathBuf, process::Stdio, sync::Mutex, time::Duration};
+use std::{
+    ffi::OsString,
+    io,
+    path::PathBuf,
+    process::Stdio,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::{
     fs,
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -32,9 +40,6 @@ use tokio::{
     task::{JoinHandle, JoinSet},
     time::timeout,
 };
-
-/// The variables that a clean environment inherits from the executor's.
-const INHERITED: [&str; 3] = ["PATH", "LANG", "TZ"];
 
 /// What the processes of all attempts are started with.
 pub(super) struct Processes {
@@ -46,6 +51,7 @@ pub(super) struct Processes {
     pub(super) open_files: Option<u64>,
     pub(super) cgroup: Option<PathBuf>,
     pub(super) secrets: Option<PathBuf>,
+    pub(super) users: Option<Arc<UserPool>>,
     /// Variables that no task inherits.
     pub(super) withheld: &'static [&'static str],
 }
@@ -57,6 +63,8 @@ pub(super) struct Workplace {
     secrets: Vec<(String, OsString)>,
     /// Its control group, if it has limits that are enforced.
     group: Option<Group>,
+    /// The user that it runs as, unless that is the executor's.
+    user: Option<TaskUser>,
 }
 
 /// A running guard. Dropping it closes the guard's stdin, which kills the attempt.
@@ -80,19 +88,28 @@ impl Machine for Processes {
 
     async fn prepare(&self, attempt: &Attempt) -> Result<Workplace, ProcessEvent> {
         let directory = self.prepare_directory(attempt).await?;
-        let Some(options) = attempt.specification.options.clone() else {
+        let options = attempt.specification.options().clone();
+        let user = self.user(&options)?;
+        if attempt.specification.options.is_none() && user.is_none() {
             return Ok(Workplace { directory, ..Workplace::default() });
-        };
+        }
 
         let secrets = self.secrets.clone();
         let cgroup = self.cgroup.clone();
         let id = attempt.id.clone();
+        let is_own_directory = attempt.specification.working_directory.is_empty();
         let prepared = tokio::task::spawn_blocking(move || {
+            let owner = user.as_ref().map(|it| it.account).filter(|_| is_own_directory);
+            let failed = |error| not_started(true, format!("{}: {error}", directory.display()));
+
+            owner.map_or(Ok(()), |_| make_private(&directory)).map_err(failed)?;
             let secrets = inputs::provide(&options, &directory, secrets.as_deref())?;
+            owner.map_or(Ok(()), |owner| owner.take_over(&directory)).map_err(failed)?;
+
             let group =
                 cgroup.map_or(Ok(None), |below| Group::create(&below, &id, &options.placement().resources));
             let group = group.map_err(|error| not_started(true, format!("its control group: {error}")))?;
-            Ok(Workplace { directory, secrets, group })
+            Ok(Workplace { directory, secrets, group, user })
         });
         prepared.await.map_err(|error| not_started(true, error.to_string()))?
     }
@@ -172,6 +189,15 @@ impl Processes {
         while removals.join_next().await.is_some() {}
     }
 
+    /// The user of a new attempt, if tasks run as others. The job may then have only its own project's files of secrets.
+    fn user(&self, options: &pb::JobOptions) -> Result<Option<TaskUser>, ProcessEvent> {
+        let Some(users) = &self.users else { return Ok(None) };
+        inputs::require_own_secrets(options)?;
+
+        let user = users.take(&options.placement().project);
+        user.map(Some).ok_or_else(|| not_started(true, "all ids of its task_users are in use".to_owned()))
+    }
+
     async fn prepare_directory(&self, attempt: &Attempt) -> Result<PathBuf, ProcessEvent> {
         let stated = &attempt.specification.working_directory;
         if stated.is_empty() {
@@ -198,39 +224,29 @@ impl Processes {
     /// Builds the command that runs `argv` under a guard, in the attempt's directory and environment.
     fn command(&self, attempt: &Attempt, workplace: &Workplace, argv: &[String], deadline: Time) -> Command {
         let terms = Terms { deadline, files: self.open_files, is_attached: false };
-        let task = &attempt.id.task;
         let mut command = Command::new(&self.guard.program);
         // The name in process lists. It differs from the program's, so that killing by that name does not end guards.
         command.arg0("executor:");
         command.args(&self.guard.arguments).arg(terms.text()).args(argv);
 
-        if attempt.specification.options.as_ref().is_some_and(|options| !options.inherit_environment) {
-            command.env_clear().env("HOME", &workplace.directory);
-            command.envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
-        }
-        // The password may have been set for the command line, in the shell that started the executor.
-        command.env_remove("QUORATE_PASSWORD");
-        self.withheld.iter().for_each(|name| _ = command.env_remove(name));
+        let mut environment = Environment::inherited(attempt, self.withheld);
+        environment.set_home(attempt, &workplace.directory, workplace.user.is_some());
+        environment.add_own(attempt, &workplace.secrets);
 
-        command.envs(attempt.specification.environment.iter().map(|pair| (&pair.name, &pair.value)));
-        command
-            .envs(workplace.secrets.iter().cloned())
-            .envs(
-                attempt
-                    .broker
-                    .iter()
-                    .flat_map(|it| [(ADDRESS_VARIABLE, &it.address), (TOKEN_VARIABLE, &it.token)]),
-            )
-            .envs((port(attempt) != 0).then(|| ("PORT", port(attempt).to_string())))
-            .env_remove(cgroups::VARIABLE)
-            .env("QUORATE_JOB", task.job.as_str())
-            .env("QUORATE_TASK", task.number.to_string())
-            .env("QUORATE_EPOCH", attempt.id.epoch.to_string())
-            .env("QUORATE_EXECUTOR", attempt.executor.to_string())
-            .current_dir(&workplace.directory)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        command.env_clear().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let Some(TaskUser { account, .. }) = &workplace.user else {
+            command.envs(environment.0).env_remove(cgroups::VARIABLE).env_remove(user::ACCOUNT);
+            command.current_dir(&workplace.directory);
+            return command;
+        };
+
+        command.envs(environment.0.iter().map(|(name, value)| (user::wrapped(name), value)));
+        command.env(user::ACCOUNT, format!("{}:{}", account.user, account.group));
+        if attempt.specification.working_directory.is_empty() {
+            command.current_dir(&workplace.directory);
+        } else {
+            command.env(user::DIRECTORY, &workplace.directory);
+        }
         command
     }
 }
@@ -259,12 +275,6 @@ impl Guard for RunningGuard {
             Report::Unable { message } => not_started(true, message),
         })
     }
-}
-
-/// The task's own port; 0 if it has none.
-fn port(attempt: &Attempt) -> u32 {
-    let first = attempt.specification.options().first_port;
-    if first == 0 { 0 } else { first.saturating_add(attempt.id.task.number) }
 }
 
 /// Assigns the blame for a guard that could not be spawned. The guard is started with the job's arguments and directory: an

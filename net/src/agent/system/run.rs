@@ -2,7 +2,7 @@
 
 use super::{
     data::DataDirectory, files::LocalFiles, guard::GuardCommand, host::HostConfig, object_store,
-    process::Processes,
+    process::Processes, users::UserPool,
 };
 use crate::{
     agent::{
@@ -88,6 +88,10 @@ pub async fn run_agent_on<M: MasterLink>(
     config.agent.directory = data.id();
 
     let (cgroup, labels) = host.prepare()?;
+    if host.users.is_some() {
+        data.admit_tasks().map_err(|source| AgentError::Data { path: config.data.clone(), source })?;
+    }
+
     let withheld = if host.object_store.is_some() { object_store::KEYS } else { &[] };
     config.agent.labels.retain(|own| labels.iter().all(|label| label.name != own.name));
     config.agent.labels.extend(labels);
@@ -111,6 +115,7 @@ pub async fn run_agent_on<M: MasterLink>(
         open_files,
         cgroup,
         secrets: host.secrets,
+        users: host.users.map(|users| UserPool::new(users, rt::random() as u32)),
         withheld,
     });
     let parts = ExecutorParts {

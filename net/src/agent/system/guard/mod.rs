@@ -5,6 +5,7 @@ mod descendants;
 mod guarded;
 mod protocol;
 mod signals;
+pub(super) mod user;
 
 pub use command::GuardCommand;
 pub(super) use descendants::groups_in_session;
@@ -43,7 +44,8 @@ const REAP_SECONDS: i64 = 1;
 /// The deadline is in nanoseconds of `CLOCK_BOOTTIME`; FILES is how many files the task may have open. Orders arrive on stdin,
 /// reports leave on stdout, and the task writes both its outputs to the guard's stderr. The guard kills everything below it
 /// when stdin closes, when the deadline passes, when it is told to, and when the task's first process has ended without being
-/// asked to; it sends its last report when nothing is left. The task inherits the guard's environment and working directory.
+/// asked to; it sends its last report when nothing is left. The task inherits the guard's environment and working directory,
+/// unless it runs as another user.
 /// After `@DEADLINE`, stdin is a socket that takes the reports as well, and the task has the guard's stdout.
 ///
 /// Must run in a process of its own with one thread: it reaps every child that it has. Exit code 0 if the task was
@@ -112,6 +114,7 @@ impl Guard {
         // The task must begin in its control group, and the guard must not stay there: it would be throttled and killed with it.
         let group = std::env::var_os(cgroups::VARIABLE).map(std::path::PathBuf::from);
         group.as_deref().map_or(Ok(()), cgroups::join).map_err(unable)?;
+        user::switch(&mut command).map_err(unable)?;
         let child = spawn(command.env_remove(cgroups::VARIABLE), terms.is_attached);
         if let Some(Err(error)) = group.as_deref().map(cgroups::leave) {
             descendants::kill_all(&mut |_, _| {});

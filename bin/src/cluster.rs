@@ -239,6 +239,7 @@ pub(crate) async fn run_executor(
     )?;
 
     let label = |(name, value): &(String, String)| pb::Pair { name: name.clone(), value: value.clone() };
+    let dedications = settings.projects.iter().map(|project| quorate_core::offer::dedication(project));
     let listen = resolve(&settings.listen)?;
     let address = match &settings.advertise {
         Some(address) => address.clone(),
@@ -250,7 +251,7 @@ pub(crate) async fn run_executor(
             name: settings.name.clone(),
             address,
             slots: settings.slots,
-            labels: settings.labels.iter().map(label).collect(),
+            labels: settings.labels.iter().map(label).chain(dedications).collect(),
             heartbeat: settings.heartbeat,
             lease: settings.lease,
             ..AgentConfig::default()

@@ -5,10 +5,12 @@
 use crate::{
     config::LeaseTimes,
     level::{
-        FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL,
+        DEDICATED_LEVEL, FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL,
+        USERS_LEVEL,
     },
     limits::{CANCEL_TIMEOUT_MS, LARGE_REQUEST_BYTES, REQUEST_BYTES, SESSION_TTL_MS, TIMESTAMPS},
     mark::{self, CoverageMark},
+    offer,
     refuse::invalid,
     types::{
         AttemptId, ClusterTime, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId,
@@ -446,6 +448,9 @@ impl Command {
             Self::OpenSession { .. } => profile(FIRST_LEVEL, Client),
             Self::Put { .. } | Self::CompareAndSet { .. } | Self::SubmitJob { .. } => {
                 Profile { grows: true, ..profile(FIRST_LEVEL, Session) }
+            }
+            Self::RegisterExecutor { request, .. } if offer::is_dedicated(request.labels.as_slice()) => {
+                profile(DEDICATED_LEVEL, Session)
             }
             Self::Delete { .. }
             | Self::RegisterExecutor { .. }

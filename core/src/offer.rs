@@ -14,6 +14,9 @@ pub const UNENFORCED: &str = "quorate/unenforced";
 pub const STORE: &str = "quorate/store";
 /// The label with the range of user ids that an executor gives its tasks; absent if they run as the executor's own user.
 pub const TASK_USERS: &str = "quorate/task-users";
+/// With a project's name after it, a label of an executor that gets only the jobs of the projects that it names so. Masters that
+/// would ignore the label refuse it, for the `=` in its name.
+pub const PROJECT: &str = "quorate/project=";
 const AMOUNT_OF: &str = "quorate/has/";
 
 /// Thousandths of a processor.
@@ -39,6 +42,29 @@ pub fn amounts(executor: &pb::Executor) -> impl Iterator<Item = (&str, u64)> {
         .iter()
         .filter_map(|it| Some((it.name.strip_prefix(AMOUNT_OF)?, it.value.parse().ok()?)));
     all.filter(|(name, amount)| *name != SLOTS && (1..=AMOUNT).contains(amount))
+}
+
+/// The label that dedicates an executor to a project.
+#[must_use]
+pub fn dedication(project: &str) -> pb::Pair {
+    pb::Pair { name: format!("{PROJECT}{project}"), value: String::new() }
+}
+
+/// The projects to which these labels dedicate an executor; none if it takes all jobs.
+pub fn projects(labels: &[pb::Pair]) -> impl Iterator<Item = &str> {
+    labels.iter().filter_map(|label| label.name.strip_prefix(PROJECT))
+}
+
+/// Whether these labels dedicate an executor to projects. No other label has a `=` in its name.
+#[must_use]
+pub const fn is_dedicated(mut labels: &[pb::Pair]) -> bool {
+    while let [label, others @ ..] = labels {
+        if let Some((_, [b'=', ..])) = label.name.as_bytes().split_at_checked(PROJECT.len() - 1) {
+            return true;
+        }
+        labels = others;
+    }
+    false
 }
 
 /// Formats an amount of a resource as people write it.

@@ -304,6 +304,10 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
         )))?;
     }
 
+    let projects = Vec::from_iter(offer::projects(&executor.labels));
+    if !projects.is_empty() {
+        output::line(&format!("it takes only the jobs of these projects: {}", projects.join(", ")))?;
+    }
     output::line(&output::harmless(&match executor.label(offer::TASK_USERS) {
         Some(ids) => format!("its tasks run as users of their own: {ids}"),
         None => "its tasks run as its own user, and can read its key and each other's secrets".to_owned(),

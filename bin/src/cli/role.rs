@@ -27,7 +27,11 @@ Examples:
     quorate role grant web readwrite keys web/
     quorate role grant web readwrite jobs web-
   Let it see all executors:
-    quorate role grant web read executors";
+    quorate role grant web read executors
+  Let the executors of the role edge have these labels and no others, and get only the jobs of the project web:
+    quorate role grant edge write agents label:pool=edge
+    quorate role grant edge write agents 'label:zone=*'
+    quorate role grant edge write agents project:web";
 
 const MODES: [(&str, Type); 3] =
     [("read", Type::Read), ("write", Type::Write), ("readwrite", Type::Readwrite)];
@@ -75,7 +79,7 @@ pub(super) enum RoleCommand {
 pub(super) struct Things {
     /// keys, jobs, executors, agents (to be an executor), members, collections, timestamps, configuration, sources, or workers (to be one)
     area: String,
-    /// Only the keys, jobs or workers that begin with this
+    /// Only the keys, jobs or workers that begin with this; for agents, label:NAME=VALUE or project:NAME, which may end with *
     prefix: Option<String>,
 }
 
@@ -91,10 +95,11 @@ impl Things {
             }
             (None, prefix) => prefix.unwrap_or_default().into(),
             (Some(area @ (Area::Jobs | Area::Workers)), Some(prefix)) => area.key(&prefix),
+            (Some(Area::Agents), Some(claim)) => return claim_range(&claim),
             (Some(area), None) => area.key(""),
             (Some(_), Some(prefix)) => {
                 return Err(Failure::usage(format!(
-                    "the prefix is `{prefix}`: only keys, jobs and workers have one"
+                    "the prefix is `{prefix}`: only keys, jobs, agents and workers have one"
                 )));
             }
         };
@@ -104,6 +109,22 @@ impl Things {
     }
 }
 
+/// The range that stands for a label or a project of executors, or for all that begin so if it ends with `*`.
+fn claim_range(claim: &str) -> Result<(Bytes, Bytes), Failure> {
+    let is_whole = match claim.split_once(':') {
+        Some(("label", label)) => label.contains('=') || label.ends_with('*'),
+        Some(("project", project)) => !project.is_empty(),
+        _ => false,
+    };
+    if !is_whole {
+        return Err(Failure::usage(format!("`{claim}` is wrong: write label:NAME=VALUE or project:NAME")));
+    }
+
+    let key = Area::Agents.key(claim.strip_suffix('*').unwrap_or(claim));
+    let end = if claim.ends_with('*') { prefix_end(&key) } else { Bytes::new() };
+    Ok((key, end))
+}
+
 /// Describes a range of keys in words, by its area if it has one.
 fn things(key: &[u8], end: &[u8]) -> String {
     let in_area =
@@ -111,6 +132,7 @@ fn things(key: &[u8], end: &[u8]) -> String {
     let (area, rest) = in_area.unwrap_or(("keys", key));
 
     match end {
+        [] if area == "agents" => format!("agents with {}", output::word(rest)),
         [] => format!("the key {}", output::word(key)),
         [0] if *key <= UNBOUNDED => "all keys".to_owned(),
         [0] => format!("keys from {} on", output::word(key)),

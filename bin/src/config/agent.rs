@@ -12,7 +12,7 @@ use super::{
     },
 };
 use crate::failure::Failure;
-use quorate_core::{agent::AgentConfig, contract::LeaseTimes, limits};
+use quorate_core::{agent::AgentConfig, contract::LeaseTimes, limits, types::JobId};
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 /// `quorate agent`.
@@ -32,6 +32,7 @@ impl Role for AgentRole {
         Key { name: "slots", flag: "slots", variable: "QUORATE_SLOTS", value: "NUMBER", help: "How many task slots it offers, 1 to 1000 [default: one for each processor]" },
         Key { name: "data_dir", flag: "data-dir", variable: "QUORATE_DATA_DIR", value: "DIRECTORY", help: "Where the working directories of tasks are; for this executor alone" },
         Key { name: "labels", flag: "labels", variable: "QUORATE_LABELS", value: "LIST", help: "Labels of this executor: zone=a,disk=fast" },
+        Key { name: "projects", flag: "projects", variable: "QUORATE_PROJECTS", value: "LIST", help: "Take only the jobs of these projects: web,reports [default: all jobs]" },
         Key { name: "resources", flag: "resources", variable: "QUORATE_RESOURCES", value: "LIST", help: "What its tasks may take together: cpu=4,memory=8GiB,gpu=1 [default: the machine's processors and memory]" },
         Key { name: "cgroup", flag: "cgroup", variable: "QUORATE_CGROUP", value: "GROUP", help: "Where processors and memory are enforced: auto (the control group that systemd delegates), off, or the path of a group for it alone [default: auto]" },
         Key { name: "secrets_dir", flag: "secrets-dir", variable: "QUORATE_SECRETS_DIR", value: "DIRECTORY", help: "The files that secrets of jobs refer to; with task_users, those in a folder are only for the project of that name" },
@@ -61,6 +62,8 @@ pub(crate) struct AgentSettings {
     pub(crate) data_dir: PathBuf,
     /// Sorted by name.
     pub(crate) labels: Vec<(String, String)>,
+    /// The projects whose jobs it takes; empty = all jobs.
+    pub(crate) projects: Vec<String>,
     pub(crate) host: quorate_net::agent::HostConfig,
     /// The heartbeat period.
     pub(crate) heartbeat: Duration,
@@ -94,6 +97,7 @@ impl AgentSettings {
             slots: layer.read("slots", processors(), parse_slots)?,
             data_dir,
             labels: layer.read("labels", Vec::new(), parse_labels)?,
+            projects: layer.read("projects", Vec::new(), parse_projects)?,
             heartbeat: layer.read("executor.heartbeat", AgentConfig::default().heartbeat, parse_period)?,
             host: super::host::resolve(layer)?,
             lease: lease(layer)?,
@@ -154,6 +158,14 @@ fn parse_labels(text: &str) -> Result<Vec<(String, String)>, String> {
     match labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
         Some(pair) => Err(format!("label `{}` is given twice", pair[0].0)),
         None => Ok(labels),
+    }
+}
+
+fn parse_projects(text: &str) -> Result<Vec<String>, String> {
+    let names = Vec::from_iter(text.split(',').map(str::trim).map(str::to_owned));
+    match names.iter().find(|name| JobId::parse(name).is_none() || name.contains('.')) {
+        Some(wrong) => Err(format!("`{wrong}` is no name of a project; for all jobs, leave the setting out")),
+        None => Ok(names),
     }
 }
 

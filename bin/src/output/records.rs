@@ -211,6 +211,7 @@ pub(crate) fn executor(status: &pb::ExecutorStatus) -> Value {
         "labels": pairs(&own_labels(&executor)),
         "resources": offer::amounts(&executor).collect::<Value>(),
         "unenforced": executor.label(offer::UNENFORCED),
+        "projects": offer::projects(&executor.labels).collect::<Value>(),
         "task_users": executor.label(offer::TASK_USERS),
         "incarnation": hex(executor.incarnation),
         "registered_wall_ms": executor.registered_wall_ms,

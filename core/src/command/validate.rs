@@ -2,13 +2,17 @@
 
 use super::{
     Command, Expected, RequestId,
-    field::{Checked, above_zero, address, number, pairs, value},
+    field::{Checked, above_zero, address, at_most, number, pairs, value},
+    options,
 };
 use crate::{
     config::LeaseTimes,
     level::{FEATURE_LEVEL, FIRST_LEVEL},
-    limits::{DRAIN_DEADLINE_MS, EXECUTOR_NAME_CHARACTERS, EXECUTOR_SLOTS, FRAME_PREFIX, KEY_BYTES},
+    limits::{
+        DRAIN_DEADLINE_MS, EXECUTOR_NAME_CHARACTERS, EXECUTOR_SLOTS, FRAME_PREFIX, KEY_BYTES, OPTION_ITEMS,
+    },
     mark::{self, CoverageMark},
+    offer,
     refuse::invalid,
     types::{ExecutorId, SessionId},
 };
@@ -16,6 +20,7 @@ use bytes::Bytes;
 use core::time::Duration;
 use pb::compare_and_set_request::Expected as WireExpected;
 use quorate_proto::v1 as pb;
+use std::collections::BTreeSet;
 
 pub(super) fn level(most: u32) -> Checked<Command> {
     if most > FEATURE_LEVEL {
@@ -83,7 +88,7 @@ pub(super) fn register(request: &pb::RegisterExecutorRequest, lease: &LeaseTimes
     }
     above_zero("incarnation", request.incarnation)?;
 
-    let labels = pairs("labels", &request.labels)?;
+    let labels = labels(&request.labels)?;
     let request = pb::RegisterExecutorRequest { request_id: None, labels, ..request.clone() };
 
     Ok(Command::RegisterExecutor {
@@ -91,6 +96,19 @@ pub(super) fn register(request: &pb::RegisterExecutorRequest, lease: &LeaseTimes
         ttl_ms: milliseconds(lease.ttl),
         grace_ms: milliseconds(lease.grace),
     })
+}
+
+/// Checks the labels of an executor, and returns them sorted by name.
+fn labels(given: &[pb::Pair]) -> Checked<Vec<pb::Pair>> {
+    let projects = BTreeSet::from_iter(offer::projects(given));
+    at_most("projects", &Vec::from_iter(&projects), OPTION_ITEMS)?;
+    projects.iter().try_for_each(|project| options::name("projects: a name", project))?;
+
+    let others = given.iter().filter(|label| !label.name.starts_with(offer::PROJECT));
+    let mut labels = pairs("labels", &Vec::from_iter(others.cloned()))?;
+    labels.extend(projects.into_iter().map(offer::dedication));
+    labels.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(labels)
 }
 
 pub(super) fn drain(request: &pb::DrainExecutorRequest) -> Checked<Command> {

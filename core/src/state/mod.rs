@@ -157,7 +157,7 @@ rights::areas! {
     Jobs = "jobs";
     /// Executors, as an operator lists and drains them.
     Executors = "executors";
-    /// To be an executor.
+    /// To be an executor. This can be divided by labels and projects.
     Agents = "agents";
     /// The masters, their alarms, and the feature level.
     Members = "members";

@@ -124,7 +124,7 @@ impl Feature for Tables {
     }
 
     fn downgrade_blocker(&self, _: &View<'_>, level: u32) -> Option<pb::Refusal> {
-        controller::downgrade_blocker(self, level)
+        controller::downgrade_blocker(self, level).or_else(|| fleet::downgrade_blocker(self, level))
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {

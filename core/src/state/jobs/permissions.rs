@@ -3,6 +3,8 @@
 use super::{controller::apply, tables::Tables};
 use crate::{
     command::Command,
+    level::DEDICATED_LEVEL,
+    offer,
     state::{
         Area, RecordKey,
         rights::{
@@ -24,9 +26,8 @@ pub(crate) fn authorize_command(
     command: &Command,
 ) -> Option<Verdict> {
     Some(match command {
-        Command::RegisterExecutor { request, .. } => {
-            may_execute(tables, view, rights, request.ended_executor)
-        }
+        Command::RegisterExecutor { request, .. } => may_claim(view, rights, &request.labels)
+            .and_then(|()| has_registered(tables, view, rights, request.ended_executor)),
         Command::DeregisterExecutor { executor, .. } => may_execute(tables, view, rights, executor.0),
         Command::RemoveExecutor { .. } | Command::DrainExecutor { .. } => rights.area(Write, Area::Executors),
         Command::SubmitJob { id: None, .. } => rights.area(Write, Area::Jobs),
@@ -88,10 +89,42 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<&pb::JobSpecif
     secrets.try_for_each(|secret| rights.key(Read, &secret.key.clone().into()))
 }
 
-/// Only the user who has registered an executor may act as it, because the answer to its heartbeat contains its jobs.
+/// Checks the rights to act as a registered executor. A right to its labels that is revoked since ends its lease.
 fn may_execute(tables: &Tables, view: &View<'_>, rights: &Rights<'_>, executor: u64) -> Verdict {
-    rights.area(Write, Area::Agents)?;
+    match tables.fleet.get(ExecutorId(executor)) {
+        Some(record) => may_claim(view, rights, &record.labels)?,
+        // The caller is to learn that its executor is gone.
+        None if view.level >= DEDICATED_LEVEL => rights.part_of(Write, Area::Agents)?,
+        None => rights.area(Write, Area::Agents)?,
+    }
+    has_registered(tables, view, rights, executor)
+}
 
+/// Checks the rights to be an executor with these labels, which decide the jobs, and so the secrets, that it gets. Without the
+/// whole area, it needs `label:NAME=VALUE` there for each label, and `project:NAME` for each project whose jobs it takes.
+fn may_claim(view: &View<'_>, rights: &Rights<'_>, labels: &[pb::Pair]) -> Verdict {
+    let whole = rights.area(Write, Area::Agents);
+    if whole.is_ok() || view.level < DEDICATED_LEVEL || rights.part_of(Write, Area::Agents).is_err() {
+        return whole;
+    }
+
+    let require = |claim: String| {
+        let has_right = || rights.key(Write, &Area::Agents.key(&claim)).is_ok();
+        rights.require(has_right, || format!("may not be an executor with {claim:.300}"))
+    };
+    let mut own = labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX));
+    own.try_for_each(|label| require(format!("label:{}={}", label.name, label.value)))?;
+    offer::projects(labels).try_for_each(|project| require(format!("project:{project}")))?;
+
+    let all = Area::Agents.key("project:");
+    rights.require(
+        || offer::is_dedicated(labels) || rights.keys(Write, &all, &prefix_end(&all)).is_ok(),
+        || "may not be an executor for all jobs: its setting `projects` must name those of its role",
+    )
+}
+
+/// Only the user who has registered an executor may act as it, because the answer to its heartbeat contains its jobs.
+fn has_registered(tables: &Tables, view: &View<'_>, rights: &Rights<'_>, executor: u64) -> Verdict {
     let lease = tables.fleet.get(ExecutorId(executor)).map(|it| LeaseId(it.lease));
     rights.require(|| view.may_use_lease(rights, lease), || format!("has not registered executor {executor}"))
 }

@@ -2,6 +2,7 @@
 
 use super::states::{is_closed, is_held};
 use crate::{
+    offer,
     state::records::Delta,
     types::{ExecutorId, JobId, TaskKey},
 };
@@ -24,7 +25,7 @@ pub(crate) struct Need {
 struct Slots {
     /// All slots; 0 = the executor is not registered.
     slots: u32,
-    /// The executor takes no new tasks.
+    /// The executor takes no new tasks of submitted jobs.
     closed: bool,
     used: u32,
 }
@@ -39,6 +40,11 @@ impl Slots {
     fn open(self) -> Option<(u32, u64)> {
         (self.free() > 0).then(|| (self.free(), (u64::from(self.used) << 32) / u64::from(self.slots)))
     }
+}
+
+/// A submitted job has no project, so it goes to no dedicated executor.
+fn takes_no_submitted(executor: &pb::Executor) -> bool {
+    is_closed(executor) || offer::is_dedicated(&executor.labels)
 }
 
 /// Which executor holds which tasks, and where slots are free.
@@ -59,7 +65,7 @@ impl SlotLedger {
     pub(crate) fn executor_changed(&mut self, id: ExecutorId, new: Option<&pb::Executor>) {
         self.change_slots(id, |room| {
             room.slots = new.map_or(0, |executor| executor.slots);
-            room.closed = new.is_some_and(is_closed);
+            room.closed = new.is_some_and(takes_no_submitted);
         });
     }
 
@@ -102,7 +108,7 @@ impl SlotLedger {
     /// Whether an executor's tasks fit its slots, and the index has its free slots right.
     pub(crate) fn slots_agree(&self, executor: &pb::Executor, used: u32) -> bool {
         let id = ExecutorId(executor.id);
-        let room = Slots { slots: executor.slots, closed: is_closed(executor), used };
+        let room = Slots { slots: executor.slots, closed: takes_no_submitted(executor), used };
         let open = room.open().is_none_or(|(free, load)| self.open.contains(&(free, load, id)));
         used <= executor.slots && self.executors.get(&id) == Some(&room) && open
     }

@@ -5,6 +5,7 @@ mod catalog;
 mod catalog_refusals;
 mod configuration;
 mod declared;
+mod dedicated;
 mod feeds;
 mod fleet;
 mod golden;

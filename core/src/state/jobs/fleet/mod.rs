@@ -13,10 +13,11 @@ use super::{
     tables::{Tables, Txn},
 };
 use crate::{
-    level::JOBS_LEVEL,
+    level::{DEDICATED_LEVEL, JOBS_LEVEL},
     limits::{EXECUTORS, FLEET},
     mark::{self, CoverageMark},
-    refuse::{exhausted, not_found, stale},
+    offer,
+    refuse::{exhausted, not_found, precondition, stale},
     state::feature::Outcome,
     trace::TraceEvent,
     types::{ExecutorId, Incarnation, LeaseId},
@@ -47,6 +48,10 @@ pub(crate) fn register(
     ttl_ms: u64,
     grace_ms: u64,
 ) -> Outcome {
+    if offer::is_dedicated(&request.labels) {
+        txn.view().require_level(DEDICATED_LEVEL)?;
+    }
+
     // The executor says that its former registration has ended, so the tasks of that need not wait for the lease.
     let ended = (ExecutorId(request.ended_executor), Incarnation(request.ended_incarnation));
     if let Some(former) = txn.tables().fleet.get(ended.0)
@@ -119,6 +124,16 @@ pub(crate) fn gone(txn: &mut Txn<'_>, id: ExecutorId, lost: bool) {
     drain::remember_drain(txn, id);
     txn.delete::<pb::Executor>(&id);
     txn.trace(TraceEvent::ExecutorGone { executor: id, lost });
+}
+
+/// The refusal of a downgrade to `level`, if masters of that level would give a dedicated executor the jobs of all projects.
+pub(crate) fn downgrade_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
+    let dedicated =
+        tables.fleet.iter().find(|it| level < DEDICATED_LEVEL && offer::is_dedicated(&it.labels))?;
+    Some(precondition(format!(
+        "executor {} is only for some projects, which needs feature level {DEDICATED_LEVEL}: stop it first",
+        dedicated.id
+    )))
 }
 
 pub(crate) fn find(txn: &Txn<'_>, id: ExecutorId) -> Result<Arc<pb::Executor>, pb::Refusal> {

@@ -34,6 +34,7 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand) -> String {
             None => "too old a program".to_owned(),
             Some((_, None)) => return "it is about to be placed".to_owned(),
             Some((_, Some(Obstacle::Elsewhere))) => "not where its local resources are".to_owned(),
+            Some((_, Some(Obstacle::Dedicated))) => "only for other projects".to_owned(),
             Some((_, Some(Obstacle::Label(selector)))) => format!("not {selector}"),
             Some((_, Some(Obstacle::Closed))) if executor.aside_until_ms != 0 => "set aside".to_owned(),
             Some((_, Some(Obstacle::Closed))) => "drained".to_owned(),
@@ -85,6 +86,9 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
     let allowed = || hosts().filter(|host| demand.required.iter().all(|it| it.holds(&host.record)));
     if all.is_empty() && demand.required.len() > 1 && allowed().next().is_none() {
         all.push("placement.required holds for no executor as a whole".to_owned());
+    }
+    if allowed().next().is_some() && !allowed().any(|host| host.serves(&rules.project)) {
+        all.push(format!("project is {:?}: the executors that would fit are only for others", rules.project));
     }
     if !rules.spread.is_empty() && hosts().all(|host| host.record.label(&rules.spread).is_none()) {
         all.push(format!("placement.spread is {:?}: no executor has that label", rules.spread));

@@ -26,6 +26,8 @@ type Source<'a> = Box<dyn Iterator<Item = Option<ExecutorId>> + 'a>;
 pub(crate) enum Obstacle<'a> {
     /// The task is pinned to another executor.
     Elsewhere,
+    /// The executor is only for other projects.
+    Dedicated,
     /// The executor does not meet this required selector.
     Label(&'a pb::Selector),
     /// The executor takes no new tasks.
@@ -136,7 +138,7 @@ impl<'a> Search<'a> {
             return hosts.get(pinned).filter(fits);
         }
 
-        let mut sources: Vec<Source<'_>> = vec![Box::new(hosts.tagged("").map(Some))];
+        let mut sources: Vec<Source<'_>> = vec![Box::new(hosts.serving(&demand.rules.project).map(Some))];
         sources.extend(demand.required.iter().chain(also.iter().copied()).filter_map(|it| source(hosts, it)));
         sources.extend(
             demand
@@ -169,6 +171,9 @@ impl<'a> Search<'a> {
 pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<Obstacle<'a>> {
     if demand.pinned.is_some_and(|pinned| pinned != host.id()) {
         return Some(Obstacle::Elsewhere);
+    }
+    if !host.serves(&demand.rules.project) {
+        return Some(Obstacle::Dedicated);
     }
     if let Some(unmet) = demand.required.iter().find(|condition| !condition.holds(&host.record)) {
         return Some(Obstacle::Label(&unmet.selector));

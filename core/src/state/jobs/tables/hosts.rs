@@ -27,7 +27,7 @@ struct Stock {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Host {
     pub(crate) record: Arc<pb::Executor>,
-    /// The executor's own labels as `name=value`, and the empty tag, which every host has.
+    /// The executor's own labels as `name=value`; and the labels of its projects, or the empty tag if it takes all jobs.
     tags: Arc<[Arc<str>]>,
     stocks: Vec<Stock>,
 }
@@ -35,6 +35,12 @@ pub(crate) struct Host {
 impl Host {
     pub(crate) fn id(&self) -> ExecutorId {
         ExecutorId(self.record.id)
+    }
+
+    /// Whether the executor takes the jobs of a project. The empty name means no project.
+    pub(crate) fn serves(&self, project: &str) -> bool {
+        let mut projects = offer::projects(&self.record.labels).peekable();
+        projects.peek().is_none() || projects.any(|it| it == project)
     }
 
     /// How much the executor has of a resource in all.
@@ -81,13 +87,13 @@ impl Hosts {
         }
 
         let own = record.labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX));
-        let tags = own
-            .map(|label| format!("{}={}", label.name, label.value).into())
-            .chain([Arc::default()])
-            .collect();
+        let mut tags = Vec::from_iter(own.map(|label| format!("{}={}", label.name, label.value).into()));
+        tags.extend(offer::projects(&record.labels).map(|project| offer::dedication(project).name.into()));
+        tags.extend((!offer::is_dedicated(&record.labels)).then(Arc::default));
+
         let amounts = offer::amounts(&record).chain([(SLOTS, record.slots.into())]);
         let stocks = amounts.map(|(name, total)| Stock { name: name.into(), total, used: 0 }).collect();
-        self.add(Host { record, tags, stocks });
+        self.add(Host { record, tags: tags.into(), stocks });
     }
 
     /// Adds amounts to what an executor uses, or subtracts them.
@@ -141,6 +147,12 @@ impl Hosts {
     /// The listed executors with a tag, the least loaded first.
     pub(crate) fn tagged(&self, tag: &str) -> impl Iterator<Item = ExecutorId> + use<'_> {
         listed(&self.by_tag, tag.into(), u64::MAX)
+    }
+
+    /// The listed executors that take the jobs of a project, those that are dedicated to it first.
+    pub(crate) fn serving(&self, project: &str) -> impl Iterator<Item = ExecutorId> + use<'_> {
+        let dedicated = (!project.is_empty()).then(|| self.tagged(&offer::dedication(project).name));
+        dedicated.into_iter().flatten().chain(self.tagged(""))
     }
 
     /// The listed executors that have at least `amount` of a resource free, the one with the most first.

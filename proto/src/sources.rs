@@ -74,6 +74,12 @@ impl pb::Subtask {
         is_server && follows && self.from.is_empty() && !self.begun
     }
 
+    /// Whether the subtask's target is a database. Its load then needs no dump on a worker.
+    #[must_use]
+    pub fn has_database(&self) -> bool {
+        self.target.is_empty() && self.config.starts_with(r#"{"migration":"#)
+    }
+
     /// Whether the subtask's load is still to be done.
     #[must_use]
     pub fn is_loading(&self) -> bool {

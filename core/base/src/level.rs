@@ -61,6 +61,9 @@ pub const SHARED_RENEWALS_LEVEL: u32 = 9;
 /// From this level on, a source of a migration can be behind TLS.
 pub const SOURCE_TLS_LEVEL: u32 = 9;
 
+/// From this level on, a load into a database does not tie its source to a worker.
+pub const DATABASES_LEVEL: u32 = 9;
+
 /// From this level on, an executor can be dedicated to projects, and its user limited to some labels and projects.
 pub const DEDICATED_LEVEL: u32 = 9;
 

@@ -8,7 +8,7 @@ use super::{
     tables::{SubtaskKey, Tables, Txn},
 };
 use crate::{
-    level::SAFEGUARDS_LEVEL,
+    level::{DATABASES_LEVEL, SAFEGUARDS_LEVEL},
     limits::{SOURCE_SUBTASK_BYTES, SOURCE_SUBTASKS, SUBTASKS},
     refuse::{already_exists, exhausted, not_found, precondition},
     state::RecordKey,
@@ -297,7 +297,7 @@ pub(crate) fn forget_reports(txn: &mut Txn<'_>, source: &str) {
     }
 }
 
-/// Pins each load that begins to the worker of its source. This happens in the entry that lets the load begin, so the cluster
+/// Pins each load from a dump that begins to the worker of its source. This happens in the entry that lets the load begin, so the cluster
 /// knows of every dump.
 pub(crate) fn pin_loads(txn: &mut Txn<'_>) {
     let tables = txn.tables();
@@ -308,8 +308,10 @@ pub(crate) fn pin_loads(txn: &mut Txn<'_>) {
 
     let mut pins = Vec::new();
     for bound in BTreeSet::from_iter(touched).into_iter().filter_map(|it| tables.bounds.get(it)) {
-        let begins =
-            |it: &&pb::Subtask| it.is_loading() && it.expected() == Stage::Running && !bound.releasing;
+        let dumps = |it: &pb::Subtask| !(it.has_database() && txn.level() >= DATABASES_LEVEL);
+        let begins = |it: &&pb::Subtask| {
+            it.is_loading() && dumps(it) && it.expected() == Stage::Running && !bound.releasing
+        };
         pins.extend(
             tables.subtasks_of(&bound.source).filter(begins).map(|it| (key(it), bound.worker.clone())),
         );

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
+    level::{DATABASES_LEVEL, SOURCE_TLS_LEVEL, SOURCES_LEVEL},
     limits::SOURCE_SUBTASKS,
     state::RestoreParams,
     types::LeaseId,
@@ -130,6 +130,28 @@ fn a_restored_cluster_binds_nothing_before_the_longest_lease_has_passed() {
     world.internal(Command::ExpireLeases { leases: vec![LeaseId(fence.id)] });
     assert_eq!(world.bound_to(), ["new"]);
     world.state.check().unwrap();
+}
+
+#[test]
+fn a_load_into_a_database_moves_before_its_first_report_and_one_from_a_dump_stays() {
+    for (target, config, next) in [("", r#"{"migration":{}}"#, "w2"), ("lines", "", "")] {
+        let mut world = World::migrating();
+        world.internal(Command::SetLevel { level: DATABASES_LEVEL });
+        ["w1", "w2"].into_iter().for_each(|name| world.add_worker(name));
+        world.add_sources(&["a"]);
+
+        let task = pb::PutTask {
+            name: "t".into(),
+            mode: pb::TaskMode::All.into(),
+            sources: vec![pb::TaskSource { name: "a".into(), ..Default::default() }],
+            target: target.into(),
+            config: config.into(),
+            ..Default::default()
+        };
+        assert_eq!(world.operate(Change::StartTask(task)), None);
+        world.lose_workers(&["w1"]);
+        assert_eq!(world.bound_to(), [next]);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 36] = [
+const FILES: [&str; 37] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -28,6 +28,7 @@ const FILES: [&str; 36] = [
     "proto/quorate/v1/keys.proto",
     "proto/quorate/v1/api.proto",
     "proto/quorate/v1/job_control.proto",
+    "proto/quorate/v1/job_extension.proto",
     "proto/quorate/v1/engine.proto",
     "proto/quorate/v1/users.proto",
     "proto/quorate/v1/sources.proto",

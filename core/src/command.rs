@@ -28,8 +28,9 @@ mod alarms;
 mod catalog;
 pub mod configuration;
 mod engine;
+mod extension;
 mod field;
-mod jobs;
+pub(crate) mod jobs;
 pub(crate) mod keys;
 mod members;
 mod options;
@@ -332,6 +333,7 @@ impl Command {
             Body::ChangeUsers(it) => users::change(it)?,
             Body::ApplyJob(it) => jobs::apply(it)?,
             Body::ControlJob(it) => jobs::control(it)?,
+            Body::RunJob(it) => jobs::run(it)?,
             Body::ChangeRegistry(it) => jobs::registry(it)?,
             Body::Engine(it) => return Ok(engine::command(it)?.map(|command| (None, command))),
             Body::ChangeSources(it) => sources::change(it)?,
@@ -343,6 +345,7 @@ impl Command {
             | Body::ListWorkers(_)
             | Body::PlanJob(_)
             | Body::DescribeJob(_)
+            | Body::ListEndpoints(_)
             | Body::LocateAttempt(_)
             | Body::GetRegistry(_)
             | Body::Get(_)
@@ -484,7 +487,7 @@ impl Command {
             // These wrap a request or a command, by which the methods above decide whether it has an id and whether it grows.
             Self::Catalog { request, .. } => profile(level_of(request), Client),
             Self::Keys { request, .. } => profile(keys::level(request), Client),
-            Self::Jobs { .. } => profile(JOBS_LEVEL, Client),
+            Self::Jobs { request } => profile(jobs::level(request), Client),
             Self::Sources { request } => profile(sources::level(request), Client),
             Self::As { command, .. } if command.level() > USERS_LEVEL => profile(command.level(), Client),
             Self::As { .. } => profile(USERS_LEVEL, Client),

@@ -14,6 +14,10 @@ pub const UNENFORCED: &str = "quorate/unenforced";
 pub const STORE: &str = "quorate/store";
 /// The label with the range of user ids that an executor gives its tasks; absent if they run as the executor's own user.
 pub const TASK_USERS: &str = "quorate/task-users";
+/// An executor with this label waits for a job's `stop_delay`. Others would ignore it, and get no such tasks.
+pub const DELAYS_STOPS: &str = "quorate/delays-stops";
+/// The variable by which an executor, and the task, learn that delay in milliseconds.
+pub const STOP_DELAY_VARIABLE: &str = "QUORATE_STOP_DELAY_MS";
 /// With a project's name after it, a label of an executor that gets only the jobs of the projects that it names so. Masters that
 /// would ignore the label refuse it, for the `=` in its name.
 pub const PROJECT: &str = "quorate/project=";

@@ -93,6 +93,7 @@ calls! {
         ChangeUsers(ChangeUsersRequest) => ChangeUsers(ChangeUsersReply),
         ApplyJob(ApplyJobRequest) => JobChange(JobChange),
         ControlJob(ControlJobRequest) => JobChange(JobChange),
+        RunJob(RunJobRequest) => JobChange(JobChange),
         ChangeRegistry(ChangeRegistryRequest) => ChangeRegistry(ChangeRegistryReply),
         ChangeSources(ChangeSourcesRequest) => ChangeSources(ChangeSourcesReply),
     }
@@ -137,6 +138,7 @@ calls! {
         PlanJob(PlanJobRequest) => PlanJob(PlanJobReply),
         DescribeJob(DescribeJobRequest) => DescribeJob(JobDescription),
         LocateAttempt(LocateAttemptRequest) => LocateAttempt(AttemptPlace),
+        ListEndpoints(ListEndpointsRequest) => ListEndpoints(ListEndpointsReply),
         GetRegistry(GetRegistryRequest) => GetRegistry(Registry),
         Engine(EngineRequest) => Engine(EngineReply),
         ListSources(ListSourcesRequest) => ListSources(ListSourcesReply),

@@ -2,7 +2,11 @@
 
 use crate::v1 as pb;
 use core::fmt;
+use prost::Message as _;
 use std::sync::LazyLock;
+
+/// The path of the file in which a specification carries its [`JobExtension`](pb::JobExtension).
+const EXTENSION: &[u8] = b"/extension";
 
 macro_rules! or_default {
     ($message:ident, $found:expr) => {{
@@ -22,6 +26,13 @@ impl pb::Job {
     #[must_use]
     pub fn options(&self) -> &pb::JobOptions {
         self.specification().options()
+    }
+
+    /// For a schedule: why a run has failed or was left out, unless another has finished since.
+    #[must_use]
+    pub fn missed_run(&self) -> Option<&str> {
+        let progress = self.progress();
+        str::from_utf8(&progress.detail).ok().filter(|why| progress.cursor.is_some() && !why.is_empty())
     }
 
     /// How far the job has come.
@@ -75,6 +86,41 @@ impl pb::JobOptions {
         or_default!(PlacementRules, self.placement.as_ref())
     }
 
+    /// The encoded extension, if the job has one.
+    #[must_use]
+    pub const fn extension_file(&self) -> Option<&pb::JobFile> {
+        match self.files.as_slice() {
+            [.., last] if matches!(last.path.as_bytes(), EXTENSION) => Some(last),
+            _ => None,
+        }
+    }
+
+    /// The job's ports, time limits and other newer options. A cluster takes no job whose extension it cannot decode.
+    #[must_use]
+    pub fn extension(&self) -> pb::JobExtension {
+        let decoded = self.extension_file().and_then(|file| pb::JobExtension::decode(&*file.content).ok());
+        decoded.unwrap_or_default()
+    }
+
+    /// Replaces the extension. An empty one leaves no trace, so that older masters take the job.
+    pub fn set_extension(&mut self, extension: &pb::JobExtension) {
+        if self.extension_file().is_some() {
+            self.files.pop();
+        }
+
+        let content = extension.encode_to_vec();
+        if !content.is_empty() {
+            let path = String::from_utf8_lossy(EXTENSION).into_owned();
+            self.files.push(pb::JobFile { path, content: content.into(), executable: false });
+        }
+    }
+
+    /// The files for the working directory.
+    #[must_use]
+    pub fn own_files(&self) -> &[pb::JobFile] {
+        &self.files[..self.files.len() - usize::from(self.extension_file().is_some())]
+    }
+
     /// Whether the job has runs, steps or job workers.
     #[must_use]
     pub fn is_parent(&self) -> bool {
@@ -84,7 +130,22 @@ impl pb::JobOptions {
     }
 }
 
+impl pb::JobExtension {
+    /// The name of the port that a task gets as `PORT`: the only one, or else the one named `http`.
+    #[must_use]
+    pub fn main_port(&self) -> Option<&str> {
+        let is_main = |port: &&pb::Port| self.ports.len() == 1 || port.name == "http";
+        self.ports.iter().find(is_main).map(|port| port.name.as_str())
+    }
+}
+
 impl pb::Executor {
+    /// The host in its address.
+    #[must_use]
+    pub fn host(&self) -> &str {
+        self.address.rsplit_once(':').map_or(&self.address, |(host, _)| host)
+    }
+
     /// The value of a label.
     #[must_use]
     pub fn label(&self, name: &str) -> Option<&str> {

@@ -92,6 +92,7 @@ pub(crate) fn phase(job: &pb::Job) -> &'static str {
     match job.progress() {
         _ if is_terminal(job.state) || job.state() == pb::JobState::Canceling => job_state(job.state),
         pb::JobProgress { paused: true, .. } => "paused",
+        _ if job.missed_run().is_some() => "failing",
         pb::JobProgress { cursor: Some(_), .. } => "scheduled",
         progress if let Some(change) = progress.change() => {
             if change.failure.is_empty() {
@@ -108,7 +109,17 @@ pub(crate) fn phase(job: &pb::Job) -> &'static str {
 /// When a schedule starts its next run, in Unix milliseconds.
 pub(crate) fn next_run(job: &pb::Job) -> Option<u64> {
     Some(job.progress().cursor?.next_wall_ms)
-        .filter(|next| phase(job) == "scheduled" && (1..NEVER).contains(next))
+        .filter(|next| matches!(phase(job), "scheduled" | "failing") && (1..NEVER).contains(next))
+}
+
+/// Where a task listens.
+pub(crate) fn endpoint(endpoint: &pb::Endpoint) -> Value {
+    json!({
+        "task": endpoint.number,
+        "host": endpoint.host,
+        "ports": endpoint.ports.iter().map(|port| (&port.name, port.number)).collect::<Value>(),
+        "serving": endpoint.serving,
+    })
 }
 
 /// The labels that an operator has given an executor, without those that Quorate adds.

@@ -67,6 +67,10 @@ pub const DATABASES_LEVEL: u32 = 9;
 /// From this level on, an executor can be dedicated to projects, and its user limited to some labels and projects.
 pub const DEDICATED_LEVEL: u32 = 9;
 
+/// From this level on, the ports of tasks are reserved, services restart, and jobs may have an extension: named ports, published
+/// keys and time limits.
+pub const EXTENDED_LEVEL: u32 = 9;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = VALUE_FILES_LEVEL;
 

@@ -4,6 +4,7 @@ use super::{AgentOutput, ProcessEvent, health::Health};
 use crate::{
     limits,
     mark::{self, CoverageMark},
+    offer::STOP_DELAY_VARIABLE,
     types::{AttemptId, Epoch, Index, TaskKey, Time},
 };
 use core::time::Duration;
@@ -18,6 +19,8 @@ pub(super) struct Attempt {
     state: AttemptState,
     slots: u32,
     stop_timeout: Duration,
+    /// How long a healthy attempt goes on after it was asked to end.
+    stop_delay: Duration,
     /// Kept until the attempt starts.
     specification: Option<Box<pb::JobSpecification>>,
     /// The newest log index at which the attempt is known to be desired. An older set that does not name it is ignored.
@@ -42,6 +45,10 @@ enum AttemptState {
     },
     Starting,
     Running,
+    /// It is reported as stopping, and serves those who have not heard so yet.
+    Lingering {
+        until: Time,
+    },
     Terminating {
         kill_at: Time,
     },
@@ -59,6 +66,7 @@ impl Attempt {
         match self.state {
             AttemptState::Starting
             | AttemptState::Running
+            | AttemptState::Lingering { .. }
             | AttemptState::Terminating { .. }
             | AttemptState::Killed => true,
             AttemptState::Parked { .. } | AttemptState::Ended { .. } => false,
@@ -77,7 +85,9 @@ impl Attempt {
                 pb::AttemptPhase::Starting
             }
             AttemptState::Running => pb::AttemptPhase::Running,
-            AttemptState::Terminating { .. } | AttemptState::Killed => pb::AttemptPhase::Stopping,
+            AttemptState::Lingering { .. } | AttemptState::Terminating { .. } | AttemptState::Killed => {
+                pb::AttemptPhase::Stopping
+            }
             AttemptState::Ended { .. } => pb::AttemptPhase::Ended,
         }
     }
@@ -95,6 +105,12 @@ impl Attempt {
         report
     }
 
+    /// Sends SIGTERM, and begins the stop timeout.
+    fn terminate(&mut self, id: &AttemptId, now: Time, outputs: &mut Outputs) {
+        self.state = AttemptState::Terminating { kill_at: now + self.stop_timeout };
+        outputs.push_back(AgentOutput::Terminate { attempt: id.clone() });
+    }
+
     /// Records the end of the attempt, with the message cut to its limit.
     fn end(&mut self, end: pb::AttemptEnd, code: i32, message: &str) {
         let mut cut = message.len().min(limits::MESSAGE_BYTES);
@@ -110,6 +126,12 @@ impl Attempt {
 /// The slots that an attempt of this specification takes.
 pub(super) fn slots_of(specification: &pb::JobSpecification) -> u32 {
     specification.slots_per_task.max(1)
+}
+
+fn stop_delay_of(specification: &pb::JobSpecification) -> Duration {
+    let variable = specification.environment.iter().find(|it| it.name == STOP_DELAY_VARIABLE);
+    let delay_ms = variable.and_then(|it| it.value.parse().ok()).unwrap_or(0);
+    Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(delay_ms))
 }
 
 type Outputs = VecDeque<AgentOutput>;
@@ -162,7 +184,9 @@ impl Attempts {
     /// When [`expire`](Self::expire) next has something to do.
     pub(super) fn due(&self) -> Option<Time> {
         let times = self.all.values().filter_map(|attempt| match attempt.state {
-            AttemptState::Parked { until, confirmed: false } => Some(until),
+            AttemptState::Parked { until, confirmed: false } | AttemptState::Lingering { until } => {
+                Some(until)
+            }
             AttemptState::Terminating { kill_at } => Some(kill_at),
             AttemptState::Running => attempt.health.as_ref()?.next,
             AttemptState::Parked { .. }
@@ -202,6 +226,7 @@ impl Attempts {
             state: AttemptState::Parked { until, confirmed: false },
             slots: slots_of(&specification),
             stop_timeout: Duration::from_millis(stop_ms),
+            stop_delay: stop_delay_of(&specification),
             health: specification.options().health.as_ref().map(Health::new),
             health_failure: None,
             specification: Some(specification),
@@ -219,6 +244,7 @@ impl Attempts {
             state: AttemptState::Killed,
             slots: 0,
             stop_timeout: Duration::ZERO,
+            stop_delay: Duration::ZERO,
             health: None,
             health_failure: None,
             specification: None,
@@ -276,7 +302,7 @@ impl Attempts {
         }
     }
 
-    /// Asks an attempt to end; it is killed after its stop timeout. Returns whether there is something new to report.
+    /// Asks an attempt to end; it is killed after its stop delay and timeout. Returns whether there is something new to report.
     pub(super) fn stop(&mut self, id: &AttemptId, now: Time, outputs: &mut Outputs) -> bool {
         let Some(attempt) = self.all.get_mut(id) else { return false };
         match attempt.state {
@@ -286,14 +312,23 @@ impl Attempts {
                 attempt.end(pb::AttemptEnd::Stopped, 0, "stopped before it was started");
                 true
             }
+            AttemptState::Running
+                if attempt.phase() == pb::AttemptPhase::Running && !attempt.stop_delay.is_zero() =>
+            {
+                attempt.stopped = true;
+                attempt.state = AttemptState::Lingering { until: now + attempt.stop_delay };
+                true
+            }
             AttemptState::Starting | AttemptState::Running => {
                 mark::hit_if(matches!(attempt.state, AttemptState::Starting), CoverageMark::StoppedStarting);
                 attempt.stopped = true;
-                attempt.state = AttemptState::Terminating { kill_at: now + attempt.stop_timeout };
-                outputs.push_back(AgentOutput::Terminate { attempt: id.clone() });
+                attempt.terminate(id, now, outputs);
                 true
             }
-            AttemptState::Terminating { .. } | AttemptState::Killed | AttemptState::Ended { .. } => false,
+            AttemptState::Lingering { .. }
+            | AttemptState::Terminating { .. }
+            | AttemptState::Killed
+            | AttemptState::Ended { .. } => false,
         }
     }
 
@@ -359,6 +394,12 @@ impl Attempts {
         for (id, attempt) in self.all.iter_mut().filter(|(_, it)| matches!(it.state, AttemptState::Running)) {
             if attempt.health.as_mut().and_then(|it| it.next.take_if(|next| *next <= now)).is_some() {
                 outputs.push_back(AgentOutput::Check { attempt: id.clone() });
+            }
+        }
+
+        for (id, attempt) in &mut self.all {
+            if matches!(attempt.state, AttemptState::Lingering { until } if until <= now) {
+                attempt.terminate(id, now, outputs);
             }
         }
 

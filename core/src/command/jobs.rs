@@ -2,11 +2,14 @@
 
 use super::{
     Command, applied_specification,
-    field::{Checked, job_id, require},
+    field::{Checked, job_id, pairs, require},
     options::{amounts, name, priority},
     specification::check_argv,
 };
-use crate::limits::PATH_BYTES;
+use crate::{
+    level::{EXTENDED_LEVEL, JOBS_LEVEL},
+    limits::{ARGUMENT_BYTES, PATH_BYTES},
+};
 use pb::{
     change_registry_request::Change, client_request::Body, engine_change::Change as Engine,
     engine_request::Call,
@@ -18,10 +21,23 @@ pub(super) fn command(request: impl Into<Body>) -> Command {
     Command::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
 }
 
+/// The feature level that a request needs.
+pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
+    match &request.body {
+        Some(Body::ApplyJob(pb::ApplyJobRequest {
+            specification: Some(pb::JobSpecification { options: Some(options), .. }),
+            ..
+        })) if options.extension_file().is_some() => EXTENDED_LEVEL,
+        Some(Body::ControlJob(it)) if it.action == pb::JobAction::Restart as i32 => EXTENDED_LEVEL,
+        Some(Body::RunJob(_)) => EXTENDED_LEVEL,
+        _ => JOBS_LEVEL,
+    }
+}
+
 /// Whether a request may make the state larger; see [`Command::takes_room`].
 pub(super) fn grows(request: &pb::ClientRequest) -> bool {
     match &request.body {
-        Some(Body::ApplyJob(_)) => true,
+        Some(Body::ApplyJob(_) | Body::RunJob(_)) => true,
         Some(Body::ControlJob(it)) => it.action() == pb::JobAction::Run,
         Some(Body::Engine(pb::EngineRequest { call: Some(Call::Change(it)), .. })) => {
             matches!(it.change, Some(Engine::StartWorker(_) | Engine::Put(_)))
@@ -42,12 +58,24 @@ pub(super) fn apply(request: &pb::ApplyJobRequest) -> Checked<Command> {
 
 pub(super) fn control(request: &pb::ControlJobRequest) -> Checked<Command> {
     job_id(&request.id)?;
-    let right = "it must be 1 (pause), 2 (resume), 3 (roll back) or 4 (run)";
+    let right = "it must be 1 (pause), 2 (resume), 3 (roll back), 4 (run) or 5 (restart)";
     require(
         request.action() != pb::JobAction::Unspecified,
         &format!("action is {}: {right}", request.action),
     )?;
     Ok(command(pb::ControlJobRequest { request_id: None, ..request.clone() }))
+}
+
+pub(super) fn run(request: &pb::RunJobRequest) -> Checked<Command> {
+    job_id(&request.id)?;
+    let parameters = pairs("parameters", &request.parameters)?;
+
+    let bytes: usize = parameters.iter().map(|pair| pair.name.len() + pair.value.len()).sum();
+    require(
+        bytes <= ARGUMENT_BYTES,
+        &format!("parameters has {bytes} bytes: {ARGUMENT_BYTES} is the limit"),
+    )?;
+    Ok(command(pb::RunJobRequest { request_id: None, id: request.id.clone(), parameters }))
 }
 
 pub(super) fn registry(request: &pb::ChangeRegistryRequest) -> Checked<Command> {

@@ -2,6 +2,7 @@
 //! finds the line of a file.
 
 use super::{
+    extension,
     field::{Checked, at_most, job_id, number, require},
     specification::{self, check_argv},
 };
@@ -39,6 +40,7 @@ pub fn applied_specification(
 
     let job = specification::normalised(given)?;
     let mut options = given.options().clone();
+    let extension = extension::take(&job, &mut options)?;
     fit_together(&job, &options)?;
     placement(options.placement.get_or_insert_default())?;
     inputs(&job, &options)?;
@@ -47,7 +49,9 @@ pub fn applied_specification(
 
     let tasks = steps(&mut options.steps)?.max(job.tasks);
     number("first_port", options.first_port, 1, (1 << 16) - tasks, 0)?;
-    options.health.iter_mut().try_for_each(|check| health(check, options.first_port))?;
+    let has_port =
+        options.first_port != 0 || extension.main_port().is_some() || !extension.health_port.is_empty();
+    options.health.iter_mut().try_for_each(|check| health(check, has_port))?;
     if job.r#type() == JobType::Service {
         update(options.update.get_or_insert_default())?;
     }
@@ -71,6 +75,7 @@ pub fn applied_specification(
         &format!("id is {id:?}: the names of its runs and steps leave it {most} characters"),
     )?;
 
+    options.set_extension(&extension);
     Ok(pb::JobSpecification { options: Some(Box::new(options)), ..job })
 }
 
@@ -256,15 +261,15 @@ fn inputs(job: &pb::JobSpecification, options: &pb::JobOptions) -> Checked<()> {
     Ok(())
 }
 
-fn health(check: &mut pb::HealthCheck, first_port: u32) -> Checked<()> {
+fn health(check: &mut pb::HealthCheck, has_port: bool) -> Checked<()> {
     let path = &check.http;
     if check.argv.is_empty() {
         let is_path =
             path.is_empty() || (path.starts_with('/') && path.bytes().all(|byte| byte.is_ascii_graphic()));
         require(is_path, &format!("health.http is \"{path:.80}\": it must be a path such as \"/health\""))?;
         require(
-            check.port != 0 || first_port != 0,
-            "health.port is missing: name it, or give the job a first_port",
+            check.port != 0 || has_port,
+            "health.port is missing: name it, or give the job a port named http",
         )?;
         number("health.port", check.port, 1, u16::MAX.into(), 0)?;
     } else {

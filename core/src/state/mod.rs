@@ -131,6 +131,14 @@ records::kinds! {
         Password(String) = "~passwords": UpstreamPassword;
         /// `reservations/<job>/<number>`
         Reservation(TaskKey) = "reservations": Reservation;
+        /// `ports/<job>/<number>`
+        Ports(TaskKey) = "ports": TaskPorts;
+        /// `published/<job>/<number>`
+        Published(TaskKey) = "published": Publication;
+        /// `restarts/<job>`
+        Restart(JobId) = "restarts": Restart;
+        /// `deadlines/<job>`
+        Deadline(JobId) = "deadlines": JobDeadline;
     }
     one {
         /// `ids`

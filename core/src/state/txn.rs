@@ -4,12 +4,12 @@ use super::{
     RecordKey,
     records::{Record, Stamp},
     shared::{Contents, SharedTables, View, alarms::WHOLE_CLUSTER},
-    store::Store,
+    store::{Store, Version},
 };
 use crate::{
     key_error::KeyError,
     trace::TraceEvent,
-    types::{ClusterTime, ExecutorId, Index, LeaseId},
+    types::{ClusterTime, ExecutorId, Index, LeaseId, Revision},
 };
 use pb::lease::Holder;
 use quorate_proto::v1 as pb;
@@ -37,6 +37,8 @@ pub(crate) struct ApplyTxn<'a, T = ()> {
     pub(crate) time: ClusterTime,
     /// Unix milliseconds, only shown to people.
     pub(crate) wall_ms: u64,
+    /// The revision of the users' keys before the entry.
+    revision: Revision,
     contents: &'a mut Contents,
     shared: &'a mut SharedTables,
     effects: &'a mut Effects,
@@ -51,7 +53,17 @@ impl<'a> ApplyTxn<'a> {
         effects: &'a mut Effects,
         wall_ms: u64,
     ) -> Self {
-        Self { index: contents.index, time: contents.time, wall_ms, contents, shared, effects, tables: () }
+        let revision = contents.user_keys.revision();
+        Self {
+            index: contents.index,
+            time: contents.time,
+            wall_ms,
+            revision,
+            contents,
+            shared,
+            effects,
+            tables: (),
+        }
     }
 
     /// Narrows the transaction to the tables of one feature.
@@ -130,6 +142,11 @@ impl<T> ApplyTxn<'_, T> {
     /// The users' keys. Call [`admit_keys`](Self::admit_keys) before making them larger.
     pub(crate) const fn user_keys_mut(&mut self) -> &mut Store {
         &mut self.contents.user_keys
+    }
+
+    /// The versions of the users' keys that this entry has made so far, from feature level 5 on.
+    pub(crate) fn changed_keys(&self) -> impl Iterator<Item = &Version> {
+        self.user_keys().history().since(self.revision.next()).map(|change| &change.version)
     }
 
     /// The records that this entry has put or deleted so far.
@@ -230,11 +247,12 @@ impl<T> ApplyTxn<'_, T> {
 
     /// The same transaction, on other tables.
     const fn reborrow<U>(&mut self, tables: U) -> ApplyTxn<'_, U> {
-        let Self { index, time, wall_ms, .. } = *self;
+        let Self { index, time, wall_ms, revision, .. } = *self;
         ApplyTxn {
             index,
             time,
             wall_ms,
+            revision,
             contents: self.contents,
             shared: self.shared,
             effects: self.effects,

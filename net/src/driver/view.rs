@@ -52,6 +52,7 @@ pub(crate) struct DiskBytes {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gauges {
     pub(crate) state: Stats,
+    pub(crate) failing_schedules: u64,
     pub(crate) committed: u64,
     pub(crate) pending: u64,
     pub(crate) log_bytes: u64,
@@ -140,7 +141,11 @@ impl View {
 
         lock(&self.gauges).follow(node, me);
         if node.is_serving() && (moved || *self.applied.borrow() != state.index().0) {
-            lock(&self.gauges).state = state.stats();
+            let mut gauges = lock(&self.gauges);
+            gauges.state = state.stats();
+            gauges.failing_schedules = state.failing_schedules();
+            drop(gauges);
+
             let Watching { watches, wakers } = &mut *lock(&self.watching);
             watches
                 .advance(state)

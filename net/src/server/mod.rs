@@ -66,7 +66,8 @@ use quorate_proto::health::health_server::HealthServer;
 use quorate_proto::v1::{
     cluster_server::ClusterServer, collections_server::CollectionsServer,
     configuration_server::ConfigurationServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
-    fleet_server::FleetServer, job_control_server::JobControlServer, jobs_server::JobsServer,
+    fleet_server::FleetServer, job_control_server::JobControlServer,
+    job_operations_server::JobOperationsServer, jobs_server::JobsServer,
     key_value_store_server::KeyValueStoreServer, overview_server::OverviewServer,
     participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
     segments_server::SegmentsServer, sessions_server::SessionsServer, sources_server::SourcesServer,
@@ -450,6 +451,7 @@ fn services(api: Api) -> Routes {
         .add_service(Readable(FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(JobControlServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(JobOperationsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES))
         .add_service(Readable(TimestampsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))

@@ -1,7 +1,9 @@
 //! The services for jobs.
 
 use super::{Api, BoxStream, logs, unary, watch};
-use quorate_proto::v1::{self as pb, job_control_server::JobControl, jobs_server::Jobs};
+use quorate_proto::v1::{
+    self as pb, job_control_server::JobControl, job_operations_server::JobOperations, jobs_server::Jobs,
+};
 use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
@@ -41,5 +43,25 @@ impl JobControl for Api {
         request: Request<pb::ReadOutputRequest>,
     ) -> Result<Response<pb::OutputPart>, Status> {
         logs::read(&self.of(&request), request.into_inner()).await.map(Response::new)
+    }
+}
+
+#[tonic::async_trait]
+impl JobOperations for Api {
+    unary!(run, pb::RunJobRequest);
+    unary!(list_endpoints, pb::ListEndpointsRequest);
+
+    async fn apply(
+        &self,
+        request: Request<pb::ApplyExtendedRequest>,
+    ) -> Result<Response<pb::JobChange>, Status> {
+        let plain =
+            request.map(|pb::ApplyExtendedRequest { request_id, id, mut specification, extension }| {
+                if let Some((specification, extension)) = specification.as_mut().zip(extension) {
+                    specification.options.get_or_insert_default().set_extension(&extension);
+                }
+                pb::ApplyJobRequest { request_id, id, specification, only_new: false }
+            });
+        self.answer(plain).await
     }
 }

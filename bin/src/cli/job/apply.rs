@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     cluster::Client,
+    config::values::parse_pair,
     failure::Failure,
     output::{self, Format, harmless, records, time},
 };
@@ -38,7 +39,10 @@ Examples:
   Run a scheduled job now; let it rest for a while:
     quorate job run nightly --watch
     quorate job pause nightly
-    quorate job resume nightly";
+    quorate job resume nightly
+  Run a batch job again, for another day; start the tasks of a service anew:
+    quorate job run import --set DAY=2026-01-31 --watch
+    quorate job restart web --watch";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApplyCommand {
@@ -81,9 +85,18 @@ pub(crate) enum ApplyCommand {
     /// Let a paused job or a halted change go on
     #[command(after_help = EXAMPLES)]
     Resume(Watched),
-    /// Start a run of a schedule now
+    /// Start a run of a schedule now, or run a batch job that has ended again
     #[command(after_help = EXAMPLES)]
-    Run(Watched),
+    Run {
+        #[command(flatten)]
+        job: Watched,
+        /// Another value for a variable of the job's environment, in this run; can be repeated
+        #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_pair)]
+        parameters: Vec<(String, String)>,
+    },
+    /// Replace the tasks of a service a few at a time, which also evens out their spread
+    #[command(after_help = EXAMPLES)]
+    Restart(Watched),
 }
 
 #[derive(Debug, Args)]
@@ -120,7 +133,9 @@ impl ApplyCommand {
             Self::Rollback { job, to } => (job, JobAction::RollBack, to.unwrap_or(0)),
             Self::Pause(Named { id }) => (Watched { id, watch: false }, JobAction::Pause, 0),
             Self::Resume(job) => (job, JobAction::Resume, 0),
-            Self::Run(job) => (job, JobAction::Run, 0),
+            Self::Run { job, parameters } if parameters.is_empty() => (job, JobAction::Run, 0),
+            Self::Run { job, parameters } => return run_with(cluster, job, parameters, format).await,
+            Self::Restart(job) => return restart(cluster, job, format).await,
         };
 
         let seen = if watch { last_event(cluster, &id).await } else { 0 };
@@ -141,6 +156,70 @@ impl ApplyCommand {
             _ => print_change(&change, format),
         }?;
         if watch { follow(cluster, change, seen, format).await } else { Ok(()) }
+    }
+}
+
+async fn run_with(
+    cluster: &Client,
+    job: Watched,
+    parameters: Vec<(String, String)>,
+    format: Format,
+) -> Result<(), Failure> {
+    let parameters = parameters.into_iter().map(|(name, value)| pb::Pair { name, value }).collect();
+    let change =
+        cluster.call(pb::RunJobRequest { request_id: None, id: checked_id(job.id)?, parameters }).await?;
+
+    print_change(&change, format)?;
+    if job.watch { watch::run(cluster, change.id, format).await } else { Ok(()) }
+}
+
+async fn restart(cluster: &Client, job: Watched, format: Format) -> Result<(), Failure> {
+    let id = checked_id(job.id)?;
+    let before = if job.watch {
+        Some((last_event(cluster, &id).await, show::whole(cluster, &id).await?))
+    } else {
+        None
+    };
+
+    let action = JobAction::Restart.into();
+    let change =
+        cluster.call(pb::ControlJobRequest { request_id: None, id: id.clone(), action, version: 0 }).await?;
+    match format {
+        Format::Table => output::line(&format!("job {id} is restarting")),
+        Format::Json => print_change(&change, format),
+    }?;
+
+    let Some((seen, before)) = before else { return Ok(()) };
+    tokio::select! {
+        followed = follow(cluster, change, seen, format) => followed,
+        failure = failure_since(cluster, &id, &before) => Err(failure),
+    }
+}
+
+/// Waits until an attempt that was placed after the status `before` has failed. A restart would wait for it without end.
+async fn failure_since(cluster: &Client, id: &str, before: &pb::JobStatus) -> Failure {
+    let has_failed = |(task, old): &(&pb::Task, &pb::Task)| {
+        task.epoch > old.epoch && task.failures_total > old.failures_total
+    };
+
+    loop {
+        tokio::time::sleep(POLL).await;
+        let status = match show::whole(cluster, id).await {
+            Ok(status) => status,
+            Err(failure) => return failure,
+        };
+
+        if let Some((task, _)) = status.tasks.iter().zip(&before.tasks).find(has_failed) {
+            let why = format!(
+                "task {} of job {id} has failed; the restart goes on when it is healthy",
+                task.number
+            );
+            let next = format!(
+                "`quorate job events {id}` says why, `quorate job logs {id} --task {}` what it wrote",
+                task.number
+            );
+            return Failure::refused(why).with_next(next);
+        }
     }
 }
 

@@ -66,6 +66,7 @@ impl Fields {
         all.placement(job.options().placement());
         all.inputs(job.options());
         all.policies(job.options());
+        all.extension(&job.options().extension());
         all
     }
 
@@ -86,7 +87,7 @@ impl Fields {
         self.add("after", list(&options.after));
         options.engine.iter().for_each(|it| self.add("config", content(&it.config)));
 
-        for file in &options.files {
+        for file in options.own_files() {
             self.add(
                 &format!("files.{}", file.path),
                 content(&file.content) + if file.executable { ", executable" } else { "" },
@@ -106,6 +107,24 @@ impl Fields {
             self.add(&format!("steps.{name}.after"), list(after));
             self.add(&format!("steps.{name}.resources"), format_amounts(resources));
         }
+    }
+
+    fn extension(&mut self, extension: &pb::JobExtension) {
+        for pb::Port { name, number } in &extension.ports {
+            self.add(
+                &format!("ports.{name}"),
+                if *number == 0 { "any".to_owned() } else { number.to_string() },
+            );
+        }
+        for pb::PublishRule { port, key, value } in &extension.publish {
+            self.add(&format!("publish.{key}"), format!("{value:?} of port {port}"));
+        }
+
+        self.add("health.port", &extension.health_port);
+        self.add("stop_delay", time(extension.stop_delay_ms));
+        self.add("secrets.restart", list(&extension.restart_on));
+        self.add("time_limit", time(extension.time_limit_ms));
+        self.add("task_time_limit", time(extension.task_time_limit_ms));
     }
 
     fn policies(&mut self, options: &pb::JobOptions) {

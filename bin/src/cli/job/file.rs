@@ -177,6 +177,12 @@ fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
         ..Default::default()
     });
 
+    let mut options = pb::JobOptions { engine, ..options(job, path) };
+    let mut extension = extension(job);
+    options.secrets = secrets(&job.get("secrets"), &mut extension);
+    options.health = health(&job.get("health"), &mut extension);
+    options.set_extension(&extension);
+
     pb::JobSpecification {
         r#type: built_in.unwrap_or(JobType::Batch).into(),
         argv,
@@ -196,7 +202,7 @@ fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
         stop_timeout_ms: job.get("stop_timeout").milliseconds(),
         output_limit_bytes: job.get("output_limit").parsed(parse_size),
         keep_ms: job.get("keep").milliseconds(),
-        options: Some(Box::new(pb::JobOptions { engine, ..options(job, path) })),
+        options: Some(Box::new(options)),
     }
 }
 
@@ -205,21 +211,7 @@ fn options(job: &Keys<'_>, path: &Path) -> pb::JobOptions {
         placement: Some(placement(job)),
         inherit_environment: job.get("inherit_environment").flag(),
         files: tables(&job.get("files"), |it| file(it, path)),
-        secrets: tables(&job.get("secrets"), |it| {
-            let [variable, path, key, file] =
-                ["variable", "path", "key", "file"].map(|key| it.get(key).text());
-            pb::Secret { variable, path, key, file, value: None }
-        }),
         first_port: job.get("first_port").count(PORTS),
-        health: job.get("health").table(|it| pb::HealthCheck {
-            http: it.get("http").text(),
-            argv: command(&it.get("command")),
-            port: it.get("port").count(PORTS),
-            interval_ms: it.get("interval").milliseconds(),
-            timeout_ms: it.get("timeout").milliseconds(),
-            start_within_ms: it.get("start_within").milliseconds(),
-            failures: it.get("failures").count(1_000),
-        }),
         update: job.get("update").table(|it| pb::UpdatePolicy {
             parallel: it.get("parallel").count(JOB_TASKS),
             healthy_for_ms: it.get("healthy_for").milliseconds(),
@@ -237,8 +229,74 @@ fn options(job: &Keys<'_>, path: &Path) -> pb::JobOptions {
             after: it.get("after").list(Field::text),
             resources: resources(it),
         }),
-        engine: None,
+        ..Default::default()
     }
+}
+
+fn extension(job: &Keys<'_>) -> pb::JobExtension {
+    pb::JobExtension {
+        ports: ports(&job.get("ports")),
+        publish: tables(&job.get("publish"), |it| {
+            let [port, key, value] = ["port", "key", "value"].map(|key| it.get(key).text());
+            pb::PublishRule { port, key, value }
+        }),
+        stop_delay_ms: job.get("stop_delay").milliseconds(),
+        time_limit_ms: job.get("time_limit").milliseconds(),
+        task_time_limit_ms: job.get("task_time_limit").milliseconds(),
+        ..Default::default()
+    }
+}
+
+/// Reads named ports: a table of numbers, or a list of names for which the cluster chooses them.
+fn ports(field: &Field<'_>) -> Vec<pb::Port> {
+    if field.is_list() || field.is_text() {
+        return field.list(|name| pb::Port { name: name.text(), number: 0 });
+    }
+
+    let number = |text: &str| match parse_number(text, 1, PORTS.into()) {
+        _ if text.eq_ignore_ascii_case("any") => Ok(0),
+        parsed => parsed.map(|number| number as u32).map_err(|why| format!("{why}, or any")),
+    };
+    field.entries(|name, value| pb::Port { name: name.to_owned(), number: value.parsed(number) })
+}
+
+/// Reads the secrets, and notes in the extension which of them restart the job.
+fn secrets(field: &Field<'_>, extension: &mut pb::JobExtension) -> Vec<pb::Secret> {
+    let all = tables(field, |it| {
+        let [variable, path, key, file] = ["variable", "path", "key", "file"].map(|key| it.get(key).text());
+        let restarts = it.get("restart").flag();
+        if restarts && key.is_empty() {
+            it.get("restart").fail("only a secret from a key can restart its job: files are not watched");
+        }
+        (pb::Secret { variable, path, key, file, value: None }, restarts)
+    });
+
+    let watched = all.iter().filter(|(_, restarts)| *restarts);
+    extension.restart_on = watched.map(|(secret, _)| secret.key.clone()).collect();
+    all.into_iter().map(|(secret, _)| secret).collect()
+}
+
+/// Reads the health check. If it names its port, that goes into the extension.
+fn health(field: &Field<'_>, extension: &mut pb::JobExtension) -> Option<pb::HealthCheck> {
+    field.table(|it| {
+        let port = it.get("port").parsed(|text| {
+            if text.starts_with(char::is_alphabetic) {
+                text.clone_into(&mut extension.health_port);
+                return Ok(0);
+            }
+            parse_number(text, 1, PORTS.into())
+        });
+
+        pb::HealthCheck {
+            http: it.get("http").text(),
+            argv: command(&it.get("command")),
+            port: port as u32,
+            interval_ms: it.get("interval").milliseconds(),
+            timeout_ms: it.get("timeout").milliseconds(),
+            start_within_ms: it.get("start_within").milliseconds(),
+            failures: it.get("failures").count(1_000),
+        }
+    })
 }
 
 fn tasks(field: &Field<'_>) -> u32 {

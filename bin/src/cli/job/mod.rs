@@ -412,8 +412,12 @@ impl ListArgs {
             "ID", "TYPE", "STATE", "TASKS", "PENDING", "RUNNING", "FINISHED", "FAILED", "AGE", "NEXT",
             "COMMAND",
         ]);
+        let mut notes = Vec::new();
         for status in jobs {
             let job = status.job.unwrap_or_default();
+            let missed = job.missed_run().filter(|_| records::phase(&job) == "failing");
+            notes.extend(missed.map(|why| format!("{}: {why}", job.id)));
+
             let counts = status.counts.unwrap_or_default();
             let specification = job.specification();
             table.row([
@@ -431,7 +435,10 @@ impl ListArgs {
                 output::short(&specification.argv.join(" "), 40),
             ]);
         }
-        table.print()
+
+        table.print()?;
+        notes.iter().for_each(|note| output::note(&output::harmless(note)));
+        Ok(())
     }
 }
 

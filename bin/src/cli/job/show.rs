@@ -7,6 +7,7 @@ use crate::{
     output::{self, Format, Table, harmless, records, time},
 };
 use quorate_core::calendar::Calendar;
+use quorate_net::ClientError;
 use quorate_proto::v1 as pb;
 use serde_json::json;
 
@@ -93,8 +94,13 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
         ]
     });
 
+    let endpoints = endpoints(cluster, &job).await?;
+
     if format == Format::Json {
         let mut value = records::job(&status);
+        if !endpoints.is_empty() {
+            value["endpoints"] = endpoints.iter().map(records::endpoint).collect();
+        }
         if job.options().is_parent() {
             value["children"] = children.map(|[id, state, detail, message]| json!({ "id": id, "state": state, "detail": detail, "message": message })).collect();
         }
@@ -107,9 +113,51 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
         tasks(status)?;
     }
 
+    if !endpoints.is_empty() {
+        addresses(&endpoints)?;
+    }
+
     let mut table = Table::new(["JOB", "STATE", "DETAIL", "MESSAGE"]);
     children.for_each(|cells| table.row(cells.map(|cell| format!("{cell:.80}"))));
     if more.children.is_empty() { Ok(()) } else { table.print() }
+}
+
+/// Where the tasks of a job listen, fetched page by page.
+async fn endpoints(cluster: &Client, job: &pb::Job) -> Result<Vec<pb::Endpoint>, Failure> {
+    let has_named_ports = !job.options().extension().ports.is_empty();
+    let mut request = pb::ListEndpointsRequest { job: job.id.clone(), after: String::new(), limit: PAGE };
+    let mut all = Vec::new();
+
+    while has_named_ports || job.options().first_port != 0 {
+        let page = match cluster.call(request.clone()).await {
+            // Below feature level 9, a cluster does not know the ports that follow from `first_port`.
+            Err(ClientError::Refused { .. }) if !has_named_ports => break,
+            page => page?,
+        };
+
+        all.extend(page.endpoints);
+        if page.next.is_empty() {
+            break;
+        }
+        request.after = page.next;
+    }
+    Ok(all)
+}
+
+fn addresses(endpoints: &[pb::Endpoint]) -> Result<(), Failure> {
+    let mut table = Table::new(["TASK", "PORT", "ADDRESS", "SERVING"]);
+    for pb::Endpoint { number, host, ports, serving, .. } in endpoints {
+        for port in ports {
+            let serving = if *serving { "yes" } else { "no" };
+            table.row([
+                number.to_string(),
+                port.name.clone(),
+                format!("{host}:{}", port.number),
+                serving.to_owned(),
+            ]);
+        }
+    }
+    table.print()
 }
 
 /// The lines about a job's command, versions, next run and detail, as far as it has any.

@@ -18,6 +18,14 @@ pub const PATTERNS: usize = 8;
 pub const PATTERN_BYTES: usize = 64 * 1024;
 /// The longest time in a health check or an update policy, in milliseconds.
 pub const OPTION_MS: u64 = 86_400_000;
+/// The longest time limit of a job or a task, in milliseconds: a year.
+pub const TIME_LIMIT_MS: u64 = 366 * OPTION_MS;
+/// Named ports of a job, and its rules for published keys.
+pub const JOB_PORTS: usize = 16;
+/// The key or the value of such a rule, in bytes.
+pub const PUBLISHED_BYTES: usize = 1_024;
+/// The ports that the cluster chooses from. Linux takes those of outgoing connections from 32,768 on.
+pub const CHOSEN_PORTS: core::ops::Range<u32> = 20_000..32_000;
 /// Replaced versions that a job keeps, besides those that still run.
 pub const JOB_VERSIONS: usize = 10;
 /// Jobs that wait for one job.

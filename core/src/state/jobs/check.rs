@@ -19,6 +19,8 @@ pub(crate) fn record(tables: &Tables, view: &View<'_>, key: &RecordKey) -> Resul
         RecordKey::Lease(id) => check_lease(tables, view, *id),
         RecordKey::Task(key) => check_task(tables, key),
         RecordKey::Reservation(key) => check_reservation(tables, view, key),
+        RecordKey::Ports(key) | RecordKey::Published(key) => check_ports(tables, key),
+        RecordKey::Restart(id) | RecordKey::Deadline(id) => check_job(tables, id),
         _ => Ok(()),
     }
 }
@@ -79,6 +81,14 @@ fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
     let counts = tables.jobs.counts(id);
     let open = counts.pending + counts.assigned + counts.online;
     let all = open + counts.finished + counts.failed + counts.canceled;
+    let is_open = tables.jobs.job(id).is_some_and(|job| !is_terminal(job.state()));
+    let is_changing = tables.jobs.job(id).is_some_and(|job| job.progress().change().is_some());
+    if (tables.relations.deadlines.contains_key(id) && !is_open)
+        || (tables.relations.restarts.contains_key(id) && !is_changing)
+    {
+        return Err(format!("job {id} has a deadline or a restart that it no longer needs"));
+    }
+
     let Some(job) = tables.jobs.job(id) else {
         return if all == 0 {
             Ok(())
@@ -116,6 +126,7 @@ fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
 
 /// Checks a task against the indexes, its executor and its job.
 fn check_task(tables: &Tables, key: &TaskKey) -> Result<(), String> {
+    check_ports(tables, key)?;
     let Some(task) = tables.jobs.task(key) else { return Ok(()) };
     let Some(job) = tables.jobs.job(&key.job) else {
         return Err(format!("task {key}: its job is not there"));
@@ -155,4 +166,16 @@ fn check_reservation(tables: &Tables, view: &View<'_>, key: &TaskKey) -> Result<
         return Err(format!("task {key} has room for the end of a backoff, and is in none"));
     }
     check_executor(tables, view, ExecutorId(reservation.executor))
+}
+
+/// Checks that a task has ports only while it takes room, and published keys only while it serves.
+fn check_ports(tables: &Tables, key: &TaskKey) -> Result<(), String> {
+    let is_held = tables.jobs.task(key).is_some_and(|task| task.executor != 0);
+    if tables.ports.all.contains_key(key) && !is_held && tables.jobs.reservations.get(key).is_none() {
+        return Err(format!("task {key} has ports, and takes no room"));
+    }
+    if tables.ports.published.contains_key(key) && tables.serving_ports(key).is_none() {
+        return Err(format!("task {key} is published, and does not serve"));
+    }
+    Ok(())
 }

@@ -11,7 +11,7 @@ use super::{
     tables::Txn,
 };
 use crate::{
-    command::Command,
+    command::{self, Command},
     level::OPERATED_LEVEL,
     limits::DRAIN_DEADLINE_MS,
     refuse::invalid,
@@ -104,11 +104,12 @@ fn remove_executor(txn: &mut Txn<'_>, id: ExecutorId) -> Outcome {
 
 /// Carries out a [`Command::Jobs`](crate::command::Command::Jobs).
 fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
-    controller::require_level(&txn.view())?;
+    controller::require_level(&txn.view(), command::jobs::level(&request))?;
 
     let reply = match request.body {
         Some(Body::ApplyJob(it)) => Reply::JobChange(apply::apply(txn, it)?),
         Some(Body::ControlJob(it)) => Reply::JobChange(apply::control(txn, &it)?),
+        Some(Body::RunJob(it)) => Reply::JobChange(apply::run(txn, &it.id, &it.parameters)?),
         Some(Body::Engine(it)) => Reply::Engine(engine::change(txn, it)?),
         Some(Body::ChangeRegistry(pb::ChangeRegistryRequest { change: Some(change), .. })) => {
             match change {

@@ -10,14 +10,15 @@
 //! | `tables` | the indexes over all records |
 //! | `lifecycle` | single steps: create, assign, cancel, end, delete |
 //! | `placement`, `job_types` | which executor gets a task; projects and registered types |
-//! | `controller` | applied jobs: versions, rollouts, dependencies, runs |
+//! | `controller` | applied jobs: versions, rollouts, restarts, dependencies, runs, time limits |
 //! | `fleet`, `engine` | what executors report and are to run; the calls of JobMasters |
-//! | `reconcile` | what follows from an entry |
+//! | `reconcile`, `discovery` | what follows from an entry: for tasks, and for the keys that say where they listen |
 //! | the others | the feature's interface: commands, queries, timers, rights, restore and invariants |
 
 mod check;
 mod commands;
 mod controller;
+mod discovery;
 mod engine;
 mod fleet;
 mod job_types;
@@ -45,12 +46,12 @@ use super::{
 };
 use crate::{
     command::{Command, ProposalKind},
-    level::{JOBS_LEVEL, OPERATED_LEVEL, SAFEGUARDS_LEVEL},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, SAFEGUARDS_LEVEL},
     types::{ClusterTime, ExecutorId, LeaseId},
 };
-use controller::trial;
+use controller::{restart, trial};
 use fleet::{desired, drain, report};
-use lifecycle::reservations;
+use lifecycle::{ports, reservations};
 use pb::{client_reply::Body as Reply, client_request::Body as Request, lease::Holder};
 use quorate_proto::v1 as pb;
 
@@ -60,7 +61,12 @@ impl Feature for Tables {
     }
 
     fn after_entry(&mut self, txn: &mut ApplyTxn<'_>) {
-        drain::remove_empty(&mut txn.with(self));
+        let txn = &mut txn.with(self);
+
+        drain::remove_empty(txn);
+        // Before keys are published, so that those restart nothing.
+        restart::follow_secrets(txn);
+        discovery::follow(txn);
     }
 
     fn query(
@@ -78,6 +84,9 @@ impl Feature for Tables {
             Request::PlanJob(request) => self.plan_job(view, request),
             Request::DescribeJob(request) => self.describe_job(request),
             Request::LocateAttempt(request) => self.locate_attempt(request),
+            Request::ListEndpoints(request) => {
+                view.require_reached(EXTENDED_LEVEL).and_then(|()| discovery::list(self, rights, request))
+            }
             Request::GetRegistry(_) => Ok(self.registry(rights)),
             Request::Engine(request) => self.read_engine(view, request, now).map(Reply::Engine),
             _ => return None,
@@ -124,12 +133,28 @@ impl Feature for Tables {
     }
 
     fn downgrade_blocker(&self, _: &View<'_>, level: u32) -> Option<pb::Refusal> {
-        controller::downgrade_blocker(self, level).or_else(|| fleet::downgrade_blocker(self, level))
+        controller::downgrade_blocker(self, level)
+            .or_else(|| controller::extension_blocker(self, level))
+            .or_else(|| fleet::downgrade_blocker(self, level))
+    }
+
+    fn enter_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
+        if level == EXTENDED_LEVEL {
+            ports::assign_all(&mut txn.with(self));
+        }
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
         let txn = &mut txn.with(self);
 
+        if level == EXTENDED_LEVEL {
+            ports::release_all(txn);
+            controller::leave_extended_level(txn);
+            // Tasks may have waited for ports, or for the restart to go on.
+            if txn.touched().iter().any(|key| matches!(key, RecordKey::Ports(_) | RecordKey::Job(_))) {
+                reconcile::run(txn);
+            }
+        }
         if level == SAFEGUARDS_LEVEL {
             reservations::release_all(txn);
             trial::end_all(txn);

@@ -1,9 +1,9 @@
 //! The right that each request about jobs or executors needs, and its line in the audit log.
 
-use super::{controller::apply, tables::Tables};
+use super::{controller::apply, lifecycle::progress::find, tables::Tables};
 use crate::{
     command::Command,
-    level::DEDICATED_LEVEL,
+    level::{DEDICATED_LEVEL, EXTENDED_LEVEL},
     offer,
     state::{
         Area, RecordKey,
@@ -61,7 +61,13 @@ pub(crate) fn authorize_request(
         Request::ControlJob(it) if it.action() == pb::JobAction::RollBack => {
             may_apply(rights, &it.id, apply::rollback_target(tables, it).ok())
         }
+        Request::ControlJob(it) if it.action() == pb::JobAction::Run => {
+            may_run(tables, view, rights, &it.id, &[])
+        }
         Request::ControlJob(it) => rights.job(Write, &it.id),
+        Request::RunJob(it) => may_run(tables, view, rights, &it.id, &it.parameters),
+        Request::ListEndpoints(it) if it.job.is_empty() => rights.part_of(Read, Area::Jobs),
+        Request::ListEndpoints(it) => rights.job(Read, &it.job),
         Request::GetRegistry(_) => rights.user(),
         Request::Engine(it) => may_execute(tables, view, rights, it.executor),
         Request::ListJobs(_) => rights.part_of(Read, Area::Jobs),
@@ -75,8 +81,7 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<&pb::JobSpecif
     let Some(options) = specification.map(pb::JobSpecification::options) else { return Ok(()) };
 
     if options.is_parent() {
-        let children = Area::Jobs.key(&format!("{id}."));
-        rights.keys(Write, &children, &prefix_end(&children))?;
+        may_have_children(rights, id)?;
     }
 
     let project = &options.placement().project;
@@ -84,9 +89,39 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<&pb::JobSpecif
         rights.key(Read, &RecordKey::Project(project.clone()).public_key())?;
     }
 
+    for rule in options.extension().publish {
+        let prefix = rule.key.split("{task}").next().unwrap_or_default().to_owned().into();
+        rights.keys(Write, &prefix, &prefix_end(&prefix))?;
+    }
+
     options.after.iter().try_for_each(|other| rights.job(Read, other))?;
     let mut secrets = options.secrets.iter().filter(|secret| !secret.key.is_empty());
     secrets.try_for_each(|secret| rights.key(Read, &secret.key.clone().into()))
+}
+
+fn may_have_children(rights: &Rights<'_>, id: &str) -> Verdict {
+    let children = Area::Jobs.key(&format!("{id}."));
+    rights.keys(Write, &children, &prefix_end(&children))
+}
+
+/// Checks the rights to start a run. Parameters can change what it does with its secrets, and a batch job that runs again is a
+/// new job: both need what applying the job needs.
+fn may_run(
+    tables: &Tables,
+    view: &View<'_>,
+    rights: &Rights<'_>,
+    id: &str,
+    parameters: &[pb::Pair],
+) -> Verdict {
+    rights.job(Write, id)?;
+
+    let is_new_work = |job: &&pb::Job| !parameters.is_empty() || apply::is_plain_batch(job);
+    match find(tables, id).ok().map(|(_, job)| job).filter(is_new_work) {
+        Some(job) if view.level >= EXTENDED_LEVEL => {
+            may_have_children(rights, id).and_then(|()| may_apply(rights, id, Some(job.specification())))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks the rights to act as a registered executor. A right to its labels that is revoked since ends its lease.
@@ -158,8 +193,10 @@ fn audit_request(request: &Request) -> Option<String> {
             JobAction::Pause => format!("pause job {}", it.id),
             JobAction::Resume => format!("resume job {}", it.id),
             JobAction::RollBack => format!("roll back job {}", it.id),
+            JobAction::Restart => format!("restart job {}", it.id),
             JobAction::Run | JobAction::Unspecified => format!("run job {}", it.id),
         },
+        Request::RunJob(it) => format!("run job {}", it.id),
         Request::ChangeRegistry(it) => match it.change.as_ref()? {
             Change::SetProject(project) => format!("set {project:?}"),
             Change::DeleteProject(name) => format!("delete project {name}"),

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     command::applied_specification,
+    level::{EXTENDED_LEVEL, JOBS_LEVEL},
     limits::{JOBS_SCANNED, PAIR_VALUE_BYTES, piece},
     refuse::{invalid, not_found, precondition},
     state::{
@@ -142,14 +143,21 @@ impl Tables {
 
     /// Says what applying a specification would do, with warnings about what the cluster cannot offer it.
     pub(crate) fn plan_job(&self, view: &View<'_>, request: &pb::PlanJobRequest) -> Outcome {
-        controller::require_level(view)?;
+        controller::require_level(view, JOBS_LEVEL)?;
 
         let mut wanted = applied_specification(&request.id, request.specification.as_ref())?;
+        if wanted.options().extension_file().is_some() {
+            controller::require_level(view, EXTENDED_LEVEL)?;
+        }
         let id = JobId::parse(&request.id).ok_or_else(|| missing(&request.id))?;
         let change = Some(apply::decide(self, &id, &mut wanted, &request.with)?);
 
         let demand = Demand::new(&wanted, 0);
         let mut warnings = explain::warnings(self, &demand);
+        // Tasks of a batch job can wait for each other's ports.
+        let side_by_side = if wanted.r#type() == JobType::Service { wanted.tasks } else { 0 };
+        warnings.extend(explain::port_warning(self, &demand, &id, side_by_side));
+
         for (at, step) in wanted.options().steps.iter().enumerate() {
             let own = family::derived(&wanted, |options| family::take_resources(options, &step.resources));
             let own = Demand::new(&own, 0);

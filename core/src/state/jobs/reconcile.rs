@@ -1,16 +1,16 @@
 //! Draws the consequences of an entry: brings applied jobs closer to what was asked for, and places tasks.
 
 use super::{
-    controller::{dependencies, rollout, runs},
+    controller::{dependencies, rollout, runs, time_limits},
     engine,
     fleet::{aside, moving},
-    lifecycle::{job, progress::edit, reservations, resources},
+    lifecycle::{job, ports, progress::edit, reservations, resources},
     placement,
-    states::is_active,
+    states::{UNTIL_ID_IS_FREE, is_active},
     tables::Txn,
 };
 use crate::{
-    level::{JOBS_LEVEL, SAFEGUARDS_LEVEL},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, SAFEGUARDS_LEVEL},
     limits::{EXPIRIES, piece},
     state::RecordKey,
     types::JobId,
@@ -52,6 +52,7 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
     dirty.into_iter().for_each(|id| txn.mark_dirty(id));
 
     while let Some(id) = txn.next_dirty() {
+        time_limits::fail_if_overdue(txn, &id);
         if txn.tables().jobs.job(&id).is_some_and(is_active) {
             let is_done = dependencies::check_dependencies(txn, &id);
             runs::forget_old(txn, &id);
@@ -67,11 +68,13 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
     }
 
     resources::lose_with_attempts(txn);
+    ports::release_ended(txn);
 }
 
-/// Takes the next step of a job's change or trial. Returns when to look again; 0 = when a task changes.
+/// Takes the next step of a job's change or trial, and keeps its time limits. Returns when to look again; 0 = when a task changes.
 fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
-    let wake_ms = rollout::advance(txn, id);
+    let rollout_ms = rollout::advance(txn, id);
+    let limit_ms = time_limits::stop_overdue(txn, id);
 
     // A drain waits for the time at which the tasks have settled, and cluster time passes only with entries.
     let tables = txn.tables();
@@ -85,5 +88,16 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
         0
     };
 
-    if settles_ms > txn.time.0 && (wake_ms == 0 || settles_ms < wake_ms) { settles_ms } else { wake_ms }
+    // Placement wakes only for a job's first waiting task, which may wait for its port while a later one could start.
+    let has_own_ports =
+        txn.level() >= EXTENDED_LEVEL && tables.jobs.demand(id).is_some_and(|it| it.first_port != 0);
+    let next_task = has_own_ports.then(|| tables.scheduler.queue.next_of(id, txn.time)).flatten();
+
+    let wakes = [
+        Some(rollout_ms).filter(|ms| *ms != 0),
+        Some(settles_ms).filter(|ms| *ms > txn.time.0),
+        limit_ms,
+        next_task.map(|due| due.0).filter(|ms| *ms != UNTIL_ID_IS_FREE),
+    ];
+    wakes.into_iter().flatten().min().unwrap_or(0)
 }

@@ -1,6 +1,6 @@
 //! Keeps a restored cluster from running a task while the old cluster may still run it.
 
-use super::{placement, reconcile, tables::Txn};
+use super::{discovery, placement, reconcile, tables::Txn};
 use crate::{
     level::JOBS_LEVEL,
     types::{ClusterTime, JobId, TaskKey},
@@ -12,6 +12,7 @@ use quorate_proto::v1 as pb;
 pub(crate) fn fence(txn: &mut Txn<'_>, executors_stopped: ClusterTime) {
     if txn.level() >= JOBS_LEVEL {
         reconcile::reconcile_jobs(txn);
+        discovery::follow(txn);
         placement::hold_back(txn, executors_stopped);
     }
     put_off(txn, executors_stopped);

@@ -27,9 +27,9 @@ pub(crate) fn explain(
     let mut room = None;
 
     for task in tasks {
+        let key = TaskKey { job: id.clone(), number: task.number };
         let (reason, next_ms) = match task.not_before_ms {
             _ if task.state() != TaskState::Pending => {
-                let key = TaskKey { job: id.clone(), number: task.number };
                 let Some(reason) = moving::why_it_stays(tables, view, ExecutorId(task.executor), &key) else {
                     continue;
                 };
@@ -37,7 +37,7 @@ pub(crate) fn explain(
             }
             UNTIL_ID_IS_FREE => (earlier_job(tables, id), 0),
             due if due > time.0 => (why_delayed(task), due - time.0),
-            _ => room.get_or_insert_with(|| why_not_placed(tables, id, time)).clone(),
+            _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
         };
 
         let since_wall_ms = if task.since_wall_ms == 0 { created } else { task.since_wall_ms };
@@ -67,7 +67,8 @@ fn why_delayed(task: &pb::Task) -> String {
 }
 
 /// Why a task that may run now is not placed, and in how many milliseconds that may change by itself; 0 = unknown.
-fn why_not_placed(tables: &Tables, id: &JobId, time: ClusterTime) -> (String, u64) {
+fn why_not_placed(tables: &Tables, key: &TaskKey, time: ClusterTime) -> (String, u64) {
+    let id = &key.job;
     if let Some((job, demand)) = tables.jobs.job(id).zip(tables.jobs.demand(id)) {
         let restored_ms = tables.scheduler.cursor.not_before_ms.saturating_sub(time.0);
         return match job.progress() {
@@ -78,7 +79,7 @@ fn why_not_placed(tables: &Tables, id: &JobId, time: ClusterTime) -> (String, u6
             _ if restored_ms > 0 => {
                 ("the cluster was restored, and old tasks may still run".to_owned(), restored_ms)
             }
-            _ => (explain::why_not(tables, demand), 0),
+            _ => (explain::why_not(tables, demand, key), 0),
         };
     }
 

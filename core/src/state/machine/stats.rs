@@ -67,6 +67,12 @@ impl State {
         }
     }
 
+    /// How many schedules have missed a run since their last one finished. Paused ones do not count.
+    #[must_use]
+    pub fn failing_schedules(&self) -> u64 {
+        self.tables.jobs.relations.failing.len() as u64
+    }
+
     /// The former name of [`stats`](Self::stats).
     #[must_use]
     pub fn figures(&self) -> Stats {

@@ -41,6 +41,7 @@ impl HostConfig {
             own.filter_map(|(name, amount)| Some(pb::Amount { name: name.to_owned(), amount: amount? }));
 
         let mut labels = offer::labels(&own.chain(self.resources.iter().cloned()).collect::<Vec<_>>());
+        labels.push(pb::Pair { name: offer::DELAYS_STOPS.to_owned(), value: "1".to_owned() });
         labels.extend(
             self.object_store
                 .iter()

@@ -48,6 +48,7 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_migration_lag_seconds", "At the leader: the lag of the subtask that is furthest behind", gauges.migration.lag_seconds);
     page.gauge("quorate_migration_rows_left", "At the leader: about how many rows all loads have yet to write", gauges.migration.rows_left);
     page.gauge("quorate_migration_errors", "At the leader: subtasks and relays that an error has paused", gauges.migration.errors);
+    page.gauge("quorate_schedules_failing", "Schedules with a run that has failed or was left out, since the last one finished", gauges.failing_schedules);
     page.gauge("quorate_log_bytes", "The log that this master keeps", gauges.log_bytes);
     page.gauge("quorate_feature_level", "The feature level of the cluster", standing.level);
     page.gauge("quorate_auth_enabled", "Whether requests need a user", view.access.borrow().settings().enabled);

@@ -14,6 +14,7 @@ mod gzip;
 mod openapi;
 pub(super) mod pages;
 pub(super) mod routes;
+mod targets;
 
 pub(crate) use pages::turned_away;
 
@@ -106,7 +107,7 @@ impl Port {
 
         let is_open = match target {
             Some(Target::Metrics) => link.only_probes || self.security.open_metrics,
-            Some(Target::Engine(_) | Target::Migration(_) | Target::Data(_)) => false,
+            Some(Target::Engine(_) | Target::Migration(_) | Target::Data(_) | Target::Discovery) => false,
             _ => route.is_none_or(|route| route.is_open),
         };
         let admitted = match browsers::check(&head, target, link.has_tls, &self.api.node) {
@@ -156,6 +157,10 @@ impl Port {
             Some(Target::Engine(call)) => self.engine(call, quota, request).await,
             Some(Target::Migration(call)) => self.migration(call, quota, request).await,
             Some(Target::Data(call)) => return self.data(call, quota, request).await,
+            Some(Target::Discovery) => {
+                let query = request.uri().query().unwrap_or_default().to_owned();
+                return self.targets(quota, &query).await;
+            }
             Some(Target::Probe(probe)) => self.etcd.probe(probe, &request.uri().clone()).await,
             Some(Target::Metrics) => page(
                 StatusCode::OK,

@@ -134,6 +134,8 @@ pub(super) enum Target {
     Json(&'static Route),
     Metrics,
     OpenApi,
+    /// The list of targets for Prometheus.
+    Discovery,
     Probe(Probe),
     Data(DataCall),
     Engine(EngineCall),
@@ -153,6 +155,7 @@ const ANY: &str = "*";
 const HTTP: &[(&str, &str, Target)] = &[
     (ANY, "/metrics", Target::Metrics),
     (ANY, "/v1/openapi.json", Target::OpenApi),
+    ("GET", "/v1/discovery/prometheus", Target::Discovery),
 
     (ANY, "/health", Target::Probe(Probe::Health)),
     (ANY, "/livez", Target::Probe(Probe::Check(SERIALIZABLE))),

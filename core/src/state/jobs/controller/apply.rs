@@ -1,7 +1,8 @@
 //! What users do to an applied job: apply a specification, pause and resume it, roll it back, start a run.
 
-use super::{family, rollout, runs};
+use super::{family, restart, rollout, runs};
 use crate::{
+    level::EXTENDED_LEVEL,
     refuse::{not_found, precondition},
     state::jobs::{
         job_types,
@@ -11,7 +12,7 @@ use crate::{
             versions,
         },
         placement::projects,
-        states::{is_active, missing},
+        states::{is_active, is_terminal, missing},
         tables::{Tables, Txn},
     },
     types::JobId,
@@ -32,11 +33,13 @@ pub(crate) fn apply(txn: &mut Txn<'_>, request: pb::ApplyJobRequest) -> Changed 
     apply_specification(txn, &id, request.specification.unwrap_or_default(), "applied")
 }
 
-/// Pauses, resumes or rolls back a job, or starts a run of its schedule.
+/// Pauses, resumes, rolls back, restarts or runs a job.
 pub(crate) fn control(txn: &mut Txn<'_>, request: &pb::ControlJobRequest) -> Changed {
     let tables = txn.tables();
     let (id, job) = find(tables, &request.id)?;
-    is_changeable(job)?;
+    if request.action() != JobAction::Run {
+        is_changeable(job)?;
+    }
 
     let pb::JobProgress { version, paused, ref rollout, .. } = *job.progress();
     let is_halted = rollout.as_ref().is_some_and(|it| !it.failure.is_empty());
@@ -50,14 +53,38 @@ pub(crate) fn control(txn: &mut Txn<'_>, request: &pb::ControlJobRequest) -> Cha
             let to = rollout::at_scale_of(job, rollback_target(tables, request)?);
             return apply_specification(txn, &id, to, "asked to go back to");
         }
-        JobAction::Run => {
-            let name = format!("run-{:x}", txn.index.0);
-            let run = runs::start(txn, &id, &name)?;
-            edit(txn, &id, Some(format!("run {name} begins, as asked")), |_| {});
-            return Ok(change(&run, JobEffect::Created, 1));
+        JobAction::Run => return run(txn, &request.id, &[]),
+        JobAction::Restart => {
+            restart::ask(txn, &id)?;
+            return Ok(change(&id, JobEffect::Rolling, version));
         }
     }
     Ok(change(&id, JobEffect::Updated, version))
+}
+
+/// Starts a run of a schedule, or of a batch job that has ended.
+pub(crate) fn run(txn: &mut Txn<'_>, id: &str, parameters: &[pb::Pair]) -> Changed {
+    let (id, job) = find(txn.tables(), id)?;
+    let name = format!("run-{:x}", txn.index.0);
+
+    if is_plain_batch(job) && txn.level() >= EXTENDED_LEVEL {
+        if !is_terminal(job.state()) {
+            return Err(precondition(format!(
+                "job {id} has no schedule, and has not ended: wait for that, or cancel it"
+            )));
+        }
+        return runs::repeat(txn, &id, &name, parameters).map(|run| change(&run, JobEffect::Created, 1));
+    }
+
+    is_changeable(job)?;
+    let run = runs::start(txn, &id, &name, parameters)?;
+    edit(txn, &id, Some(format!("run {name} begins, as asked")), |_| {});
+    Ok(change(&run, JobEffect::Created, 1))
+}
+
+/// Whether a job is a batch job without a schedule.
+pub(crate) fn is_plain_batch(job: &pb::Job) -> bool {
+    job.specification().r#type() == JobType::Batch && job.options().schedule.is_none()
 }
 
 /// Carries out what [`decide`] decides. `verb` begins the text of the job's event.

@@ -7,7 +7,7 @@ use crate::{
 use pb::TaskState;
 use quorate_proto::v1 as pb;
 
-/// The held tasks of a service, by what they mean to a rollout.
+/// The held tasks of a service, by what they mean to a rollout. An attempt from before a restart counts as of another version.
 #[derive(Default)]
 pub(crate) struct Census {
     /// Tasks of other versions that are available.
@@ -27,11 +27,13 @@ pub(crate) struct Census {
 /// Takes the census of a service whose current version is `version`.
 pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64) -> Census {
     let mut census = Census::default();
+    let restarted_at = txn.tables().relations.restarts.get(id).copied().unwrap_or(0);
+
     for (key, task) in txn.tables().jobs.tasks(id, 0).filter(|(_, task)| is_held(task.state())) {
         let is_up = task.state() == TaskState::Online && task.stopping.is_empty();
         let counts_from = task.online_since_ms.saturating_add(healthy_for_ms);
 
-        if task.version != version {
+        if task.version != version || task.epoch < restarted_at {
             census.outdated += 1;
             if is_up { &mut census.serving } else { &mut census.unready }.push(key.clone());
         } else if is_up && counts_from <= txn.time.0 {

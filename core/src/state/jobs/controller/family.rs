@@ -1,6 +1,6 @@
 //! The children of a job: runs, steps and workers. A parent ends after its children, and is deleted with them.
 
-use super::trial;
+use super::{time_limits, trial};
 use crate::{
     limits::{DEPENDENTS, JOB_KEEP_MS, PAGE_ITEMS},
     refuse::{exhausted, invalid},
@@ -63,6 +63,12 @@ pub(crate) fn create(
         ..Default::default()
     };
     job::create(txn, id, specification.clone(), Some(progress));
+
+    // The time limit of a job covers its steps and workers.
+    let parent = parent.and_then(|parent| txn.tables().jobs.job(parent));
+    if parent.is_none_or(|parent| parent.options().schedule.is_some()) {
+        time_limits::start(txn, id, options);
+    }
 
     for step in job::steps(specification) {
         let Ok(child) = child_id(id, &step.name) else { continue };

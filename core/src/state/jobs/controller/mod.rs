@@ -7,18 +7,27 @@ pub(crate) mod apply;
 pub(crate) mod census;
 pub(crate) mod dependencies;
 pub(crate) mod family;
+pub(crate) mod restart;
 pub(crate) mod rollout;
 pub(crate) mod runs;
+pub(crate) mod time_limits;
 pub(crate) mod trial;
 
-use super::tables::Tables;
-use crate::{level::JOBS_LEVEL, refuse::precondition, state::shared::View};
+use super::{
+    lifecycle::progress::edit,
+    tables::{Tables, Txn},
+};
+use crate::{
+    level::{EXTENDED_LEVEL, JOBS_LEVEL},
+    refuse::precondition,
+    state::shared::View,
+};
 use quorate_proto::v1 as pb;
 
-/// Refuses a request about applied jobs if the cluster is below their feature level, or is about to go below it.
-pub(crate) fn require_level(view: &View<'_>) -> Result<(), pb::Refusal> {
-    view.require_reached(JOBS_LEVEL)?;
-    view.require_level(JOBS_LEVEL)
+/// Refuses a request about applied jobs if the cluster is below the feature level that it needs, or is about to go below it.
+pub(crate) fn require_level(view: &View<'_>, level: u32) -> Result<(), pb::Refusal> {
+    view.require_reached(level)?;
+    view.require_level(level)
 }
 
 /// The refusal of a downgrade to `level`, if a record exists that needs the feature level of applied jobs.
@@ -39,4 +48,31 @@ pub(crate) fn downgrade_blocker(tables: &Tables, level: u32) -> Option<pb::Refus
     Some(precondition(format!(
         "{first} needs feature level {JOBS_LEVEL}, and would be lost at level {level}: it must be deleted first"
     )))
+}
+
+/// The refusal of a downgrade to `level`, if a job has an extension in any version that it keeps.
+pub(crate) fn extension_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
+    let current = tables.jobs.jobs().map(|(id, job)| (id, job.specification()));
+    let kept =
+        tables.relations.versions.iter().filter_map(|((id, _), it)| Some((id, it.specification.as_ref()?)));
+
+    let (id, _) = current
+        .chain(kept)
+        .find(|(_, it)| level < EXTENDED_LEVEL && it.options().extension_file().is_some())?;
+    Some(precondition(format!(
+        "job {id} has ports, time limits or other options of feature level {EXTENDED_LEVEL}: it must be deleted first"
+    )))
+}
+
+/// Ends all restarts, and forgets the runs that schedules have missed, because the feature level is lowered to one without these.
+pub(crate) fn leave_extended_level(txn: &mut Txn<'_>) {
+    for id in Vec::from_iter(txn.tables().relations.restarts.keys().cloned()) {
+        restart::end(txn, &id);
+        edit(txn, &id, Some("the restart ends here: the feature level is lowered".to_owned()), |_| {});
+    }
+
+    let failing = txn.tables().jobs.jobs().filter(|(_, job)| job.missed_run().is_some());
+    for id in Vec::from_iter(failing.map(|(id, _)| id.clone())) {
+        edit(txn, &id, None, |progress| progress.detail.clear());
+    }
 }

@@ -3,7 +3,7 @@
 //! A task is *available* while it is online and not asked to stop; a task of the new version only after `healthy_for`. An old
 //! task is stopped only while fewer than `parallel` are missing from the peak of available tasks since the change began.
 
-use super::{census, trial};
+use super::{census, restart, trial};
 use crate::{
     level::SAFEGUARDS_LEVEL,
     state::jobs::{
@@ -99,8 +99,11 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
     if census.outdated == 0
         && (!is_trial || (census.on_trial == 0 && census.proven >= rollout.available.max(1)))
     {
+        let has_restarted = restart::end(txn, id);
         let event = if is_trial {
             format!("version {version} is rolled out")
+        } else if has_restarted {
+            format!("all tasks are restarted, in version {version}")
         } else {
             format!("back at version {version}")
         };
@@ -137,7 +140,8 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
     let spare = available.saturating_sub(rollout.available.saturating_sub(policy.parallel));
     let because = format!("version {version} replaces it");
     for key in census.unready.iter().chain(census.serving.iter().take(spare as usize)) {
-        task::stop(txn, key, &because);
+        let is_restarted = txn.tables().jobs.task(key).is_some_and(|task| task.version == version);
+        task::stop(txn, key, if is_restarted { "the job restarts" } else { &because });
     }
 
     edit(txn, id, None, |progress| progress.rollout = Some(rollout));

@@ -3,13 +3,14 @@
 use super::family;
 use crate::{
     limits::{CANCEL_TIMEOUT_MS, OPEN_RUNS},
-    refuse::precondition,
+    refuse::{invalid, precondition},
     state::jobs::{
         lifecycle::{
             job,
-            progress::{edit, find},
+            progress::{edit, find, note_missed_run},
             reservations,
         },
+        placement::projects,
         states::{is_terminal, may_run},
         tables::Txn,
     },
@@ -28,19 +29,23 @@ pub(crate) fn come_due(txn: &mut Txn<'_>, due: &pb::DueRun) {
     let name = &due.name;
     let late_ms = txn.wall_ms.saturating_sub(due.last_wall_ms);
     let is_missed = schedule.skip_after_ms != 0 && late_ms > schedule.skip_after_ms;
-    let event = (due.last_wall_ms != 0).then(|| {
-        let started = if is_missed {
+    let started = (due.last_wall_ms != 0).then(|| {
+        if is_missed {
             Err(format!("it is {} s late", late_ms / 1_000))
         } else if let Some(refusal) = txn.view().out_of_space() {
             Err(refusal.message)
         } else {
-            start(txn, &id, name).map_err(|it| it.message)
-        };
-        let others = if due.first_wall_ms < due.last_wall_ms { "; those before it were missed" } else { "" };
-        started.map_or_else(
-            |why| format!("run {name} is left out: {why}{others}"),
-            |_| format!("run {name} begins{others}"),
-        )
+            start(txn, &id, name, &[]).map_err(|it| it.message)
+        }
+    });
+
+    let others = if due.first_wall_ms < due.last_wall_ms { "; those before it were missed" } else { "" };
+    let event = started.map(|started| match started {
+        Ok(_) => format!("run {name} begins{others}"),
+        Err(why) => {
+            note_missed_run(txn, &id, format!("run {name} was left out: {why}"));
+            format!("run {name} is left out: {why}{others}")
+        }
     });
 
     let cursor = pb::ScheduleCursor {
@@ -52,7 +57,12 @@ pub(crate) fn come_due(txn: &mut Txn<'_>, due: &pb::DueRun) {
 }
 
 /// Starts a run, if the schedule's overlap rule allows it. Returns the run's id.
-pub(crate) fn start(txn: &mut Txn<'_>, id: &JobId, name: &str) -> Result<JobId, pb::Refusal> {
+pub(crate) fn start(
+    txn: &mut Txn<'_>,
+    id: &JobId,
+    name: &str,
+    parameters: &[pb::Pair],
+) -> Result<JobId, pb::Refusal> {
     let tables = txn.tables();
     let (_, job) = find(tables, id.as_str())?;
     let overlap = job
@@ -76,12 +86,13 @@ pub(crate) fn start(txn: &mut Txn<'_>, id: &JobId, name: &str) -> Result<JobId, 
     // The new run waits only for the runs that it replaces.
     open.retain(|_| overlap == Overlap::Replace);
     let run = family::child_id(id, name)?;
-    let specification = family::derived(job.specification(), |options| {
+    let mut specification = family::derived(job.specification(), |options| {
         options.schedule = None;
         options.after.clone_from(&job.progress().awaits);
         options.after.extend(open.iter().map(JobId::to_string));
         family::keep_apart(options, id, &run);
     });
+    set_parameters(&mut specification, parameters)?;
     family::has_room(tables, &run, &specification)?;
 
     let timeout_ms = CANCEL_TIMEOUT_MS.1.saturating_add(specification.stop_timeout_ms);
@@ -91,6 +102,52 @@ pub(crate) fn start(txn: &mut Txn<'_>, id: &JobId, name: &str) -> Result<JobId, 
     }
     family::create(txn, &run, &specification, Some(id));
     Ok(run)
+}
+
+/// Runs a batch job that has ended again, as a job of its own beside it. Returns that job's id.
+pub(crate) fn repeat(
+    txn: &mut Txn<'_>,
+    id: &JobId,
+    name: &str,
+    parameters: &[pb::Pair],
+) -> Result<JobId, pb::Refusal> {
+    let (_, job) = find(txn.tables(), id.as_str())?;
+    let parent = &job.progress().parent;
+    if !parent.is_empty() {
+        return Err(precondition(format!("job {id} is a part of job {parent}: run that")));
+    }
+
+    let run = family::child_id(id, name)?;
+    let mut specification = job.specification().clone();
+    set_parameters(&mut specification, parameters)?;
+    let Some(options) = &mut specification.options else { return job::submit(txn, Some(run), specification) };
+
+    // What it came after has happened, and may be deleted.
+    options.after.clear();
+    family::keep_apart(options, id, &run);
+    projects::exists(txn.tables(), &options.placement().project)?;
+    family::has_room(txn.tables(), &run, &specification)?;
+    family::create(txn, &run, &specification, None);
+    Ok(run)
+}
+
+/// Gives variables of a run other values. Only those that the job has can be set, so that a misspelled name is noticed.
+fn set_parameters(
+    specification: &mut pb::JobSpecification,
+    parameters: &[pb::Pair],
+) -> Result<(), pb::Refusal> {
+    let variables = &mut specification.environment;
+    for pb::Pair { name, value } in parameters {
+        let Some(at) = variables.iter().position(|it| it.name == *name) else {
+            let known = Vec::from_iter(variables.iter().map(|it| it.name.as_str())).join(", ");
+            let known = if known.is_empty() { "none" } else { &known };
+            return Err(invalid(format!(
+                "parameters has {name}: it must be in the job's environment, which has {known:.500}"
+            )));
+        };
+        variables[at].value.clone_from(value);
+    }
+    Ok(())
 }
 
 /// Deletes the oldest ended runs beyond the schedule's `history`.

@@ -163,6 +163,8 @@ fn start_worker(txn: &mut Txn<'_>, caller: &Caller, new: pb::NewWorker) -> Done 
         options.after = Vec::new();
         options.health = None;
         options.first_port = 0;
+        let task_time_limit_ms = options.extension().task_time_limit_ms;
+        options.set_extension(&pb::JobExtension { task_time_limit_ms, ..Default::default() });
 
         let engine = options.engine.get_or_insert_default();
         engine.worker = new.name;

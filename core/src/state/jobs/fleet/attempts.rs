@@ -6,7 +6,7 @@ use crate::{
     limits::{EXECUTOR_UNABLE, REFUSED_WAIT_MS},
     mark::{self, CoverageMark},
     state::jobs::{
-        controller::{dependencies, trial},
+        controller::{dependencies, time_limits::OVERDUE, trial},
         lifecycle::{
             job, reservations,
             task::{self, End},
@@ -40,7 +40,7 @@ pub(crate) fn online(txn: &mut Txn<'_>, key: &TaskKey) {
 }
 
 /// Handles the reported end of an attempt: its task finishes, is canceled, moves, backs off or fails.
-pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, end: End) {
+pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
     if matches!(end.end, AttemptEnd::Exited | AttemptEnd::Signaled) {
         mark::hit_when(
             || task::find(txn, key).is_some_and(|task| task.state() == TaskState::Assigned),
@@ -72,6 +72,10 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, end: End) {
     let gave_back_twice = way == AttemptEnd::Stopped && gave_back_before(&task) && !is_asked;
     let online_ms =
         if task.online_since_ms == 0 { 0 } else { txn.time.0.saturating_sub(task.online_since_ms) };
+    let is_overdue = way == AttemptEnd::Stopped && task.stopping == OVERDUE;
+    if is_overdue {
+        OVERDUE.clone_into(&mut end.message);
+    }
     task::release(&mut task, end);
 
     let mut backs_off = false;
@@ -80,7 +84,7 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, end: End) {
         task.set_state(TaskState::Canceled);
     } else if way == AttemptEnd::Exited && code == 0 && batch {
         task.set_state(TaskState::Finished);
-    } else if way == AttemptEnd::Stopped {
+    } else if way == AttemptEnd::Stopped && !is_overdue {
         mark::hit(CoverageMark::GivenBack);
         // A task that the same executor gives back twice in a row waits, so that it is not moved back and forth without a
         // pause.

@@ -4,6 +4,7 @@ use super::moving;
 use crate::{
     limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES, piece},
     mark::{self, CoverageMark},
+    offer::STOP_DELAY_VARIABLE,
     state::{
         jobs::{lifecycle::versions, tables::Tables},
         shared::View,
@@ -77,7 +78,7 @@ fn ending(tables: &Tables, executor: ExecutorId, reports: &[pb::AttemptReport]) 
 }
 
 impl Tables {
-    /// What the executor of a task starts: the version of its attempt, with the values of its secrets.
+    /// What the executor of a task starts: the version of its attempt, with its ports and the values of its secrets.
     pub(crate) fn launch(
         &self,
         view: &View<'_>,
@@ -91,7 +92,39 @@ impl Tables {
             let version = store.get(secret.key.as_bytes()).filter(|it| it.value_bytes() <= PAIR_VALUE_BYTES);
             secret.value = version.map(|version| store.values.get(version)).transpose()?;
         }
+
+        let ports = self.ports.all.get(key).map_or(&[][..], |it| &it.ports);
+        resolve_extension(&mut specification, ports);
         Ok(Some(specification))
+    }
+}
+
+/// Replaces the extension by what follows from it for an attempt with these ports, in fields that every executor knows.
+fn resolve_extension(specification: &mut pb::JobSpecification, ports: &[pb::Port]) {
+    let Some(options) = specification.options.as_mut().filter(|it| it.extension_file().is_some()) else {
+        return;
+    };
+    let extension = options.extension();
+    options.set_extension(&pb::JobExtension::default());
+
+    let number = |name: &str| ports.iter().find(|port| port.name == name).map(|port| port.number);
+    let main = extension.main_port().and_then(number);
+    if let Some(check) = options.health.as_mut().filter(|it| it.argv.is_empty() && it.port == 0) {
+        check.port = number(&extension.health_port).or(main).unwrap_or(0);
+    }
+
+    let mut set = |name: String, value: u64| {
+        specification.environment.retain(|own| own.name != name);
+        specification.environment.push(pb::Pair { name, value: value.to_string() });
+    };
+    for port in ports.iter().filter(|_| !extension.ports.is_empty()) {
+        set(format!("PORT_{}", port.name.to_ascii_uppercase()), port.number.into());
+    }
+    if let Some(main) = main {
+        set("PORT".to_owned(), main.into());
+    }
+    if extension.stop_delay_ms != 0 {
+        set(STOP_DELAY_VARIABLE.to_owned(), extension.stop_delay_ms);
     }
 }
 

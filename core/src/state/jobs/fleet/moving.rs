@@ -62,7 +62,7 @@ pub(crate) fn why_it_stays(
             "it waits until the job's other tasks have been healthy for long enough".to_owned()
         }
         Hindrance::NoRoom => match tables.jobs.demand(&key.job) {
-            Some(demand) => format!("it cannot move: {}", explain::why_not(tables, demand)),
+            Some(demand) => format!("it cannot move: {}", explain::why_not(tables, demand, key)),
             None => "it cannot move: no other executor has room".to_owned(),
         },
     };
@@ -108,7 +108,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
         return Some(Hindrance::Change);
     }
     if projects::is_overdrawn(tables, demand)
-        || (Search { tables, demand, job: &key.job, avoid: None }).choose().is_none()
+        || (Search { tables, demand, task: key, avoid: None }).choose().is_none()
     {
         return Some(Hindrance::NoRoom);
     }

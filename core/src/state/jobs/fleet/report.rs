@@ -40,6 +40,8 @@ pub(crate) fn apply(
         if report.phase() == AttemptPhase::Ended {
             let end = End { end: report.end(), code: report.code, message: report.message };
             attempts::ended(txn, &key, end);
+        } else if report.phase() == AttemptPhase::Stopping {
+            txn.edit(&key, |ports: &mut pb::TaskPorts| ports.stopping = true);
         } else {
             attempts::online(txn, &key);
         }
@@ -78,10 +80,9 @@ fn changes(tables: &Tables, id: ExecutorId, report: &pb::AttemptReport) -> Optio
     let new = match report.phase() {
         AttemptPhase::Running => task.state() == TaskState::Assigned,
         AttemptPhase::Ended => true,
-        AttemptPhase::Unspecified
-        | AttemptPhase::Parked
-        | AttemptPhase::Starting
-        | AttemptPhase::Stopping => false,
+        // The task is to leave discovery, whoever has asked for its end.
+        AttemptPhase::Stopping => tables.serving_ports(&key).is_some(),
+        AttemptPhase::Unspecified | AttemptPhase::Parked | AttemptPhase::Starting => false,
     };
     new.then_some(key)
 }

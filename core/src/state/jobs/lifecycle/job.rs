@@ -1,6 +1,9 @@
 //! The state machine of a job: created, running, and its ends.
 
-use super::{progress::find, reservations, resources, task, versions};
+use super::{
+    progress::{find, note_missed_run},
+    reservations, resources, task, versions,
+};
 use crate::{
     level::SAFEGUARDS_LEVEL,
     limits::{EXPIRIES, FORGOTTEN_JOBS, JOB_ID_TRIES, JOBS, TASKS, piece},
@@ -287,6 +290,13 @@ fn end(txn: &mut Txn<'_>, id: &JobId, state: JobState, message: String) {
     job.progress.iter_mut().for_each(|progress| progress.rollout = None);
     txn.put(id, job);
 
+    if txn.tables().relations.restarts.contains_key(id) {
+        txn.delete::<pb::Restart>(id);
+    }
+    if txn.tables().relations.deadlines.contains_key(id) {
+        txn.delete::<pb::JobDeadline>(id);
+    }
+
     notify_relatives(txn, id);
     txn.trace(TraceEvent::JobEnded { job: id.clone(), state });
 }
@@ -298,7 +308,15 @@ fn notify_relatives(txn: &mut Txn<'_>, id: &JobId) {
     let tables = txn.tables();
     let Some(child) = tables.jobs.job(id).filter(|job| !job.progress().parent.is_empty()) else { return };
     let Ok((parent_id, parent)) = find(tables, &child.progress().parent) else { return };
-    if child.state() != JobState::Finished
+    if parent.options().schedule.is_some() {
+        match child.state() {
+            JobState::Finished => note_missed_run(txn, &parent_id, String::new()),
+            JobState::Failed => {
+                note_missed_run(txn, &parent_id, format!("{id} has failed: {}", child.message))
+            }
+            _ => {}
+        }
+    } else if child.state() != JobState::Finished
         && !steps(parent.specification()).is_empty()
         && parent.message.is_empty()
     {

@@ -1,6 +1,7 @@
 //! The single steps in the life of a job and its tasks. The controller, placement and the fleet decide when to take them.
 
 pub(crate) mod job;
+pub(crate) mod ports;
 pub(crate) mod progress;
 pub(crate) mod reservations;
 pub(crate) mod resources;

@@ -1,8 +1,10 @@
 //! The progress of an applied job: its version, its rollout, and what it waits for.
 
 use crate::{
+    level::EXTENDED_LEVEL,
+    limits::EVENT_BYTES,
     state::jobs::{
-        states::missing,
+        states::{missing, shortened},
         tables::{Tables, Txn, history},
     },
     types::JobId,
@@ -39,5 +41,12 @@ pub(crate) fn from_now(txn: &Txn<'_>, old: Option<pb::ScheduleCursor>) -> pb::Sc
         done_wall_ms: old.map_or(0, |old| old.done_wall_ms).max(txn.wall_ms),
         next_wall_ms: 0,
         index: txn.index.0,
+    }
+}
+
+/// Notes why a schedule's run has failed or was left out; an empty text says that one has finished.
+pub(crate) fn note_missed_run(txn: &mut Txn<'_>, schedule: &JobId, why: String) {
+    if txn.level() >= EXTENDED_LEVEL {
+        edit(txn, schedule, None, |progress| progress.detail = shortened(why, EVENT_BYTES).into());
     }
 }

@@ -4,6 +4,7 @@
 //! * An attempt whose job has ended keeps its place until its executor reports its end, or is gone. Until then the job's id is
 //!   not free: the tasks of a new job with that id wait.
 
+use super::ports;
 use crate::{
     level::SAFEGUARDS_LEVEL,
     limits::{EXPIRIES, piece},
@@ -97,6 +98,7 @@ pub(crate) fn release(txn: &mut Txn<'_>, key: &TaskKey) {
     debug_assert!(txn.tables().jobs.reservations.get(key).is_some(), "task {key} has a reservation");
     let was_ending = txn.tables().jobs.reservations.ending.contains(key);
     txn.delete::<pb::Reservation>(key);
+    ports::release(txn, key);
 
     let jobs = &txn.tables().jobs;
     if !was_ending || jobs.reservations.first_ending(&key.job).is_some() {

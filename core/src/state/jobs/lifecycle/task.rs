@@ -1,6 +1,6 @@
 //! The steps of one task: it is created, assigned to an executor, asked to stop, or canceled.
 
-use super::reservations;
+use super::{ports, reservations};
 use crate::{
     limits::MESSAGE_BYTES,
     mark::{self, CoverageMark},
@@ -63,6 +63,7 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
     history::placed(txn.tables(), &txn.stamp(), &mut task, because);
     txn.trace(TraceEvent::TaskPlaced { attempt: attempt(key, &task), executor });
     txn.put(key, task);
+    ports::assign(txn, key);
 }
 
 /// Ends a task that its job no longer needs. An executor that holds it learns so from its desired set.

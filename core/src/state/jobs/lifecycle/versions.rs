@@ -69,6 +69,7 @@ fn template(specification: &pb::JobSpecification) -> pb::JobSpecification {
 
     options.update = None;
     options.after = Vec::new();
+    options.set_extension(&pb::JobExtension { restart_on: Vec::new(), ..options.extension() });
     options.placement.iter_mut().for_each(|rules| (rules.priority, rules.drain_order) = (0, 0));
     pb::JobSpecification {
         tasks: 0,

@@ -2,12 +2,13 @@
 
 use super::{
     projects,
-    search::{Obstacle, obstacle},
+    search::{Obstacle, lack_of_ports, obstacle},
 };
 use crate::{
     limits::EXPLAINED_EXECUTORS,
     offer::{CPU, MEMORY, SLOTS, UNENFORCED, shown},
     state::jobs::tables::{Tables, demand::Demand},
+    types::{JobId, TaskKey},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const EXAMPLES: usize = 8;
 
 /// What keeps each executor from taking a task that is due.
-pub(crate) fn why_not(tables: &Tables, demand: &Demand) -> String {
+pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> String {
     if let Some((quota, used)) = projects::exceeded(tables, demand) {
         let name = &quota.name;
         let project = &demand.rules.project;
@@ -30,8 +31,10 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand) -> String {
     let mut reasons: BTreeMap<String, (usize, &str)> = BTreeMap::new();
     for executor in tables.fleet.iter().take(EXPLAINED_EXECUTORS) {
         let host = tables.scheduler.hosts.get(crate::types::ExecutorId(executor.id));
-        let reason = match host.map(|host| (host, obstacle(tables, demand, host))) {
-            None => "too old a program".to_owned(),
+        let obstacle =
+            |host| obstacle(tables, demand, host).or_else(|| lack_of_ports(tables, demand, task, host));
+        let reason = match host.map(|host| (host, obstacle(host))) {
+            None | Some((_, Some(Obstacle::TooOld))) => "too old a program".to_owned(),
             Some((_, None)) => return "it is about to be placed".to_owned(),
             Some((_, Some(Obstacle::Elsewhere))) => "not where its local resources are".to_owned(),
             Some((_, Some(Obstacle::Dedicated))) => "only for other projects".to_owned(),
@@ -46,6 +49,9 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand) -> String {
                 )
             }
             Some((_, Some(Obstacle::Beside(job)))) => format!("a task of {job} is there"),
+            // The other job is not named: not everybody who may read this job may know its id.
+            Some((_, Some(Obstacle::PortTaken(port)))) => format!("another task has port {port}"),
+            Some((_, Some(Obstacle::NoPorts))) => "no free ports".to_owned(),
         };
         reasons.entry(reason).or_insert((0, &executor.name)).0 += 1;
     }
@@ -96,6 +102,34 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
 
     all.extend(demand.amounts().flat_map(|(name, amount)| resource_warnings(tables, demand, name, amount)));
     all
+}
+
+/// Warns if a job's fixed ports are free on too few of the hosts that its tasks may run on.
+pub(crate) fn port_warning(tables: &Tables, demand: &Demand, id: &JobId, tasks: u32) -> Option<String> {
+    demand.fixed_ports(0).next()?;
+
+    let allowed = tables.scheduler.hosts.iter().filter(|host| {
+        host.serves(&demand.rules.project) && demand.required.iter().all(|it| it.holds(&host.record))
+    });
+    let hosts = BTreeSet::from_iter(allowed.map(|host| host.record.host()));
+    hosts.first()?;
+
+    let is_free = |host: &str, task| {
+        demand.fixed_ports(task).all(|port| tables.ports.holders(host, port).all(|holder| holder.job == *id))
+    };
+    if demand.first_port != 0 {
+        let task = (0..tasks).find(|task| !hosts.iter().any(|host| is_free(host, *task)))?;
+        let port = demand.first_port + task;
+        return Some(format!(
+            "first_port is {}: other jobs have port {port} on every host",
+            demand.first_port
+        ));
+    }
+
+    let free = hosts.iter().filter(|host| is_free(host, 0)).count();
+    (free < tasks as usize).then(|| {
+        format!("ports has a fixed number, so each task needs a host of its own: {free} have it free, for {tasks} tasks")
+    })
 }
 
 /// Warns if no executor that a task may run on has so much of one resource, or if its project's whole quota is less.

@@ -39,6 +39,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
     let mut queues: BTreeMap<Rank, Arc<Demand>> =
         worth.into_iter().filter_map(|demand| ranked(txn, demand)).collect();
 
+    let search_cost = piece(PLACEMENTS) / piece(SEARCHED_PLACEMENTS);
     let mut placed = 0;
     while placed < piece(PLACEMENTS) {
         let tables = txn.tables();
@@ -56,7 +57,12 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             // If a queue's first task does not fit, none of its tasks does, so the queue stays out for this entry.
             if place(txn, &key, &demand) {
                 queues.extend(ranked(txn, demand));
-                placed += piece(PLACEMENTS) / piece(SEARCHED_PLACEMENTS);
+                placed += search_cost;
+            } else if is_kept_out_by_port(txn, &key, &demand) {
+                let most = (piece(PLACEMENTS) - placed).div_ceil(search_cost);
+                let count = place_others(txn, &demand, most);
+                queues.extend(ranked(txn, demand).filter(|_| count == most));
+                placed += count * search_cost;
             }
         } else if submitted.is_some_and(|(key, slots)| place_submitted(txn, &key, slots)) {
             placed += 1;
@@ -108,11 +114,32 @@ fn place(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
         return false;
     }
 
-    let search = Search { tables, demand, job: &key.job, avoid: tables.jobs.task(key).and_then(avoided) };
+    let search = Search { tables, demand, task: key, avoid: tables.jobs.task(key).and_then(avoided) };
     let chosen = search
         .choose()
         .or_else(|| search.choose_draining(txn.time).filter(|_| txn.level() >= SAFEGUARDS_LEVEL));
     chosen.map(|(executor, reasons)| task::assign(txn, key, executor, reasons)).is_some()
+}
+
+/// Whether a task that did not fit has a port of its own which another task holds somewhere.
+fn is_kept_out_by_port(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
+    let tables = txn.tables();
+    demand.first_port != 0
+        && demand.fixed_ports(key.number).any(|port| tables.ports.is_held_anywhere(port))
+        && projects::exceeded(tables, demand).is_none()
+}
+
+/// Places at most `most` tasks of a queue whose first task waits for its port. Returns how many it has placed.
+fn place_others(txn: &mut Txn<'_>, demand: &Demand, most: usize) -> usize {
+    let mut count = 0;
+    for key in Vec::from_iter(txn.tables().scheduler.queue.due(demand, txn.time)) {
+        if count < most && place(txn, &key, demand) {
+            count += 1;
+        } else if count == most || !is_kept_out_by_port(txn, &key, demand) {
+            break;
+        }
+    }
+    count
 }
 
 /// Places a task of a submitted job. Returns whether it fitted.
@@ -158,10 +185,12 @@ fn worth_a_search(txn: &Txn<'_>) -> BTreeSet<Arc<Demand>> {
 
     let mut all = cursor.unfinished;
     let mut freed = BTreeSet::new();
+    let mut has_freed_ports = false;
     for key in txn.touched() {
         match key {
             RecordKey::Executor(id) => _ = freed.insert(*id),
             RecordKey::Project(_) => all = true,
+            RecordKey::Ports(_) => has_freed_ports = true,
             RecordKey::Reservation(key) => all |= tables.jobs.reservations.get(key).is_none(),
             RecordKey::Job(id) => worth.extend(tables.jobs.demand(id).cloned()),
             RecordKey::Task(key) => match tables.jobs.task(key) {
@@ -178,6 +207,9 @@ fn worth_a_search(txn: &Txn<'_>) -> BTreeSet<Arc<Demand>> {
         }
     }
 
+    if has_freed_ports {
+        worth.extend(queue.demands().filter(|it| it.has_ports()).cloned());
+    }
     if all || !freed.is_empty() {
         let fits_there = |demand: &Demand| {
             let mut there = freed.iter().filter_map(|id| hosts.get(*id));

@@ -14,7 +14,7 @@ use crate::{
             hosts::{Host, Hosts},
         },
     },
-    types::{ClusterTime, ExecutorId, JobId},
+    types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
 use pb::Comparison;
 use quorate_proto::v1 as pb;
@@ -36,13 +36,19 @@ pub(crate) enum Obstacle<'a> {
     Lacks(&'a str, u64),
     /// The executor holds or reserves a task of this job, from which the task must stay apart.
     Beside(&'a JobId),
+    /// The executor's program does not know all options of the job.
+    TooOld,
+    /// Another task has this port on the executor's host.
+    PortTaken(u32),
+    /// The executor's host has too few ports left to choose from.
+    NoPorts,
 }
 
 /// The search for one task.
 pub(crate) struct Search<'a> {
     pub(crate) tables: &'a Tables,
     pub(crate) demand: &'a Demand,
-    pub(crate) job: &'a JobId,
+    pub(crate) task: &'a TaskKey,
     /// An executor that is chosen only if no other is as good by the rules.
     pub(crate) avoid: Option<ExecutorId>,
 }
@@ -97,7 +103,8 @@ impl<'a> Search<'a> {
             && !executor.removing
             && tables.jobs.slots.held(host.id()).next().is_some()
             && demand.required.iter().all(|condition| condition.holds(executor))
-            && lack_of_room(tables, demand, host).is_none();
+            && lack_of_room(tables, demand, host).is_none()
+            && lack_of_ports(tables, demand, self.task, host).is_none();
         takes_it.then(|| (host.id(), "its local resources are there".to_owned()))
     }
 
@@ -105,7 +112,7 @@ impl<'a> Search<'a> {
     fn spread(&self, best: &'a Host, followed: &[&Condition]) -> &'a Host {
         let scheduler = &self.tables.scheduler;
         let label = &self.demand.rules.spread;
-        let count = |value| scheduler.spread.get(self.job.as_str(), value);
+        let count = |value| scheduler.spread.get(self.task.job.as_str(), value);
         let to_beat = best.record.label(label).map_or(u64::MAX, count);
         if to_beat == 0 {
             return best;
@@ -132,7 +139,9 @@ impl<'a> Search<'a> {
         let Self { tables, demand, .. } = *self;
         let hosts = &tables.scheduler.hosts;
         let fits = |host: &&Host| {
-            also.iter().all(|it| it.holds(&host.record)) && obstacle(tables, demand, host).is_none()
+            also.iter().all(|it| it.holds(&host.record))
+                && obstacle(tables, demand, host).is_none()
+                && lack_of_ports(tables, demand, self.task, host).is_none()
         };
         if let Some(pinned) = demand.pinned {
             return hosts.get(pinned).filter(fits);
@@ -146,7 +155,7 @@ impl<'a> Search<'a> {
                 .map(|(name, amount)| Box::new(hosts.with_free(name, amount).map(Some)) as Source<'_>),
         );
 
-        let penalty = |id| (Some(id) == self.avoid, tables.jobs.slots.held_of(id, self.job));
+        let penalty = |id| (Some(id) == self.avoid, tables.jobs.slots.held_of(id, &self.task.job));
         let mut found = Vec::<(_, &Host)>::new();
         let mut unpenalized = 0;
         for turn in (0..sources.len()).cycle().take(rounds.saturating_mul(sources.len())) {
@@ -167,7 +176,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The first reason why an executor cannot take a task; `None` if it can.
+/// The first reason, besides ports, why an executor cannot take a task; `None` if there is none.
 pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<Obstacle<'a>> {
     if demand.pinned.is_some_and(|pinned| pinned != host.id()) {
         return Some(Obstacle::Elsewhere);
@@ -177,6 +186,9 @@ pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> 
     }
     if let Some(unmet) = demand.required.iter().find(|condition| !condition.holds(&host.record)) {
         return Some(Obstacle::Label(&unmet.selector));
+    }
+    if demand.delays_stop && host.record.label(offer::DELAYS_STOPS).is_none() {
+        return Some(Obstacle::TooOld);
     }
     if is_closed(&host.record) {
         return Some(Obstacle::Closed);
@@ -193,6 +205,28 @@ fn lack_of_room<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<
         tables.jobs.slots.held_of(host.id(), job) > 0 || tables.jobs.reservations.has_any(host.id(), job)
     };
     demand.apart.iter().find(is_there).map(Obstacle::Beside)
+}
+
+/// The obstacle, if any, that comes from the ports of an executor's host. The task's own do not count: it frees them before it
+/// moves.
+pub(crate) fn lack_of_ports(
+    tables: &Tables,
+    demand: &Demand,
+    task: &TaskKey,
+    host: &Host,
+) -> Option<Obstacle<'static>> {
+    if !demand.has_ports() {
+        return None;
+    }
+
+    let host = host.record.host();
+    let is_taken = |port: &u32| tables.ports.holders(host, *port).any(|holder| holder != task);
+    if let Some(port) = demand.fixed_ports(task.number).find(is_taken) {
+        return Some(Obstacle::PortTaken(port));
+    }
+
+    let chooses = demand.ports.iter().any(|port| port.number == 0);
+    (chooses && tables.ports.free(host) < demand.ports.len()).then_some(Obstacle::NoPorts)
 }
 
 /// The executors for which a condition holds, if there is an index of them.

@@ -42,7 +42,8 @@ impl Condition {
     }
 }
 
-/// Everything that decides whether a task fits somewhere. So if one task finds no room, neither does any with an equal demand.
+/// Everything that decides whether a task fits somewhere. So if one task finds no room, neither does any with an equal demand;
+/// except that each task of a job with a `first_port` has a port of its own.
 #[derive(Debug)]
 pub(crate) struct Demand {
     pub(crate) rules: pb::PlacementRules,
@@ -53,7 +54,12 @@ pub(crate) struct Demand {
     pub(crate) preferred: Vec<Condition>,
     /// Jobs with whose tasks the task must not share an executor.
     pub(crate) apart: Vec<JobId>,
-    /// The encoded rules, by which demands are compared.
+    pub(crate) first_port: u32,
+    /// The named ports; the number 0 stands for one that the cluster chooses.
+    pub(crate) ports: Vec<pb::Port>,
+    /// Whether the executor must know `stop_delay`.
+    pub(crate) delays_stop: bool,
+    /// The encoded rules and ports, by which demands are compared.
     encoded: Vec<u8>,
 }
 
@@ -61,22 +67,43 @@ impl Demand {
     /// The demand of a specification's tasks. `pinned` is an executor's id; 0 = none.
     pub(crate) fn new(specification: &pb::JobSpecification, pinned: u64) -> Arc<Self> {
         let rules = specification.options().placement().clone();
+        let extension = specification.options().extension();
+
+        let mut encoded = rules.encode_to_vec();
+        encoded.extend(extension.ports.iter().flat_map(Message::encode_length_delimited_to_vec));
         Arc::new(Self {
             slots: specification.slots_per_task.max(1),
             pinned: (pinned != 0).then_some(ExecutorId(pinned)),
             required: rules.required.iter().cloned().map(Condition::new).collect(),
             preferred: rules.preferred.iter().cloned().map(Condition::new).collect(),
             apart: rules.apart.iter().filter_map(|id| JobId::parse(id)).collect(),
-            encoded: rules.encode_to_vec(),
+            first_port: specification.options().first_port,
+            ports: extension.ports,
+            delays_stop: extension.stop_delay_ms != 0,
+            encoded,
             rules,
         })
     }
 
     /// Whether this is the job's demand. Cheaper than [`Self::new`], which compiles regular expressions.
     pub(crate) fn is_of(&self, job: &pb::Job) -> bool {
+        let extension = job.options().extension();
         self.slots == job.specification().slots_per_task
+            && self.first_port == job.options().first_port
+            && self.ports == extension.ports
+            && self.delays_stop == (extension.stop_delay_ms != 0)
             && self.pinned.map_or(0, |id| id.0) == job.progress().executor
             && self.rules == *job.options().placement()
+    }
+
+    pub(crate) const fn has_ports(&self) -> bool {
+        self.first_port != 0 || !self.ports.is_empty()
+    }
+
+    /// The ports that the task with this number must have.
+    pub(crate) fn fixed_ports(&self, task: u32) -> impl Iterator<Item = u32> {
+        let own = (self.first_port != 0).then(|| self.first_port.saturating_add(task));
+        self.ports.iter().map(|port| port.number).filter(|number| *number != 0).chain(own)
     }
 
     /// The resources that a task takes, and its slots, each by name.
@@ -91,7 +118,8 @@ impl Demand {
 
 impl Ord for Demand {
     fn cmp(&self, other: &Self) -> Ordering {
-        (self.slots, self.pinned, &self.encoded).cmp(&(other.slots, other.pinned, &other.encoded))
+        let plain = |it: &Self| (it.slots, it.pinned, it.first_port, it.ports.len(), it.delays_stop);
+        (plain(self), &self.encoded).cmp(&(plain(other), &other.encoded))
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod executors;
 pub(crate) mod history;
 pub(crate) mod hosts;
 pub(crate) mod jobs;
+pub(crate) mod ports;
 pub(crate) mod queue;
 pub(crate) mod relations;
 pub(crate) mod reservations;
@@ -29,6 +30,8 @@ pub(crate) struct Tables {
     pub(crate) relations: relations::Table,
     /// What decides where the tasks of applied jobs go.
     pub(crate) scheduler: scheduler::Table,
+    /// The ports of tasks.
+    pub(crate) ports: ports::Table,
     /// Job types by name.
     pub(crate) job_types: OrdMap<String, pb::RegisteredType>,
     /// The files and keys of jobs.

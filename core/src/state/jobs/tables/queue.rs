@@ -70,6 +70,21 @@ impl Queue {
         self.by_demand.get(demand)?.get_min()
     }
 
+    /// All tasks in a demand's queue that are due, job by job.
+    pub(crate) fn due(&self, demand: &Demand, time: ClusterTime) -> impl Iterator<Item = TaskKey> {
+        let jobs = self.by_demand.get(demand).into_iter().flatten().map(|(.., head)| &head.job);
+        let tasks = jobs.flat_map(move |job| {
+            self.tasks.range((job.clone(), ClusterTime(0), 0)..=(job.clone(), time, u32::MAX))
+        });
+        tasks.map(|(job, _, number)| TaskKey { job: job.clone(), number: *number })
+    }
+
+    /// When the next pending task of a job comes due after this time.
+    pub(crate) fn next_of(&self, job: &JobId, time: ClusterTime) -> Option<ClusterTime> {
+        let (of, due, _) = self.tasks.get_next(&(job.clone(), time.next(), 0))?;
+        (of == job).then_some(*due)
+    }
+
     /// Heads that are due at this time or later, the soonest first.
     pub(crate) fn due_from(&self, from: ClusterTime) -> impl Iterator<Item = (ClusterTime, &Arc<Demand>)> {
         self.heads.range((from, 0, None)..).map(|((due, ..), demand)| (*due, demand))

@@ -5,7 +5,7 @@ use crate::{
     limits::CLOCK_CORRECTION_MS,
     state::{
         jobs::states::{is_active, is_terminal, may_run},
-        records::{Record, index, replacement, require_own_id, set},
+        records::{Delta, Record, index, replacement, require_own_id, set},
     },
     types::{ClusterTime, JobId},
 };
@@ -32,6 +32,14 @@ pub(crate) struct Table {
     next_runs: OrdSet<(u64, JobId)>,
     /// Schedules by the wall time up to which their runs are done.
     done_runs: OrdSet<(u64, JobId)>,
+    /// The schedules that are not paused, and have missed a run since the last one finished.
+    pub(crate) failing: OrdSet<JobId>,
+    /// For each key, the services that a put of it restarts.
+    pub(crate) watchers: OrdMap<String, OrdSet<JobId>>,
+    /// The services that are being restarted, each with the index at which that was asked for.
+    pub(crate) restarts: OrdMap<JobId, u64>,
+    /// The open jobs with a time limit, each with the cluster time at which it fails.
+    pub(crate) deadlines: OrdMap<JobId, u64>,
 }
 
 impl Table {
@@ -58,6 +66,18 @@ impl Table {
                 index(&mut self.next_runs, (cursor.next_wall_ms, id.clone()), delta);
                 index(&mut self.done_runs, (cursor.done_wall_ms, id.clone()), delta);
             }
+            if job.missed_run().is_some() && !progress.paused {
+                index(&mut self.failing, id.clone(), delta);
+            }
+            job.options().extension().restart_on.iter().for_each(|key| self.watch(key, id, delta));
+        }
+    }
+
+    fn watch(&mut self, key: &str, job: &JobId, delta: Delta) {
+        let watchers = self.watchers.entry(key.to_owned()).or_default();
+        index(watchers, job.clone(), delta);
+        if watchers.is_empty() {
+            self.watchers.remove(key);
         }
     }
 
@@ -103,6 +123,38 @@ impl Record for pb::JobVersion {
 
     fn validate(&self, _: &Tables, (job, version): &(JobId, u32)) -> Result<(), String> {
         require_own_id(self.job == job.as_str() && self.version == *version && *version != 0)
+    }
+}
+
+impl Record for pb::Restart {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, id: &JobId, new: Option<Self>) {
+        set(&mut tables.relations.restarts, id, new.map(|it| it.index));
+    }
+
+    fn stored(tables: &Tables, id: &JobId) -> Option<Self> {
+        tables.relations.restarts.get(id).map(|&index| Self { job: id.to_string(), index })
+    }
+
+    fn validate(&self, _: &Tables, id: &JobId) -> Result<(), String> {
+        require_own_id(self.job == id.as_str())
+    }
+}
+
+impl Record for pb::JobDeadline {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, id: &JobId, new: Option<Self>) {
+        set(&mut tables.relations.deadlines, id, new.map(|it| it.at_ms));
+    }
+
+    fn stored(tables: &Tables, id: &JobId) -> Option<Self> {
+        tables.relations.deadlines.get(id).map(|&at_ms| Self { job: id.to_string(), at_ms })
+    }
+
+    fn validate(&self, _: &Tables, id: &JobId) -> Result<(), String> {
+        require_own_id(self.job == id.as_str())
     }
 }
 

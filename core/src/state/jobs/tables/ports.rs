@@ -1,0 +1,103 @@
+//! The ports that tasks have, by task and by host, and the keys that are published for them.
+
+use super::Tables;
+use crate::{
+    limits::CHOSEN_PORTS,
+    state::records::{Delta, Record, index, replacement, require_own_id, set},
+    types::TaskKey,
+};
+use imbl::{OrdMap, OrdSet};
+use quorate_proto::v1 as pb;
+use std::sync::Arc;
+
+/// The tasks that have each port of one host. Only tasks from before feature level 9 can share one.
+type Holders = OrdMap<u32, OrdSet<TaskKey>>;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    pub(crate) all: OrdMap<TaskKey, Arc<pb::TaskPorts>>,
+    pub(crate) published: OrdMap<TaskKey, Arc<pb::Publication>>,
+    by_host: OrdMap<String, Holders>,
+    /// How many tasks have each port, on any host.
+    counts: OrdMap<u32, u64>,
+}
+
+impl Table {
+    /// Adds a task's ports to those of its host, or removes them.
+    fn list(&mut self, key: &TaskKey, record: &pb::TaskPorts, delta: Delta) {
+        let host = self.by_host.entry(record.host.clone()).or_default();
+        for port in &record.ports {
+            let holders = host.entry(port.number).or_default();
+            index(holders, key.clone(), delta);
+            if holders.is_empty() {
+                host.remove(&port.number);
+            }
+
+            let count = delta.applied_to(self.counts.get(&port.number).copied().unwrap_or(0), 1);
+            set(&mut self.counts, &port.number, (count != 0).then_some(count));
+        }
+
+        if host.is_empty() {
+            self.by_host.remove(&record.host);
+        }
+    }
+
+    /// The tasks that have a port of a host.
+    pub(crate) fn holders(&self, host: &str, port: u32) -> impl Iterator<Item = &TaskKey> {
+        self.by_host.get(host).and_then(|host| host.get(&port)).into_iter().flatten()
+    }
+
+    pub(crate) fn is_held_anywhere(&self, port: u32) -> bool {
+        self.counts.contains_key(&port)
+    }
+
+    /// How many of a host's [`CHOSEN_PORTS`] are free at least.
+    pub(crate) fn free(&self, host: &str) -> usize {
+        CHOSEN_PORTS.len().saturating_sub(self.by_host.get(host).map_or(0, OrdMap::len))
+    }
+}
+
+impl Tables {
+    /// The ports of a task that is online, and not being stopped.
+    pub(crate) fn serving_ports(&self, key: &TaskKey) -> Option<&pb::TaskPorts> {
+        let ports = self.ports.all.get(key).filter(|it| !it.stopping)?;
+        let task = self.jobs.task(key)?;
+        (task.state() == pb::TaskState::Online && task.stopping.is_empty()).then_some(ports)
+    }
+}
+
+impl Record for pb::TaskPorts {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, key: &TaskKey, new: Option<Self>) {
+        let old = tables.ports.all.get(key).cloned();
+        for (record, delta) in replacement(old.as_deref(), new.as_ref()) {
+            tables.ports.list(key, record, delta);
+        }
+        set(&mut tables.ports.all, key, new.map(Arc::new));
+    }
+
+    fn stored(tables: &Tables, key: &TaskKey) -> Option<Self> {
+        tables.ports.all.get(key).map(|it| it.as_ref().clone())
+    }
+
+    fn validate(&self, _: &Tables, key: &TaskKey) -> Result<(), String> {
+        require_own_id(self.job == key.job.as_str() && self.number == key.number)
+    }
+}
+
+impl Record for pb::Publication {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, key: &TaskKey, new: Option<Self>) {
+        set(&mut tables.ports.published, key, new.map(Arc::new));
+    }
+
+    fn stored(tables: &Tables, key: &TaskKey) -> Option<Self> {
+        tables.ports.published.get(key).map(|it| it.as_ref().clone())
+    }
+
+    fn validate(&self, _: &Tables, key: &TaskKey) -> Result<(), String> {
+        require_own_id(self.job == key.job.as_str() && self.number == key.number)
+    }
+}

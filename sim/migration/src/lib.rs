@@ -17,8 +17,8 @@ pub use simulation::{Marks, simulate};
 mod tests {
     use super::*;
 
-    /// As many seeds reach every mark.
-    const SEEDS: u64 = 100;
+    /// As many seeds reach every mark, and find every planted bug.
+    const SEEDS: u64 = 400;
 
     #[test]
     fn the_target_follows_the_source_through_every_fault() {

@@ -162,6 +162,11 @@ impl servers::Snapshot<Models> for Snapshot {
             self.rows = rows.filter(|(key, _)| Some(*key) > after).collect();
             self.rows.sort_unstable();
             self.columns = table.columns;
+
+            // Chance alone rarely changes the keys of the one table that is partly loaded.
+            if world.has_faults && chance(&mut world.rng, 4) {
+                world.source.reverse(name);
+            }
             Some(Ok(()))
         })
         .await

@@ -125,6 +125,17 @@ impl Source {
         self.states.push(database);
         self.log.push(logged);
     }
+
+    /// Commits a statement that changes the order of a table's keys, if that is a table whose keys may change.
+    pub(crate) fn reverse(&mut self, table: &TableName) {
+        let text = format!("ALTER TABLE {table} REVERSE");
+        let mut database = self.now().clone();
+
+        if PASSING_SCHEMAS.contains(&table.schema.as_str()) && database.execute(&text).is_ok() {
+            self.states.push(database);
+            self.log.push(Logged { statement: Some(text), changes: Vec::new() });
+        }
+    }
 }
 
 /// A statement, which may fail.

@@ -29,13 +29,14 @@ fn amount(name: &str, amount: u64) -> pb::Amount {
     pb::Amount { name: name.to_owned(), amount }
 }
 
-/// The fifth executor is of an earlier release.
+/// The fourth and the fifth executor are of earlier releases.
 pub(crate) fn labels(place: u8) -> Vec<pb::Pair> {
     let mut all = offer::labels(&[
         amount(offer::CPU, 2_000 + 1_000 * u64::from(place % 3)),
         amount("gpu", (place % 2).into()),
     ]);
     all.retain(|it| place != 4 || it.name != offer::OPTIONS);
+    all.extend((place < 3).then(|| pb::Pair { name: offer::DELAYS_STOPS.into(), value: "1".into() }));
     let zone = ["east-1", "west-1", "east-1", "east-2"][usize::from(place % 4)];
     all.extend(
         [("zone", zone), (offer::STORE, "bucket")]
@@ -113,7 +114,59 @@ fn without_environment(step: JobStep, luck: u32) -> Ask {
             if one_in(draws, 4) { engine(id, draws, schedule) } else { batch(id, draws, schedule) }
         }
         JobStep::Engine => engine(pick(draws, &ENGINES), draws, None),
+        JobStep::Listening => listening(draws),
+        JobStep::Limited => limited(draws),
+        JobStep::Operate if one_in(draws, 3) => {
+            let parameters = vec![pb::Pair { name: "COLOR".into(), value: "green".into() }];
+            pb::RunJobRequest { request_id: None, id: any, parameters }.into()
+        }
+        JobStep::Operate => {
+            let id = pick(draws, &SERVICES).into();
+            pb::ControlJobRequest { id, action: JobAction::Restart.into(), ..Default::default() }.into()
+        }
     }
+}
+
+fn options_of(request: &mut Ask) -> &mut pb::JobOptions {
+    let Ask::ApplyJob(apply) = request else { panic!("{request:?} applies no job") };
+    apply.specification.get_or_insert_default().options.get_or_insert_default()
+}
+
+/// The fixed ports of the services overlap, and so do those that follow from their first ports.
+fn listening(draws: &mut Rng) -> Ask {
+    let mut request = service(draws);
+    let options = options_of(&mut request);
+    if one_in(draws, 3) {
+        options.first_port = pick(draws, &[8_000, 8_001]);
+        return request;
+    }
+
+    options.secrets =
+        vec![pb::Secret { variable: "TOKEN".into(), key: SECRET_KEY.into(), ..Default::default() }];
+    let port = |name: &str, number| pb::Port { name: name.into(), number };
+    let rule =
+        pb::PublishRule { key: "proxy/{task}".into(), value: "to {address}".into(), ..Default::default() };
+    options.set_extension(&pb::JobExtension {
+        ports: vec![port("admin", pick(draws, &[0, 0, 8_001])), port("http", 0)],
+        publish: Vec::from_iter(one_in(draws, 2).then_some(rule)),
+        stop_delay_ms: pick(draws, &[0, 200]),
+        restart_on: Vec::from_iter(one_in(draws, 2).then(|| SECRET_KEY.to_owned())),
+        ..Default::default()
+    });
+    request
+}
+
+fn limited(draws: &mut Rng) -> Ask {
+    let schedule = one_in(draws, 3).then(|| schedule(draws));
+    let id = if schedule.is_some() { SCHEDULES[0] } else { pick(draws, &BATCHES) };
+    let mut request = batch(id, draws, schedule);
+
+    options_of(&mut request).set_extension(&pb::JobExtension {
+        time_limit_ms: pick(draws, &[0, 700, 3_000]),
+        task_time_limit_ms: pick(draws, &[0, 100, 1_000]),
+        ..Default::default()
+    });
+    request
 }
 
 fn schedule(draws: &mut Rng) -> pb::Schedule {

@@ -134,6 +134,7 @@ pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::Clien
                 | Ask::ChangeUsers(_)
                 | Ask::ApplyJob(_)
                 | Ask::ControlJob(_)
+                | Ask::RunJob(_)
                 | Ask::ChangeRegistry(_)
                 | Ask::ChangeSources(_)
                 | Ask::RegisterWorker(_)

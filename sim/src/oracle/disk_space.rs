@@ -197,7 +197,7 @@ fn takes_room(command: &Command) -> bool {
                 use pb::engine_change::Change::{Put, StartWorker};
                 matches!(super::declared::change_of(it), Some(StartWorker(_) | Put(_)))
             }
-            other => matches!(other, Some(Ask::ApplyJob(_))),
+            other => matches!(other, Some(Ask::ApplyJob(_) | Ask::RunJob(_))),
         },
         Command::Sources { request } => {
             use pb::change_sources_request::Change::{Create, StartTask, UpdateTask};

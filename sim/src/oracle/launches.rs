@@ -6,11 +6,16 @@ use bytes::Bytes;
 use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::Command,
+    level::EXTENDED_LEVEL,
+    offer::STOP_DELAY_VARIABLE,
     state::{Applied, RecordKey, State},
     types::{AttemptId, Epoch, Index, JobId},
 };
 use quorate_proto::v1 as pb;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// What the attempts of one version of a job run.
 #[derive(Clone, Debug)]
@@ -28,6 +33,8 @@ pub struct Launches {
     /// By the entry that has created the job, its id, and the version.
     templates: BTreeMap<(u64, String, u32), Arc<Template>>,
     placed: BTreeMap<AttemptId, Arc<Template>>,
+    /// The attempts that this cluster has placed since it last reached the feature level that reserves ports.
+    with_reserved_ports: BTreeSet<AttemptId>,
 }
 
 fn job<'a>(state: &'a State, id: &str) -> Option<&'a pb::Job> {
@@ -40,7 +47,10 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
     let command =
         options.engine.is_none().then_some((&it.argv, it.slots_per_task, &options.placement().resources));
     let secrets = Vec::from_iter(options.secrets.iter().map(|it| (&it.variable, &it.key)));
-    (command, &it.environment, it.stop_timeout_ms, &options.files, &options.health, secrets)
+    // The cluster adds variables for the ports and the stop delay, which have rules of their own.
+    let is_added = |name: &str| name.starts_with("PORT") || name == STOP_DELAY_VARIABLE;
+    let environment = Vec::from_iter(it.environment.iter().filter(|it| !is_added(&it.name)));
+    (command, environment, it.stop_timeout_ms, options.own_files(), &options.health, secrets)
 }
 
 impl Template {
@@ -79,13 +89,17 @@ impl Launches {
                 let id = status.job.as_ref().map_or("", |job| &job.id);
                 self.sent(ledger, state, (id, 0), specification);
             }
-            (Command::Jobs { request }, Some(Body::JobChange(change))) => {
-                if let Some(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(sent), .. })) =
-                    &request.body
-                {
+            (Command::Jobs { request }, Some(Body::JobChange(change))) => match &request.body {
+                Some(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(sent), .. })) => {
                     self.sent(ledger, state, (&change.id, change.version), sent);
                 }
-            }
+                Some(Ask::ControlJob(it)) if it.action() == pb::JobAction::Run => {
+                    self.run(state, &it.id, &change.id, &[]);
+                }
+                Some(Ask::RunJob(it)) => self.run(state, &it.id, &change.id, &it.parameters),
+                _ => {}
+            },
+            (Command::SetLevel { .. }, _) if state.feature_level() < EXTENDED_LEVEL => self.forget_ports(),
             _ => {}
         }
 
@@ -130,6 +144,32 @@ impl Launches {
         });
     }
 
+    /// A user has started the job `run` from the job `of`.
+    fn run(&mut self, state: &State, of: &str, run: &str, parameters: &[pb::Pair]) {
+        let Some((of, run)) = job(state, of).zip(job(state, run)) else { return };
+        let Some(template) = self.template(state, of, of.progress().version) else { return };
+
+        let mut derived = template.derive(&of.id, &run.id);
+        for variable in &mut derived.specification.environment {
+            parameters
+                .iter()
+                .filter(|it| it.name == variable.name)
+                .for_each(|it| variable.value.clone_from(&it.value));
+        }
+        self.templates.insert((run.created_index, run.id.clone(), run.progress().version), Arc::new(derived));
+    }
+
+    /// No attempt so far is promised its ports.
+    pub(super) fn forget_ports(&mut self) {
+        self.with_reserved_ports.clear();
+    }
+
+    /// Whether the cluster has promised an attempt that no other has its ports.
+    #[must_use]
+    pub fn has_own_ports(&self, attempt: &AttemptId) -> bool {
+        self.with_reserved_ports.contains(attempt)
+    }
+
     fn template(&mut self, state: &State, of: &pb::Job, version: u32) -> Option<Arc<Template>> {
         let key = (of.created_index, of.id.clone(), version);
         if let Some(known) = self.templates.get(&key) {
@@ -172,6 +212,7 @@ impl Launches {
             let other = state.jobs().map(|(_, job)| job).filter(is_earlier).find(|it| !job_ended(it.state()));
             ledger.hold(Rule::RunOnce, other.is_none(), || format!("{attempt} is placed beside {other:?}"));
         }
+        self.with_reserved_ports.extend((state.feature_level() >= EXTENDED_LEVEL).then(|| attempt.clone()));
         self.placed.insert(attempt, template);
     }
 
@@ -188,6 +229,19 @@ impl Launches {
         let sent = noticed(&template.specification);
         ledger.hold(Rule::RunsAsSent, noticed(started) == sent, || {
             format!("{attempt} is started with {:?} in place of {sent:?}", noticed(started))
+        });
+
+        let extension = template.specification.options().extension();
+        let variable =
+            |name: &str| started.environment.iter().find(|it| it.name == name)?.value.parse::<u64>().ok();
+        let has_port = |port: &pb::Port| {
+            variable(&format!("PORT_{}", port.name.to_uppercase()))
+                .is_some_and(|it| [0, it].contains(&port.number.into()))
+        };
+        let is_told = extension.ports.iter().all(has_port)
+            && variable(STOP_DELAY_VARIABLE).unwrap_or(0) == extension.stop_delay_ms;
+        ledger.hold(Rule::RunsAsSent, is_told, || {
+            format!("{attempt} has {extension:?}, and gets {:?}", started.environment)
         });
 
         for secret in &started.options().secrets {

@@ -309,6 +309,11 @@ rules! {
     AddedAsAsked = "R15 a member that was added as a learner votes only after its promotion",
     TapeReplays = "G6 a tape replays to the same outputs, keeps its limit, and is complete without one",
     BackupWhole = "V9 a backup can be read, and has the committed keys of a revision that is not older than its call",
+    PortsApart = "ES20 no two processes on a machine have the same port",
+    Published = "ES20 the published keys are those of the tasks that serve",
+    StopDelayed = "ES20 a task that has served goes on for its stop delay",
+    Restarted = "ES21 a restart replaces every attempt from before it",
+    TimeLimited = "ES22 jobs and attempts end when their time is over, and not before",
 }
 
 impl Rule {

@@ -90,7 +90,7 @@ pub struct Reference {
     pub jobs: Jobs,
     /// The rules for jobs with options.
     pub declared: Declared,
-    launches: Launches,
+    pub(crate) launches: Launches,
     /// The timestamps in entries.
     pub stamps: super::timestamps::Stamps,
     /// The rules of a migration's scheduler.
@@ -191,6 +191,18 @@ const fn revision_of(reply: &pb::ClientReply) -> Option<u64> {
     }
 }
 
+/// Adds the events of an entry to the values that each key has had.
+fn note_events(
+    keys: &mut BTreeMap<Bytes, Vec<(Index, Option<Item>)>>,
+    index: Index,
+    events: &[quorate_proto::etcd::Event],
+) {
+    for new in events.iter().filter_map(|event| event.kv.clone()) {
+        let item = (new.version > 0).then_some((new.value, new.mod_revision.unsigned_abs()));
+        keys.entry(new.key).or_default().push((index, item));
+    }
+}
+
 impl Reference {
     /// Applies a whole log from its first entry on, without checking rules.
     #[must_use]
@@ -211,7 +223,9 @@ impl Reference {
         self.declared.inherit(&state);
         self.sources.inherit(&state);
         self.feeds.inherit();
-        self.etcd.inherit(&state);
+        note_events(&mut self.keys, state.index(), self.etcd.inherit(&state));
+        self.revision = self.etcd.revision();
+        self.launches.forget_ports();
         self.rights.follow_sessions(&state);
         self.segments.inherit();
         self.members = Roster::of(&state);
@@ -270,7 +284,7 @@ impl Reference {
             self.key(ledger, entry.index, &proposal, &applied.reply);
         }
         if anew {
-            self.etcd_keys(ledger, &proposal.command, &applied.reply);
+            self.etcd_keys(ledger, &proposal.command, &applied);
         }
         self.useful(ledger, entry, &proposal.command, &applied);
         if refusal(&applied.reply).is_some_and(|it| it.code() == pb::RefusalCode::Exhausted) {
@@ -288,16 +302,10 @@ impl Reference {
     }
 
     /// Both APIs have the same keys.
-    fn etcd_keys(&mut self, ledger: &mut Ledger, command: &Command, reply: &pb::ClientReply) {
-        let events = self.etcd.applied(ledger, &self.state, command, reply);
-        if matches!(
-            command,
-            Command::Keys { .. } | Command::ExpireKeyLeases | Command::Jobs { .. } | Command::Place
-        ) {
-            for new in events.iter().filter_map(|event| event.kv.clone()) {
-                let item = (new.version > 0).then_some((new.value, new.mod_revision.unsigned_abs()));
-                self.keys.entry(new.key).or_default().push((self.state.index(), item));
-            }
+    fn etcd_keys(&mut self, ledger: &mut Ledger, command: &Command, applied: &Applied) {
+        let events = self.etcd.applied(ledger, &self.state, command, applied);
+        if !matches!(command, Command::Put { .. } | Command::CompareAndSet { .. } | Command::Delete { .. }) {
+            note_events(&mut self.keys, self.state.index(), events);
         }
         self.revision = self.etcd.revision();
     }

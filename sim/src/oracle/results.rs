@@ -61,6 +61,7 @@ fn follows(
         (AttemptEnd::Exited, 0) if job.specification().r#type() == JobType::Batch => {
             new.state() == TaskState::Finished || is_overtaken
         }
+        (AttemptEnd::Stopped, _) if old.stopping.contains("time limit") => has_failed || is_overtaken,
         (AttemptEnd::Exited, 0) | (AttemptEnd::Stopped, _) => !has_failed,
         // That depends on the feature level, and has a rule of its own.
         (AttemptEnd::NotStarted, EXECUTOR_UNABLE) => true,

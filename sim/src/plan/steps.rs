@@ -132,6 +132,12 @@ pub enum JobStep {
     Delete,
     /// Applies a service that fits anywhere, for a drain to move.
     Steady,
+    /// Apply a service with ports, which may publish keys, delay its stops, and follow its secret.
+    Listening,
+    /// Apply a batch job or a schedule with time limits.
+    Limited,
+    /// Restart a service, or run a job with parameters.
+    Operate,
 }
 
 /// One step of a migration's worker, or of its operator.

@@ -83,6 +83,7 @@ impl World {
         }
         self.own_lease(at);
         self.healthy_first(at);
+        self.follow_stop_delays(at);
         self.arm_agent(at);
     }
 
@@ -178,6 +179,7 @@ impl World {
                 self.line(Endpoint::Executor(place), "terminate", || attempt.to_string());
                 self.oracles.iter_mut().for_each(|oracles| oracles.process_rules.ordered(&attempt));
                 for serial in self.serials_of(at, &attempt) {
+                    self.check_stop_delay(at, serial);
                     self.terminate(place, serial);
                 }
             }

@@ -1,4 +1,4 @@
-//! What executors do for tasks with options: health checks, the calls of JobMasters and workers, and the deletion of garbage.
+//! What executors do for tasks with options: health checks, ports, the calls of JobMasters and workers, and the deletion of garbage.
 
 use super::{Event, MILLISECOND, Origin, World};
 use crate::{
@@ -14,9 +14,11 @@ use pb::{client_reply::Body, engine_request::Call};
 use prost::Message;
 use quorate_core::{
     agent::ProcessEvent,
-    types::{AttemptId, ClusterTime, RequestKey},
+    offer::STOP_DELAY_VARIABLE,
+    types::{AttemptId, ClusterTime, RequestKey, Time},
 };
 use quorate_proto::v1 as pb;
+use std::{collections::BTreeSet, time::Duration};
 
 /// The keys of the broker's requests begin here, above those of the agent.
 const BROKER: u64 = 1 << 60;
@@ -32,11 +34,21 @@ pub struct Hosted {
     /// With a registered type: whether it is the JobMaster.
     is_master: Option<bool>,
     sequence: u64,
+    ports: Vec<u32>,
+    stop_delay: Duration,
+    /// Whether its agent has counted it as running.
+    has_served: bool,
+    /// Since when its agent counts it as stopping, by the agent's clock.
+    stopping_since: Option<Time>,
 }
 
 impl Hosted {
-    pub(crate) fn of(specification: &pb::JobSpecification) -> Option<Self> {
+    pub(crate) fn of(specification: &pb::JobSpecification, task: u32) -> Option<Self> {
         let options = specification.options.as_ref()?;
+        let numbers = |prefix| {
+            let variables = specification.environment.iter().filter(move |it| it.name.starts_with(prefix));
+            variables.filter_map(|it| it.value.parse::<u32>().ok())
+        };
         let health = options.health.as_ref().map(|check| match check.http[1..].parse().unwrap_or(0) {
             0 => (0, 3 + check.start_within_ms / check.interval_ms),
             passes => (passes, 1 + passes + u64::from(check.failures)),
@@ -46,6 +58,12 @@ impl Hosted {
             checks: 0,
             is_master: options.engine.as_ref().map(|it| it.worker.is_empty()),
             sequence: 0,
+            ports: numbers("PORT_")
+                .chain((options.first_port != 0).then(|| options.first_port + task))
+                .collect(),
+            stop_delay: Duration::from_millis(numbers(STOP_DELAY_VARIABLE).next().unwrap_or(0).into()),
+            has_served: false,
+            stopping_since: None,
         })
     }
 
@@ -98,6 +116,62 @@ impl World {
                 });
             }
         }
+    }
+
+    /// Checks the ports of a process that has come up against those of the others on its machine.
+    pub(super) fn bind_ports(&mut self, place: u8, serial: u64) {
+        let Some(oracles) = &self.oracles else { return };
+        let processes = &self.executors[usize::from(place)].processes;
+        let ports = |serial: &u64| {
+            let process = &processes[serial];
+            let hosted = process.hosted.as_ref().filter(|it| process.up && !it.ports.is_empty())?;
+            oracles
+                .reference
+                .launches
+                .has_own_ports(&process.attempt)
+                .then_some((&process.attempt, &hosted.ports))
+        };
+        let Some((attempt, own)) = ports(&serial) else { return };
+
+        let mut others = processes.keys().filter(|other| **other != serial).filter_map(ports);
+        let other = others.find(|(_, ports)| ports.iter().any(|port| own.contains(port)));
+        let is_distinct = BTreeSet::from_iter(own).len() == own.len();
+        self.ledger.hold(Rule::PortsApart, other.is_none() && is_distinct, || {
+            format!("{attempt} binds {own:?} beside {other:?}")
+        });
+    }
+
+    /// Notes which processes with a stop delay their agent counts as running, and since when as stopping.
+    pub(super) fn follow_stop_delays(&mut self, at: usize) {
+        let Executor { processes, agent: Some(agent), clock, run, .. } = &mut self.executors[at] else {
+            return;
+        };
+
+        for process in processes.values_mut().filter(|it| it.run == *run) {
+            let Some(hosted) = process.hosted.as_mut().filter(|it| !it.stop_delay.is_zero()) else {
+                continue;
+            };
+            let phase = agent.attempts().find(|(id, _)| *id == process.attempt).map(|(_, phase)| phase);
+
+            hosted.has_served |= phase == Some(pb::AttemptPhase::Running);
+            if phase == Some(pb::AttemptPhase::Stopping) {
+                hosted.stopping_since.get_or_insert_with(|| clock.local(self.time));
+                self.oracles.iter_mut().for_each(|oracles| oracles.process_rules.ordered(&process.attempt));
+            }
+        }
+    }
+
+    /// Checks that a process which gets SIGTERM has had its stop delay.
+    pub(super) fn check_stop_delay(&mut self, at: usize, serial: u64) {
+        let executor = &self.executors[at];
+        let Some(process) = executor.processes.get(&serial) else { return };
+        let Some(hosted) = process.hosted.as_ref().filter(|it| it.has_served) else { return };
+
+        let now = executor.clock.local(self.time);
+        let has_waited = hosted.stopping_since.is_some_and(|since| since + hosted.stop_delay <= now);
+        self.ledger.hold(Rule::StopDelayed, has_waited, || {
+            format!("{} gets SIGTERM at {now:?}: {hosted:?}", process.attempt)
+        });
     }
 
     pub(super) fn process_asks(&mut self, place: u8, serial: u64) {

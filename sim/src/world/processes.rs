@@ -59,6 +59,7 @@ impl World {
         let luck =
             draw(self.plan.seed, Purpose::Process, &[job, u64::from(attempt.task.number), attempt.epoch.0]);
         let behaviour = Behaviour::of(&specification.argv, luck);
+        let hosted = Hosted::of(specification, attempt.task.number);
         let process = Process {
             attempt,
             run: self.executors[at].run,
@@ -67,7 +68,7 @@ impl World {
             asked: false,
             deadline,
             behaviour,
-            hosted: Hosted::of(specification),
+            hosted,
         };
         let executor = &mut self.executors[at];
         executor.processes.insert(serial, process);
@@ -126,6 +127,7 @@ impl World {
                 oracles.reference.jobs.safeguarded_since,
             );
         }
+        self.bind_ports(place, serial);
         let event = ProcessEvent::Ended { end, code, message };
         self.queue.push(ends, Event::ProcessEnd { executor: place, serial, event });
         self.tell_process(place, serial, ProcessEvent::Started);

@@ -5,7 +5,7 @@ use crate::oracle::{Ledger, Rule};
 use pb::TaskState;
 use quorate_core::{
     command::Command,
-    level::SAFEGUARDS_LEVEL,
+    level::{EXTENDED_LEVEL, SAFEGUARDS_LEVEL},
     state::State,
     types::{ExecutorId, JobId, TaskKey},
 };
@@ -64,7 +64,9 @@ pub(super) fn check(
                     .filter(|(key, task)| task.state() == TaskState::Online && key.number < tasks)
             };
             let counts = |task: &pb::Task| {
-                task.version != progress.version || task.online_since_ms + policy.healthy_for_ms <= time
+                task.version != progress.version
+                    || task.epoch < memory.restarted_at
+                    || task.online_since_ms + policy.healthy_for_ms <= time
             };
             let available = online().filter(|(_, it)| it.stopping.is_empty() && counts(it)).count() as u32;
             let was_up = |key| step.before.task(key).is_some_and(|old| old.stopping.is_empty());
@@ -76,6 +78,37 @@ pub(super) fn check(
         }
         Some(_) => {}
     }
+}
+
+/// Notes a request for a restart, or a put of a secret that the job follows. No older attempt outlasts the change.
+pub(super) fn check_restart(
+    ledger: &mut Ledger,
+    step: &Step<'_>,
+    (id, job): (&JobId, &pb::Job),
+    memory: &mut Memory,
+    took_effect: bool,
+) {
+    let held = || step.after.tasks(id).map(|(_, task)| task).filter(|task| task.executor != 0);
+    let is_asked = match (step.request(), &step.proposal.command) {
+        (Some(pb::client_request::Body::ControlJob(it)), _) => {
+            it.action() == pb::JobAction::Restart && it.id == job.id
+        }
+        (_, Command::Put { key, .. }) => {
+            job.options().extension().restart_on.iter().any(|it| it == key) && held().next().is_some()
+        }
+        _ => false,
+    };
+
+    if is_asked && took_effect {
+        memory.restarted_at = step.after.index().0;
+    } else if step.after.feature_level() < EXTENDED_LEVEL {
+        memory.restarted_at = 0;
+    }
+
+    let old = held().find(|task| task.epoch < memory.restarted_at);
+    ledger.hold(Rule::Restarted, old.is_none() || job.progress().change().is_some(), || {
+        step.says(format_args!("{old:?} has outlasted the restart at {}", memory.restarted_at))
+    });
 }
 
 /// Checks that an accepted pause or resumption reaches its job, and the steps and workers of that.

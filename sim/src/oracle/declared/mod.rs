@@ -4,11 +4,13 @@ mod changes;
 mod engine;
 mod family;
 mod placement;
+mod time_limits;
 
 pub(super) use changes::told;
 pub(super) use engine::change_of;
 
 use super::Ledger;
+use crate::declared::SECRET_KEY;
 use pb::JobState;
 use quorate_core::{
     command::{Command, Proposal},
@@ -38,6 +40,10 @@ struct Memory {
     unreached: BTreeSet<String>,
     /// The time of its last run.
     last_run: u64,
+    /// The cluster time of its creation.
+    created_ms: u64,
+    /// The index of the last entry that has asked for its restart.
+    restarted_at: u64,
 }
 
 /// One entry.
@@ -128,8 +134,10 @@ impl Declared {
                 RecordKey::Job(_) | RecordKey::Task(_) | RecordKey::Executor(_) | RecordKey::Reservation(_)
             )
         };
+        let puts_secret = matches!(command, Command::Put { key, .. } if key == SECRET_KEY);
+        let may_matter = *command == Place || puts_secret || matches!(command, Command::SetLevel { .. });
         if !matches!(command, Jobs { .. })
-            && (self.before.is_none() || !(touched.iter().any(matters) || *command == Place))
+            && (self.before.is_none() || !(touched.iter().any(matters) || may_matter))
         {
             return;
         }
@@ -156,11 +164,14 @@ impl Declared {
             let new = || Memory {
                 unreached: job.options().after.iter().cloned().collect(),
                 good: 1,
+                created_ms: after.time().0,
                 ..Memory::default()
             };
             let memory = self.jobs.entry(id.clone()).or_insert_with(new);
             family::check(ledger, &step, (id, job), memory);
+            time_limits::check(ledger, &step, (id, job), memory);
             if is_active(job) {
+                changes::check_restart(ledger, &step, (id, job), memory, took_effect);
                 changes::check(ledger, &step, (id, job), memory);
             }
         }

@@ -1,7 +1,11 @@
 //! Where tasks with options may go, by trying every executor.
 
 use super::{Step, is_active};
-use crate::oracle::{Ledger, Rule, pages::reservations, reference::record};
+use crate::oracle::{
+    Ledger, Rule,
+    pages::{records, reservations},
+    reference::record,
+};
 use pb::{Comparison, TaskState, change_registry_request::Change as Registry, client_request::Body as Ask};
 use quorate_core::{
     offer,
@@ -9,7 +13,7 @@ use quorate_core::{
     types::{ExecutorId, TaskKey},
 };
 use quorate_proto::v1 as pb;
-use std::borrow::Cow;
+use std::{borrow::Cow, rc::Rc};
 
 /// A task that an executor holds, or the first of its job that waits.
 struct Claim<'a> {
@@ -19,6 +23,8 @@ struct Claim<'a> {
     specification: Cow<'a, pb::JobSpecification>,
     /// All reservations of the state.
     reserved: &'a [pb::Reservation],
+    /// The ports of all tasks of the state.
+    ports: Rc<[pb::TaskPorts]>,
 }
 
 /// How much of a resource some reservations take.
@@ -77,6 +83,25 @@ impl Claim<'_> {
         })
     }
 
+    /// Whether the task's fixed ports are free on an executor, and that knows all its options.
+    fn has_ports(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
+        let options = self.specification.options();
+        let extension = options.extension();
+        let is_wanted = |port: &pb::Port| {
+            extension.ports.iter().any(|it| it.number == port.number)
+                || (options.first_port != 0 && port.number == options.first_port + self.key.number)
+        };
+        let counts = |it: &&pb::TaskPorts| {
+            let is_it = |job: &str, number| (job, number) == (it.job.as_str(), it.number);
+            others.iter().any(|other| is_it(&other.job.id, other.key.number))
+                || self.reserved.iter().any(|other| is_it(&other.job, other.number))
+        };
+
+        let mut there = self.ports.iter().filter(|it| it.host == executor.host()).filter(counts);
+        !there.any(|it| it.ports.iter().any(is_wanted))
+            && (extension.stop_delay_ms == 0 || executor.label(offer::DELAYS_STOPS).is_some())
+    }
+
     fn fits(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
         executor.label(offer::OPTIONS).is_some()
             && (executor.drain, executor.aside_until_ms, executor.removing) == (0, 0, false)
@@ -90,6 +115,7 @@ impl Claim<'_> {
                 .iter()
                 .any(|it| it.executor == executor.id && self.rules().apart.contains(&it.job))
             && self.has_room(executor, others)
+            && self.has_ports(executor, others)
     }
 
     fn is_placeable(&self, state: &State, others: &[&Self]) -> bool {
@@ -107,6 +133,7 @@ fn holds(selector: &pb::Selector, executor: &pb::Executor) -> bool {
 }
 
 fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Claim<'a>> {
+    let ports = ports(state);
     let tasks = state.jobs().flat_map(|(id, job)| state.tasks(id).map(move |(key, task)| (key, task, job)));
     let claims = tasks.filter(|(_, task, _)| task.executor != 0).map(|(key, task, job)| {
         let replaced = || {
@@ -118,7 +145,7 @@ fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Claim<'a>>
         } else {
             Cow::Owned(replaced().unwrap_or_default())
         };
-        Claim { key, task, job, specification, reserved }
+        Claim { key, task, job, specification, reserved, ports: Rc::clone(&ports) }
     });
     claims.collect()
 }
@@ -135,12 +162,22 @@ fn waiting<'a>(
             && is_active(job)
             && job.progress.as_ref().is_some_and(|it| !it.paused && it.awaits.is_empty())
     };
-    state.jobs().filter(move |(_, job)| may_run(job)).filter_map(move |(id, job)| {
-        let (key, task) = state
+    state.jobs().filter(move |(_, job)| may_run(job)).flat_map(move |(id, job)| {
+        let due = state
             .tasks(id)
-            .find(|(_, task)| task.state() == TaskState::Pending && task.not_before_ms <= time)?;
-        Some(Claim { key, task, job, specification: Cow::Borrowed(job.specification()), reserved })
+            .filter(move |(_, task)| task.state() == TaskState::Pending && task.not_before_ms <= time);
+        // The tasks of a job are alike, unless each has a port of its own.
+        let count = if job.options().first_port == 0 { 1 } else { usize::MAX };
+
+        due.take(count).map(move |(key, task)| {
+            let specification = Cow::Borrowed(job.specification());
+            Claim { key, task, job, specification, reserved, ports: ports(state) }
+        })
     })
+}
+
+fn ports(state: &State) -> Rc<[pb::TaskPorts]> {
+    records(state, b"/_frame/ports/").into()
 }
 
 pub(super) fn placeable(state: &State, time: u64) -> Option<TaskKey> {

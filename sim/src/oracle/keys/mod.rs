@@ -2,6 +2,7 @@
 
 mod job_keys;
 mod model;
+mod published;
 mod watches;
 
 pub(crate) use job_keys::unswept_key;
@@ -11,12 +12,13 @@ pub use watches::{Subscription, Watchers};
 use super::{Ledger, Rule, reference::refusal, rights::is_denial};
 use crate::{election, etcd_client::FENCED};
 use model::Model;
+use published::Published;
 use quorate_core::{
     command::Command,
     key_error::KeyError,
     level::KEYS_LEVEL,
     limits::{EXPIRED_KEYS, KEY_LEASE_GRACE_MS, KEY_LEASE_TTL, piece},
-    state::State,
+    state::{Applied, State},
     types::{ClusterTime, Index, Term},
 };
 use quorate_proto::{
@@ -45,6 +47,7 @@ struct Bounds {
 #[derive(Default)]
 pub struct Keys {
     model: Model,
+    published: Published,
     /// From which index on.
     bounds: BTreeMap<Index, Bounds>,
     has_history: bool,
@@ -122,11 +125,17 @@ impl Keys {
         }
     }
 
-    /// A new cluster has taken over, with this state.
-    pub(super) fn inherit(&mut self, state: &State) {
+    /// A new cluster has taken over, with this state. Returns the events of that.
+    pub(super) fn inherit(&mut self, state: &State) -> &[Event] {
         for (ttl, ends) in self.model.leases.values_mut() {
             *ends = state.time().0 + ttl.unsigned_abs() * 1_000;
         }
+
+        let known = self.model.events.len();
+        self.published.withdraw_all(&mut self.model);
+        self.bounds
+            .insert(state.index(), Bounds { revision: self.model.revision, ..self.bounds_at(state.index()) });
+        &self.model.events[known..]
     }
 
     /// Checks an applied entry that is no repetition. Returns its events.
@@ -135,8 +144,9 @@ impl Keys {
         ledger: &mut Ledger,
         state: &State,
         command: &Command,
-        reply: &pb::ClientReply,
+        Applied { reply, touched, .. }: &Applied,
     ) -> &[Event] {
+        let mut may_change = true;
         let (known, next) = (self.model.events.len(), self.model.revision + 1);
         match (command, &reply.body) {
             (Command::Put { key, value }, Some(Body::Put(_)))
@@ -159,7 +169,12 @@ impl Keys {
             }
             (Command::Place, _) if job_keys::sweep(ledger, &mut self.model, state) => {}
             (Command::SetLevel { .. }, _) => {}
-            _ => return &[],
+            _ => may_change = false,
+        }
+
+        self.published.follow(ledger, &mut self.model, state, touched);
+        if !may_change && self.model.events.len() == known {
+            return &[];
         }
         self.follow(ledger, state);
         for event in

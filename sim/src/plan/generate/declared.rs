@@ -12,7 +12,9 @@ use quorate_core::{level::USERS_LEVEL, limits::CLOCK_CORRECTION_MS, random::Rng}
 
 const STEPS: usize = 60;
 /// Each plan has one of these, so that it gets far with something.
-const MIXES: [&[Step]; 7] = [
+const MIXES: [&[Step]; 9] = [
+    &[Step::Listening, Step::Listening, Step::Operate, Step::Control],
+    &[Step::Limited, Step::Limited, Step::Listening, Step::Operate, Step::Cancel, Step::Delete],
     &[Step::Service, Step::Batch, Step::Engine, Step::Schedule],
     &[Step::Service, Step::Engine, Step::Engine, Step::Control, Step::Delete],
     &[Step::Service, Step::Service, Step::Service, Step::Control],

@@ -90,6 +90,7 @@ impl Simulation {
         let job = attempt.task.job.as_str().bytes().fold(0, |hash, byte| again(hash, u64::from(byte)));
         let luck = world.draw(Purpose::Process, &[job, u64::from(attempt.task.number), attempt.epoch.0]);
         let behaviour = Behaviour::of(&specification.argv, luck);
+        let hosted = Hosted::of(&specification, attempt.task.number);
         let process = Process {
             attempt,
             run: world.executors[place].run,
@@ -98,7 +99,7 @@ impl Simulation {
             asked: false,
             deadline,
             behaviour,
-            hosted: Hosted::of(&specification),
+            hosted,
         };
         let starts = world.time() + within(again(luck, 4), 1, 20) * MILLISECOND;
         let running = Running {

@@ -6,6 +6,7 @@ mod catalog_refusals;
 mod configuration;
 mod declared;
 mod dedicated;
+mod extended;
 mod feeds;
 mod fleet;
 mod golden;

@@ -35,7 +35,12 @@ fn register() -> Command {
 impl World {
     /// Each user has a role of its name. The session is that of ann.
     pub(in crate::state) fn with_users() -> Self {
-        let mut world = Self::new();
+        Self::new().add_users()
+    }
+
+    /// The same, in a world that has other things already.
+    pub(in crate::state) fn add_users(self) -> Self {
+        let mut world = self;
         world.internal(Command::SetLevel { level: USERS_LEVEL });
         for name in [ROOT, "ann", "bob"] {
             let grant = Change::GrantRole(AuthUserGrantRoleRequest { user: name.into(), role: name.into() });

@@ -1,17 +1,19 @@
 // Jobs, their tasks, why these wait or failed, and what they wrote.
 
 import { BATCH_REQUESTS, Failure, PAGE_ITEMS, bytesOf, call, prefixRange, readMany, stream } from "./api.js";
+import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
 import { action, badge, button, code, count, duration, empty, facts, gauge, h, heading, link, notice, number } from "./dom.js";
 import { panel, parameter, redraw, refresh, search, setParameter, shorten, size, time, word } from "./dom.js";
 import { Extent, Table } from "./table.js";
-/** @import { Tone, View } from "./dom.js" */
+/** @import { Options, Progress } from "./applied.js" */
+/** @import { View } from "./dom.js" */
 
 /**
- * @typedef {{type: string, argv: string[], working_directory: string, slots_per_task: number}} Specification
+ * @typedef {{type: string, argv: string[], working_directory: string, slots_per_task: number, options?: Options}} Specification
  * @typedef {{id: string, specification: Specification, state: string, created_wall_ms: string, ended_wall_ms: string, message: string,
- *   created_index: string}} Job
+ *   created_index: string, progress?: Progress}} Job
  * @typedef {{number: number, state: string, epoch: string, executor: string, failures_total: number, last_end: string, last_code: number,
- *   last_message: string, last_executor: string, since_wall_ms: string, starts: number}} Task
+ *   last_message: string, last_executor: string, since_wall_ms: string, starts: number, version: number}} Task
  * @typedef {{tasks: number[], reason: string, next_ms: string}} Waiting
  * @typedef {{job: Job, counts: Record<string, number>, tasks: Task[], more_tasks: boolean, waiting: Waiting[]}} Status
  */
@@ -23,8 +25,8 @@ const OUTPUT_SHOWN_BYTES = 256 * 1024;
 /** Output can only be read as a whole: the more there is, the less often. */
 const OUTPUT_BYTES_PER_MS = 100;
 const STATES = ["created", "running", "failed", "finished", "canceling", "canceled"];
-/** Of the states of jobs and tasks. @type {Record<string, Tone | undefined>} */
-const TONES = { created: "warn", pending: "warn", canceling: "warn", running: "busy", online: "busy", finished: "good", failed: "bad" };
+/** These get a button only while a job is in them. */
+const RARE_STATES = ["waiting", "scheduled", "rolling", "paused", "halted", "failing"];
 
 /** All jobs. They are listed once; after that a watch of their records says which to read again. */
 class Mirror {
@@ -124,9 +126,6 @@ const mirror = new Mirror();
 /** @param {{state: string}} jobOrTask */
 const hasEnded = ({ state }) => ["finished", "failed", "canceled"].includes(word(state));
 
-/** @param {{state: string}} jobOrTask */
-const stateBadge = ({ state }) => badge(TONES[word(state)] ?? "quiet", word(state));
-
 /** As a shell would take it. @param {Job} job */
 const command = (job) =>
   job.specification.argv.map((text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)).join(" ");
@@ -134,7 +133,7 @@ const command = (job) =>
 /** @param {Status} status */
 function progress({ job, counts }) {
   const all = Object.values(counts).reduce((sum, tasks) => sum + tasks, 0);
-  if (all === 0) return "in its runs or steps";
+  if (all === 0) return nextRun(job) ? `next run ${nextRun(job)}` : "in its runs or steps";
   const goal = job.specification.type === "JOB_TYPE_SERVICE" ? "online" : "finished";
   return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, TONES[goal]);
 }
@@ -164,6 +163,11 @@ function cancelOrDelete(job) {
   });
 }
 
+/** @param {Status} status */
+function jobLink({ job }) {
+  return h("span", { class: job.progress?.parent ? "child" : undefined }, link("jobs", job.id));
+}
+
 /** @returns {View} */
 export function jobsView() {
   /** The newest first. @type {Status[]} */
@@ -173,26 +177,25 @@ export function jobsView() {
     title: "Submitted",
     none: "No jobs here. Submit one with “quorate job submit”.",
     key: ({ job }) => job.id,
-    text: ({ job }) => [job.id, word(job.state), word(job.specification.type), job.message, ...job.specification.argv].join(" "),
+    text: ({ job }) => [job.id, phase(job), word(job.specification.type), trouble(job), ...job.specification.argv].join(" "),
     columns: [
-      { title: "Job", kind: "text", cell: ({ job }) => link("jobs", job.id), order: ({ job }) => job.id },
-      { title: "State", cell: ({ job }) => stateBadge(job), order: ({ job }) => job.state },
+      { title: "Job", kind: "text", cell: jobLink, order: ({ job }) => job.id },
+      { title: "State", cell: ({ job }) => stateBadge(phase(job)), order: ({ job }) => phase(job) },
       { title: "Type", cell: ({ job }) => word(job.specification.type), order: ({ job }) => job.specification.type },
       { title: "Tasks", cell: progress },
       {
         title: "Command",
         kind: "text",
-        cell: ({ job }) => h("div", {}, code(shorten(command(job))), job.message && h("p", { class: "quiet" }, shorten(job.message))),
+        cell: ({ job }) => h("div", {}, command(job) && code(shorten(command(job))), trouble(job) && h("p", { class: "quiet" }, shorten(trouble(job)))),
       },
       { title: "Created", cell: ({ job }) => time(job.created_wall_ms), order: ({ job }) => Number(job.created_index) },
       { title: "Action", kind: "actions", cell: ({ job }) => cancelOrDelete(job) },
     ],
   });
   /** @param {string} state empty for all */
-  function inState(state) {
-    const name = `JOB_STATE_${state.toUpperCase()}`;
-    return state ? jobs.filter(({ job }) => job.state === name) : jobs;
-  }
+  const inState = (state) => (state ? jobs.filter(({ job }) => phase(job) === state) : jobs);
+  /** @param {string} state */
+  const isOffered = (state) => parameter("state") === state || inState(state).length > 0;
   /** @param {string} state */
   const filter = (state) => button(`${state || "all"} ${number(inState(state).length)}`, () => {
     table.rewind();
@@ -202,12 +205,12 @@ export function jobsView() {
     async load(signal) {
       // A job's record does not change with its tasks, so those on the page are read each time.
       await mirror.update(table.shown.filter(({ job }) => !mirror.live || !hasEnded(job)).map(({ job }) => job.id), signal);
-      jobs = [...mirror.jobs.values()].sort((a, b) => Number(b.job.created_index) - Number(a.job.created_index));
+      jobs = withChildrenBelow([...mirror.jobs.values()].sort((a, b) => Number(b.job.created_index) - Number(a.job.created_index)));
       if (mirror.pending) refresh();
     },
     head: () => heading("Jobs", search("Search id, command, reason")),
     body: () => [
-      h("div", { class: "bar", role: "group", "aria-label": "State" }, ...["", ...STATES].map(filter)),
+      h("div", { class: "bar", role: "group", "aria-label": "State" }, ...["", ...STATES, ...RARE_STATES.filter(isOffered)].map(filter)),
       table.draw(inState(parameter("state")),
         mirror.pending && badge("busy", "still reading…"),
         !mirror.live && badge("warn", "new jobs may appear late")),
@@ -301,6 +304,7 @@ export function jobView(id) {
   /** @type {Output} */
   let output;
   const extent = new Extent();
+  const details = new Details(id);
   /** @type {Table<typeof tasks[0]>} */
   const table = new Table({
     title: "Tasks",
@@ -310,7 +314,7 @@ export function jobView(id) {
     text: (task) => `${task.number} ${word(task.state)} ${task.waits} ${lastEnd(task)}`,
     columns: [
       { title: "Task", cell: (task) => String(task.number), order: (task) => task.number },
-      { title: "State", cell: stateBadge, order: (task) => task.state },
+      { title: "State", cell: (task) => stateBadge(word(task.state)), order: (task) => task.state },
       { title: "Since", cell: (task) => time(task.since_wall_ms) },
       {
         title: "Executor",
@@ -319,6 +323,7 @@ export function jobView(id) {
           return executor !== "0" && link("executors", executor);
         },
       },
+      { title: "Ports", kind: "text", cell: (task) => details.addresses(task) },
       { title: "Starts", kind: "number", cell: (task) => number(task.starts) },
       { title: "Failures", kind: "number", cell: (task) => number(task.failures_total), order: (task) => task.failures_total },
       { title: "Why it waits", kind: "text", cell: (task) => task.waits },
@@ -345,28 +350,33 @@ export function jobView(id) {
     async load() {
       tasks = await extent.read(async (/** @type {typeof tasks[0] | undefined} */ last) =>
         [await readTasks(last ? last.number + 1 : 0, PAGE_ITEMS), status.more_tasks]);
+      await details.load(status.job);
+
       const usual = output?.task ?? tasks.find((task) => task.state === "TASK_STATE_FAILED")?.number ?? 0;
       const chosen = /^\d{1,9}$/.test(parameter("task")) ? Number(parameter("task")) : usual;
       if (output?.task !== chosen) output = new Output(id, chosen);
       // Not awaited: an executor that does not answer must not hold up the rest.
       void output.update(tasks[chosen] ?? (await readTasks(chosen, 1))[0]);
     },
-    head: () => heading(`Job ${id}`, search("Search tasks"), status && cancelOrDelete(status.job)),
+    head: () => heading(`Job ${id}`, search("Search tasks"), ...(status ? controls(status.job) : []), status && cancelOrDelete(status.job)),
     body() {
       const { job, counts } = status;
       return [
-        job.message && notice("bad", "Why it failed:", job.message),
+        trouble(job) && notice("bad", job.message ? "Why it failed:" : "What is wrong:", trouble(job)),
         facts({
-          State: stateBadge(job),
+          State: stateBadge(phase(job)),
           Type: `${word(job.specification.type)}, ${count(job.specification.slots_per_task || 1, "slot")} for each task`,
           Tasks: Object.entries(counts).flatMap(([state, amount]) => (amount ? `${number(amount)} ${state}` : [])).join(", "),
-          Command: code(command(job)),
+          ...details.facts(job, tasks),
+          Command: command(job) && code(command(job)),
           Directory: job.specification.working_directory,
           Created: time(job.created_wall_ms),
           Ended: time(job.ended_wall_ms),
         }),
-        table.draw(tasks, extent.draw(tasks.length)),
-        output.draw(),
+        details.children(),
+        tasks.length > 0 && table.draw(tasks, extent.draw(tasks.length)),
+        tasks.length > 0 && output.draw(),
+        details.events(),
       ];
     },
   };

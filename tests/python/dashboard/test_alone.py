@@ -177,3 +177,36 @@ def test_ten_thousand_jobs(tab: Tab, cluster: Backend) -> None:
     cluster.call("/v1/jobs/delete", id="job-05001")
     tab.shows("all 10,299", "canceled 1")
     assert "/v1/jobs/list" not in tab.asked, "all jobs were read again"
+
+
+def test_applied_jobs_show_their_true_state_and_can_be_operated(tab: Tab, cluster: Backend) -> None:
+    def apply(job: str, kind: str, command: str, options: dict, tasks: int = 1, **extension: object) -> None:
+        argv = ["sh", "-c", command] if command else []
+        specification = {"type": f"JOB_TYPE_{kind}", "argv": argv, "tasks": tasks, "options": options}
+        cluster.call("/v1/job-operations/apply", id=job, specification=specification, extension=extension)
+
+    cluster.start_executor("one", "zone=a")
+    slowly = {"update": {"healthy_for_ms": 600_000}}
+    apply("web", "SERVICE", "echo serving; sleep 600", slowly, 2, ports=[{"name": "http"}])
+    steps = [{"name": "export", "argv": ["sleep", "600"]}, {"name": "report", "argv": ["true"], "after": ["export"]}]
+    apply("nightly", "BATCH", "", {"schedule": {"cron": "@yearly"}, "steps": steps}, time_limit_ms=300)
+
+    tab.go("jobs/nightly")
+    tab.shows("scheduled", "Next run")
+    tab.act(tab.main, "Run", "/v1/job-control/control")
+    tab.shows("failing", "has reached its time limit")
+    expect(tab.rows("Runs, steps and workers")).to_contain_text("failed")
+    tab.shot("schedule")
+
+    tab.go("jobs/web")
+    tab.shows("2 online", "http 127.0.0.1:")
+    apply("web", "SERVICE", "echo anew; sleep 600", slowly, 2, ports=[{"name": "http"}])
+    tab.shows("rolling", "1 of 2 online in version 2", "applied version 2")
+    tab.shot("rollout")
+    for label, event in [("Roll back", "go back to version 1"), ("Restart", "restarting, as asked"), ("Pause", "paused")]:
+        tab.act(tab.main, label, "/v1/job-control/control")
+        expect(tab.rows("Events", event).first).to_be_visible()
+
+    tab.go("jobs")
+    expect(tab.rows("Submitted")).to_contain_text(["nightly", "nightly.run-", ".export", ".report", "paused"])
+    tab.shot("applied-jobs")

@@ -15,7 +15,7 @@ use crate::{
     suites,
     tools::{
         BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, LLVM_TOOLS, MARIADB, MINIO, MYSQL,
-        MYSQL_8, NODE, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN,
+        MYSQL_8, NODE, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN, TRAEFIK,
     },
 };
 
@@ -58,7 +58,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 40] = [
+pub(crate) static STAGES: [Stage; 41] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -88,8 +88,10 @@ pub(crate) static STAGES: [Stage; 40] = [
         step: Step { name: "election", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD, &GO], action: Pytest("election") } },
     Stage { tier: CI, about: "/v1 against its description; metrics and alerts in a real Prometheus",
         step: Step { name: "http", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &PROMETHEUS, &HTTP_CLIENTS], action: Pytest("http") } },
-    Stage { tier: CI, about: "job files, the tour of the manual, job types with a real object store",
-        step: Step { name: "jobs", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &MINIO], action: Pytest("jobs") } },
+    Stage { tier: CI, about: "job files, the tour of the manual with a real proxy, job types with a real object store",
+        step: Step { name: "jobs", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &MINIO, &TRAEFIK, &HTTP_CLIENTS], action: Pytest("jobs") } },
+    Stage { tier: CI, about: "tasks run as other users, and reach neither their executor's key nor each other",
+        step: Step { name: "task-users", load: Waits, needs: &[Need::Root, IP], after: &[&SHIPPED, &PYTHON], action: Pytest("jobs") } },
     Stage { tier: CI, about: "what released programs have stored opens whole",
         step: Step { name: "released", load: Waits, needs: &[Need::Namespaces, IP, XZ], after: &[&TESTS, &SHIPPED, &PYTHON], action: Pytest("released") } },
     Stage { tier: CI, about: "licences, banned crates, the bill of materials",

@@ -191,6 +191,16 @@ groups:
           description: >-
             Compare what `quorate job show` needs with the free slots in `quorate executor list`. Add or undrain executors.
 
+      - alert: QuorateScheduleFailing
+        expr: max by (job) (quorate_schedules_failing{job=~"quorate.*"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A run of a scheduled job of {{ $labels.job }} has failed or was left out."
+          description: >-
+            `quorate job list` shows the job as failing, and says why. If a run hangs, cancel it and give the job a time_limit.
+            The alert ends when a run has finished.
+
   - name: quorate-migration
     rules:
       - alert: QuorateMigrationPaused

@@ -35,6 +35,7 @@ CASES = [
     ("ExecutorsLost", "quorate_events_total event='executor_lost' ?", "0+0.1", "0+0.3"),
     ("ExecutorsSetAside", "quorate_executors_set_aside ?", "0", "1"),
     ("TasksWait", "quorate_tasks state='pending' 1; quorate_events_total event='task_placed' ?", "0+1", "7"),
+    ("ScheduleFailing", "quorate_schedules_failing ?", "0", "1"),
     ("MigrationPaused", "quorate_migration_errors ?", "0", "1"),
     ("MigrationBehind", "quorate_migration_lag_seconds ?", "600", "601"),
     ("CertificateExpires", "quorate_certificate_expiry_timestamp_seconds ?", str(15 * 86400), str(13 * 86400)),

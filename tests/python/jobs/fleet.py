@@ -12,7 +12,7 @@ from typing import Any
 
 from cluster import Cluster
 from members import Running, run, wait_until
-from programs import PROGRAM
+from programs import PROGRAM, TOOLS
 
 
 class Fleet(Cluster):
@@ -63,8 +63,9 @@ def tour(page: str, seconds: float = 180) -> str:
         dev = empty.spawn(PROGRAM, "dev", "--data-dir", "dev")
         endpoints = re.findall(r"QUORATE_ENDPOINTS=\S+", dev.says("QUORATE_ENDPOINTS="))[0]
         pathlib.Path("quorate").symlink_to(PROGRAM)
+        path = f"{os.getcwd()}:{os.environ['PATH']}:{TOOLS}/traefik/bin:{TOOLS}/http-clients/bin"
         try:
-            printed = run("env", endpoints, f"PATH={os.getcwd()}:{os.environ['PATH']}", "bash", "-ec", script, seconds=seconds).stdout
+            printed = run("env", endpoints, f"PATH={path}", "bash", "-ec", script, seconds=seconds).stdout
         finally:
             dev.process.terminate()
             dev.process.wait()

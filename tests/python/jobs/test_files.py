@@ -1,6 +1,7 @@
 """The tour of the docs, and what is said about files."""
 
 import json
+import re
 
 from fleet import has, started, tour
 from members import run
@@ -11,6 +12,10 @@ def test_the_tour_prints_what_its_page_shows() -> None:
     printed = tour((ROOT / "docs/jobs.md").read_text())
     has(printed, "rolling to version 1", " 02:30:00 CE", "job nightly is deleted")
     assert "hunter2" not in printed
+
+    # Each status that the proxy has answered with, through the changes, the restart and the drain.
+    ((count, status),) = re.findall(r"^ +(\d+) status (\d+)$", printed, re.MULTILINE)
+    assert status == "200" and int(count) > 20, printed
 
 
 def test_three_formats_say_the_same() -> None:
@@ -52,6 +57,13 @@ def test_each_mistake_is_named_with_its_line() -> None:
             (head + 'placement.required = "zoen = a"', 1, "line 3: placement.required[0]", "no executor has the label zoen"),
             (head + "resources.gpu = 1", 1, "line 3: resources.gpu is 1: the most that an executor has is 0"),
             ('id = "a"\n[[steps]]\nname = "x"\ncommand = "true"\nresources.gpu = 1', 1, "line 5: steps[0].resources.gpu is 1"),
+            (head + 'ports = { http = "some" }', 2, "line 3: ports.http", "1 to 65535, or any"),
+            (head + 'ports = { a = 80, b = 80 }', 2, "line 3: ports.b is the same as a"),
+            (head + 'ports = ["web"]\nhealth.port = "wbe"', 2, 'line 4: health.port is "wbe": the ports are web'),
+            (head + 'type = "service"\nports = ["a"]\n[[publish]]\nkey = "x/{tsak}"', 2, "line 6: publish[0].key has {tsak}"),
+            (head + 'type = "service"\ntime_limit = "1h"', 2, "line 4: time_limit is set: only a batch job"),
+            (head + 'secrets = [{ variable = "A", file = "a", restart = true }]', 2, "line 3: secrets[0].restart"),
+            (head + 'type = "service"\ntasks = 2\nports.http = 80', 1, "line 5: ports has a fixed number"),
             (head + 'project = "none"', 1, 'line 3: project is "none"'),
             (head + 'after = "none"', 1, "line 3: after names none"),
             (head + 'secrets = [{ variable = "A", key = "none" }]', 1, "line 3: secrets[0].key"),

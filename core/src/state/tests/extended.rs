@@ -1,7 +1,7 @@
 //! Ports, published keys, restarts and time limits. The simulator tries them under faults; here are the cases with a name.
 
 use super::{
-    declared::{HEALTHY_FOR_MS, service},
+    declared::{DEADLINE_MS, HEALTHY_FOR_MS, service},
     users::caller,
     *,
 };
@@ -172,6 +172,63 @@ fn a_restart_replaces_one_task_at_a_time_and_evens_out_the_spread() {
 
     assert_eq!(world.executors_of("web"), [west.0, west.0, east.0, east.0]);
     assert_eq!((world.job("web").progress().version, &world.job("web").progress().rollout), (1, &None));
+}
+
+#[test]
+fn a_second_restart_stops_no_task_while_the_last_of_the_first_is_missing() {
+    let mut world = World::extending();
+    let executor = world.executor_at("a:1", "");
+    world.declare("web", service("one", 2));
+    (0..2).for_each(|number| _ = world.online("web", number));
+
+    world.control("web", pb::JobAction::Restart);
+    world.stopped("web", 0);
+    world.online("web", 0);
+    world.later(HEALTHY_FOR_MS);
+    world.stopped("web", 1);
+
+    world.control("web", pb::JobAction::Restart);
+    assert_eq!(world.stops(executor), [1]);
+}
+
+#[test]
+fn a_task_that_hangs_each_time_fails_its_job_however_long_its_limit_is() {
+    let mut world = World::extending();
+    world.executor_at("a:1", "");
+    world.declare(
+        "import",
+        extended(batch(), &pb::JobExtension { task_time_limit_ms: 3_600_000, ..Default::default() }),
+    );
+
+    for _ in 0..3 {
+        world.later(60_000);
+        world.online("import", 0);
+        world.later(3_600_000);
+        world.stopped("import", 0);
+    }
+    assert_eq!(world.job("import").message, "task 0 failed: it has reached its time limit");
+}
+
+#[test]
+fn a_restart_during_a_change_gives_that_its_time_again() {
+    let mut world = World::extending();
+    let executor = world.executor_at("a:1", "");
+    world.declare("web", service("one", 2));
+    (0..2).for_each(|number| _ = world.online("web", number));
+    let replace = |world: &mut World| {
+        let number = world.stops(executor)[0];
+        world.stopped("web", number);
+        world.online("web", number);
+        world.later(HEALTHY_FOR_MS);
+    };
+
+    world.declare("web", service("two", 2));
+    replace(&mut world);
+    world.later(DEADLINE_MS - 1);
+    assert_eq!(world.control("web", pb::JobAction::Restart), None);
+
+    (0..2).for_each(|_| replace(&mut world));
+    assert_eq!((world.job("web").progress().version, &world.job("web").progress().rollout), (2, &None));
 }
 
 #[test]

@@ -37,7 +37,9 @@ pub(crate) fn apply(txn: &mut Txn<'_>, request: pb::ApplyJobRequest) -> Changed 
 pub(crate) fn control(txn: &mut Txn<'_>, request: &pb::ControlJobRequest) -> Changed {
     let tables = txn.tables();
     let (id, job) = find(tables, &request.id)?;
-    if request.action() != JobAction::Run {
+    // These two have refusals of their own for a batch job.
+    if request.action() != JobAction::Run && !(request.action() == JobAction::Restart && is_plain_batch(job))
+    {
         is_changeable(job)?;
     }
 

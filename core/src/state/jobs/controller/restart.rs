@@ -56,14 +56,18 @@ fn begin(txn: &mut Txn<'_>, id: &JobId, event: String) {
     txn.put(id, pb::Restart { job: id.to_string(), index: txn.index.0 });
 
     let now_ms = txn.time.0.max(1);
+    let policy = txn.tables().jobs.job(id).and_then(|job| job.options().update).unwrap_or_default();
+    let deadline_ms = txn.time.plus_ms(policy.deadline_ms).0;
+
     edit(txn, id, Some(event), |progress| {
         if progress.trial().is_some() {
             // The trial begins again afterwards, as after a rollback: see `rollout::begin`.
             progress.previous = progress.version;
         }
-        if progress.change().is_none() {
-            progress.rollout = Some(pb::Rollout::default());
-        }
+
+        // No task counts for a change that is under way any more, so its deadline begins again.
+        let change = progress.change().cloned().unwrap_or_default();
+        progress.rollout = Some(pb::Rollout { proven: 0, deadline_ms, ..change });
         progress.wake_ms = now_ms;
     });
 }

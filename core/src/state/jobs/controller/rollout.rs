@@ -96,9 +96,13 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
     let is_trial = rollout.fallback != 0;
     rollout.available = rollout.available.max(available).min(tasks);
 
-    if census.outdated == 0
-        && (!is_trial || (census.on_trial == 0 && census.proven >= rollout.available.max(1)))
-    {
+    // A restart lasts until its last task is available, so that the next change knows how many may be missing.
+    let needed = if is_trial {
+        Some(rollout.available.max(1))
+    } else {
+        txn.tables().relations.restarts.contains_key(id).then_some(rollout.available)
+    };
+    if census.outdated == 0 && needed.is_none_or(|needed| census.on_trial == 0 && census.proven >= needed) {
         let has_restarted = restart::end(txn, id);
         let event = if is_trial {
             format!("version {version} is rolled out")

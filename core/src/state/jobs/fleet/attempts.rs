@@ -96,6 +96,8 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
         mark::hit_if(way == AttemptEnd::NotStarted, CoverageMark::NotStarted);
         mark::hit_if(way == AttemptEnd::Signaled, CoverageMark::EndedBySignal);
         mark::hit_if(way == AttemptEnd::Exited && code == 0, CoverageMark::ServiceEndedWell);
+        // To have run for too long is no sign of recovery.
+        let online_ms = if is_overdue { 0 } else { online_ms };
         failed(&mut task, &retry, way == AttemptEnd::Exited && code == 0, online_ms, txn.time);
         trial::task_failed(txn, key, &task);
         backs_off = true;

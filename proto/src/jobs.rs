@@ -86,6 +86,12 @@ impl pb::JobOptions {
         or_default!(PlacementRules, self.placement.as_ref())
     }
 
+    /// The port that follows from `first_port` for the task with this number.
+    #[must_use]
+    pub fn own_port(&self, task: u32) -> Option<u32> {
+        (self.first_port != 0).then(|| self.first_port.saturating_add(task))
+    }
+
     /// The encoded extension, if the job has one.
     #[must_use]
     pub const fn extension_file(&self) -> Option<&pb::JobFile> {

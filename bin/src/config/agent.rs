@@ -105,7 +105,7 @@ impl AgentSettings {
             logs: Logs::resolve(layer)?,
         };
 
-        super::task_users::require_private(&settings.host, layer)?;
+        super::task_users::require_private(&settings.host, &settings.data_dir, layer)?;
 
         let insecure = layer.read("insecure", false, parse_bool)?;
         check_loopback(layer, "listen", &settings.listen, insecure)?;

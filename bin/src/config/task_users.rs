@@ -26,14 +26,14 @@ pub(super) fn resolve(layer: &Layer) -> Result<Option<TaskUsers>, Failure> {
 }
 
 /// Refuses a key or a directory of secrets that tasks could read although they run as other users.
-pub(super) fn require_private(host: &HostConfig, layer: &Layer) -> Result<(), Failure> {
+pub(super) fn require_private(host: &HostConfig, data_dir: &Path, layer: &Layer) -> Result<(), Failure> {
     if host.users.is_none() {
         return Ok(());
     }
 
     for key in ["tls.key", "secrets_dir"] {
         layer.read(key, (), |path| {
-            if is_open_to_others(Path::new(path)) {
+            if is_open_to_others(Path::new(path), data_dir) {
                 return Err(format!("every user can read {path}, and so every task: run `chmod o= {path}`"));
             }
             Ok(())
@@ -42,9 +42,12 @@ pub(super) fn require_private(host: &HostConfig, layer: &Layer) -> Result<(), Fa
     Ok(())
 }
 
-fn is_open_to_others(path: &Path) -> bool {
-    let is_open =
-        |path: &Path| fs::metadata(path).is_ok_and(|it| it.permissions().mode() & OPEN_TO_OTHERS != 0);
+/// The data directory counts as open, because the executor lets tasks pass through it.
+fn is_open_to_others(path: &Path, data_dir: &Path) -> bool {
+    let data_dir = fs::canonicalize(data_dir).unwrap_or_default();
+    let is_open = |path: &Path| {
+        path == data_dir || fs::metadata(path).is_ok_and(|it| it.permissions().mode() & OPEN_TO_OTHERS != 0)
+    };
     fs::canonicalize(path).is_ok_and(|path| path.ancestors().all(is_open))
 }
 

@@ -105,6 +105,11 @@ impl Attempt {
         report
     }
 
+    /// Whether the attempt has passed its health checks so far, if it has any.
+    fn is_healthy(&self) -> bool {
+        self.phase() == pb::AttemptPhase::Running && self.health_failure.is_none()
+    }
+
     /// Sends SIGTERM, and begins the stop timeout.
     fn terminate(&mut self, id: &AttemptId, now: Time, outputs: &mut Outputs) {
         self.state = AttemptState::Terminating { kill_at: now + self.stop_timeout };
@@ -312,9 +317,7 @@ impl Attempts {
                 attempt.end(pb::AttemptEnd::Stopped, 0, "stopped before it was started");
                 true
             }
-            AttemptState::Running
-                if attempt.phase() == pb::AttemptPhase::Running && !attempt.stop_delay.is_zero() =>
-            {
+            AttemptState::Running if attempt.is_healthy() && !attempt.stop_delay.is_zero() => {
                 attempt.stopped = true;
                 attempt.state = AttemptState::Lingering { until: now + attempt.stop_delay };
                 true

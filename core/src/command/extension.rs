@@ -21,6 +21,7 @@ pub(super) fn take(job: &pb::JobSpecification, options: &mut pb::JobOptions) -> 
 
     fits_type(job, &extension)?;
     ports(&mut extension.ports, options)?;
+    port_variables(job, &extension)?;
     health_port(&extension, options)?;
     publish(&mut extension)?;
     restart_on(&mut extension.restart_on, options)?;
@@ -31,7 +32,10 @@ pub(super) fn take(job: &pb::JobSpecification, options: &mut pb::JobOptions) -> 
     let most_ms = STOP_TIMEOUT_MS.0;
     require(
         delay_ms.saturating_add(job.stop_timeout_ms) <= most_ms,
-        &format!("stop_delay_ms is {delay_ms}: with the stop timeout it must be at most {most_ms}"),
+        &format!(
+            "stop_delay_ms is {delay_ms}: with the stop timeout of {} it must be at most {most_ms}",
+            job.stop_timeout_ms
+        ),
     )?;
     Ok(extension)
 }
@@ -72,17 +76,29 @@ fn ports(ports: &mut [pb::Port], options: &pb::JobOptions) -> Checked<()> {
         let is_same =
             |other: &&pb::Port| other.name == *name || (other.number == port.number && port.number != 0);
         if let Some(other) = ports[..at].iter().find(is_same) {
-            return Err(invalid(format!("ports.{name} is the same as {}: name each port once", other.name)));
+            return Err(invalid(format!(
+                "ports.{name} is the same as {}: no two ports may share a name or a number",
+                other.name
+            )));
         }
     }
     Ok(())
+}
+
+/// Refuses variables of the job that its ports would replace.
+fn port_variables(job: &pb::JobSpecification, extension: &pb::JobExtension) -> Checked<()> {
+    let named = extension.ports.iter().map(|port| format!("PORT_{}", port.name.to_ascii_uppercase()));
+    named.chain(extension.main_port().map(|_| "PORT".to_owned())).try_for_each(|name| {
+        let is_free = job.environment.iter().all(|it| it.name != name);
+        require(is_free, &format!("environment.{name} is set, and follows from ports too: leave it out"))
+    })
 }
 
 /// Refuses a name that none of the job's ports has.
 fn require_port(field: &str, name: &str, extension: &pb::JobExtension) -> Checked<()> {
     let names = Vec::from_iter(extension.ports.iter().map(|port| port.name.as_str()));
     let right = if names.is_empty() {
-        "the job has no ports".to_owned()
+        "the job has no `ports`".to_owned()
     } else {
         format!("the ports are {}", names.join(", "))
     };

@@ -10,6 +10,9 @@ pub(super) struct Storage {
     pub(super) files: Arc<dyn Files>,
     pub(super) directory: PathBuf,
     pub(super) bucket: Option<Box<dyn Bucket>>,
+    /// Whether tasks may use the directories themselves. Those of other users must not: the executor would follow their links
+    /// with its own rights.
+    pub(super) shares_paths: bool,
 }
 
 /// Where the files of one resource are: in a directory, or in a folder of the bucket.
@@ -28,10 +31,11 @@ impl Storage {
         }
     }
 
-    /// Creates and returns the directory of a local resource. The path is empty for a resource in the bucket.
+    /// Creates and returns the directory of a local resource. The path is empty for a resource in the bucket, and if it is not shared.
     pub(super) fn open(&self, resource: &pb::Resource) -> io::Result<String> {
         let Place::Local(path) = self.place(resource) else { return Ok(String::new()) };
-        self.files.create_directory(&path, 0o777).map(|()| path.display().to_string())
+        self.files.create_directory(&path, 0o777)?;
+        Ok(if self.shares_paths { path.display().to_string() } else { String::new() })
     }
 
     pub(super) fn write(&self, resource: &pb::Resource, name: &str, content: &[u8]) -> io::Result<()> {

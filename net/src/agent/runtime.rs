@@ -67,7 +67,9 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
 
     let masters = Arc::new(masters);
     let logs = LogStore::at(Arc::clone(&files), outputs);
-    let broker = Broker::new(Arc::clone(&masters), Storage { files, directory: resources, bucket });
+    let shares_paths = config.labels.iter().all(|label| label.name != quorate_core::offer::TASK_USERS);
+    let broker =
+        Broker::new(Arc::clone(&masters), Storage { files, directory: resources, bucket, shares_paths });
 
     let (events, inbox) = mpsc::channel(limits::AGENT_INPUTS);
     let names = Names::default();

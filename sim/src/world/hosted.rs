@@ -165,7 +165,10 @@ impl World {
     pub(super) fn check_stop_delay(&mut self, at: usize, serial: u64) {
         let executor = &self.executors[at];
         let Some(process) = executor.processes.get(&serial) else { return };
-        let Some(hosted) = process.hosted.as_ref().filter(|it| it.has_served) else { return };
+        let is_healthy = |it: &Hosted| it.health.is_none_or(|(_, most)| it.checks < most);
+        let Some(hosted) = process.hosted.as_ref().filter(|it| it.has_served && is_healthy(it)) else {
+            return;
+        };
 
         let now = executor.clock.local(self.time);
         let has_waited = hosted.stopping_since.is_some_and(|since| since + hosted.stop_delay <= now);

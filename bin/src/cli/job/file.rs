@@ -250,7 +250,13 @@ fn extension(job: &Keys<'_>) -> pb::JobExtension {
 /// Reads named ports: a table of numbers, or a list of names for which the cluster chooses them.
 fn ports(field: &Field<'_>) -> Vec<pb::Port> {
     if field.is_list() || field.is_text() {
-        return field.list(|name| pb::Port { name: name.text(), number: 0 });
+        let name = |text: &str| match text.parse::<u16>() {
+            Ok(number) => {
+                Err(format!("a list has names; for a fixed port, write ports = {{ http = {number} }}"))
+            }
+            Err(_) => Ok(text.to_owned()),
+        };
+        return field.list(|item| pb::Port { name: item.parsed(name), number: 0 });
     }
 
     let number = |text: &str| match parse_number(text, 1, PORTS.into()) {

@@ -8,6 +8,7 @@ mod change;
 pub(crate) mod owners;
 
 use super::{
+    Area,
     feature::{Feature, Handled},
     records::{Record, require_own_id, set},
     rights::{Rights, Role, Roles, Verdict},
@@ -17,7 +18,8 @@ use super::{
 use crate::{
     command::{Command, is_bcrypt},
     key_error::KeyError,
-    level::{BCRYPT_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL},
+    level::{BCRYPT_LEVEL, DEDICATED_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL},
+    refuse::precondition,
 };
 use imbl::OrdMap;
 use pb::change_users_request::Change;
@@ -45,6 +47,18 @@ pub(crate) type Tables = Access;
 pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
 
 impl Access {
+    /// The refusal of a downgrade that would lock out the executors of a role with only some labels and projects.
+    fn limited_executors_blocker(&self) -> Option<pb::Refusal> {
+        let area = Area::Agents.key("");
+        let is_part = |key: &[u8]| key.len() > area.len() && key.starts_with(&area);
+        let (name, _) =
+            self.roles.iter().find(|(_, role)| role.record.permissions.iter().any(|it| is_part(&it.key)))?;
+
+        Some(precondition(format!(
+            "role {name} limits executors to labels or projects, which needs feature level {DEDICATED_LEVEL}: revoke that first"
+        )))
+    }
+
     /// The settings, including the key for tokens. The settings differ after every change of users or roles.
     #[must_use]
     pub const fn settings(&self) -> &pb::AccessSettings {
@@ -173,6 +187,10 @@ impl Feature for Access {
         let loses_bcrypt = view.level >= BCRYPT_LEVEL && level < BCRYPT_LEVEL;
         change::downgrade_blocker(self, level)
             .or_else(|| change::bcrypt_blocker(self).filter(|_| loses_bcrypt))
+            .or_else(|| {
+                self.limited_executors_blocker()
+                    .filter(|_| view.level >= DEDICATED_LEVEL && level < DEDICATED_LEVEL)
+            })
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {

@@ -5,7 +5,7 @@
 
 use super::{
     lifecycle::versions,
-    states::missing,
+    states::{is_active, missing},
     tables::{Tables, Txn, reservations::keys_of},
 };
 use crate::{
@@ -89,6 +89,21 @@ fn entries(tables: &Tables, task: &TaskKey) -> Option<Vec<(String, String)>> {
         Some((fill(&rule.key), fill(&rule.value)))
     };
     own.chain(extension.publish.iter().cloned()).map(entry).collect()
+}
+
+/// Warns of each key that a job wants to publish, and another job publishes too.
+pub(crate) fn warnings(tables: &Tables, id: &JobId, options: &pb::JobOptions) -> Vec<String> {
+    let is_taken = |rule: &pb::PublishRule| {
+        let mut others = tables.jobs.jobs().filter(|(other, job)| *other != id && is_active(job));
+        others.any(|(_, job)| job.options().extension().publish.iter().any(|it| it.key == rule.key))
+    };
+
+    let taken = options.extension().publish.into_iter().enumerate().filter(|(_, rule)| is_taken(rule));
+    taken
+        .map(|(at, rule)| {
+            format!("publish[{at}].key is {:?}: another job writes and deletes the same keys", rule.key)
+        })
+        .collect()
 }
 
 /// A page of the held tasks that have ports, of one job or of all that the caller may read.

@@ -114,6 +114,9 @@ fn may_run(
     parameters: &[pb::Pair],
 ) -> Verdict {
     rights.job(Write, id)?;
+    if !parameters.is_empty() {
+        rights.job(Read, id)?;
+    }
 
     let is_new_work = |job: &&pb::Job| !parameters.is_empty() || apply::is_plain_batch(job);
     match find(tables, id).ok().map(|(_, job)| job).filter(is_new_work) {
@@ -145,9 +148,13 @@ fn may_claim(view: &View<'_>, rights: &Rights<'_>, labels: &[pb::Pair]) -> Verdi
 
     let require = |claim: String| {
         let has_right = || rights.key(Write, &Area::Agents.key(&claim)).is_ok();
-        rights.require(has_right, || format!("may not be an executor with {claim:.300}"))
+        rights.require(has_right, || {
+            format!("may not be an executor with {claim:.300}: grant its role that in agents")
+        })
     };
-    let mut own = labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX));
+    // Of the labels that Quorate adds, only the bucket leads to anything of others.
+    let mut own =
+        labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX) || label.name == offer::STORE);
     own.try_for_each(|label| require(format!("label:{}={}", label.name, label.value)))?;
     offer::projects(labels).try_for_each(|project| require(format!("project:{project}")))?;
 

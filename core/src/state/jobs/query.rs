@@ -2,7 +2,7 @@
 
 use super::{
     controller::{self, apply, family},
-    fleet,
+    discovery, fleet,
     lifecycle::{job, progress::find, versions},
     placement::{explain, projects},
     states::missing,
@@ -154,9 +154,8 @@ impl Tables {
 
         let demand = Demand::new(&wanted, 0);
         let mut warnings = explain::warnings(self, &demand);
-        // Tasks of a batch job can wait for each other's ports.
-        let side_by_side = if wanted.r#type() == JobType::Service { wanted.tasks } else { 0 };
-        warnings.extend(explain::port_warning(self, &demand, &id, side_by_side));
+        warnings.extend(explain::port_warning(self, &demand, &id, &wanted));
+        warnings.extend(discovery::warnings(self, &id, wanted.options()));
 
         for (at, step) in wanted.options().steps.iter().enumerate() {
             let own = family::derived(&wanted, |options| family::take_resources(options, &step.resources));

@@ -90,7 +90,7 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
 
     // Placement wakes only for a job's first waiting task, which may wait for its port while a later one could start.
     let has_own_ports =
-        txn.level() >= EXTENDED_LEVEL && tables.jobs.demand(id).is_some_and(|it| it.first_port != 0);
+        txn.level() >= EXTENDED_LEVEL && tables.jobs.job(id).is_some_and(|it| it.options().first_port != 0);
     let next_task = has_own_ports.then(|| tables.scheduler.queue.next_of(id, txn.time)).flatten();
 
     let wakes = [

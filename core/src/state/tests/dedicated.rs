@@ -81,6 +81,17 @@ fn an_executor_claims_only_the_labels_and_projects_of_its_user() {
 
     assert_eq!(code(&world.by(caller("ann"), register("edge", &["web"]))), None);
     assert!(world.may("ann", pb::HeartbeatRequest { executor: 1, ..Default::default() }));
+
     world.permit("ann", Type::Read, Area::Agents.key("label:pool=edge"));
     assert!(!world.may("ann", pb::HeartbeatRequest { executor: 1, ..Default::default() }));
+}
+
+#[test]
+fn a_downgrade_locks_out_no_executor_whose_role_is_limited() {
+    let mut world = World::with_users();
+    world.internal(Command::SetLevel { level: DEDICATED_LEVEL });
+    world.permit("ann", Type::Write, Area::Agents.key("project:"));
+
+    let hold = world.by(caller(crate::state::ROOT), Command::HoldLevel { most: JOBS_LEVEL });
+    assert_eq!(code(&hold), Some(RefusalCode::Precondition));
 }

@@ -70,6 +70,5 @@ fn is_clean(attempt: &Attempt) -> bool {
 
 /// The port that follows from the job's `first_port`; 0 if it has none.
 pub(super) fn port(attempt: &Attempt) -> u32 {
-    let first = attempt.specification.options().first_port;
-    if first == 0 { 0 } else { first.saturating_add(attempt.id.task.number) }
+    attempt.specification.options().own_port(attempt.id.task.number).unwrap_or(0)
 }

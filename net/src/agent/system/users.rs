@@ -105,7 +105,9 @@ impl TaskUsers {
         let groups = [0, getegid().as_raw()];
         let is_privileged = |it: &Account| users.contains(&it.user) || groups.contains(&it.group);
         if let Some((project, _)) = self.projects.iter().find(|(_, account)| is_privileged(account)) {
-            return Err(format!("the user or group of project {project} is root's or the executor's own"));
+            return Err(format!(
+                "in project_users, the user or group of {project} is root's or the executor's own"
+            ));
         }
 
         let of_projects = self.projects.values().flat_map(|it| [it.user, it.group]);

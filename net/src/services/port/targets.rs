@@ -29,7 +29,8 @@ impl Filter {
                 Some(("job", value)) if filter.job.is_empty() => filter.job = decoded(value),
                 Some(("port", value)) if filter.port.is_empty() => filter.port = decoded(value),
                 _ => {
-                    let why = format!("the query has \"{part:.80}\": it may have job=ID and port=NAME, each once");
+                    let why =
+                        format!("the query has \"{part:.80}\": it may have job=ID and port=NAME, each once");
                     return Err(Status::invalid_argument(why));
                 }
             }
@@ -40,7 +41,11 @@ impl Filter {
 
 impl Port {
     /// Lists a target for each port of each serving task that the caller may read.
-    pub(super) async fn targets(&self, quota: &Arc<CallerQuota>, query: &str) -> Result<Response<Body>, Status> {
+    pub(super) async fn targets(
+        &self,
+        quota: &Arc<CallerQuota>,
+        query: &str,
+    ) -> Result<Response<Body>, Status> {
         let Filter { job, port } = Filter::parse(query)?;
         let api = self.api.as_caller(quota);
         let mut request = pb::ListEndpointsRequest { job, after: String::new(), limit: PAGE_ITEMS as u32 };

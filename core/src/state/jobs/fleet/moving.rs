@@ -107,9 +107,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     if job.progress().change().is_some() {
         return Some(Hindrance::Change);
     }
-    if projects::is_overdrawn(tables, demand)
-        || (Search { tables, demand, task: key, avoid: None }).choose().is_none()
-    {
+    if projects::is_overdrawn(tables, demand) || Search::new(tables, demand, key).choose().is_none() {
         return Some(Hindrance::NoRoom);
     }
 

@@ -1,5 +1,6 @@
 //! A task has its ports from its placement until it takes no more room: while it is held, or has a reservation.
 
+use super::versions;
 use crate::{
     level::EXTENDED_LEVEL,
     limits::CHOSEN_PORTS,
@@ -17,15 +18,17 @@ const STRIDE: u64 = 61;
 pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey) {
     let tables = txn.tables();
     let Some(task) = tables.jobs.task(key).filter(|_| txn.level() >= EXTENDED_LEVEL) else { return };
-    let Some(demand) = tables.jobs.demand_of(key, task).filter(|it| it.has_ports()) else { return };
+    let own_port =
+        versions::get(tables, &key.job, task.version).and_then(|it| it.options().own_port(key.number));
+    let demand = tables.jobs.demand_of(key, task);
+    let Some(demand) = demand.filter(|it| own_port.is_some() || !it.ports.is_empty()) else { return };
     let Some(host) = tables.fleet.get(ExecutorId(task.executor)).map(pb::Executor::host) else { return };
 
     let count = CHOSEN_PORTS.len() as u64;
     let start = task.epoch.wrapping_mul(STRIDE) % count + u64::from(key.number) * demand.ports.len() as u64;
     let candidates = (start..start + count).map(|offset| CHOSEN_PORTS.start + (offset % count) as u32);
     let mut free = candidates.filter(|&port| {
-        tables.ports.holders(host, port).next().is_none()
-            && demand.fixed_ports(key.number).all(|it| it != port)
+        tables.ports.holders(host, port).next().is_none() && demand.fixed_ports().all(|it| it != port)
     });
 
     let mut ports = demand.ports.clone();
@@ -33,11 +36,7 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey) {
         port.number = free.next().unwrap_or_default();
         debug_assert_ne!(port.number, 0, "task {key} is placed where ports are free");
     }
-    if demand.first_port != 0 {
-        ports.extend(
-            demand.fixed_ports(key.number).map(|number| pb::Port { name: NUMBERED.to_owned(), number }),
-        );
-    }
+    ports.extend(own_port.map(|number| pb::Port { name: NUMBERED.to_owned(), number }));
 
     let record = pb::TaskPorts {
         job: key.job.to_string(),

@@ -2,7 +2,7 @@
 
 use super::{
     projects,
-    search::{Obstacle, lack_of_ports, obstacle},
+    search::{Obstacle, Search, obstacle},
 };
 use crate::{
     limits::EXPLAINED_EXECUTORS,
@@ -10,6 +10,7 @@ use crate::{
     state::jobs::tables::{Tables, demand::Demand},
     types::{JobId, TaskKey},
 };
+use quorate_proto::v1 as pb;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many values of a label a warning names.
@@ -27,12 +28,13 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
         );
     }
 
+    let search = Search::new(tables, demand, task);
+
     // For each reason: how many executors, and the first of them.
     let mut reasons: BTreeMap<String, (usize, &str)> = BTreeMap::new();
     for executor in tables.fleet.iter().take(EXPLAINED_EXECUTORS) {
         let host = tables.scheduler.hosts.get(crate::types::ExecutorId(executor.id));
-        let obstacle =
-            |host| obstacle(tables, demand, host).or_else(|| lack_of_ports(tables, demand, task, host));
+        let obstacle = |host| obstacle(tables, demand, host).or_else(|| search.lack_of_ports(host));
         let reason = match host.map(|host| (host, obstacle(host))) {
             None | Some((_, Some(Obstacle::TooOld))) => "too old a program".to_owned(),
             Some((_, None)) => return "it is about to be placed".to_owned(),
@@ -94,7 +96,11 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
         all.push("placement.required holds for no executor as a whole".to_owned());
     }
     if allowed().next().is_some() && !allowed().any(|host| host.serves(&rules.project)) {
-        all.push(format!("project is {:?}: the executors that would fit are only for others", rules.project));
+        let given =
+            if rules.project.is_empty() { "missing".to_owned() } else { format!("{:?}", rules.project) };
+        all.push(format!(
+            "project is {given}: the executors that would fit take only the jobs of certain projects"
+        ));
     }
     if !rules.spread.is_empty() && hosts().all(|host| host.record.label(&rules.spread).is_none()) {
         all.push(format!("placement.spread is {:?}: no executor has that label", rules.spread));
@@ -104,9 +110,20 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
     all
 }
 
-/// Warns if a job's fixed ports are free on too few of the hosts that its tasks may run on.
-pub(crate) fn port_warning(tables: &Tables, demand: &Demand, id: &JobId, tasks: u32) -> Option<String> {
-    demand.fixed_ports(0).next()?;
+/// Warns if a service's fixed ports are free on too few of the hosts that its tasks may run on.
+pub(crate) fn port_warning(
+    tables: &Tables,
+    demand: &Demand,
+    id: &JobId,
+    job: &pb::JobSpecification,
+) -> Option<String> {
+    let options = job.options();
+    // Tasks of a batch job can wait for each other's ports.
+    if job.r#type() != pb::JobType::Service
+        || demand.fixed_ports().chain(options.own_port(0)).next().is_none()
+    {
+        return None;
+    }
 
     let allowed = tables.scheduler.hosts.iter().filter(|host| {
         host.serves(&demand.rules.project) && demand.required.iter().all(|it| it.holds(&host.record))
@@ -114,19 +131,18 @@ pub(crate) fn port_warning(tables: &Tables, demand: &Demand, id: &JobId, tasks: 
     let hosts = BTreeSet::from_iter(allowed.map(|host| host.record.host()));
     hosts.first()?;
 
-    let is_free = |host: &str, task| {
-        demand.fixed_ports(task).all(|port| tables.ports.holders(host, port).all(|holder| holder.job == *id))
-    };
-    if demand.first_port != 0 {
-        let task = (0..tasks).find(|task| !hosts.iter().any(|host| is_free(host, *task)))?;
-        let port = demand.first_port + task;
+    let is_free = |host: &str, port| tables.ports.holders(host, port).all(|holder| holder.job == *id);
+    let tasks = job.tasks;
+    if options.first_port != 0 {
+        let mut ports = (0..tasks).filter_map(|task| options.own_port(task));
+        let port = ports.find(|port| !hosts.iter().any(|host| is_free(host, *port)))?;
         return Some(format!(
             "first_port is {}: other jobs have port {port} on every host",
-            demand.first_port
+            options.first_port
         ));
     }
 
-    let free = hosts.iter().filter(|host| is_free(host, 0)).count();
+    let free = hosts.iter().filter(|host| demand.fixed_ports().all(|port| is_free(host, port))).count();
     (free < tasks as usize).then(|| {
         format!("ports has a fixed number, so each task needs a host of its own: {free} have it free, for {tasks} tasks")
     })

@@ -114,19 +114,20 @@ fn place(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
         return false;
     }
 
-    let search = Search { tables, demand, task: key, avoid: tables.jobs.task(key).and_then(avoided) };
+    let search =
+        Search { avoid: tables.jobs.task(key).and_then(avoided), ..Search::new(tables, demand, key) };
     let chosen = search
         .choose()
         .or_else(|| search.choose_draining(txn.time).filter(|_| txn.level() >= SAFEGUARDS_LEVEL));
     chosen.map(|(executor, reasons)| task::assign(txn, key, executor, reasons)).is_some()
 }
 
-/// Whether a task that did not fit has a port of its own which another task holds somewhere.
+/// Whether a task that did not fit lacks only the port that it has by `first_port`, so that others of its queue may fit.
 fn is_kept_out_by_port(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
     let tables = txn.tables();
-    demand.first_port != 0
-        && demand.fixed_ports(key.number).any(|port| tables.ports.is_held_anywhere(port))
+    tables.own_port(key).is_some()
         && projects::exceeded(tables, demand).is_none()
+        && Search { own_port: None, ..Search::new(tables, demand, key) }.choose().is_some()
 }
 
 /// Places at most `most` tasks of a queue whose first task waits for its port. Returns how many it has placed.
@@ -208,7 +209,9 @@ fn worth_a_search(txn: &Txn<'_>) -> BTreeSet<Arc<Demand>> {
     }
 
     if has_freed_ports {
-        worth.extend(queue.demands().filter(|it| it.has_ports()).cloned());
+        let has_own_port =
+            |demand: &Demand| queue.head(demand).is_some_and(|(.., key)| tables.own_port(key).is_some());
+        worth.extend(queue.demands().filter(|it| !it.ports.is_empty() || has_own_port(it)).cloned());
     }
     if all || !freed.is_empty() {
         let fits_there = |demand: &Demand| {

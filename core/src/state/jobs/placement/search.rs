@@ -49,11 +49,18 @@ pub(crate) struct Search<'a> {
     pub(crate) tables: &'a Tables,
     pub(crate) demand: &'a Demand,
     pub(crate) task: &'a TaskKey,
+    /// The port that the task has by `first_port`.
+    pub(crate) own_port: Option<u32>,
     /// An executor that is chosen only if no other is as good by the rules.
     pub(crate) avoid: Option<ExecutorId>,
 }
 
 impl<'a> Search<'a> {
+    /// The search for the next attempt of a task, which avoids no executor.
+    pub(crate) fn new(tables: &'a Tables, demand: &'a Demand, task: &'a TaskKey) -> Self {
+        Self { tables, demand, task, own_port: tables.own_port(task), avoid: None }
+    }
+
     /// Chooses the executor, and returns it with the reasons for the task's history.
     pub(crate) fn choose(&self) -> Option<(ExecutorId, String)> {
         let mut best = self.best(&[], usize::MAX)?;
@@ -103,9 +110,26 @@ impl<'a> Search<'a> {
             && !executor.removing
             && tables.jobs.slots.held(host.id()).next().is_some()
             && demand.required.iter().all(|condition| condition.holds(executor))
+            && host.serves(&demand.rules.project)
+            && !is_too_old(demand, host)
             && lack_of_room(tables, demand, host).is_none()
-            && lack_of_ports(tables, demand, self.task, host).is_none();
+            && self.lack_of_ports(host).is_none();
         takes_it.then(|| (host.id(), "its local resources are there".to_owned()))
+    }
+
+    /// The obstacle, if any, that comes from the ports of an executor's host. The task's own do not count: it frees them before
+    /// it moves.
+    pub(crate) fn lack_of_ports(&self, host: &Host) -> Option<Obstacle<'static>> {
+        let Self { tables, demand, task, own_port, .. } = *self;
+        let host = || host.record.host();
+
+        let is_taken = |port: &u32| tables.ports.holders(host(), *port).any(|holder| holder != task);
+        if let Some(port) = demand.fixed_ports().chain(own_port).find(is_taken) {
+            return Some(Obstacle::PortTaken(port));
+        }
+
+        let chooses = demand.ports.iter().any(|port| port.number == 0);
+        (chooses && tables.ports.free(host()) < demand.ports.len()).then_some(Obstacle::NoPorts)
     }
 
     /// An executor with room whose value of the spread label has fewer tasks of the job than the value of `best`; else `best`.
@@ -141,7 +165,7 @@ impl<'a> Search<'a> {
         let fits = |host: &&Host| {
             also.iter().all(|it| it.holds(&host.record))
                 && obstacle(tables, demand, host).is_none()
-                && lack_of_ports(tables, demand, self.task, host).is_none()
+                && self.lack_of_ports(host).is_none()
         };
         if let Some(pinned) = demand.pinned {
             return hosts.get(pinned).filter(fits);
@@ -187,7 +211,7 @@ pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> 
     if let Some(unmet) = demand.required.iter().find(|condition| !condition.holds(&host.record)) {
         return Some(Obstacle::Label(&unmet.selector));
     }
-    if demand.delays_stop && host.record.label(offer::DELAYS_STOPS).is_none() {
+    if is_too_old(demand, host) {
         return Some(Obstacle::TooOld);
     }
     if is_closed(&host.record) {
@@ -207,26 +231,8 @@ fn lack_of_room<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<
     demand.apart.iter().find(is_there).map(Obstacle::Beside)
 }
 
-/// The obstacle, if any, that comes from the ports of an executor's host. The task's own do not count: it frees them before it
-/// moves.
-pub(crate) fn lack_of_ports(
-    tables: &Tables,
-    demand: &Demand,
-    task: &TaskKey,
-    host: &Host,
-) -> Option<Obstacle<'static>> {
-    if !demand.has_ports() {
-        return None;
-    }
-
-    let host = host.record.host();
-    let is_taken = |port: &u32| tables.ports.holders(host, *port).any(|holder| holder != task);
-    if let Some(port) = demand.fixed_ports(task.number).find(is_taken) {
-        return Some(Obstacle::PortTaken(port));
-    }
-
-    let chooses = demand.ports.iter().any(|port| port.number == 0);
-    (chooses && tables.ports.free(host) < demand.ports.len()).then_some(Obstacle::NoPorts)
+fn is_too_old(demand: &Demand, host: &Host) -> bool {
+    demand.delays_stop && host.record.label(offer::DELAYS_STOPS).is_none()
 }
 
 /// The executors for which a condition holds, if there is an index of them.

@@ -43,7 +43,7 @@ impl Condition {
 }
 
 /// Everything that decides whether a task fits somewhere. So if one task finds no room, neither does any with an equal demand;
-/// except that each task of a job with a `first_port` has a port of its own.
+/// except for the port that follows from `first_port`, which is each task's own.
 #[derive(Debug)]
 pub(crate) struct Demand {
     pub(crate) rules: pb::PlacementRules,
@@ -54,7 +54,6 @@ pub(crate) struct Demand {
     pub(crate) preferred: Vec<Condition>,
     /// Jobs with whose tasks the task must not share an executor.
     pub(crate) apart: Vec<JobId>,
-    pub(crate) first_port: u32,
     /// The named ports; the number 0 stands for one that the cluster chooses.
     pub(crate) ports: Vec<pb::Port>,
     /// Whether the executor must know `stop_delay`.
@@ -77,7 +76,6 @@ impl Demand {
             required: rules.required.iter().cloned().map(Condition::new).collect(),
             preferred: rules.preferred.iter().cloned().map(Condition::new).collect(),
             apart: rules.apart.iter().filter_map(|id| JobId::parse(id)).collect(),
-            first_port: specification.options().first_port,
             ports: extension.ports,
             delays_stop: extension.stop_delay_ms != 0,
             encoded,
@@ -89,21 +87,15 @@ impl Demand {
     pub(crate) fn is_of(&self, job: &pb::Job) -> bool {
         let extension = job.options().extension();
         self.slots == job.specification().slots_per_task
-            && self.first_port == job.options().first_port
             && self.ports == extension.ports
             && self.delays_stop == (extension.stop_delay_ms != 0)
             && self.pinned.map_or(0, |id| id.0) == job.progress().executor
             && self.rules == *job.options().placement()
     }
 
-    pub(crate) const fn has_ports(&self) -> bool {
-        self.first_port != 0 || !self.ports.is_empty()
-    }
-
-    /// The ports that the task with this number must have.
-    pub(crate) fn fixed_ports(&self, task: u32) -> impl Iterator<Item = u32> {
-        let own = (self.first_port != 0).then(|| self.first_port.saturating_add(task));
-        self.ports.iter().map(|port| port.number).filter(|number| *number != 0).chain(own)
+    /// The named ports whose numbers the job gives.
+    pub(crate) fn fixed_ports(&self) -> impl Iterator<Item = u32> {
+        self.ports.iter().map(|port| port.number).filter(|number| *number != 0)
     }
 
     /// The resources that a task takes, and its slots, each by name.
@@ -118,7 +110,7 @@ impl Demand {
 
 impl Ord for Demand {
     fn cmp(&self, other: &Self) -> Ordering {
-        let plain = |it: &Self| (it.slots, it.pinned, it.first_port, it.ports.len(), it.delays_stop);
+        let plain = |it: &Self| (it.slots, it.pinned, it.ports.len(), it.delays_stop);
         (plain(self), &self.encoded).cmp(&(plain(other), &other.encoded))
     }
 }

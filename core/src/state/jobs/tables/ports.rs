@@ -18,8 +18,6 @@ pub(crate) struct Table {
     pub(crate) all: OrdMap<TaskKey, Arc<pb::TaskPorts>>,
     pub(crate) published: OrdMap<TaskKey, Arc<pb::Publication>>,
     by_host: OrdMap<String, Holders>,
-    /// How many tasks have each port, on any host.
-    counts: OrdMap<u32, u64>,
 }
 
 impl Table {
@@ -32,9 +30,6 @@ impl Table {
             if holders.is_empty() {
                 host.remove(&port.number);
             }
-
-            let count = delta.applied_to(self.counts.get(&port.number).copied().unwrap_or(0), 1);
-            set(&mut self.counts, &port.number, (count != 0).then_some(count));
         }
 
         if host.is_empty() {
@@ -47,10 +42,6 @@ impl Table {
         self.by_host.get(host).and_then(|host| host.get(&port)).into_iter().flatten()
     }
 
-    pub(crate) fn is_held_anywhere(&self, port: u32) -> bool {
-        self.counts.contains_key(&port)
-    }
-
     /// How many of a host's [`CHOSEN_PORTS`] are free at least.
     pub(crate) fn free(&self, host: &str) -> usize {
         CHOSEN_PORTS.len().saturating_sub(self.by_host.get(host).map_or(0, OrdMap::len))
@@ -58,6 +49,11 @@ impl Table {
 }
 
 impl Tables {
+    /// The port that the next attempt of a task gets by its job's `first_port`.
+    pub(crate) fn own_port(&self, key: &TaskKey) -> Option<u32> {
+        self.jobs.job(&key.job)?.options().own_port(key.number)
+    }
+
     /// The ports of a task that is online, and not being stopped.
     pub(crate) fn serving_ports(&self, key: &TaskKey) -> Option<&pb::TaskPorts> {
         let ports = self.ports.all.get(key).filter(|it| !it.stopping)?;

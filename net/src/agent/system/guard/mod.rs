@@ -122,7 +122,10 @@ impl Guard {
         }
 
         let child = child.map_err(|error| {
-            let message = format!("{}: {error}", command.get_program().to_string_lossy());
+            let place =
+                command.get_current_dir().map(|path| format!(" in {}, as the task's user", path.display()));
+            let message =
+                format!("{}{}: {error}", command.get_program().to_string_lossy(), place.unwrap_or_default());
             if is_of_the_machine(&error) {
                 Report::Unable { message }
             } else {

@@ -1,12 +1,12 @@
 //! Rolling changes, pauses and drains of jobs with options.
 
 use super::{Memory, Step, is_active, job};
-use crate::oracle::{Ledger, Rule};
+use crate::oracle::{Ledger, Rule, reference::record};
 use pb::TaskState;
 use quorate_core::{
     command::Command,
     level::{EXTENDED_LEVEL, SAFEGUARDS_LEVEL},
-    state::State,
+    state::{RecordKey, State},
     types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -103,6 +103,16 @@ pub(super) fn check_restart(
         memory.restarted_at = step.after.index().0;
     } else if step.after.feature_level() < EXTENDED_LEVEL {
         memory.restarted_at = 0;
+    }
+
+    // Otherwise the next change would take a second task away.
+    let was_restarting = record::<pb::Restart>(step.before, &RecordKey::Restart(id.clone())).is_some();
+    if was_restarting && job.progress().change().is_none() {
+        let unproven =
+            held().find(|task| task.epoch < step.after.index().0 && !is_proven(step.after, job, task));
+        ledger.hold(Rule::Restarted, unproven.is_none() || memory.restarted_at == 0, || {
+            step.says(format_args!("the restart of job {id} has ended before {unproven:?} counts"))
+        });
     }
 
     let old = held().find(|task| task.epoch < memory.restarted_at);

@@ -69,6 +69,12 @@ pub(super) const KINDS: &[Kind] = &[
     }),
     ("garbage", |state, it| engine(state, Call::GarbageAfter(0), it)),
     ("cleaned", |state, it| engine(state, Call::Cleaned(state.index().0.saturating_sub(it.number(16))), it)),
+
+    ("apply-listening", |_, it| apply(it.name(), listening(it))),
+    ("apply-limited", |_, it| apply(it.name(), limited(it))),
+    ("restart", |state, it| pb::ControlJobRequest { id: job(state, it), action: pb::JobAction::Restart.into(), ..Default::default() }.into()),
+    ("run", |state, it| pb::RunJobRequest { id: job(state, it), ..Default::default() }.into()),
+    ("list-endpoints", |_, it| pb::ListEndpointsRequest { limit: it.among([0, 1]), ..Default::default() }.into()),
 ];
 
 fn executor(state: &State, variant: &mut Variant) -> pb::Executor {
@@ -117,6 +123,29 @@ fn plain(kind: JobType, variant: &mut Variant) -> pb::JobSpecification {
 
 fn with(options: pb::JobOptions, job: pb::JobSpecification) -> pb::JobSpecification {
     pb::JobSpecification { options: Some(Box::new(options)), ..job }
+}
+
+/// A service with a chosen or a fixed port, which publishes a key and follows a secret.
+fn listening(variant: &mut Variant) -> pb::JobSpecification {
+    let job = plain(JobType::Service, variant);
+    let key = variant.name();
+    let secret = pb::Secret { variable: "A".into(), key: key.clone(), ..Default::default() };
+
+    let mut options = pb::JobOptions { secrets: vec![secret], ..Default::default() };
+    options.set_extension(&pb::JobExtension {
+        ports: vec![pb::Port { name: "http".into(), number: variant.among([0, 80]) }],
+        publish: vec![pb::PublishRule { key: "proxy/{task}".into(), ..Default::default() }],
+        restart_on: vec![key],
+        ..Default::default()
+    });
+    with(options, job)
+}
+
+fn limited(variant: &mut Variant) -> pb::JobSpecification {
+    let [time_limit_ms, task_time_limit_ms] = variant.among([[1, 0], [0, 1]]);
+    let mut options = pb::JobOptions::default();
+    options.set_extension(&pb::JobExtension { time_limit_ms, task_time_limit_ms, ..Default::default() });
+    with(options, plain(JobType::Batch, variant))
 }
 
 /// A job with one rule of placement, or that waits for another job.

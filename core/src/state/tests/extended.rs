@@ -146,7 +146,7 @@ fn a_key_is_published_while_its_task_serves_and_one_of_the_users_stays() {
 
     world.client(put("/_services/web/http/1", "mine"));
     (0..2).for_each(|number| {
-        _ = world.report("web", number, AttemptPhase::Stopping, AttemptEnd::Unspecified, 0)
+        _ = world.report("web", number, AttemptPhase::Stopping, AttemptEnd::Unspecified, 0);
     });
     assert_eq!(world.user_keys(), ["/_services/web/http/1"]);
 }

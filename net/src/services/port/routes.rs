@@ -271,6 +271,7 @@ mod tests {
             Some(Target::Grpc(route) | Target::Json(route)) => route.method.full_name().to_owned(),
             Some(Target::Metrics) => "metrics".to_owned(),
             Some(Target::OpenApi) => "openapi".to_owned(),
+            Some(Target::Discovery) => "discovery".to_owned(),
             Some(Target::File(..)) => "file".to_owned(),
             Some(Target::Probe(probe)) => format!("probe {probe:?}"),
             Some(Target::Data(call)) => format!("data {call:?}"),

@@ -312,7 +312,7 @@ fn notify_relatives(txn: &mut Txn<'_>, id: &JobId) {
         match child.state() {
             JobState::Finished => note_missed_run(txn, &parent_id, String::new()),
             JobState::Failed => {
-                note_missed_run(txn, &parent_id, format!("{id} has failed: {}", child.message))
+                note_missed_run(txn, &parent_id, format!("{id} has failed: {}", child.message));
             }
             _ => {}
         }

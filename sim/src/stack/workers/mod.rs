@@ -23,6 +23,7 @@ const WRITE_PERIOD: Duration = Duration::from_millis(60);
 /// How often a worker stands still before it claims a target, and for how long: until another one has its source.
 const STALL_ONE_IN: u64 = 2;
 const STALL_MS: u64 = 3_500;
+const STALLED: &str = "a worker was to stall before its claim";
 /// The bytes of one write.
 const RECORD_BYTES: u64 = 24;
 /// The refusals of a target that are no fault: another task has it, or a later worker.
@@ -132,7 +133,9 @@ fn position(offset: u64) -> Position {
 impl Copier {
     async fn copy(&self, unit: &Unit, subtask: &pb::Subtask) -> Result<(), WorkerError> {
         // A worker that stands still later holds the lock on its target. Only one that has not got so far meets the fence.
-        if random().is_multiple_of(STALL_ONE_IN) {
+        // The first one of a run always does: later ones seldom have the time.
+        if random().is_multiple_of(STALL_ONE_IN) || !self.simulation.world().counts.contains_key(STALLED) {
+            self.simulation.world().count(STALLED);
             self.simulation.stand_still(self.client, STALL_MS).await;
         }
 

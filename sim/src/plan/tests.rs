@@ -338,5 +338,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (25, 0x4c02_8c8b_b12b_73c0), "{made:x?}");
+    assert_eq!(made, (26, 0xaf9e_b71e_33b9_5a35), "{made:x?}");
 }

@@ -139,6 +139,10 @@ def jobs(api: Api) -> None:
         api.call(f"job-control/{method}", id="web", specification={"type": "JOB_TYPE_SERVICE", "argv": ["true"]})
     api.call("job-control/control", id="web", action="JOB_ACTION_PAUSE")
     api.call("job-control/describe", id="web")
+    nightly = {"type": "JOB_TYPE_BATCH", "argv": ["true"], "options": {"schedule": {"cron": "@daily"}}}
+    api.call("job-operations/apply", id="nightly", specification=nightly, extension={"ports": [{"name": "http"}]})
+    api.call("job-operations/run", id="nightly")
+    api.call("job-operations/list-endpoints")
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")
 

@@ -60,7 +60,7 @@ def test_each_key_has_a_test() -> None:
     keys = {f"{table}.{key}" for table in tables for key in keys_in(f'{{"{table}": {{"zzzzzz": 1}}}}')}
     keys |= set(keys_in('{"zzzzzz": 1}')) - set(tables)
 
-    # test_tasks.py has secrets and the inherited environment, and test_engine.py the config of a job type.
+    # test_tasks.py and test_services.py have secrets and the inherited environment, and test_engine.py the config of a job type.
     elsewhere = {
         "inherit_environment",
         "config",
@@ -221,6 +221,28 @@ def test_a_process_that_stays_is_killed_after_its_time(fleet: Fleet) -> None:
     fleet.apply(id="b", command="exec sleep 600", **SERVICE)
     lines("log", 1)
     assert fleet("job cancel a b --watch --force-after 50s").count("is canceled") == 2
+
+
+@shows("ports publish stop_delay")
+def test_a_task_leaves_discovery_and_is_asked_to_end_later(fleet: Fleet) -> None:
+    command = f"trap '{note('$(date +%s%3N)')}; exit' TERM; {note('$PORT_WEB')}; sleep 600 & wait"
+    publish = [{"key": "proxy/{task}", "value": "at {port}"}]
+    fleet.apply(id="a", command=command, ports=["web"], publish=publish, stop_delay="1s", **SERVICE)
+    assert fleet("kv get proxy/0").strip() == f"at {lines('log', 1)[0]}"
+
+    asked_ms = int(run("date", "+%s%3N").stdout)
+    fleet("job pause a")
+    assert "proxy/" not in fleet("kv list")
+    assert int(lines("log", 2)[1]) - asked_ms >= 1000
+
+
+@shows("time_limit task_time_limit")
+def test_time_limits(fleet: Fleet) -> None:
+    has(fleet.apply(code=1, id="a", command="sleep 600", time_limit="300ms"), "its time limit of 300ms")
+
+    retry = {"max_failures": 2, "backoff": "10ms"}
+    has(fleet.apply(code=1, id="b", command="sleep 600", task_time_limit="200ms", retry=retry), "its time limit")
+    assert fleet.json("job show b")["task_list"][0]["starts"] == 2
 
 
 @shows("health.http health.port health.interval")

@@ -72,16 +72,6 @@ def test_a_new_secret_restarts_its_service_and_a_failing_restart_is_reported():
         has(fleet("job show web"), "is rolling", "1 online")
 
 
-def test_a_task_past_its_time_limit_counts_as_failed():
-    with started() as fleet:
-        fleet.agent("one")
-        retry = {"max_failures": 2, "backoff": "10ms"}
-        has(
-            fleet.apply(code=1, id="hangs", command="sleep 600", task_time_limit="200ms", retry=retry), "its time limit"
-        )
-        assert fleet.json("job show hangs")["task_list"][0]["starts"] == 2
-
-
 def test_a_run_that_is_left_out_shows_in_the_list_and_the_metrics():
     with started() as fleet:
         fleet.agent("one")

@@ -129,13 +129,19 @@ pub(crate) fn garbage(
     after: Index,
     time: ClusterTime,
 ) -> Result<(Vec<pb::Resource>, bool), pb::Refusal> {
-    let due = |by| {
-        tables.resources.from(by, after.next()).filter(|it| it.garbage_from_ms <= time.0).take(PAGE_ITEMS)
-    };
+    let is_due = |it: &&pb::Resource| it.garbage_from_ms <= time.0 && !is_creator_stopping(tables, it);
+    let due = |by| tables.resources.from(by, after.next()).filter(is_due).take(PAGE_ITEMS);
 
     let mut all: Vec<_> = within_reach(tables, id).flat_map(due).collect();
     all.sort_by_key(|it| it.serial);
     Ok(Page::new(0)?.fill(all.into_iter()))
+}
+
+/// Whether the attempt that created a resource may still run although its job has ended: it has its `stop_timeout` to stop,
+/// which can be longer than the lease for which garbage is kept.
+fn is_creator_stopping(tables: &Tables, resource: &pb::Resource) -> bool {
+    let ending = JobId::parse(creator(resource)).and_then(|job| tables.jobs.reservations.first_ending(&job));
+    ending.zip(resource.creator.as_ref()).is_some_and(|(ending, creator)| ending.epoch == creator.epoch)
 }
 
 /// Deletes the record of garbage whose data an executor has deleted.

@@ -27,6 +27,7 @@ use std::sync::Arc;
 mod alarms;
 mod catalog;
 pub mod configuration;
+mod container;
 mod engine;
 mod extension;
 mod field;

@@ -16,8 +16,8 @@ pub const STORE: &str = "quorate/store";
 pub const TASK_USERS: &str = "quorate/task-users";
 /// An executor with this label waits for a job's `stop_delay`. Others would ignore it, and get no such tasks.
 pub const DELAYS_STOPS: &str = "quorate/delays-stops";
-/// The variable by which an executor, and the task, learn that delay in milliseconds.
-pub const STOP_DELAY_VARIABLE: &str = "QUORATE_STOP_DELAY_MS";
+/// The label that names the engine with which an executor runs containers. Without it, it gets no job with an image.
+pub const CONTAINERS: &str = "quorate/containers";
 /// With a project's name after it, a label of an executor that gets only the jobs of the projects that it names so. Masters that
 /// would ignore the label refuse it, for the `=` in its name.
 pub const PROJECT: &str = "quorate/project=";

@@ -4,7 +4,6 @@ use super::{AgentOutput, ProcessEvent, health::Health};
 use crate::{
     limits,
     mark::{self, CoverageMark},
-    offer::STOP_DELAY_VARIABLE,
     types::{AttemptId, Epoch, Index, TaskKey, Time},
 };
 use core::time::Duration;
@@ -134,8 +133,7 @@ pub(super) fn slots_of(specification: &pb::JobSpecification) -> u32 {
 }
 
 fn stop_delay_of(specification: &pb::JobSpecification) -> Duration {
-    let variable = specification.environment.iter().find(|it| it.name == STOP_DELAY_VARIABLE);
-    let delay_ms = variable.and_then(|it| it.value.parse().ok()).unwrap_or(0);
+    let delay_ms = specification.options().extension().stop_delay_ms;
     Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(delay_ms))
 }
 

@@ -1,6 +1,9 @@
-//! The extension of a job: its ports, published keys and time limits, checked and with every default written out.
+//! The extension of a job: its ports, published keys, time limits and container, checked and with every default written out.
 
-use super::field::{Checked, at_most, number, require};
+use super::{
+    container,
+    field::{Checked, at_most, number, require},
+};
 use crate::{
     limits::{FRAME_PREFIX, JOB_PORTS, PUBLISHED_BYTES, STOP_TIMEOUT_MS, TIME_LIMIT_MS},
     refuse::invalid,
@@ -25,6 +28,9 @@ pub(super) fn take(job: &pb::JobSpecification, options: &mut pb::JobOptions) -> 
     health_port(&extension, options)?;
     publish(&mut extension)?;
     restart_on(&mut extension.restart_on, options)?;
+    if let Some(container) = &mut extension.container {
+        container::check(container, job, options, &extension.ports)?;
+    }
 
     number("time_limit_ms", extension.time_limit_ms, 1, TIME_LIMIT_MS, 0)?;
     number("task_time_limit_ms", extension.task_time_limit_ms, 1, TIME_LIMIT_MS, 0)?;

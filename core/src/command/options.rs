@@ -41,7 +41,7 @@ pub fn applied_specification(
     let job = specification::normalised(given)?;
     let mut options = given.options().clone();
     let extension = extension::take(&job, &mut options)?;
-    fit_together(&job, &options)?;
+    fit_together(&job, &options, &extension)?;
     placement(options.placement.get_or_insert_default())?;
     inputs(&job, &options)?;
     ids("after", &options.after)?;
@@ -80,7 +80,11 @@ pub fn applied_specification(
 }
 
 /// Checks that the options suit the job's type, and each other.
-fn fit_together(job: &pb::JobSpecification, options: &pb::JobOptions) -> Checked<()> {
+fn fit_together(
+    job: &pb::JobSpecification,
+    options: &pb::JobOptions,
+    extension: &pb::JobExtension,
+) -> Checked<()> {
     let is_batch = job.r#type() == JobType::Batch;
     let has_steps = !options.steps.is_empty();
     for (field, is_set) in
@@ -107,6 +111,7 @@ fn fit_together(job: &pb::JobSpecification, options: &pb::JobOptions) -> Checked
             "its type decides that"
         }
         None if has_steps => "each step has its own",
+        None if job.argv.is_empty() && extension.container.is_some() => return Ok(()),
         None => return check_argv("argv", &job.argv),
     };
     require(job.argv.is_empty(), &format!("argv is set for the job: {other}"))?;

@@ -7,7 +7,6 @@ use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::Command,
     level::EXTENDED_LEVEL,
-    offer::STOP_DELAY_VARIABLE,
     state::{Applied, RecordKey, State},
     types::{AttemptId, Epoch, Index, JobId},
 };
@@ -47,10 +46,19 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
     let command =
         options.engine.is_none().then_some((&it.argv, it.slots_per_task, &options.placement().resources));
     let secrets = Vec::from_iter(options.secrets.iter().map(|it| (&it.variable, &it.key)));
-    // The cluster adds variables for the ports and the stop delay, which have rules of their own.
-    let is_added = |name: &str| name.starts_with("PORT") || name == STOP_DELAY_VARIABLE;
-    let environment = Vec::from_iter(it.environment.iter().filter(|it| !is_added(&it.name)));
-    (command, environment, it.stop_timeout_ms, options.own_files(), &options.health, secrets)
+    // The cluster adds variables for the ports, which have rules of their own.
+    let environment = Vec::from_iter(it.environment.iter().filter(|it| !it.name.starts_with("PORT")));
+    let pb::JobExtension { stop_delay_ms, container, .. } = options.extension();
+    (
+        command,
+        container,
+        environment,
+        stop_delay_ms,
+        it.stop_timeout_ms,
+        options.own_files(),
+        &options.health,
+        secrets,
+    )
 }
 
 impl Template {
@@ -235,11 +243,12 @@ impl Launches {
         let variable =
             |name: &str| started.environment.iter().find(|it| it.name == name)?.value.parse::<u64>().ok();
         let has_port = |port: &pb::Port| {
+            let mut inner = extension.container.iter().flat_map(|container| &container.ports);
+            let port = inner.find(|it| it.name == port.name).unwrap_or(port);
             variable(&format!("PORT_{}", port.name.to_uppercase()))
                 .is_some_and(|it| [0, it].contains(&port.number.into()))
         };
-        let is_told = extension.ports.iter().all(has_port)
-            && variable(STOP_DELAY_VARIABLE).unwrap_or(0) == extension.stop_delay_ms;
+        let is_told = extension.ports.iter().all(has_port);
         ledger.hold(Rule::RunsAsSent, is_told, || {
             format!("{attempt} has {extension:?}, and gets {:?}", started.environment)
         });

@@ -14,7 +14,6 @@ use pb::{client_reply::Body, engine_request::Call};
 use prost::Message;
 use quorate_core::{
     agent::ProcessEvent,
-    offer::STOP_DELAY_VARIABLE,
     types::{AttemptId, ClusterTime, RequestKey, Time},
 };
 use quorate_proto::v1 as pb;
@@ -45,9 +44,14 @@ pub struct Hosted {
 impl Hosted {
     pub(crate) fn of(specification: &pb::JobSpecification, task: u32) -> Option<Self> {
         let options = specification.options.as_ref()?;
-        let numbers = |prefix| {
-            let variables = specification.environment.iter().filter(move |it| it.name.starts_with(prefix));
-            variables.filter_map(|it| it.value.parse::<u32>().ok())
+        let extension = options.extension();
+
+        // The engine binds the host's ports for a container; a process binds those of its variables.
+        let ports = if extension.container.is_some() {
+            extension.ports.iter().map(|port| port.number).collect()
+        } else {
+            let variables = specification.environment.iter().filter(|it| it.name.starts_with("PORT_"));
+            variables.filter_map(|it| it.value.parse().ok()).chain(options.own_port(task)).collect()
         };
         let health = options.health.as_ref().map(|check| match check.http[1..].parse().unwrap_or(0) {
             0 => (0, 3 + check.start_within_ms / check.interval_ms),
@@ -58,10 +62,8 @@ impl Hosted {
             checks: 0,
             is_master: options.engine.as_ref().map(|it| it.worker.is_empty()),
             sequence: 0,
-            ports: numbers("PORT_")
-                .chain((options.first_port != 0).then(|| options.first_port + task))
-                .collect(),
-            stop_delay: Duration::from_millis(numbers(STOP_DELAY_VARIABLE).next().unwrap_or(0).into()),
+            ports,
+            stop_delay: Duration::from_millis(extension.stop_delay_ms),
             has_served: false,
             stopping_since: None,
         })

@@ -1,6 +1,6 @@
 //! A specification as the keys of a file, for `quorate job plan`.
 
-use super::file::OVERLAPS;
+use super::file::{OVERLAPS, PULLS};
 use crate::{
     config::{host::format_amounts, values::format_duration},
     output::records,
@@ -118,6 +118,16 @@ impl Fields {
         }
         for pb::PublishRule { port, key, value } in &extension.publish {
             self.add(&format!("publish.{key}"), format!("{value:?} of port {port}"));
+        }
+
+        if let Some(container) = &extension.container {
+            self.add("image", &container.image);
+            self.add("entrypoint", list(&container.entrypoint));
+            self.add("pull", PULLS[container.pull() as usize].0);
+            container
+                .ports
+                .iter()
+                .for_each(|it| self.add(&format!("ports.{}.container", it.name), it.number));
         }
 
         self.add("health.port", &extension.health_port);

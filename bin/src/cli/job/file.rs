@@ -11,7 +11,7 @@ use crate::{
     failure::Failure,
     output::harmless,
 };
-use pb::{JobType, Overlap};
+use pb::{JobType, Overlap, PullPolicy};
 use quorate_core::{
     command::{applied_specification, dependency_order},
     limits::{
@@ -234,8 +234,11 @@ fn options(job: &Keys<'_>, path: &Path) -> pb::JobOptions {
 }
 
 fn extension(job: &Keys<'_>) -> pb::JobExtension {
+    let (ports, inner_ports) = ports(&job.get("ports")).into_iter().unzip();
+
     pb::JobExtension {
-        ports: ports(&job.get("ports")),
+        ports,
+        container: container(job, inner_ports),
         publish: tables(&job.get("publish"), |it| {
             let [port, key, value] = ["port", "key", "value"].map(|key| it.get(key).text());
             pb::PublishRule { port, key, value }
@@ -247,23 +250,58 @@ fn extension(job: &Keys<'_>) -> pb::JobExtension {
     }
 }
 
-/// Reads named ports: a table of numbers, or a list of names for which the cluster chooses them.
-fn ports(field: &Field<'_>) -> Vec<pb::Port> {
+/// The words for [`PullPolicy`], in the order of the variants' numbers, which serve as indexes.
+pub(super) const PULLS: [(&str, PullPolicy); 3] =
+    [("missing", PullPolicy::Unspecified), ("always", PullPolicy::Always), ("never", PullPolicy::Never)];
+
+/// Reads the keys of a container, if the job has any.
+fn container(job: &Keys<'_>, ports: Vec<Option<pb::Port>>) -> Option<pb::Container> {
+    let pull = job.get("pull");
+    let entrypoint = job.get("entrypoint");
+    if entrypoint.is_text() && entrypoint.text().contains(char::is_whitespace) {
+        entrypoint.fail("it must be one program, or a list of a program and its arguments");
+    }
+
+    let container = pb::Container {
+        image: job.get("image").text(),
+        entrypoint: entrypoint.list(Field::text),
+        pull: pull.parsed(|text| one_of(text, "rule", &PULLS)).into(),
+        ports: ports.into_iter().flatten().collect(),
+    };
+    (pull.is_set() || container != pb::Container::default()).then_some(container)
+}
+
+/// Reads named ports: a table of numbers, or a list of names for which the cluster chooses them. Returns each as the host has it,
+/// and as a container does if that differs.
+fn ports(field: &Field<'_>) -> Vec<(pb::Port, Option<pb::Port>)> {
     if field.is_list() || field.is_text() {
         let name = |text: &str| match text.parse::<u16>() {
             Ok(number) => {
                 Err(format!("a list has names; for a fixed port, write ports = {{ http = {number} }}"))
             }
+            Err(_) if text.contains(':') => Err(
+                "a list has names; to map a port, write ports = { http = { host = 8080, container = 80 } }"
+                    .to_owned(),
+            ),
             Err(_) => Ok(text.to_owned()),
         };
-        return field.list(|item| pb::Port { name: item.parsed(name), number: 0 });
+        return field.list(|item| (pb::Port { name: item.parsed(name), number: 0 }, None));
     }
 
     let number = |text: &str| match parse_number(text, 1, PORTS.into()) {
         _ if text.eq_ignore_ascii_case("any") => Ok(0),
         parsed => parsed.map(|number| number as u32).map_err(|why| format!("{why}, or any")),
     };
-    field.entries(|name, value| pb::Port { name: name.to_owned(), number: value.parsed(number) })
+    field.entries(|name, value| {
+        let port = |number| pb::Port { name: name.to_owned(), number };
+        if value.is_text() {
+            return (port(value.parsed(number)), None);
+        }
+
+        let both = value.table(|it| (it.get("host").parsed(number), it.get("container").count(PORTS)));
+        let (outer, inner) = both.unwrap_or_default();
+        (port(outer), (inner != 0).then(|| port(inner)))
+    })
 }
 
 /// Reads the secrets, and notes in the extension which of them restart the job.

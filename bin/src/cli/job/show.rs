@@ -160,13 +160,14 @@ fn addresses(endpoints: &[pb::Endpoint]) -> Result<(), Failure> {
     table.print()
 }
 
-/// The lines about a job's command, versions, next run and detail, as far as it has any.
+/// The lines about a job's image, command, versions, next run and detail, as far as it has any.
 fn facts(job: &pb::Job, versions: &[u32]) -> Vec<String> {
     let argv = &job.specification().argv;
     let progress = job.progress();
     let calendar = job.options().schedule.as_ref().and_then(|it| Calendar::of(it).ok());
 
     let all = [
+        job.options().extension().container.map(|container| format!("image: {}", container.image)),
         (!argv.is_empty()).then(|| format!("command: {}", argv.join(" "))),
         (!versions.is_empty()).then(|| format!("version: {}; it also keeps {versions:?}", progress.version)),
         progress

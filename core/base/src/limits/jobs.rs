@@ -24,6 +24,8 @@ pub const TIME_LIMIT_MS: u64 = 366 * OPTION_MS;
 pub const JOB_PORTS: usize = 16;
 /// The key or the value of such a rule, in bytes.
 pub const PUBLISHED_BYTES: usize = 1_024;
+/// The reference of a container's image, in bytes.
+pub const IMAGE_BYTES: usize = 512;
 /// The ports that the cluster chooses from. Linux takes those of outgoing connections from 32,768 on.
 pub const CHOSEN_PORTS: core::ops::Range<u32> = 20_000..32_000;
 /// Replaced versions that a job keeps, besides those that still run.

@@ -22,7 +22,7 @@ pub(super) fn provide(
             .map_err(|error| not_started(is_of_the_machine(&error), format!("file {path}: {error}")))
     };
     options
-        .files
+        .own_files()
         .iter()
         .try_for_each(|file| put(&file.path, &file.content, if file.executable { 0o755 } else { 0o644 }))?;
 

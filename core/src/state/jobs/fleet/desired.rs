@@ -4,7 +4,6 @@ use super::moving;
 use crate::{
     limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES, piece},
     mark::{self, CoverageMark},
-    offer::STOP_DELAY_VARIABLE,
     state::{
         jobs::{lifecycle::versions, tables::Tables},
         shared::View,
@@ -99,33 +98,37 @@ impl Tables {
     }
 }
 
-/// Replaces the extension by what follows from it for an attempt with these ports, in fields that every executor knows.
+/// Resolves the extension for an attempt with these ports, as far as possible into fields that every executor knows. What is left
+/// of it, the stop delay and the container, goes only to executors whose labels say that they know it.
 fn resolve_extension(specification: &mut pb::JobSpecification, ports: &[pb::Port]) {
     let Some(options) = specification.options.as_mut().filter(|it| it.extension_file().is_some()) else {
         return;
     };
     let extension = options.extension();
-    options.set_extension(&pb::JobExtension::default());
+    let main = extension.main_port();
 
-    let number = |name: &str| ports.iter().find(|port| port.name == name).map(|port| port.number);
-    let main = extension.main_port().and_then(number);
+    let on_host = |name: &str| ports.iter().find(|port| port.name == name).map(|port| port.number);
     if let Some(check) = options.health.as_mut().filter(|it| it.argv.is_empty() && it.port == 0) {
-        check.port = number(&extension.health_port).or(main).unwrap_or(0);
+        check.port = on_host(&extension.health_port).or_else(|| on_host(main?)).unwrap_or(0);
     }
 
-    let mut set = |name: String, value: u64| {
-        specification.environment.retain(|own| own.name != name);
-        specification.environment.push(pb::Pair { name, value: value.to_string() });
-    };
+    let inner = extension.container.as_ref().map_or(&[][..], |container| &container.ports);
     for port in ports.iter().filter(|_| !extension.ports.is_empty()) {
-        set(format!("PORT_{}", port.name.to_ascii_uppercase()), port.number.into());
+        let number = inner.iter().find(|it| it.name == port.name).unwrap_or(port).number;
+        let variable = |name| pb::Pair { name, value: number.to_string() };
+
+        specification.environment.push(variable(format!("PORT_{}", port.name.to_ascii_uppercase())));
+        if main == Some(&port.name) {
+            specification.environment.push(variable("PORT".to_owned()));
+        }
     }
-    if let Some(main) = main {
-        set("PORT".to_owned(), main.into());
-    }
-    if extension.stop_delay_ms != 0 {
-        set(STOP_DELAY_VARIABLE.to_owned(), extension.stop_delay_ms);
-    }
+
+    options.set_extension(&pb::JobExtension {
+        stop_delay_ms: extension.stop_delay_ms,
+        ports: if extension.container.is_some() { ports.to_vec() } else { Vec::new() },
+        container: extension.container,
+        ..Default::default()
+    });
 }
 
 /// The attempts that the reports show as started, each as job, task number and epoch.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     limits::EXPLAINED_EXECUTORS,
-    offer::{CPU, MEMORY, SLOTS, UNENFORCED, shown},
+    offer::{CONTAINERS, CPU, MEMORY, SLOTS, UNENFORCED, shown},
     state::jobs::tables::{Tables, demand::Demand},
     types::{JobId, TaskKey},
 };
@@ -40,6 +40,7 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
             Some((_, None)) => return "it is about to be placed".to_owned(),
             Some((_, Some(Obstacle::Elsewhere))) => "not where its local resources are".to_owned(),
             Some((_, Some(Obstacle::Dedicated))) => "only for other projects".to_owned(),
+            Some((_, Some(Obstacle::NoContainers))) => "no containers".to_owned(),
             Some((_, Some(Obstacle::Label(selector)))) => format!("not {selector}"),
             Some((_, Some(Obstacle::Closed))) if executor.aside_until_ms != 0 => "set aside".to_owned(),
             Some((_, Some(Obstacle::Closed))) => "drained".to_owned(),
@@ -101,6 +102,9 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
         all.push(format!(
             "project is {given}: the executors that would fit take only the jobs of certain projects"
         ));
+    }
+    if demand.has_image && allowed().all(|host| host.record.label(CONTAINERS).is_none()) {
+        all.push("image is set: no executor that would fit runs containers (`--containers`)".to_owned());
     }
     if !rules.spread.is_empty() && hosts().all(|host| host.record.label(&rules.spread).is_none()) {
         all.push(format!("placement.spread is {:?}: no executor has that label", rules.spread));

@@ -38,6 +38,8 @@ pub(crate) enum Obstacle<'a> {
     Beside(&'a JobId),
     /// The executor's program does not know all options of the job.
     TooOld,
+    /// The job has an image, and the executor runs no containers.
+    NoContainers,
     /// Another task has this port on the executor's host.
     PortTaken(u32),
     /// The executor's host has too few ports left to choose from.
@@ -109,9 +111,7 @@ impl<'a> Search<'a> {
             && executor.aside_until_ms == 0
             && !executor.removing
             && tables.jobs.slots.held(host.id()).next().is_some()
-            && demand.required.iter().all(|condition| condition.holds(executor))
-            && host.serves(&demand.rules.project)
-            && !is_too_old(demand, host)
+            && mismatch(demand, host).is_none()
             && lack_of_room(tables, demand, host).is_none()
             && self.lack_of_ports(host).is_none();
         takes_it.then(|| (host.id(), "its local resources are there".to_owned()))
@@ -178,6 +178,9 @@ impl<'a> Search<'a> {
                 .amounts()
                 .map(|(name, amount)| Box::new(hosts.with_free(name, amount).map(Some)) as Source<'_>),
         );
+        if demand.has_image {
+            sources.push(Box::new(hosts.tagged(offer::CONTAINERS).map(Some)));
+        }
 
         let penalty = |id| (Some(id) == self.avoid, tables.jobs.slots.held_of(id, &self.task.job));
         let mut found = Vec::<(_, &Host)>::new();
@@ -202,6 +205,13 @@ impl<'a> Search<'a> {
 
 /// The first reason, besides ports, why an executor cannot take a task; `None` if there is none.
 pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<Obstacle<'a>> {
+    mismatch(demand, host)
+        .or_else(|| is_closed(&host.record).then_some(Obstacle::Closed))
+        .or_else(|| lack_of_room(tables, demand, host))
+}
+
+/// The obstacle, if any, that lasts for as long as an executor is registered, however idle it is.
+pub(crate) fn mismatch<'a>(demand: &'a Demand, host: &Host) -> Option<Obstacle<'a>> {
     if demand.pinned.is_some_and(|pinned| pinned != host.id()) {
         return Some(Obstacle::Elsewhere);
     }
@@ -211,13 +221,10 @@ pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> 
     if let Some(unmet) = demand.required.iter().find(|condition| !condition.holds(&host.record)) {
         return Some(Obstacle::Label(&unmet.selector));
     }
-    if is_too_old(demand, host) {
+    if demand.delays_stop && host.record.label(offer::DELAYS_STOPS).is_none() {
         return Some(Obstacle::TooOld);
     }
-    if is_closed(&host.record) {
-        return Some(Obstacle::Closed);
-    }
-    lack_of_room(tables, demand, host)
+    (demand.has_image && host.record.label(offer::CONTAINERS).is_none()).then_some(Obstacle::NoContainers)
 }
 
 /// The obstacle, if any, that comes from an executor's free resources or from the tasks that it has already.
@@ -229,10 +236,6 @@ fn lack_of_room<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<
         tables.jobs.slots.held_of(host.id(), job) > 0 || tables.jobs.reservations.has_any(host.id(), job)
     };
     demand.apart.iter().find(is_there).map(Obstacle::Beside)
-}
-
-fn is_too_old(demand: &Demand, host: &Host) -> bool {
-    demand.delays_stop && host.record.label(offer::DELAYS_STOPS).is_none()
 }
 
 /// The executors for which a condition holds, if there is an index of them.

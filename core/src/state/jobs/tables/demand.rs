@@ -58,6 +58,8 @@ pub(crate) struct Demand {
     pub(crate) ports: Vec<pb::Port>,
     /// Whether the executor must know `stop_delay`.
     pub(crate) delays_stop: bool,
+    /// Whether the executor must run containers.
+    pub(crate) has_image: bool,
     /// The encoded rules and ports, by which demands are compared.
     encoded: Vec<u8>,
 }
@@ -78,6 +80,7 @@ impl Demand {
             apart: rules.apart.iter().filter_map(|id| JobId::parse(id)).collect(),
             ports: extension.ports,
             delays_stop: extension.stop_delay_ms != 0,
+            has_image: extension.container.is_some(),
             encoded,
             rules,
         })
@@ -89,6 +92,7 @@ impl Demand {
         self.slots == job.specification().slots_per_task
             && self.ports == extension.ports
             && self.delays_stop == (extension.stop_delay_ms != 0)
+            && self.has_image == extension.container.is_some()
             && self.pinned.map_or(0, |id| id.0) == job.progress().executor
             && self.rules == *job.options().placement()
     }
@@ -110,7 +114,7 @@ impl Demand {
 
 impl Ord for Demand {
     fn cmp(&self, other: &Self) -> Ordering {
-        let plain = |it: &Self| (it.slots, it.pinned, it.ports.len(), it.delays_stop);
+        let plain = |it: &Self| (it.slots, it.pinned, it.ports.len(), it.delays_stop, it.has_image);
         (plain(self), &self.encoded).cmp(&(plain(other), &other.encoded))
     }
 }

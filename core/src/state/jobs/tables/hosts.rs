@@ -27,7 +27,8 @@ struct Stock {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Host {
     pub(crate) record: Arc<pb::Executor>,
-    /// The executor's own labels as `name=value`; and the labels of its projects, or the empty tag if it takes all jobs.
+    /// The executor's own labels as `name=value`; the labels of its projects, or the empty tag if it takes all jobs; and the
+    /// name of the label for containers, if it has that.
     tags: Arc<[Arc<str>]>,
     stocks: Vec<Stock>,
 }
@@ -90,6 +91,7 @@ impl Hosts {
         let mut tags = Vec::from_iter(own.map(|label| format!("{}={}", label.name, label.value).into()));
         tags.extend(offer::projects(&record.labels).map(|project| offer::dedication(project).name.into()));
         tags.extend((!offer::is_dedicated(&record.labels)).then(Arc::default));
+        tags.extend(record.label(offer::CONTAINERS).map(|_| offer::CONTAINERS.into()));
 
         let amounts = offer::amounts(&record).chain([(SLOTS, record.slots.into())]);
         let stocks = amounts.map(|(name, total)| Stock { name: name.into(), total, used: 0 }).collect();

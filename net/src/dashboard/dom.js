@@ -147,6 +147,12 @@ export const notice = (tone, title, text = "") => h("p", { class: `notice ${tone
 /** @param {string} label @param {() => unknown} onclick @param {Attributes} more */
 export const button = (label, onclick, more = {}) => h("button", { type: "button", onclick, ...more }, label);
 
+/** Buttons side by side; nothing if there are none. @param {Child[]} all */
+export const buttons = (all) => all.some(Boolean) && h("div", { class: "buttons" }, ...all);
+
+/** Parts one below the other; nothing if there are none. @param {Child[]} all */
+export const lines = (all) => all.some(Boolean) && h("div", {}, ...all.map((line) => line && h("div", {}, line)));
+
 /** @param {number} share 0 to 1 @param {string} text @param {Tone} tone */
 export const gauge = (share, text, tone = "busy") =>
   h("span", { class: `gauge ${tone}` }, h("progress", { value: share || 0, "aria-hidden": true }), text);
@@ -178,7 +184,8 @@ export function search(label, name = "q") {
  * @property {string} label on its button
  * @property {string} question
  * @property {string} effect what follows from a yes
- * @property {() => Promise<string>} run does it, and says what came of it
+ * @property {{label: string, options: string[]}} [choice] asked along with the question; the first option is the default
+ * @property {(chosen: string) => Promise<string>} run does it, and says what came of it
  * @property {boolean} [destroys] it cannot be taken back
  */
 
@@ -207,6 +214,9 @@ function ask(what) {
   const draw = (refusal) => patch(dialog, [
     h("h2", { id: "question-title" }, what.question),
     h("p", { id: "question-effect" }, what.effect),
+    what.choice && h("label", { class: "bar" },
+      what.choice.label,
+      h("select", {}, ...what.choice.options.map((option) => h("option", { value: option }, option)))),
     refusal && h("div", { role: "alert" }, refusal),
     h("div", { class: "bar end" },
       button(running || refusal ? "Close" : "No", () => dialog.close(), { autofocus: true }),
@@ -221,7 +231,7 @@ function ask(what) {
     running = true;
     draw();
     try {
-      announce(notice("good", await what.run()));
+      announce(notice("good", await what.run(dialog.querySelector("select")?.value ?? "")));
       if (isOpen()) dialog.close();
     } catch (error) {
       const failure = Failure.of(error);
@@ -234,6 +244,8 @@ function ask(what) {
   }
 
   asked = what;
+  // What was chosen for an earlier question must not answer this one.
+  patch(dialog, []);
   draw();
   dialog.showModal();
 }

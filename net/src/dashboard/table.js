@@ -10,6 +10,7 @@ import { button, empty, h, number, panel, parameter, refresh } from "./dom.js";
  * @property {(row: Row) => Child} cell
  * @property {(row: Row) => string | number} [order] what it is sorted by
  * @property {"number" | "text" | "actions"} [kind] only text is wrapped
+ * @property {boolean} [optional] it is left out while it is empty on the whole page, as a column of actions always is
  */
 
 /**
@@ -67,11 +68,12 @@ export class Table {
 
   /** @param {Row[]} rows @param {Child[]} tools shown beside the title */
   draw(rows, ...tools) {
-    const { title, none, columns } = this.#layout;
+    const { title, none } = this.#layout;
     const found = this.select(rows);
     if (found === 0) return panel(title, tools, empty(rows.length ? `Nothing matches “${this.#query}”.` : none));
+    const columns = this.#layout.columns.filter(({ kind, optional, cell }) => !(optional || kind === "actions") || this.shown.some(cell));
     const head = h("thead", {}, h("tr", {}, ...columns.map((column) => this.#header(column))));
-    const body = h("tbody", {}, ...this.shown.map((row) => this.#row(row)));
+    const body = h("tbody", {}, ...this.shown.map((row) => this.#row(row, columns)));
     return panel(title, [...tools, ...this.#pager(found)], h("div", { class: "rows" }, h("table", {}, head, body)));
   }
 
@@ -84,13 +86,14 @@ export class Table {
       refresh();
     };
     const sorted = this.#sorted === column && (this.#direction > 0 ? "ascending" : "descending");
-    return h("th", { scope: "col", class: column.kind, "aria-sort": sorted }, column.order ? button(column.title, sort) : column.title);
+    const label = column.order ? button(column.title, sort) : column.title;
+    return h("th", { key: column.title, scope: "col", class: column.kind, "aria-sort": sorted }, label);
   }
 
-  /** @param {Row} row */
-  #row(row) {
+  /** @param {Row} row @param {Column<Row>[]} columns */
+  #row(row, columns) {
     const key = this.#layout.key(row);
-    const cells = this.#layout.columns.map(({ title, kind, cell }) => h("td", { class: kind, "data-title": title }, cell(row)));
+    const cells = columns.map(({ title, kind, cell }) => h("td", { key: title, class: kind, "data-title": title }, cell(row)));
     return h("tr", { key, "data-key": key, tabindex: -1 }, ...cells);
   }
 

@@ -62,6 +62,23 @@ class Tab:
         expect(self.dialog).to_be_hidden()
         assert self.asked.count(path) == before + 1, self.asked
 
+    def choose(self, within: Locator, label: str, option: str) -> None:
+        """Confirms an action with one of its options."""
+        self.click(label, within)
+        self.dialog.get_by_role("combobox").select_option(option)
+        self.shot(f"question-{label}")
+        self.click(f"Yes, {label.lower()}")
+        expect(self.dialog).to_be_hidden()
+
+    def fits(self, name: str) -> None:
+        """Takes a screenshot in each look, and asserts that neither the page nor a table has to be scrolled sideways."""
+        too_wide = "[...document.querySelectorAll('html, .rows')].filter(box => box.scrollWidth > box.clientWidth).length"
+        for look, width in [("narrow", 375), ("dark", 1280), ("light", 1280)]:
+            self.page.emulate_media(color_scheme="dark" if look == "dark" else "light")
+            self.page.set_viewport_size({"width": width, "height": 800})
+            self.shot(f"{look}-{name}")
+            assert self.page.evaluate(too_wide) == 0, f"{name} is wider than {width} pixels"
+
     def set_hidden(self, hidden: bool) -> None:
         """A browser without windows hides no tab, so the page is only told so."""
         script = """value => {
@@ -72,4 +89,4 @@ class Tab:
 
     def shot(self, name: str) -> None:
         if directory := os.environ.get("DASHBOARD_SHOTS"):
-            self.page.screenshot(path=Path(directory) / f"{name}.png")
+            self.page.screenshot(path=Path(directory) / f"{name}.png", full_page=True)

@@ -2,6 +2,7 @@
 
 import { call } from "./api.js";
 import { action, badge, count, duration, gauge, h, heading, notice, number, search, size, time, word } from "./dom.js";
+import { area, may } from "./rights.js";
 import { Table } from "./table.js";
 /** @import { Child, Tone, View } from "./dom.js" */
 
@@ -106,7 +107,7 @@ function role({ member, status }) {
 /** @param {Master} master */
 function transfer(master) {
   const [from, to] = [leader(), master.member.id];
-  return from && role(master)[1] === "follower" && action({
+  return from && role(master)[1] === "follower" && may("write", area("members")) && action({
     label: "Make leader",
     question: `Make master ${to} the leader?`,
     effect: `Master ${from} hands over. Changes wait until that is done.`,
@@ -114,7 +115,7 @@ function transfer(master) {
   });
 }
 
-const disarm = () => action({
+const disarm = () => may("write", area("members")) && action({
   label: "Disarm",
   question: "Disarm all alarms?",
   effect: "Mend their causes first: an alarm whose cause remains comes back.",

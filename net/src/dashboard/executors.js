@@ -1,7 +1,9 @@
 // The executors, and what they run.
 
+import { amountsText } from "./amounts.js";
 import { PAGE_ITEMS, call, readMany } from "./api.js";
 import { action, badge, facts, gauge, h, heading, link, number, search, shorten, time } from "./dom.js";
+import { area, linkToJob, may, thing } from "./rights.js";
 import { Extent, Table } from "./table.js";
 /** @import { Tone, View } from "./dom.js" */
 
@@ -33,11 +35,30 @@ const slots = ({ executor, slots_used }) => gauge(slots_used / executor.slots, `
 const labels = (executor) =>
   executor.labels.filter(({ name }) => !name.startsWith("quorate/")).map(({ name, value }) => `${name}=${value}`).join(", ");
 
+/** The labels with a prefix, named by what follows it. @param {Executor} executor @param {string} prefix */
+const labelsUnder = (executor, prefix) =>
+  executor.labels.filter(({ name }) => name.startsWith(prefix)).map(({ name, value }) => ({ name: name.slice(prefix.length), value }));
+
+/** What an executor says of itself in Quorate's own labels. @param {Executor} executor */
+function offer(executor) {
+  const label = (/** @type {string} */ name) => executor.labels.find((pair) => pair.name === `quorate/${name}`)?.value;
+  return {
+    Resources: amountsText(labelsUnder(executor, "quorate/has/").map(({ name, value }) => ({ name, amount: value }))),
+    "Not enforced": label("unenforced"),
+    "Only for projects": labelsUnder(executor, "quorate/project=").map(({ name }) => name).join(", "),
+    Isolated: label("task-users") ? `yes: tasks run as the users ${label("task-users")}` : "no: tasks run as the executor's user",
+  };
+}
+
+/** @param {Attempt} attempt */
+const taskLink = ({ job, number }) =>
+  (may("read", thing("jobs", job)) ? h("a", { href: `#/jobs/${encodeURIComponent(job)}?task=${number}` }, job) : job);
+
 /** @param {{id: string, name: string, drain: string}} executor */
 function drainOrUndrain({ id, name, drain }) {
   const open = drain === OPEN;
   const label = open ? "Drain" : "Undrain";
-  return action({
+  return may("write", area("executors")) && action({
     label,
     question: `${label} executor ${id} (${name})?`,
     effect: open
@@ -53,7 +74,7 @@ function drainOrUndrain({ id, name, drain }) {
 /** @param {Attempt[]} attempts */
 function jobLinks(attempts = []) {
   const jobs = [...new Set(attempts.map(({ job }) => job))];
-  const named = jobs.slice(0, JOBS_NAMED).map((job, place) => h("span", { key: job }, place > 0 && ", ", link("jobs", job)));
+  const named = jobs.slice(0, JOBS_NAMED).map((job, place) => h("span", { key: job }, place > 0 && ", ", linkToJob(job)));
   return jobs.length > 0 && h("span", {}, ...named, jobs.length > JOBS_NAMED && ` and ${jobs.length - JOBS_NAMED} more`);
 }
 
@@ -130,7 +151,7 @@ export function executorView(id) {
     key: (attempt) => `${attempt.job}/${attempt.number}`,
     text: (attempt) => `${attempt.job} ${attempt.number}`,
     columns: [
-      { title: "Job", cell: (row) => h("a", { href: `#/jobs/${encodeURIComponent(row.job)}?task=${row.number}` }, row.job) },
+      { title: "Job", cell: taskLink },
       { title: "Task", kind: "number", cell: (attempt) => String(attempt.number) },
       { title: "Epoch", kind: "number", cell: (attempt) => number(attempt.epoch) },
     ],
@@ -146,6 +167,7 @@ export function executorView(id) {
         State: badge(...state(status)),
         "Could not start": status.executor.unable_message,
         Slots: slots(status),
+        ...offer(status.executor),
         Address: status.executor.address,
         Labels: labels(status.executor),
         Registered: time(status.executor.registered_wall_ms),

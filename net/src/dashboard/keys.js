@@ -1,9 +1,11 @@
 // Keys, leases and watches. etcd's gateway leaves out fields that have their default values.
 
-import { Code, Failure, PAGE_ITEMS, bytesOf, call, prefixRange } from "./api.js";
+import { Code, Failure, PAGE_ITEMS, bytesOf, call } from "./api.js";
 import { overview } from "./cluster.js";
 import { action, badge, code, duration, empty, facts, gauge, h, heading, link, number, panel, parameter } from "./dom.js";
 import { search, shorten, size } from "./dom.js";
+import { keyOf, single, toEtcd, under } from "./ranges.js";
+import { may, mayReadSome } from "./rights.js";
 import { Extent, Table } from "./table.js";
 /** @import { Master } from "./cluster.js" */
 /** @import { View } from "./dom.js" */
@@ -23,7 +25,7 @@ function escaped(character) {
 }
 
 /** Bytes as text. Escapes what is no UTF-8, is invisible, or would reorder the text around it. @param {string} base64 */
-function readable(base64, keepLines = false) {
+export function readable(base64, keepLines = false) {
   try {
     return UTF8.decode(bytesOf(base64)).replace(keepLines ? /(?![\n\t])[\p{Cc}\p{Cf}]/gu : /[\p{Cc}\p{Cf}]/gu, escaped);
   } catch {
@@ -46,8 +48,11 @@ function timeLeft({ TTL = "0", grantedTTL }) {
   return left < 0 ? "ended" : gauge(left / granted, `${duration(left)} of ${duration(granted)}`);
 }
 
+/** @param {string} key in base64 */
+const mayWrite = (key) => may("write", single(atob(key)));
+
 /** Quorate's own records can only be read. @param {string} key */
-const deleteKey = (key) => !atob(key).startsWith("/_frame/") && action({
+const deleteKey = (key) => !atob(key).startsWith("/_frame/") && mayWrite(key) && action({
   label: "Delete",
   question: `Delete key ${readable(key)}?`,
   effect: "Only this key is deleted. Whoever watches it is told.",
@@ -59,8 +64,8 @@ const deleteKey = (key) => !atob(key).startsWith("/_frame/") && action({
   },
 });
 
-/** @param {string} ID */
-const revoke = (ID) => action({
+/** @param {string} ID @param {Lease | undefined} lease with its keys, unless the user may write all keys */
+const revoke = (ID, lease) => lease && (lease.keys ?? []).every(mayWrite) && action({
   label: "Revoke",
   question: `Revoke lease ${leaseName(ID)}?`,
   effect: "All its keys are deleted, and a lock that is held with it is released.",
@@ -71,6 +76,25 @@ const revoke = (ID) => action({
     return `Lease ${leaseName(ID)} is revoked.`;
   },
 });
+
+/**
+ * A page of the keys that the user may read, and whether more follow.
+ * @param {string} prefix @param {Item | undefined} last @returns {Promise<[Item[], boolean]>}
+ */
+async function readKeys(prefix, last) {
+  const range = under(keyOf(prefix));
+  const page = { keys_only: true, limit: PAGE_ITEMS };
+  if (!mayReadSome(range)) return [[], false];
+
+  // Only etcd's call tells the leases, but it needs the right to the whole range.
+  if (may("read", range)) {
+    const reply = await call("/v3/kv/range", { ...toEtcd(last ? { ...range, start: `${atob(last.key)}\0` } : range), ...page });
+    return [reply.kvs ?? [], reply.more ?? false];
+  }
+
+  const reply = await call("/v1/key-value-store/list", { prefix: btoa(keyOf(prefix)), after: last?.key, ...page });
+  return [reply.items, reply.more];
+}
 
 /** @returns {View} */
 export function keysView() {
@@ -88,7 +112,7 @@ export function keysView() {
       { title: "Key", kind: "text", cell: (item) => keyLink(item.key), order: (item) => atob(item.key) },
       { title: "Version", kind: "number", cell: (item) => number(item.version), order: (item) => Number(item.version) },
       { title: "Revision", kind: "number", cell: (item) => number(item.mod_revision), order: (item) => Number(item.mod_revision) },
-      { title: "Lease", cell: (item) => leaseLink(item.lease) },
+      { title: "Lease", optional: true, cell: (item) => leaseLink(item.lease) },
       { title: "Action", kind: "actions", cell: (item) => deleteKey(item.key) },
     ],
   });
@@ -99,15 +123,12 @@ export function keysView() {
         extent = new Extent();
         table.rewind();
       }
-      const range = prefixRange(prefix);
-      items = await extent.read(async (/** @type {Item | undefined} */ last) => {
-        const key = last ? btoa(`${atob(last.key)}\0`) : range.key;
-        const reply = await call("/v3/kv/range", { ...range, key, keys_only: true, limit: PAGE_ITEMS });
-        return [reply.kvs ?? [], reply.more ?? false];
-      });
+      items = await extent.read((/** @type {Item | undefined} */ last) => readKeys(prefix, last));
     },
     head: () => heading("Keys", search("Prefix, such as /registry/", "prefix"), search("Search these keys")),
-    body: () => [table.draw(items, extent.draw(items.length))],
+    body: () => [
+      table.draw(items, !may("read", under(keyOf(prefix))) && badge("quiet", "only those that you may read"), extent.draw(items.length)),
+    ],
   };
 }
 
@@ -160,7 +181,7 @@ export function leasesView() {
     columns: [
       { title: "Lease", cell: ({ ID }) => leaseLink(ID) },
       { title: "Time left", cell: ({ ID }) => (times.has(ID) ? timeLeft(times.get(ID) ?? {}) : "…") },
-      { title: "Action", kind: "actions", cell: ({ ID }) => revoke(ID) },
+      { title: "Action", kind: "actions", cell: ({ ID }) => revoke(ID, times.get(ID)) },
     ],
   });
   return {
@@ -168,7 +189,8 @@ export function leasesView() {
       leases = (await call("/v3/lease/leases")).leases ?? [];
       leases.sort((a, b) => a.ID.length - b.ID.length || (a.ID < b.ID ? -1 : 1));
       table.select(leases);
-      const replies = await Promise.all(table.shown.map(({ ID }) => call("/v3/lease/timetolive", { ID })));
+      const keys = !may("write", under(""));
+      const replies = await Promise.all(table.shown.map(({ ID }) => call("/v3/lease/timetolive", { ID, keys })));
       times = new Map(replies.map((reply) => [reply.ID, reply]));
     },
     head: () => heading("Leases", search("Search leases")),
@@ -195,7 +217,7 @@ export function leaseView(ID) {
       if (Number(reply.TTL) < 0) throw new Failure(Code.NOT_FOUND, "The lease has ended, or was never granted.");
       lease = reply;
     },
-    head: () => heading(`Lease ${name}`, search("Search its keys"), lease && revoke(ID)),
+    head: () => heading(`Lease ${name}`, search("Search its keys"), revoke(ID, lease)),
     body: () => [facts({ "Time left": timeLeft(lease), "Decimal id": ID }), table.draw(lease.keys ?? [])],
   };
 }

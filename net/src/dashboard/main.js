@@ -1,26 +1,13 @@
 // The frame around the views: routes, refreshing, login, theme and keyboard.
 
 import { Code, Failure, hasToken, logIn, logOut } from "./api.js";
-import { clusterView, loadOverview, overview, troubles } from "./cluster.js";
+import { loadOverview, overview, troubles } from "./cluster.js";
 import { badge, button, empty, h, heading, notice, part, patch, time } from "./dom.js";
-import { executorView, executorsView } from "./executors.js";
-import { jobView, jobsView } from "./jobs.js";
-import { keyView, keysView, leaseView, leasesView, watchesView } from "./keys.js";
-import { migrationView } from "./migration.js";
-import { segmentsView } from "./segments.js";
+import { areRightsKnown, loadRights } from "./rights.js";
+import { ROUTES, home, mayOpen } from "./routes.js";
 /** @import { Child, View } from "./dom.js" */
+/** @import { Route } from "./routes.js" */
 
-/** @type {{name: string, title: string, list: () => View, item?: (id: string) => View}[]} */
-const ROUTES = [
-  { name: "cluster", title: "Cluster", list: clusterView },
-  { name: "executors", title: "Executors", list: executorsView, item: executorView },
-  { name: "jobs", title: "Jobs", list: jobsView, item: jobView },
-  { name: "segments", title: "Segments", list: segmentsView, item: segmentsView },
-  { name: "keys", title: "Keys", list: keysView, item: keyView },
-  { name: "leases", title: "Leases", list: leasesView, item: leaseView },
-  { name: "watches", title: "Watches", list: watchesView },
-  { name: "migration", title: "Migration", list: migrationView },
-];
 /** The pause after a read is `factor` times as long as the read took, so that a busy master is asked less. */
 const PAUSE = { factor: 4, leastMs: 1000, mostMs: 10_000, overviewMostMs: 2000, hurriedMs: 150 };
 /** After so long without an answer, the page says that what it shows is old. */
@@ -94,12 +81,27 @@ class Poller {
 }
 
 const frame = new Poller(loadOverview, PAUSE.overviewMostMs);
+/** Rights need a leader, and the overview must not wait for one. */
+const access = new Poller(async () => {
+  await loadRights();
+  if (["", "#/"].includes(location.hash) && home()) location.replace(`#/${home()}`);
+}, PAUSE.mostMs);
 /** The address of each list as it was left, with its search. @type {Map<string, string>} */
 const lists = new Map();
 let current = open();
 let loginRefusal = "";
 
 const mustLogIn = () => frame.failure?.code === Code.UNAUTHENTICATED;
+
+/** While the rights are not known, every view is offered. */
+const offered = () => ROUTES.filter((route) => !areRightsKnown || mayOpen(route));
+
+/** Loads a view, unless the masters would refuse that. @param {Route} route @param {View} view @param {AbortSignal} signal */
+async function loadView(route, view, signal) {
+  if (!areRightsKnown) await loadRights();
+  if (!mayOpen(route)) throw new Failure(Code.DENIED, `This view needs a right to read ${route.needs?.what}. “Users” shows your rights.`);
+  await view.load?.(signal);
+}
 
 /** The view that the address names. */
 function open() {
@@ -112,11 +114,11 @@ function open() {
   } catch {
     // The item is malformed: there is no such page.
   }
-  return { route, item, view, poller: view.load ? new Poller(view.load, PAUSE.mostMs) : frame };
+  return { route, item, view, poller: route && view.load ? new Poller((signal) => loadView(route, view, signal), PAUSE.mostMs) : frame };
 }
 
 function startOrStop() {
-  for (const poller of new Set([frame, current.poller])) {
+  for (const poller of new Set([frame, access, current.poller])) {
     if (document.hidden || mustLogIn()) poller.stop();
     else poller.start();
   }
@@ -175,6 +177,8 @@ function content() {
   return [
     view.head(),
     failure && !inBanner && h("div", { role: "alert" }, notice("bad", failure.title + age(poller), failure.message)),
+    poller === frame && !failure && !areRightsKnown && access.failure
+      && notice("warn", "Your rights cannot be read, so no action is offered.", access.failure.message),
     ...(loadedAt ? view.body() : [!failure && empty("Loading…")]),
   ];
 }
@@ -202,11 +206,13 @@ function draw() {
   const [focused, hadForm] = [document.activeElement, Boolean(part("user"))];
   const problems = banners();
   document.title = `${problems.length ? "⚠ " : ""}${route ? `${route.title} · ` : ""}Quorate`;
-  patch(part("views"), ROUTES.map((to) => h("a", { href: `#/${to.name}`, "aria-current": to === route && "page" }, to.title)));
+  patch(part("views"), offered().map((to) => h("a", { key: to.name, href: `#/${to.name}`, "aria-current": to === route && "page" }, to.title)));
+  part("views").hidden = mustLogIn();
   patch(part("account"), account(problems.length));
   patch(part("troubles"), problems);
   patch(main, mustLogIn() ? [loginForm()] : content());
   main.classList.toggle("old", !mustLogIn() && Boolean(poller.failure || frame.failure?.uncertain));
+  main.classList.toggle("gone", !poller.loadedAt);
   if (mustLogIn() && !hadForm) part("user").focus();
   else if (!focused?.isConnected) main.focus({ preventScroll: true });
 }
@@ -231,7 +237,7 @@ function shortcut(key, target) {
   if (key === "/") return () => part("view").querySelector("input")?.focus();
   const list = `#/${current.route?.name}`;
   if (key === "Escape" && current.route && current.item) return () => location.assign(lists.get(list) ?? list);
-  const route = ROUTES[Number(key) - 1];
+  const route = offered()[Number(key) - 1];
   return route && (() => location.assign(`#/${route.name}`));
 }
 

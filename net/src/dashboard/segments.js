@@ -1,7 +1,9 @@
 // Collections, and how full their segments are.
 
 import { BATCH_REQUESTS, PAGE_ITEMS, call, readMany } from "./api.js";
-import { action, badge, count, gauge, heading, link, number, search, shorten, time, word } from "./dom.js";
+import { action, badge, count, gauge, heading, link, number, search, shorten, word } from "./dom.js";
+import { Participants, timeOf } from "./participants.js";
+import { area, may } from "./rights.js";
 import { Extent, Table } from "./table.js";
 /** @import { Tone, View } from "./dom.js" */
 
@@ -11,13 +13,11 @@ import { Extent, Table } from "./table.js";
  *   opened: string}} Segment
  */
 
-/** A timestamp has Unix milliseconds above so many bits. */
-const COUNTER_BITS = 18n;
 /** @type {Record<string, Tone | undefined>} */
 const TONES = { growing: "busy", sealed: "warn", flushing: "warn", flushed: "good" };
 
 /** @param {Collection} collection */
-const seal = ({ name }) => action({
+const seal = ({ name }) => may("write", area("collections")) && action({
   label: "Seal",
   question: `Seal the growing segments of ${name}?`,
   effect: "They get no more room, and are flushed soon. New rows go to new segments.",
@@ -39,6 +39,7 @@ export function segmentsView(name) {
   /** By their ids, which are never reused; undefined for a dropped one. @type {Map<string, Collection | undefined>} */
   const known = new Map();
   const [collectionExtent, segmentExtent] = [new Extent(), new Extent()];
+  const participants = new Participants();
   const owner = (/** @type {Segment} */ segment) => known.get(segment.collection)?.name ?? segment.collection;
   const share = (/** @type {Segment} */ segment) => Number(segment.rows) / Number(known.get(segment.collection)?.segment_rows ?? Infinity);
   const tone = (/** @type {Segment} */ segment) => TONES[word(segment.state)] ?? "quiet";
@@ -77,7 +78,7 @@ export function segmentsView(name) {
       },
       { title: "Rows", kind: "number", cell: (row) => number(row.rows), order: (row) => Number(row.rows) },
       { title: "Room given out", kind: "number", cell: (row) => number(row.rooms.reduce((sum, room) => sum + Number(room.rows), 0)) },
-      { title: "Opened", cell: (row) => time(Number(BigInt(row.opened) >> COUNTER_BITS)) },
+      { title: "Opened", cell: (row) => timeOf(row.opened) },
     ],
   });
 
@@ -97,10 +98,12 @@ export function segmentsView(name) {
       const missing = [...new Set(segments.map((segment) => segment.collection))].filter((id) => !known.has(id)).slice(0, BATCH_REQUESTS);
       const replies = await readMany(missing.map((id) => ({ get_collection: { id } })));
       missing.forEach((id, place) => known.set(id, replies[place]?.collection));
+      if (!name) await participants.load();
     },
     head: () => heading(name ? `Segments of ${name}` : "Segments", search("Search collection, id, state")),
     body: () => [
       collectionTable.draw(collections, collectionExtent.draw(collections.length)),
+      participants.draw(),
       segmentTable.draw(segments, segmentExtent.draw(segments.length)),
     ],
   };

@@ -124,6 +124,14 @@ def test_segments_are_shown_and_sealed(tab: Tab, cluster: Backend) -> None:
     expect(tab.rows("Segments", "growing")).to_have_count(0)
 
 
+def test_participants_are_shown_with_their_ticks(tab: Tab, cluster: Backend) -> None:
+    proxy = cluster.call("/v1/participants/register", role="PARTICIPANT_ROLE_PROXY", name=MARKUP, ttl_ms=60_000)
+    tick = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime((int(proxy["tick"]) >> 18) // 1000))
+
+    tab.go("segments")
+    expect(tab.rows("Participants").locator("td")).to_have_text([MARKUP, proxy["id"], "proxy", tick])
+
+
 def test_keys_leases_and_watches(tab: Tab, cluster: Backend) -> None:
     binary = b"raw/\xff\xff\xfe\x00"
     cluster.put(binary, "grün\u202e")
@@ -223,6 +231,8 @@ def test_light_dark_and_narrow(tab: Tab, cluster: Backend) -> None:
         "segments": "Segments",
         "keys": "Stored",
         "leases": "Granted",
+        "leases/255": "Keys",
+        "watches": "Served by each master",
     }.items():
         tab.go(route)
         expect(tab.rows(table).first).to_be_visible()
@@ -292,6 +302,7 @@ def test_warnings_and_refusals_from_altered_answers(tab: Tab, cluster: Backend) 
 
 def test_the_leader_is_changed_and_killed(tab: Tab, cluster: Backend) -> None:
     """The last one, since it leaves no majority."""
+    tab.expected = ["503"]
     old = cluster.leader()
     new, other = (node for node in cluster.ports if node != old)
     leads = tab.rows("Masters").filter(has=tab.page.get_by_text("leader", exact=True))
@@ -307,3 +318,8 @@ def test_the_leader_is_changed_and_killed(tab: Tab, cluster: Backend) -> None:
     expect(tab.troubles).to_contain_text("No leader")
     expect(tab.page).to_have_title("⚠ Cluster · Quorate")
     tab.shot("no-leader")
+
+    # The user's rights cannot be read without a leader, and the masters are shown nevertheless.
+    tab.page.reload()
+    expect(tab.rows("Masters")).to_have_count(3)
+    tab.shows("Your rights cannot be read")

@@ -51,7 +51,9 @@ async function post(path, request, end) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
   const signal = typeof end === "number" ? AbortSignal.timeout(end) : end;
-  const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(request), signal }).catch(noAnswer);
+  // An array is a stream of requests.
+  const requests = [request].flat().map((one) => JSON.stringify(one));
+  const response = await fetch(path, { method: "POST", headers, body: requests.join("\n"), signal }).catch(noAnswer);
   if (response.ok) return response;
   // A proxy in between may answer with anything.
   const body = await response.json().catch(() => null);
@@ -122,13 +124,3 @@ export function logOut() {
 
 /** @param {string} base64 */
 export const bytesOf = (base64) => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
-
-/** The range of all keys that begin with a text. @param {string} prefix */
-export function prefixRange(prefix) {
-  if (prefix === "") return { key: btoa("\0"), range_end: btoa("\0") };
-  const bytes = new TextEncoder().encode(prefix);
-  const key = btoa(String.fromCharCode(...bytes));
-  // UTF-8 has no byte 255, so nothing is carried.
-  bytes[bytes.length - 1] += 1;
-  return { key, range_end: btoa(String.fromCharCode(...bytes)) };
-}

@@ -1,22 +1,35 @@
 // What an applied job has beyond its tasks: its true state, versions, events, children and ports, and the actions on these.
 
+import { amountsText } from "./amounts.js";
 import { Failure, PAGE_ITEMS, bytesOf, call } from "./api.js";
-import { action, badge, code, gauge, link, notice, time, word } from "./dom.js";
+import { action, badge, code, gauge, lines, notice, number, time, word } from "./dom.js";
+import { extensionOf } from "./extension.js";
+import { keyOf, single, under } from "./ranges.js";
+import { area, linkToJob, may, thing } from "./rights.js";
 import { Table } from "./table.js";
+/** @import { Amount } from "./amounts.js" */
 /** @import { Child, Tone } from "./dom.js" */
 /** @import { Job, Status, Task } from "./jobs.js" */
 
 /**
- * @typedef {{fallback: number, failure: string}} Rollout
+ * @typedef {{fallback: number, proven: number, failure: string}} Rollout
  * @typedef {{version: number, previous: number, paused: boolean, awaits: string[], parent: string, detail: string, rollout?: Rollout,
  *   cursor?: {next_wall_ms: string}}} Progress
- * @typedef {{schedule?: {cron: string, time_zone: string}, placement?: {project: string}, first_port: number,
- *   files: {path: string}[]}} Options
+ * @typedef {{schedule?: {cron: string, time_zone: string}, placement?: {project: string, resources: Amount[]}, first_port: number,
+ *   files: {path: string, content: string}[], secrets: {key: string}[], after: string[]}} Options
+ * @typedef {{epoch: string, executor: string, version: number, placed_because: string, placed_wall_ms: string, online_wall_ms: string,
+ *   ended_wall_ms: string, end: string}} Attempt
+ * @typedef {{key: string, wall_ms: string, rank: number, task: string, text: string}} EventRow
  * @typedef {{wall_ms: string, index: string, text: string}} JobEvent
  * @typedef {{name: string, state: string, message: string}} ChildJob
  * @typedef {{events: JobEvent[], versions: number[], children: ChildJob[], more: boolean}} Description
  * @typedef {{number: number, host: string, ports: {name: string, number: number}[], serving: boolean}} Endpoint
  */
+
+/** The next run of a schedule that has none. */
+const NEVER = String(2n ** 64n - 1n);
+/** Orders the events of one log entry, which have the same time, as cause and effect. */
+const RANK = { reported: 0, job: 1, placed: 2 };
 
 /** Of the states of jobs and tasks. @type {Record<string, Tone | undefined>} */
 export const TONES = {
@@ -55,7 +68,10 @@ export function trouble(job) {
 }
 
 /** When a schedule runs next. @param {Job} job */
-export const nextRun = (job) => (isActive(job) && !job.progress?.paused ? time(job.progress?.cursor?.next_wall_ms ?? 0) : "");
+export function nextRun(job) {
+  const next = isActive(job) && !job.progress?.paused ? job.progress?.cursor?.next_wall_ms : undefined;
+  return next === NEVER ? "never" : time(next ?? 0);
+}
 
 /** The same jobs, each followed by its runs, steps and workers. @param {Status[]} jobs */
 export function withChildrenBelow(jobs) {
@@ -73,10 +89,44 @@ export function withChildrenBelow(jobs) {
   return below("");
 }
 
-/** The actions that an applied job allows in its state. @param {Job} job */
-export function controls(job) {
+/** Whether the user has the rights to all that a job names. A rollback needs them, and so does a batch job that runs again. @param {Job} job */
+function mayApply(job) {
+  const { type, options } = job.specification;
+  const project = options?.placement?.project;
+
+  const reads = [
+    ...(project ? [thing("projects", project)] : []),
+    ...(options?.after ?? []).map((other) => thing("jobs", other)),
+    ...(options?.secrets ?? []).filter(({ key }) => key).map(({ key }) => single(keyOf(key))),
+  ];
+  const writes = [
+    ...(word(type) === "batch" ? [area("jobs", `${job.id}.`)] : []),
+    ...extensionOf(job).publishedKeys.map((key) => under(keyOf(key.split("{task}")[0]))),
+  ];
+  return reads.every((range) => may("read", range)) && writes.every((range) => may("write", range));
+}
+
+/** @param {string} id @param {Progress} progress @param {number[]} versions those that the job keeps */
+function rollBack(id, progress, versions) {
+  const usual = change(progress)?.fallback || progress.previous;
+  const others = versions.filter((version) => version !== progress.version).sort((a, b) => Number(b === usual) - Number(a === usual) || b - a);
+
+  return others.length > 0 && action({
+    label: "Roll back",
+    question: `Roll back job ${id}?`,
+    effect: `It is at version ${progress.version}. Its events say which versions have failed.`,
+    choice: { label: "To version", options: others.map(String) },
+    async run(chosen) {
+      const { version } = await call("/v1/job-control/control", { id, action: "JOB_ACTION_ROLL_BACK", version: Number(chosen) });
+      return `Job ${id} returns to version ${version}.`;
+    },
+  });
+}
+
+/** The actions that an applied job allows in its state. @param {Job} job @param {number[]} versions those that it keeps */
+export function controls(job, versions) {
   const { id, progress } = job;
-  if (!progress) return [];
+  if (!progress || !may("write", thing("jobs", id))) return [];
 
   /** @param {string} label @param {string} name of the JobAction @param {string} effect @param {string} done */
   const control = (label, name, effect, done) => action({
@@ -89,17 +139,58 @@ export function controls(job) {
   const state = phase(job);
   const isService = word(job.specification.type) === "service";
   const isHeld = ["paused", "halted"].includes(state);
-  const mayRun = progress.cursor ? isActive(job) : !isService && !progress.parent && !isActive(job) && state !== "canceling";
-  const earlier = change(progress)?.fallback || progress.previous;
+  const mayRun = progress.cursor ? isActive(job) : !isService && !progress.parent && !isActive(job) && state !== "canceling" && mayApply(job);
+  const whilePaused = progress.cursor
+    ? "No run begins until it is resumed. A run that has begun goes on."
+    : "Its tasks are stopped, and nothing starts until it is resumed.";
 
   return [
     mayRun && control("Run", "RUN", "A run begins now, as a job of its own.", "is created"),
     isActive(job) && isService && !isHeld && control("Restart", "RESTART", "Its tasks are replaced, a few at a time.", "is restarting"),
-    isActive(job) && earlier > 0 && earlier !== progress.version
-      && control("Roll back", "ROLL_BACK", `It returns to version ${earlier}.`, `returns to version ${earlier}`),
-    isActive(job) && !progress.paused && control("Pause", "PAUSE", "Its tasks are stopped, and nothing starts until it is resumed.", "is paused"),
+    isActive(job) && mayApply(job) && rollBack(id, progress, versions),
+    isActive(job) && !progress.paused && control("Pause", "PAUSE", whilePaused, "is paused"),
     isHeld && control("Resume", "RESUME", "It goes on where it was.", "goes on"),
   ];
+}
+
+/** What has happened to the last attempts of a task, as in `quorate job events`. @param {Task} task @returns {EventRow[]} */
+function eventsOf(task) {
+  return task.attempts.flatMap((attempt) => {
+    const version = attempt.version ? `version ${attempt.version} ` : "";
+    const because = attempt.placed_because || "it was the least loaded";
+    const steps = [
+      { wall_ms: attempt.placed_wall_ms, rank: RANK.placed, text: `${version}placed on executor ${attempt.executor}: ${because}` },
+      { wall_ms: attempt.online_wall_ms, rank: RANK.reported, text: "online" },
+      { wall_ms: attempt.ended_wall_ms, rank: RANK.reported, text: attempt.end },
+    ];
+
+    const rows = steps.map((step, place) => ({ ...step, task: String(task.number), key: `${task.number} ${attempt.epoch} ${place}` }));
+    return rows.filter((row) => row.wall_ms !== "0");
+  });
+}
+
+/** A length of time in the largest unit that needs no rounding. @param {number} ms */
+function exactly(ms) {
+  const [unit, length] = Object.entries({ h: 3_600_000, min: 60_000, s: 1000 }).find(([, length]) => ms % length === 0) ?? ["ms", 1];
+  return `${number(ms / length)} ${unit}`;
+}
+
+/** How far a change or a restart is. @param {Job} job @param {Progress} progress @param {Task[]} tasks those that are read */
+function rolloutGauge(job, progress, tasks) {
+  const rollout = change(progress);
+  if (!rollout || !isActive(job)) return false;
+
+  const all = Math.max(job.specification.tasks, tasks.length);
+  const tone = rollout.failure ? "bad" : "busy";
+  const current = tasks.filter((task) => task.version === progress.version);
+
+  // Versions tell nothing of a restart, or of tasks that are not read.
+  if (tasks.length < all || (!rollout.fallback && current.length === all)) {
+    return gauge(rollout.proven / all, `${number(rollout.proven)} of ${number(all)} replaced and proven healthy`, tone);
+  }
+
+  const online = current.filter((task) => word(task.state) === "online").length;
+  return gauge(online / all, `${number(online)} of ${number(all)} online in version ${progress.version}`, tone);
 }
 
 /** The panels of one applied job. */
@@ -110,7 +201,7 @@ export class Details {
   #endpoints = new Map();
   /** @type {Table<ChildJob>} */
   #children;
-  /** @type {Table<JobEvent & {key: string}>} */
+  /** @type {Table<EventRow>} */
   #events = new Table({
     title: "Events",
     none: "Nothing has happened.",
@@ -119,6 +210,7 @@ export class Details {
     text: (event) => event.text,
     columns: [
       { title: "Time", cell: (event) => time(event.wall_ms) },
+      { title: "Task", optional: true, cell: (event) => event.task },
       { title: "Event", kind: "text", cell: (event) => event.text },
     ],
   });
@@ -133,9 +225,9 @@ export class Details {
       key: (child) => child.name,
       text: (child) => `${child.name} ${word(child.state)} ${child.message}`,
       columns: [
-        { title: "Name", kind: "text", cell: (child) => link("jobs", `${id}.${child.name}`, child.name), order: (child) => child.name },
+        { title: "Name", kind: "text", cell: (child) => linkToJob(`${id}.${child.name}`, child.name), order: (child) => child.name },
         { title: "State", cell: (child) => stateBadge(word(child.state)), order: (child) => child.state },
-        { title: "Why it failed", kind: "text", cell: (child) => child.message },
+        { title: "Why it failed", kind: "text", optional: true, cell: (child) => child.message },
       ],
     });
   }
@@ -146,7 +238,7 @@ export class Details {
     this.#description = await call("/v1/job-control/describe", { id: this.id });
 
     const { options } = job.specification;
-    if (!options?.first_port && options?.files.at(-1)?.path !== "/extension") return;
+    if (!options?.first_port && options?.files.at(-1)?.path !== "/extension") return this.#endpoints.clear();
     try {
       /** @type {{endpoints: Endpoint[]}} */
       const { endpoints } = await call("/v1/job-operations/list-endpoints", { job: this.id, limit: PAGE_ITEMS });
@@ -157,10 +249,14 @@ export class Details {
     }
   }
 
+  get versions() {
+    return this.#description.versions;
+  }
+
   /** Where a task listens. @param {Task} task */
   addresses({ number }) {
     const endpoint = this.#endpoints.get(number);
-    return endpoint?.ports.map((port) => `${port.name} ${endpoint.host}:${port.number}`).join(", ") ?? "";
+    return endpoint && lines(endpoint.ports.map((port) => `${port.name} ${endpoint.host}:${port.number}`));
   }
 
   /** @param {Job} job @param {Task[]} tasks @returns {Record<string, Child>} */
@@ -169,14 +265,16 @@ export class Details {
     if (!progress) return {};
 
     const { versions } = this.#description;
-    const replaced = tasks.filter((task) => task.version === progress.version && word(task.state) === "online").length;
-    const isRolling = change(progress) && (change(progress)?.fallback || tasks.some((task) => task.version !== progress.version));
+    const { timeLimitMs, taskTimeLimitMs } = extensionOf(job);
     return {
       Version: `${progress.version}${versions.length > 0 ? `; it also keeps ${versions.join(", ")}` : ""}`,
-      Rollout: Boolean(isRolling) && gauge(replaced / tasks.length, `${replaced} of ${tasks.length} online in version ${progress.version}`),
-      "Part of": progress.parent && link("jobs", progress.parent),
+      Rollout: rolloutGauge(job, progress, tasks),
+      "Part of": progress.parent && linkToJob(progress.parent),
       "Waits for": progress.awaits.join(", "),
       Project: options?.placement?.project,
+      Resources: amountsText(options?.placement?.resources ?? []),
+      "Time limit": timeLimitMs > 0 && exactly(timeLimitMs),
+      "Time limit of a task": taskTimeLimitMs > 0 && exactly(taskTimeLimitMs),
       Schedule: options?.schedule && code(`${options.schedule.cron} ${options.schedule.time_zone}`),
       "Next run": nextRun(job),
     };
@@ -187,8 +285,10 @@ export class Details {
     return children.length > 0 && this.#children.draw(children, more && notice("quiet", "There are more in the list of jobs."));
   }
 
-  events() {
-    const events = this.#description.events.map((event, place) => ({ ...event, key: `${event.index} ${place}` }));
+  /** @param {Task[]} tasks */
+  events(tasks) {
+    const own = this.#description.events.map((event, place) => ({ ...event, key: `${event.index} ${place}`, rank: RANK.job, task: "" }));
+    const events = [...own, ...tasks.flatMap(eventsOf)].sort((a, b) => Number(a.wall_ms) - Number(b.wall_ms) || a.rank - b.rank);
     return events.length > 0 && this.#events.draw(events.reverse());
   }
 }

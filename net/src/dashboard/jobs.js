@@ -1,19 +1,24 @@
 // Jobs, their tasks, why these wait or failed, and what they wrote.
 
-import { BATCH_REQUESTS, Failure, PAGE_ITEMS, bytesOf, call, prefixRange, readMany, stream } from "./api.js";
+import { BATCH_REQUESTS, Failure, PAGE_ITEMS, bytesOf, call, readMany, stream } from "./api.js";
 import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
-import { action, badge, button, code, count, duration, empty, facts, gauge, h, heading, link, notice, number } from "./dom.js";
+import { action, badge, button, buttons, code, count, duration, empty, facts, gauge, h, heading, link, notice, number } from "./dom.js";
 import { panel, parameter, redraw, refresh, search, setParameter, shorten, size, time, word } from "./dom.js";
+import { toEtcd } from "./ranges.js";
+import { area, linkToExecutor, may, permitted, thing } from "./rights.js";
 import { Extent, Table } from "./table.js";
-/** @import { Options, Progress } from "./applied.js" */
+/** @import { Attempt, Options, Progress } from "./applied.js" */
 /** @import { View } from "./dom.js" */
+/** @import { Range } from "./ranges.js" */
 
 /**
- * @typedef {{type: string, argv: string[], working_directory: string, slots_per_task: number, options?: Options}} Specification
+ * @typedef {{type: string, argv: string[], working_directory: string, tasks: number, slots_per_task: number,
+ *   options?: Options}} Specification
  * @typedef {{id: string, specification: Specification, state: string, created_wall_ms: string, ended_wall_ms: string, message: string,
  *   created_index: string, progress?: Progress}} Job
  * @typedef {{number: number, state: string, epoch: string, executor: string, failures_total: number, last_end: string, last_code: number,
- *   last_message: string, last_executor: string, since_wall_ms: string, starts: number, version: number}} Task
+ *   last_message: string, last_executor: string, since_wall_ms: string, starts: number, version: number, stopping: string,
+ *   attempts: Attempt[]}} Task
  * @typedef {{tasks: number[], reason: string, next_ms: string}} Waiting
  * @typedef {{job: Job, counts: Record<string, number>, tasks: Task[], more_tasks: boolean, waiting: Waiting[]}} Status
  */
@@ -21,6 +26,8 @@ import { Extent, Table } from "./table.js";
 const RECORDS = "/_frame/jobs/";
 /** Without a watch, the list is read again no faster than this: 10,000 jobs once a minute. */
 const RELIST_MS_PER_JOB = 6;
+/** A user whose jobs lie in more ranges of ids gets no watches. */
+const WATCHED_RANGES = 16;
 const OUTPUT_SHOWN_BYTES = 256 * 1024;
 /** Output can only be read as a whole: the more there is, the less often. */
 const OUTPUT_BYTES_PER_MS = 100;
@@ -38,15 +45,19 @@ class Mirror {
   #unseen = new Set();
   /** @type {Set<string>} */
   #changed = new Set();
-  /** Up to which the changes are known; null = some may have been missed. @type {bigint | null} */
-  #revision = null;
+  /** The records that the user may read. Each range has a watch of its own. @type {Range[]} */
+  #ranges = [];
+  /** Ends the watches of these ranges. */
+  #rangesChanged = new AbortController();
+  /** For each range, up to which the changes are known; null = some may have been missed. @type {bigint[] | null} */
+  #revisions = null;
   /** Ends the open watch. @type {AbortSignal | null} */
   #watching = null;
   #relistAt = 0;
   #turn = Promise.resolve();
 
   get live() {
-    return this.#revision !== null;
+    return this.#revisions !== null;
   }
 
   get pending() {
@@ -57,6 +68,7 @@ class Mirror {
   update(ids, signal) {
     const step = async () => {
       if (signal.aborted) return;
+      this.#followRights();
       if (!this.live && performance.now() >= this.#relistAt) {
         await this.#watch(signal);
         this.after = "";
@@ -67,6 +79,20 @@ class Mirror {
       await (this.after === null ? this.#readChanged(ids) : this.#readPage());
     };
     return (this.#turn = this.#turn.then(step, step));
+  }
+
+  /** Begins anew if the user may read other jobs than before. */
+  #followRights() {
+    const ranges = permitted("read", area("jobs"));
+    if (JSON.stringify(ranges) === JSON.stringify(this.#ranges)) return;
+
+    this.#rangesChanged.abort();
+    this.#rangesChanged = new AbortController();
+    this.#ranges = ranges;
+    this.#revisions = null;
+    this.#relistAt = 0;
+    this.#changed.clear();
+    this.jobs.clear();
   }
 
   async #readPage() {
@@ -83,7 +109,7 @@ class Mirror {
 
   /** @param {string[]} first */
   async #readChanged(first) {
-    const ids = [...new Set([...first, ...this.#changed])].slice(0, BATCH_REQUESTS);
+    const ids = [...new Set([...first.filter((id) => this.jobs.has(id)), ...this.#changed])].slice(0, BATCH_REQUESTS);
     // Before the call, so that a change during it is read again.
     for (const id of ids) this.#changed.delete(id);
     try {
@@ -97,24 +123,34 @@ class Mirror {
 
   /** Resolves when the watch has begun or failed. @param {AbortSignal} left @returns {Promise<void>} */
   #watch(left) {
+    if (this.#ranges.length > WATCHED_RANGES) return Promise.resolve();
+
     const end = new AbortController();
-    const signal = AbortSignal.any([left, end.signal]);
-    const create_request = { ...prefixRange(RECORDS), start_revision: String((this.#revision ?? -1n) + 1n) };
+    const signal = AbortSignal.any([left, end.signal, this.#rangesChanged.signal]);
+    const revisions = this.#revisions ?? [];
+    const requests = this.#ranges.map((range, place) => ({
+      create_request: { ...toEtcd(range), watch_id: String(place + 1), start_revision: String((revisions[place] ?? -1n) + 1n) },
+    }));
     const follow = async (/** @type {() => void} */ begun) => {
-      for await (const message of stream("/v3/watch", { create_request }, signal)) {
+      let created = 0;
+      for await (const message of stream("/v3/watch", requests, signal)) {
         if (message.canceled) return;
-        this.#revision ??= BigInt(message.header.revision);
+        const place = Number(message.watch_id) - 1;
+        revisions[place] ??= BigInt(message.header.revision);
         for (const { kv } of message.events ?? []) {
           this.#changed.add(atob(kv.key).slice(RECORDS.length));
-          this.#revision = BigInt(kv.mod_revision);
+          revisions[place] = BigInt(kv.mod_revision);
         }
-        begun();
+        if (message.created && ++created === requests.length) {
+          this.#revisions = revisions;
+          begun();
+        }
       }
     };
     this.#watching = signal;
     return new Promise((resolve) => follow(resolve).catch(Failure.of).then(() => {
       // Only a watch that the page has ended is resumed: a master that comes back may have another history.
-      if (!left.aborted) this.#revision = null;
+      if (!signal.aborted) this.#revisions = null;
       end.abort();
       resolve();
     }));
@@ -126,6 +162,9 @@ const mirror = new Mirror();
 /** @param {{state: string}} jobOrTask */
 const hasEnded = ({ state }) => ["finished", "failed", "canceled"].includes(word(state));
 
+/** @param {Job} job */
+const project = (job) => job.specification.options?.placement?.project ?? "";
+
 /** As a shell would take it. @param {Job} job */
 const command = (job) =>
   job.specification.argv.map((text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)).join(" ");
@@ -135,12 +174,14 @@ function progress({ job, counts }) {
   const all = Object.values(counts).reduce((sum, tasks) => sum + tasks, 0);
   if (all === 0) return nextRun(job) ? `next run ${nextRun(job)}` : "in its runs or steps";
   const goal = job.specification.type === "JOB_TYPE_SERVICE" ? "online" : "finished";
-  return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, TONES[goal]);
+  const isShort = goal === "online" && phase(job) === "running" && counts.online < all;
+  return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, isShort ? "warn" : TONES[goal]);
 }
 
 /** @param {Job} job */
 function cancelOrDelete(job) {
   const { id } = job;
+  if (!may("write", thing("jobs", id))) return false;
   if (!hasEnded(job)) {
     return action({
       label: "Cancel",
@@ -165,7 +206,11 @@ function cancelOrDelete(job) {
 
 /** @param {Status} status */
 function jobLink({ job }) {
-  return h("span", { class: job.progress?.parent ? "child" : undefined }, link("jobs", job.id));
+  let cell = link("jobs", job.id);
+  for (let parent = job.progress?.parent; parent; parent = mirror.jobs.get(parent)?.job.progress?.parent) {
+    cell = h("span", { class: "child" }, cell);
+  }
+  return cell;
 }
 
 /** @returns {View} */
@@ -177,11 +222,12 @@ export function jobsView() {
     title: "Submitted",
     none: "No jobs here. Submit one with “quorate job submit”.",
     key: ({ job }) => job.id,
-    text: ({ job }) => [job.id, phase(job), word(job.specification.type), trouble(job), ...job.specification.argv].join(" "),
+    text: ({ job }) => [job.id, phase(job), word(job.specification.type), project(job), trouble(job), ...job.specification.argv].join(" "),
     columns: [
       { title: "Job", kind: "text", cell: jobLink, order: ({ job }) => job.id },
       { title: "State", cell: ({ job }) => stateBadge(phase(job)), order: ({ job }) => phase(job) },
       { title: "Type", cell: ({ job }) => word(job.specification.type), order: ({ job }) => job.specification.type },
+      { title: "Project", optional: true, cell: ({ job }) => project(job), order: ({ job }) => project(job) },
       { title: "Tasks", cell: progress },
       {
         title: "Command",
@@ -206,12 +252,14 @@ export function jobsView() {
       // A job's record does not change with its tasks, so those on the page are read each time.
       await mirror.update(table.shown.filter(({ job }) => !mirror.live || !hasEnded(job)).map(({ job }) => job.id), signal);
       jobs = withChildrenBelow([...mirror.jobs.values()].sort((a, b) => Number(b.job.created_index) - Number(a.job.created_index)));
+      if (parameter("project")) jobs = jobs.filter(({ job }) => project(job) === parameter("project"));
       if (mirror.pending) refresh();
     },
-    head: () => heading("Jobs", search("Search id, command, reason")),
+    head: () => heading(parameter("project") ? `Jobs of project ${parameter("project")}` : "Jobs", search("Search id, command, reason")),
     body: () => [
       h("div", { class: "bar", role: "group", "aria-label": "State" }, ...["", ...STATES, ...RARE_STATES.filter(isOffered)].map(filter)),
       table.draw(inState(parameter("state")),
+        !may("read", area("jobs")) && badge("quiet", "only those that you may read"),
         mirror.pending && badge("busy", "still reading…"),
         !mirror.live && badge("warn", "new jobs may appear late")),
     ],
@@ -315,19 +363,20 @@ export function jobView(id) {
     columns: [
       { title: "Task", cell: (task) => String(task.number), order: (task) => task.number },
       { title: "State", cell: (task) => stateBadge(word(task.state)), order: (task) => task.state },
+      { title: "Version", kind: "number", optional: true, cell: (task) => task.version > 0 && String(task.version) },
       { title: "Since", cell: (task) => time(task.since_wall_ms) },
       {
         title: "Executor",
         cell(task) {
           const executor = task.executor === "0" ? task.last_executor : task.executor;
-          return executor !== "0" && link("executors", executor);
+          return executor !== "0" && linkToExecutor(executor);
         },
       },
-      { title: "Ports", kind: "text", cell: (task) => details.addresses(task) },
+      { title: "Ports", optional: true, cell: (task) => details.addresses(task) },
       { title: "Starts", kind: "number", cell: (task) => number(task.starts) },
       { title: "Failures", kind: "number", cell: (task) => number(task.failures_total), order: (task) => task.failures_total },
-      { title: "Why it waits", kind: "text", cell: (task) => task.waits },
-      { title: "Last end", kind: "text", cell: lastEnd },
+      { title: "Why it waits or stops", kind: "text", optional: true, cell: (task) => task.waits || task.stopping },
+      { title: "Last end", kind: "text", optional: true, cell: lastEnd },
       {
         title: "Output",
         kind: "actions",
@@ -342,7 +391,7 @@ export function jobView(id) {
   async function readTasks(from_task, limit) {
     status = await call("/v1/jobs/get", { id, tasks: true, from_task, limit });
     const reasons = new Map(status.waiting.flatMap(({ tasks, reason, next_ms }) =>
-      tasks.map((task) => [task, next_ms === "0" ? reason : `${reason}; next try in ${duration(Number(next_ms))}`])));
+      tasks.map((task) => [task, next_ms === "0" ? reason : `${reason}; next try in ${duration(Math.max(1000, Number(next_ms)))}`])));
     return status.tasks.map((task) => ({ ...task, waits: reasons.get(task.number) ?? "" }));
   }
 
@@ -358,7 +407,8 @@ export function jobView(id) {
       // Not awaited: an executor that does not answer must not hold up the rest.
       void output.update(tasks[chosen] ?? (await readTasks(chosen, 1))[0]);
     },
-    head: () => heading(`Job ${id}`, search("Search tasks"), ...(status ? controls(status.job) : []), status && cancelOrDelete(status.job)),
+    head: () => heading(`Job ${id}`, search("Search tasks and events"),
+      status && buttons([...controls(status.job, details.versions), cancelOrDelete(status.job)])),
     body() {
       const { job, counts } = status;
       return [
@@ -376,7 +426,7 @@ export function jobView(id) {
         details.children(),
         tasks.length > 0 && table.draw(tasks, extent.draw(tasks.length)),
         tasks.length > 0 && output.draw(),
-        details.events(),
+        details.events(tasks),
       ];
     },
   };

@@ -1,14 +1,18 @@
 // The subtasks of data migrations, and how far they are.
 
 import { PAGE_ITEMS, call } from "./api.js";
-import { badge, duration, gauge, heading, number, search, word } from "./dom.js";
+import { badge, buttons, duration, gauge, h, heading, lines, link, number, search, size, word } from "./dom.js";
+import { deleteSource, enableOrDisable, rebalance, relayActions, subtaskActions, transfer } from "./source-actions.js";
+import { relayTable, sourceFacts, sourceTable, unitState, workerTable } from "./sources.js";
 import { Extent, Table } from "./table.js";
 /** @import { Child, View } from "./dom.js" */
+/** @import { Bound, Source, Worker, WorkerStatus } from "./sources.js" */
+/** @import { Column } from "./table.js" */
 
 /**
  * @typedef {{stage: string, error: string, position: string}} Observed
- * @typedef {{source: string, task: string, observed?: Observed}} Subtask
- * @typedef {{source: {config: {name: string}}, bound?: {worker: string}, waiting: string, subtasks: Subtask[]}} Status
+ * @typedef {{source: string, task: string, mode: string, target: string, expected: string, load_worker: string, observed?: Observed}} Subtask
+ * @typedef {{source: Source, bound?: Bound, waiting: string, relays: Worker[], subtasks: Subtask[]}} Status
  * @typedef {Subtask & {status: Status}} Row
  */
 
@@ -16,6 +20,8 @@ import { Extent, Table } from "./table.js";
 const LOAD = /loaded (\d+) of (\d+) rows/;
 const LEFT = /(\d+) s left/;
 const LAG = /lag (\d+) s/;
+/** The position in a file, and during a load the size of its dump. */
+const BYTES = /^(\d+)(?: of (\d+))?$/;
 
 /** @param {Row} row */
 const position = (row) => row.observed?.position ?? "";
@@ -23,15 +29,21 @@ const position = (row) => row.observed?.position ?? "";
 /** In seconds; -1 if the subtask has none. @param {Row} row */
 const lag = (row) => Number(LAG.exec(position(row))?.[1] ?? -1);
 
-/** @param {Row} row @returns {Child} */
-function stage({ observed }) {
-  const name = word(observed?.stage ?? "STAGE_NEW");
-  if (observed?.error) return badge("bad", name);
-  return badge(name === "running" || name === "finished" ? "good" : "warn", name);
+/** @param {Row} row */
+const stage = ({ expected, observed, status }) => unitState(expected, observed, Boolean(status.bound));
+
+/** Why a subtask does not advance. @param {Row} row */
+function note(row) {
+  if (row.observed?.error) return row.observed.error;
+  if (row.status.source.disabled) return "its source is disabled";
+  return stage(row)[1] === "no worker" ? row.status.waiting : "";
 }
 
 /** @param {Row} row @returns {Child} */
 function progress(row) {
+  const [, done, dump] = (row.status.source.config.file && BYTES.exec(position(row))) ?? [];
+  if (done) return dump ? gauge(Number(done) / Math.max(1, Number(dump)), `${size(done)} of ${size(dump)}`) : `at byte ${number(done)}`;
+
   const load = LOAD.exec(position(row));
   if (!load) return position(row).replace(/, lag .*/, "");
 
@@ -41,28 +53,55 @@ function progress(row) {
   return gauge(Number(rows) / Math.max(1, Number(total)), `${number(rows)} of ${number(total)} rows${left}`);
 }
 
+/** @param {Status} status @returns {Row[]} */
+const rowsOf = (status) => status.subtasks.map((subtask) => ({ ...subtask, status }));
+
+/**
+ * @param {Column<Row>[]} more columns after the state
+ * @param {(row: Row) => boolean} mayHaveOthers whether an action can be meant for further sources of the task
+ * @returns {Table<Row>}
+ */
+const subtaskTable = (more, mayHaveOthers) => new Table({
+  title: "Subtasks",
+  none: "No migration tasks. Start one with “quorate task start”.",
+  pageRows: 15,
+  key: (row) => `${row.task}/${row.source}`,
+  text: (row) => `${row.task} ${row.source} ${row.status.bound?.worker ?? ""} ${stage(row)[1]} ${note(row)}`,
+  columns: [
+    { title: "Task", kind: "text", cell: (row) => row.task, order: (row) => row.task },
+    { title: "State", cell: (row) => badge(...stage(row)), order: (row) => stage(row)[1] },
+    ...more,
+    { title: "Progress", kind: "text", cell: (row) => lines([progress(row), note(row) && h("p", { class: "quiet" }, note(row))]) },
+    { title: "Lag", kind: "number", optional: true, cell: (row) => (lag(row) < 0 ? "" : `${number(lag(row))} s`), order: lag },
+    { title: "Action", kind: "actions", cell: (row) => buttons(subtaskActions(row, mayHaveOthers(row))) },
+  ],
+});
+
+/** @param {Extent} extent */
+const readWorkers = (extent) => extent.read(async (/** @type {WorkerStatus | undefined} */ last) => {
+  const reply = await call("/v1/sources/list-workers", { after: last?.worker.name, limit: PAGE_ITEMS });
+  return [reply.workers, reply.more];
+});
+
 /** @returns {View} */
 export function migrationView() {
   /** @type {Status[]} */
   let statuses = [];
+  /** @type {Row[]} */
+  let rows = [];
+  /** @type {WorkerStatus[]} */
+  let workers = [];
   const extent = new Extent();
+  const workerExtent = new Extent();
 
-  /** @type {Table<Row>} */
-  const table = new Table({
-    title: "Subtasks",
-    none: "No migration tasks. Start one with “quorate task start”.",
-    key: (row) => `${row.task}/${row.source}`,
-    text: (row) => `${row.task} ${row.source} ${row.status.bound?.worker ?? ""} ${word(row.observed?.stage ?? "")}`,
-    columns: [
-      { title: "Task", kind: "text", cell: (row) => row.task, order: (row) => row.task },
-      { title: "Source", kind: "text", cell: (row) => row.source, order: (row) => row.source },
-      { title: "Worker", kind: "text", cell: (row) => row.status.bound?.worker ?? "" },
-      { title: "Stage", cell: stage },
-      { title: "Progress", cell: progress },
-      { title: "Lag", kind: "number", cell: (row) => (lag(row) < 0 ? "" : `${number(lag(row))} s`), order: lag },
-      { title: "Note", kind: "text", cell: (row) => row.observed?.error || row.status.waiting },
-    ],
-  });
+  const tables = {
+    subtasks: subtaskTable([
+      { title: "Source", cell: (row) => link("migration", row.source), order: (row) => row.source },
+      { title: "Worker", cell: (row) => row.status.bound?.worker },
+    ], (row) => extent.more || rows.some((other) => other.task === row.task && other.source !== row.source)),
+    sources: sourceTable(() => workers),
+    workers: workerTable(),
+  };
 
   return {
     async load() {
@@ -70,11 +109,38 @@ export function migrationView() {
         const reply = await call("/v1/sources/list", { after: last?.source.config.name, limit: PAGE_ITEMS });
         return [reply.sources, reply.more];
       });
+      rows = statuses.flatMap(rowsOf).sort((a, b) => a.task.localeCompare(b.task));
+      workers = await readWorkers(workerExtent);
     },
     head: () => heading("Migration", search("Search task, source, worker")),
-    body() {
-      const rows = statuses.flatMap((status) => status.subtasks.map((subtask) => ({ ...subtask, status })));
-      return [table.draw(rows, extent.draw(statuses.length))];
+    body: () => [
+      tables.subtasks.draw(rows, extent.more && badge("quiet", `of the first ${number(statuses.length)} sources`)),
+      tables.sources.draw(statuses, extent.draw(statuses.length), statuses.length > 0 && rebalance()),
+      tables.workers.draw(workers, workerExtent.draw(workers.length)),
+    ],
+  };
+}
+
+/** @param {string} name @returns {View} */
+export function sourceView(name) {
+  /** @type {Status} */
+  let status;
+  /** @type {WorkerStatus[]} */
+  let workers = [];
+
+  const relays = relayTable(() => status.source);
+  const subtasks = subtaskTable([
+    { title: "Mode", cell: (row) => word(row.mode).replace("unspecified", "incremental") },
+    { title: "Target", kind: "text", optional: true, cell: (row) => row.target },
+  ], () => false);
+
+  return {
+    async load() {
+      [status] = (await call("/v1/sources/list", { name })).sources;
+      workers = await readWorkers(new Extent());
     },
+    head: () => heading(`Source ${name}`, search("Search tasks"),
+      status && buttons([transfer(status, workers), enableOrDisable(status), deleteSource(status)])),
+    body: () => [sourceFacts(status), subtasks.draw(rowsOf(status)), relays.draw(status.relays, buttons(relayActions(status)))],
   };
 }

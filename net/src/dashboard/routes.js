@@ -4,7 +4,7 @@ import { clusterView } from "./cluster.js";
 import { executorView, executorsView } from "./executors.js";
 import { jobView, jobsView } from "./jobs.js";
 import { keyView, keysView, leaseView, leasesView, watchesView } from "./keys.js";
-import { migrationView } from "./migration.js";
+import { migrationView, sourceView } from "./migration.js";
 import { under } from "./ranges.js";
 import { area, may, mayReadSome } from "./rights.js";
 import { segmentsView } from "./segments.js";
@@ -30,7 +30,7 @@ export const ROUTES = [
   { name: "keys", title: "Keys", list: keysView, item: keyView, needs: someOf("keys") },
   { name: "leases", title: "Leases", list: leasesView, item: leaseView, needs: someOf("keys") },
   { name: "watches", title: "Watches", list: watchesView, needs: someOf("keys") },
-  { name: "migration", title: "Migration", list: migrationView, needs: allOf("sources") },
+  { name: "migration", title: "Migration", list: migrationView, item: sourceView, needs: allOf("sources") },
 ];
 
 /** @param {Route} route */

@@ -1,13 +1,16 @@
 // The views, and the right that each needs.
 
 import { clusterView } from "./cluster.js";
+import { configurationView } from "./configuration.js";
 import { executorView, executorsView } from "./executors.js";
 import { jobView, jobsView } from "./jobs.js";
 import { keyView, keysView, leaseView, leasesView, watchesView } from "./keys.js";
 import { migrationView, sourceView } from "./migration.js";
+import { projectsView } from "./projects.js";
 import { under } from "./ranges.js";
 import { area, may, mayReadSome } from "./rights.js";
 import { segmentsView } from "./segments.js";
+import { usersView } from "./users.js";
 /** @import { View } from "./dom.js" */
 
 /**
@@ -31,6 +34,9 @@ export const ROUTES = [
   { name: "leases", title: "Leases", list: leasesView, item: leaseView, needs: someOf("keys") },
   { name: "watches", title: "Watches", list: watchesView, needs: someOf("keys") },
   { name: "migration", title: "Migration", list: migrationView, item: sourceView, needs: allOf("sources") },
+  { name: "projects", title: "Projects", list: projectsView, needs: someOf("projects") },
+  { name: "config", title: "Config", list: configurationView, needs: allOf("configuration") },
+  { name: "users", title: "Users", list: usersView },
 ];
 
 /** @param {Route} route */

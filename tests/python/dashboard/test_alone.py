@@ -18,6 +18,10 @@ def test_empty_and_missing_things_have_words(tab: Tab, cluster: Backend) -> None
         "keys": "No keys",
         "leases": "No leases",
         "migration": "No migration tasks",
+        "migration/none": "Not found",
+        "projects": "No projects",
+        "config": "No settings",
+        "users": "No users",
         "jobs/none": "Not found",
         "keys/%": "No such page",
         "keys/bm9uZQ==": "There is no such key",
@@ -93,11 +97,8 @@ def test_login_and_rights(tab: Tab, cluster: Backend) -> None:
     tab.shot("login")
     log_in(reader, "open sesame")
     expect(tab.page.get_by_role("banner")).to_contain_text(reader)
-    tab.click("Cancel")
-    tab.click("Yes, cancel")
-    expect(tab.dialog).to_contain_text("Not allowed")
-    tab.shot("refused")
-    tab.click("Close")
+    tab.shows("guarded")
+    expect(tab.rows("Submitted").get_by_role("button")).to_have_count(0)
     tab.go("keys")
     tab.shows("Not allowed")
     tab.go("jobs")
@@ -209,4 +210,4 @@ def test_applied_jobs_show_their_true_state_and_can_be_operated(tab: Tab, cluste
 
     tab.go("jobs")
     expect(tab.rows("Submitted")).to_contain_text(["nightly", "nightly.run-", ".export", ".report", "paused"])
-    tab.shot("applied-jobs")
+    tab.fits("applied-jobs")

@@ -32,7 +32,8 @@ pub(super) const DASHBOARD: &[(&str, &str, &str)] = files! {
     "text/css; charset=utf-8": "style.css";
     "image/svg+xml": "icon.svg";
     "text/javascript; charset=utf-8": "main.js" "api.js" "dom.js" "table.js" "cluster.js" "executors.js" "jobs.js" "segments.js" "keys.js"
-        "migration.js" "applied.js" "extension.js" "routes.js" "rights.js" "ranges.js" "sources.js" "source-actions.js" "amounts.js" "participants.js";
+        "migration.js" "applied.js" "extension.js" "routes.js" "rights.js" "ranges.js" "users.js" "sources.js" "source-actions.js"
+        "projects.js" "amounts.js" "configuration.js" "participants.js";
 };
 
 pub(crate) fn page(code: StatusCode, kind: &'static str, text: impl Into<Bytes>) -> Response<Body> {

@@ -1,0 +1,83 @@
+// Projects with their quotas and what they use, and the registered types of jobs.
+
+import { amountsText, quantity } from "./amounts.js";
+import { call } from "./api.js";
+import { action, code, gauge, h, heading, lines, search } from "./dom.js";
+import { area, isUnlimited, mayReadSome } from "./rights.js";
+import { Table } from "./table.js";
+/** @import { Amount } from "./amounts.js" */
+/** @import { View } from "./dom.js" */
+
+/**
+ * @typedef {{project: {name: string, priority: number, quota: Amount[]}, used: Amount[]}} Status
+ * @typedef {{name: string, argv: string[]}} JobType
+ */
+
+/** @param {Status} status */
+function quotas({ project, used }) {
+  return project.quota.map((most) => {
+    const taken = used.find(({ name }) => name === most.name) ?? { ...most, amount: "0" };
+    const share = most.amount === "0" ? 1 : Number(taken.amount) / Number(most.amount);
+    return gauge(share, `${most.name} ${quantity(taken)} of ${quantity(most)}`, share >= 1 ? "warn" : "busy");
+  });
+}
+
+/** @param {Status} status */
+const usedWithoutQuota = ({ project, used }) => used.filter(({ name }) => project.quota.every((most) => most.name !== name));
+
+/** @param {Status} status */
+const linkToJobs = ({ project: { name } }) =>
+  (mayReadSome(area("jobs")) ? h("a", { href: `#/jobs?project=${encodeURIComponent(name)}` }, name) : name);
+
+/** A project that uses anything has jobs, and so cannot be deleted. @param {Status} status */
+const deleteProject = ({ project: { name }, used }) => isUnlimited && used.length === 0 && action({
+  label: "Delete",
+  question: `Delete project ${name}?`,
+  effect: "No job can name it any more. All its jobs must have ended.",
+  destroys: true,
+  async run() {
+    await call("/v1/job-control/change-registry", { delete_project: name });
+    return `Project ${name} is deleted.`;
+  },
+});
+
+/** @returns {View} */
+export function projectsView() {
+  /** @type {{projects: Status[], types: JobType[]}} */
+  let registry;
+
+  /** @type {Table<Status>} */
+  const projects = new Table({
+    title: "Projects",
+    none: "No projects. Make one with “quorate project set”.",
+    key: ({ project }) => project.name,
+    text: ({ project }) => project.name,
+    columns: [
+      { title: "Project", kind: "text", cell: linkToJobs, order: ({ project }) => project.name },
+      { title: "Priority", kind: "number", cell: ({ project }) => String(project.priority), order: ({ project }) => project.priority },
+      { title: "Use of its quota", kind: "text", cell: (status) => lines(quotas(status)) || "no quota" },
+      { title: "Other use", kind: "text", cell: (status) => amountsText(usedWithoutQuota(status)) },
+      { title: "Action", kind: "actions", cell: deleteProject },
+    ],
+  });
+
+  /** @type {Table<JobType>} */
+  const types = new Table({
+    title: "Job types",
+    none: "No job types.",
+    key: (type) => type.name,
+    text: (type) => [type.name, ...type.argv].join(" "),
+    columns: [
+      { title: "Type", kind: "text", cell: (type) => type.name },
+      { title: "Program", kind: "text", cell: (type) => code(type.argv.join(" ")) },
+    ],
+  });
+
+  return {
+    async load() {
+      registry = await call("/v1/job-control/get-registry");
+    },
+    head: () => heading("Projects", search("Search projects")),
+    body: () => [projects.draw(registry.projects), registry.types.length > 0 && types.draw(registry.types)],
+  };
+}

@@ -1,0 +1,87 @@
+"""What the views say of applied jobs and their projects, compared with the command line where that says the same."""
+
+import json
+
+from backend import Backend
+from commands import MARKUP, apply, quorate
+from playwright.sync_api import Route, expect
+from tab import Tab
+
+CONTROL = "/v1/job-control/control"
+
+
+def serve(cluster: Backend, job: str, script: str, *lines: str) -> None:
+    apply(cluster, job, 'type = "service"', f'command = ["sh", "-c", "{script}"]', *lines)
+
+
+def test_a_project_shows_its_quota_its_use_and_its_jobs(tab: Tab, cluster: Backend) -> None:
+    cluster.start_executor("one", "zone=a")
+    quorate(cluster, "project set shop --quota slots=2,memory=1GiB --priority 10")
+    quorate(cluster, "project set idle")
+    quorate(cluster, f"job-type register squares -- echo '{MARKUP}'")
+    serve(cluster, "web", "sleep 600", "tasks = 3", 'project = "shop"', 'resources = { cpu = 0.25, memory = "64MiB" }')
+    cluster.submit("other", "true")
+
+    tab.go("projects")
+    tab.shows("slots 2 of 2", "memory 128 MiB of 1 GiB", "cpu 0.5", "no quota", MARKUP)
+    tab.fits("projects")
+    tab.act(tab.main, "Delete", "/v1/job-control/change-registry")
+    assert "idle" not in quorate(cluster, "project list")
+
+    tab.page.get_by_role("link", name="shop").click()
+    expect(tab.rows("Submitted").get_by_role("link")).to_have_text(["web"])
+    tab.page.get_by_role("link", name="web").click()
+    tab.shows("cpu 0.25, memory 64 MiB", "2 online")
+    expect(tab.rows("Tasks", "pending")).to_contain_text("quota")
+    tab.fits("over-quota")
+
+    tab.rows("Tasks").get_by_role("link").first.click()
+    tab.shows("no: tasks run as the executor's user", "Resources")
+    tab.fits("executor")
+
+
+def test_a_halted_change_goes_back_to_a_chosen_version(tab: Tab, cluster: Backend) -> None:
+    cluster.start_executor("one", "zone=a")
+    policy = ["tasks = 2", 'ports = ["http"]', 'update = { healthy_for = "1s", on_failure = "halt" }']
+    for version in [1, 2]:
+        serve(cluster, "web", f"echo version {version}; sleep 600", *policy)
+        tab.go("jobs/web")
+        expect(tab.rows("Tasks", "online").locator("[data-title=Version]")).to_have_text([str(version)] * 2)
+        expect(tab.main.locator(".facts .badge")).to_have_text("running")
+
+    serve(cluster, "web", "echo cannot read web.conf; exit 3", *policy)
+    tab.shows("halted", "version 3 has failed", "next try in")
+    assert "halted" in quorate(cluster, "job list")
+    tab.fits("halted")
+
+    tab.choose(tab.main, "Roll back", "1")
+    expect(tab.rows("Tasks", "online").locator("[data-title=Version]")).to_have_text(["1", "1"])
+
+
+def test_a_restart_has_its_progress_and_all_events(tab: Tab, cluster: Backend) -> None:
+    cluster.start_executor("one", "zone=a")
+    serve(cluster, "web", "sleep 600", 'update = { healthy_for = "10m" }')
+
+    tab.go("jobs/web")
+    tab.shows("1 online")
+    tab.act(tab.main, "Restart", CONTROL)
+    tab.shows("0 of 1 replaced and proven healthy")
+    expect(tab.rows("Events").get_by_text("online", exact=True)).to_have_count(2)
+
+    events = json.loads(quorate(cluster, "--output json job events web"))["events"]
+    expect(tab.rows("Events").locator("[data-title=Event]")).to_have_text([it["text"] for it in reversed(events)])
+
+
+def test_a_schedule_has_its_time_limit_and_may_have_no_next_run(tab: Tab, cluster: Backend) -> None:
+    def without_next_run(route: Route) -> None:
+        status = cluster.call("/v1/jobs/get", id="report")
+        status["job"]["progress"]["cursor"]["next_wall_ms"] = str(2**64 - 1)
+        route.fulfill(json=status)
+
+    apply(cluster, "report", 'command = ["true"]', 'time_limit = "150m"', 'schedule = { cron = "@yearly" }')
+    tab.page.route("**/v1/jobs/get", without_next_run)
+
+    tab.go("jobs/report")
+    tab.shows("150 min", "never")
+    tab.click("Pause")
+    expect(tab.dialog).to_contain_text("A run that has begun goes on")

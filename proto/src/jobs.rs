@@ -50,6 +50,27 @@ impl pb::JobState {
     }
 }
 
+impl pb::TaskCounts {
+    /// The tasks in all states together.
+    #[must_use]
+    pub const fn total(&self) -> u32 {
+        self.pending + self.assigned + self.online + self.finished + self.failed + self.canceled
+    }
+}
+
+impl pb::JobStatus {
+    /// How many tasks the job itself is to have.
+    #[must_use]
+    pub fn size(&self) -> u32 {
+        let specification = or_default!(Job, self.job.as_ref()).specification();
+        if specification.is_system() {
+            self.counts.unwrap_or_default().total()
+        } else {
+            specification.own_tasks()
+        }
+    }
+}
+
 impl pb::JobProgress {
     /// The change from one version to another that is under way.
     #[must_use]
@@ -71,11 +92,21 @@ impl pb::JobSpecification {
         or_default!(JobOptions, self.options.as_deref())
     }
 
-    /// How many tasks the job itself has: a schedule and a job of steps have none.
+    /// Whether this is a service with a task on each executor that matches.
+    #[must_use]
+    pub fn is_system(&self) -> bool {
+        self.options().extension().system
+    }
+
+    /// How many tasks the specification gives the job itself: none to a schedule, a job of steps or a system job.
     #[must_use]
     pub fn own_tasks(&self) -> u32 {
         let options = self.options();
-        if options.schedule.is_none() && options.steps.is_empty() { self.tasks } else { 0 }
+        if options.schedule.is_none() && options.steps.is_empty() && !self.is_system() {
+            self.tasks
+        } else {
+            0
+        }
     }
 }
 

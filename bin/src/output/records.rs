@@ -84,7 +84,17 @@ pub(crate) fn hex(id: u64) -> String {
 
 /// The name of a job's type, whether built in or registered.
 pub(crate) fn type_of(specification: &pb::JobSpecification) -> &str {
-    specification.options().engine.as_ref().map_or(job_type(specification.r#type), |engine| &engine.r#type)
+    match &specification.options().engine {
+        Some(engine) => &engine.r#type,
+        None if specification.is_system() => "system",
+        None => job_type(specification.r#type),
+    }
+}
+
+/// What a job runs: its image, if it has one, and its command.
+pub(crate) fn program(specification: &pb::JobSpecification) -> String {
+    let image = specification.options().extension().container.map(|container| container.image);
+    Vec::from_iter(image.iter().chain(&specification.argv).map(String::as_str)).join(" ")
 }
 
 /// The state of a job for people, who also want to know what holds it up.
@@ -138,13 +148,16 @@ pub(crate) fn job(status: &pb::JobStatus) -> Value {
         "message": job.message,
         "argv": specification.argv,
         "environment": pairs(&specification.environment),
-        "tasks": specification.tasks.max(1),
+        "tasks": if specification.is_system() { status.size() } else { specification.tasks.max(1) },
         "slots_per_task": specification.slots_per_task.max(1),
         "created_wall_ms": job.created_wall_ms,
         "ended_wall_ms": job.ended_wall_ms,
         "counts": counts(&status.counts.unwrap_or_default()),
     });
 
+    if let Some(container) = specification.options().extension().container {
+        value["image"] = container.image.into();
+    }
     if let Some(progress) = &job.progress {
         value["progress"] = json!({
             "version": progress.version,
@@ -157,7 +170,9 @@ pub(crate) fn job(status: &pb::JobStatus) -> Value {
         });
     }
 
-    if let (false, Some(fields)) = (status.tasks.is_empty(), value.as_object_mut()) {
+    if let (false, Some(fields)) =
+        (status.tasks.is_empty() && status.waiting.is_empty(), value.as_object_mut())
+    {
         fields.insert("task_list".to_owned(), status.tasks.iter().map(task).collect());
         fields.insert("more_tasks".to_owned(), json!(status.more_tasks));
         fields.insert("waiting".to_owned(), status.waiting.iter().map(waiting).collect());

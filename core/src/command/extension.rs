@@ -23,6 +23,9 @@ pub(super) fn take(job: &pb::JobSpecification, options: &mut pb::JobOptions) -> 
     options.set_extension(&pb::JobExtension::default());
 
     fits_type(job, &extension)?;
+    if extension.system {
+        fits_system_job(job, options)?;
+    }
     ports(&mut extension.ports, options)?;
     port_variables(job, &extension)?;
     health_port(&extension, options)?;
@@ -48,6 +51,7 @@ pub(super) fn take(job: &pb::JobSpecification, options: &mut pb::JobOptions) -> 
 
 fn fits_type(job: &pb::JobSpecification, extension: &pb::JobExtension) -> Checked<()> {
     let fields = [
+        ("system", extension.system, JobType::Service),
         ("publish", !extension.publish.is_empty(), JobType::Service),
         ("stop_delay", extension.stop_delay_ms != 0, JobType::Service),
         ("secrets: restart", !extension.restart_on.is_empty(), JobType::Service),
@@ -58,6 +62,25 @@ fn fits_type(job: &pb::JobSpecification, extension: &pb::JobExtension) -> Checke
     fields.into_iter().try_for_each(|(field, is_set, only)| {
         let kind = if only == JobType::Service { "a service" } else { "a batch job" };
         require(!is_set || job.r#type() == only, &format!("{field} is set: only {kind} can have that"))
+    })
+}
+
+fn fits_system_job(job: &pb::JobSpecification, options: &pb::JobOptions) -> Checked<()> {
+    let everywhere = "it has one task on each executor that `placement.required` allows";
+    let conflicts = [
+        ("tasks", job.tasks != 1, everywhere),
+        ("placement.preferred", !options.placement().preferred.is_empty(), everywhere),
+        ("placement.spread", !options.placement().spread.is_empty(), everywhere),
+        ("first_port", options.first_port != 0, "give it `ports`"),
+        (
+            "retry.max_failures",
+            job.retry.is_some_and(|it| it.max_failures != 0),
+            "one bad machine would end it on all",
+        ),
+    ];
+
+    conflicts.into_iter().try_for_each(|(field, is_set, why)| {
+        require(!is_set, &format!("{field} is set for a system job: {why}"))
     })
 }
 

@@ -67,17 +67,13 @@ impl Dispatch {
 
     /// A job has changed: if it is being canceled, its executors are asked to stop it.
     pub(crate) fn job_changed(&mut self, state: &State, id: &JobId) {
-        let Some(job) = state.job(id).filter(|job| job.state() == pb::JobState::Canceling) else { return };
+        if state.job(id).is_none_or(|job| job.state() != pb::JobState::Canceling) {
+            return;
+        }
 
-        let tasks = job.specification.as_ref().map_or(0, |specification| specification.tasks);
         let room = limits::CALLS_INFLIGHT.saturating_sub(self.wanted.len());
-        let keys = (0..tasks).map(|number| TaskKey { job: id.clone(), number });
-        for key in keys.take(room) {
-            if let Some(task) = state.task(&key)
-                && matches!(task.state(), pb::TaskState::Assigned | pb::TaskState::Online)
-            {
-                self.queue_call(Step::Stop, &key, task);
-            }
+        for (key, task) in state.tasks(id).take(room).filter(|(_, task)| task.executor != 0) {
+            self.queue_call(Step::Stop, key, task);
         }
     }
 

@@ -198,8 +198,9 @@ async fn restart(cluster: &Client, job: Watched, format: Format) -> Result<(), F
 
 /// Waits until an attempt that was placed after the status `before` has failed. A restart would wait for it without end.
 async fn failure_since(cluster: &Client, id: &str, before: &pb::JobStatus) -> Failure {
-    let has_failed = |(task, old): &(&pb::Task, &pb::Task)| {
-        task.epoch > old.epoch && task.failures_total > old.failures_total
+    let has_failed = |task: &&pb::Task| {
+        let old = before.tasks.binary_search_by_key(&task.number, |it| it.number).map(|at| &before.tasks[at]);
+        old.is_ok_and(|old| task.epoch > old.epoch && task.failures_total > old.failures_total)
     };
 
     loop {
@@ -209,7 +210,7 @@ async fn failure_since(cluster: &Client, id: &str, before: &pb::JobStatus) -> Fa
             Err(failure) => return failure,
         };
 
-        if let Some((task, _)) = status.tasks.iter().zip(&before.tasks).find(has_failed) {
+        if let Some(task) = status.tasks.iter().find(has_failed) {
             let why = format!(
                 "task {} of job {id} has failed; the restart goes on when it is healthy",
                 task.number
@@ -433,9 +434,7 @@ async fn follow(
             ("created" | "running", _) if let Some(failed) = trial.filter(|it| !it.failure.is_empty()) => {
                 harmless(&failed.failure)
             }
-            ("running", now)
-                if now == version && trial.is_none() && counts.online == job.specification().tasks =>
-            {
+            ("running", now) if now == version && trial.is_none() && counts.online == status.size() => {
                 return super::report(&status, format);
             }
             ("created" | "running", now) if now != version && counts.assigned == 0 => {

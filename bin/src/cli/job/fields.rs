@@ -46,7 +46,7 @@ impl Fields {
 
         all.add("type", records::type_of(job));
         all.add("command", list(&job.argv));
-        all.add("tasks", job.tasks);
+        all.add("tasks", if job.is_system() { 0 } else { job.tasks });
         all.add("slots", job.slots_per_task);
         all.add("directory", &job.working_directory);
         all.add("stop_timeout", time(job.stop_timeout_ms));

@@ -155,18 +155,20 @@ fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
 fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
     let kind = job.get("type").text();
     let config = job.get("config");
-    let built_in = one_of(
-        &kind,
-        "type",
-        &[("", JobType::Batch), ("batch", JobType::Batch), ("service", JobType::Service)],
-    )
-    .ok();
     let argv = command(&job.get("command"));
+    let mut extension = extension(job);
+
+    // Without anything to run, `system` may be a type that was registered under this name.
+    let has_program = !argv.is_empty() || extension.container.is_some();
+    extension.system = has_program && kind.trim().eq_ignore_ascii_case("system");
+    let types = [("", JobType::Batch), ("batch", JobType::Batch), ("service", JobType::Service)];
+    let built_in = one_of(&kind, "type", &types).ok().or(extension.system.then_some(JobType::Service));
 
     match built_in {
         Some(_) => config.parsed(|_| Err("only a registered type reads that".to_owned())),
-        None if !argv.is_empty() => {
-            job.get("type").fail(&format!("`{kind}` is wrong: with a command it must be batch or service"));
+        None if has_program => {
+            job.get("type")
+                .fail(&format!("`{kind}` is wrong: with a command it must be batch, service or system"));
         }
         None => {}
     }
@@ -178,7 +180,6 @@ fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
     });
 
     let mut options = pb::JobOptions { engine, ..options(job, path) };
-    let mut extension = extension(job);
     options.secrets = secrets(&job.get("secrets"), &mut extension);
     options.health = health(&job.get("health"), &mut extension);
     options.set_extension(&extension);
@@ -186,7 +187,7 @@ fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
     pb::JobSpecification {
         r#type: built_in.unwrap_or(JobType::Batch).into(),
         argv,
-        tasks: tasks(&job.get("tasks")),
+        tasks: tasks(&job.get("tasks"), extension.system),
         slots_per_task: job.get("slots").count(EXECUTOR_SLOTS),
         environment: job
             .get("environment")
@@ -343,8 +344,9 @@ fn health(field: &Field<'_>, extension: &mut pb::JobExtension) -> Option<pb::Hea
     })
 }
 
-fn tasks(field: &Field<'_>) -> u32 {
+fn tasks(field: &Field<'_>, is_system: bool) -> u32 {
     field.parsed(|text| match text.trim() {
+        _ if is_system => Err("a system job has one task on each executor that matches".to_owned()),
         "0" => {
             Err("a job has at least one task; `quorate job pause` stops them all, and keeps the job"
                 .to_owned())

@@ -22,7 +22,7 @@ const READS: usize = 16;
 pub(crate) struct LogsArgs {
     /// Id of the job
     id: String,
-    /// Number of the task [default: 0; all for a job with runs, steps or workers]
+    /// Number of the task [default: 0; all for a system job, or one with runs, steps or workers]
     #[arg(long, value_name = "NUMBER")]
     task: Option<u32>,
     /// All tasks, each line with the number of its task
@@ -70,12 +70,14 @@ impl LogsArgs {
             stale: false,
         };
         let status = cluster.call(one.clone()).await?;
-        self.all |=
-            self.task.is_none() && self.epoch == 0 && status.job.is_some_and(|job| job.options().is_parent());
+        self.all |= self.task.is_none()
+            && self.epoch == 0
+            && status.job.is_some_and(|job| job.options().is_parent() || job.specification().is_system());
 
         let is_plain = !(self.attempts || self.follow || self.tail.is_some());
-        if !self.all && (is_plain || status.tasks.first().is_none_or(|task| task.epoch == 0 && !self.follow))
-        {
+        let has_no_output =
+            |task: &pb::Task| task.number != one.from_task || (task.epoch == 0 && !self.follow);
+        if !self.all && (is_plain || status.tasks.first().is_none_or(has_no_output)) {
             return self.whole(cluster).await;
         }
 
@@ -85,7 +87,9 @@ impl LogsArgs {
             let jobs = if self.all {
                 show::family(cluster, &self.id).await?
             } else {
-                vec![cluster.call(one.clone()).await?]
+                let mut status = cluster.call(one.clone()).await?;
+                status.tasks.retain(|task| task.number == one.from_task);
+                vec![status]
             };
             sources = self.sources(&jobs, sources, std::mem::take(&mut is_first));
 

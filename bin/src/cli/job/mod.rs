@@ -176,7 +176,7 @@ pub(super) struct ListArgs {
     /// Only jobs in this state
     #[arg(long, value_enum)]
     state: Option<State>,
-    /// Only jobs of this type
+    /// Only jobs of this type; system jobs count as services
     #[arg(long = "type", value_enum)]
     job_type: Option<Type>,
     /// At most so many; without it, all
@@ -414,6 +414,7 @@ impl ListArgs {
         ]);
         let mut notes = Vec::new();
         for status in jobs {
+            let size = status.size();
             let job = status.job.unwrap_or_default();
             let missed = job.missed_run().filter(|_| records::phase(&job) == "failing");
             notes.extend(missed.map(|why| format!("{}: {why}", job.id)));
@@ -424,7 +425,7 @@ impl ListArgs {
                 job.id.clone(),
                 records::type_of(specification).to_owned(),
                 records::phase(&job).to_owned(),
-                specification.own_tasks().to_string(),
+                size.to_string(),
                 counts.pending.to_string(),
                 (counts.assigned + counts.online).to_string(),
                 counts.finished.to_string(),
@@ -432,7 +433,7 @@ impl ListArgs {
                 time::ago(job.created_wall_ms),
                 records::next_run(&job)
                     .map_or_else(|| "-".to_owned(), |next| time::length(next.saturating_sub(time::now()))),
-                output::short(&specification.argv.join(" "), 40),
+                output::short(&records::program(specification), 40),
             ]);
         }
 

@@ -110,8 +110,9 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
     report(&status, format)?;
     facts(&job, &more.versions).iter().try_for_each(|fact| output::line(&harmless(fact)))?;
     if !status.tasks.is_empty() {
-        tasks(status)?;
+        tasks(&status.tasks)?;
     }
+    merged(status.waiting).iter().try_for_each(|waiting| output::line(&why(waiting)))?;
 
     if !endpoints.is_empty() {
         addresses(&endpoints)?;
@@ -131,7 +132,7 @@ async fn endpoints(cluster: &Client, job: &pb::Job) -> Result<Vec<pb::Endpoint>,
     while has_named_ports || job.options().first_port != 0 {
         let page = match cluster.call(request.clone()).await {
             // Below feature level 9, a cluster does not know the ports that follow from `first_port`.
-            Err(ClientError::Refused { .. }) if !has_named_ports => break,
+            Err(ClientError::Refused { code: pb::RefusalCode::Invalid, .. }) if !has_named_ports => break,
             page => page?,
         };
 
@@ -184,11 +185,11 @@ fn facts(job: &pb::Job, versions: &[u32]) -> Vec<String> {
     all.into_iter().flatten().collect()
 }
 
-fn tasks(status: pb::JobStatus) -> Result<(), Failure> {
+fn tasks(tasks: &[pb::Task]) -> Result<(), Failure> {
     let mut table = Table::new([
         "TASK", "STATE", "SINCE", "EPOCH", "EXECUTOR", "STARTS", "FAILURES", "MOVES", "LAST END", "MESSAGE",
     ]);
-    for task in status.tasks {
+    for task in tasks {
         let executor = [task.executor, task.last_executor].into_iter().find(|id| *id != 0);
         let end = records::attempt_end(task.last_end);
         let end = if end.is_empty() { "-".to_owned() } else { format!("{end} {}", task.last_code) };
@@ -206,8 +207,7 @@ fn tasks(status: pb::JobStatus) -> Result<(), Failure> {
         ]);
     }
 
-    table.print()?;
-    merged(status.waiting).iter().try_for_each(|waiting| output::line(&why(waiting)))
+    table.print()
 }
 
 /// Merges the groups of waiting tasks that have the same reason but came on different pages.

@@ -49,6 +49,8 @@ pub const PLACEMENT_CHOICES: usize = 4;
 pub const PREFERENCE_SCAN: usize = 256;
 /// Executors that are looked at to say why a task waits.
 pub const EXPLAINED_EXECUTORS: usize = 10_000;
+/// System jobs that have not ended: each looks at every executor that comes or goes.
+pub const SYSTEM_JOBS: usize = 100;
 /// Projects.
 pub const PROJECTS: usize = 1_000;
 /// Registered job types.

@@ -80,7 +80,7 @@ fn check_executor(tables: &Tables, view: &View<'_>, id: ExecutorId) -> Result<()
 fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
     let counts = tables.jobs.counts(id);
     let open = counts.pending + counts.assigned + counts.online;
-    let all = open + counts.finished + counts.failed + counts.canceled;
+    let all = counts.total();
     let is_open = tables.jobs.job(id).is_some_and(|job| !is_terminal(job.state()));
     let is_changing = tables.jobs.job(id).is_some_and(|job| job.progress().change().is_some());
     if (tables.relations.deadlines.contains_key(id) && !is_open)
@@ -104,7 +104,7 @@ fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
     }
 
     let is_idle = open == 0 && tables.relations.open_children(id).next().is_none();
-    let may_idle = job.options().schedule.is_some();
+    let may_idle = job.options().schedule.is_some() || tables.jobs.is_system(id);
     let contradicts_state = if is_terminal(job.state()) { !is_idle } else { is_idle && !may_idle };
     if contradicts_state {
         return Err(format!("job {id} is {:?}, and {open} tasks of it are open", job.state()));

@@ -227,10 +227,12 @@ impl Tables {
         let key = TaskKey { job: id, number: asked.number };
         let tasks = job.specification().own_tasks();
         let none = || {
-            not_found(format!(
-                "job {} has no task {}: its {tasks} tasks are numbered from 0",
-                key.job, key.number
-            ))
+            let numbering = if job.specification().is_system() {
+                "the number of each task is the id of its executor".to_owned()
+            } else {
+                format!("its {tasks} tasks are numbered from 0")
+            };
+            not_found(format!("job {} has no task {}: {numbering}", key.job, key.number))
         };
         let task = self.jobs.task(&key).ok_or_else(none)?;
 

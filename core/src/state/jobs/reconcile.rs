@@ -1,7 +1,7 @@
 //! Draws the consequences of an entry: brings applied jobs closer to what was asked for, and places tasks.
 
 use super::{
-    controller::{dependencies, rollout, runs, time_limits},
+    controller::{dependencies, rollout, runs, system, time_limits},
     engine,
     fleet::{aside, moving},
     lifecycle::{job, ports, progress::edit, reservations, resources},
@@ -38,6 +38,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
 /// Reconciles the applied jobs that this entry has changed or whose wake time has come, and the jobs that those affect.
 pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
     resources::lose_with_executors(txn);
+    system::follow_executors(txn);
 
     let tables = txn.tables();
     let changed = txn.touched().iter().filter_map(|key| match key {
@@ -61,6 +62,7 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
             let wake_ms = if is_done { advance(txn, &id) } else { txn.time.next().0 };
             edit(txn, &id, None, |progress| progress.wake_ms = wake_ms);
             rollout::delete_surplus(txn, &id);
+            system::delete_unwanted(txn, &id);
             engine::follow(txn, &id);
         }
 
@@ -78,8 +80,10 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
 
     // A drain waits for the time at which the tasks have settled, and cluster time passes only with entries.
     let tables = txn.tables();
+    let is_system = tables.jobs.is_system(id);
     let is_fully_online = |job: &pb::Job| {
         job.specification().r#type() == JobType::Service
+            && !is_system
             && tables.jobs.counts(id).online >= job.specification().tasks
     };
     let settles_ms = if txn.level() >= SAFEGUARDS_LEVEL && tables.jobs.job(id).is_some_and(is_fully_online) {
@@ -88,10 +92,11 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
         0
     };
 
-    // Placement wakes only for a job's first waiting task, which may wait for its port while a later one could start.
+    // Placement wakes only for a job's first waiting task, which may wait for its port or executor while a later one could start.
     let has_own_ports =
         txn.level() >= EXTENDED_LEVEL && tables.jobs.job(id).is_some_and(|it| it.options().first_port != 0);
-    let next_task = has_own_ports.then(|| tables.scheduler.queue.next_of(id, txn.time)).flatten();
+    let next_task =
+        (has_own_ports || is_system).then(|| tables.scheduler.queue.next_of(id, txn.time)).flatten();
 
     let wakes = [
         Some(rollout_ms).filter(|ms| *ms != 0),

@@ -3,9 +3,9 @@
 use crate::{
     mark::{self, CoverageMark},
     refuse::not_found,
-    types::ExecutorId,
+    types::{ExecutorId, JobId, TaskKey},
 };
-use pb::{AttemptEnd, JobState, TaskState};
+use pb::{AttemptEnd, ExecutorDrain, JobState, TaskState};
 use quorate_proto::v1 as pb;
 
 /// The `not_before_ms` of a task that waits for its job's id to be free.
@@ -39,6 +39,21 @@ pub(crate) fn may_run(job: &pb::Job) -> bool {
 /// Whether no new tasks are placed on an executor.
 pub(crate) fn is_closed(executor: &pb::Executor) -> bool {
     executor.removing || executor.drain != 0 || executor.aside_until_ms != 0
+}
+
+/// Whether an executor's drain moves its tasks away.
+pub(crate) fn is_emptied(executor: &pb::Executor) -> bool {
+    matches!(executor.drain(), ExecutorDrain::Moving | ExecutorDrain::Leaving)
+}
+
+/// The task of a system job that belongs to an executor.
+pub(crate) fn system_task(job: &JobId, executor: ExecutorId) -> Option<TaskKey> {
+    Some(TaskKey { job: job.clone(), number: executor.0.try_into().ok()? })
+}
+
+/// The executor to which a task of a system job belongs.
+pub(crate) fn own_executor(task: &TaskKey) -> ExecutorId {
+    ExecutorId(task.number.into())
 }
 
 /// The executor that has just given a task back unasked. It gets the task again only if no other executor can take it.

@@ -7,6 +7,7 @@ use super::{
     tables::Tables,
 };
 use crate::{
+    limits::JOB_TASKS,
     state::shared::View,
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
@@ -37,6 +38,7 @@ pub(crate) fn explain(
             }
             UNTIL_ID_IS_FREE => (earlier_job(tables, id), 0),
             due if due > time.0 => (why_delayed(task), due - time.0),
+            _ if tables.jobs.is_system(id) => why_not_placed(tables, &key, time),
             _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
         };
 
@@ -46,7 +48,26 @@ pub(crate) fn explain(
             None => all.push(pb::WaitingTasks { tasks: vec![task.number], reason, next_ms, since_wall_ms }),
         }
     }
+
+    let uncovered = why_uncovered(tables, id);
+    all.extend(uncovered.map(|reason| pb::WaitingTasks {
+        reason,
+        since_wall_ms: created,
+        ..Default::default()
+    }));
     all
+}
+
+/// Why a system job has no task at all, or gets none for further executors.
+fn why_uncovered(tables: &Tables, id: &JobId) -> Option<String> {
+    let demand = tables.jobs.demand(id).filter(|_| tables.relations.system_jobs.contains(id))?;
+
+    match tables.jobs.counts(id).total() {
+        // No executor has the id 0, so all are looked at.
+        0 => Some(explain::why_not(tables, demand, &TaskKey { job: id.clone(), number: 0 })),
+        JOB_TASKS.. => Some(format!("further executors get none: a job has at most {JOB_TASKS} tasks")),
+        _ => None,
+    }
 }
 
 /// Why a task waits for its job's id to be free.

@@ -18,7 +18,7 @@ fn port(name: &str, number: u32) -> pb::Port {
     pb::Port { name: name.into(), number }
 }
 
-fn extended(mut job: pb::JobSpecification, extension: &pb::JobExtension) -> pb::JobSpecification {
+pub(super) fn extended(mut job: pb::JobSpecification, extension: &pb::JobExtension) -> pb::JobSpecification {
     job.options.get_or_insert_default().set_extension(extension);
     job
 }
@@ -43,13 +43,13 @@ fn batch() -> pb::JobSpecification {
 }
 
 impl World {
-    fn extending() -> Self {
+    pub(super) fn extending() -> Self {
         let mut world = Self::new();
         world.internal(Command::SetLevel { level: EXTENDED_LEVEL });
         world
     }
 
-    fn executor_at(&mut self, address: &str, zone: &str) -> ExecutorId {
+    pub(super) fn executor_at(&mut self, address: &str, zone: &str) -> ExecutorId {
         let mut labels = offer::labels(&[]);
         labels.push(pb::Pair { name: "zone".into(), value: zone.into() });
         let request = pb::RegisterExecutorRequest {
@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    fn control(&mut self, id: &str, action: pb::JobAction) -> Option<RefusalCode> {
+    pub(super) fn control(&mut self, id: &str, action: pb::JobAction) -> Option<RefusalCode> {
         self.requested(pb::ControlJobRequest {
             request_id: Some(any_id()),
             id: id.into(),

@@ -23,6 +23,7 @@ mod sessions;
 mod snapshot;
 mod sources;
 mod statistics;
+mod system;
 mod ticks;
 pub(super) mod users;
 

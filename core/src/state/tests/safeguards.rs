@@ -18,7 +18,7 @@ impl World {
         self
     }
 
-    fn reasons(&self, job: &str) -> String {
+    pub(super) fn reasons(&self, job: &str) -> String {
         let ask = pb::GetJobRequest { id: job.into(), tasks: true, ..Default::default() };
         let Some(Body::Job(status)) = self.state.query(&pb::ClientRequest { body: Some(ask.into()) }).body
         else {

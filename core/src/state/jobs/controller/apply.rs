@@ -1,6 +1,6 @@
 //! What users do to an applied job: apply a specification, pause and resume it, roll it back, start a run.
 
-use super::{family, restart, rollout, runs};
+use super::{family, restart, rollout, runs, system};
 use crate::{
     level::EXTENDED_LEVEL,
     refuse::{not_found, precondition},
@@ -151,6 +151,10 @@ pub(crate) fn decide(
         }
     }
 
+    if wanted.is_system() && job.is_none_or(|job| job.specification() != wanted) {
+        system::has_room(tables, id, wanted)?;
+    }
+
     let Some(job) = job else {
         return family::has_room(tables, id, wanted).map(|()| change(id, JobEffect::Created, 1));
     };
@@ -165,6 +169,12 @@ pub(crate) fn decide(
     if kind(current) != kind(wanted) || kind(current) == (JobType::Batch, false) {
         return Err(precondition(format!(
             "job {id} differs: only a service or a schedule changes, and stays one; cancel and delete it first"
+        )));
+    }
+
+    if current.is_system() != wanted.is_system() {
+        return Err(precondition(format!(
+            "type differs: job {id} cannot change between a service and a system job; cancel and delete it first"
         )));
     }
 

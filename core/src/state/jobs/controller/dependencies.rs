@@ -54,7 +54,7 @@ pub(crate) fn release_dependents(txn: &mut Txn<'_>, id: &JobId) {
 fn is_reached(tables: &Tables, id: &JobId, job: &pb::Job) -> bool {
     let is_service = job.specification().r#type() == JobType::Service;
     job.state() == JobState::Finished
-        || (is_service && is_active(job) && tables.jobs.counts(id).online >= job.specification().tasks)
+        || (is_service && is_active(job) && tables.jobs.counts(id).online >= tables.jobs.full_size(id))
 }
 
 /// Whether `other` is an earlier run of the schedule whose run or step `job` is. The job waits for that run, but does not care

@@ -1,6 +1,6 @@
 //! The children of a job: runs, steps and workers. A parent ends after its children, and is deleted with them.
 
-use super::{time_limits, trial};
+use super::{system, time_limits, trial};
 use crate::{
     limits::{DEPENDENTS, JOB_KEEP_MS, PAGE_ITEMS},
     refuse::{exhausted, invalid},
@@ -63,6 +63,9 @@ pub(crate) fn create(
         ..Default::default()
     };
     job::create(txn, id, specification.clone(), Some(progress));
+    if specification.is_system() {
+        system::cover_fleet(txn, id);
+    }
 
     // The time limit of a job covers its steps and workers.
     let parent = parent.and_then(|parent| txn.tables().jobs.job(parent));

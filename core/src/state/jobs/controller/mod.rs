@@ -10,6 +10,7 @@ pub(crate) mod family;
 pub(crate) mod restart;
 pub(crate) mod rollout;
 pub(crate) mod runs;
+pub(crate) mod system;
 pub(crate) mod time_limits;
 pub(crate) mod trial;
 

@@ -3,13 +3,13 @@
 //! A task is *available* while it is online and not asked to stop; a task of the new version only after `healthy_for`. An old
 //! task is stopped only while fewer than `parallel` are missing from the peak of available tasks since the change began.
 
-use super::{census, restart, trial};
+use super::{census, restart, system, trial};
 use crate::{
     level::SAFEGUARDS_LEVEL,
     state::jobs::{
         lifecycle::{progress::edit, reservations, task, versions},
         states::{UNTIL_ID_IS_FREE, is_held},
-        tables::Txn,
+        tables::{Tables, Txn},
     },
     types::{JobId, TaskKey},
 };
@@ -26,10 +26,15 @@ pub(crate) fn begin(
     let Some(old) = txn.tables().jobs.job(id).map(|job| job.progress().clone()) else { return };
     let deadline_ms = txn.time.plus_ms(specification.options().update.unwrap_or_default().deadline_ms).0;
     let version = change.version;
-    let tasks = specification.own_tasks();
+    let mut numbers = Vec::from_iter(0..specification.own_tasks());
 
     versions::switch(txn, id, version, specification);
-    for key in (0..tasks).map(|number| TaskKey { job: id.clone(), number }) {
+    if txn.tables().jobs.is_system(id) {
+        system::cover_fleet(txn, id);
+        numbers.extend(txn.tables().jobs.tasks(id, 0).map(|(key, _)| key.number));
+    }
+
+    for key in numbers.into_iter().map(|number| TaskKey { job: id.clone(), number }) {
         match txn.tables().jobs.task(&key) {
             None => task::create(txn, &key),
             // The task backs off because another version has failed, which is no reason to delay this one.
@@ -83,7 +88,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
 
     let policy = job.options().update.unwrap_or_default();
     let version = job.progress().version;
-    let tasks = job.specification().tasks;
+    let tasks = most_available(txn.tables(), id);
     if !rollout.failure.is_empty() {
         if !policy.halt_on_failure {
             go_back(txn, id, rollout.fallback);
@@ -152,6 +157,16 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
     census.next_ms.into_iter().chain(deadline).min().unwrap_or(0)
 }
 
+/// The most tasks that a change may count on. Of a system job, those that have never found room on their executors do not count:
+/// they would seem to make up for the tasks of executors that have left.
+fn most_available(tables: &Tables, id: &JobId) -> u32 {
+    if tables.jobs.is_system(id) {
+        tables.jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0).count() as u32
+    } else {
+        tables.jobs.full_size(id)
+    }
+}
+
 /// Begins the rollback to `version` after a failed change.
 fn go_back(txn: &mut Txn<'_>, id: &JobId, version: u32) {
     let tables = txn.tables();
@@ -190,6 +205,10 @@ pub(crate) fn delete_surplus(txn: &mut Txn<'_>, id: &JobId) {
 /// The tasks beyond the service's size that are not stopping: the held ones if `held`, otherwise the rest.
 fn surplus(txn: &Txn<'_>, id: &JobId, held: bool) -> Vec<TaskKey> {
     let jobs = &txn.tables().jobs;
+    if jobs.is_system(id) {
+        return Vec::new();
+    }
+
     let wanted = jobs.job(id).map_or(0, |job| job.specification().own_tasks());
     let tasks =
         jobs.tasks(id, wanted).filter(|(_, task)| task.stopping.is_empty() && is_held(task.state()) == held);

@@ -20,7 +20,7 @@ use quorate_proto::v1 as pb;
 
 /// The trial with which a new job begins, if it has one.
 pub(crate) fn of_new(txn: &Txn<'_>, specification: &pb::JobSpecification) -> Option<pb::Rollout> {
-    let is_service = specification.r#type() == JobType::Service && specification.own_tasks() > 0;
+    let is_service = specification.r#type() == JobType::Service;
     (is_service && txn.level() >= SAFEGUARDS_LEVEL).then(|| anew(1))
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId, mut trial: pb::Rollout) -> 
     }
 
     let census = census::count(txn, id, version, policy.healthy_for_ms);
-    if census.proven >= job.specification().tasks {
+    if census.proven >= txn.tables().jobs.full_size(id) {
         edit(txn, id, Some(format!("version {version} is rolled out")), |progress| progress.rollout = None);
         return 0;
     }

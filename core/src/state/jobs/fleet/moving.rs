@@ -1,7 +1,8 @@
 //! When the tasks of a drained executor move.
 //!
 //! A service's tasks move one by one, each when the others are healthy and another executor has room, so that the service lacks
-//! a task only for the time of a start. Whatever is left at the deadline is stopped.
+//! a task only for the time of a start. The tasks of system jobs stop when all others have left. Whatever is left at the
+//! deadline is stopped.
 
 use crate::{
     level::SAFEGUARDS_LEVEL,
@@ -9,18 +10,20 @@ use crate::{
     state::{
         jobs::{
             placement::{explain, projects, search::Search},
+            states::is_emptied,
             tables::Tables,
         },
         shared::View,
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
-use pb::{ExecutorDrain, JobType};
+use pb::JobType;
 use quorate_proto::v1 as pb;
 
 /// What keeps a task on an executor that is being emptied.
 enum Hindrance {
     Batch,
+    System,
     OthersNotOnline,
     AnotherTaskFirst,
     AnotherJobFirst,
@@ -53,6 +56,7 @@ pub(crate) fn why_it_stays(
 
     let why = match hindrance(tables, view, id, key)? {
         Hindrance::Batch => "it may run to its end, until the drain's deadline".to_owned(),
+        Hindrance::System => "it stays until the other tasks there have left".to_owned(),
         Hindrance::OthersNotOnline => "it waits until all tasks of the job are online".to_owned(),
         Hindrance::AnotherTaskFirst => "it waits for another task of the job to move".to_owned(),
         // The other job is not named: not everybody who may read this job may know its id.
@@ -69,17 +73,18 @@ pub(crate) fn why_it_stays(
     Some(format!("executor {id} is draining, and {why}"))
 }
 
-/// Whether an executor's drain moves its tasks away.
-fn is_emptied(executor: &pb::Executor) -> bool {
-    matches!(executor.drain(), ExecutorDrain::Moving | ExecutorDrain::Leaving)
-}
-
 /// What keeps a task from moving now; `None` if nothing does.
 fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskKey) -> Option<Hindrance> {
     let jobs = &tables.jobs;
     let Some(job) = jobs.job(&key.job).filter(|job| job.specification().r#type() == JobType::Service) else {
         return Some(Hindrance::Batch);
     };
+
+    let order = |job: &JobId| jobs.demand(job).map_or((false, 0), |it| (it.is_system, it.rules.drain_order));
+    let is_behind = || jobs.slots.held(executor).any(|other| order(&other.job) < order(&key.job));
+    if jobs.is_system(&key.job) {
+        return is_behind().then_some(Hindrance::System);
+    }
 
     let counts = jobs.counts(&key.job);
     if counts.pending + counts.assigned > 0 {
@@ -88,8 +93,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     if jobs.slots.held(executor).find(|held| held.job == key.job) != Some(key) {
         return Some(Hindrance::AnotherTaskFirst);
     }
-    let order = |job: &JobId| jobs.demand(job).map_or(0, |demand| demand.rules.drain_order);
-    if jobs.slots.held(executor).any(|other| order(&other.job) < order(&key.job)) {
+    if is_behind() {
         return Some(Hindrance::AnotherJobFirst);
     }
 

@@ -261,6 +261,8 @@ pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
         }
         // A schedule waits for its next run.
         JobState::Created | JobState::Running if job.options().schedule.is_some() => {}
+        // A system job waits for an executor that matches.
+        JobState::Created | JobState::Running if job.specification().is_system() => {}
         // A step has failed or was canceled: `notify_relatives` has left the message.
         JobState::Created | JobState::Running if !job.message.is_empty() => {
             end(txn, id, JobState::Failed, job.message.clone());

@@ -151,12 +151,14 @@ pub(crate) fn release_useless(txn: &mut Txn<'_>) {
 fn is_of_use(tables: &Tables, key: &TaskKey, reservation: &pb::Reservation) -> bool {
     let Some((job, task)) = tables.jobs.job(&key.job).zip(tables.jobs.task(key)) else { return false };
     let executor = tables.fleet.get(ExecutorId(reservation.executor));
+    let demand = tables.jobs.demand(&key.job);
+    let is_shut_out = |executor| demand.map_or_else(|| is_closed(executor), |it| it.is_shut_out(executor));
 
     job.specification().r#type() == JobType::Service
         && may_run(job)
         && task.state() == TaskState::Pending
         && task.not_before_ms == reservation.until_ms
-        && executor.is_some_and(|executor| !is_closed(executor))
+        && executor.is_some_and(|executor| !is_shut_out(executor))
 }
 
 /// A reservation of the room that a task's attempt takes, or took last.

@@ -7,14 +7,18 @@ use super::{
 use crate::{
     limits::EXPLAINED_EXECUTORS,
     offer::{CONTAINERS, CPU, MEMORY, SLOTS, UNENFORCED, shown},
-    state::jobs::tables::{Tables, demand::Demand},
-    types::{JobId, TaskKey},
+    state::jobs::{
+        states::own_executor,
+        tables::{Tables, demand::Demand},
+    },
+    types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many values of a label a warning names.
 const EXAMPLES: usize = 8;
+const SOON: &str = "it is about to be placed";
 
 /// What keeps each executor from taking a task that is due.
 pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> String {
@@ -29,33 +33,15 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
     }
 
     let search = Search::new(tables, demand, task);
+    if let Some(executor) = tables.fleet.get(own_executor(task)).filter(|_| demand.is_system) {
+        let reason = reason(&search, executor).map(|reason| format!("its executor cannot take it: {reason}"));
+        return reason.unwrap_or_else(|| SOON.to_owned());
+    }
 
     // For each reason: how many executors, and the first of them.
     let mut reasons: BTreeMap<String, (usize, &str)> = BTreeMap::new();
     for executor in tables.fleet.iter().take(EXPLAINED_EXECUTORS) {
-        let host = tables.scheduler.hosts.get(crate::types::ExecutorId(executor.id));
-        let obstacle = |host| obstacle(tables, demand, host).or_else(|| search.lack_of_ports(host));
-        let reason = match host.map(|host| (host, obstacle(host))) {
-            None | Some((_, Some(Obstacle::TooOld))) => "too old a program".to_owned(),
-            Some((_, None)) => return "it is about to be placed".to_owned(),
-            Some((_, Some(Obstacle::Elsewhere))) => "not where its local resources are".to_owned(),
-            Some((_, Some(Obstacle::Dedicated))) => "only for other projects".to_owned(),
-            Some((_, Some(Obstacle::NoContainers))) => "no containers".to_owned(),
-            Some((_, Some(Obstacle::Label(selector)))) => format!("not {selector}"),
-            Some((_, Some(Obstacle::Closed))) if executor.aside_until_ms != 0 => "set aside".to_owned(),
-            Some((_, Some(Obstacle::Closed))) => "drained".to_owned(),
-            Some((host, Some(Obstacle::Lacks(name, amount)))) => {
-                format!(
-                    "less than {} {name} {}",
-                    shown(name, amount),
-                    if host.total(name) < amount { "in all" } else { "free" }
-                )
-            }
-            Some((_, Some(Obstacle::Beside(job)))) => format!("a task of {job} is there"),
-            // The other job is not named: not everybody who may read this job may know its id.
-            Some((_, Some(Obstacle::PortTaken(port)))) => format!("another task has port {port}"),
-            Some((_, Some(Obstacle::NoPorts))) => "no free ports".to_owned(),
-        };
+        let Some(reason) = reason(&search, executor) else { return SOON.to_owned() };
         reasons.entry(reason).or_insert((0, &executor.name)).0 += 1;
     }
 
@@ -69,6 +55,32 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
         1..=EXPLAINED_EXECUTORS => format!("no executor fits: {each}"),
         _ => format!("no executor fits; of the first {EXPLAINED_EXECUTORS}: {each}"),
     }
+}
+
+/// What keeps one executor from taking a task; `None` if nothing does.
+fn reason(search: &Search<'_>, executor: &pb::Executor) -> Option<String> {
+    let too_old = || "too old a program".to_owned();
+    let Some(host) = search.tables.scheduler.hosts.get(ExecutorId(executor.id)) else {
+        return Some(too_old());
+    };
+
+    Some(match obstacle(search.tables, search.demand, host).or_else(|| search.lack_of_ports(host))? {
+        Obstacle::TooOld => too_old(),
+        Obstacle::Elsewhere => "not where its local resources are".to_owned(),
+        Obstacle::Dedicated => "only for other projects".to_owned(),
+        Obstacle::NoContainers => "no containers".to_owned(),
+        Obstacle::Label(selector) => format!("not {selector}"),
+        Obstacle::Closed if executor.aside_until_ms != 0 => "set aside".to_owned(),
+        Obstacle::Closed => "drained".to_owned(),
+        Obstacle::Lacks(name, amount) => {
+            let of = if host.total(name) < amount { "in all" } else { "free" };
+            format!("less than {} {name} {of}", shown(name, amount))
+        }
+        Obstacle::Beside(job) => format!("a task of {job} is there"),
+        // The other job is not named: not everybody who may read this job may know its id.
+        Obstacle::PortTaken(port) => format!("another task has port {port}"),
+        Obstacle::NoPorts => "no free ports".to_owned(),
+    })
 }
 
 /// Warns of what no registered executor offers, however idle it is. Each text begins with the field that it is about.
@@ -132,11 +144,12 @@ pub(crate) fn port_warning(
     let allowed = tables.scheduler.hosts.iter().filter(|host| {
         host.serves(&demand.rules.project) && demand.required.iter().all(|it| it.holds(&host.record))
     });
-    let hosts = BTreeSet::from_iter(allowed.map(|host| host.record.host()));
+    let executors = Vec::from_iter(allowed);
+    let hosts = BTreeSet::from_iter(executors.iter().map(|host| host.record.host()));
     hosts.first()?;
 
     let is_free = |host: &str, port| tables.ports.holders(host, port).all(|holder| holder.job == *id);
-    let tasks = job.tasks;
+    let tasks = if demand.is_system { executors.len() as u32 } else { job.tasks };
     if options.first_port != 0 {
         let mut ports = (0..tasks).filter_map(|task| options.own_port(task));
         let port = ports.find(|port| !hosts.iter().any(|host| is_free(host, *port)))?;

@@ -3,41 +3,33 @@
 //! Tasks of applied jobs wait in one queue for each [`Demand`], and [`search`] finds their executors. Tasks of submitted jobs
 //! are left to the frozen placer in `legacy`. [`run`] takes from both in one order.
 
+mod agenda;
 pub(crate) mod explain;
 pub(crate) mod projects;
 pub(crate) mod search;
 
 use super::{
     lifecycle::{reservations, task},
-    states::{avoided, is_held},
-    tables::{Txn, demand::Demand, queue, scheduler::Table},
+    states::avoided,
+    tables::{Txn, demand::Demand},
 };
 use crate::{
     level::SAFEGUARDS_LEVEL,
-    limits::{PLACEMENT_TIES, PLACEMENTS, SEARCHED_PLACEMENTS, piece},
+    limits::{PLACEMENTS, SEARCHED_PLACEMENTS, piece},
     mark::{self, CoverageMark},
-    state::RecordKey,
-    types::{ClusterTime, ExecutorId, TaskKey},
+    types::{ClusterTime, TaskKey},
 };
+use agenda::ranked;
 use core::cmp::Reverse;
-use pb::TaskState;
 use quorate_proto::v1 as pb;
 use search::Search;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
-
-/// The order in which tasks are placed: by the priorities of project and job, highest first, and then as in a queue.
-type Rank = (Reverse<(i32, i32)>, queue::Head);
+use std::collections::BTreeMap;
 
 /// Places the tasks of submitted and applied jobs that are due and fit, up to [`PLACEMENTS`] tasks.
 pub(crate) fn run(txn: &mut Txn<'_>) {
     let cursor = txn.tables().scheduler.cursor;
     let is_open = txn.time.0 >= cursor.not_before_ms;
-    let worth = if is_open { worth_a_search(txn) } else { BTreeSet::new() };
-    let mut queues: BTreeMap<Rank, Arc<Demand>> =
-        worth.into_iter().filter_map(|demand| ranked(txn, demand)).collect();
+    let mut queues = if is_open { agenda::of_entry(txn) } else { BTreeMap::new() };
 
     let search_cost = piece(PLACEMENTS) / piece(SEARCHED_PLACEMENTS);
     let mut placed = 0;
@@ -56,7 +48,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             let ((_, (.., key)), demand) = first.remove_entry();
             // If a queue's first task does not fit, none of its tasks does, so the queue stays out for this entry.
             if place(txn, &key, &demand) {
-                queues.extend(ranked(txn, demand));
+                queues.extend(ranked(txn, demand).filter(|(_, demand)| !demand.is_system));
                 placed += search_cost;
             } else if is_kept_out_by_port(txn, &key, &demand) {
                 let most = (piece(PLACEMENTS) - placed).div_ceil(search_cost);
@@ -163,71 +155,4 @@ pub(crate) fn postpone(txn: &mut Txn<'_>) {
 /// Keeps a restored cluster from placing any task of an applied job before `until`, even one that is created later.
 pub(crate) fn hold_back(txn: &mut Txn<'_>, until: ClusterTime) {
     txn.put(&(), pb::PlacementCursor { tried_before_ms: 0, unfinished: true, not_before_ms: until.0 });
-}
-
-/// A queue with the rank of its first task, if that task is due.
-fn ranked(txn: &Txn<'_>, demand: Arc<Demand>) -> Option<(Rank, Arc<Demand>)> {
-    let tables = txn.tables();
-    let head = tables.scheduler.queue.head(&demand).filter(|(due, ..)| *due <= txn.time)?;
-    Some(((Reverse(projects::priority(tables, &demand)), head.clone()), demand))
-}
-
-/// The queues worth a search: those whose first task has come due, or for which this entry may have made a difference.
-fn worth_a_search(txn: &Txn<'_>) -> BTreeSet<Arc<Demand>> {
-    let tables = txn.tables();
-    let Table { queue, cursor, hosts, .. } = &tables.scheduler;
-    if queue.demands().next().is_none() {
-        return BTreeSet::new();
-    }
-
-    let come_due =
-        queue.due_from(ClusterTime(cursor.tried_before_ms)).take_while(|(due, _)| *due <= txn.time);
-    let mut worth: BTreeSet<_> = come_due.map(|(_, demand)| demand.clone()).collect();
-
-    let mut all = cursor.unfinished;
-    let mut freed = BTreeSet::new();
-    let mut has_freed_ports = false;
-    for key in txn.touched() {
-        match key {
-            RecordKey::Executor(id) => _ = freed.insert(*id),
-            RecordKey::Project(_) => all = true,
-            RecordKey::Ports(_) => has_freed_ports = true,
-            RecordKey::Reservation(key) => all |= tables.jobs.reservations.get(key).is_none(),
-            RecordKey::Job(id) => worth.extend(tables.jobs.demand(id).cloned()),
-            RecordKey::Task(key) => match tables.jobs.task(key) {
-                None => all = true,
-                Some(task) if is_held(task.state()) => {}
-                Some(task) => {
-                    freed.extend(Some(ExecutorId(task.last_executor)).filter(|id| id.0 != 0));
-                    worth.extend(
-                        tables.jobs.demand(&key.job).filter(|_| task.state() == TaskState::Pending).cloned(),
-                    );
-                }
-            },
-            _ => {}
-        }
-    }
-
-    if has_freed_ports {
-        let has_own_port =
-            |demand: &Demand| queue.head(demand).is_some_and(|(.., key)| tables.own_port(key).is_some());
-        worth.extend(queue.demands().filter(|it| !it.ports.is_empty() || has_own_port(it)).cloned());
-    }
-    if all || !freed.is_empty() {
-        let fits_there = |demand: &Demand| {
-            let mut there = freed.iter().filter_map(|id| hosts.get(*id));
-            there.any(|host| {
-                demand.pinned == Some(host.id()) || search::obstacle(tables, demand, host).is_none()
-            })
-        };
-        // A task that ended on any executor may have freed the project's quota.
-        let has_quota = |demand: &Demand| !projects::quota(tables, demand).is_empty();
-        worth.extend(
-            queue
-                .demands()
-                .filter(|it| all || freed.len() > PLACEMENT_TIES || has_quota(it) || fits_there(it))
-                .cloned(),
-        );
-    }
-    worth
 }

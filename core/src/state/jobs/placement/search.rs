@@ -6,13 +6,10 @@
 use crate::{
     limits::{PLACEMENT_CHOICES, PLACEMENT_TIES, PREFERENCE_SCAN},
     offer,
-    state::jobs::{
-        states::is_closed,
-        tables::{
-            Tables,
-            demand::{Condition, Demand},
-            hosts::{Host, Hosts},
-        },
+    state::jobs::tables::{
+        Tables,
+        demand::{Condition, Demand},
+        hosts::{Host, Hosts},
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
@@ -68,6 +65,9 @@ impl<'a> Search<'a> {
         let mut best = self.best(&[], usize::MAX)?;
         let mut reasons: Vec<_> =
             self.demand.required.iter().map(|it| format!("{} is required", it.selector)).collect();
+        if self.demand.is_system {
+            return Some((best.id(), "each executor that matches has a task".to_owned()));
+        }
         if self.demand.pinned.is_some() {
             return Some((best.id(), "its local resources are there".to_owned()));
         }
@@ -167,7 +167,7 @@ impl<'a> Search<'a> {
                 && obstacle(tables, demand, host).is_none()
                 && self.lack_of_ports(host).is_none()
         };
-        if let Some(pinned) = demand.pinned {
+        if let Some(pinned) = demand.only_executor(self.task) {
             return hosts.get(pinned).filter(fits);
         }
 
@@ -206,7 +206,7 @@ impl<'a> Search<'a> {
 /// The first reason, besides ports, why an executor cannot take a task; `None` if there is none.
 pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<Obstacle<'a>> {
     mismatch(demand, host)
-        .or_else(|| is_closed(&host.record).then_some(Obstacle::Closed))
+        .or_else(|| demand.is_shut_out(&host.record).then_some(Obstacle::Closed))
         .or_else(|| lack_of_room(tables, demand, host))
 }
 

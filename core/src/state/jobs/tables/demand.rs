@@ -3,7 +3,8 @@
 use crate::{
     command::pattern,
     offer::SLOTS,
-    types::{ExecutorId, JobId},
+    state::jobs::states::{is_closed, is_emptied, own_executor},
+    types::{ExecutorId, JobId, TaskKey},
 };
 use core::cmp::Ordering;
 use pb::Comparison;
@@ -43,7 +44,7 @@ impl Condition {
 }
 
 /// Everything that decides whether a task fits somewhere. So if one task finds no room, neither does any with an equal demand;
-/// except for the port that follows from `first_port`, which is each task's own.
+/// except for the port that follows from `first_port` and the executor of a system job, which are each task's own.
 #[derive(Debug)]
 pub(crate) struct Demand {
     pub(crate) rules: pb::PlacementRules,
@@ -60,6 +61,8 @@ pub(crate) struct Demand {
     pub(crate) delays_stop: bool,
     /// Whether the executor must run containers.
     pub(crate) has_image: bool,
+    /// Whether each task belongs to one executor.
+    pub(crate) is_system: bool,
     /// The encoded rules and ports, by which demands are compared.
     encoded: Vec<u8>,
 }
@@ -81,6 +84,7 @@ impl Demand {
             ports: extension.ports,
             delays_stop: extension.stop_delay_ms != 0,
             has_image: extension.container.is_some(),
+            is_system: extension.system,
             encoded,
             rules,
         })
@@ -93,8 +97,23 @@ impl Demand {
             && self.ports == extension.ports
             && self.delays_stop == (extension.stop_delay_ms != 0)
             && self.has_image == extension.container.is_some()
+            && self.is_system == extension.system
             && self.pinned.map_or(0, |id| id.0) == job.progress().executor
             && self.rules == *job.options().placement()
+    }
+
+    /// The only executor on which a task may run, if there is just one.
+    pub(crate) fn only_executor(&self, task: &TaskKey) -> Option<ExecutorId> {
+        if self.is_system { Some(own_executor(task)) } else { self.pinned }
+    }
+
+    /// Whether an executor starts no such task now. One that is closed but keeps its tasks still needs its system tasks.
+    pub(crate) fn is_shut_out(&self, executor: &pb::Executor) -> bool {
+        if self.is_system {
+            is_emptied(executor) || executor.removing || executor.aside_until_ms != 0
+        } else {
+            is_closed(executor)
+        }
     }
 
     /// The named ports whose numbers the job gives.
@@ -114,7 +133,8 @@ impl Demand {
 
 impl Ord for Demand {
     fn cmp(&self, other: &Self) -> Ordering {
-        let plain = |it: &Self| (it.slots, it.pinned, it.ports.len(), it.delays_stop, it.has_image);
+        let plain =
+            |it: &Self| (it.slots, it.pinned, it.ports.len(), it.delays_stop, it.has_image, it.is_system);
         (plain(self), &self.encoded).cmp(&(plain(other), &other.encoded))
     }
 }

@@ -131,6 +131,19 @@ impl Table {
         self.counts.get(job).copied().unwrap_or_default()
     }
 
+    pub(crate) fn is_system(&self, job: &JobId) -> bool {
+        self.demand(job).is_some_and(|demand| demand.is_system)
+    }
+
+    /// How many tasks make a service whole. A system job that matches no executor is not whole.
+    pub(crate) fn full_size(&self, id: &JobId) -> u32 {
+        if self.is_system(id) {
+            self.counts(id).total().max(1)
+        } else {
+            self.job(id).map_or(0, |job| job.specification().tasks)
+        }
+    }
+
     /// How many jobs and tasks there are.
     pub(crate) fn sizes(&self) -> (usize, usize) {
         (self.jobs.len(), self.tasks.len())
@@ -159,7 +172,7 @@ impl Table {
             let first = tasks == 0;
             // A parent is deleted with all its children, so it gets an entry to itself.
             let weight = |it: &pb::JobSpecification| {
-                if it.options().is_parent() { JOB_TASKS } else { it.tasks.max(1) }
+                if it.options().is_parent() { JOB_TASKS } else { self.full_size(id).max(1) }
             };
             tasks += self.jobs.get(id).and_then(|job| job.specification.as_ref()).map_or(1, weight);
             first || tasks <= JOB_TASKS

@@ -79,6 +79,11 @@ impl Queue {
         tasks.map(|(job, _, number)| TaskKey { job: job.clone(), number: *number })
     }
 
+    /// Whether a job's tasks may be placed.
+    pub(crate) fn is_admitted(&self, job: &JobId) -> bool {
+        self.admitted.contains_key(job)
+    }
+
     /// When the next pending task of a job comes due after this time.
     pub(crate) fn next_of(&self, job: &JobId, time: ClusterTime) -> Option<ClusterTime> {
         let (of, due, _) = self.tasks.get_next(&(job.clone(), time.next(), 0))?;

@@ -34,6 +34,8 @@ pub(crate) struct Table {
     done_runs: OrdSet<(u64, JobId)>,
     /// The schedules that are not paused, and have missed a run since the last one finished.
     pub(crate) failing: OrdSet<JobId>,
+    /// The system jobs that have neither ended nor are being canceled.
+    pub(crate) system_jobs: OrdSet<JobId>,
     /// For each key, the services that a put of it restarts.
     pub(crate) watchers: OrdMap<String, OrdSet<JobId>>,
     /// The services that are being restarted, each with the index at which that was asked for.
@@ -69,7 +71,12 @@ impl Table {
             if job.missed_run().is_some() && !progress.paused {
                 index(&mut self.failing, id.clone(), delta);
             }
-            job.options().extension().restart_on.iter().for_each(|key| self.watch(key, id, delta));
+
+            let extension = job.options().extension();
+            extension.restart_on.iter().for_each(|key| self.watch(key, id, delta));
+            if extension.system {
+                index(&mut self.system_jobs, id.clone(), delta);
+            }
         }
     }
 

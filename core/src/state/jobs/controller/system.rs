@@ -1,0 +1,122 @@
+//! Keeps one task of a system job for each executor that matches it. The task's number is that executor's id.
+//!
+//! Only pending tasks are deleted here. A running one is stopped first: by the rollout of the version that no longer matches its
+//! executor, or by that executor's drain.
+
+use crate::{
+    limits::{JOB_TASKS, SYSTEM_JOBS},
+    refuse::exhausted,
+    state::{
+        RecordKey,
+        jobs::{
+            lifecycle::{job, task},
+            placement::search::mismatch,
+            states::{is_emptied, own_executor, system_task},
+            tables::{Tables, Txn, demand::Demand, hosts::Host, reservations::keys_of},
+        },
+    },
+    types::{ExecutorId, JobId},
+};
+use pb::TaskState;
+use quorate_proto::v1 as pb;
+use std::collections::BTreeSet;
+
+/// Refuses a system job that is one too many, or that matches more executors than a job may have tasks.
+pub(crate) fn has_room(
+    tables: &Tables,
+    id: &JobId,
+    wanted: &pb::JobSpecification,
+) -> Result<(), pb::Refusal> {
+    let all = &tables.relations.system_jobs;
+    if all.len() >= SYSTEM_JOBS && !all.contains(id) {
+        return Err(exhausted(format!("type is system: {SYSTEM_JOBS} such jobs run, which is the limit")));
+    }
+
+    let demand = Demand::new(wanted, 0);
+    let matching = tables.scheduler.hosts.iter().filter(|host| wants_task(&demand, host)).count() as u32;
+    if matching > JOB_TASKS {
+        return Err(exhausted(format!(
+            "placement.required holds for {matching} executors, and a job has at most {JOB_TASKS} tasks: divide them among several jobs, such as by zone"
+        )));
+    }
+    job::has_room(tables, 0, matching.saturating_sub(tables.jobs.counts(id).total()))
+}
+
+/// Creates the tasks that a system job lacks, because it is new or has another version.
+pub(crate) fn cover_fleet(txn: &mut Txn<'_>, id: &JobId) {
+    let executors = Vec::from_iter(txn.tables().scheduler.hosts.iter().map(Host::id));
+    create_tasks(txn, id, &executors);
+}
+
+/// Creates the tasks for executors that this entry has registered or undrained, and has all system jobs look for those that left.
+pub(crate) fn follow_executors(txn: &mut Txn<'_>) {
+    let all = txn.tables().relations.system_jobs.clone();
+    if all.is_empty() || changed_executors(txn).next().is_none() {
+        return;
+    }
+
+    let executors = Vec::from_iter(changed_executors(txn));
+    for id in all {
+        create_tasks(txn, &id, &executors);
+        txn.mark_dirty(id);
+    }
+}
+
+/// Deletes the pending tasks whose executors are gone, are being emptied, or no longer match. Keeps them while the job is dirty:
+/// this entry may still roll back to a version that has them.
+pub(crate) fn delete_unwanted(txn: &mut Txn<'_>, id: &JobId) {
+    let tables = txn.tables();
+    let Some(demand) = tables.jobs.demand(id).filter(|it| it.is_system && !txn.is_dirty(id)) else { return };
+
+    let (first, last) = keys_of(id).into_inner();
+    let changed = txn.touched().range(RecordKey::Task(first)..=RecordKey::Task(last));
+    let mut unwanted = BTreeSet::from_iter(changed.filter_map(|key| match key {
+        RecordKey::Task(key) => Some(key.clone()),
+        _ => None,
+    }));
+    unwanted.extend(changed_executors(txn).filter_map(|executor| system_task(id, executor)));
+    if txn.touched().iter().any(|key| matches!(key, RecordKey::JobVersion((job, _)) if job == id)) {
+        unwanted.extend(tables.jobs.tasks(id, 0).map(|(key, _)| key.clone()));
+    }
+
+    unwanted.retain(|key| {
+        tables.jobs.task(key).is_some_and(|task| task.state() == TaskState::Pending)
+            && !tables.scheduler.hosts.get(own_executor(key)).is_some_and(|host| wants_task(demand, host))
+    });
+    if unwanted.is_empty() {
+        return;
+    }
+
+    let was_at_limit = tables.jobs.counts(id).total() >= JOB_TASKS;
+    unwanted.iter().for_each(|key| txn.delete::<pb::Task>(key));
+    if was_at_limit {
+        cover_fleet(txn, id);
+    }
+    // A rollout, or a job that comes after this one, may have waited for these tasks.
+    txn.mark_dirty(id.clone());
+}
+
+fn create_tasks(txn: &mut Txn<'_>, id: &JobId, executors: &[ExecutorId]) {
+    let tables = txn.tables();
+    let Some(demand) = tables.jobs.demand(id) else { return };
+    debug_assert!(demand.is_system, "job {id} is a system job");
+
+    let hosts = executors.iter().filter_map(|executor| tables.scheduler.hosts.get(*executor));
+    let wanted = hosts.filter(|host| wants_task(demand, host)).filter_map(|host| system_task(id, host.id()));
+    let missing = wanted.filter(|key| tables.jobs.task(key).is_none());
+
+    let room = JOB_TASKS.saturating_sub(tables.jobs.counts(id).total());
+    Vec::from_iter(missing.take(room as usize)).iter().for_each(|key| task::create(txn, key));
+}
+
+/// Whether an executor is to have a task of a system job with this demand, however full it is.
+fn wants_task(demand: &Demand, host: &Host) -> bool {
+    mismatch(demand, host).is_none() && !is_emptied(&host.record) && !host.record.removing
+}
+
+fn changed_executors(txn: &Txn<'_>) -> impl Iterator<Item = ExecutorId> {
+    txn.touched().iter().filter_map(|key| match key {
+        RecordKey::Executor(id) => Some(*id),
+        _ => None,
+    })
+}

@@ -347,6 +347,7 @@ impl Command {
             | Body::PlanJob(_)
             | Body::DescribeJob(_)
             | Body::ListEndpoints(_)
+            | Body::ListPolicies(_)
             | Body::LocateAttempt(_)
             | Body::GetRegistry(_)
             | Body::Get(_)

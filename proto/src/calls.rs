@@ -139,6 +139,7 @@ calls! {
         DescribeJob(DescribeJobRequest) => DescribeJob(JobDescription),
         LocateAttempt(LocateAttemptRequest) => LocateAttempt(AttemptPlace),
         ListEndpoints(ListEndpointsRequest) => ListEndpoints(ListEndpointsReply),
+        ListPolicies(ListPoliciesRequest) => ListPolicies(ListPoliciesReply),
         GetRegistry(GetRegistryRequest) => GetRegistry(Registry),
         Engine(EngineRequest) => Engine(EngineReply),
         ListSources(ListSourcesRequest) => ListSources(ListSourcesReply),

@@ -176,6 +176,20 @@ impl pb::JobExtension {
     }
 }
 
+impl pb::Reservation {
+    /// Whether this is the room that a failed task keeps until it starts again.
+    #[must_use]
+    pub const fn is_backoff(&self) -> bool {
+        self.epoch == 0 && !self.forced
+    }
+
+    /// Whether this is the room that a waiting task collects from the tasks that it has preempted.
+    #[must_use]
+    pub const fn is_claim(&self) -> bool {
+        self.epoch == 0 && self.forced
+    }
+}
+
 impl pb::Executor {
     /// The host in its address.
     #[must_use]

@@ -1,13 +1,18 @@
-//! `quorate project`: quotas and priorities.
+//! `quorate project`: quotas, priorities and preemption.
 
 use super::Shared;
 use crate::{
-    config::host::{format_amounts, parse_amounts},
+    cluster::Client,
+    config::{
+        host::{format_amounts, parse_amounts},
+        values::parse_bool,
+    },
     failure::Failure,
     output::{self, Format, Table},
 };
 use clap::Subcommand;
 use pb::change_registry_request::Change;
+use quorate_net::ClientError;
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
@@ -15,7 +20,9 @@ const EXAMPLES: &str = "\
 Examples:
   Let jobs with `project = \"reports\"` take eight processors at most, and only when no others wait:
     quorate project set reports --quota cpu=8,memory=16GiB --priority -10
-    quorate project list";
+    quorate project list
+  Let waiting tasks of higher priority stop the project's running ones:
+    quorate project set reports --preemptible";
 
 /// What can be done with projects.
 #[derive(Debug, Subcommand)]
@@ -32,6 +39,9 @@ pub(super) enum ProjectCommand {
         /// Tasks of higher ones are placed first; -100 to 100
         #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
         priority: Option<i32>,
+        /// Let waiting tasks of higher priority stop its tasks; --preemptible=false ends that
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse_bool)]
+        preemptible: Option<bool>,
     },
     /// List the projects, and what they use
     #[command(after_help = EXAMPLES)]
@@ -48,7 +58,7 @@ impl ProjectCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         let cluster = shared.cluster()?;
         match self {
-            Self::Set { name, quota, priority } => {
+            Self::Set { name, quota, priority, preemptible } => {
                 let quota = quota
                     .as_deref()
                     .map(parse_amounts)
@@ -67,10 +77,24 @@ impl ProjectCommand {
                     priority: priority.unwrap_or(old.priority),
                     quota: quota.unwrap_or(old.quota),
                 };
-                change(shared, Change::SetProject(new)).await
+                let Some(preemptible) = preemptible else {
+                    return change(shared, Change::SetProject(new)).await;
+                };
+
+                let policy = pb::ProjectPolicy { project: new.name.clone(), preemptible };
+                cluster
+                    .call(pb::ChangeRegistryRequest {
+                        request_id: None,
+                        change: Some(Change::SetProject(new)),
+                    })
+                    .await?;
+                let changed = change(shared, Change::SetPolicy(policy)).await;
+                changed.map_err(|it| {
+                    it.with_next("the project is set, but for --preemptible, which needs feature level 9")
+                })
             }
             Self::Delete { name } => change(shared, Change::DeleteProject(name)).await,
-            Self::List => list(cluster.call(pb::GetRegistryRequest {}).await?.projects, shared.output),
+            Self::List => list(&cluster, shared.output).await,
         }
     }
 }
@@ -84,6 +108,7 @@ pub(super) async fn change(shared: &Shared, change: Change) -> Result<(), Failur
 
     let (kind, name, done) = match change {
         Change::SetProject(it) => ("project", it.name, "set"),
+        Change::SetPolicy(it) => ("project", it.project, "set"),
         Change::DeleteProject(name) => ("project", name, "deleted"),
         Change::SetType(it) => ("job type", it.name, "registered"),
         Change::DeleteType(name) => ("job type", name, "deleted"),
@@ -94,18 +119,42 @@ pub(super) async fn change(shared: &Shared, change: Change) -> Result<(), Failur
     }
 }
 
-fn list(all: Vec<pb::ProjectStatus>, format: Format) -> Result<(), Failure> {
+async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
+    let all = cluster.call(pb::GetRegistryRequest {}).await?.projects;
     let all = all.into_iter().map(|it| (it.project.unwrap_or_default(), it.used));
+
+    let policies = match cluster.call(pb::ListPoliciesRequest {}).await {
+        // The request has no fields, so it is invalid only to masters that know no policies.
+        Err(ClientError::Refused { code: pb::RefusalCode::Invalid, .. }) => Vec::new(),
+        reply => reply?.policies,
+    };
+    let is_preemptible = |name: &str| policies.iter().any(|it| it.project == name && it.preemptible);
+
     if format == Format::Json {
         let object =
             |amounts: Vec<pb::Amount>| amounts.into_iter().map(|it| (it.name, it.amount)).collect::<Value>();
-        let each = all.map(|(it, used)| json!({ "name": it.name, "priority": it.priority, "quota": object(it.quota), "used": object(used) }));
+        let each = all.map(|(it, used)| {
+            json!({
+                "name": it.name,
+                "priority": it.priority,
+                "quota": object(it.quota),
+                "used": object(used),
+                "preemptible": is_preemptible(&it.name),
+            })
+        });
         return output::json(&json!({ "projects": each.collect::<Value>() }));
     }
 
-    let mut table = Table::new(["NAME", "PRIORITY", "QUOTA", "USED"]);
-    all.for_each(|(it, used)| {
-        table.row([it.name, it.priority.to_string(), format_amounts(&it.quota), format_amounts(&used)]);
-    });
+    let mut table = Table::new(["NAME", "PRIORITY", "QUOTA", "USED", "PREEMPTIBLE"]);
+    for (it, used) in all {
+        let preemptible = if is_preemptible(&it.name) { "yes" } else { "no" }.to_owned();
+        table.row([
+            it.name,
+            it.priority.to_string(),
+            format_amounts(&it.quota),
+            format_amounts(&used),
+            preemptible,
+        ]);
+    }
     table.print()
 }

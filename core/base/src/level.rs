@@ -68,8 +68,11 @@ pub const DATABASES_LEVEL: u32 = 9;
 pub const DEDICATED_LEVEL: u32 = 9;
 
 /// From this level on, the ports of tasks are reserved, services restart, and jobs may have an extension: named ports, published
-/// keys and time limits.
+/// keys, time limits, a container, and a task on every executor.
 pub const EXTENDED_LEVEL: u32 = 9;
+
+/// From this level on, a project can be preemptible.
+pub const PREEMPTION_LEVEL: u32 = 9;
 
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = VALUE_FILES_LEVEL;

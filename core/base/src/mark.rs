@@ -359,6 +359,9 @@ marks! {
     ReadAtFollower = "node: a follower answers a linearizable read from its own state",
     ReadIndexShared = "node: several reads at a follower share one question to the leader",
     ReadLeftToLeader = "node: a follower that is behind leaves a read to the leader",
+    Preempted = "state: a running task is preempted",
+    PreemptedSeveral = "state: one task preempts several",
+    ClaimNeedless = "state: a task that has preempted others finds room elsewhere first",
 }
 
 /// How often each mark was hit, in the order of [`CoverageMark::ALL`].

@@ -1,6 +1,6 @@
 //! What happened, as values: drivers turn them into log lines and metrics, tests check them.
 
-use crate::types::{AttemptId, ExecutorId, Index, JobId, LeaseId, NodeId, Term};
+use crate::types::{AttemptId, ExecutorId, Index, JobId, LeaseId, NodeId, TaskKey, Term};
 
 /// An event that operators may want to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,6 +148,13 @@ pub enum TraceEvent {
         /// Why the change was refused; `None`: it was made.
         refused: Option<quorate_proto::v1::RefusalCode>,
     },
+    /// A task has to give up its room for one of higher priority.
+    TaskPreempted {
+        /// The victim.
+        task: TaskKey,
+        /// The task that gets the room.
+        by: TaskKey,
+    },
 }
 
 impl TraceEvent {
@@ -162,6 +169,7 @@ impl TraceEvent {
                 | Self::ExecutorAside { .. }
                 | Self::TaskPlaced { .. }
                 | Self::TaskMoved { .. }
+                | Self::TaskPreempted { .. }
                 | Self::TaskOnline { .. }
                 | Self::TaskEnded { .. }
                 | Self::JobSubmitted { .. }

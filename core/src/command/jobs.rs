@@ -7,7 +7,7 @@ use super::{
     specification::check_argv,
 };
 use crate::{
-    level::{EXTENDED_LEVEL, JOBS_LEVEL},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, PREEMPTION_LEVEL},
     limits::{ARGUMENT_BYTES, PATH_BYTES},
 };
 use pb::{
@@ -30,6 +30,7 @@ pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
         })) if options.extension_file().is_some() => EXTENDED_LEVEL,
         Some(Body::ControlJob(it)) if it.action == pb::JobAction::Restart as i32 => EXTENDED_LEVEL,
         Some(Body::RunJob(_)) => EXTENDED_LEVEL,
+        Some(Body::ChangeRegistry(it)) if matches!(it.change, Some(Change::SetPolicy(_))) => PREEMPTION_LEVEL,
         _ => JOBS_LEVEL,
     }
 }
@@ -85,6 +86,7 @@ pub(super) fn registry(request: &pb::ChangeRegistryRequest) -> Checked<Command> 
         Some(Change::SetProject(it)) => {
             name("name", &it.name).and(priority("priority", it.priority)).and(amounts("quota", &mut it.quota))
         }
+        Some(Change::SetPolicy(it)) => name("project", &it.project),
         Some(Change::SetType(it)) => {
             name("name", &it.name).and(check_argv("argv", &it.argv))?;
             let is_built_in = ["batch", "service"].iter().any(|own| own.eq_ignore_ascii_case(&it.name));

@@ -139,6 +139,8 @@ records::kinds! {
         Restart(JobId) = "restarts": Restart;
         /// `deadlines/<job>`
         Deadline(JobId) = "deadlines": JobDeadline;
+        /// `project-policies/<name>`
+        Policy(String) = "project-policies": ProjectPolicy;
     }
     one {
         /// `ids`
@@ -157,6 +159,8 @@ records::kinds! {
         Access = "~access": AccessSettings;
         /// `source-fence`
         SourceFence = "source-fence": SourceFence;
+        /// `preemption`
+        Preemption = "preemption": PreemptionRound;
     }
 }
 

@@ -73,6 +73,7 @@ fn write_fleet(node: NodeId, event: &TraceEvent) {
         TraceEvent::TaskMoved { attempt, executor } => {
             warn!(%node, %attempt, %executor, "a task lost its executor");
         }
+        TraceEvent::TaskPreempted { task, by } => info!(%node, %task, %by, "a task is preempted"),
         TraceEvent::TaskOnline { attempt } => info!(%node, %attempt, "a task runs"),
         TraceEvent::TaskEnded { attempt, finished } => {
             info!(%node, %attempt, finished, "a task's attempt ended");

@@ -71,7 +71,7 @@ impl Default for Work {
 
 impl Work {
     /// The events that are counted.
-    pub(crate) const EVENTS: [&str; 7] = [
+    pub(crate) const EVENTS: [&str; 8] = [
         "election_started",
         "snapshot_installed",
         "executor_lost",
@@ -79,6 +79,7 @@ impl Work {
         "task_moved",
         "job_submitted",
         "job_failed",
+        "task_preempted",
     ];
 
     /// A histogram for times from a quarter of a millisecond to 8 s.
@@ -101,6 +102,7 @@ impl Work {
             TraceEvent::TaskMoved { .. } => 4,
             TraceEvent::JobSubmitted { .. } => 5,
             TraceEvent::JobEnded { state: pb::JobState::Failed, .. } => 6,
+            TraceEvent::TaskPreempted { .. } => 7,
             _ => return,
         };
         self.events[place].fetch_add(1, Relaxed);

@@ -50,6 +50,7 @@ impl JobControl for Api {
 impl JobOperations for Api {
     unary!(run, pb::RunJobRequest);
     unary!(list_endpoints, pb::ListEndpointsRequest);
+    unary!(list_policies, pb::ListPoliciesRequest);
 
     async fn apply(
         &self,

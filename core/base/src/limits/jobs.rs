@@ -51,6 +51,12 @@ pub const PREFERENCE_SCAN: usize = 256;
 pub const EXPLAINED_EXECUTORS: usize = 10_000;
 /// System jobs that have not ended: each looks at every executor that comes or goes.
 pub const SYSTEM_JOBS: usize = 100;
+/// The time from a change to the next round of preemption, in milliseconds.
+pub const PREEMPTION_DELAY_MS: u64 = 500;
+/// Tasks that one round of preemption looks at.
+pub const PREEMPTION_SCAN: usize = 100_000;
+/// Tasks that wait at one time for those that they have preempted to end.
+pub const CLAIMS: usize = 1_024;
 /// Projects.
 pub const PROJECTS: usize = 1_000;
 /// Registered job types.

@@ -147,6 +147,9 @@ fn check_task(tables: &Tables, key: &TaskKey) -> Result<(), String> {
     if (task.state() == TaskState::Online) != (task.online_since_ms != 0) {
         return Err(format!("task {key} is {:?}, online since {}", task.state(), task.online_since_ms));
     }
+    if task.state() != TaskState::Pending && tables.jobs.reservations.claims.contains(key) {
+        return Err(format!("task {key} is {:?}, and still has a claim", task.state()));
+    }
     if is_terminal(job.state()) && !is_ended(task.state()) {
         return Err(format!("task {key} is {:?}, and its job has ended", task.state()));
     }
@@ -162,7 +165,7 @@ fn check_reservation(tables: &Tables, view: &View<'_>, key: &TaskKey) -> Result<
 
     let waits =
         |task: &pb::Task| task.state() == TaskState::Pending && task.not_before_ms == reservation.until_ms;
-    if reservation.epoch == 0 && !tables.jobs.task(key).is_some_and(waits) {
+    if reservation.is_backoff() && !tables.jobs.task(key).is_some_and(waits) {
         return Err(format!("task {key} has room for the end of a backoff, and is in none"));
     }
     check_executor(tables, view, ExecutorId(reservation.executor))
@@ -170,8 +173,7 @@ fn check_reservation(tables: &Tables, view: &View<'_>, key: &TaskKey) -> Result<
 
 /// Checks that a task has ports only while it takes room, and published keys only while it serves.
 fn check_ports(tables: &Tables, key: &TaskKey) -> Result<(), String> {
-    let is_held = tables.jobs.task(key).is_some_and(|task| task.executor != 0);
-    if tables.ports.all.contains_key(key) && !is_held && tables.jobs.reservations.get(key).is_none() {
+    if tables.ports.all.contains_key(key) && !tables.takes_room(key) {
         return Err(format!("task {key} has ports, and takes no room"));
     }
     if tables.ports.published.contains_key(key) && tables.serving_ports(key).is_none() {

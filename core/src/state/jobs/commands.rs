@@ -114,6 +114,7 @@ fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
         Some(Body::ChangeRegistry(pb::ChangeRegistryRequest { change: Some(change), .. })) => {
             match change {
                 Change::SetProject(project) => projects::put(txn, project),
+                Change::SetPolicy(policy) => projects::put_policy(txn, policy),
                 Change::DeleteProject(name) => projects::delete(txn, name),
                 Change::SetType(it) => job_types::put(txn, it),
                 Change::DeleteType(name) => job_types::delete(txn, name),

@@ -10,7 +10,8 @@
 //! | `tables` | the indexes over all records |
 //! | `lifecycle` | single steps: create, assign, cancel, end, delete |
 //! | `placement`, `job_types` | which executor gets a task; projects and registered types |
-//! | `controller` | applied jobs: versions, rollouts, restarts, dependencies, runs, time limits |
+//! | `preemption` | which tasks are stopped for others of higher priority |
+//! | `controller` | applied jobs: versions, rollouts, restarts, dependencies, runs, time limits, system jobs |
 //! | `fleet`, `engine` | what executors report and are to run; the calls of JobMasters |
 //! | `reconcile`, `discovery` | what follows from an entry: for tasks, and for the keys that say where they listen |
 //! | the others | the feature's interface: commands, queries, timers, rights, restore and invariants |
@@ -26,6 +27,7 @@ mod legacy;
 mod lifecycle;
 mod permissions;
 mod placement;
+mod preemption;
 mod query;
 mod reconcile;
 mod restore;
@@ -46,7 +48,7 @@ use super::{
 };
 use crate::{
     command::{Command, ProposalKind},
-    level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, SAFEGUARDS_LEVEL},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL},
     types::{ClusterTime, ExecutorId, LeaseId},
 };
 use controller::{restart, trial};
@@ -88,6 +90,7 @@ impl Feature for Tables {
                 view.require_reached(EXTENDED_LEVEL).and_then(|()| discovery::list(self, rights, request))
             }
             Request::GetRegistry(_) => Ok(self.registry(rights)),
+            Request::ListPolicies(_) => Ok(self.policies(rights)),
             Request::Engine(request) => self.read_engine(view, request, now).map(Reply::Engine),
             _ => return None,
         })
@@ -136,6 +139,7 @@ impl Feature for Tables {
         controller::downgrade_blocker(self, level)
             .or_else(|| controller::extension_blocker(self, level))
             .or_else(|| fleet::downgrade_blocker(self, level))
+            .or_else(|| preemption::downgrade_blocker(self, level))
     }
 
     fn enter_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
@@ -147,11 +151,18 @@ impl Feature for Tables {
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
         let txn = &mut txn.with(self);
 
+        if level == PREEMPTION_LEVEL {
+            preemption::leave_level(txn);
+        }
         if level == EXTENDED_LEVEL {
             ports::release_all(txn);
             controller::leave_extended_level(txn);
-            // Tasks may have waited for ports, or for the restart to go on.
-            if txn.touched().iter().any(|key| matches!(key, RecordKey::Ports(_) | RecordKey::Job(_))) {
+            // Tasks may have waited for ports, for claimed room, or for the restart to go on.
+            if txn
+                .touched()
+                .iter()
+                .any(|key| matches!(key, RecordKey::Ports(_) | RecordKey::Reservation(_) | RecordKey::Job(_)))
+            {
                 reconcile::run(txn);
             }
         }

@@ -68,7 +68,7 @@ pub(crate) fn authorize_request(
         Request::RunJob(it) => may_run(tables, view, rights, &it.id, &it.parameters),
         Request::ListEndpoints(it) if it.job.is_empty() => rights.part_of(Read, Area::Jobs),
         Request::ListEndpoints(it) => rights.job(Read, &it.job),
-        Request::GetRegistry(_) => rights.user(),
+        Request::GetRegistry(_) | Request::ListPolicies(_) => rights.user(),
         Request::Engine(it) => may_execute(tables, view, rights, it.executor),
         Request::ListJobs(_) => rights.part_of(Read, Area::Jobs),
         _ => return None,
@@ -206,6 +206,7 @@ fn audit_request(request: &Request) -> Option<String> {
         Request::RunJob(it) => format!("run job {}", it.id),
         Request::ChangeRegistry(it) => match it.change.as_ref()? {
             Change::SetProject(project) => format!("set {project:?}"),
+            Change::SetPolicy(policy) => format!("set {policy:?}"),
             Change::DeleteProject(name) => format!("delete project {name}"),
             Change::SetType(it) => format!("register job type {}", it.name),
             Change::DeleteType(name) => format!("delete job type {name}"),

@@ -206,10 +206,8 @@ impl Tables {
 
     /// The projects that a caller may read, and the job types if it may apply or read some job.
     pub(crate) fn registry(&self, rights: &Rights<'_>) -> Body {
-        let may_read = |status: &pb::ProjectStatus| {
-            let name = status.project.as_ref().map(|it| it.name.clone()).unwrap_or_default();
-            rights.keys(Mode::Read, &RecordKey::Project(name).public_key(), &bytes::Bytes::new()).is_ok()
-        };
+        let may_read =
+            |it: &pb::ProjectStatus| it.project.iter().all(|it| may_read_project(rights, &it.name));
         let has_jobs =
             [Mode::Read, Mode::Write].into_iter().any(|mode| rights.part_of(mode, Area::Jobs).is_ok());
 
@@ -217,6 +215,12 @@ impl Tables {
             projects: projects::all(self).into_iter().filter(may_read).collect(),
             types: self.job_types.values().filter(|_| has_jobs).cloned().collect(),
         })
+    }
+
+    /// The policies of the projects that a caller may read.
+    pub(crate) fn policies(&self, rights: &Rights<'_>) -> Body {
+        let readable = self.preemption.policies.values().filter(|it| may_read_project(rights, &it.project));
+        Body::ListPolicies(pb::ListPoliciesReply { policies: readable.cloned().collect() })
     }
 
     /// Finds the executor that has an attempt's output. The output is in a data directory, whose executor may have registered
@@ -266,4 +270,8 @@ impl Tables {
             held,
         }))
     }
+}
+
+fn may_read_project(rights: &Rights<'_>, name: &str) -> bool {
+    rights.key(Mode::Read, &RecordKey::Project(name.to_owned()).public_key()).is_ok()
 }

@@ -6,6 +6,7 @@ use super::{
     fleet::{aside, moving},
     lifecycle::{job, ports, progress::edit, reservations, resources},
     placement,
+    preemption::{claims, round},
     states::{UNTIL_ID_IS_FREE, is_active},
     tables::Txn,
 };
@@ -28,11 +29,15 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
 
     reservations::force_due(txn);
     reservations::release_useless(txn);
+    round::run_if_due(txn);
+    claims::settle(txn);
+
     if placement::place_due(txn) {
         placement::run(txn);
     } else {
         placement::postpone(txn);
     }
+    round::plan(txn);
 }
 
 /// Reconciles the applied jobs that this entry has changed or whose wake time has come, and the jobs that those affect.

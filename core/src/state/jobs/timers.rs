@@ -63,6 +63,7 @@ impl Tables {
             self.fleet.next_wake(view.time),
             self.scheduler.next_due(),
             self.jobs.reservations.next_due(),
+            self.preemption.next_round,
             self.relations.next_wake(),
             self.resources.next_sweep(),
         ];

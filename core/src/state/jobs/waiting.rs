@@ -3,6 +3,7 @@
 use super::{
     fleet::moving,
     placement::explain,
+    preemption,
     states::{UNTIL_ID_IS_FREE, end_description, is_closed},
     tables::Tables,
 };
@@ -29,7 +30,7 @@ pub(crate) fn explain(
 
     for task in tasks {
         let key = TaskKey { job: id.clone(), number: task.number };
-        let (reason, next_ms) = match task.not_before_ms {
+        let (mut reason, next_ms) = match task.not_before_ms {
             _ if task.state() != TaskState::Pending => {
                 let Some(reason) = moving::why_it_stays(tables, view, ExecutorId(task.executor), &key) else {
                     continue;
@@ -38,9 +39,15 @@ pub(crate) fn explain(
             }
             UNTIL_ID_IS_FREE => (earlier_job(tables, id), 0),
             due if due > time.0 => (why_delayed(task), due - time.0),
+            _ if let Some(claim) = tables.jobs.reservations.get(&key).filter(|it| it.is_claim()) => {
+                (format!("tasks of lower priority are stopping for it on executor {}", claim.executor), 0)
+            }
             _ if tables.jobs.is_system(id) => why_not_placed(tables, &key, time),
             _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
         };
+        if preemption::was_preempted(task) {
+            reason = format!("it was preempted on executor {}; {reason}", task.last_executor);
+        }
 
         let since_wall_ms = if task.since_wall_ms == 0 { created } else { task.since_wall_ms };
         match all.iter_mut().find(|it| (&it.reason, it.next_ms) == (&reason, next_ms)) {
@@ -99,6 +106,9 @@ fn why_not_placed(tables: &Tables, key: &TaskKey, time: ClusterTime) -> (String,
             }
             _ if restored_ms > 0 => {
                 ("the cluster was restored, and old tasks may still run".to_owned(), restored_ms)
+            }
+            _ if let Some(outlook) = preemption::outlook(tables, demand) => {
+                (format!("{}; {outlook}", explain::why_not(tables, demand, key)), 0)
             }
             _ => (explain::why_not(tables, demand, key), 0),
         };

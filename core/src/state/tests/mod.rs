@@ -16,6 +16,7 @@ mod keys;
 mod keyvalue;
 mod members;
 mod operated;
+mod preemption;
 mod queries;
 mod random;
 mod safeguards;

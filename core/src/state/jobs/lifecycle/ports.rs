@@ -51,12 +51,7 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey) {
 /// Frees the ports of a task, unless it still takes room.
 pub(crate) fn release(txn: &mut Txn<'_>, key: &TaskKey) {
     let tables = txn.tables();
-    let takes_room = || {
-        tables.jobs.task(key).is_some_and(|task| task.executor != 0)
-            || tables.jobs.reservations.get(key).is_some()
-    };
-
-    if tables.ports.all.contains_key(key) && !takes_room() {
+    if tables.ports.all.contains_key(key) && !tables.takes_room(key) {
         txn.delete::<pb::TaskPorts>(key);
     }
 }

@@ -1,8 +1,9 @@
-//! Room on an executor that is taken although no task is held there. There are two kinds:
+//! Room on an executor that is taken although no task is held there. There are three kinds:
 //!
 //! * A failed task of a service keeps its place through its backoff, so that it does not queue behind batch tasks.
 //! * An attempt whose job has ended keeps its place until its executor reports its end, or is gone. Until then the job's id is
 //!   not free: the tasks of a new job with that id wait.
+//! * A task that has preempted others has a claim to their room; see `preemption`.
 
 use super::ports;
 use crate::{
@@ -38,7 +39,7 @@ pub(crate) fn end_backoff(txn: &mut Txn<'_>, key: &TaskKey, task: pb::Task) {
     let now = txn.time.0;
     txn.put(key, pb::Task { not_before_ms: now, ..task });
 
-    if let Some(kept) = txn.tables().jobs.reservations.get(key).filter(|it| it.epoch == 0).cloned() {
+    if let Some(kept) = txn.tables().jobs.reservations.get(key).filter(|it| it.is_backoff()).cloned() {
         txn.put(key, pb::Reservation { until_ms: now, ..kept });
     }
 }
@@ -142,7 +143,7 @@ pub(crate) fn release_useless(txn: &mut Txn<'_>) {
     }
 
     let is_useless =
-        |key: &&TaskKey| table.get(key).is_some_and(|it| it.epoch == 0 && !is_of_use(tables, key, it));
+        |key: &&TaskKey| table.get(key).is_some_and(|it| it.is_backoff() && !is_of_use(tables, key, it));
     let useless = Vec::from_iter(affected.into_iter().filter(is_useless).cloned());
     useless.iter().for_each(|key| release(txn, key));
 }

@@ -43,6 +43,10 @@ pub(crate) fn create(txn: &mut Txn<'_>, key: &TaskKey) {
 pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, because: String) {
     let Some(mut task) = find(txn, key) else { return };
     debug_assert_eq!(task.state(), TaskState::Pending, "only a task that waits is assigned: {key}");
+    if txn.tables().jobs.reservations.claims.contains(key) {
+        mark::hit(CoverageMark::ClaimNeedless);
+        reservations::release(txn, key);
+    }
 
     let version = txn.tables().jobs.job(&key.job).map_or(0, |job| job.progress().version);
     if task.version != version {

@@ -46,6 +46,8 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             .filter(|first| submitted.as_ref().is_none_or(|(key, _)| *first.key() < rank_of(key)))
         {
             let ((_, (.., key)), demand) = first.remove_entry();
+            let claims = tables.jobs.reservations.claims.len();
+
             // If a queue's first task does not fit, none of its tasks does, so the queue stays out for this entry.
             if place(txn, &key, &demand) {
                 queues.extend(ranked(txn, demand).filter(|(_, demand)| !demand.is_system));
@@ -55,6 +57,11 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
                 let count = place_others(txn, &demand, most);
                 queues.extend(ranked(txn, demand).filter(|_| count == most));
                 placed += count * search_cost;
+            }
+
+            // A task that has found other room has left that of its claim to all queues.
+            if txn.tables().jobs.reservations.claims.len() < claims {
+                queues = agenda::of_entry(txn);
             }
         } else if submitted.is_some_and(|(key, slots)| place_submitted(txn, &key, slots)) {
             placed += 1;

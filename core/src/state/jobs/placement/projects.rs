@@ -21,6 +21,24 @@ pub(crate) fn put(txn: &mut Txn<'_>, project: pb::Project) -> Result<(), pb::Ref
     Ok(())
 }
 
+/// Sets a project's policy. The default has no record, and so blocks no downgrade.
+pub(crate) fn put_policy(txn: &mut Txn<'_>, policy: pb::ProjectPolicy) -> Result<(), pb::Refusal> {
+    exists(txn.tables(), &policy.project)?;
+
+    if policy.preemptible {
+        txn.put(&policy.project.clone(), policy);
+    } else {
+        delete_policy(txn, &policy.project);
+    }
+    Ok(())
+}
+
+fn delete_policy(txn: &mut Txn<'_>, project: &String) {
+    if txn.tables().preemption.policies.contains_key(project) {
+        txn.delete::<pb::ProjectPolicy>(project);
+    }
+}
+
 /// Deletes a project, unless a job that has not ended names it.
 pub(crate) fn delete(txn: &mut Txn<'_>, name: String) -> Result<(), pb::Refusal> {
     let tables = txn.tables();
@@ -37,6 +55,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, name: String) -> Result<(), pb::Refusal>
         return Err(precondition(format!("project {name} has the job {id}: cancel that first")));
     }
 
+    delete_policy(txn, &name);
     txn.delete::<pb::Project>(&name);
     Ok(())
 }
@@ -73,6 +92,14 @@ pub(crate) fn exceeded<'a>(tables: &'a Tables, demand: &Demand) -> Option<(&'a p
         let (_, more) = demand.amounts().find(|(name, _)| *name == quota.name)?;
         let used = tables.scheduler.used.get(&demand.rules.project, &quota.name);
         (used.saturating_add(more) > quota.amount).then_some((quota, used))
+    })
+}
+
+/// How much more of a resource a demand's project may take.
+pub(crate) fn unused_quota(tables: &Tables, demand: &Demand, name: &str) -> u64 {
+    let quota = quota(tables, demand).iter().find(|quota| quota.name == name);
+    quota.map_or(u64::MAX, |it| {
+        it.amount.saturating_sub(tables.scheduler.used.get(&demand.rules.project, name))
     })
 }
 

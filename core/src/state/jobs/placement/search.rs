@@ -117,6 +117,11 @@ impl<'a> Search<'a> {
         takes_it.then(|| (host.id(), "its local resources are there".to_owned()))
     }
 
+    /// Whether an executor can take the task now.
+    pub(crate) fn fits(&self, host: &Host) -> bool {
+        obstacle(self.tables, self.demand, host).is_none() && self.lack_of_ports(host).is_none()
+    }
+
     /// The obstacle, if any, that comes from the ports of an executor's host. The task's own do not count: it frees them before
     /// it moves.
     pub(crate) fn lack_of_ports(&self, host: &Host) -> Option<Obstacle<'static>> {
@@ -162,11 +167,7 @@ impl<'a> Search<'a> {
     fn best(&self, also: &[&Condition], rounds: usize) -> Option<&'a Host> {
         let Self { tables, demand, .. } = *self;
         let hosts = &tables.scheduler.hosts;
-        let fits = |host: &&Host| {
-            also.iter().all(|it| it.holds(&host.record))
-                && obstacle(tables, demand, host).is_none()
-                && self.lack_of_ports(host).is_none()
-        };
+        let fits = |host: &&Host| also.iter().all(|it| it.holds(&host.record)) && self.fits(host);
         if let Some(pinned) = demand.only_executor(self.task) {
             return hosts.get(pinned).filter(fits);
         }
@@ -232,10 +233,12 @@ fn lack_of_room<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<
     if let Some((name, amount)) = demand.amounts().find(|(name, amount)| host.free(name) < *amount) {
         return Some(Obstacle::Lacks(name, amount));
     }
-    let is_there = |job: &&JobId| {
-        tables.jobs.slots.held_of(host.id(), job) > 0 || tables.jobs.reservations.has_any(host.id(), job)
-    };
-    demand.apart.iter().find(is_there).map(Obstacle::Beside)
+    unwanted_neighbour(tables, demand, host).map(Obstacle::Beside)
+}
+
+/// A job on an executor from which a demand's tasks must stay apart.
+pub(crate) fn unwanted_neighbour<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> Option<&'a JobId> {
+    demand.apart.iter().find(|job| tables.takes_room_on(host.id(), job))
 }
 
 /// The executors for which a condition holds, if there is an index of them.

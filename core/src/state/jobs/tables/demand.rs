@@ -121,6 +121,11 @@ impl Demand {
         self.ports.iter().map(|port| port.number).filter(|number| *number != 0)
     }
 
+    /// How much a task takes of one resource, or of slots.
+    pub(crate) fn amount(&self, name: &str) -> u64 {
+        self.amounts().find(|(own, _)| *own == name).map_or(0, |(_, amount)| amount)
+    }
+
     /// The resources that a task takes, and its slots, each by name.
     pub(crate) fn amounts(&self) -> impl Iterator<Item = (&str, u64)> {
         self.rules

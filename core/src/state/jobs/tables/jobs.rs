@@ -259,6 +259,7 @@ impl Record for pb::Job {
             let admitted = new.as_ref().filter(|job| may_run(job)).map(|job| job.created_index);
             tables.scheduler.queue.admit(id, demand.clone().zip(admitted));
             set(&mut tables.jobs.demands, &(id.clone(), 0), demand);
+            tables.preemption.job_changed(id, tables.jobs.job(id), new.as_ref());
             tables.relations.job_changed(id, tables.jobs.job(id), new.as_ref());
         }
 

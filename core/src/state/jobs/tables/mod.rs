@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod hosts;
 pub(crate) mod jobs;
 pub(crate) mod ports;
+pub(crate) mod preemption;
 pub(crate) mod queue;
 pub(crate) mod relations;
 pub(crate) mod reservations;
@@ -30,6 +31,8 @@ pub(crate) struct Tables {
     pub(crate) relations: relations::Table,
     /// What decides where the tasks of applied jobs go.
     pub(crate) scheduler: scheduler::Table,
+    /// Which jobs may be preempted.
+    pub(crate) preemption: preemption::Table,
     /// The ports of tasks.
     pub(crate) ports: ports::Table,
     /// Job types by name.

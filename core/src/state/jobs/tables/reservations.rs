@@ -17,6 +17,8 @@ pub(crate) struct Table {
     pub(crate) backoffs: OrdSet<(ClusterTime, TaskKey)>,
     /// The reservations of attempts that may still run although their jobs have ended.
     pub(crate) ending: OrdSet<TaskKey>,
+    /// The reservations of tasks that wait for those that they have preempted.
+    pub(crate) claims: OrdSet<TaskKey>,
     /// The `ending` reservations that a cancel will force, by the time at which it does.
     pub(crate) cancels: OrdSet<(ClusterTime, TaskKey)>,
 }
@@ -31,7 +33,9 @@ impl Table {
             self.by_executor.remove(&executor);
         }
 
-        if reservation.epoch == 0 {
+        if reservation.is_claim() {
+            index(&mut self.claims, key.clone(), delta);
+        } else if reservation.is_backoff() {
             index(&mut self.backoffs, (ClusterTime(reservation.until_ms), key.clone()), delta);
         } else {
             index(&mut self.ending, key.clone(), delta);
@@ -57,13 +61,26 @@ impl Table {
     }
 
     /// Whether a job has a reservation on an executor.
-    pub(crate) fn has_any(&self, executor: ExecutorId, job: &JobId) -> bool {
+    fn has_any(&self, executor: ExecutorId, job: &JobId) -> bool {
         self.by_executor.get(&executor).is_some_and(|keys| keys.range(keys_of(job)).next().is_some())
     }
 
     /// When the next backoff ends, or the next attempt is to be killed.
     pub(crate) fn next_due(&self) -> Option<ClusterTime> {
         [&self.backoffs, &self.cancels].into_iter().filter_map(|due| Some(due.get_min()?.0)).min()
+    }
+}
+
+impl Tables {
+    /// Whether a job has a task or a reservation on an executor.
+    pub(crate) fn takes_room_on(&self, executor: ExecutorId, job: &JobId) -> bool {
+        self.jobs.slots.held_of(executor, job) > 0 || self.jobs.reservations.has_any(executor, job)
+    }
+
+    /// Whether a task is held, or has a reservation.
+    pub(crate) fn takes_room(&self, key: &TaskKey) -> bool {
+        self.jobs.task(key).is_some_and(|task| task.executor != 0)
+            || self.jobs.reservations.get(key).is_some()
     }
 }
 

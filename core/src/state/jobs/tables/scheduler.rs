@@ -18,7 +18,7 @@ use quorate_proto::v1 as pb;
 pub(crate) struct Sums(OrdMap<String, u64>);
 
 impl Sums {
-    fn add(&mut self, owner: &str, name: &str, amount: u64, delta: Delta) {
+    pub(crate) fn add(&mut self, owner: &str, name: &str, amount: u64, delta: Delta) {
         let key = format!("{owner} {name}");
         let old = self.get(owner, name);
         match delta.applied_to(old, amount) {

@@ -245,6 +245,20 @@ pub const SCALE_LEAVE: Duration = Duration::from_secs(20);
 pub(crate) const LAST_OUTPUT: Duration = Duration::from_secs(1);
 /// How long the start of an attempt may hold up others: its command may be on a disk that hangs.
 pub(crate) const START_ALONE: Duration = Duration::from_secs(1);
+/// How long the pull of an image may take.
+pub const IMAGE_PULL: Duration = Duration::from_secs(30 * 60);
+/// How long a container engine may take to describe itself, or to create or start a container.
+pub const ENGINE_CALL: Duration = Duration::from_secs(120);
+/// How long an engine may take to inspect or remove a container. The report of an attempt's end waits for these calls.
+pub const ENGINE_BRIEF_CALL: Duration = Duration::from_secs(10);
+/// How long the engine's processes below a guard may outlive their container, to pass on its output and to clean up.
+pub const ENGINE_WIND_DOWN: Duration = Duration::from_secs(10);
+/// The shortest pause between two looks at a container that starts or ends.
+pub const CONTAINER_LOOK: Duration = Duration::from_millis(100);
+/// Containers that an executor creates at the same time.
+pub const CONTAINER_CREATIONS: usize = 4;
+/// How often an executor tries to remove a dead container. After that, the container stays until the executor's next start.
+pub const CONTAINER_REMOVALS: u32 = 30;
 /// One file of a resource that goes through the broker, in bytes.
 pub const RESOURCE_FILE_BYTES: usize = 64 * 1024 * 1024;
 /// Files of a resource that the broker lists.

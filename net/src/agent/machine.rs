@@ -67,6 +67,11 @@ pub trait Machine: Send + Sync + 'static {
         attempt: &Attempt,
     ) -> impl Future<Output = Result<Self::Workplace, ProcessEvent>> + Send;
 
+    /// Fetches what an attempt needs from elsewhere, such as an image. The future is dropped if the attempt is told to end.
+    fn fetch(&self, _workplace: &Self::Workplace) -> impl Future<Output = Result<(), ProcessEvent>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Starts a guard, which starts the attempt and kills it at the deadline.
     fn start(
         &self,

@@ -41,6 +41,6 @@ pub use logs::LogStore;
 pub use runtime::{ExecutorParts, run_executor};
 #[cfg(not(madsim))]
 pub use system::{
-    Account, AgentRuntimeConfig, CgroupChoice, GuardCommand, Guarded, HostConfig, Left, ObjectStore,
-    TaskUsers, own_address, remove_tree, run_agent, run_agent_on, run_agent_with, run_guard,
+    Account, AgentRuntimeConfig, CgroupChoice, ContainerEngine, GuardCommand, Guarded, HostConfig, Left,
+    ObjectStore, TaskUsers, own_address, remove_tree, run_agent, run_agent_on, run_agent_with, run_guard,
 };

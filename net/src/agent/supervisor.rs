@@ -67,6 +67,11 @@ impl<H: Machine> Supervisor<H> {
         // Done before taking a permit: the directory may be on a disk that hangs, and must not delay other starts.
         let workplace = machine.prepare(&self.attempt).await?;
         let ends = || ProcessEvent::Unable { message: "it was told to end before it began".to_owned() };
+        select! {
+            biased;
+            fetched = machine.fetch(&workplace) => fetched?,
+            _end = self.orders.recv() => return Err(ends()),
+        }
         let permit = self.permit().await.ok_or_else(ends)?;
 
         let deadline = *self.deadline.borrow_and_update();

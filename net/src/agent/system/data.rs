@@ -6,6 +6,7 @@
 //! work/JOB/TASK/EPOCH  where attempts work
 //! trash/NUMBER         what is being removed
 //! attempt-output/      what attempts have written: see `logs`
+//! containers/NAME      the files of containers: see `container`
 //! job-resources/       local resources: see `resources`
 //! ```
 
@@ -99,6 +100,10 @@ impl DataDirectory {
         self.path.join("job-resources")
     }
 
+    pub(super) fn containers(&self) -> PathBuf {
+        self.path.join("containers")
+    }
+
     /// Lets tasks of other users pass through to their working directories, and closes all else to them.
     pub(super) fn admit_tasks(&self) -> io::Result<()> {
         for directory in [self.output(), self.resources(), self.path.join(TRASH)] {
@@ -168,7 +173,7 @@ impl WorkDirectories {
 }
 
 /// Logs what could not be removed.
-fn tell(left: &[Left]) {
+pub(super) fn tell(left: &[Left]) {
     for Left { path, why } in left {
         tracing::warn!(path = %path.display(), why, "a clean-up left this");
     }

@@ -2,6 +2,7 @@
 
 use super::{
     cgroups::{self, CgroupChoice},
+    container::ContainerEngine,
     object_store::ObjectStore,
     users::TaskUsers,
 };
@@ -26,6 +27,8 @@ pub struct HostConfig {
     pub object_store: Option<ObjectStore>,
     /// As which users tasks run. `None`: as the executor's own, so that they can read all that it can.
     pub users: Option<TaskUsers>,
+    /// What runs the tasks of jobs with an image. `None`: the executor gets no such tasks.
+    pub containers: Option<ContainerEngine>,
 }
 
 impl HostConfig {

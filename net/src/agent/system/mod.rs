@@ -1,7 +1,8 @@
-//! The real machine of an executor: processes under guards, control groups, files and an object store.
+//! The real machine of an executor: processes and containers under guards, control groups, files and an object store.
 
 mod address;
 mod cgroups;
+mod container;
 mod data;
 mod environment;
 mod fault;
@@ -18,6 +19,7 @@ mod users;
 
 pub use address::own_address;
 pub use cgroups::CgroupChoice;
+pub use container::ContainerEngine;
 pub use guard::{GuardCommand, Guarded, run_guard};
 pub use host::HostConfig;
 pub use object_store::ObjectStore;

@@ -2,10 +2,11 @@
 
 use super::{
     cgroups::{self, Group},
+    container::{Container, Containers},
     data::{WorkDirectories, make_place, make_private},
     environment::{Environment, port},
     fault::{is_of_the_machine, not_started},
-    guard::{GuardCommand, Report, Terms, groups_in_session, user},
+    guard::{Adoption, GuardCommand, Report, Terms, enclosure, groups_in_session, user},
     health, inputs,
     users::{TaskUser, UserPool},
 };
@@ -17,7 +18,10 @@ use crate::{
     limits::{LAST_OUTPUT, START_ALONE},
     rt::lock,
 };
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
 use quorate_core::{
     agent::ProcessEvent,
     limits,
@@ -54,6 +58,7 @@ pub(super) struct Processes {
     pub(super) users: Option<Arc<UserPool>>,
     /// Variables that no task inherits.
     pub(super) withheld: &'static [&'static str],
+    pub(super) containers: Option<Arc<Containers>>,
 }
 
 /// What is prepared for an attempt before it starts.
@@ -65,6 +70,8 @@ pub(super) struct Workplace {
     group: Option<Group>,
     /// The user that it runs as, unless that is the executor's.
     user: Option<TaskUser>,
+    /// Its container, if the job has an image. It then has none of the above.
+    container: Option<Arc<Container>>,
 }
 
 /// A running guard. Dropping it closes the guard's stdin, which kills the attempt.
@@ -74,8 +81,13 @@ pub(super) struct RunningGuard {
     reports: Lines<BufReader<ChildStdout>>,
     /// The task's first process, once the guard has reported it.
     process: Option<i32>,
-    /// The tokio task that stores the attempt's output.
-    output: JoinHandle<()>,
+    /// The tokio task that stores the attempt's output, and returns the beginning of it.
+    output: JoinHandle<Vec<u8>>,
+    container: Option<Arc<Container>>,
+    /// Resolves when the container runs; `None` once that was reported. It is shared so that it keeps its result.
+    container_start: Option<Shared<BoxFuture<'static, Result<Pid, String>>>>,
+    /// A container that is asked to end before it is known to run gets its signal then.
+    is_asked_to_end: bool,
 }
 
 impl Machine for Processes {
@@ -87,6 +99,11 @@ impl Machine for Processes {
     }
 
     async fn prepare(&self, attempt: &Attempt) -> Result<Workplace, ProcessEvent> {
+        if attempt.specification.options().extension().container.is_some() {
+            let container = self.prepare_container(attempt).await?;
+            return Ok(Workplace { container: Some(Arc::new(container)), ..Workplace::default() });
+        }
+
         let directory = self.prepare_directory(attempt).await?;
         let options = attempt.specification.options().clone();
         let user = self.user(&options)?;
@@ -109,9 +126,16 @@ impl Machine for Processes {
             let group =
                 cgroup.map_or(Ok(None), |below| Group::create(&below, &id, &options.placement().resources));
             let group = group.map_err(|error| not_started(true, format!("its control group: {error}")))?;
-            Ok(Workplace { directory, secrets, group, user })
+            Ok(Workplace { directory, secrets, group, user, container: None })
         });
         prepared.await.map_err(|error| not_started(true, error.to_string()))?
+    }
+
+    async fn fetch(&self, workplace: &Workplace) -> Result<(), ProcessEvent> {
+        match &workplace.container {
+            Some(container) => container.create().await,
+            None => Ok(()),
+        }
     }
 
     fn start(
@@ -121,7 +145,11 @@ impl Machine for Processes {
         deadline: Time,
         output: Output,
     ) -> Result<RunningGuard, ProcessEvent> {
-        let mut command = self.command(attempt, workplace, &attempt.specification.argv, deadline);
+        let mut command = self.guard(deadline);
+        match &workplace.container {
+            Some(container) => container.attach(&mut command),
+            None => self.execute(&mut command, attempt, workplace, &attempt.specification.argv),
+        }
         command.envs(workplace.group.iter().map(|group| (cgroups::VARIABLE, &group.path)));
         let mut child = command.spawn().map_err(|error| no_guard(attempt, &error))?;
 
@@ -129,7 +157,19 @@ impl Machine for Processes {
         let orders = child.stdin.take().ok_or_else(missing)?;
         let reports = BufReader::new(child.stdout.take().ok_or_else(missing)?).lines();
         let output = tokio::spawn(keep(child.stderr.take().ok_or_else(missing)?, output));
-        Ok(RunningGuard { child, orders, reports, process: None, output })
+
+        let container = workplace.container.clone();
+        let container_start = container.clone().map(|it| it.started().boxed().shared());
+        Ok(RunningGuard {
+            child,
+            orders,
+            reports,
+            process: None,
+            output,
+            container,
+            container_start,
+            is_asked_to_end: false,
+        })
     }
 
     fn check(&self, attempt: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
@@ -137,7 +177,19 @@ impl Machine for Processes {
         let check = options.health.clone().unwrap_or_default();
 
         let deadline = clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE;
-        let guard = (!check.argv.is_empty()).then(|| self.command(attempt, workplace, &check.argv, deadline));
+        let guard = (!check.argv.is_empty()).then(|| {
+            let mut guard = self.guard(deadline);
+            match &workplace.container {
+                Some(container) => container.execute(&mut guard, &check.argv),
+                None => self.execute(&mut guard, attempt, workplace, &check.argv),
+            }
+            guard
+        });
+
+        let connected = workplace.container.as_ref().filter(|_| guard.is_none());
+        if let Some(why) = connected.and_then(|it| it.closed_port(check.port)) {
+            return std::future::ready(Some(why)).boxed();
+        }
 
         // A task of its own, because starting a command blocks while its directory is on a disk that hangs.
         let mut task = JoinSet::new();
@@ -156,10 +208,21 @@ impl Machine for Processes {
             None => orphaned(guard.process, &guard.child).await,
         };
 
+        drop(guard.container_start);
         drop(guard.orders);
         let _ = guard.child.wait().await;
-        if timeout(LAST_OUTPUT, &mut guard.output).await.is_err() {
-            guard.output.abort();
+        if let Some(container) = &workplace.container {
+            // The guard has done this, unless it was killed.
+            container.kill().await;
+        }
+
+        let printed = timeout(LAST_OUTPUT, &mut guard.output).await.ok().and_then(Result::ok);
+        guard.output.abort();
+
+        if let Some(container) = &workplace.container {
+            let end = container.end(event, &printed.unwrap_or_default()).await;
+            container.remove().await;
+            return end;
         }
 
         // The guard cannot tell that the kernel has killed for memory: only the control group can.
@@ -198,6 +261,21 @@ impl Processes {
         user.map(Some).ok_or_else(|| not_started(true, "all ids of its task_users are in use".to_owned()))
     }
 
+    async fn prepare_container(&self, attempt: &Attempt) -> Result<Container, ProcessEvent> {
+        let no_engine =
+            || not_started(true, "it has an image, and its executor has no --containers".to_owned());
+        let containers = self.containers.clone().ok_or_else(no_engine)?;
+        if self.users.is_some() {
+            inputs::require_own_secrets(attempt.specification.options())?;
+        }
+
+        let attempt = attempt.clone();
+        let secrets = self.secrets.clone();
+        let prepared =
+            tokio::task::spawn_blocking(move || Container::prepare(containers, &attempt, secrets.as_deref()));
+        prepared.await.map_err(|error| not_started(true, error.to_string()))?
+    }
+
     async fn prepare_directory(&self, attempt: &Attempt) -> Result<PathBuf, ProcessEvent> {
         let stated = &attempt.specification.working_directory;
         if stated.is_empty() {
@@ -221,23 +299,28 @@ impl Processes {
         }
     }
 
-    /// Builds the command that runs `argv` under a guard, in the attempt's directory and environment.
-    fn command(&self, attempt: &Attempt, workplace: &Workplace, argv: &[String], deadline: Time) -> Command {
+    /// Builds the command of a guard, without what it is to run, and with an empty environment.
+    fn guard(&self, deadline: Time) -> Command {
         let terms = Terms { deadline, files: self.open_files, is_attached: false };
         let mut command = Command::new(&self.guard.program);
         // The name in process lists. It differs from the program's, so that killing by that name does not end guards.
         command.arg0("executor:");
-        command.args(&self.guard.arguments).arg(terms.text()).args(argv);
+        command.args(&self.guard.arguments).arg(terms.text());
+        command.env_clear().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
 
+    /// Makes a guard run `argv` as a plain process, in the attempt's directory and environment.
+    fn execute(&self, command: &mut Command, attempt: &Attempt, workplace: &Workplace, argv: &[String]) {
         let mut environment = Environment::inherited(attempt, self.withheld);
         environment.set_home(attempt, &workplace.directory, workplace.user.is_some());
         environment.add_own(attempt, &workplace.secrets);
 
-        command.env_clear().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.args(argv);
         let Some(TaskUser { account, .. }) = &workplace.user else {
             command.envs(environment.0).env_remove(cgroups::VARIABLE).env_remove(user::ACCOUNT);
-            command.current_dir(&workplace.directory);
-            return command;
+            command.env_remove(enclosure::DIRECTORY).current_dir(&workplace.directory);
+            return;
         };
 
         command.envs(environment.0.iter().map(|(name, value)| (user::wrapped(name), value)));
@@ -247,16 +330,49 @@ impl Processes {
         } else {
             command.env(user::DIRECTORY, &workplace.directory);
         }
-        command
     }
 }
 
 impl Guard for RunningGuard {
     async fn order(&mut self, order: Order) {
+        if let (Order::Terminate, Some(container)) = (order, &self.container) {
+            self.is_asked_to_end = true;
+            return container.terminate();
+        }
         let _dead = self.orders.write_all(&order.encode()).await;
     }
 
     async fn report(&mut self) -> Option<ProcessEvent> {
+        while let Some(start) = self.container_start.clone() {
+            tokio::select! {
+                // The guard's report of a start is only about the engine's command.
+                report = self.own_report() => if !matches!(report, Some(ProcessEvent::Started)) {
+                    return report;
+                },
+                started = start => return Some(self.announce(started).await),
+            }
+        }
+        self.own_report().await
+    }
+}
+
+impl RunningGuard {
+    /// Tells the guard the first process of its container, and returns the event of the start.
+    async fn announce(&mut self, started: Result<Pid, String>) -> ProcessEvent {
+        match started {
+            Ok(first) => _ = self.orders.write_all(&Adoption(first).encode()).await,
+            Err(why) => return not_started(true, why),
+        }
+
+        if let Some(container) = self.container.as_ref().filter(|_| self.is_asked_to_end) {
+            container.terminate();
+        }
+
+        self.container_start = None;
+        ProcessEvent::Started
+    }
+
+    async fn own_report(&mut self) -> Option<ProcessEvent> {
         let line = self.reports.next_line().await.ok()??;
 
         Some(match Report::parse(&line)? {
@@ -309,10 +425,13 @@ async fn orphaned(reported: Option<i32>, guard: &Child) -> ProcessEvent {
     ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: Signal::KILL.as_raw(), message }
 }
 
-/// Stores what the task writes until both its outputs are closed.
-async fn keep(mut pipe: ChildStderr, output: Output) {
+/// Stores what the task writes until both its outputs are closed. Returns the beginning, where an engine says why it has failed.
+async fn keep(mut pipe: ChildStderr, output: Output) -> Vec<u8> {
+    let mut beginning = Vec::new();
     let mut buffer = vec![0; limits::OUTPUT_CHUNK_BYTES];
     while let Ok(length @ 1..) = pipe.read(&mut buffer).await {
+        beginning.extend(buffer[..length].iter().take(limits::GUARD_REPORT_BYTES - beginning.len()));
         output(buffer[..length].to_vec()).await;
     }
+    beginning
 }

@@ -1,8 +1,14 @@
 //! Starts an executor on this machine.
 
 use super::{
-    data::DataDirectory, files::LocalFiles, guard::GuardCommand, host::HostConfig, object_store,
-    process::Processes, users::UserPool,
+    container::{self, Containers},
+    data::DataDirectory,
+    files::LocalFiles,
+    guard::GuardCommand,
+    host::HostConfig,
+    object_store,
+    process::Processes,
+    users::UserPool,
 };
 use crate::{
     agent::{
@@ -87,10 +93,14 @@ pub async fn run_agent_on<M: MasterLink>(
     tracing::info!(directory = %config.data.display(), id = format!("{:012x}", data.id()), "data directory");
     config.agent.directory = data.id();
 
-    let (cgroup, labels) = host.prepare()?;
+    container::kill_leftovers(&data);
+    let (cgroup, mut labels) = host.prepare()?;
     if host.users.is_some() {
         data.admit_tasks().map_err(|source| AgentError::Data { path: config.data.clone(), source })?;
     }
+
+    let containers = open_containers(&host, &data).await?;
+    labels.extend(containers.iter().flat_map(|it| it.labels()));
 
     let withheld = if host.object_store.is_some() { object_store::KEYS } else { &[] };
     config.agent.labels.retain(|own| labels.iter().all(|label| label.name != own.name));
@@ -117,6 +127,7 @@ pub async fn run_agent_on<M: MasterLink>(
         secrets: host.secrets,
         users: host.users.map(|users| UserPool::new(users, rt::random() as u32)),
         withheld,
+        containers,
     });
     let parts = ExecutorParts {
         config: config.agent,
@@ -132,6 +143,16 @@ pub async fn run_agent_on<M: MasterLink>(
 
     rt::timeout(LAST_REMOVALS, machine.finish_removals()).await;
     Ok(())
+}
+
+async fn open_containers(
+    host: &HostConfig,
+    data: &DataDirectory,
+) -> Result<Option<Arc<Containers>>, AgentError> {
+    let Some(engine) = host.containers else { return Ok(None) };
+
+    let refused = |why| AgentError::System { source: io::Error::other(format!("containers: {why}")) };
+    Containers::open(engine, &host.cgroup, data).await.map(Some).map_err(refused)
 }
 
 /// Warns if the limit of open files is too low for the slots offered.

@@ -2,15 +2,19 @@
 
 mod command;
 mod descendants;
+pub(super) mod enclosure;
 mod guarded;
 mod protocol;
 mod signals;
 pub(super) mod user;
+mod wind_down;
 
 pub use command::GuardCommand;
 pub(super) use descendants::groups_in_session;
+pub(super) use enclosure::Enclosure;
 pub use guarded::Guarded;
-pub(crate) use protocol::{Report, Terms};
+pub(crate) use protocol::{Adoption, Report, Terms};
+pub(super) use wind_down::REMOVE;
 
 use super::{cgroups, fault::is_of_the_machine};
 use crate::agent::{clock, machine::Order};
@@ -63,7 +67,12 @@ pub fn run_guard(arguments: &[String]) -> ExitCode {
         Ok(mut guard) => {
             report(terms.is_attached, &Report::Started { process: guard.first.as_raw_nonzero().get() });
             guard.watch();
-            report(terms.is_attached, &guard.finish());
+
+            let end = match guard.container.take() {
+                Some(container) => guard.finish_container(&container, program),
+                None => guard.finish(),
+            };
+            report(terms.is_attached, &end);
             ExitCode::SUCCESS
         }
         Err(why) => {
@@ -98,6 +107,8 @@ struct Guard {
     terminated: Vec<Pid>,
     /// The first bytes of an order that has not arrived completely.
     partial: Vec<u8>,
+    /// The container to which the first process attaches, if the task is one.
+    container: Option<Enclosure>,
 }
 
 impl Guard {
@@ -140,6 +151,7 @@ impl Guard {
             deadline,
             terminated: Vec::new(),
             partial: Vec::new(),
+            container: Enclosure::of_this_guard(),
         })
     }
 
@@ -151,6 +163,9 @@ impl Guard {
             let any_left = self.reap();
             let is_asked = !self.terminated.is_empty();
             if !any_left || (self.status.is_some() && !is_asked) || clock::time() >= self.deadline {
+                return;
+            }
+            if self.container.as_ref().is_some_and(Enclosure::has_ended) {
                 return;
             }
             if is_asked {
@@ -200,6 +215,12 @@ impl Guard {
                     let _ = kill_process_group(self.first, Signal::TERM);
                     self.terminated.push(self.first);
                 }
+                true
+            }
+            None if let (Some(container), Some(Adoption(first))) =
+                (&self.container, Adoption::decode(*order)) =>
+            {
+                container.adopt(first);
                 true
             }
             Some(Order::Kill) | None => false,
@@ -259,7 +280,7 @@ fn prepare(terms: Terms) -> io::Result<(OwnedFd, OwnedFd)> {
 }
 
 /// Whether this process may kill processes of every user.
-fn may_kill_others() -> bool {
+pub(super) fn may_kill_others() -> bool {
     capabilities(None).map_or_else(|_| geteuid().is_root(), |own| own.effective.contains(CapabilitySet::KILL))
 }
 

@@ -2,6 +2,7 @@
 
 use crate::agent::machine::Order;
 use quorate_core::{limits, types::Time};
+use rustix::process::Pid;
 
 /// Orders are written to the guard's stdin.
 impl Order {
@@ -29,6 +30,23 @@ impl Order {
             b'K' => Some(Self::Kill),
             _ => None,
         }
+    }
+}
+
+/// Tells a guard the first process of its container. It is written among the orders, and has their size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Adoption(pub(crate) Pid);
+
+impl Adoption {
+    pub(crate) fn encode(self) -> [u8; Order::BYTES] {
+        let mut bytes = [b'A'; Order::BYTES];
+        bytes[1..].copy_from_slice(&i64::from(self.0.as_raw_nonzero().get()).to_le_bytes());
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: [u8; Order::BYTES]) -> Option<Self> {
+        let [b'A', value @ ..] = bytes else { return None };
+        Pid::from_raw(u64::from_le_bytes(value).try_into().ok()?).map(Self)
     }
 }
 
@@ -118,6 +136,11 @@ mod tests {
             assert_eq!(Order::decode(order.encode()), Some(order));
         }
         assert_eq!(Order::decode([0; Order::BYTES]), None);
+
+        let adoption = Adoption(rustix::process::getpid());
+        assert_eq!(Adoption::decode(adoption.encode()), Some(adoption));
+        assert_eq!(Adoption::decode(Order::Deadline(Time(7)).encode()), None);
+
         let reports = [
             Report::Started { process: 7 },
             Report::NotStarted { message: "no such file".into() },

@@ -8,6 +8,7 @@ use crate::{
     process,
 };
 use clap::Args;
+use quorate_net::agent::ContainerEngine;
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -43,6 +44,9 @@ pub(crate) struct DevArgs {
     /// Slots of each executor
     #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000))]
     slots: u32,
+    /// Run jobs with an image by podman or docker
+    #[arg(long, value_name = "ENGINE")]
+    containers: Option<ContainerEngine>,
 }
 
 /// Runs the cluster until SIGINT or SIGTERM.
@@ -52,7 +56,8 @@ pub(crate) struct DevArgs {
 pub(crate) async fn run(args: DevArgs, format: Format) -> Result<(), Failure> {
     output::stderr::detach(false, output::limit::ROUND, || None);
     let directory = Directory::new(args.data_dir.clone(), "quorate-dev", false)?;
-    let mut local = LocalCluster::start(directory.path(), MASTERS, args.agents, args.slots)?;
+    let flags = args.containers.map_or_else(Vec::new, |engine| vec!["--containers", engine.name()]);
+    let mut local = LocalCluster::start(directory.path(), MASTERS, args.agents, args.slots, &flags)?;
 
     let result = tokio::select! {
         () = process::interrupt() => Ok(()),

@@ -209,7 +209,13 @@ impl LocalCluster {
     ///
     /// # Errors
     /// No port is free, or a process cannot be started.
-    pub(crate) fn start(directory: &Path, masters: u64, agents: u64, slots: u32) -> Result<Self, Failure> {
+    pub(crate) fn start(
+        directory: &Path,
+        masters: u64,
+        agents: u64,
+        slots: u32,
+        agent_flags: &[&str],
+    ) -> Result<Self, Failure> {
         // If SIGCHLD is ignored, as some shells leave it, the end of a process would not be noticed.
         let _children = signal(SignalKind::child())?;
 
@@ -228,9 +234,9 @@ impl LocalCluster {
             let slots = slots.to_string();
             let zone = if number % 2 == 1 { "zone=a" } else { "zone=b" };
             let arguments =
-                ["agent", "--endpoints", &masters, "--name", &name, "--slots", &slots, "--labels", zone]
-                    .map(str::to_owned);
-            Process::new(directory, name, arguments.to_vec())
+                ["agent", "--endpoints", &masters, "--name", &name, "--slots", &slots, "--labels", zone];
+            let arguments = arguments.iter().chain(agent_flags).map(|&it| it.to_owned()).collect();
+            Process::new(directory, name, arguments)
         };
 
         let mut cluster = Self {

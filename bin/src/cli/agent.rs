@@ -34,7 +34,7 @@ pub(super) struct AgentArgs {
     /// Read settings from this TOML file [env: QUORATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Check the settings and the certificates, and do not start
+    /// Check the settings, the certificates and the container engine, and do not start
     #[arg(long)]
     check: bool,
     /// Stop when stdin is closed
@@ -55,6 +55,10 @@ impl AgentArgs {
 
         if self.check {
             settings.tls.as_ref().map(TlsSettings::of_executor).transpose()?;
+            if let Some(engine) = settings.host.containers {
+                let refused = |why| Failure::refused(format!("containers: {why}"));
+                super::block(async move { engine.check(&settings.data_dir).await.map_err(refused) }, false)?;
+            }
             return done(shared.output, &json!({ "checked": true }), "the settings are right");
         }
 

@@ -9,6 +9,7 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use quorate_core::{limits::DRAIN_DEADLINE_MS, offer};
+use quorate_net::agent::ContainerEngine;
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
@@ -312,6 +313,16 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
         Some(ids) => format!("its tasks run as users of their own: {ids}"),
         None => "its tasks run as its own user, and can read its key and each other's secrets".to_owned(),
     }))?;
+
+    if let Some(engine) = executor.label(offer::CONTAINERS) {
+        let unenforced = executor
+            .label(ContainerEngine::UNENFORCED)
+            .map(|it| format!("; counted there, but not enforced: {it}"));
+        output::line(&output::harmless(&format!(
+            "it runs containers with {engine}{}",
+            unenforced.unwrap_or_default()
+        )))?;
+    }
 
     if executor.drain != 0 || executor.unable != 0 {
         let why = match executor.unable {

@@ -38,6 +38,7 @@ impl Role for AgentRole {
         Key { name: "secrets_dir", flag: "secrets-dir", variable: "QUORATE_SECRETS_DIR", value: "DIRECTORY", help: "The files that secrets of jobs refer to; with task_users, those in a folder are only for the project of that name" },
         Key { name: "task_users", flag: "task-users", variable: "QUORATE_TASK_USERS", value: "RANGE", help: "User ids that nobody else has, such as 1900000000-1900065535: each task runs as one of them; needs root or capabilities [default: off, tasks run as the executor's user]" },
         Key { name: "project_users", flag: "project-users", variable: "QUORATE_PROJECT_USERS", value: "LIST", help: "With task_users: projects whose tasks run as a user of this machine instead, as reports=etl,web=www-data:ssl-cert" },
+        Key { name: "containers", flag: "containers", variable: "QUORATE_CONTAINERS", value: "ENGINE", help: "What runs the tasks of jobs with an image: podman or docker [default: off, it gets no such tasks]" },
         Key { name: "s3.url", flag: "s3-url", variable: "QUORATE_S3_URL", value: "URL", help: "The bucket for resources of job types, https://HOST/BUCKET/PREFIX; its keys are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" },
         Key { name: "s3.region", flag: "s3-region", variable: "QUORATE_S3_REGION", value: "NAME", help: "The region of that bucket [default: us-east-1]" },
         Key { name: "executor.heartbeat", flag: "executor-heartbeat", variable: "QUORATE_EXECUTOR_HEARTBEAT", value: "DURATION", help: "Time between two heartbeats to the masters [default: 500ms]" },
@@ -214,6 +215,10 @@ mod tests {
             ("slots = 0", "a.toml, line 2: slots: `0` is wrong: it must be a whole number from 1 to 1000"),
             ("slots = 1001", "from 1 to 1000"),
             ("name = \"\"", "a.toml, line 2: name"),
+            (
+                "containers = \"lxc\"",
+                "line 2: containers: `lxc` is wrong: it must be podman or docker, or off",
+            ),
             ("labels = \"a\"", "write NAME=VALUE"),
             ("labels = \"a=1,a=2\"", "given twice"),
             ("listen = \"10.0.0.1:0\"", "not a loopback address"),

@@ -52,7 +52,7 @@ pub(crate) fn format_amounts(amounts: &[pb::Amount]) -> String {
         .join(",")
 }
 
-/// Reads the settings for resources, control groups, secrets and the object store.
+/// Reads the settings for resources, control groups, secrets, containers and the object store.
 pub(super) fn resolve(layer: &Layer) -> Result<HostConfig, Failure> {
     let mut host = HostConfig::default();
     host.resources = layer.read("resources", Vec::new(), |text| {
@@ -81,6 +81,11 @@ pub(super) fn resolve(layer: &Layer) -> Result<HostConfig, Failure> {
     })?;
 
     host.users = super::task_users::resolve(layer)?;
+
+    host.containers = layer.read("containers", None, |text| {
+        let engine = (!text.eq_ignore_ascii_case("off")).then(|| text.parse());
+        engine.transpose().map_err(|why| format!("{why}, or off"))
+    })?;
 
     let region = layer.read("s3.region", "us-east-1".to_owned(), |text| Ok(text.to_owned()))?;
     host.object_store = layer.read("s3.url", None, |url| ObjectStore::new(url, &region).map(Some))?;

@@ -239,6 +239,8 @@ pub(crate) fn executor(status: &pb::ExecutorStatus) -> Value {
         "unenforced": executor.label(offer::UNENFORCED),
         "projects": offer::projects(&executor.labels).collect::<Value>(),
         "task_users": executor.label(offer::TASK_USERS),
+        "containers": executor.label(offer::CONTAINERS),
+        "containers_unenforced": executor.label(quorate_net::agent::ContainerEngine::UNENFORCED),
         "incarnation": hex(executor.incarnation),
         "registered_wall_ms": executor.registered_wall_ms,
         "state": executor_state(status),

@@ -25,7 +25,7 @@ jobs:
           - optimised leases package cgroups
           - bugs noticed timeline
           - seeds properties
-          - kubernetes mariadb runbooks dashboard traces
+          - kubernetes mariadb runbooks dashboard traces containers
           - interfaces api
     steps:
       - uses: actions/checkout@v4

@@ -30,6 +30,10 @@ pub(crate) const CHROMIUM: Need = package("command -v chromium", "chromium");
 pub(crate) const CLIPPY: Need =
     Need::Other { probe: "cargo clippy --version", advice: "run `rustup component add clippy`" };
 pub(crate) const DPKG: Need = package("command -v dpkg-shlibdeps && command -v man", "dpkg-dev man-db");
+pub(crate) const ENGINES: Need = package(
+    "command -v podman && command -v dockerd && dpkg --status netavark runc iptables busybox-static",
+    "podman netavark docker.io runc iptables busybox-static",
+);
 pub(crate) const EXT4: Need = package("command -v mkfs.ext4", "e2fsprogs");
 pub(crate) const IP: Need = package("command -v ip", "iproute2");
 pub(crate) const MICROMAMBA: Need = Need::Other {

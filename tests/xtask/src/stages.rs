@@ -4,7 +4,8 @@ use crate::{
     builds::{NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, TESTS, TRACES},
     checks, coverage,
     needs::{
-        self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, EXT4, IP, Need, OPENSSL, QEMU, RUSTFMT, SYSTEMD, XZ,
+        self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, IP, Need, OPENSSL, QEMU, RUSTFMT,
+        SYSTEMD, XZ,
     },
     share,
     step::{
@@ -58,7 +59,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 41] = [
+pub(crate) static STAGES: [Stage; 42] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -125,6 +126,8 @@ pub(crate) static STAGES: [Stage; 41] = [
         step: Step { name: "package", load: Waits, needs: &[Need::Root, IP, DPKG, SYSTEMD, XZ], after: &[&RELEASE, &PYTHON, &CARGO_DEB], action: Filtered(suites::package) } },
     Stage { tier: LONG, about: "the limits of tasks, in an emulated machine",
         step: Step { name: "cgroups", load: Waits, needs: &[APT, QEMU], after: &[&RELEASE], action: Call(suites::cgroups) } },
+    Stage { tier: LONG, about: "tasks with an image, under podman and docker",
+        step: Step { name: "containers", load: Crowds, needs: &[Need::Root, IP, ENGINES], after: &[&SHIPPED, &PYTHON], action: Pytest("jobs") } },
     Stage { tier: LONG, about: "the .proto files and the flags of the last release still hold; both programs work together",
         step: Step { name: "interfaces", load: Waits, needs: ALONE, after: &[&SHIPPED, &RELEASED, &PYTHON, &BUF], action: Pytest("released") } },
     Stage { tier: LONG, about: "Rust programs that were written against the last release still compile",

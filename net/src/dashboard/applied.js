@@ -16,7 +16,7 @@ import { Table } from "./table.js";
  * @typedef {{version: number, previous: number, paused: boolean, awaits: string[], parent: string, detail: string, rollout?: Rollout,
  *   cursor?: {next_wall_ms: string}}} Progress
  * @typedef {{schedule?: {cron: string, time_zone: string}, placement?: {project: string, resources: Amount[]}, first_port: number,
- *   files: {path: string, content: string}[], secrets: {key: string}[], after: string[]}} Options
+ *   files: {path: string, content: string}[], secrets: {key: string}[], after: string[], engine?: {type: string}}} Options
  * @typedef {{epoch: string, executor: string, version: number, placed_because: string, placed_wall_ms: string, online_wall_ms: string,
  *   ended_wall_ms: string, end: string}} Attempt
  * @typedef {{key: string, wall_ms: string, rank: number, task: string, text: string}} EventRow
@@ -58,6 +58,9 @@ export function phase(job) {
   if (rollout) return rollout.failure ? "halted" : "rolling";
   return progress.awaits.length > 0 ? "waiting" : word(job.state);
 }
+
+/** A job's type as its file names it. @param {Job} job */
+export const typeOf = (job) => job.specification.options?.engine?.type ?? (extensionOf(job).isSystem ? "system" : word(job.specification.type));
 
 /** Why a job has failed, or what is wrong with one that goes on. @param {Job} job */
 export function trouble(job) {
@@ -175,12 +178,12 @@ function exactly(ms) {
   return `${number(ms / length)} ${unit}`;
 }
 
-/** How far a change or a restart is. @param {Job} job @param {Progress} progress @param {Task[]} tasks those that are read */
-function rolloutGauge(job, progress, tasks) {
+/** How far a change or a restart is. @param {Status} status @param {Progress} progress @param {Task[]} tasks those that are read */
+function rolloutGauge({ job, counts }, progress, tasks) {
   const rollout = change(progress);
   if (!rollout || !isActive(job)) return false;
 
-  const all = Math.max(job.specification.tasks, tasks.length);
+  const all = Object.values(counts).reduce((sum, some) => sum + some, 0);
   const tone = rollout.failure ? "bad" : "busy";
   const current = tasks.filter((task) => task.version === progress.version);
 
@@ -259,16 +262,17 @@ export class Details {
     return endpoint && lines(endpoint.ports.map((port) => `${port.name} ${endpoint.host}:${port.number}`));
   }
 
-  /** @param {Job} job @param {Task[]} tasks @returns {Record<string, Child>} */
-  facts(job, tasks) {
+  /** @param {Status} status @param {Task[]} tasks @returns {Record<string, Child>} */
+  facts(status, tasks) {
+    const { job } = status;
     const { progress, specification: { options } } = job;
     if (!progress) return {};
 
     const { versions } = this.#description;
-    const { timeLimitMs, taskTimeLimitMs } = extensionOf(job);
+    const { image, timeLimitMs, taskTimeLimitMs } = extensionOf(job);
     return {
       Version: `${progress.version}${versions.length > 0 ? `; it also keeps ${versions.join(", ")}` : ""}`,
-      Rollout: rolloutGauge(job, progress, tasks),
+      Rollout: rolloutGauge(status, progress, tasks),
       "Part of": progress.parent && linkToJob(progress.parent),
       "Waits for": progress.awaits.join(", "),
       Project: options?.placement?.project,
@@ -277,6 +281,7 @@ export class Details {
       "Time limit of a task": taskTimeLimitMs > 0 && exactly(taskTimeLimitMs),
       Schedule: options?.schedule && code(`${options.schedule.cron} ${options.schedule.time_zone}`),
       "Next run": nextRun(job),
+      Image: image && code(image),
     };
   }
 

@@ -45,6 +45,7 @@ function offer(executor) {
   return {
     Resources: amountsText(labelsUnder(executor, "quorate/has/").map(({ name, value }) => ({ name, amount: value }))),
     "Not enforced": label("unenforced"),
+    Containers: label("containers"),
     "Only for projects": labelsUnder(executor, "quorate/project=").map(({ name }) => name).join(", "),
     Isolated: label("task-users") ? `yes: tasks run as the users ${label("task-users")}` : "no: tasks run as the executor's user",
   };

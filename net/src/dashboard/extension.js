@@ -50,14 +50,18 @@ class Message {
   }
 }
 
+const EMPTY = new Message(new Uint8Array());
+
 /** What the dashboard uses of a job's extension. A job without one has the defaults. @param {Job} job */
 export function extensionOf(job) {
   const file = job.specification.options?.files.at(-1);
-  const extension = new Message(bytesOf(file?.path === "/extension" ? file.content : ""));
+  const extension = file?.path === "/extension" ? new Message(bytesOf(file.content)) : EMPTY;
 
   return {
     publishedKeys: extension.messages(3).map((rule) => rule.text(2)),
     timeLimitMs: extension.number(6),
     taskTimeLimitMs: extension.number(7),
+    image: extension.messages(8).at(-1)?.text(1) ?? "",
+    isSystem: extension.number(9) !== 0,
   };
 }

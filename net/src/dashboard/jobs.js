@@ -1,9 +1,10 @@
 // Jobs, their tasks, why these wait or failed, and what they wrote.
 
 import { BATCH_REQUESTS, Failure, PAGE_ITEMS, bytesOf, call, readMany, stream } from "./api.js";
-import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
+import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, typeOf, withChildrenBelow } from "./applied.js";
 import { action, badge, button, buttons, code, count, duration, empty, facts, gauge, h, heading, link, notice, number } from "./dom.js";
 import { panel, parameter, redraw, refresh, search, setParameter, shorten, size, time, word } from "./dom.js";
+import { extensionOf } from "./extension.js";
 import { toEtcd } from "./ranges.js";
 import { area, linkToExecutor, may, permitted, thing } from "./rights.js";
 import { Extent, Table } from "./table.js";
@@ -12,8 +13,7 @@ import { Extent, Table } from "./table.js";
 /** @import { Range } from "./ranges.js" */
 
 /**
- * @typedef {{type: string, argv: string[], working_directory: string, tasks: number, slots_per_task: number,
- *   options?: Options}} Specification
+ * @typedef {{type: string, argv: string[], working_directory: string, slots_per_task: number, options?: Options}} Specification
  * @typedef {{id: string, specification: Specification, state: string, created_wall_ms: string, ended_wall_ms: string, message: string,
  *   created_index: string, progress?: Progress}} Job
  * @typedef {{number: number, state: string, epoch: string, executor: string, failures_total: number, last_end: string, last_code: number,
@@ -169,17 +169,21 @@ const project = (job) => job.specification.options?.placement?.project ?? "";
 const command = (job) =>
   job.specification.argv.map((text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)).join(" ");
 
+/** The image of a job, if it has one, and its command. @param {Job} job */
+const program = (job) => [extensionOf(job).image, command(job)].filter(Boolean).join(" ");
+
 /** @param {Status} status */
 function progress({ job, counts }) {
   const all = Object.values(counts).reduce((sum, tasks) => sum + tasks, 0);
+  if (all === 0 && extensionOf(job).isSystem) return "on no executor";
   if (all === 0) return nextRun(job) ? `next run ${nextRun(job)}` : "in its runs or steps";
   const goal = job.specification.type === "JOB_TYPE_SERVICE" ? "online" : "finished";
   const isShort = goal === "online" && phase(job) === "running" && counts.online < all;
   return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, isShort ? "warn" : TONES[goal]);
 }
 
-/** @param {Job} job */
-function cancelOrDelete(job) {
+/** @param {Job} job @param {Status | undefined} parent */
+function cancelOrDelete(job, parent) {
   const { id } = job;
   if (!may("write", thing("jobs", id))) return false;
   if (!hasEnded(job)) {
@@ -191,6 +195,8 @@ function cancelOrDelete(job) {
       run: async () => `Job ${id} is ${word((await call("/v1/jobs/cancel", { id })).job.state)}.`,
     });
   }
+  // A job needs its steps and workers until it has ended. A schedule does not need its past runs.
+  if (parent && !hasEnded(parent.job) && !parent.job.specification.options?.schedule) return false;
   return action({
     label: "Delete",
     question: `Delete job ${id}?`,
@@ -222,20 +228,20 @@ export function jobsView() {
     title: "Submitted",
     none: "No jobs here. Submit one with “quorate job submit”.",
     key: ({ job }) => job.id,
-    text: ({ job }) => [job.id, phase(job), word(job.specification.type), project(job), trouble(job), ...job.specification.argv].join(" "),
+    text: ({ job }) => [job.id, phase(job), typeOf(job), project(job), trouble(job), extensionOf(job).image, ...job.specification.argv].join(" "),
     columns: [
       { title: "Job", kind: "text", cell: jobLink, order: ({ job }) => job.id },
       { title: "State", cell: ({ job }) => stateBadge(phase(job)), order: ({ job }) => phase(job) },
-      { title: "Type", cell: ({ job }) => word(job.specification.type), order: ({ job }) => job.specification.type },
+      { title: "Type", cell: ({ job }) => typeOf(job), order: ({ job }) => typeOf(job) },
       { title: "Project", optional: true, cell: ({ job }) => project(job), order: ({ job }) => project(job) },
       { title: "Tasks", cell: progress },
       {
         title: "Command",
         kind: "text",
-        cell: ({ job }) => h("div", {}, command(job) && code(shorten(command(job))), trouble(job) && h("p", { class: "quiet" }, shorten(trouble(job)))),
+        cell: ({ job }) => h("div", {}, program(job) && code(shorten(program(job))), trouble(job) && h("p", { class: "quiet" }, shorten(trouble(job)))),
       },
       { title: "Created", cell: ({ job }) => time(job.created_wall_ms), order: ({ job }) => Number(job.created_index) },
-      { title: "Action", kind: "actions", cell: ({ job }) => cancelOrDelete(job) },
+      { title: "Action", kind: "actions", cell: ({ job }) => cancelOrDelete(job, mirror.jobs.get(job.progress?.parent ?? "")) },
     ],
   });
   /** @param {string} state empty for all */
@@ -347,6 +353,8 @@ function lastEnd(task) {
 export function jobView(id) {
   /** @type {Status} */
   let status;
+  /** @type {Status | undefined} */
+  let parent;
   /** @type {(Task & {waits: string})[]} */
   let tasks = [];
   /** @type {Output} */
@@ -387,9 +395,12 @@ export function jobView(id) {
     ],
   });
 
+  /** @param {number} from_task @param {number} limit @returns {Promise<Status>} */
+  const readPage = (from_task, limit) => call("/v1/jobs/get", { id, tasks: true, from_task, limit });
+
   /** @param {number} from_task @param {number} limit */
   async function readTasks(from_task, limit) {
-    status = await call("/v1/jobs/get", { id, tasks: true, from_task, limit });
+    status = await readPage(from_task, limit);
     const reasons = new Map(status.waiting.flatMap(({ tasks, reason, next_ms }) =>
       tasks.map((task) => [task, next_ms === "0" ? reason : `${reason}; next try in ${duration(Math.max(1000, Number(next_ms)))}`])));
     return status.tasks.map((task) => ({ ...task, waits: reasons.get(task.number) ?? "" }));
@@ -400,24 +411,30 @@ export function jobView(id) {
       tasks = await extent.read(async (/** @type {typeof tasks[0] | undefined} */ last) =>
         [await readTasks(last ? last.number + 1 : 0, PAGE_ITEMS), status.more_tasks]);
       await details.load(status.job);
+      const above = status.job.progress?.parent;
+      if (above && may("read", thing("jobs", above))) parent = await call("/v1/jobs/get", { id: above });
 
-      const usual = output?.task ?? tasks.find((task) => task.state === "TASK_STATE_FAILED")?.number ?? 0;
+      // The tasks of a system job have the numbers of their executors, and come and go with these.
+      const shown = tasks.find((task) => task.number === output?.task);
+      const usual = (shown ?? tasks.find((task) => task.state === "TASK_STATE_FAILED") ?? tasks.at(0))?.number ?? 0;
       const chosen = /^\d{1,9}$/.test(parameter("task")) ? Number(parameter("task")) : usual;
       if (output?.task !== chosen) output = new Output(id, chosen);
+      const isChosen = (/** @type {Task} */ task) => task.number === chosen;
       // Not awaited: an executor that does not answer must not hold up the rest.
-      void output.update(tasks[chosen] ?? (await readTasks(chosen, 1))[0]);
+      void output.update(tasks.find(isChosen) ?? (await readPage(chosen, 1)).tasks.find(isChosen));
     },
     head: () => heading(`Job ${id}`, search("Search tasks and events"),
-      status && buttons([...controls(status.job, details.versions), cancelOrDelete(status.job)])),
+      status && buttons([...controls(status.job, details.versions), cancelOrDelete(status.job, parent)])),
     body() {
       const { job, counts } = status;
       return [
         trouble(job) && notice("bad", job.message ? "Why it failed:" : "What is wrong:", trouble(job)),
+        ...status.waiting.filter((waiting) => waiting.tasks.length === 0).map(({ reason }) => notice("warn", "Why it waits:", reason)),
         facts({
           State: stateBadge(phase(job)),
-          Type: `${word(job.specification.type)}, ${count(job.specification.slots_per_task || 1, "slot")} for each task`,
+          Type: `${typeOf(job)}, ${count(job.specification.slots_per_task || 1, "slot")} for each task`,
           Tasks: Object.entries(counts).flatMap(([state, amount]) => (amount ? `${number(amount)} ${state}` : [])).join(", "),
-          ...details.facts(job, tasks),
+          ...details.facts(status, tasks),
           Command: command(job) && code(command(job)),
           Directory: job.specification.working_directory,
           Created: time(job.created_wall_ms),

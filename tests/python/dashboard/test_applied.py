@@ -85,3 +85,46 @@ def test_a_schedule_has_its_time_limit_and_may_have_no_next_run(tab: Tab, cluste
     tab.shows("150 min", "never")
     tab.click("Pause")
     expect(tab.dialog).to_contain_text("A run that has begun goes on")
+
+
+def test_a_step_cannot_be_deleted_while_its_job_runs(tab: Tab, cluster: Backend) -> None:
+    cluster.start_executor("one", "zone=a")
+    apply(cluster, "etl", 'steps = [{ name = "fetch", command = "true" }, { name = "load", command = "sleep 600" }]')
+    delete = tab.main.get_by_role("button", name="Delete")
+
+    for route, table in [("jobs", "Submitted"), ("jobs/etl.fetch", "Tasks")]:
+        tab.go(route)
+        expect(tab.rows(table).get_by_text("finished", exact=True)).to_be_visible()
+        expect(delete).to_have_count(0)
+
+    quorate(cluster, "job cancel etl")
+    expect(delete).to_be_visible()
+
+
+def test_a_job_shows_its_image(tab: Tab, cluster: Backend) -> None:
+    image = "registry.example/team/web:1.4"
+    apply(cluster, "web", 'type = "service"', f'image = "{image}"')
+
+    tab.go("jobs?q=team/web")
+    expect(tab.rows("Submitted")).to_contain_text(image)
+    tab.go("jobs/web")
+    expect(tab.main.locator(".facts")).to_contain_text(image)
+
+
+def test_a_system_job_follows_its_executors(tab: Tab, cluster: Backend) -> None:
+    apply(cluster, "logs", 'type = "system"', 'command = "echo task $QUORATE_TASK collects; sleep 600"')
+    tab.go("jobs")
+    tab.shows("system", "on no executor")
+    tab.go("jobs/logs")
+    tab.shows("system", "Why it waits:")
+    tab.shot("system-waits")
+
+    cluster.start_executor("one", "zone=a")
+    tab.shows("1 online")
+    tab.shows(f"task {cluster.executor('one')['id']} collects")
+
+    cluster.start_executor("two", "zone=b")
+    tab.shows("2 online")
+    tab.click("Output", tab.rows("Tasks").last)
+    tab.shows(f"task {cluster.executor('two')['id']} collects")
+    tab.fits("system")

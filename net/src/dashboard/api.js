@@ -6,7 +6,7 @@ const PATIENCE_MS = 30_000;
 export const PAGE_ITEMS = 1000;
 export const BATCH_REQUESTS = 256;
 /** gRPC's codes, and one for no answer at all. */
-export const Code = { NO_ANSWER: -1, UNKNOWN: 2, DEADLINE: 4, NOT_FOUND: 5, DENIED: 7, EXHAUSTED: 8, UNAVAILABLE: 14, UNAUTHENTICATED: 16 };
+export const Code = { NO_ANSWER: -1, UNKNOWN: 2, INVALID: 3, DEADLINE: 4, NOT_FOUND: 5, DENIED: 7, EXHAUSTED: 8, UNAVAILABLE: 14, UNAUTHENTICATED: 16 };
 
 export class Failure extends Error {
   /** @param {number} code @param {string} message */

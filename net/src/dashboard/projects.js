@@ -1,7 +1,7 @@
 // Projects with their quotas and what they use, and the registered types of jobs.
 
 import { amountsText, quantity } from "./amounts.js";
-import { call } from "./api.js";
+import { Code, Failure, call } from "./api.js";
 import { action, code, gauge, h, heading, lines, search } from "./dom.js";
 import { area, isUnlimited, mayReadSome } from "./rights.js";
 import { Table } from "./table.js";
@@ -41,10 +41,25 @@ const deleteProject = ({ project: { name }, used }) => isUnlimited && used.lengt
   },
 });
 
+/** The names of the projects whose tasks may be preempted. @returns {Promise<Set<string>>} */
+async function readPreemptible() {
+  try {
+    /** @type {{policies: {project: string, preemptible: boolean}[]}} */
+    const { policies } = await call("/v1/job-operations/list-policies");
+    return new Set(policies.filter((policy) => policy.preemptible).map((policy) => policy.project));
+  } catch (error) {
+    // The request has no fields, so it is invalid only to a leader that knows no policies.
+    if (Failure.of(error).code === Code.INVALID) return new Set();
+    throw error;
+  }
+}
+
 /** @returns {View} */
 export function projectsView() {
   /** @type {{projects: Status[], types: JobType[]}} */
   let registry;
+  /** @type {Set<string>} */
+  let preemptible;
 
   /** @type {Table<Status>} */
   const projects = new Table({
@@ -55,6 +70,7 @@ export function projectsView() {
     columns: [
       { title: "Project", kind: "text", cell: linkToJobs, order: ({ project }) => project.name },
       { title: "Priority", kind: "number", cell: ({ project }) => String(project.priority), order: ({ project }) => project.priority },
+      { title: "Preemptible", cell: ({ project }) => (preemptible.has(project.name) ? "yes" : "no") },
       { title: "Use of its quota", kind: "text", cell: (status) => lines(quotas(status)) || "no quota" },
       { title: "Other use", kind: "text", cell: (status) => amountsText(usedWithoutQuota(status)) },
       { title: "Action", kind: "actions", cell: deleteProject },
@@ -75,7 +91,7 @@ export function projectsView() {
 
   return {
     async load() {
-      registry = await call("/v1/job-control/get-registry");
+      [registry, preemptible] = await Promise.all([call("/v1/job-control/get-registry"), readPreemptible()]);
     },
     head: () => heading("Projects", search("Search projects")),
     body: () => [projects.draw(registry.projects), registry.types.length > 0 && types.draw(registry.types)],

@@ -2,7 +2,7 @@
 
 import json
 
-from backend import Backend
+from backend import Backend, until
 from commands import MARKUP, apply, quorate
 from playwright.sync_api import Route, expect
 from tab import Tab
@@ -17,13 +17,14 @@ def serve(cluster: Backend, job: str, script: str, *lines: str) -> None:
 def test_a_project_shows_its_quota_its_use_and_its_jobs(tab: Tab, cluster: Backend) -> None:
     cluster.start_executor("one", "zone=a")
     quorate(cluster, "project set shop --quota slots=2,memory=1GiB --priority 10")
-    quorate(cluster, "project set idle")
+    quorate(cluster, "project set idle --preemptible")
     quorate(cluster, f"job-type register squares -- echo '{MARKUP}'")
     serve(cluster, "web", "sleep 600", "tasks = 3", 'project = "shop"', 'resources = { cpu = 0.25, memory = "64MiB" }')
     cluster.submit("other", "true")
 
     tab.go("projects")
     tab.shows("slots 2 of 2", "memory 128 MiB of 1 GiB", "cpu 0.5", "no quota", MARKUP)
+    expect(tab.rows("Projects").locator("[data-title=Preemptible]")).to_have_text(["yes", "no"])
     tab.fits("projects")
     tab.act(tab.main, "Delete", "/v1/job-control/change-registry")
     assert "idle" not in quorate(cluster, "project list")
@@ -38,6 +39,16 @@ def test_a_project_shows_its_quota_its_use_and_its_jobs(tab: Tab, cluster: Backe
     tab.rows("Tasks").get_by_role("link").first.click()
     tab.shows("no: tasks run as the executor's user", "Resources")
     tab.fits("executor")
+
+
+def test_projects_are_shown_at_a_level_without_preemption(tab: Tab, cluster: Backend) -> None:
+    tab.expected = ["400"]
+    quorate(cluster, "project set shop")
+    cluster.call("/v1/cluster/hold-level", most=8)
+    until("level 8", lambda: cluster.call("/v1/cluster/status")["feature_level"] == 8)
+
+    tab.go("projects")
+    expect(tab.rows("Projects").locator("[data-title=Preemptible]")).to_have_text(["no"])
 
 
 def test_a_halted_change_goes_back_to_a_chosen_version(tab: Tab, cluster: Backend) -> None:

@@ -257,6 +257,8 @@ pub const ENGINE_WIND_DOWN: Duration = Duration::from_secs(10);
 pub const CONTAINER_LOOK: Duration = Duration::from_millis(100);
 /// Containers that an executor creates at the same time.
 pub const CONTAINER_CREATIONS: usize = 4;
+/// Health commands that may run in one container, with those that have timed out. Further checks fail.
+pub const CONTAINER_CHECKS: usize = 4;
 /// How often an executor tries to remove a dead container. After that, the container stays until the executor's next start.
 pub const CONTAINER_REMOVALS: u32 = 30;
 /// One file of a resource that goes through the broker, in bytes.

@@ -185,12 +185,13 @@ def test_checks_fail_by_what_is_in_the_container(fleet, engine):
     checks = {
         "nothing in the container listens": {},
         "exit code 3 1234": {"command": "id -u; exit 3", "timeout": "20s"},
-        "no answer within": {"command": "sleep 600"},
+        "4 earlier checks have not ended": {"command": "sleep 600", "timeout": "100ms", "interval": "100ms"},
     }
     for number, (cause, check) in enumerate(checks.items()):
-        health = {"start_within": "1s", **check}
+        health = {"start_within": "3s", **check}
         fleet.apply(code=1, id=f"j{number}", type="service", health=health, stop_timeout="100ms", **job)
         has(fleet(f"job events j{number}"), cause)
+        assert not engine.containers()
 
 
 def test_a_stop_sends_the_signal_of_the_image_and_waits(fleet, engine):
@@ -268,6 +269,17 @@ def test_the_container_dies_with_the_command_that_is_attached_to_it(fleet, engin
 
     fleet.until("job list", "failed")
     assert not processes(*SLEEPER)
+
+
+def test_a_task_keeps_its_exit_code_if_the_attached_command_hangs(fleet, engine):
+    fleet.apply("", id="done", image=engine.image, command=f"{' '.join(SLEEPER)}; exit 0", retry=ONCE)
+    fleet.until("job show done", " online ")
+    (task,) = wait_until("the task runs", lambda: processes(*SLEEPER))
+    (attached,) = processes(shutil.which(engine.name))
+
+    os.kill(attached, signal.SIGSTOP)
+    os.kill(task, signal.SIGKILL)
+    fleet.until("job list", "finished")
 
 
 def test_a_container_dies_whose_process_the_engine_has_not_named(fleet, engine):

@@ -159,10 +159,15 @@ impl Group {
                 .any(|(event, count)| event == name && count != "0")
         };
 
-        happened("oom_kill").then(|| match self.memory.filter(|_| happened("oom")) {
-            Some(bytes) => format!("killed for memory: it needs more than its {}", shown(MEMORY, bytes)),
-            None => "killed for memory: its machine has run out of it".to_owned(),
-        })
+        happened("oom_kill").then(|| killed_for_memory(self.memory.filter(|_| happened("oom"))))
+    }
+}
+
+/// The end message of an attempt that was killed for memory. `limit` is its own, if it has reached that.
+pub(super) fn killed_for_memory(limit: Option<u64>) -> String {
+    match limit {
+        Some(bytes) => format!("killed for memory: it needs more than its {}", shown(MEMORY, bytes)),
+        None => "killed for memory: its machine has run out of it".to_owned(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! One health check. When checks are made, and what follows from them, is decided in the core.
 
 use super::guard::Report;
+use futures::future::BoxFuture;
 use quorate_proto::v1 as pb;
 use std::{net::Ipv4Addr, time::Duration};
 use tokio::{
@@ -12,21 +13,17 @@ use tokio::{
 /// How many bytes of a failed command's output are quoted as the reason.
 const QUOTED_BYTES: u64 = 200;
 
-/// Runs one check, and returns why it has failed; `None` if it has passed. `guard` runs the check's command, if it has one.
-///
-/// The reason goes into the job's events. So the output of a command that has secrets is left out: it may quote them in any form.
-pub(super) async fn check(
-    check: pb::HealthCheck,
-    own_port: u32,
-    guard: Option<Command>,
-    has_secrets: bool,
-) -> Option<String> {
+/// The run of a check's command. The error says why it has failed.
+pub(super) type Verdict = BoxFuture<'static, Result<(), String>>;
+
+/// Runs one check, and returns why it has failed; `None` if it has passed. `command` is that of the check, if it has one.
+pub(super) async fn check(check: pb::HealthCheck, own_port: u32, command: Option<Verdict>) -> Option<String> {
     let port = if check.port == 0 { own_port } else { check.port } as u16;
     let limit = Duration::from_millis(check.timeout_ms);
 
     let passed = async {
-        match guard {
-            Some(guard) => run(guard, has_secrets).await,
+        match command {
+            Some(command) => command.await,
             None if check.http.is_empty() => TcpStream::connect((Ipv4Addr::LOCALHOST, port))
                 .await
                 .map(drop)
@@ -52,7 +49,9 @@ fn get(url: &str, limit: Duration) -> Result<(), ureq::Error> {
 }
 
 /// Runs a check's command. Dropping the future closes the guard's stdin, which kills the command.
-async fn run(mut guard: Command, has_secrets: bool) -> Result<(), String> {
+///
+/// The reason goes into the job's events. So the output of a command that has secrets is left out: it may quote them in any form.
+pub(super) async fn run(mut guard: Command, has_secrets: bool) -> Result<(), String> {
     let mut child = guard.spawn().map_err(|error| error.to_string())?;
     let _orders = child.stdin.take();
 

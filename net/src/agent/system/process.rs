@@ -173,27 +173,17 @@ impl Machine for Processes {
     }
 
     fn check(&self, attempt: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
-        let options = attempt.specification.options();
-        let check = options.health.clone().unwrap_or_default();
+        let check = attempt.specification.options().health.clone().unwrap_or_default();
+        let command = (!check.argv.is_empty()).then(|| self.check_command(attempt, workplace, &check));
 
-        let deadline = clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE;
-        let guard = (!check.argv.is_empty()).then(|| {
-            let mut guard = self.guard(deadline);
-            match &workplace.container {
-                Some(container) => container.execute(&mut guard, &check.argv),
-                None => self.execute(&mut guard, attempt, workplace, &check.argv),
-            }
-            guard
-        });
-
-        let connected = workplace.container.as_ref().filter(|_| guard.is_none());
+        let connected = workplace.container.as_ref().filter(|_| command.is_none());
         if let Some(why) = connected.and_then(|it| it.closed_port(check.port)) {
             return std::future::ready(Some(why)).boxed();
         }
 
         // A task of its own, because starting a command blocks while its directory is on a disk that hangs.
         let mut task = JoinSet::new();
-        task.spawn(health::check(check, port(attempt), guard, !options.secrets.is_empty()));
+        task.spawn(health::check(check, port(attempt), command));
         async move { task.join_next().await?.unwrap_or_else(|error| Some(error.to_string())) }.boxed()
     }
 
@@ -297,6 +287,23 @@ impl Processes {
             Ok(_) => Err(not_started(false, format!("{what} is no directory"))),
             Err(error) => Err(not_started(is_of_the_machine(&error), format!("{what}: {error}"))),
         }
+    }
+
+    fn check_command(
+        &self,
+        attempt: &Attempt,
+        workplace: &Workplace,
+        check: &pb::HealthCheck,
+    ) -> health::Verdict {
+        let has_secrets = !attempt.specification.options().secrets.is_empty();
+        if let Some(container) = &workplace.container {
+            // The command ends with its container, so its guard needs no deadline.
+            return container.check(self.guard(Time(u64::MAX)), &check.argv, has_secrets);
+        }
+
+        let mut guard = self.guard(clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE);
+        self.execute(&mut guard, attempt, workplace, &check.argv);
+        health::run(guard, has_secrets).boxed()
     }
 
     /// Builds the command of a guard, without what it is to run, and with an empty environment.

@@ -2,15 +2,18 @@
 
 use super::{
     super::{
+        cgroups::killed_for_memory,
         data::tell,
         environment::Environment,
         fault::not_started,
         guard::{Enclosure, REMOVE},
+        health::{self, Verdict},
         inputs,
         remove::remove_tree,
     },
     Containers, arguments,
     blame::refused,
+    checks::Checks,
     engine::{self, ContainerEngine, EngineError},
     listening::listens,
     variables::Variables,
@@ -20,10 +23,7 @@ use crate::{
     limits::{CONTAINER_LOOK, CONTAINER_REMOVALS, ENGINE_BRIEF_CALL, ENGINE_CALL, START_ALONE},
     rt,
 };
-use quorate_core::{
-    agent::ProcessEvent,
-    offer::{MEMORY, shown},
-};
+use quorate_core::{agent::ProcessEvent, offer::MEMORY};
 use quorate_proto::v1 as pb;
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
@@ -36,6 +36,7 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::Duration,
 };
 use tokio::{
     process::Command,
@@ -48,6 +49,9 @@ use walkdir::WalkDir;
 const VARIABLES: &str = "variables";
 /// Podman's monitor makes this file in its working directory after a kill for memory. Podman 4.3 itself does not report that.
 const OUT_OF_MEMORY: &str = "oom";
+
+/// The exit code that engines give to a container which was killed.
+const KILLED: u8 = 137;
 
 /// The container of an attempt. Dropping it removes what is left of it, in the background.
 #[derive(Debug)]
@@ -62,6 +66,7 @@ pub(in crate::agent) struct Container {
     /// Whether the engine may have it.
     may_exist: AtomicBool,
     running: OnceLock<Running>,
+    checks: Checks,
 }
 
 /// What the engine says of a container that it has started.
@@ -91,6 +96,7 @@ impl Container {
             memory: memory.map(|it| it.amount).filter(|_| shared.enforcement.memory),
             may_exist: AtomicBool::new(false),
             running: OnceLock::new(),
+            checks: Checks::default(),
             shared,
         };
         let variables = container.write_inputs(attempt, secrets)?;
@@ -171,10 +177,11 @@ impl Container {
         guard.current_dir(&self.enclosure.directory);
     }
 
-    /// Makes a guard run a command in the container.
-    pub(in crate::agent) fn execute(&self, guard: &mut Command, argv: &[String]) {
+    /// Makes a guard run a health command in the container.
+    pub(in crate::agent) fn check(&self, mut guard: Command, argv: &[String], has_secrets: bool) -> Verdict {
         guard.args([self.engine().name(), "exec", "--", self.enclosure.name()]).args(argv);
         guard.envs(engine::environment()).current_dir(&self.enclosure.directory);
+        self.checks.run(Box::pin(health::run(guard, has_secrets)))
     }
 
     async fn inspect(&self) -> Result<Value, String> {
@@ -241,39 +248,50 @@ impl Container {
 
     /// How the attempt has ended. `reported` is the end of the engine's command, and `printed` the beginning of its output.
     pub(in crate::agent) async fn end(&self, reported: ProcessEvent, printed: &[u8]) -> ProcessEvent {
-        match reported {
+        let has_engine_failed = match reported {
             // The guard's command is the engine, and none of the job's.
             ProcessEvent::NotStarted { message } => return not_started(true, message),
-            ProcessEvent::Ended { end: pb::AttemptEnd::Exited, .. } => {}
+            ProcessEvent::Ended { end, code, .. } => end == pb::AttemptEnd::Exited && code != 0,
             _ => return reported,
-        }
+        };
 
         let state = match self.inspect().await {
             Ok(found) => found["State"].clone(),
-            Err(_) if self.running.get().is_some() || is_success(&reported) => return reported,
-            Err(why) => return not_started(true, why),
+            Err(why) if has_engine_failed && self.running.get().is_none() => return not_started(true, why),
+            Err(_) => return reported,
         };
-        if matches!(state["Status"].as_str(), Some("created" | "configured" | "initialized")) {
-            // The task has not run, so all output is the engine's.
-            let message =
-                format!("{} start: {}", self.engine(), engine::complaint(printed).unwrap_or_default());
-            return refused(self.engine(), EngineError { message, has_answered: true }).await;
-        }
 
-        let is_marked = tokio::fs::try_exists(self.enclosure.directory.join(OUT_OF_MEMORY)).await;
-        if is_success(&reported) || !(state["OOMKilled"] == true || is_marked.unwrap_or(false)) {
-            return reported;
-        }
-        let message = match self.memory {
-            Some(bytes) => format!("killed for memory: it needs more than its {}", shown(MEMORY, bytes)),
-            None => "killed for memory: its machine has run out of it".to_owned(),
+        let code = state["ExitCode"].as_u64().and_then(|code| u8::try_from(code).ok());
+        let end = match (state["Status"].as_str(), code) {
+            (Some("created" | "configured" | "initialized"), _) => {
+                // The task has not run, so all output is the engine's.
+                let why = engine::complaint(printed).unwrap_or_else(|| "it was killed".to_owned());
+                let message = format!("{} start: {why}", self.engine());
+                return refused(self.engine(), EngineError { message, has_answered: has_engine_failed })
+                    .await;
+            }
+            // The container has ended by itself, whatever has become of the engine's command.
+            (Some("exited" | "stopped"), Some(code)) if code != KILLED => {
+                ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code: code.into(), message: String::new() }
+            }
+            _ => reported,
         };
-        ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: Signal::KILL.as_raw(), message }
+        self.out_of_memory(&state).await.filter(|_| !is_success(&end)).unwrap_or(end)
+    }
+
+    /// The attempt's end, if the kernel has killed a process of the container for lack of memory.
+    async fn out_of_memory(&self, state: &Value) -> Option<ProcessEvent> {
+        let is_marked = tokio::fs::try_exists(self.enclosure.directory.join(OUT_OF_MEMORY)).await;
+        (state["OOMKilled"] == true || is_marked.unwrap_or(false)).then(|| ProcessEvent::Ended {
+            end: pb::AttemptEnd::Signaled,
+            code: Signal::KILL.as_raw(),
+            message: killed_for_memory(self.memory),
+        })
     }
 
     /// Tries once to remove the dead container, which frees its ports for the next attempt.
     pub(in crate::agent) async fn remove(&self) {
-        self.may_exist.store(!remove(self.engine(), self.enclosure.name()).await, Relaxed);
+        self.may_exist.store(!remove(self.engine(), self.enclosure.name(), ENGINE_BRIEF_CALL).await, Relaxed);
     }
 }
 
@@ -315,7 +333,7 @@ const fn is_success(event: &ProcessEvent) -> bool {
 
 async fn keep_removing(engine: ContainerEngine, name: String) {
     for _ in 0..CONTAINER_REMOVALS {
-        if remove(engine, &name).await {
+        if remove(engine, &name, ENGINE_CALL).await {
             return;
         }
         sleep(ENGINE_BRIEF_CALL).await;
@@ -323,8 +341,8 @@ async fn keep_removing(engine: ContainerEngine, name: String) {
 }
 
 /// Returns whether the container is gone.
-async fn remove(engine: ContainerEngine, name: &str) -> bool {
-    let removed = engine.call(&[&REMOVE[..], &[name]].concat(), ENGINE_BRIEF_CALL).await;
+async fn remove(engine: ContainerEngine, name: &str, limit: Duration) -> bool {
+    let removed = engine.call(&[&REMOVE[..], &[name]].concat(), limit).await;
     removed
         .inspect_err(|error| tracing::warn!(name, why = error.message, "a dead container stays for now"))
         .is_ok()

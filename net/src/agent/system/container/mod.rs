@@ -11,6 +11,7 @@
 
 mod arguments;
 mod blame;
+mod checks;
 mod engine;
 mod images;
 mod instance;

@@ -26,7 +26,7 @@ verb=$1; shift
 {{ echo "$verb $*"; env; }} >>{place}/calls
 while [ -e {place}/hold-$verb ] || [ -e {place}/hold-all ]; do touch {place}/held-$verb; sleep 0.05; done
 [ -e {place}/fail-$verb ] && cat {place}/fail-$verb >&2 && exit 125
-[ $verb = create ] && set -- {flags} "$@"
+[ $verb = create -o $verb = run ] && set -- {flags} "$@"
 exec {program} $verb "$@"
 """
 # The default limits of podman are higher than some test machines allow.

@@ -151,6 +151,16 @@ def test_a_failure_of_the_machine_does_not_count_against_the_job(fleet, engine):
     fleet.until("job list", "finished")
 
 
+def test_a_trial_decides_whose_fault_an_unknown_error_is(fleet, engine):
+    job = {"image": engine.image, "command": "true", "retry": ONCE}
+    with engine.marked("fail-start", "Error: something new"):
+        has(fleet.apply(code=1, id="guilty", **job), "start: something new")
+
+    with engine.marked("fail-run", "Error: something new"), engine.marked("fail-start", "Error: something new"):
+        fleet.apply("", id="innocent", **job)
+        fleet.until(show(fleet.executor), "start: something new")
+
+
 def test_processors_are_limited_or_the_executor_says_that_they_are_not(fleet, engine):
     command = "cd /sys/fs/cgroup; cat cpu.max 2>/dev/null || cat cpu/cpu.cfs_quota_us"
     fleet.apply(id="quota", image=engine.image, command=command, resources={"cpu": 0.5})
@@ -372,6 +382,8 @@ def test_an_engine_that_does_not_work_is_refused(bare, engine, flags):
     has(refusal(engine.environment, "a,b"), "choose a data_dir")
     with engine.marked("fail-info", "Error: its storage is broken"):
         has(refusal(engine.environment), "info: its storage is broken")
+    with engine.marked("fail-run", "Error: its runtime is broken"):
+        has(refusal(engine.environment), "run: its runtime is broken")
 
 
 @only_docker

@@ -9,27 +9,35 @@ use super::{
 use quorate_core::agent::ProcessEvent;
 
 /// Parts of errors about the job's command, user or limits. These may quote any text, so they are looked for first.
-const OF_THE_JOB: [&str; 5] = ["exec: ", "executable file", "unable to find ", "too low", "invalid argument"];
+const OF_THE_JOB: [&str; 5] =
+    ["process: exec: ", "executable file `", "unable to find ", "too low", "invalid argument"];
 /// Parts of errors about the machine. Each has a space, which the name of an image cannot have.
-const OF_THE_MACHINE: [&str; 11] = [
+const OF_THE_MACHINE: [&str; 9] = [
     "no space left on device",
     "disk quota exceeded",
     "read-only file system",
     "input/output error",
     "too many open files",
     "resource temporarily unavailable",
-    "operation not permitted",
     "netavark: ",
     "iptables failed",
     "slirp4netns failed",
-    "cgroups in hybrid mode",
 ];
 
-/// The event for an attempt whose container the engine could not pull, create or start.
+/// The event for an attempt whose container the engine could not pull or create.
 pub(super) async fn refused(engine: ContainerEngine, error: EngineError) -> ProcessEvent {
     let of_the_machine =
         !error.has_answered || names_the_machine(&error.message) || engine.info().await.is_err();
     not_started(of_the_machine, error.message)
+}
+
+/// The event for an attempt whose container the engine could not start. For an unknown error, a trial decides.
+pub(super) async fn start_refused(engine: ContainerEngine, error: EngineError) -> ProcessEvent {
+    let names_the_job = OF_THE_JOB.iter().any(|part| error.message.contains(part));
+    if !names_the_job && engine.try_start().await.is_err() {
+        return not_started(true, error.message);
+    }
+    refused(engine, error).await
 }
 
 fn names_the_machine(message: &str) -> bool {
@@ -45,7 +53,9 @@ mod tests {
     #[test]
     fn the_words_of_a_job_do_not_blame_the_machine() {
         assert!(names_the_machine("podman pull: write /var/tmp/1: No space left on device"));
-        assert!(!names_the_machine(r#"exec: "no space left on device": executable file not found in $PATH"#));
+        assert!(!names_the_machine(
+            r#"process: exec: "no space left on device": executable file not found in $PATH"#
+        ));
         assert!(!names_the_machine("docker pull: manifest for netavark:1 not found"));
     }
 }

@@ -4,11 +4,25 @@ use super::super::{guard::may_kill_others, object_store};
 use crate::limits::ENGINE_CALL;
 use rustix::process::{PidfdFlags, getpid, pidfd_open};
 use serde_json::Value;
-use std::{env, ffi::OsString, fmt, path::Path, process::Stdio, str::FromStr, time::Duration};
+use std::{
+    env,
+    ffi::OsString,
+    fmt,
+    io::{self, Write as _},
+    path::Path,
+    process::Stdio,
+    str::FromStr,
+    time::Duration,
+};
 use tokio::{process::Command, time::timeout};
 
 /// These separate or quote the parts of a mount, in the arguments of an engine.
 const NOT_IN_MOUNTS: [char; 4] = [',', ':', '"', '\n'];
+
+/// An image without files, which the executor makes to try its engine.
+const EMPTY_IMAGE: &str = "localhost/quorate-empty:1";
+const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
+const ABSENT_COMMAND: &str = "/absent-on-purpose";
 
 /// The program that runs the tasks of jobs with an image. It is found in the executor's `PATH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +74,7 @@ impl ContainerEngine {
         }
     }
 
-    /// Checks that the engine answers, that it can mount from this data directory, and that this process can kill its containers.
+    /// Checks that the engine works, that it can mount from this data directory, and that this process can kill its containers.
     ///
     /// # Errors
     /// What is missing or wrong.
@@ -80,9 +94,29 @@ impl ContainerEngine {
         pidfd_open(getpid(), PidfdFlags::empty())
             .map_err(|error| format!("pidfd_open: {error}: killing containers needs Linux 5.3"))?;
 
-        match self {
-            Self::Podman => self.probe_podman().await,
-            Self::Docker => self.probe_docker().await,
+        let enforcement = match self {
+            Self::Podman => self.probe_podman().await?,
+            Self::Docker => self.probe_docker().await?,
+        };
+        self.try_start().await?;
+        Ok(enforcement)
+    }
+
+    /// Starts a container whose command does not exist. The engine misses that only after it has set up storage, network and control
+    /// groups, so any other error means that it can start no container.
+    pub(super) async fn try_start(self) -> Result<(), String> {
+        if self.call(&["image", "inspect", EMPTY_IMAGE], ENGINE_CALL).await.is_err() {
+            let archive =
+                io::pipe().and_then(|(reader, mut writer)| writer.write_all(&EMPTY_ARCHIVE).map(|()| reader));
+            let archive = archive.map_err(|error| format!("a pipe to {self}: {error}"))?;
+            let imported = self.call_with(archive.into(), &["import", "-", EMPTY_IMAGE], ENGINE_CALL).await;
+            imported.map_err(|error| error.message)?;
+        }
+
+        let trial = ["run", "--rm", "--pull=never", "--init=false", EMPTY_IMAGE, ABSENT_COMMAND];
+        match self.call(&trial, ENGINE_CALL).await {
+            Err(error) if !error.message.contains(ABSENT_COMMAND) => Err(error.message),
+            _ => Ok(()),
         }
     }
 
@@ -137,6 +171,15 @@ impl ContainerEngine {
 
     /// Runs the engine, and returns what it has printed. Dropping the future kills it.
     pub(super) async fn call(self, arguments: &[&str], limit: Duration) -> Result<String, EngineError> {
+        self.call_with(Stdio::null(), arguments, limit).await
+    }
+
+    async fn call_with(
+        self,
+        input: Stdio,
+        arguments: &[&str],
+        limit: Duration,
+    ) -> Result<String, EngineError> {
         let verb = arguments.first().unwrap_or(&"");
         let failed =
             |has_answered, why| EngineError { message: format!("{self} {verb}: {why}"), has_answered };
@@ -144,7 +187,7 @@ impl ContainerEngine {
         let mut command = Command::new(self.name());
         command.args(arguments).env_clear().envs(environment()).current_dir("/");
         // A process group of its own, so that Ctrl-C reaches only the executor.
-        command.process_group(0).stdin(Stdio::null()).kill_on_drop(true);
+        command.process_group(0).stdin(input).kill_on_drop(true);
 
         let output = timeout(limit, command.output())
             .await

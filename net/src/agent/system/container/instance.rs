@@ -12,7 +12,7 @@ use super::{
         remove::remove_tree,
     },
     Containers, arguments,
-    blame::refused,
+    blame::{refused, start_refused},
     checks::Checks,
     engine::{self, ContainerEngine, EngineError},
     listening::listens,
@@ -267,8 +267,11 @@ impl Container {
                 // The task has not run, so all output is the engine's.
                 let why = engine::complaint(printed).unwrap_or_else(|| "it was killed".to_owned());
                 let message = format!("{} start: {why}", self.engine());
-                return refused(self.engine(), EngineError { message, has_answered: has_engine_failed })
-                    .await;
+                return start_refused(
+                    self.engine(),
+                    EngineError { message, has_answered: has_engine_failed },
+                )
+                .await;
             }
             // The container has ended by itself, whatever has become of the engine's command.
             (Some("exited" | "stopped"), Some(code)) if code != KILLED => {

@@ -6,6 +6,7 @@ use crate::{
     rules::Rules,
     task::{Action, Database, Filter, Instance, META_SCHEMA, Precondition, Route, Task, Tls, is_pem},
 };
+use core::slice;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -187,6 +188,10 @@ pub fn read(json: &Value) -> Result<(Task, Vec<String>), String> {
             return Err(format!("{field} must be left out: it is not supported"));
         }
     }
+    let unchecked =
+        whole.ignore_checking_items.iter().filter(|it| Precondition::among(slice::from_ref(it)).is_empty());
+    notes.extend(unchecked.map(|item| format!("ignore_checking_items: {item:?} has no effect")));
+
     if host.is_empty() || user.is_empty() || *port == 0 {
         return Err("target_config must have a host, a port and a user".to_owned());
     }
@@ -276,6 +281,15 @@ mod tests {
             ],
             "source_config": { "source_conf": [{ "source_name": "a" }] },
         })
+    }
+
+    #[test]
+    fn a_check_that_is_unknown_here_is_named() {
+        let mut json = task();
+        json["ignore_checking_items"] = json!(["table_schema", "target_emty"]);
+
+        let (_, notes) = read(&json).unwrap();
+        assert_eq!(notes[1..], ["ignore_checking_items: \"target_emty\" has no effect"]);
     }
 
     #[test]

@@ -104,6 +104,9 @@ pub(super) fn task(keys: &Keys<'_>) -> pb::PutTask {
     };
     if task.ignored.is_empty() {
         ignored_checks.without_effect();
+    } else {
+        ignored_checks
+            .list(|item| Precondition::among(&[item.text()]).is_empty().then(|| item.without_effect()));
     }
 
     pb::PutTask {

@@ -9,7 +9,10 @@ use crate::{
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use pb::change_users_request::Change;
-use quorate_core::state::{Area, ROOT};
+use quorate_core::{
+    state::{Area, ROOT},
+    types::JobId,
+};
 use quorate_proto::{
     etcd::{
         AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, Permission, RangeRequest, UNBOUNDED,
@@ -26,6 +29,8 @@ Examples:
   Let it read and write the keys under web/, and run the jobs whose ids begin with web-:
     quorate role grant web readwrite keys web/
     quorate role grant web readwrite jobs web-
+  Let its jobs name the project web:
+    quorate role grant web read projects web
   Let it see all executors:
     quorate role grant web read executors
   Let the executors of the role edge have these labels and no others, and get only the jobs of the project web:
@@ -33,6 +38,8 @@ Examples:
     quorate role grant edge write agents 'label:zone=*'
     quorate role grant edge write agents project:web";
 
+/// The beginning of the keys of projects. The right to read one lets a job name that project.
+const PROJECTS: &str = "/_frame/projects/";
 const MODES: [(&str, Type); 3] =
     [("read", Type::Read), ("write", Type::Write), ("readwrite", Type::Readwrite)];
 
@@ -77,17 +84,23 @@ pub(super) enum RoleCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Things {
-    /// keys, jobs, executors, agents (to be an executor), members, collections, timestamps, configuration, sources, or workers (to be one)
+    /// keys, jobs, projects, executors, agents (to be an executor), members, collections, timestamps, configuration, sources, or workers (to be one)
     area: String,
-    /// Only the keys, jobs or workers that begin with this; for agents, label:NAME=VALUE or project:NAME, which may end with *
+    /// Only the keys, jobs or workers that begin with this; one project; for agents, label:NAME=VALUE or project:NAME, which may end with *
     prefix: Option<String>,
 }
 
 impl Things {
     /// The first key and the end of the range that stands for this area and prefix.
     fn range(self) -> Result<(Bytes, Bytes), Failure> {
-        let areas: Vec<_> =
-            [("keys", None)].into_iter().chain(Area::ALL.map(|(name, area)| (name, Some(area)))).collect();
+        if self.area.trim().eq_ignore_ascii_case("projects") {
+            return project_range(self.prefix);
+        }
+
+        let areas: Vec<_> = [("keys", None), ("projects", None)]
+            .into_iter()
+            .chain(Area::ALL.map(|(name, area)| (name, Some(area))))
+            .collect();
         let prefix = match (one_of(&self.area, "area", &areas).map_err(Failure::usage)?, self.prefix) {
             // An empty prefix, as from a shell variable that is not set, must not mean everything.
             (_, Some(prefix)) if prefix.is_empty() => {
@@ -99,13 +112,24 @@ impl Things {
             (Some(area), None) => area.key(""),
             (Some(_), Some(prefix)) => {
                 return Err(Failure::usage(format!(
-                    "the prefix is `{prefix}`: only keys, jobs, agents and workers have one"
+                    "the prefix is `{prefix}`: only keys, jobs, projects, agents and workers have one"
                 )));
             }
         };
 
         let range = RangeRequest::prefix(prefix);
         Ok((range.key, range.range_end))
+    }
+}
+
+/// The range that stands for one project, or for all. A name is no prefix: the right to `web` must not open `web-admin`.
+fn project_range(name: Option<String>) -> Result<(Bytes, Bytes), Failure> {
+    match name {
+        None => Ok((PROJECTS.into(), prefix_end(PROJECTS.as_bytes()))),
+        Some(name) if JobId::parse(&name).is_some() => Ok((format!("{PROJECTS}{name}").into(), Bytes::new())),
+        Some(name) => {
+            Err(Failure::usage(format!("`{name}` is no name of a project: leave it out to name all")))
+        }
     }
 }
 
@@ -133,6 +157,9 @@ fn things(key: &[u8], end: &[u8]) -> String {
 
     match end {
         [] if area == "agents" => format!("agents with {}", output::word(rest)),
+        [] if let Some(name) = key.strip_prefix(PROJECTS.as_bytes()) => {
+            format!("the project {}", output::word(name))
+        }
         [] => format!("the key {}", output::word(key)),
         [0] if *key <= UNBOUNDED => "all keys".to_owned(),
         [0] => format!("keys from {} on", output::word(key)),
@@ -199,4 +226,18 @@ async fn list(shared: &Shared) -> Result<(), Failure> {
         rights(role).into_iter().for_each(|right| table.row([role.name.clone(), right]));
     }
     table.print()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_core::state::RecordKey;
+
+    #[test]
+    fn the_right_to_a_project_is_that_to_its_key_alone() {
+        let range = |name: &str| Things { area: "projects".into(), prefix: Some(name.into()) }.range().ok();
+
+        assert_eq!(range("web"), Some((RecordKey::Project("web".into()).public_key(), Bytes::new())));
+        assert_eq!(range(""), None);
+    }
 }

@@ -44,7 +44,7 @@ def test_a_team_has_its_jobs_and_its_project(tab: Tab, cluster: Backend) -> None
         apply(cluster, f"{project}-front", *SERVICE, f'project = "{project}"')
     apply(cluster, "db-main", *SERVICE)
     until("both services", lambda: cluster.state("web-front") == cluster.state("db-main") == "running")
-    log_in_with(tab, "readwrite jobs web-", "read jobs db-", "read keys /_frame/projects/web")
+    log_in_with(tab, "readwrite jobs web-", "read jobs db-", "read projects web")
 
     expect(views(tab)).to_have_text(["Cluster", "Jobs", "Projects", "Users"])
     expect(names(tab, "Submitted")).to_have_text(["db-main", "web-front"])
@@ -112,7 +112,7 @@ def test_a_rollback_needs_the_rights_to_what_the_job_names(tab: Tab, cluster: Ba
     tab.shows("it also keeps 1")
     expect(actions(tab.main)).to_have_text(["Restart", "Pause", "Cancel"])
 
-    quorate(cluster, "role grant team read keys /_frame/projects/web", "root")
+    quorate(cluster, "role grant team read projects web", "root")
     tab.act(tab.main, "Roll back", "/v1/job-control/control")
 
 

@@ -99,6 +99,11 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// Whether the key is there without a value.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.node.is_some() && self.value().is_none()
+    }
+
     pub(crate) fn is_list(&self) -> bool {
         matches!(self.value(), Some(Value::List(_)))
     }

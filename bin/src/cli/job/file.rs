@@ -257,6 +257,12 @@ pub(super) const PULLS: [(&str, PullPolicy); 3] =
 
 /// Reads the keys of a container, if the job has any.
 fn container(job: &Keys<'_>, ports: Vec<Option<pb::Port>>) -> Option<pb::Container> {
+    // An empty image, as from a template's variable that is not set, must not run the command on the host.
+    let image = job.get("image");
+    if image.is_blank() {
+        image.fail("it is empty: name an image, or leave the key out to run a plain process");
+    }
+
     let pull = job.get("pull");
     let entrypoint = job.get("entrypoint");
     if entrypoint.is_text() && entrypoint.text().contains(char::is_whitespace) {
@@ -264,7 +270,7 @@ fn container(job: &Keys<'_>, ports: Vec<Option<pb::Port>>) -> Option<pb::Contain
     }
 
     let container = pb::Container {
-        image: job.get("image").text(),
+        image: image.text(),
         entrypoint: entrypoint.list(Field::text),
         pull: pull.parsed(|text| one_of(text, "rule", &PULLS)).into(),
         ports: ports.into_iter().flatten().collect(),
@@ -291,6 +297,7 @@ fn ports(field: &Field<'_>) -> Vec<(pb::Port, Option<pb::Port>)> {
 
     let number = |text: &str| match parse_number(text, 1, PORTS.into()) {
         _ if text.eq_ignore_ascii_case("any") => Ok(0),
+        _ if text.contains(':') => Err("to map a port, write { host = 8080, container = 80 }".to_owned()),
         parsed => parsed.map(|number| number as u32).map_err(|why| format!("{why}, or any")),
     };
     field.entries(|name, value| {

@@ -70,9 +70,13 @@ impl LogsArgs {
             stale: false,
         };
         let status = cluster.call(one.clone()).await?;
+        let is_system = status.job.as_ref().is_some_and(|job| job.specification().is_system());
+        if is_system && status.size() == 0 {
+            output::note(&format!("note: job {0} has no tasks; `quorate job why {0}` says why", self.id));
+        }
         self.all |= self.task.is_none()
             && self.epoch == 0
-            && status.job.is_some_and(|job| job.options().is_parent() || job.specification().is_system());
+            && status.job.is_some_and(|job| job.options().is_parent() || is_system);
 
         let is_plain = !(self.attempts || self.follow || self.tail.is_some());
         let has_no_output =

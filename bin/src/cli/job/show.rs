@@ -231,7 +231,7 @@ pub(super) fn why(waiting: &pb::WaitingTasks) -> String {
     let who = match waiting.tasks[..] {
         [one] => format!("task {one} waits"),
         [first, .., last] => format!("{} tasks from {first} to {last} wait", waiting.tasks.len()),
-        [] => "tasks wait".to_owned(),
+        [] => return harmless(&waiting.reason),
     };
     let next = match waiting.next_ms {
         0 => "when that changes".to_owned(),

@@ -5,6 +5,7 @@ use super::{
     discovery, fleet,
     lifecycle::{job, progress::find, versions},
     placement::{explain, projects},
+    preemption,
     states::missing,
     tables::{Tables, demand::Demand},
     waiting,
@@ -186,7 +187,10 @@ impl Tables {
                 it.cron
             )
         });
-        let notes = explain::unenforced(self, &demand).into_iter().chain(seconds).collect();
+        let preempts = preemption::outranks_any(self, &demand).then(|| {
+            "priority is above that of preemptible jobs: tasks that find no room will stop theirs".to_owned()
+        });
+        let notes = explain::unenforced(self, &demand).into_iter().chain(seconds).chain(preempts).collect();
 
         Ok(Body::PlanJob(pb::PlanJobReply {
             change,

@@ -11,6 +11,14 @@ use quorate_proto::v1 as pb;
 /// The `not_before_ms` of a task that waits for its job's id to be free.
 pub(crate) const UNTIL_ID_IS_FREE: u64 = u64::MAX;
 
+/// The `stopping` of a preempted task. It does not name the other job: not everybody who may read this one may know its id.
+pub(crate) const PREEMPTED: &str = "a task of higher priority has preempted it";
+
+/// Whether a task's last attempt ended because it was preempted.
+pub(crate) fn was_preempted(task: &pb::Task) -> bool {
+    task.attempts.last().is_some_and(|attempt| attempt.replaced && attempt.end.ends_with(PREEMPTED))
+}
+
 /// Whether a job has ended for good.
 pub(crate) const fn is_terminal(state: JobState) -> bool {
     matches!(state, JobState::Finished | JobState::Failed | JobState::Canceled)

@@ -4,7 +4,7 @@ use super::{
     fleet::moving,
     placement::explain,
     preemption,
-    states::{UNTIL_ID_IS_FREE, end_description, is_closed},
+    states::{UNTIL_ID_IS_FREE, end_description, is_closed, was_preempted},
     tables::Tables,
 };
 use crate::{
@@ -45,7 +45,7 @@ pub(crate) fn explain(
             _ if tables.jobs.is_system(id) => why_not_placed(tables, &key, time),
             _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
         };
-        if preemption::was_preempted(task) {
+        if was_preempted(task) {
             reason = format!("it was preempted on executor {}; {reason}", task.last_executor);
         }
 
@@ -72,7 +72,7 @@ fn why_uncovered(tables: &Tables, id: &JobId) -> Option<String> {
     match tables.jobs.counts(id).total() {
         // No executor has the id 0, so all are looked at.
         0 => Some(explain::why_not(tables, demand, &TaskKey { job: id.clone(), number: 0 })),
-        JOB_TASKS.. => Some(format!("further executors get none: a job has at most {JOB_TASKS} tasks")),
+        JOB_TASKS.. => Some(format!("further executors get no task: a job has at most {JOB_TASKS} tasks")),
         _ => None,
     }
 }

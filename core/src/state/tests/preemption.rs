@@ -155,3 +155,21 @@ fn a_claim_that_is_no_longer_needed_gives_its_room_back() {
         assert_eq!(world.task("low", 0).executor, executor.0);
     }
 }
+
+#[test]
+fn a_preempted_system_task_does_not_stall_a_restart_when_an_executor_leaves() {
+    let mut world = World::extending();
+    let [_, second, third] = [1, 1, 1].map(|slots| world.offering(slots));
+    world.project("spare", -1, 100);
+    world.preemptible(true);
+    world.declare("logs", of("spare", 0, system("ship", &[])));
+    (1..=3).for_each(|number| _ = world.online("logs", number));
+    world.declare("high", sized(1, 1));
+    world.rounds();
+    world.stopped("logs", 1);
+
+    world.control("logs", pb::JobAction::Restart);
+    assert_eq!((world.stops(second), world.stops(third)), (vec![2], vec![]));
+    world.expire(second);
+    assert_eq!(world.stops(third), [3]);
+}

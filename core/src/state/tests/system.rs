@@ -42,8 +42,10 @@ fn a_full_executor_holds_up_no_other_and_gives_its_next_room_to_the_system_task(
     let mut world = World::extending();
     world.offering(1);
     world.submit("batch", |it| it.tasks = 5);
-    world.declare("logs", system("ship", &[]));
-    assert_eq!(world.reasons("logs"), "its executor cannot take it: less than 1 slots free");
+    let mut job = system("ship", &[]);
+    job.options.as_mut().unwrap().placement.as_mut().unwrap().priority = -1;
+    world.declare("logs", job);
+    assert_eq!(world.reasons("logs"), "the executor does not fit: less than 1 slots free");
 
     world.offering(1);
     assert_eq!(world.executors_of("logs"), [0, 2]);
@@ -82,13 +84,13 @@ fn a_change_ends_although_executors_no_longer_match_or_never_had_room() {
     world.online("logs", 3);
 
     world.declare("logs", system("ship", &["a"]));
-    assert_eq!((world.stops(unwanted), world.stops(wanted)), (vec![2], vec![]));
-    world.stopped("logs", 2);
-    assert_eq!(world.stops(wanted), [3]);
-
+    assert_eq!((world.stops(unwanted), world.stops(wanted)), (vec![], vec![3]));
     world.stopped("logs", 3);
     world.online("logs", 3);
     world.later(HEALTHY_FOR_MS);
+    assert_eq!(world.stops(unwanted), [2]);
+
+    world.stopped("logs", 2);
     assert_eq!((world.job("logs").progress().version, &world.job("logs").progress().rollout), (2, &None));
     assert_eq!(world.executors_of("logs"), [0, wanted.0]);
 }
@@ -101,7 +103,7 @@ fn a_fleet_beyond_the_limit_of_tasks_is_refused_or_named() {
     world.declare("logs", pb::JobSpecification { slots_per_task: 2, ..system("ship", &[]) });
 
     let last = world.offering(2);
-    assert!(world.reasons("logs").contains("further executors get none"));
+    assert!(world.reasons("logs").contains("further executors get no task"));
     let specification = Some(system("count", &[]));
     let second =
         pb::ApplyJobRequest { request_id: Some(any_id()), id: "more".into(), specification, only_new: false };

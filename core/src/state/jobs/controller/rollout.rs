@@ -8,7 +8,7 @@ use crate::{
     level::SAFEGUARDS_LEVEL,
     state::jobs::{
         lifecycle::{progress::edit, reservations, task, versions},
-        states::{UNTIL_ID_IS_FREE, is_held},
+        states::{UNTIL_ID_IS_FREE, is_held, was_preempted},
         tables::{Tables, Txn},
     },
     types::{JobId, TaskKey},
@@ -96,7 +96,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
         return 0;
     }
 
-    let census = census::count(txn, id, version, policy.healthy_for_ms);
+    let mut census = census::count(txn, id, version, policy.healthy_for_ms);
     let available = census.proven + census.serving.len() as u32;
     let is_trial = rollout.fallback != 0;
     rollout.available = rollout.available.max(available).min(tasks);
@@ -145,6 +145,11 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
         return 0;
     }
 
+    // A task that would get no successor stays until the new version works somewhere.
+    if is_trial && census.proven == 0 {
+        census.serving.retain(|key| !system::is_unwanted(txn.tables(), key));
+    }
+
     // Unready tasks serve nobody, so all of them are stopped; serving ones only as far as `parallel` allows.
     let spare = available.saturating_sub(rollout.available.saturating_sub(policy.parallel));
     let because = format!("version {version} replaces it");
@@ -157,11 +162,11 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
     census.next_ms.into_iter().chain(deadline).min().unwrap_or(0)
 }
 
-/// The most tasks that a change may count on. Of a system job, those that have never found room on their executors do not count:
+/// The most tasks that a change may count on. Of a system job, those that never had room or were preempted do not count:
 /// they would seem to make up for the tasks of executors that have left.
 fn most_available(tables: &Tables, id: &JobId) -> u32 {
     if tables.jobs.is_system(id) {
-        tables.jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0).count() as u32
+        tables.jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0 && !was_preempted(task)).count() as u32
     } else {
         tables.jobs.full_size(id)
     }

@@ -15,7 +15,7 @@ use crate::{
             tables::{Tables, Txn, demand::Demand, hosts::Host, reservations::keys_of},
         },
     },
-    types::{ExecutorId, JobId},
+    types::{ExecutorId, JobId, TaskKey},
 };
 use pb::TaskState;
 use quorate_proto::v1 as pb;
@@ -66,7 +66,9 @@ pub(crate) fn follow_executors(txn: &mut Txn<'_>) {
 /// this entry may still roll back to a version that has them.
 pub(crate) fn delete_unwanted(txn: &mut Txn<'_>, id: &JobId) {
     let tables = txn.tables();
-    let Some(demand) = tables.jobs.demand(id).filter(|it| it.is_system && !txn.is_dirty(id)) else { return };
+    if !tables.jobs.is_system(id) || txn.is_dirty(id) {
+        return;
+    }
 
     let (first, last) = keys_of(id).into_inner();
     let changed = txn.touched().range(RecordKey::Task(first)..=RecordKey::Task(last));
@@ -81,7 +83,7 @@ pub(crate) fn delete_unwanted(txn: &mut Txn<'_>, id: &JobId) {
 
     unwanted.retain(|key| {
         tables.jobs.task(key).is_some_and(|task| task.state() == TaskState::Pending)
-            && !tables.scheduler.hosts.get(own_executor(key)).is_some_and(|host| wants_task(demand, host))
+            && is_unwanted(tables, key)
     });
     if unwanted.is_empty() {
         return;
@@ -94,6 +96,15 @@ pub(crate) fn delete_unwanted(txn: &mut Txn<'_>, id: &JobId) {
     }
     // A rollout, or a job that comes after this one, may have waited for these tasks.
     txn.mark_dirty(id.clone());
+}
+
+/// Whether this is a task of a system job that would not start again on its executor.
+pub(crate) fn is_unwanted(tables: &Tables, key: &TaskKey) -> bool {
+    let host = || tables.scheduler.hosts.get(own_executor(key));
+    tables
+        .jobs
+        .demand(&key.job)
+        .is_some_and(|it| it.is_system && !host().is_some_and(|host| wants_task(it, host)))
 }
 
 fn create_tasks(txn: &mut Txn<'_>, id: &JobId, executors: &[ExecutorId]) {

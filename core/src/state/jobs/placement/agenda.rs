@@ -6,7 +6,7 @@ use crate::{
     state::{
         RecordKey,
         jobs::{
-            states::{is_held, own_executor, system_task},
+            states::{is_held, own_executor, system_task, was_preempted},
             tables::{Txn, demand::Demand, queue, scheduler::Table},
         },
     },
@@ -20,8 +20,8 @@ use std::{
     sync::Arc,
 };
 
-/// The order in which tasks are placed: by the priorities of project and job, highest first, and then as in a queue.
-pub(super) type Rank = (Reverse<(i32, i32)>, queue::Head);
+/// The order in which tasks are placed: system tasks first, then by the priorities of project and job, and then as in a queue.
+pub(super) type Rank = (Reverse<(bool, (i32, i32))>, queue::Head);
 
 /// What an entry has changed for tasks that wait.
 #[derive(Default)]
@@ -69,17 +69,24 @@ pub(super) fn of_entry(txn: &Txn<'_>) -> BTreeMap<Rank, Arc<Demand>> {
 pub(super) fn ranked(txn: &Txn<'_>, demand: Arc<Demand>) -> Option<(Rank, Arc<Demand>)> {
     let tables = txn.tables();
     let head = tables.scheduler.queue.head(&demand).filter(|(due, ..)| *due <= txn.time)?;
-    Some(((Reverse(projects::priority(tables, &demand)), head.clone()), demand))
+    Some(((Reverse((false, projects::priority(tables, &demand))), head.clone()), demand))
 }
 
-/// The rank of a system job's task, if it is due: ahead of the others of its priority, which can go elsewhere.
+/// The rank of a system job's task, if it is due: ahead of all others, which can go elsewhere. One that was preempted goes by its
+/// priority, or it would take each free slot only to be preempted again.
 fn ranked_system_task(txn: &Txn<'_>, key: TaskKey) -> Option<(Rank, Arc<Demand>)> {
     let tables = txn.tables();
     let task = tables.jobs.task(&key).filter(|_| tables.scheduler.queue.is_admitted(&key.job))?;
     let demand = tables.jobs.demand(&key.job)?;
 
     let is_due = task.state() == TaskState::Pending && task.not_before_ms <= txn.time.0;
-    is_due.then(|| ((Reverse(projects::priority(tables, demand)), (ClusterTime(0), 0, key)), demand.clone()))
+    let goes_first = !was_preempted(task);
+    is_due.then(|| {
+        (
+            (Reverse((goes_first, projects::priority(tables, demand))), (ClusterTime(0), 0, key)),
+            demand.clone(),
+        )
+    })
 }
 
 fn changes(txn: &Txn<'_>) -> Changes {

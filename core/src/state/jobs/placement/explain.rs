@@ -34,7 +34,7 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
 
     let search = Search::new(tables, demand, task);
     if let Some(executor) = tables.fleet.get(own_executor(task)).filter(|_| demand.is_system) {
-        let reason = reason(&search, executor).map(|reason| format!("its executor cannot take it: {reason}"));
+        let reason = reason(&search, executor).map(|reason| format!("the executor does not fit: {reason}"));
         return reason.unwrap_or_else(|| SOON.to_owned());
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
         let submitted = tables.jobs.legacy.next(&tables.jobs.slots, txn.time);
         let rank_of = |key: &TaskKey| {
             let due = ClusterTime(tables.jobs.task(key).map_or(0, |task| task.not_before_ms));
-            (Reverse((0, 0)), (due, tables.jobs.need(&key.job).created, key.clone()))
+            (Reverse((false, (0, 0))), (due, tables.jobs.need(&key.job).created, key.clone()))
         };
 
         if let Some(first) = queues

@@ -8,6 +8,8 @@ pub(crate) mod claims;
 pub(crate) mod round;
 mod victims;
 
+pub(crate) use victims::outranks_any;
+
 use super::{
     lifecycle::reservations,
     placement::projects,
@@ -16,22 +18,14 @@ use super::{
 use crate::{level::PREEMPTION_LEVEL, refuse::precondition};
 use quorate_proto::v1 as pb;
 
-/// The `stopping` of a victim. It does not name the other job: not everybody who may read this one may know its id.
-const PREEMPTED: &str = "a task of higher priority has preempted it";
-
-/// Whether a task's last attempt ended because it was preempted.
-pub(crate) fn was_preempted(task: &pb::Task) -> bool {
-    task.attempts.last().is_some_and(|attempt| attempt.replaced && attempt.end.ends_with(PREEMPTED))
-}
-
 /// Tells a user what to expect of preemption for a task that fits nowhere and has no claim, if it outranks any job.
 pub(crate) fn outlook(tables: &Tables, demand: &Demand) -> Option<&'static str> {
-    victims::outranked_jobs(tables, demand).next()?;
-
-    Some(if projects::exceeded(tables, demand).is_some() {
-        "nothing is preempted for a quota"
-    } else {
-        "preemption has found no room for it so far"
+    outranks_any(tables, demand).then(|| {
+        if projects::exceeded(tables, demand).is_some() {
+            "nothing is preempted for a quota"
+        } else {
+            "preemption has found no room for it so far"
+        }
     })
 }
 

@@ -1,7 +1,7 @@
 //! A round of preemption: finds executors for the waiting tasks that outrank others, the highest priority first.
 
 use super::{
-    PREEMPTED, claims,
+    claims,
     victims::{self, Victim},
 };
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
         jobs::{
             lifecycle::{reservations, task},
             placement::{projects, search::Search},
+            states::PREEMPTED,
             tables::{Tables, Txn, demand::Demand, hosts::Host, reservations::keys_of, scheduler::Sums},
         },
         records::Delta,
@@ -73,7 +74,7 @@ pub(crate) fn run_if_due(txn: &mut Txn<'_>) {
 
 /// The queues whose tasks outrank some job.
 fn outranking(tables: &Tables) -> impl Iterator<Item = &Arc<Demand>> {
-    tables.scheduler.queue.demands().filter(|demand| victims::outranked_jobs(tables, demand).next().is_some())
+    tables.scheduler.queue.demands().filter(|demand| victims::outranks_any(tables, demand))
 }
 
 struct Round<'a> {

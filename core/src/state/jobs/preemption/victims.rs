@@ -1,10 +1,10 @@
 //! Whom a task may preempt, and whom it has to on one executor.
 
-use super::{PREEMPTED, claims};
+use super::claims;
 use crate::{
     state::jobs::{
         placement::{projects, search},
-        states::is_active,
+        states::{PREEMPTED, is_active},
         tables::{Tables, demand::Demand, hosts::Host},
     },
     types::{JobId, TaskKey},
@@ -37,6 +37,13 @@ fn outranks(tables: &Tables, demand: &Demand, other: &Demand) -> bool {
         } else {
             own_project > other_project
         }
+}
+
+/// Whether there is a job whose tasks may be preempted for a demand.
+pub(crate) fn outranks_any(tables: &Tables, demand: &Demand) -> bool {
+    let lowest =
+        tables.preemption.policies.keys().filter_map(|project| tables.preemption.jobs_of(project).next());
+    lowest.filter_map(|job| tables.jobs.demand(job)).any(|other| outranks(tables, demand, other))
 }
 
 /// The jobs whose tasks may be preempted for a demand, the lowest priority first.

@@ -12,6 +12,7 @@ use quorate_proto::v1 as pb;
 pub(crate) const PERIOD_MS: u64 = 2_000;
 const SERVICES: [&str; 2] = ["web", "api"];
 const BATCHES: [&str; 6] = ["load-0", "load-1", "load-2", "load-3", "load-4", "load-5"];
+pub(crate) const SYSTEM_JOBS: [&str; 2] = ["logs", "probe"];
 const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
 pub(crate) const SCHEDULES: [&str; 2] = ["nightly", "hourly"];
 /// The key from which jobs get their secret.
@@ -29,7 +30,7 @@ fn amount(name: &str, amount: u64) -> pb::Amount {
     pb::Amount { name: name.to_owned(), amount }
 }
 
-/// The fourth and the fifth executor are of earlier releases.
+/// The first two executors run containers. The fourth and the fifth are of earlier releases.
 pub(crate) fn labels(place: u8) -> Vec<pb::Pair> {
     let mut all = offer::labels(&[
         amount(offer::CPU, 2_000 + 1_000 * u64::from(place % 3)),
@@ -37,6 +38,7 @@ pub(crate) fn labels(place: u8) -> Vec<pb::Pair> {
     ]);
     all.retain(|it| place != 4 || it.name != offer::OPTIONS);
     all.extend((place < 3).then(|| pb::Pair { name: offer::DELAYS_STOPS.into(), value: "1".into() }));
+    all.extend((place < 2).then(|| pb::Pair { name: offer::CONTAINERS.into(), value: "podman".into() }));
     let zone = ["east-1", "west-1", "east-1", "east-2"][usize::from(place % 4)];
     all.extend(
         [("zone", zone), (offer::STORE, "bucket")]
@@ -73,6 +75,11 @@ fn without_environment(step: JobStep, luck: u32) -> Ask {
                 quota,
             }))
         }
+        JobStep::Roomy => registry(Registry::SetProject(pb::Project {
+            name: format!("team-{}", luck % 2),
+            priority: pick(draws, &[-2, -1, -1, 0]),
+            quota: Vec::from_iter(one_in(draws, 3).then(|| amount(offer::SLOTS, 6))),
+        })),
         JobStep::Type => {
             let program = JobPlan {
                 run_ms: [200, 2_500],
@@ -116,6 +123,12 @@ fn without_environment(step: JobStep, luck: u32) -> Ask {
         JobStep::Engine => engine(pick(draws, &ENGINES), draws, None),
         JobStep::Listening => listening(draws),
         JobStep::Limited => limited(draws),
+        JobStep::System => system(draws),
+        JobStep::Competing => competing(draws),
+        JobStep::Policy => registry(Registry::SetPolicy(pb::ProjectPolicy {
+            project: format!("team-{}", luck % 2),
+            preemptible: luck % 7 != 6,
+        })),
         JobStep::Operate if one_in(draws, 3) => {
             let parameters = vec![pb::Pair { name: "COLOR".into(), value: "green".into() }];
             pb::RunJobRequest { request_id: None, id: any, parameters }.into()
@@ -127,9 +140,62 @@ fn without_environment(step: JobStep, luck: u32) -> Ask {
     }
 }
 
-fn options_of(request: &mut Ask) -> &mut pb::JobOptions {
+fn specification_of(request: &mut Ask) -> &mut pb::JobSpecification {
     let Ask::ApplyJob(apply) = request else { panic!("{request:?} applies no job") };
-    apply.specification.get_or_insert_default().options.get_or_insert_default()
+    apply.specification.get_or_insert_default()
+}
+
+fn options_of(request: &mut Ask) -> &mut pb::JobOptions {
+    specification_of(request).options.get_or_insert_default()
+}
+
+fn system(draws: &mut Rng) -> Ask {
+    let id = pick(draws, &SYSTEM_JOBS).to_owned();
+    let actions =
+        [JobAction::Restart, JobAction::RollBack, JobAction::Pause, JobAction::Resume, JobAction::Resume];
+    let mut request = match draws.range(0, 19) {
+        0 => {
+            return pb::CancelJobRequest { request_id: None, id, timeout_ms: pick(draws, &[10, 2_000]) }
+                .into();
+        }
+        1..3 => return pb::DeleteJobRequest { request_id: None, id }.into(),
+        3..8 => {
+            return pb::ControlJobRequest { id, action: pick(draws, &actions).into(), ..Default::default() }
+                .into();
+        }
+        8..12 => listening(draws),
+        _ => service(draws),
+    };
+
+    let options = options_of(&mut request);
+    options.first_port = 0;
+    options.set_extension(&pb::JobExtension { system: true, ..options.extension() });
+    let rules = options.placement.get_or_insert_default();
+    rules.required = core::mem::take(&mut rules.preferred);
+    rules.spread.clear();
+
+    let job = pb::JobSpecification { tasks: 0, ..specification_of(&mut request).clone() };
+    pb::ApplyJobRequest { id, specification: Some(job), ..Default::default() }.into()
+}
+
+/// Jobs of projects fill the executors with small tasks, and larger ones of any priority come after them.
+fn competing(draws: &mut Rng) -> Ask {
+    let plan = JobPlan { tasks: 3, run_ms: [1_000, 8_000], stubborn_ppm: 500_000, ..JobPlan::default() };
+    let mut request = match draws.range(0, 5) {
+        0 => listening(draws),
+        1 => service(draws),
+        _ => apply(pick(draws, &BATCHES), draws, &plan, pb::JobOptions::default()),
+    };
+
+    let (project, priority, slots) = pick(
+        draws,
+        &[("team-0", -5, 1), ("team-1", -5, 1), ("team-0", 5, 1), ("team-1", 5, 2), ("", 5, 2), ("", -5, 3)],
+    );
+    specification_of(&mut request).slots_per_task = slots;
+    let rules = options_of(&mut request).placement.get_or_insert_default();
+    rules.project = project.into();
+    rules.priority = priority;
+    request
 }
 
 /// The fixed ports of the services overlap, and so do those that follow from their first ports.
@@ -153,6 +219,13 @@ fn listening(draws: &mut Rng) -> Ask {
         restart_on: Vec::from_iter(one_in(draws, 2).then(|| SECRET_KEY.to_owned())),
         ..Default::default()
     });
+
+    if one_in(draws, 4) {
+        let container =
+            pb::Container { image: "web:1".into(), ports: vec![port("http", 80)], ..Default::default() };
+        options.set_extension(&pb::JobExtension { container: Some(container), ..options.extension() });
+        options.health = None;
+    }
     request
 }
 

@@ -7,7 +7,7 @@ use quorate_core::{
     Config, Input, Node, Output,
     contract::{LeaseTimes, MemberAddress, Recovered},
     level::SHIPPED_LEVEL,
-    limits::{FLEET, SOURCES, TURN_INPUTS, WORKER_STOP_MS, WORKER_TTL_MS},
+    limits::{FLEET, PREEMPTION_DELAY_MS, SOURCES, TURN_INPUTS, WORKER_STOP_MS, WORKER_TTL_MS},
     offer,
     types::{ClusterId, ExecutorId, NodeId, Now, RequestKey, StorageId},
 };
@@ -18,7 +18,8 @@ const JOB_TASKS: u64 = 1_000;
 
 #[derive(Args)]
 pub(super) struct FleetArgs {
-    /// Executors. Ten tasks are queued for each, one is placed for each, and a tenth of them die.
+    /// Executors. Ten tasks are queued for each, one is placed for each, and a tenth of them die. Then come a system
+    /// job, and tasks that preempt.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=FLEET as u64))]
     executors: u64,
     /// Instead: so many sources of a migration, each with a task and a worker. A tenth of the workers die, and as many stand by.
@@ -210,7 +211,7 @@ fn job(number: u64) -> Ask {
 fn quota(slots: u64) -> [Ask; 1] {
     let project = pb::Project {
         name: "all".into(),
-        priority: 0,
+        priority: -1,
         quota: vec![pb::Amount { name: offer::SLOTS.into(), amount: slots }],
     };
     [pb::ChangeRegistryRequest {
@@ -218,6 +219,65 @@ fn quota(slots: u64) -> [Ask; 1] {
         change: Some(pb::change_registry_request::Change::SetProject(project)),
     }
     .into()]
+}
+
+/// A service on the executors whose label `host` matches a pattern.
+fn service(
+    id: &str,
+    hosts: &str,
+    change: impl FnOnce(&mut pb::JobSpecification, &mut pb::JobOptions),
+) -> [Ask; 1] {
+    let comparison = pb::Comparison::Matches.into();
+    let required = vec![pb::Selector { label: "host".into(), comparison, values: vec![hosts.into()] }];
+    let placement = Some(pb::PlacementRules { required, ..Default::default() });
+
+    let mut options = pb::JobOptions { placement, ..Default::default() };
+    let mut job = pb::JobSpecification {
+        r#type: pb::JobType::Service.into(),
+        argv: vec!["true".into()],
+        ..Default::default()
+    };
+    change(&mut job, &mut options);
+
+    job.options = Some(Box::new(options));
+    [pb::ApplyJobRequest { id: id.into(), specification: Some(job), ..Default::default() }.into()]
+}
+
+/// Runs a system job on the living ones of the first 9,999 executors.
+fn system_job(leader: &mut Leader, executors: u64) {
+    let matching = (1..=executors.min(9_999)).filter(|id| id % 10 != 0);
+    let count = matching.clone().count() as u64;
+    let request = service("logs", "^.{1,4}$", |_, options| {
+        options.set_extension(&pb::JobExtension { system: true, ..Default::default() });
+    });
+
+    leader.phase("system tasks are placed", count, |it| it.ask(request));
+    leader.phase("system tasks come online", count, |it| it.heartbeats(matching));
+    assert_eq!(leader.node.state().stats().slots_used, executors + count, "each has its task");
+}
+
+/// Lets tasks preempt that need all processors of an executor. Before them comes one for which the whole round searches in vain.
+fn preemption(leader: &mut Leader, tasks: u64) {
+    let round = Duration::from_millis(PREEMPTION_DELAY_MS + 1);
+    let large = |id, slots| {
+        service(id, ".", |job, options| {
+            job.tasks = tasks as u32;
+            job.slots_per_task = slots;
+            options.placement.get_or_insert_default().resources = amounts(8_000, 0);
+        })
+    };
+    let policy = pb::ProjectPolicy { project: "all".into(), preemptible: true };
+    let change = Some(pb::change_registry_request::Change::SetPolicy(policy));
+    leader.ask([pb::ChangeRegistryRequest { request_id: None, change }.into()]);
+
+    leader.ask(large("too-large", 9));
+    leader.phase("preemption finds no room", 1, |it| it.pass(round));
+    leader.ask(large("urgent", 1));
+    leader.phase("tasks preempt others", tasks, |it| it.pass(4 * round));
+
+    let state = leader.node.state();
+    let mut all = state.jobs().flat_map(|(id, _)| state.tasks(id));
+    assert!(all.any(|(_, task)| !task.stopping.is_empty()), "tasks are preempted");
 }
 
 fn migration(mut leader: Leader, sources: u64) -> ExitStatus {
@@ -291,5 +351,9 @@ pub(super) fn fleet(&FleetArgs { executors, sources }: &FleetArgs) -> ExitStatus
         (executors - executors / 10, executors),
         "all are noticed at once"
     );
+
+    leader.heartbeats((1..=executors).filter(|id| id % 10 != 0));
+    system_job(&mut leader, executors);
+    preemption(&mut leader, JOB_TASKS.min(executors / 10));
     ExitStatus::Clean
 }

@@ -1,7 +1,7 @@
 //! Upper bounds on what a leader does by itself: it expires leases, places tasks, forces cancels and forgets jobs soon after their
 //! time, unless something hinders it. What is due is computed from the records of its state, independently of the core's indexes.
 
-use super::{Ledger, Rule, contact::LATE_HEARTBEATS, jobs::job_ended};
+use super::{Ledger, Rule, contact::LATE_HEARTBEATS, jobs::job_ended, pages};
 use crate::master::Master;
 use quorate_core::{
     Input, Node, codec,
@@ -208,11 +208,13 @@ fn placeable(state: &State, time: u64) -> Option<TaskKey> {
             if matches!(task.state(), TaskState::Assigned | TaskState::Online)
                 && let Some(left) = free.get_mut(&task.executor)
             {
-                *left = left.saturating_sub(slots(job));
+                let is_outdated = task.version != job.progress().version;
+                let versions = if is_outdated { pages::versions(state) } else { Vec::new() };
+                *left = left.saturating_sub(pages::slots_of(task, job, &versions));
             }
         }
     }
-    for reservation in super::pages::reservations(state) {
+    for reservation in pages::reservations(state) {
         if (1..=time).contains(&reservation.until_ms) {
             return Some(TaskKey { job: JobId::parse(&reservation.job)?, number: reservation.number });
         }

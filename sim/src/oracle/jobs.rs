@@ -1,8 +1,8 @@
 //! Checks jobs, tasks and executors along the committed log, as far as that is possible without knowing what really runs.
 
 use super::{
-    Ledger, Rule, delays, fleet::Fleet, job_retention::JobRetention, reference::refusal,
-    reservations::Backoffs, results,
+    Ledger, Rule, declared::keeps_system_tasks, delays, fleet::Fleet, job_retention::JobRetention,
+    reference::refusal, reservations::Backoffs, results,
 };
 use quorate_core::{
     command::{Command, Proposal},
@@ -425,7 +425,10 @@ impl Jobs {
                 format!("{}; there is no such executor", told())
             });
             let is_pinned = state.job(&key.job).is_some_and(|job| job.progress().executor != 0);
-            let leaves = executor.is_some_and(|it| it.removing || (it.drain != 0 && !is_pinned));
+            let is_system = state.job(&key.job).is_some_and(|job| job.specification().is_system());
+            let leaves = executor.is_some_and(|it| {
+                if is_system { !keeps_system_tasks(it) } else { it.removing || (it.drain != 0 && !is_pinned) }
+            });
             ledger.hold(Rule::Removing, !leaves, || format!("{}; that executor is to leave", told()));
             // The longest wait is that for the job's id, which has no time.
             if from == TaskState::Pending && !is_switched && old.not_before_ms != u64::MAX {

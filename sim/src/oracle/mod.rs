@@ -314,6 +314,11 @@ rules! {
     StopDelayed = "ES20 a task that has served goes on for its stop delay",
     Restarted = "ES21 a restart replaces every attempt from before it",
     TimeLimited = "ES22 jobs and attempts end when their time is over, and not before",
+    Covered = "ES23 a system job has a task for each executor that matches, and waits for no other",
+    RightMachine = "ES23 a process starts only on a machine that suits it and has its resources free",
+    PreemptsFairly = "P5 a task is preempted only if its project allows it, and a higher one needs its room",
+    PreemptsSoon = "P5 no task keeps waiting for which preemption would make room",
+    ClaimKept = "P5 the room of preempted tasks goes to the task that has claimed it",
 }
 
 impl Rule {

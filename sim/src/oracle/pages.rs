@@ -17,6 +17,7 @@ const EXECUTORS: &[u8] = b"/_frame/executors/";
 const JOBS: &[u8] = b"/_frame/jobs/";
 const RESERVATIONS: &[u8] = b"/_frame/reservations/";
 const TASKS: &[u8] = b"/_frame/tasks/";
+const VERSIONS: &[u8] = b"/_frame/job-versions/";
 
 /// The records of one kind, sorted by key.
 pub(super) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]) -> Vec<T> {
@@ -41,6 +42,17 @@ pub(super) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]
 /// The room that is taken on executors although no task is held there.
 pub(crate) fn reservations(state: &State) -> Vec<pb::Reservation> {
     records(state, RESERVATIONS)
+}
+
+/// The replaced versions of all jobs.
+pub(super) fn versions(state: &State) -> Vec<pb::JobVersion> {
+    records(state, VERSIONS)
+}
+
+/// The slots of a task's attempt, which may be of a replaced version.
+pub(super) fn slots_of(task: &pb::Task, job: &pb::Job, versions: &[pb::JobVersion]) -> u32 {
+    let replaced = versions.iter().find(|it| it.job == job.id && it.version == task.version);
+    replaced.and_then(|it| it.specification.as_ref()).unwrap_or(job.specification()).slots_per_task.max(1)
 }
 
 /// The first page of these items, and whether there are more.
@@ -71,6 +83,7 @@ struct Known {
     jobs: BTreeMap<String, pb::Job>,
     tasks: Vec<pb::Task>,
     reservations: Vec<pb::Reservation>,
+    versions: Vec<pb::JobVersion>,
     index: u64,
 }
 
@@ -86,15 +99,14 @@ impl Known {
             jobs: jobs.into_iter().map(|job| (job.id.clone(), job)).collect(),
             tasks,
             reservations: reservations(state),
+            versions: versions(state),
             index: state.index().0,
         }
     }
 
     fn executor(&self, executor: &pb::Executor, attempts: bool) -> pb::ExecutorStatus {
         let held = || self.tasks.iter().filter(|task| holds_slots(task) && task.executor == executor.id);
-        let slots = |task: &pb::Task| {
-            self.jobs.get(&task.job)?.specification.as_ref().map(|it| it.slots_per_task.max(1))
-        };
+        let slots = |task: &pb::Task| Some(slots_of(task, self.jobs.get(&task.job)?, &self.versions));
         let attempt = |task: &pb::Task| pb::AttemptKey {
             job: task.job.clone(),
             number: task.number,
@@ -258,6 +270,7 @@ mod tests {
             jobs,
             tasks: (0..3).map(task).collect(),
             reservations: Vec::new(),
+            versions: Vec::new(),
             index: 9,
         }
     }

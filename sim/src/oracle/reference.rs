@@ -351,6 +351,12 @@ impl Reference {
 
     /// What a leader proposes by itself may come too late to change anything, but not for ever.
     fn useful(&mut self, ledger: &mut Ledger, entry: &Entry, command: &Command, applied: &Applied) {
+        // Any entry places what is due, and so overtakes each `Place` for a backoff that is shorter than a commit.
+        let is_placed = |key| self.state.task(key).is_some_and(|task| task.epoch == entry.index.0);
+        if applied.touched.iter().any(|key| matches!(key, RecordKey::Task(key) if is_placed(key))) {
+            self.idle.remove(&("place", 0));
+        }
+
         let Some(errand) = errand(command) else { return };
         // The reports of all executors may be overtaken by one entry.
         let of = if let Command::ReportAttempts { executor, .. } = command { executor.0 } else { 0 };

@@ -138,6 +138,14 @@ pub enum JobStep {
     Limited,
     /// Restart a service, or run a job with parameters.
     Operate,
+    /// Apply, restart, pause, resume, cancel or delete a system job.
+    System,
+    /// Give a project a low priority, and a quota with which it can fill executors.
+    Roomy,
+    /// Make a project preemptible, or end that.
+    Policy,
+    /// Apply a job that competes for room: a service or a long batch job, mostly of a project.
+    Competing,
 }
 
 /// One step of a migration's worker, or of its operator.

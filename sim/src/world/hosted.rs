@@ -2,11 +2,11 @@
 
 use super::{Event, MILLISECOND, Origin, World};
 use crate::{
-    declared::engine_change,
+    declared::{SYSTEM_JOBS, engine_change, labels},
     draw::{Purpose, again, chance, draw, within},
     executor::Executor,
     network::Endpoint,
-    oracle::{Ledger, Rule},
+    oracle::{Ledger, Rule, declared::suits},
     plan::MessageKind,
 };
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use pb::{client_reply::Body, engine_request::Call};
 use prost::Message;
 use quorate_core::{
     agent::ProcessEvent,
+    offer,
     types::{AttemptId, ClusterTime, RequestKey, Time},
 };
 use quorate_proto::v1 as pb;
@@ -34,6 +35,7 @@ pub struct Hosted {
     is_master: Option<bool>,
     sequence: u64,
     ports: Vec<u32>,
+    resources: Vec<pb::Amount>,
     stop_delay: Duration,
     /// Whether its agent has counted it as running.
     has_served: bool,
@@ -63,6 +65,7 @@ impl Hosted {
             is_master: options.engine.as_ref().map(|it| it.worker.is_empty()),
             sequence: 0,
             ports,
+            resources: options.placement().resources.clone(),
             stop_delay: Duration::from_millis(extension.stop_delay_ms),
             has_served: false,
             stopping_since: None,
@@ -117,6 +120,40 @@ impl World {
                     format!("{} counts as running, and has passed no check", process.attempt)
                 });
             }
+        }
+    }
+
+    /// Checks a process that is about to start against what its machine really is and runs.
+    pub(super) fn check_machine(
+        &mut self,
+        place: u8,
+        attempt: &AttemptId,
+        specification: &pb::JobSpecification,
+    ) {
+        let Some(oracles) = self.oracles.as_ref().filter(|_| specification.options.is_some()) else { return };
+        let executor = &self.executors[usize::from(place)];
+        let machine = pb::Executor { labels: labels(place), ..Default::default() };
+
+        let id = executor.agent.as_ref().and_then(|agent| agent.executor());
+        let is_own = !SYSTEM_JOBS.contains(&attempt.task.job.as_str())
+            || id.is_some_and(|id| id.0 == u64::from(attempt.task.number));
+        self.ledger.hold(Rule::RightMachine, is_own && suits(specification, &machine), || {
+            format!("{attempt} starts on machine {place}, executor {id:?}, with {specification:?}")
+        });
+
+        // Below the feature level of ports, a cluster may give away the room of attempts that still end.
+        let counts = |attempt| oracles.reference.launches.has_own_ports(attempt);
+        let living = executor
+            .processes
+            .values()
+            .filter(|it| it.run == executor.run && !it.killed && counts(&it.attempt));
+        let taken = living.filter_map(|it| it.hosted.as_ref()).flat_map(|it| &it.resources);
+        let taken = taken.chain(&specification.options().placement().resources);
+        for (name, total) in offer::amounts(&machine).filter(|_| counts(attempt)) {
+            let used: u64 = taken.clone().filter(|it| it.name == name).map(|it| it.amount).sum();
+            self.ledger.hold(Rule::RightMachine, used <= total, || {
+                format!("with {attempt}, the processes of machine {place} take {used} of {total} {name}")
+            });
         }
     }
 

@@ -45,6 +45,7 @@ impl World {
                 oracles.process_rules.awaits_check(&attempt);
             }
         }
+        self.check_machine(place, &attempt, specification);
         let run = self.executors[at].run;
         let older = |process: &&Process| {
             process.run == run && process.attempt.task == attempt.task && process.attempt < attempt

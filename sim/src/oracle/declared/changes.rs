@@ -1,6 +1,10 @@
 //! Rolling changes, pauses and drains of jobs with options.
 
-use super::{Memory, Step, is_active, job};
+use super::{
+    Memory, Step, is_active, job,
+    preemption::is_preempted,
+    system::{has_no_successor, most_available, size},
+};
 use crate::oracle::{Ledger, Rule, reference::record};
 use pb::TaskState;
 use quorate_core::{
@@ -17,13 +21,11 @@ pub(super) fn check(
     (id, job): (&JobId, &pb::Job),
     memory: &mut Memory,
 ) {
-    let (progress, tasks) = (job.progress(), job.specification().own_tasks());
-    let says = || {
-        step.says(format_args!(
-            "job {id} is at {progress:?} with {:?}",
-            step.after.tasks(id).map(brief).collect::<Vec<_>>()
-        ))
-    };
+    let progress = job.progress();
+    let tasks = first_surplus(job);
+    let says = || describe(step, id, job);
+    memory.peak = memory.peak.min(most_available(step, id, job));
+
     for (key, task) in step.after.tasks(id).filter(|(key, _)| progress.paused || key.number >= tasks) {
         ledger.hold(
             Rule::PausedRests,
@@ -57,27 +59,57 @@ pub(super) fn check(
             );
         }
         Some(rollout) if step.has_tended && !progress.paused && rollout.failure.is_empty() => {
-            let (policy, time) = (job.options().update.unwrap_or_default(), step.after.time().0);
-            let online = || {
-                step.after
-                    .tasks(id)
-                    .filter(|(key, task)| task.state() == TaskState::Online && key.number < tasks)
-            };
-            let counts = |task: &pb::Task| {
-                task.version != progress.version
-                    || task.epoch < memory.restarted_at
-                    || task.online_since_ms + policy.healthy_for_ms <= time
-            };
-            let available = online().filter(|(_, it)| it.stopping.is_empty() && counts(it)).count() as u32;
-            let was_up = |key| step.before.task(key).is_some_and(|old| old.stopping.is_empty());
-            let stopped = online().filter(|(key, it)| !it.stopping.is_empty() && was_up(key)).count() as u32;
-            memory.peak = memory.peak.max(available + stopped).min(tasks);
-            ledger.hold(Rule::RollsGently, stopped == 0 || available + policy.parallel >= memory.peak, says);
-            ledger.hold(Rule::RollsOn, available < step.after.tasks(id).count() as u32, says);
-            ledger.hold(Rule::GoesBack, rollout.fallback == 0 || time < rollout.deadline_ms, says);
+            check_pace(ledger, step, (id, job), memory);
+            ledger.hold(
+                Rule::GoesBack,
+                rollout.fallback == 0 || step.after.time().0 < rollout.deadline_ms,
+                says,
+            );
         }
         Some(_) => {}
     }
+}
+
+/// Checks that a change which is under way stops no more tasks than it may, and does not stand still.
+fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job), memory: &mut Memory) {
+    let version = job.progress().version;
+    let says = || describe(step, id, job);
+    let online = || {
+        step.after
+            .tasks(id)
+            .filter(|(key, task)| task.state() == TaskState::Online && key.number < first_surplus(job))
+    };
+    let counts = |task: &pb::Task| {
+        task.version != version || task.epoch < memory.restarted_at || is_proven(step.after, job, task)
+    };
+
+    // Preemption comes later in an entry than the rollout, to which its victims were still up.
+    let was_up = |key| step.before.task(key).is_some_and(|old| old.stopping.is_empty());
+    let is_up = |key, task: &pb::Task| task.stopping.is_empty() || (is_preempted(task) && was_up(key));
+    let available = online().filter(|(key, task)| is_up(key, task) && counts(task)).count() as u32;
+    let stopped = Vec::from_iter(online().filter(|(key, task)| was_up(key) && !is_up(key, task)));
+
+    let is_trial = job.progress().change().is_some_and(|it| it.fallback != 0);
+    let works = online().any(|(_, task)| task.version == version && counts(task));
+    let loses_one = stopped.iter().any(|(_, task)| has_no_successor(step.after, job, task));
+    ledger.hold(Rule::RollsGently, !is_trial || works || !loses_one, says);
+
+    let parallel = job.options().update.unwrap_or_default().parallel;
+    memory.peak = memory.peak.max(available + stopped.len() as u32).min(most_available(step, id, job));
+    ledger.hold(Rule::RollsGently, stopped.is_empty() || available + parallel >= memory.peak, says);
+
+    let must_keep_all = online().all(|(_, task)| has_no_successor(step.after, job, task));
+    ledger.hold(Rule::RollsOn, available < step.after.tasks(id).count() as u32 || must_keep_all, says);
+}
+
+/// The number from which on tasks are left over from a larger size.
+fn first_surplus(job: &pb::Job) -> u32 {
+    if job.specification().is_system() { u32::MAX } else { job.specification().own_tasks() }
+}
+
+fn describe(step: &Step<'_>, id: &JobId, job: &pb::Job) -> String {
+    let tasks = Vec::from_iter(step.after.tasks(id).map(brief));
+    step.says(format_args!("job {id} is at {:?} with {tasks:?}", job.progress()))
 }
 
 /// Notes a request for a restart, or a put of a secret that the job follows. No older attempt outlasts the change.
@@ -166,7 +198,7 @@ fn is_judged(step: &Step<'_>, id: &JobId, job: &pb::Job) -> bool {
     let was_on_trial = step.before.job(id).is_some_and(|old| old.progress().trial().is_some());
     match progress.trial() {
         None if is_new => job.created_index != step.after.index().0,
-        None => !was_on_trial || progress.change().is_some() || proven >= job.specification().tasks as usize,
+        None => !was_on_trial || progress.change().is_some() || proven >= size(step.after, id, job) as usize,
         Some(trial) if trial.failure.is_empty() => {
             let counts_time = step.has_tended && !progress.paused && progress.awaits.is_empty();
             // A failure in the entry that ends a rollback came before the trial that this entry begins.
@@ -201,6 +233,19 @@ pub(in crate::oracle) fn told(
         if !desired.stop || !task.stopping.is_empty() || !has_time(executor) {
             continue;
         }
+
+        let order = |job: &pb::Job| (job.specification().is_system(), job.options().placement().drain_order);
+        let is_first = state
+            .held(executor)
+            .filter_map(|other| job(state, other.job.as_str()))
+            .all(|other| order(other) >= order(own));
+        if own.specification().is_system() {
+            ledger.hold(Rule::DrainKind, is_first, || {
+                format!("{key} leaves executor {executor} before others")
+            });
+            continue;
+        }
+
         let is_emptied = |it: &pb::Executor| it.drain != 0 && it.drain() != pb::ExecutorDrain::Closed;
         let mut staying = state
             .tasks(&key.job)
@@ -211,11 +256,6 @@ pub(in crate::oracle) fn told(
             format!("{key} leaves executor {executor} before the others have settled")
         });
 
-        let order = |job: &pb::Job| job.options().placement().drain_order;
-        let is_first = state
-            .held(executor)
-            .filter_map(|other| job(state, other.job.as_str()))
-            .all(|other| order(other) >= order(own));
         let sets = state
             .executors()
             .map(|it| ExecutorId(it.id))

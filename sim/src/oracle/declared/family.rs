@@ -26,7 +26,9 @@ fn is_reached(state: &State, sized: &State, name: &str) -> bool {
     let Some((id, job)) = JobId::parse(name).zip(find(state, name)) else { return is_run };
     let online = state.tasks(&id).filter(|(_, task)| task.state() == TaskState::Online).count() as u32;
     match job.specification().r#type() {
-        JobType::Service => is_active(job) && online >= sized.job(&id).unwrap_or(job).specification().tasks,
+        JobType::Service => {
+            is_active(job) && online >= super::system::size(sized, &id, sized.job(&id).unwrap_or(job))
+        }
         _ => job.state() == JobState::Finished || (is_run && job_ended(job.state())),
     }
 }

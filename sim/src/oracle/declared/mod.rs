@@ -4,10 +4,14 @@ mod changes;
 mod engine;
 mod family;
 mod placement;
+mod preemption;
+mod system;
 mod time_limits;
 
 pub(super) use changes::told;
 pub(super) use engine::change_of;
+pub(crate) use placement::suits;
+pub(super) use system::keeps_system_tasks;
 
 use super::Ledger;
 use crate::declared::SECRET_KEY;
@@ -28,6 +32,7 @@ pub struct Declared {
     before: Option<State>,
     jobs: BTreeMap<JobId, Memory>,
     engine: engine::Engine,
+    preemption: preemption::Preemption,
 }
 
 /// What is remembered of one job.
@@ -96,7 +101,11 @@ fn is_full(before: &State, after: &State, touched: &[RecordKey]) -> bool {
 
 /// A task for whose sake a leader is to propose something at this time.
 pub(super) fn due(state: &State, time: u64) -> Option<TaskKey> {
-    state.jobs().find(|(_, job)| job.progress.is_some() && is_active(job))?;
+    let (any, _) = state.jobs().find(|(_, job)| job.progress.is_some() && is_active(job))?;
+    if preemption::next_round(state).is_some_and(|due| due <= time) {
+        return Some(TaskKey { job: any.clone(), number: 0 });
+    }
+
     let woken = state.jobs().find(|(_, job)| is_active(job) && (1..=time).contains(&job.progress().wake_ms));
     woken.map(|(id, _)| TaskKey { job: id.clone(), number: 0 }).or_else(|| placement::placeable(state, time))
 }
@@ -106,6 +115,7 @@ impl Declared {
     pub fn inherit(&mut self, state: &State) {
         self.before.iter_mut().for_each(|before| before.clone_from(state));
         self.jobs.retain(|id, _| state.job(id).is_some());
+        self.preemption.inherit(state);
     }
 
     /// Whether a JobMaster or a worker has given this resource up.
@@ -170,12 +180,14 @@ impl Declared {
             let memory = self.jobs.entry(id.clone()).or_insert_with(new);
             family::check(ledger, &step, (id, job), memory);
             time_limits::check(ledger, &step, (id, job), memory);
+            system::check(ledger, &step, (id, job));
             if is_active(job) {
                 changes::check_restart(ledger, &step, (id, job), memory, took_effect);
                 changes::check(ledger, &step, (id, job), memory);
             }
         }
         placement::check(ledger, &step);
+        self.preemption.check(ledger, &step, took_effect);
         self.engine.check(ledger, &step, took_effect);
     }
 }

@@ -1,6 +1,6 @@
 //! Where tasks with options may go, by trying every executor.
 
-use super::{Step, is_active};
+use super::{Step, is_active, preemption::was_preempted, system::keeps_system_tasks};
 use crate::oracle::{
     Ledger, Rule,
     pages::{records, reservations},
@@ -16,10 +16,10 @@ use quorate_proto::v1 as pb;
 use std::{borrow::Cow, rc::Rc};
 
 /// A task that an executor holds, or the first of its job that waits.
-struct Claim<'a> {
-    key: &'a TaskKey,
-    task: &'a pb::Task,
-    job: &'a pb::Job,
+pub(super) struct Contender<'a> {
+    pub(super) key: &'a TaskKey,
+    pub(super) task: &'a pb::Task,
+    pub(super) job: &'a pb::Job,
     specification: Cow<'a, pb::JobSpecification>,
     /// All reservations of the state.
     reserved: &'a [pb::Reservation],
@@ -28,7 +28,7 @@ struct Claim<'a> {
 }
 
 /// How much of a resource some reservations take.
-fn reserved<'a>(reservations: impl Iterator<Item = &'a pb::Reservation>, name: &str) -> u64 {
+pub(super) fn reserved<'a>(reservations: impl Iterator<Item = &'a pb::Reservation>, name: &str) -> u64 {
     let takes = |it: &pb::Reservation| match name {
         offer::SLOTS => it.slots.into(),
         _ => it.resources.iter().find(|resource| resource.name == name).map_or(0, |resource| resource.amount),
@@ -36,27 +36,39 @@ fn reserved<'a>(reservations: impl Iterator<Item = &'a pb::Reservation>, name: &
     reservations.map(takes).sum()
 }
 
-impl Claim<'_> {
-    fn rules(&self) -> &pb::PlacementRules {
+impl<'a> Contender<'a> {
+    /// A task that waits, and so asks for what the current version of its job does.
+    pub(super) fn waiting(state: &'a State, key: &TaskKey, reserved: &'a [pb::Reservation]) -> Option<Self> {
+        let job = state.job(&key.job)?;
+        let (key, task) = state.tasks(&key.job).find(|(it, task)| *it == key && task.executor == 0)?;
+        let specification = Cow::Borrowed(job.specification());
+        Some(Self { key, task, job, specification, reserved, ports: ports(state) })
+    }
+
+    pub(super) fn rules(&self) -> &pb::PlacementRules {
         self.specification.options().placement()
     }
 
-    fn takes(&self, name: &str) -> u64 {
+    pub(super) fn takes(&self, name: &str) -> u64 {
         let named = self.rules().resources.iter().find(|it| it.name == name);
         named.map_or(if name == offer::SLOTS { self.specification.slots_per_task.into() } else { 0 }, |it| {
             it.amount
         })
     }
 
-    fn project(&self, state: &State) -> pb::Project {
+    pub(super) fn project(&self, state: &State) -> pb::Project {
         record(state, &RecordKey::Project(self.rules().project.clone())).unwrap_or_default()
     }
 
-    fn priority(&self, state: &State) -> (i32, i32) {
+    pub(super) fn priority(&self, state: &State) -> (i32, i32) {
         (self.project(state).priority, self.rules().priority)
     }
 
-    fn is_within_quota(&self, state: &State, others: &[&Self]) -> bool {
+    fn rank(&self, state: &State) -> (bool, (i32, i32)) {
+        (self.specification.is_system() && !was_preempted(self.task), self.priority(state))
+    }
+
+    pub(super) fn is_within_quota(&self, state: &State, others: &[&Self]) -> bool {
         self.project(state).quota.iter().all(|pb::Amount { name, amount }| {
             let used: u64 = others
                 .iter()
@@ -69,7 +81,7 @@ impl Claim<'_> {
         })
     }
 
-    fn has_room(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
+    pub(super) fn has_room(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
         let has = |name| {
             offer::amounts(executor)
                 .chain([(offer::SLOTS, executor.slots.into())])
@@ -83,7 +95,7 @@ impl Claim<'_> {
         })
     }
 
-    /// Whether the task's fixed ports are free on an executor, and that knows all its options.
+    /// Whether the task's fixed ports are free on an executor.
     fn has_ports(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
         let options = self.specification.options();
         let extension = options.extension();
@@ -99,14 +111,24 @@ impl Claim<'_> {
 
         let mut there = self.ports.iter().filter(|it| it.host == executor.host()).filter(counts);
         !there.any(|it| it.ports.iter().any(is_wanted))
-            && (extension.stop_delay_ms == 0 || executor.label(offer::DELAYS_STOPS).is_some())
     }
 
-    fn fits(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
-        executor.label(offer::OPTIONS).is_some()
-            && (executor.drain, executor.aside_until_ms, executor.removing) == (0, 0, false)
+    pub(super) fn fits(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
+        self.has_room(executor, others) && self.may_join(executor, others)
+    }
+
+    /// Whether all but room allows the task on an executor.
+    pub(super) fn may_join(&self, executor: &pb::Executor, others: &[&Self]) -> bool {
+        let is_open = if self.specification.is_system() {
+            executor.id == u64::from(self.key.number) && keeps_system_tasks(executor)
+        } else {
+            executor.drain == 0 && !executor.removing
+        };
+
+        is_open
+            && executor.aside_until_ms == 0
             && [0, executor.id].contains(&self.job.progress().executor)
-            && self.rules().required.iter().all(|it| holds(it, executor))
+            && suits(&self.specification, executor)
             && !others
                 .iter()
                 .any(|it| it.task.executor == executor.id && self.rules().apart.contains(&it.job.id))
@@ -114,13 +136,23 @@ impl Claim<'_> {
                 .reserved
                 .iter()
                 .any(|it| it.executor == executor.id && self.rules().apart.contains(&it.job))
-            && self.has_room(executor, others)
             && self.has_ports(executor, others)
     }
 
     fn is_placeable(&self, state: &State, others: &[&Self]) -> bool {
         state.executors().any(|executor| self.fits(executor, others)) && self.is_within_quota(state, others)
     }
+}
+
+/// Whether an executor's labels allow the tasks of a specification.
+pub(crate) fn suits(specification: &pb::JobSpecification, executor: &pb::Executor) -> bool {
+    let extension = specification.options().extension();
+    let has = |label| executor.label(label).is_some();
+
+    has(offer::OPTIONS)
+        && (extension.stop_delay_ms == 0 || has(offer::DELAYS_STOPS))
+        && (extension.container.is_none() || has(offer::CONTAINERS))
+        && specification.options().placement().required.iter().all(|it| holds(it, executor))
 }
 
 /// The expressions of simulated jobs are all prefixes.
@@ -132,10 +164,10 @@ fn holds(selector: &pb::Selector, executor: &pb::Executor) -> bool {
     }
 }
 
-fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Claim<'a>> {
+pub(super) fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Contender<'a>> {
     let ports = ports(state);
     let tasks = state.jobs().flat_map(|(id, job)| state.tasks(id).map(move |(key, task)| (key, task, job)));
-    let claims = tasks.filter(|(_, task, _)| task.executor != 0).map(|(key, task, job)| {
+    let tasks = tasks.filter(|(_, task, _)| task.executor != 0).map(|(key, task, job)| {
         let replaced = || {
             record::<pb::JobVersion>(state, &RecordKey::JobVersion((key.job.clone(), task.version)))?
                 .specification
@@ -145,16 +177,16 @@ fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Claim<'a>>
         } else {
             Cow::Owned(replaced().unwrap_or_default())
         };
-        Claim { key, task, job, specification, reserved, ports: Rc::clone(&ports) }
+        Contender { key, task, job, specification, reserved, ports: Rc::clone(&ports) }
     });
-    claims.collect()
+    tasks.collect()
 }
 
-fn waiting<'a>(
+pub(super) fn waiting<'a>(
     state: &'a State,
     reserved: &'a [pb::Reservation],
     time: u64,
-) -> impl Iterator<Item = Claim<'a>> {
+) -> impl Iterator<Item = Contender<'a>> {
     let is_open =
         record::<pb::PlacementCursor>(state, &RecordKey::Placement).is_none_or(|it| it.not_before_ms <= time);
     let may_run = move |job: &pb::Job| {
@@ -166,13 +198,11 @@ fn waiting<'a>(
         let due = state
             .tasks(id)
             .filter(move |(_, task)| task.state() == TaskState::Pending && task.not_before_ms <= time);
-        // The tasks of a job are alike, unless each has a port of its own.
-        let count = if job.options().first_port == 0 { 1 } else { usize::MAX };
+        // The tasks of a job are alike, unless each has a port or an executor of its own.
+        let count =
+            if job.options().first_port == 0 && !job.specification().is_system() { 1 } else { usize::MAX };
 
-        due.take(count).map(move |(key, task)| {
-            let specification = Cow::Borrowed(job.specification());
-            Claim { key, task, job, specification, reserved, ports: ports(state) }
-        })
+        due.take(count).filter_map(move |(key, _)| Contender::waiting(state, key, reserved))
     })
 }
 
@@ -229,7 +259,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         let opened = pb::Executor { drain: if is_pinned { 0 } else { executor.drain }, ..executor.clone() };
         ledger.hold(Rule::Fits, placed.fits(&opened, &earlier) && placed.has_room(executor, &others), says);
         ledger.hold(Rule::QuotaKept, placed.is_within_quota(state, &others), says);
-        if new.len() == 1 {
+        if new.len() == 1 && !has_preempted(placed.task) {
             let mut choices = state.executors().filter(|it| placed.fits(it, &old));
             let best = choices
                 .all(|other| distaste(state, placed, executor, &old) <= distaste(state, placed, other, &old));
@@ -237,14 +267,15 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         }
     }
     // A task of a service may fail, keep its place, and get it back from a rollback in one entry.
-    let had_room = |it: &Claim<'_>| {
+    let had_room = |it: &Contender<'_>| {
         let has_failed =
             step.before.task(it.key).is_some_and(|old| old.executor != 0 && old.version != it.task.version);
         has_failed
+            || has_preempted(it.task)
             || record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()
     };
     for left in waiting(state, &reserved, time).filter(|_| !new.is_empty()) {
-        let is_rightful = |it: &&&Claim<'_>| it.priority(state) >= left.priority(state) || had_room(it);
+        let is_rightful = |it: &&&Contender<'_>| it.rank(state) >= left.rank(state) || had_room(it);
         let rightful: Vec<_> = new.iter().filter(is_rightful).chain(&old).copied().collect();
         let has_its_turn = !step.is_full || rightful.len() < held.len();
         ledger.hold(Rule::PriorityKept, !(has_its_turn && left.is_placeable(state, &rightful)), || {
@@ -253,17 +284,22 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     }
 }
 
+/// Whether a task's attempt has the room that it had claimed, wherever else there is some by now.
+fn has_preempted(task: &pb::Task) -> bool {
+    task.attempts.last().is_some_and(|attempt| attempt.placed_because.contains("made room"))
+}
+
 /// The preferences that an executor misses, and how many tasks of the job its value of the spread label has.
 fn distaste(
     state: &State,
-    claim: &Claim<'_>,
+    task: &Contender<'_>,
     executor: &pb::Executor,
-    others: &[&Claim<'_>],
+    others: &[&Contender<'_>],
 ) -> (Vec<bool>, usize) {
-    let value = executor.label(&claim.rules().spread);
+    let value = executor.label(&task.rules().spread);
     let value_of =
-        |other: &Claim<'_>| state.executor(ExecutorId(other.task.executor))?.label(&other.rules().spread);
+        |other: &Contender<'_>| state.executor(ExecutorId(other.task.executor))?.label(&other.rules().spread);
     let mates =
-        others.iter().filter(|it| it.key.job == claim.key.job && value.is_some() && value_of(it) == value);
-    (claim.rules().preferred.iter().map(|it| !holds(it, executor)).collect(), mates.count())
+        others.iter().filter(|it| it.key.job == task.key.job && value.is_some() && value_of(it) == value);
+    (task.rules().preferred.iter().map(|it| !holds(it, executor)).collect(), mates.count())
 }

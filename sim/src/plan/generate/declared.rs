@@ -12,7 +12,26 @@ use quorate_core::{level::USERS_LEVEL, limits::CLOCK_CORRECTION_MS, random::Rng}
 
 const STEPS: usize = 60;
 /// Each plan has one of these, so that it gets far with something.
-const MIXES: [&[Step]; 9] = [
+const MIXES: [&[Step]; 12] = [
+    &[Step::System, Step::System, Step::System, Step::Batch, Step::Listening],
+    &[
+        Step::Competing,
+        Step::Competing,
+        Step::Competing,
+        Step::Competing,
+        Step::Policy,
+        Step::Roomy,
+        Step::Control,
+    ],
+    &[
+        Step::Competing,
+        Step::Competing,
+        Step::System,
+        Step::Policy,
+        Step::Project,
+        Step::Cancel,
+        Step::Delete,
+    ],
     &[Step::Listening, Step::Listening, Step::Operate, Step::Control],
     &[Step::Limited, Step::Limited, Step::Listening, Step::Operate, Step::Cancel, Step::Delete],
     &[Step::Service, Step::Batch, Step::Engine, Step::Schedule],
@@ -44,6 +63,15 @@ pub(super) fn declared(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
         (draws.range(800, 1_500), *pick(draws, &MIXES), *pick(draws, &[200, 600, 2_000]));
     for (step, luck) in [(Step::Project, 0), (Step::Project, 1), (Step::Type, 0)] {
         add(plan, user, at_ms, Operation::Declare { step, luck });
+    }
+    for luck in (0..2).filter(|_| mix.contains(&Step::Policy)) {
+        add(
+            plan,
+            user,
+            at_ms,
+            Operation::Declare { step: Step::Roomy, luck: (draws.any() as u32) << 1 | luck },
+        );
+        add(plan, user, at_ms, Operation::Declare { step: Step::Policy, luck });
     }
     let mut last = (Step::Type, 0);
     for _ in 0..STEPS {

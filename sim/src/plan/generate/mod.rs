@@ -28,7 +28,7 @@ use super::{
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 26;
+pub const GENERATOR: u32 = 27;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -1,0 +1,178 @@
+//! Who is preempted for whom, by trying every executor with and without its tasks.
+
+use super::{
+    Step, is_active,
+    placement::{Contender, held, reserved, waiting},
+};
+use crate::oracle::{
+    Ledger, Rule,
+    pages::{records, reservations},
+    reference::record,
+};
+use pb::{change_registry_request::Change, client_request::Body as Ask};
+use quorate_core::{
+    offer,
+    state::{RecordKey, State},
+    types::{ExecutorId, JobId, TaskKey},
+};
+use quorate_proto::v1 as pb;
+use std::collections::BTreeSet;
+
+/// The state of these rules.
+#[derive(Default)]
+pub(super) struct Preemption {
+    /// The projects that users have made preemptible, by their requests.
+    preemptible: BTreeSet<String>,
+}
+
+/// When a leader is to propose the next round.
+pub(super) fn next_round(state: &State) -> Option<u64> {
+    record::<pb::PreemptionRound>(state, &RecordKey::Preemption).map(|round| round.due_ms)
+}
+
+pub(super) fn is_preempted(task: &pb::Task) -> bool {
+    task.stopping.contains("preempted")
+}
+
+pub(super) fn was_preempted(task: &pb::Task) -> bool {
+    task.attempts.last().is_some_and(|attempt| attempt.end.contains("preempted"))
+}
+
+fn key_of(reservation: &pb::Reservation) -> Option<TaskKey> {
+    Some(TaskKey { job: JobId::parse(&reservation.job)?, number: reservation.number })
+}
+
+impl Preemption {
+    /// A new cluster takes over this state.
+    pub(super) fn inherit(&mut self, state: &State) {
+        let policies = records::<pb::ProjectPolicy>(state, b"/_frame/project-policies/");
+        self.preemptible = policies.into_iter().map(|policy| policy.project).collect();
+    }
+
+    pub(super) fn check(&mut self, ledger: &mut Ledger, step: &Step<'_>, took_effect: bool) {
+        if let Some(Ask::ChangeRegistry(request)) = step.request().filter(|_| took_effect)
+            && let Some(Change::SetPolicy(policy)) = &request.change
+        {
+            self.preemptible.remove(&policy.project);
+            self.preemptible.extend(policy.preemptible.then(|| policy.project.clone()));
+        }
+
+        let is_victim = |key: &RecordKey| matches!(key, RecordKey::Task(key) if step.after.task(key).is_some_and(is_preempted));
+        if self.preemptible.is_empty() && !step.touched.iter().any(is_victim) {
+            return;
+        }
+
+        let (claims, others): (Vec<_>, Vec<_>) =
+            reservations(step.after).into_iter().partition(pb::Reservation::is_claim);
+        let held = held(step.after, &others);
+        self.check_victims(ledger, step, &held, &claims, &others);
+        check_claims(ledger, step, &held, &claims);
+        if step.has_tended && claims.is_empty() && next_round(step.after).is_none() {
+            self.check_none_is_left(ledger, step, &held, &others);
+        }
+    }
+
+    fn outranks(&self, state: &State, task: &Contender<'_>, victim: &Contender<'_>) -> bool {
+        let rules = victim.job.options().placement();
+        let is_higher = if task.rules().project == rules.project {
+            task.rules().priority > rules.priority
+        } else {
+            task.priority(state).0 > victim.priority(state).0
+        };
+        is_higher
+            && is_active(victim.job)
+            && victim.rules().project == rules.project
+            && self.preemptible.contains(&rules.project)
+    }
+
+    /// Checks that each new victim has a claimant that outranks it, fits without the victims, and would not beside this one.
+    fn check_victims(
+        &self,
+        ledger: &mut Ledger,
+        step: &Step<'_>,
+        held: &[Contender<'_>],
+        claims: &[pb::Reservation],
+        others: &[pb::Reservation],
+    ) {
+        let state = step.after;
+        let staying = Vec::from_iter(held.iter().filter(|it| it.task.stopping.is_empty()));
+        let is_new = |it: &&Contender<'_>| {
+            is_preempted(it.task) && !step.before.task(it.key).is_some_and(is_preempted)
+        };
+
+        for victim in held.iter().filter(is_new) {
+            let Some(executor) = state.executor(ExecutorId(victim.task.executor)) else { continue };
+            let keys = claims.iter().filter(|it| it.executor == executor.id).filter_map(key_of);
+            let claimants = Vec::from_iter(keys.filter_map(|key| Contender::waiting(state, &key, others)));
+            // The entry may have given a claimant other room at once.
+            let placed = Vec::from_iter(held.iter().filter(|it| step.is_placed(it.key, it.task)));
+            let says =
+                |what| step.says(format_args!("task {} is preempted {what}; claims: {claims:?}", victim.key));
+
+            let is_outranked =
+                claimants.iter().chain(placed.iter().copied()).any(|it| self.outranks(state, it, victim));
+            ledger.hold(Rule::PreemptsFairly, is_outranked, || says("without a right"));
+
+            if let ([claimant], []) = (&claimants[..], &placed[..]) {
+                let can_start =
+                    claimant.fits(executor, &staying) && claimant.is_within_quota(state, &staying);
+                ledger.hold(Rule::PreemptsFairly, can_start, || says("for a task that cannot start there"));
+
+                let spared =
+                    Vec::from_iter(held.iter().filter(|it| it.key == victim.key || !is_preempted(it.task)));
+                ledger
+                    .hold(Rule::PreemptsFairly, !claimant.has_room(executor, &spared), || says("needlessly"));
+            }
+        }
+    }
+
+    /// Checks that preemption, which has come to rest, could not make room for any task that waits.
+    fn check_none_is_left(
+        &self,
+        ledger: &mut Ledger,
+        step: &Step<'_>,
+        held: &[Contender<'_>],
+        others: &[pb::Reservation],
+    ) {
+        let state = step.after;
+        let all = Vec::from_iter(held);
+
+        for task in waiting(state, others, state.time().0).filter(|it| it.is_within_quota(state, &all)) {
+            let safe = Vec::from_iter(held.iter().filter(|it| !self.outranks(state, &task, it)));
+            let chance = state.executors().find(|it| task.may_join(it, &all) && task.has_room(it, &safe));
+            ledger.hold(Rule::PreemptsSoon, chance.is_none(), || {
+                step.says(format_args!("task {} could preempt on {chance:?}", task.key))
+            });
+        }
+    }
+}
+
+/// Checks that each claim has something to wait for, and that the entry has given nothing that it lacks to a task from the queue.
+fn check_claims(ledger: &mut Ledger, step: &Step<'_>, held: &[Contender<'_>], claims: &[pb::Reservation]) {
+    for claim in claims {
+        let there = || held.iter().filter(|it| it.task.executor == claim.executor);
+        let claimant = key_of(claim).and_then(|key| Contender::waiting(step.after, &key, &[]));
+        let claimant = claimant.filter(|it| is_active(it.job) && !it.job.progress().paused);
+        let has_hope = claimant.is_some() && there().any(|it| !it.task.stopping.is_empty());
+        ledger.hold(Rule::ClaimKept, has_hope, || step.says(format_args!("{claim:?} waits for nothing")));
+
+        // A claim takes no more than its quota allows, and not the room of reservations that end later in the entry.
+        let Some(claimant) = claimant.filter(|it| it.project(step.after).quota.is_empty()) else { continue };
+        if step.touched.iter().any(|key| {
+            matches!(key, RecordKey::Reservation(_)) && record::<pb::Reservation>(step.after, key).is_none()
+        }) {
+            continue;
+        }
+
+        for name in [offer::SLOTS, offer::CPU]
+            .into_iter()
+            .filter(|name| reserved([claim].into_iter(), name) < claimant.takes(name))
+        {
+            let thief =
+                there().find(|it| step.is_placed(it.key, it.task) && it.takes(name) > 0).map(|it| it.key);
+            ledger.hold(Rule::ClaimKept, thief.is_none(), || {
+                step.says(format_args!("{thief:?} takes the {name} of {claim:?}"))
+            });
+        }
+    }
+}

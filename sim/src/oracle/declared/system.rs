@@ -1,0 +1,74 @@
+//! System jobs have their tasks where the executors are.
+
+use super::{
+    Step,
+    placement::suits,
+    preemption::{is_preempted, was_preempted},
+};
+use crate::oracle::{Ledger, Rule};
+use pb::ExecutorDrain;
+use quorate_core::{
+    state::State,
+    types::{ExecutorId, JobId},
+};
+use quorate_proto::v1 as pb;
+use std::collections::BTreeSet;
+
+/// How many tasks make a service whole.
+pub(super) fn size(state: &State, id: &JobId, job: &pb::Job) -> u32 {
+    if job.specification().is_system() {
+        state.tasks(id).count().max(1) as u32
+    } else {
+        job.specification().tasks
+    }
+}
+
+/// Whether an executor's drain, or its removal, lets it start tasks of system jobs.
+pub(in crate::oracle) fn keeps_system_tasks(executor: &pb::Executor) -> bool {
+    !executor.removing && [ExecutorDrain::Unspecified, ExecutorDrain::Closed].contains(&executor.drain())
+}
+
+/// The most tasks that a change may count on. Of a system job, those are the ones that had room before the entry and after it.
+pub(super) fn most_available(step: &Step<'_>, id: &JobId, job: &pb::Job) -> u32 {
+    if !job.specification().is_system() {
+        return job.specification().own_tasks();
+    }
+
+    let has_room = |task: &pb::Task| task.epoch != 0 && !was_preempted(task);
+    let had_room = |key| step.before.task(key).is_some_and(|old| has_room(old) && !is_preempted(old));
+    step.after.tasks(id).filter(|(key, task)| has_room(task) && had_room(key)).count() as u32
+}
+
+/// Whether a held task is of a system job, and would not start again on its executor.
+pub(super) fn has_no_successor(state: &State, job: &pb::Job, task: &pb::Task) -> bool {
+    job.specification().is_system()
+        && !state.executor(ExecutorId(task.executor)).is_some_and(|it| matches(job, it))
+}
+
+fn matches(job: &pb::Job, executor: &pb::Executor) -> bool {
+    suits(job.specification(), executor) && keeps_system_tasks(executor)
+}
+
+pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job)) {
+    if !job.specification().is_system() {
+        return;
+    }
+    ledger.hold(Rule::Covered, job.state() != pb::JobState::Finished, || {
+        step.says(format_args!("job {id} has finished"))
+    });
+    if !super::is_active(job) {
+        return;
+    }
+
+    let matching = step.after.executors().filter(|it| matches(job, it));
+    let mut uncovered = BTreeSet::from_iter(matching.map(|executor| executor.id));
+    for (key, task) in step.after.tasks(id) {
+        let is_wanted = uncovered.remove(&key.number.into());
+        let is_right = if task.executor == 0 { is_wanted } else { task.executor == u64::from(key.number) };
+        ledger.hold(Rule::Covered, is_right, || step.says(format_args!("no executor is to have {task:?}")));
+    }
+
+    ledger.hold(Rule::Covered, uncovered.is_empty(), || {
+        step.says(format_args!("job {id} has no task for the executors {uncovered:?}"))
+    });
+}

@@ -258,7 +258,7 @@ impl Container {
         let state = match self.inspect().await {
             Ok(found) => found["State"].clone(),
             Err(why) if has_engine_failed && self.running.get().is_none() => return not_started(true, why),
-            Err(_) => return reported,
+            Err(_) => Value::Null,
         };
 
         let code = state["ExitCode"].as_u64().and_then(|code| u8::try_from(code).ok());

@@ -95,7 +95,7 @@ impl Containers {
             match self.engine.call(&[&REMOVE[..], &[name]].concat(), ENGINE_CALL).await {
                 Ok(_) => tracing::info!(name, "removed a container of an earlier run"),
                 Err(error) => {
-                    tracing::warn!(name, why = error.message, "a container of an earlier run stays")
+                    tracing::warn!(name, why = error.message, "a container of an earlier run stays");
                 }
             }
         }

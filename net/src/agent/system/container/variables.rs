@@ -30,7 +30,7 @@ impl Variables {
             let is_secret = secrets.iter().any(|(secret, _)| *secret == name);
             match value.to_str() {
                 Some(value) if !value.contains(['\n', '\r']) => {
-                    variables.file.extend([&name, "=", value, "\n"])
+                    variables.file.extend([&name, "=", value, "\n"]);
                 }
                 Some(value) if !is_secret => variables.arguments.push(format!("--env={name}={value}")),
                 _ => {

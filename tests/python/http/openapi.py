@@ -143,6 +143,7 @@ def jobs(api: Api) -> None:
     api.call("job-operations/apply", id="nightly", specification=nightly, extension={"ports": [{"name": "http"}]})
     api.call("job-operations/run", id="nightly")
     api.call("job-operations/list-endpoints")
+    api.call("job-operations/list-policies")
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")
 

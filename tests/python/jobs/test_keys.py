@@ -60,9 +60,12 @@ def test_each_key_has_a_test() -> None:
     keys = {f"{table}.{key}" for table in tables for key in keys_in(f'{{"{table}": {{"zzzzzz": 1}}}}')}
     keys |= set(keys_in('{"zzzzzz": 1}')) - set(tables)
 
-    # test_tasks.py and test_services.py have secrets and the inherited environment, and test_engine.py the config of
-    # a job type.
+    # test_tasks.py and test_services.py have secrets and the inherited environment, test_engine.py the config of
+    # a job type, and test_containers.py the keys of an image.
     elsewhere = {
+        "image",
+        "entrypoint",
+        "pull",
         "inherit_environment",
         "config",
         "schedule.history",

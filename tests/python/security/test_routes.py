@@ -13,7 +13,8 @@ from members import b64
 # By the names of their requests. All others need the role root, so a new method fails here until its right is thought of.
 NEEDS = {
     "nothing": "Authenticate AuthStatus HealthCheck",
-    "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases GetRegistry",
+    "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases GetRegistry "
+    "ListPolicies",
     "read keys": "Get List Range Watch Leader LeaseTimeToLive",
     "write keys": "Put Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
     "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",

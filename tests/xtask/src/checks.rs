@@ -122,7 +122,8 @@ fn is_on_madsim(test: &str) -> bool {
 }
 
 pub(crate) fn sim() -> Outcome {
-    let count = seeds("SIM_SEEDS", 300)?;
+    // The tests run 300 longer seeds already.
+    let count = seeds("SIM_SEEDS", 20)?;
     let program = simulator("quorate-sim");
 
     all([

@@ -28,13 +28,14 @@ fn no_files_import_each_other_in_a_circle() {
 const STATE_LAYERS: [&str; 8] = ["hash", "store", "records", "page", "rights", "shared", "txn", "feature"];
 
 /// The modules of the feature `jobs`, the lowest first. All others are its interface, and stand above them.
-const JOB_LAYERS: [&str; 11] = [
+const JOB_LAYERS: [&str; 12] = [
     "states",
     "slots",
     "legacy",
     "tables",
     "lifecycle",
     "placement",
+    "preemption",
     "job_types",
     "controller",
     "fleet",

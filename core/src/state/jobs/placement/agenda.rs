@@ -100,7 +100,7 @@ fn changes(txn: &Txn<'_>) -> Changes {
             RecordKey::Project(_) => *all = true,
             RecordKey::Ports(_) => *has_freed_ports = true,
             RecordKey::Reservation(key) => {
-                *all |= jobs.reservations.get(key).is_none_or(pb::Reservation::is_claim)
+                *all |= jobs.reservations.get(key).is_none_or(pb::Reservation::is_claim);
             }
             RecordKey::Job(id) => queues.extend(jobs.demand(id).cloned()),
             RecordKey::Task(key) => match jobs.task(key) {

@@ -268,8 +268,12 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     }
     // A task of a service may fail, keep its place, and get it back from a rollback in one entry.
     let had_room = |it: &Contender<'_>| {
-        let has_failed =
-            step.before.task(it.key).is_some_and(|old| old.executor != 0 && old.version != it.task.version);
+        let has_gone_back =
+            step.before.job(&it.key.job).is_some_and(|old| old.progress().version != it.task.version);
+        let has_failed = step
+            .before
+            .task(it.key)
+            .is_some_and(|old| old.executor != 0 && (old.version != it.task.version || has_gone_back));
         has_failed
             || has_preempted(it.task)
             || record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()

@@ -338,5 +338,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (26, 0xaf9e_b71e_33b9_5a35), "{made:x?}");
+    assert_eq!(made, (27, 0xd09d_f8d0_a7d9_795a), "{made:x?}");
 }

@@ -75,6 +75,10 @@ pub(super) const KINDS: &[Kind] = &[
     ("restart", |state, it| pb::ControlJobRequest { id: job(state, it), action: pb::JobAction::Restart.into(), ..Default::default() }.into()),
     ("run", |state, it| pb::RunJobRequest { id: job(state, it), ..Default::default() }.into()),
     ("list-endpoints", |_, it| pb::ListEndpointsRequest { limit: it.among([0, 1]), ..Default::default() }.into()),
+    ("apply-system", |_, it| apply(it.name(), system(it))),
+    ("apply-crowding", |_, it| apply(it.name(), crowding(it))),
+    ("set-policy", |_, it| registry(Registry::SetPolicy(pb::ProjectPolicy { project: it.name(), preemptible: !it.flag() }))),
+    ("list-policies", |_, _| pb::ListPoliciesRequest {}.into()),
 ];
 
 fn executor(state: &State, variant: &mut Variant) -> pb::Executor {
@@ -146,6 +150,23 @@ fn limited(variant: &mut Variant) -> pb::JobSpecification {
     let mut options = pb::JobOptions::default();
     options.set_extension(&pb::JobExtension { time_limit_ms, task_time_limit_ms, ..Default::default() });
     with(options, plain(JobType::Batch, variant))
+}
+
+fn system(variant: &mut Variant) -> pb::JobSpecification {
+    let mut job = pb::JobSpecification { tasks: 0, retry: None, ..placed(JobType::Service, variant) };
+    job.options
+        .get_or_insert_default()
+        .set_extension(&pb::JobExtension { system: true, ..Default::default() });
+    job
+}
+
+/// A service of a project, with a priority, that fills an executor with one task or with two.
+fn crowding(variant: &mut Variant) -> pb::JobSpecification {
+    let (priority, tasks) = variant.among([(0, 2), (1, 1)]);
+    let placement = Some(pb::PlacementRules { priority, project: variant.name(), ..Default::default() });
+
+    let job = pb::JobSpecification { tasks, slots_per_task: 4 / tasks, ..plain(JobType::Service, variant) };
+    with(pb::JobOptions { placement, ..Default::default() }, job)
 }
 
 /// A job with one rule of placement, or that waits for another job.

@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-const STORIES: [(&str, &str); 15] = [
+const STORIES: [(&str, &str); 14] = [
     ("sessions-and-alarms", "put compare-and-set delete list raise-alarm put clear-alarm raise-alarm disarm-alarm open-session:1 \
         close-session:1 open-session hold-level:6 set-level:2 hold-level set-level expire"),
     ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
@@ -26,9 +26,8 @@ const STORIES: [(&str, &str); 15] = [
     ("applied-jobs", "register set-project apply-service report apply-service:2 report:3 plan-job describe-job control control:1 \
         apply-schedule:1 +wait start-runs control:7 list-jobs place delete-project get-registry"),
     ("ports-and-limits", "register apply-listening report list-endpoints put restart apply-limited:1 +wait place run:1"),
-    ("system-job", "apply-system register report register:1 restart drain deregister"),
+    ("system-job-and-run", "apply-system register report register:1 restart drain deregister apply-schedule:1 run:1"),
     ("preemption", "register set-project set-policy list-policies apply-crowding apply-crowding:3 +wait place report:1 get-job:1"),
-    ("run-now", "apply-schedule run"),
     ("job-master", "register set-type apply-job-master report open-resource persist-resource put-entry delete-entry detail query \
         start-worker stop-worker report:11 forget-worker remove-resource garbage cleaned fail report:3 delete-job set-type:1 delete-type:1"),
     ("collections", "timestamps raise-bound ids create-collection create-partition assign seal report-rows drop-partition drop-collection \

@@ -44,7 +44,7 @@ def test_each_mistake_is_named_with_its_line() -> None:
             (head + '[resources]\nmemory = "2 GB"', 2, "line 4: resources.memory: `2 GB` is wrong", "1GiB"),
             (head + "tasks = 0", 2, "line 3: tasks: a job has at least one task", "job pause"),
             (head + 'stop_timeout = "1h"', 2, "line 3: stop_timeout in milliseconds is 3600000"),
-            (head + 'type = "servce"', 2, "line 3: type: `servce`", "batch or service"),
+            (head + 'type = "servce"', 2, "line 3: type: `servce`", "batch, service or system"),
             (head + '[schedule]\ncron = "0 0 30 2 *"', 2, "line 4: schedule.cron", "never comes"),
             (head + '[schedule]\ncron = "@daily"\ntime_zone = "Berlin"', 2, "line 5: schedule.time_zone", "Europe/Berlin"),
             (head + '[[files]]\npath = "../x"', 2, "line 4: files[0].path", "relative"),

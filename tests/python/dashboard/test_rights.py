@@ -75,7 +75,7 @@ def test_a_team_has_its_jobs_and_its_project(tab: Tab, cluster: Backend) -> None
 
     tab.go("users")
     expect(names(tab, "Users")).to_have_text(["ann (you)"])
-    tab.shows("readwrite jobs web-*", "read jobs db-*", "read projects web*")
+    tab.shows("readwrite jobs web-*", "read jobs db-*", "read projects web")
 
     tab.go("executors")
     tab.shows("needs a right to read executors")

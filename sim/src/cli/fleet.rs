@@ -354,6 +354,6 @@ pub(super) fn fleet(&FleetArgs { executors, sources }: &FleetArgs) -> ExitStatus
 
     leader.heartbeats((1..=executors).filter(|id| id % 10 != 0));
     system_job(&mut leader, executors);
-    preemption(&mut leader, JOB_TASKS.min(executors / 10));
+    preemption(&mut leader, JOB_TASKS.min(executors));
     ExitStatus::Clean
 }

@@ -60,8 +60,9 @@ pub struct LogBytes {
     /// [`trailing_entries`](Config::trailing_entries) is reached first.
     pub trailing: u64,
     /// Up to this size, a leader's log keeps entries that a responsive follower still lacks; nor is a new snapshot taken while
-    /// such a follower is receiving one that it would delete. 0 = the leader does not wait for followers. Where the last
-    /// snapshot is longer than `snapshot`, the log may be larger by the difference.
+    /// such a follower is receiving one that it would delete. Where the last snapshot is longer than `snapshot`, the log may be
+    /// larger by the difference. 0 = the leader waits only for a follower that needs one snapshot after another, within
+    /// [`between`](Self::between).
     pub held: u64,
 }
 

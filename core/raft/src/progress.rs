@@ -62,6 +62,8 @@ pub struct Progress {
     /// The last index and the payload bytes of each append in flight.
     inflight: VecDeque<(Index, usize)>,
     inflight_bytes: usize,
+    /// How many snapshots were begun for the follower since it last held all that was committed.
+    pub(crate) snapshots: u8,
 }
 
 impl Progress {
@@ -81,6 +83,7 @@ impl Progress {
             window: usize::MAX,
             inflight: VecDeque::new(),
             inflight_bytes: 0,
+            snapshots: 0,
         }
     }
 
@@ -225,6 +228,7 @@ impl Progress {
 
     pub(crate) fn fingerprint(&self, print: &mut Fingerprint) {
         print.add((self.matched, self.next, self.position, &self.inflight, self.answered, self.window));
+        print.add(self.snapshots.min(2));
         print.add_time(self.active_at).add_time(self.moved_at);
         match &self.mode {
             Mode::Probe { waiting } => print.add((0, waiting)),

@@ -125,6 +125,15 @@ impl Raft {
         })
     }
 
+    /// Whether the log has outrun a responsive follower: one snapshot was not enough, because the log had been compacted further,
+    /// or the snapshot deleted, before the follower had it. It stays so until the follower has caught up.
+    #[must_use]
+    pub fn outruns_follower(&self) -> bool {
+        let answers = |progress: &Progress| self.now.since(progress.active_at) <= self.timing.election_max;
+        let mut followers = self.leading.iter().flat_map(|leading| leading.progress.values());
+        followers.any(|progress| progress.snapshots > 1 && answers(progress))
+    }
+
     /// Starts to send the newest snapshot, chunk by chunk, to a peer that lacks entries that were compacted away.
     pub(crate) fn start_snapshot(&mut self, peer: NodeId) {
         let now = self.now;
@@ -133,17 +142,22 @@ impl Raft {
         let Some(progress) = leading.progress.get_mut(&peer) else { return };
 
         progress.probe(at.index.next());
+        progress.snapshots = progress.snapshots.saturating_add(1);
         mark::hit(CoverageMark::SnapshotNeeded);
         progress.mode = Mode::Snapshot { at, number: 0, since: now, waits: true, begun: false };
         self.read_chunks();
     }
 
-    /// Sends chunks again that were not answered.
+    /// Sends chunks again that were not answered, and notes which followers have caught up.
     pub(crate) fn resume_snapshots(&mut self) {
         let patience = self.timing.election_max.max(Duration::from_millis(500));
         let now = self.now;
         let Some(leading) = &mut self.leading else { return };
         for progress in leading.progress.values_mut() {
+            if progress.matched >= self.hard_state.commit {
+                progress.snapshots = 0;
+            }
+
             // Chunks for a silent follower would only take bandwidth from the others.
             let silent = now.since(progress.active_at) > self.timing.election_max;
             if let Mode::Snapshot { since, waits, .. } = &mut progress.mode

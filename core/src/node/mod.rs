@@ -547,8 +547,7 @@ impl Node {
     /// How many bytes are applied between the newest snapshot and the next, and how large the log may grow for slow followers.
     #[must_use]
     pub fn log_bounds(&self) -> (u64, u64) {
-        let log = self.log_bytes();
-        (log.between(self.saved_bytes), log.held_behind(self.saved_bytes).unwrap_or(0))
+        (self.log_bytes().between(self.saved_bytes), self.held_bound().unwrap_or(0))
     }
 
     /// What the node knows of its own data directory and of those of the others.

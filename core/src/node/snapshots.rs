@@ -158,8 +158,16 @@ impl Node {
 
     /// Whether the log may keep entries for slow followers: not over its bound, and not while the cluster lacks disk space.
     fn may_hold(&self) -> bool {
-        let held = self.log_bytes().held_behind(self.saved_bytes);
-        held.is_some_and(|most| self.raft.log_bytes() <= most) && self.state.out_of_space().is_none()
+        self.held_bound().is_some_and(|most| self.raft.log_bytes() <= most)
+            && self.state.out_of_space().is_none()
+    }
+
+    /// How large the log may grow for slow followers; `None`: this node does not wait for them. Snapshots after few entries can
+    /// outrun a follower for ever, however little is written. It then gets the log that snapshots by size would have left it.
+    pub(super) fn held_bound(&self) -> Option<u64> {
+        let log = self.log_bytes();
+        let by_size = self.raft.outruns_follower().then(|| log.between(self.saved_bytes));
+        log.held_behind(self.saved_bytes).max(by_size)
     }
 
     /// Installs a leader's snapshot that was decoded; `None`: it is damaged.

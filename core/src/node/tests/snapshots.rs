@@ -131,6 +131,35 @@ fn a_snapshot_that_is_being_sent_is_not_overtaken_by_a_second_one() {
 }
 
 #[test]
+fn a_follower_that_one_snapshot_has_not_helped_is_waited_for_within_a_bound() {
+    let bytes = LogBytes { snapshot: 40_000, held: 0, ..LogBytes::default() };
+    let (mut cluster, leader, session) = cluster(bytes, 50);
+    let heartbeat = Timing::default().heartbeat;
+    let slow = cluster.follower();
+    cluster.cut.push(slow);
+    fill(&mut cluster, leader, session, 1..=120);
+    cluster.cut.clear();
+    cluster.run(heartbeat * 4);
+
+    // Its first snapshot is deleted while it is being sent.
+    let first = cluster.nodes[&leader].raft.snapshot().unwrap();
+    fill(&mut cluster, leader, session, 121..=240);
+    assert!(released(&cluster, leader) > first.index, "as the setting says, the leader has not waited");
+    let now = cluster.now;
+    let gone = Input::SnapshotChunkRead { peer: slow, at: first, number: 0, chunk: None };
+    cluster.nodes.get_mut(&leader).unwrap().step(now, gone);
+    cluster.run(heartbeat * 2);
+
+    let second = cluster.nodes[&leader].raft.snapshot().unwrap();
+    fill(&mut cluster, leader, session, 241..=400);
+    assert!(released(&cluster, leader) <= second.index, "it needs what comes behind its snapshot");
+
+    fill(&mut cluster, leader, session, 401..=1_200);
+    assert!(released(&cluster, leader) > second.index);
+    assert!(cluster.nodes[&leader].raft.log_bytes() <= cluster.nodes[&leader].log_bounds().0);
+}
+
+#[test]
 fn a_replaced_state_is_handed_to_the_driver_to_be_dropped() {
     let (mut cluster, leader, session) = cluster(LogBytes { held: 0, ..LogBytes::default() }, 50);
     let behind = cluster.follower();

@@ -89,7 +89,7 @@ fn is_noise(level: Level, line: &str) -> bool {
     match level {
         Level::Core => {
             let kind = line.get(10..19).unwrap_or_default().trim_end();
-            matches!(kind, "send" | "receive" | "write" | "disk" | "deadline" | "reply")
+            matches!(kind, "send" | "receive" | "write" | "read" | "disk" | "deadline" | "reply")
                 || line.contains(" heartbeat ")
         }
         #[cfg(madsim)]

@@ -5,7 +5,7 @@ const colorOf = (kind) => {
   if (kind === "violation") return colors.red;
   if (kind === "fault" || kind === "fault end" || kind === "settle") return colors.violet;
   if (["crash", "power", "stop", "kill", "guard", "gives up", "reset"].includes(kind)) return colors.amber;
-  if (["write", "disk", "spawn", "up", "down"].includes(kind)) return colors.green;
+  if (["write", "read", "disk", "spawn", "up", "down"].includes(kind)) return colors.green;
   return colors.accent;
 };
 let kindColors = [];

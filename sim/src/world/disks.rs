@@ -166,7 +166,11 @@ impl World {
         let dropped = rotten && !self.masters[at].disk.image.is_damaged();
         self.marks.hit_if(dropped, SimMark::RotForgotten);
         self.mark(8, place, tag(&input), &[]);
-        self.line(Endpoint::Master(place), "disk", || describe::input(&input));
+        self.line(Endpoint::Master(place), "disk", || match &input {
+            // The node is handed the values before this step.
+            Input::Deadline => "values are read".to_owned(),
+            input => describe::input(input),
+        });
         self.step_master(at, input);
     }
 

@@ -5,6 +5,7 @@ use crate::{
     disk::StoredSnapshot,
     draw::{Purpose, again, draw},
     marks::SimMark,
+    network::Endpoint,
     oracle::Rule,
     value_files::ValueNews,
 };
@@ -72,6 +73,11 @@ impl World {
             if let Some(node) = master.node.as_ref().filter(|_| work.holds_up_log()) {
                 master.values.fetched_for = node.state().index().next();
             }
+            let entry = work.holds_up_log().then_some(master.values.fetched_for);
+            self.line(Endpoint::Master(at as u8), "read", || match entry {
+                Some(index) => format!("values for entry {index}, at which the log waits"),
+                None => "values for a request".to_owned(),
+            });
 
             let (result, times) = match work.attempt(Reach::Cache) {
                 Ok(result) => (Ok(result), 0),

@@ -34,6 +34,7 @@ pub mod rows;
 pub mod run;
 pub mod seeds;
 pub mod shrink;
+mod situation;
 #[cfg(madsim)]
 pub mod stack;
 pub mod summary;

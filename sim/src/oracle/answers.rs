@@ -1,7 +1,7 @@
 //! Checks the answers to clients and executors against the committed log, in one pass without a search.
 
 use super::{Consensus, Ledger, Reference, Rule, fleet::Fleet, pages, reference::refusal, rights::is_denial};
-use crate::rows::UNREACHED;
+use crate::{client::Busy, rows::UNREACHED, situation::Situation};
 use bytes::Bytes;
 use quorate_core::{
     key_error::KeyError,
@@ -12,7 +12,7 @@ use quorate_core::{
 use quorate_proto::v1::{
     self as pb, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of the keys of Quorate's own records.
 const FRAME_PREFIX: &[u8] = b"/_frame/";
@@ -22,6 +22,10 @@ const FRAME_PREFIX: &[u8] = b"/_frame/";
 pub struct Answers {
     /// The highest index of any answer so far.
     floor: Index,
+    /// The same without the reads that a follower may have answered.
+    leaders_floor: Index,
+    /// For each client, what that was when it began its request.
+    leaders_floors: BTreeMap<u8, Index>,
 }
 
 /// The request id, if the request is a change.
@@ -167,6 +171,33 @@ impl Answers {
         self.floor
     }
 
+    /// A client begins a request.
+    pub(crate) fn asks(&mut self, client: u8) {
+        self.leaders_floors.insert(client, self.leaders_floor);
+    }
+
+    /// The index that the answer to a client's request must reflect. A leader whose log waits for a value renews leases as of what
+    /// it has applied, which a follower may have passed. So a renewal must reflect every answer but a follower's read.
+    pub(crate) fn floor_of(
+        &self,
+        ledger: &mut Ledger,
+        client: u8,
+        busy: &Busy,
+        reply: &pb::ClientReply,
+    ) -> Index {
+        if !matches!(
+            busy.request.body,
+            Some(Ask::Heartbeat(_) | Ask::WorkerHeartbeat(_) | Ask::KeepSession(_))
+        ) {
+            return busy.floor;
+        }
+
+        if (1..busy.floor.0).contains(&reply.index) {
+            ledger.reach(Situation::RenewalBehindRead);
+        }
+        self.leaders_floors[&client]
+    }
+
     /// Checks an answer. `floor`: the value of [`floor`](Self::floor) at the first try of the request.
     pub fn answered(
         &mut self,
@@ -205,6 +236,9 @@ impl Answers {
                 format!("{}; when it was asked, {floor} had been answered", told())
             });
             self.floor = self.floor.max(index);
+            if !matches!(&request.body, Some(Ask::Keys(ask)) if ask.only_reads()) {
+                self.leaders_floor = self.leaders_floor.max(index);
+            }
         }
         if let Some(id) = id.filter(|id| id.session != 0) {
             let effect = reference.requests.get(&(id.session, id.sequence));

@@ -4,6 +4,7 @@ use super::{
     Ledger, Rule, declared::keeps_system_tasks, delays, fleet::Fleet, job_retention::JobRetention,
     reference::refusal, reservations::Backoffs, results,
 };
+use crate::situation::Situation;
 use quorate_core::{
     command::{Command, Proposal},
     contract::LogPosition,
@@ -511,6 +512,9 @@ impl Jobs {
         // A job that is not forced itself may end in the same entry, with its last child.
         let is_forced = |jobs: &[JobId]| jobs.contains(id) || state.time().0 >= due;
         if !matches!(&proposal.command, Command::ForceCancel { jobs } if is_forced(jobs)) {
+            if matches!(proposal.command, Command::ForceCancel { .. }) {
+                ledger.reach(Situation::ParentEndsWithForcedChild);
+            }
             let created = state.job(id).map_or(0, |job| job.created_index);
             return self.claims.push(Claim::Quiet(index, id.clone(), Index(created)));
         }

@@ -51,7 +51,7 @@ pub use register::Register;
 pub use retained_log::RetainedLog;
 pub use timestamps::Timestamps;
 
-use crate::plan::Plan;
+use crate::{plan::Plan, situation::Situation};
 use std::collections::BTreeMap;
 
 macro_rules! rules {
@@ -378,6 +378,7 @@ pub struct Ledger {
     /// How many steps there were.
     pub step: u64,
     counts: Checks,
+    situations: BTreeMap<Situation, u64>,
 }
 
 /// How often each rule was checked.
@@ -413,6 +414,16 @@ impl Ledger {
     /// Reports a violation.
     pub fn fail(&mut self, rule: Rule, message: String) {
         self.hold(rule, false, || message);
+    }
+
+    /// Counts a rare situation.
+    pub(crate) fn reach(&mut self, situation: Situation) {
+        *self.situations.entry(situation).or_default() += 1;
+    }
+
+    /// How often each rare situation was reached, by name.
+    pub(crate) fn situations(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.situations.iter().map(|(situation, count)| (situation.text(), *count))
     }
 
     /// How often each rule was checked, by name.

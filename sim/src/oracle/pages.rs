@@ -20,7 +20,7 @@ const TASKS: &[u8] = b"/_frame/tasks/";
 const VERSIONS: &[u8] = b"/_frame/job-versions/";
 
 /// The records of one kind, sorted by key.
-pub(super) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]) -> Vec<T> {
+pub(crate) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]) -> Vec<T> {
     let (mut found, mut after) = (Vec::new(), Bytes::new());
     loop {
         let ask = pb::ListRequest {

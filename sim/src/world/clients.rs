@@ -39,6 +39,9 @@ impl World {
                 let until = self.time + client.plan.give_up_ms * MILLISECOND;
                 client.busy =
                     Some(Busy { request: Box::new(request), floor, call: self.time, until, attempts: 0 });
+                if let Some(oracles) = &mut self.oracles {
+                    oracles.answers.asks(place);
+                }
                 self.asked_first(place);
                 self.client_asks(place);
             }
@@ -198,12 +201,13 @@ impl World {
         };
         let Some(reply) = reply else { return self.client_failed(place, None) };
         if let Some(oracles) = &mut self.oracles {
+            let floor = oracles.answers.floor_of(&mut self.ledger, place, busy, &reply);
             oracles.answers.answered(
                 &mut self.ledger,
                 &oracles.consensus,
                 &oracles.reference,
                 &busy.request,
-                busy.floor,
+                floor,
                 &reply,
             );
             if let Some(caller) = client.caller(attempt).or(self.root.as_ref()) {

@@ -8,6 +8,7 @@ use crate::{
     master::Master,
     network::Endpoint,
     oracle::Rule,
+    situation::Situation,
     value_files::ValueNews,
 };
 use quorate_core::{
@@ -142,6 +143,10 @@ impl World {
                 Input::SnapshotChunkStored { at, number, last }
             }
             DiskEvent::ChunkRead(peer, at, number) => {
+                if master.node.as_ref().is_some_and(|node| node.raft().outruns_follower()) {
+                    self.ledger.reach(Situation::FollowerOutrun);
+                }
+
                 let image = &master.disk.image;
                 let found = image.damaged_snapshot == Some(at);
                 self.marks.hit_if(found, SimMark::RotFoundInSnapshot);

@@ -6,8 +6,9 @@ use crate::{
     draw::{Purpose, again, chance, draw, within},
     executor::Executor,
     network::Endpoint,
-    oracle::{Ledger, Rule, declared::suits},
+    oracle::{Ledger, Rule, declared::suits, pages::records},
     plan::MessageKind,
+    situation::Situation,
 };
 use bytes::Bytes;
 use pb::{client_reply::Body, engine_request::Call};
@@ -271,17 +272,13 @@ impl World {
         let reply =
             reply.filter(|_| key.0 > BROKER).and_then(|bytes| pb::ClientReply::decode(bytes).ok()?.body);
         let Some(Body::Engine(reply)) = reply else { return };
+        if self.has_due_garbage_in_use() {
+            self.ledger.reach(Situation::GarbageWaitsForCreator);
+        }
+
         for garbage in reply.resources.into_iter().filter(|it| it.garbage_from_ms != 0) {
-            if let Some(oracles) = &self.oracles {
-                let (creator, awake) = (
-                    garbage.creator.clone().unwrap_or_default(),
-                    self.executors.iter().filter(|it| it.freezes == 0),
-                );
-                let mut running =
-                    awake.flat_map(|it| it.processes.values()).filter(|it| !it.killed).map(|it| &it.attempt);
-                let is_used =
-                    running.any(|it| it.epoch.0 == creator.epoch && it.task.job.as_str() == creator.job);
-                let holds = !is_used || oracles.reference.declared.was_removed(garbage.serial);
+            if self.oracles.is_some() {
+                let holds = !self.is_in_use(&garbage);
                 self.ledger.hold(Rule::ResourceKept, holds, || {
                     format!("machine {place} deletes {garbage:?}, whose creator runs")
                 });
@@ -292,6 +289,22 @@ impl World {
                 0,
             );
         }
+    }
+
+    /// Whether the process that has created a resource still runs, and has not given it up.
+    fn is_in_use(&self, resource: &pb::Resource) -> bool {
+        let (Some(oracles), Some(creator)) = (&self.oracles, &resource.creator) else { return false };
+        let awake = self.executors.iter().filter(|it| it.freezes == 0);
+        let mut running = awake.flat_map(|it| it.processes.values()).filter(|it| !it.killed);
+
+        running.any(|it| it.attempt.epoch.0 == creator.epoch && it.attempt.task.job.as_str() == creator.job)
+            && !oracles.reference.declared.was_removed(resource.serial)
+    }
+
+    fn has_due_garbage_in_use(&self) -> bool {
+        let Some(state) = self.oracles.as_ref().map(|it| &it.reference.state) else { return false };
+        let resources: Vec<pb::Resource> = records(state, b"/_frame/resources/");
+        resources.iter().any(|it| (1..=state.time().0).contains(&it.garbage_from_ms) && self.is_in_use(it))
     }
 
     /// Garbage that a repaired executor can reach.

@@ -8,7 +8,7 @@ use crate::{
     draw::{Purpose, chance, draw},
     marks::SimMark,
     network::Endpoint,
-    oracle::{Rule, contact::LATE_HEARTBEATS, directories, quorum::is_quorum},
+    oracle::{Rule, contact::LATE_HEARTBEATS, quorum::is_quorum},
     plan::{CorePlan, MemberAction, MemberStep, Operation},
 };
 use quorate_core::{
@@ -98,6 +98,11 @@ impl MemberHistory {
         let at = Index(members.as_ref().map_or(0, Members::index));
         let made = past.iter().map(|past| (at, past.clone())).collect();
         Self { members, past, made, at, ..Self::default() }
+    }
+
+    /// The newest members, once the cluster has begun.
+    pub(super) const fn members(&self) -> Option<&Members> {
+        self.members.as_ref()
     }
 
     /// The newest membership, once the cluster has begun.
@@ -442,17 +447,6 @@ impl World {
             return Some(format!("the directory of node {} is not known", waits.id));
         }
         self.passed_over(members)
-    }
-
-    /// A master that still serves clients although its directory was replaced.
-    pub(super) fn unaware(&self) -> Option<String> {
-        let members = self.member_history.members.as_ref()?;
-        let unaware = |master: &&crate::master::Master| {
-            let serves = master.node.as_ref().is_some_and(|node| node.snapshot().is_ok());
-            serves && !master.outside && directories::is_given_up(members, master.id, master.storage)
-        };
-        let master = self.masters.iter().find(unaware)?;
-        Some(format!("node {} serves what it held when its directory was given up", master.id))
     }
 
     /// A member that has just started, and has not yet heard from a majority.

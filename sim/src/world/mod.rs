@@ -17,6 +17,7 @@ mod processes;
 mod programs;
 pub mod recoverable;
 mod recovery;
+mod removed;
 mod requests;
 mod settle;
 mod states;
@@ -534,6 +535,7 @@ impl World {
                 *self.counts.entry(outcome).or_default() += count;
             }
         }
+        self.counts.extend(self.ledger.situations());
         self.marks.add(&self.network.marks);
         let machines = self.masters.iter().map(Master::line).chain(self.executors.iter().map(Executor::line));
         Outcome {

@@ -5,10 +5,12 @@
 //! that takes effect.
 
 use super::{Event, MILLISECOND, World};
-use crate::{marks::SimMark, network::Endpoint, oracle::Rule, plan::Operation};
+use crate::{marks::SimMark, network::Endpoint, oracle::Rule, plan::Operation, situation::Situation};
 use quorate_core::{
+    Node,
     identity::DirectoryStatus,
     level::{FEATURE_LEVEL, FIRST_LEVEL},
+    raft::Role,
     state::State,
     types::Index,
 };
@@ -45,6 +47,10 @@ impl Levels {
 impl World {
     /// Checks after a step whether the node is the first to apply another level.
     pub(super) fn follow_level(&mut self, at: usize) {
+        if self.only_a_change_holds_level(at) {
+            self.ledger.reach(Situation::LevelWaitsForChange);
+        }
+
         let Some(node) = &self.masters[at].node else { return };
         let (level, most, index) =
             (node.state().feature_level(), node.state().level_record().most, node.state().index());
@@ -67,6 +73,17 @@ impl World {
                 format!("the level is {level}, and the program of node {} knows less", old.unwrap_or(0) + 1)
             });
         }
+    }
+
+    /// Whether a leader is changing the members while their programs all know a higher level, and that of another machine does not.
+    fn only_a_change_holds_level(&self, at: usize) -> bool {
+        let Some(raft) = self.masters[at].node.as_ref().map(Node::raft) else { return false };
+        if raft.role() != Role::Leader || !raft.is_changing() {
+            return false;
+        }
+
+        let old = Vec::from_iter(self.masters.iter().filter(|it| it.program <= self.levels.level));
+        !old.is_empty() && old.iter().all(|it| raft.membership().members().all(|member| member != it.id))
     }
 
     /// Gives a master another program, if a reasonable operator would do that. Returns whether it did.
@@ -172,7 +189,7 @@ impl World {
             return Some(format!("the feature level is {level}, and is to be {known}"));
         }
         let behind = self.masters.iter().find(|master| {
-            let needs = master.node.as_ref().map_or(0, quorate_core::Node::data_level);
+            let needs = master.node.as_ref().map_or(0, Node::data_level);
             // A master whose directory was lost or outdated need not lower its level.
             !master.outside && master.intact() && needs > level && all.contains(&usize::from(master.place))
         });

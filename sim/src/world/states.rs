@@ -10,6 +10,7 @@ use crate::{
     master::Master,
     network::Endpoint,
     oracle::{Rule, answers::is_stale_read, quorum::is_quorum},
+    situation::Situation,
 };
 use quorate_core::{
     Input, Node, codec,
@@ -212,20 +213,42 @@ impl World {
         });
     }
 
-    /// Restarts masters that take no part, once their hashes are correct again.
+    /// Restarts masters that take no part, once their hashes are correct again. If they are right and their leader is wrong, that
+    /// alone never helps: the operator, who is told to compare the masters, restarts the leader too.
     pub(super) fn restart_diverged(&mut self) {
+        let misjudging = self.misjudging_leader();
         let again = |master: &&Master| {
             let wrong = master.points.iter().any(|(_, point, _)| *point == Failpoint::HashWrong);
             let diverged = master.node.as_ref().is_some_and(|node| node.divergence().is_some());
-            diverged && !wrong && !master.outside && master.pauses == 0
+            (diverged || misjudging == Some(master.place)) && !wrong && !master.outside && master.pauses == 0
         };
         let places: Vec<u8> = self.masters.iter().filter(again).map(|master| master.place).collect();
+
         for place in places {
+            if misjudging == Some(place) {
+                self.ledger.reach(Situation::LoneVoterMisjudges);
+            }
             self.line(Endpoint::Master(place), "operator", || "starts it again".to_owned());
             self.stop_master(place, false);
             let run = self.masters[usize::from(place)].run;
             self.queue.push(self.time + AGAIN_AFTER, Event::StartMaster { master: place, run });
         }
+    }
+
+    /// The leader, if it keeps another master out by its own falsified hash. Only the sole voter has a majority for that.
+    fn misjudging_leader(&self) -> Option<u8> {
+        let leader = self.leader()?;
+        let raft = self.masters[usize::from(leader)].node.as_ref()?.raft();
+        let (index, hash) = raft.checkpoint_at(raft.judged()?.index)?;
+
+        // A falsified hash is the right one XOR the node's id. The oracles are not asked, because a run is the same without them.
+        let is_kept_out = |master: &Master| {
+            master.node.as_ref().is_some_and(|node| {
+                let own = node.raft().checkpoint_at(index).map(|(_, own)| own.0);
+                node.divergence().is_some() && own == Some(hash.0 ^ u128::from(leader + 1))
+            })
+        };
+        self.masters.iter().any(is_kept_out).then_some(leader)
     }
 
     /// A master whose hash differs from the leader's at the index that the leader asks about, without an alarm about it.

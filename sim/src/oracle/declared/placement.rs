@@ -1,21 +1,25 @@
 //! Where tasks with options may go, by trying every executor.
 
 use super::{Step, is_active, preemption::was_preempted, system::keeps_system_tasks};
-use crate::oracle::{
-    Ledger, Rule,
-    pages::{records, reservations},
-    reference::record,
+use crate::{
+    oracle::{
+        Ledger, Rule,
+        pages::{records, reservations},
+        reference::record,
+    },
+    situation::Situation,
 };
 use pb::{Comparison, TaskState, change_registry_request::Change as Registry, client_request::Body as Ask};
 use quorate_core::{
     offer,
     state::{RecordKey, State},
-    types::{ExecutorId, TaskKey},
+    types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
 use std::{borrow::Cow, rc::Rc};
 
 /// A task that an executor holds, or the first of its job that waits.
+#[derive(Clone)]
 pub(super) struct Contender<'a> {
     pub(super) key: &'a TaskKey,
     pub(super) task: &'a pb::Task,
@@ -260,9 +264,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         ledger.hold(Rule::Fits, placed.fits(&opened, &earlier) && placed.has_room(executor, &others), says);
         ledger.hold(Rule::QuotaKept, placed.is_within_quota(state, &others), says);
         if new.len() == 1 && !has_preempted(placed.task) {
-            let mut choices = state.executors().filter(|it| placed.fits(it, &old));
-            let best = choices
-                .all(|other| distaste(state, placed, executor, &old) <= distaste(state, placed, other, &old));
+            let best = is_best(ledger, step, placed, executor, &old);
             ledger.hold(Rule::Preferred, best, says);
         }
     }
@@ -286,6 +288,43 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             step.says(format_args!("task {} is passed over", left.key))
         });
     }
+}
+
+/// Whether no executor that a task prefers to its own had room for it.
+fn is_best(
+    ledger: &mut Ledger,
+    step: &Step<'_>,
+    placed: &Contender<'_>,
+    executor: &pb::Executor,
+    others: &[&Contender<'_>],
+) -> bool {
+    let state = step.after;
+    let own = distaste(state, placed, executor, others);
+    let is_better = |it: &&pb::Executor| placed.fits(it, others) && distaste(state, placed, it, others) < own;
+    let better = Vec::from_iter(state.executors().filter(is_better));
+    if better.is_empty() {
+        return true;
+    }
+
+    // Tasks whose backoffs end in one entry are placed in turn. Each keeps its room until its own turn, even if it then finds none.
+    let has_lost_its_turn = |it: &pb::Reservation| {
+        let key = JobId::parse(&it.job).map(|job| TaskKey { job, number: it.number });
+        let task = key.as_ref().and_then(|key| state.task(key));
+        let is_due =
+            task.is_some_and(|it| it.state() == TaskState::Pending && it.not_before_ms <= state.time().0);
+        it.is_backoff()
+            && is_due
+            && !placed.reserved.iter().any(|kept| (&kept.job, kept.number) == (&it.job, it.number))
+    };
+    let mut reserved = placed.reserved.to_vec();
+    reserved.extend(reservations(step.before).into_iter().filter(has_lost_its_turn));
+
+    let at_its_turn = Contender { reserved: &reserved, ..placed.clone() };
+    let was_taken = !better.iter().any(|it| at_its_turn.fits(it, others));
+    if was_taken {
+        ledger.reach(Situation::PreferredRoomFreedLater);
+    }
+    was_taken
 }
 
 /// Whether a task's attempt has the room that it had claimed, wherever else there is some by now.

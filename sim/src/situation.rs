@@ -1,0 +1,31 @@
+//! The rare situations in which a rule was once broken. A run counts them, so that the plan which was saved for one can show that it
+//! still gets there (`sim/tests/plans.rs`). Unlike a mark, a situation need not be reached by any generated seed.
+
+/// A rare situation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Situation {
+    LevelWaitsForChange,
+    ParentEndsWithForcedChild,
+    GarbageWaitsForCreator,
+    RenewalBehindRead,
+    FollowerOutrun,
+    LoneVoterMisjudges,
+    RemovedCannotBeTold,
+    PreferredRoomFreedLater,
+}
+
+impl Situation {
+    /// Its name among the counts of a run.
+    pub(crate) const fn text(self) -> &'static str {
+        match self {
+            Self::LevelWaitsForChange => "the level could rise, but for a change of the members",
+            Self::ParentEndsWithForcedChild => "a canceled job ends early, with a child that is forced",
+            Self::GarbageWaitsForCreator => "garbage is due while its creator runs",
+            Self::RenewalBehindRead => "a lease is renewed as of an older entry than a read before it",
+            Self::FollowerOutrun => "a follower needs another snapshot before it has caught up",
+            Self::LoneVoterMisjudges => "a leader with a wrong hash is a majority by itself",
+            Self::RemovedCannotBeTold => "a removed master knows no master that could tell it",
+            Self::PreferredRoomFreedLater => "a preferred executor is freed in the entry that passes it over",
+        }
+    }
+}

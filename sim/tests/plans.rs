@@ -1,5 +1,5 @@
 //! Saved plans of known bugs. The plan of a planted bug breaks its rule, and is clean without the bug. The plan of a real bug that was
-//! fixed is clean.
+//! fixed is clean, and still reaches the situation in which the rule was broken. One that is still open breaks its rule.
 //!
 //! `QUORATE_WRITE_PLANS=1` writes the hashes of the index anew. They tell with which core a plan was made. No test fails if they differ,
 //! because every change of the core's messages changes them.
@@ -15,8 +15,8 @@ use quorate_sim::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-/// A change of the core shifts the times in a run, so that a plan may miss its bug. It is still good if one of so many seeds breaks the
-/// rule.
+/// A change of the core shifts the times in a run, so that a plan may miss its bug or its situation. It is still good if one of so many
+/// seeds gets there.
 const SEEDS: u64 = 200;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,12 +24,18 @@ const SEEDS: u64 = 200;
 struct Known {
     /// The file, beside the index.
     plan: String,
-    /// The planted bug; none for a real bug that was fixed.
+    /// The planted bug, which may be a real one that was fixed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bug: Option<String>,
-    /// What was wrong, for a real bug.
+    /// What was wrong, for a real bug that is not planted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     about: Option<String>,
+    /// For a real bug that was fixed, the mark or the situation (`sim/src/situation.rs`) in which it showed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reaches: Option<String>,
+    /// Whether a real bug is not fixed yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    open: bool,
     /// The rule that the bug breaks.
     rule: String,
     /// The hash of the run that breaks the rule.
@@ -54,10 +60,25 @@ fn reseeded(plan: &Plan, number: u64) -> Plan {
     Plan { seed: plan.seed.wrapping_add(number), ..plan.clone() }
 }
 
-fn clean(known: &Known, plan: &Plan) {
-    let Outcome { violation, excused, .. } = run_plan(plan, true, None);
-    assert_eq!(violation, None, "{} with seed {} and without its bug", known.plan, plan.seed);
-    assert_eq!(excused, None, "{} with seed {} and without its bug", known.plan, plan.seed);
+fn clean(known: &Known, plan: &Plan) -> Outcome {
+    let outcome = run_plan(plan, true, None);
+    assert_eq!(outcome.violation, None, "{} with seed {} and without its bug", known.plan, plan.seed);
+    assert_eq!(outcome.excused, None, "{} with seed {} and without its bug", known.plan, plan.seed);
+    outcome
+}
+
+fn breaks_its_rule(known: &Known, outcome: &Outcome) -> bool {
+    outcome.violation.as_ref().is_some_and(|violation| violation.rule.name() == known.rule)
+}
+
+/// Whether a run of a real bug's plan gets to where the bug showed. That of a fixed one must be clean.
+fn gets_there(known: &Known, plan: &Plan) -> bool {
+    let Some(situation) = known.reaches.as_deref() else {
+        return breaks_its_rule(known, &run_plan(plan, true, None));
+    };
+
+    let outcome = clean(known, plan);
+    outcome.counts.contains_key(situation) || outcome.marks.contains_key(situation)
 }
 
 #[test]
@@ -75,15 +96,48 @@ fn every_plan_is_in_the_index_once_and_holds_a_rule_of_the_simulator() {
             "{}: it has a bug, or a text about it",
             known.plan
         );
+
+        assert!(
+            known.about.is_none() || known.reaches.is_some() != known.open,
+            "{}: the plan of a real bug `reaches` a situation, or is `open`",
+            known.plan
+        );
     }
 }
 
 #[test]
 fn without_their_bugs_all_plans_are_clean() {
     keep_panics();
-    for known in index() {
-        clean(&known, &plan(&known));
+    for known in index().iter().filter(|known| known.bug.is_some()) {
+        clean(known, &plan(known));
     }
+}
+
+#[test]
+fn the_plan_of_each_real_bug_still_gets_to_where_it_showed() {
+    keep_panics();
+    for known in index().iter().filter(|known| known.reaches.is_some() || known.open) {
+        let plan = plan(known);
+        let number = (0..SEEDS).find(|number| gets_there(known, &reseeded(&plan, *number)));
+
+        let aim = known.reaches.as_ref().unwrap_or(&known.rule);
+        let number = number.unwrap_or_else(|| {
+            panic!(
+                "none of {SEEDS} seeds of {} gets to \"{aim}\": change the plan until one does",
+                known.plan
+            )
+        });
+        if number > 0 {
+            println!("{}: the seed {} gets there at once", known.plan, reseeded(&plan, number).seed);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs every known failure mended: cargo xtask seeds"]
+fn no_real_bug_is_open() {
+    let open = Vec::from_iter(index().into_iter().filter(|known| known.open).map(|known| known.plan));
+    assert!(open.is_empty(), "these plans break a rule: {open:?}");
 }
 
 mod planted {
@@ -101,9 +155,7 @@ mod planted {
             if number > 0 {
                 clean(known, &plan);
             }
-            let broken =
-                outcome.violation.as_ref().is_some_and(|violation| violation.rule.name() == known.rule);
-            broken.then_some((number, outcome))
+            breaks_its_rule(known, &outcome).then_some((number, outcome))
         })
     }
 

@@ -1,4 +1,4 @@
-# Simulator seeds. On each change: a fixed range, which fails the build. Each night: new seeds, a search.
+# Simulator seeds. On each change: a fixed range, which fails the build. Each night: new seeds, a search on both levels.
 name: seeds
 
 on:
@@ -58,21 +58,24 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
+        # `sim` is the core level, and `sim-stack` the real runtime on madsim.
+        level: [sim, sim-stack]
         shard: [1, 2, 3, 4]
     steps:
       - uses: actions/checkout@v4
       - name: New seeds
         env:
+          LEVEL: ${{ matrix.level }}
           NIGHT: ${{ github.run_number }}
           BUDGET: ${{ inputs.budget || '30m' }}
           SHARD: ${{ matrix.shard }}/4
         run: >
-          cargo sim run --seeds "${NIGHT}000000..${NIGHT}999999" --shard "$SHARD" --budget "$BUDGET"
+          cargo "$LEVEL" run --seeds "${NIGHT}000000..${NIGHT}999999" --shard "$SHARD" --budget "$BUDGET"
           --output json --junit search.xml --keep kept.jsonl
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: search-${{ matrix.shard }}
+          name: search-${{ matrix.level }}-${{ matrix.shard }}
           if-no-files-found: ignore
           path: |
             repro/

@@ -1,6 +1,7 @@
 //! The world of a run: all machines of a plan, and the event loop. It has one thread, no async code, and its own time.
 
 mod clients;
+mod committed;
 pub(crate) mod describe;
 mod disk_space;
 pub(crate) mod disks;
@@ -25,6 +26,7 @@ pub(crate) mod steps;
 mod ticks;
 mod values;
 
+pub use committed::CommittedLog;
 pub use hosted::Hosted;
 
 use crate::{
@@ -241,6 +243,8 @@ pub struct World {
     looked_back: Option<(u64, Index)>,
     /// The index at the check before.
     held_before: Option<Index>,
+    /// The log of each cluster; empty unless they are asked for.
+    committed: Vec<CommittedLog>,
     finished: bool,
 }
 
@@ -308,6 +312,7 @@ impl World {
             root: crate::users::root(&plan),
             looked_back: None,
             held_before: None,
+            committed: Vec::new(),
             finished: false,
             plan,
         }

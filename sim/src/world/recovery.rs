@@ -155,6 +155,7 @@ impl World {
     fn begin_anew(&mut self, start: Start) {
         let log = self.log_of(&start);
         self.forget_lost(&log);
+        self.begin_next_log(&start.heir.state);
         let index = start.heir.at.index;
         if let Some(oracles) = &mut self.oracles {
             let mut reference = Reference::of(&log);

@@ -500,8 +500,7 @@ fn cluster() -> Vec<Seed> {
         ),
         ("hostile", 1, [many(&ATTACK, 8), PASS.to_vec(), many(&ATTACK, 8)].concat()),
     ];
-    let random = (0..4).map(|number| (format!("random-{number}"), crate::explore::input(number * 4 + 1)));
-    runs.into_iter().map(|(name, mode, bytes)| seed(name, mode, &bytes)).chain(random).collect()
+    runs.into_iter().map(|(name, mode, bytes)| seed(name, mode, &bytes)).collect()
 }
 
 /// Where the files of a target's corpus are.

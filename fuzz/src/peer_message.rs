@@ -4,7 +4,7 @@ use crate::{choices::Choices, cluster, mutate};
 use prost::Message as _;
 use quorate_core::{
     Input, Node, Output,
-    types::{Now, Time, WriteId},
+    types::{NodeId, Now, Time, WriteId},
 };
 use quorate_proto::v1 as pb;
 use std::sync::OnceLock;
@@ -32,6 +32,9 @@ impl Driver {
         let mut done = Vec::new();
         while let Some(output) = self.node.poll_output() {
             match output {
+                Output::Send { to, envelope, .. } => {
+                    assert!(to != NodeId(0), "a message to node 0: {envelope:?}")
+                }
                 Output::Write(write) => written = Some(write.io),
                 Output::SaveSnapshot(snapshot) => done.push(Input::SnapshotSaved { at: snapshot.at }),
                 Output::StoreSnapshotChunk { at, number, last, .. } => {

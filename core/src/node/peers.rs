@@ -16,9 +16,11 @@ impl Node {
         let from = NodeId(envelope.from);
         let term = Term(envelope.term);
         let storage = StorageId(envelope.storage);
+        // No master has the id 0, which means "nobody" in messages and on the disk: a vote for it would be forgotten in a restart.
         let mine = envelope.to == self.config.node.0
             && envelope.cluster == self.config.cluster.0
-            && from != self.config.node;
+            && from != self.config.node
+            && from != NodeId(0);
         let level = envelope.level;
         let Some(body) = envelope.body.filter(|_| mine) else { return };
 

@@ -183,7 +183,11 @@ impl World {
                 if !self.hostile {
                     self.oracle.sent(id_of(index), to, &envelope, &self.masters[index].disk);
                 }
+
+                // Not even a forged message may cause this: on the disk, a vote for node 0 is no vote.
+                assert!(to != NodeId(0), "a message to node 0: {envelope:?}");
                 let to = usize::try_from(to.0 - 1).unwrap_or(usize::MAX);
+
                 // A node may answer the sender that a forged message names, and calls a new member that never starts.
                 if (self.hostile && to == index)
                     || (to >= MASTERS && (self.hostile || self.oracle.members_change))

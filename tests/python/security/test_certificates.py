@@ -3,6 +3,7 @@
 import datetime
 import pathlib
 import socket
+import time
 from typing import Any
 
 from cryptography import x509
@@ -19,8 +20,8 @@ def load(name: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pathlib.Path(f"{name}.pem").read_bytes())
 
 
-def sign(builder: x509.CertificateBuilder | x509.CertificateRevocationListBuilder, file: str) -> None:
-    key: Any = serialization.load_pem_private_key(pathlib.Path("ca-key.pem").read_bytes(), None)
+def sign(builder: x509.CertificateBuilder | x509.CertificateRevocationListBuilder, file: str, by: str = "ca") -> None:
+    key: Any = serialization.load_pem_private_key(pathlib.Path(f"{by}-key.pem").read_bytes(), None)
     pathlib.Path(file).write_bytes(builder.sign(key, hashes.SHA256()).public_bytes(PEM))
 
 
@@ -34,6 +35,13 @@ def spoil() -> None:
     pathlib.Path("half.pem").write_bytes(good.public_bytes(PEM)[:400])
     pathlib.Path("mismatched.pem").write_bytes(load("master1").public_bytes(PEM))
     run(PROGRAM, "certs", "create", "foreign")
+
+
+def redate(authority: str, start: datetime.datetime) -> None:
+    """Makes an authority's certificate anew with the same name and key, valid for a day."""
+    old = load(authority)
+    new = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 7, start, start + DAY, list(old.extensions))
+    sign(new, f"{authority}.pem", by=authority)
 
 
 def revoke(*names: str) -> None:
@@ -93,6 +101,43 @@ def test_only_masters_get_in_at_peers_and_executors() -> None:
             said = [str(first_answer(cluster.channel(name, at, f"{host}.quorate"), f"/quorate.v1.{path}")) for name in names]
             assert ["only for master.quorate" in it for it in said] == [False, *[True] * 3, *[False] * 3], said
             assert ["UNAVAILABLE" in it for it in said] == [*[False] * 4, *[True] * 3], said
+
+
+def test_an_expired_authority_vouches_for_nobody_at_any_port() -> None:
+    with Secured() as cluster:
+        run(PROGRAM, "certs", "create", "old")
+        redate("old/ca", datetime.datetime.now() - 3 * DAY)
+        trusted = pathlib.Path("ca.pem")
+        trusted.write_text(trusted.read_text() + pathlib.Path("old/ca.pem").read_text())
+        why = f'has the issuer "{load("old/ca").subject.rfc4514_string()}", which has expired on'
+
+        refused(why, PROGRAM, *cluster.server(cluster.first, "old/master"))
+        cluster.start()
+        cluster.agent("--listen", f"127.0.0.1:{(port := next(PORTS))}")
+        refused("the server refuses the client certificate", *cluster.words("kv get k", "old/root"))
+        cluster.first.running.says(why)
+
+        for at, host, path in ((cluster.first.peer_port, "master", "Discovery/Members"), (port, "executor", "ExecutorService/Logs")):
+            said = [str(first_answer(cluster.channel(name, at, f"{host}.quorate"), f"/quorate.v1.{path}")) for name in ("master", "old/master")]
+            assert ["UNAVAILABLE" in it for it in said] == [False, True], said
+
+        # The master keeps its authority, because it takes no files that a start would refuse.
+        redate("ca", datetime.datetime.now() - 3 * DAY)
+        refused("the server's certificate has the issuer", *cluster.words("kv get k"))
+
+
+def test_a_connection_outlives_the_renewal_of_its_authority() -> None:
+    with Secured() as cluster:
+        cluster.start()
+        connection = cluster.https("root")
+        connection(*PUT)
+
+        # The new certificate begins after the handshake, as of which the connection is checked again.
+        after = int(time.time()) + 1
+        wait_until("the next second", lambda: time.time() >= after)
+        redate("ca", datetime.datetime.fromtimestamp(after, datetime.UTC).replace(tzinfo=None))
+        cluster.first.running.says("the new certificates are in use")
+        assert [connection.tries(*PUT)[0] for _ in range(3)] == [200] * 3
 
 
 def test_a_certificate_without_its_directory_makes_no_majority() -> None:

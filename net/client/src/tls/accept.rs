@@ -2,6 +2,7 @@
 
 use super::{
     Material, Tls, TlsError,
+    issuers::is_renewal,
     names::{common_name, is_for},
 };
 use crate::rt::Notify;
@@ -143,7 +144,9 @@ impl Admitted {
         }
 
         let newer = self.tls.current();
-        if let Err(objection) = newer.verifier.verify_client_cert(&self.chain[0], &self.chain[1..], self.at) {
+        if let Err(objection) = newer.verifier.verify_client_cert(&self.chain[0], &self.chain[1..], self.at)
+            && !is_renewal(&objection)
+        {
             self.distrusted.notify_one();
             return self.by.tolerate(objection);
         }

@@ -2,6 +2,7 @@
 
 use super::{
     Material, Tls, TlsError,
+    issuers::is_renewal,
     words::{self, Side},
 };
 use crate::{
@@ -126,8 +127,8 @@ impl Outgoing {
             let ((_, verifier), (own, rest)) =
                 newer.client.as_ref().zip(chain.split_first()).ok_or(io::ErrorKind::Unsupported)?;
             match verifier.verify_server_cert(own, rest, &self.name, &[], self.at) {
-                Ok(_) => self.by = newer,
-                Err(objection) => self.by.tolerate(objection)?,
+                Err(objection) if !is_renewal(&objection) => self.by.tolerate(objection)?,
+                _ => self.by = newer,
             }
         }
 

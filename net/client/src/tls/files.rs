@@ -4,12 +4,12 @@ use super::{
     TlsError, TlsOptions, curves, names,
     normalized::Normalized,
     revoked::Revoked,
-    verify::{AnyServer, Verifier},
+    verify::{AnyServer, Authorities, Verifier},
     words,
 };
 use crate::limits::TLS_FILE_BYTES;
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig,
+    ClientConfig, ServerConfig,
     client::danger::ServerCertVerifier,
     pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
@@ -201,13 +201,12 @@ fn identity(cert: &File, key: &File) -> Result<Arc<CertifiedKey>, TlsError> {
     Ok(Arc::new(CertifiedKey::new(chain, private)))
 }
 
-fn authorities(ca: &File) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in ca.all("CERTIFICATE")? {
-        ca.parse(&certificate)?;
-        roots.add(certificate).map_err(|error| ca.wrong(format_args!("cannot be used: {error}")))?;
+fn authorities(ca: &File) -> Result<Authorities, TlsError> {
+    let certificates = ca.all("CERTIFICATE")?;
+    for certificate in &certificates {
+        ca.parse(certificate)?;
     }
-    Ok(roots)
+    Authorities::new(certificates).map_err(|error| ca.wrong(format_args!("cannot be used: {error}")))
 }
 
 /// The validity of the certificate that expires first, among the process's own chain and the authority above that chain.

@@ -1,6 +1,6 @@
 //! Checks a process's own certificate as others will, at its start and whenever its files change.
 
-use super::{Material, TlsError, names::is_for, words};
+use super::{Material, TlsError, issuers::Unfit, names::is_for, words};
 use rustls::{
     CertificateError,
     pki_types::{CertificateDer, ServerName, UnixTime},
@@ -37,6 +37,7 @@ impl Material {
         };
 
         verdict.map_err(|error| {
+            let has_early_issuer = Unfit::of(&error).is_some_and(|unfit| unfit.is_early);
             let rustls::Error::InvalidCertificate(reason) = error else {
                 return TlsError::new(error.to_string());
             };
@@ -47,6 +48,7 @@ impl Material {
             match reason {
                 CertificateError::NotValidYetContext { .. } => TlsError::too_early(text),
                 CertificateError::Revoked => TlsError::revoked(text),
+                _ if has_early_issuer => TlsError::too_early(text),
                 _ => TlsError::new(text),
             }
         })

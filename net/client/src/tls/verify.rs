@@ -1,6 +1,11 @@
-//! Checks the other side's certificate. Chain, time, name and use are checked by webpki.
+//! Checks the other side's certificate. Chain, time, name and use are checked by webpki, and each issuer by [`Need`].
 
-use super::{curves::ALGORITHMS, normalized::Normalized, revoked::Revoked};
+use super::{
+    curves::ALGORITHMS,
+    issuers::{Need, Unfit},
+    normalized::Normalized,
+    revoked::Revoked,
+};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, ExtendedKeyPurpose, OtherError,
     RootCertStore, SignatureScheme,
@@ -15,13 +20,45 @@ use rustls::{
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
-use std::sync::Arc;
-use webpki::{EndEntityCert, KeyUsage};
+use std::{cell::RefCell, ptr, sync::Arc};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
+
+/// The certificates in the file of authorities.
+#[derive(Debug)]
+pub(super) struct Authorities {
+    certificates: Vec<CertificateDer<'static>>,
+    /// What webpki keeps of each certificate, in the same order.
+    anchors: RootCertStore,
+}
+
+impl Authorities {
+    pub(super) fn new(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
+        let mut anchors = RootCertStore::empty();
+        for certificate in &certificates {
+            anchors.add(certificate.clone())?;
+        }
+        Ok(Self { certificates, anchors })
+    }
+
+    /// Checks the issuers of a chain whose signatures are right.
+    fn check(&self, path: &VerifiedPath<'_>, need: &Need) -> Result<(), Unfit> {
+        let mut below = 0;
+        for intermediate in path.intermediate_certificates() {
+            need.check(&intermediate.der(), below)?;
+            below += 1;
+        }
+
+        // The anchor is found by its address, because that of a renewed authority equals the old one's.
+        let mut all = self.anchors.roots.iter().zip(&self.certificates);
+        let found = all.find(|(anchor, _)| ptr::eq(*anchor, path.anchor()));
+        need.check(found.map_or(&[], |(_, certificate)| certificate), below).map_err(Unfit::of_trusted)
+    }
+}
 
 /// Takes the certificates of some authorities, unless they are revoked.
 #[derive(Clone, Debug)]
 pub(super) struct Verifier {
-    authorities: Arc<RootCertStore>,
+    authorities: Arc<Authorities>,
     subjects: Vec<DistinguishedName>,
     revoked: Arc<Revoked>,
     /// A client may come without a certificate.
@@ -29,8 +66,8 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    pub(super) fn new(authorities: RootCertStore, revoked: Revoked) -> Self {
-        let subjects = authorities.subjects();
+    pub(super) fn new(authorities: Authorities, revoked: Revoked) -> Self {
+        let subjects = authorities.anchors.subjects();
         Self { authorities: authorities.into(), subjects, revoked: revoked.into(), is_optional: false }
     }
 
@@ -40,11 +77,12 @@ impl Verifier {
 
     fn check_chain(
         &self,
-        own: &Normalized<'_>,
+        original: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
         purpose: ExtendedKeyPurpose,
     ) -> Result<(), Error> {
+        let own = Normalized::of(original);
         self.revoked.check(&own.der, intermediates)?;
 
         let adapted = Vec::from_iter(ALGORITHMS.all.iter().map(|algorithm| own.adapt(*algorithm)));
@@ -52,11 +90,35 @@ impl Verifier {
         let is_client = purpose == ExtendedKeyPurpose::ClientAuth;
         let usage = if is_client { KeyUsage::client_auth() } else { KeyUsage::server_auth() };
 
-        let roots = &self.authorities.roots;
-        let verdict = EndEntityCert::try_from(&own.der).and_then(|certificate| {
-            certificate.verify_for_usage(&algorithms, roots, intermediates, now, usage, None, None).map(drop)
-        });
-        verdict.map_err(|error| reason(error, purpose).into())
+        // Without issuers, webpki checks just the certificate itself. Its faults must not be blamed on an issuer.
+        let certificate =
+            EndEntityCert::try_from(&own.der).map_err(|error| reason(error, purpose.clone()))?;
+        let alone = certificate.verify_for_usage(&[], &[], &[], now, usage, None, None).err();
+        if let Some(error) = alone.filter(|error| *error != webpki::Error::UnknownIssuer) {
+            return Err(reason(error, purpose).into());
+        }
+
+        // webpki tries the next chain when one is refused, and its errors cannot carry the reason.
+        let Authorities { certificates, anchors } = &*self.authorities;
+        let need = Need { purpose, now };
+        let refused = RefCell::new(Vec::new());
+        let check = |path: &VerifiedPath<'_>| {
+            self.authorities.check(path, &need).map_err(|unfit| {
+                refused.borrow_mut().push(unfit);
+                webpki::Error::UnknownIssuer
+            })
+        };
+
+        // A certificate that is itself in the file is trusted as it is, and needs no issuer's word.
+        let check = (!certificates.contains(original)).then_some(&check as _);
+        let verdict =
+            certificate.verify_for_usage(&algorithms, &anchors.roots, intermediates, now, usage, None, check);
+        let Err(error) = verdict else { return Ok(()) };
+
+        // Of several refused chains, one that will become valid says the most.
+        let unfit = refused.take().into_iter().min_by_key(|unfit| !unfit.is_early);
+        let unfit = unfit.or_else(|| need.blame(&error, original, intermediates, certificates));
+        Err(unfit.map_or_else(|| reason(error, need.purpose).into(), Error::from))
     }
 }
 
@@ -118,7 +180,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.check_chain(&Normalized::of(own), intermediates, now, ExtendedKeyPurpose::ClientAuth)?;
+        self.check_chain(own, intermediates, now, ExtendedKeyPurpose::ClientAuth)?;
         Ok(ClientCertVerified::assertion())
     }
 }
@@ -134,9 +196,8 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let own = Normalized::of(own);
-        self.check_chain(&own, intermediates, now, ExtendedKeyPurpose::ServerAuth)?;
-        verify_server_name(&ParsedCertificate::try_from(&own.der)?, name)?;
+        self.check_chain(own, intermediates, now, ExtendedKeyPurpose::ServerAuth)?;
+        verify_server_name(&ParsedCertificate::try_from(&Normalized::of(own).der)?, name)?;
         Ok(ServerCertVerified::assertion())
     }
 }
@@ -159,3 +220,6 @@ impl ServerCertVerifier for AnyServer {
         Ok(ServerCertVerified::assertion())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,6 @@
 //! Why a handshake fails, in words for operators. rustls' own texts are names from its source.
 
+use super::issuers::Unfit;
 use rustls::{AlertDescription as Alert, CertificateError, Error};
 use std::io;
 use x509_parser::time::ASN1Time;
@@ -43,7 +44,7 @@ pub fn of_handshake(error: &io::Error, other: Side) -> Option<String> {
             Alert::BadCertificate | Alert::UnsupportedCertificate | Alert::CertificateUnknown,
         ) => {
             format!(
-                "{other} refuses {own_certificate}, for its names, its use or its signature; {other}'s log says more"
+                "{other} refuses {own_certificate}, for its names, its use, its issuer or its signature; {other}'s log says more"
             )
         }
         error => error.to_string(),
@@ -69,6 +70,7 @@ pub(super) fn of_certificate(reason: &CertificateError) -> String {
         }
         CertificateError::InvalidPurposeContext { required, .. } => format!("lacks the extended key usage for {required}"),
         CertificateError::BadEncoding => "is damaged".to_owned(),
+        CertificateError::Other(other) if other.0.is::<Unfit>() => other.to_string(),
         CertificateError::Other(other) => match other.0.downcast_ref() {
             Some(
                 webpki::Error::UnsupportedSignatureAlgorithmContext(_)

@@ -40,12 +40,15 @@ impl Acceptor {
 
 #[derive(Debug)]
 pub(crate) struct Admitted {
-    pub(crate) common_name: String,
     pub(crate) distrusted: Arc<Notify>,
     tls: Tls,
 }
 
 impl Admitted {
+    pub(crate) const fn user(&self) -> Option<&str> {
+        match self.tls {}
+    }
+
     pub(crate) const fn check(&mut self) -> io::Result<()> {
         match self.tls {}
     }

@@ -58,14 +58,11 @@ impl Incoming {
         Self { is_http2: true, ..self }
     }
 
-    /// The caller of the connection: the user in its certificate, or nobody. A single call may still name another user.
+    /// The caller of the connection: the user that its certificate logs in, or nobody. A single call may still name another user.
     pub(super) fn quota(&self) -> Option<Arc<CallerQuota>> {
         let Visit(anonymous) = self.place.visit.as_ref()?;
-        Some(
-            self.certificate
-                .as_ref()
-                .map_or_else(|| Arc::clone(anonymous), |it| anonymous.as_user(it.common_name.clone(), 0)),
-        )
+        let user = self.certificate.as_ref().and_then(Admitted::user);
+        Some(user.map_or_else(|| Arc::clone(anonymous), |user| anonymous.as_user(user.to_owned(), 0)))
     }
 
     /// Polls a write, and fails it if it has made no progress for [`WRITE_STALL`].

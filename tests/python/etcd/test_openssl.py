@@ -1,14 +1,17 @@
 """Certificates and keys for tokens as plain `openssl` commands make them. What etcd takes is taken, and no more."""
 
 import base64
+import contextlib
+import http.client
 import json
 import pathlib
 import shlex
+import ssl
 
 import pytest
 from cluster import Cluster
 from etcdctl import distro
-from members import READY, run
+from members import READY, SOON, run
 from programs import PROGRAM
 
 RSA = "-newkey rsa:2048"
@@ -103,6 +106,52 @@ def test_chain_time_name_and_use_are_checked_for_those_certificates_too():
 
         elsewhere = f"--endpoints https://localhost:{cluster.member.port} --cacert ca.crt --cert ca.crt --key ca.key"
         assert "is not for localhost" in run(PROGRAM, *elsewhere.split(), "kv", "get", "k", check=False).stderr
+
+
+@pytest.mark.parametrize(
+    ("flags", "logs_in"),
+    [("", False), ("--client-cert-auth=false --client-cert-allowed-cn root", False), ("--client-cert-auth", True)],
+    ids=["default", "off", "on"],
+)
+def test_a_common_name_is_a_login_only_with_client_cert_auth(flags, logs_in):
+    with Single() as cluster:
+        self_signed("ca", curve("P-256"))
+        issue("root", "ca", curve("P-256"))
+        cluster.start_with_tls("ca", "ca", f"--bcrypt-cost 4 {flags}")
+
+        shown = f"--endpoints {cluster.url} --cacert ca.crt --cert root.crt --key root.key".split()
+        etcdctl = (distro("etcdctl"), *shown)
+        run(*etcdctl, "user", "add", "root:secret")
+        run(*etcdctl, "auth", "enable")
+
+        def status(path, body=None):
+            context = ssl.create_default_context(cafile="ca.crt")
+            context.load_cert_chain("root.crt", "root.key")
+            connection = http.client.HTTPSConnection("127.0.0.1", cluster.member.port, timeout=SOON, context=context)
+            with contextlib.closing(connection):
+                connection.request("POST" if body else "GET", path, body)
+                return connection.getresponse().status
+
+        for command in (etcdctl, (PROGRAM, *shown, "kv")):
+            assert (run(*command, "put", "k", "v", check=False).returncode == 0) == logs_in, command
+        for path, body in (("/v3/kv/put", '{"key": "aw=="}'), ("/v1/jobs/list", "{}"), ("/api/v1/jobs", None)):
+            assert status(path, body) in ((200,) if logs_in else (400, 401)), path
+        assert "OK" in run(*etcdctl, "--user", "root:secret", "put", "k", "v").stdout
+
+
+def test_a_trusted_certificate_that_is_no_authority_lets_in_only_itself():
+    key = curve("P-256")
+    with Single() as cluster:
+        self_signed("ca", key)
+        openssl(f"req {key} -nodes -keyout pinned.key -out pinned.csr -subj /CN=pinned")
+        pathlib.Path("extensions").write_text("basicConstraints=CA:FALSE")
+        openssl("x509 -req -in pinned.csr -signkey pinned.key -extfile extensions -out pinned.crt")
+        issue("root", "pinned", key)
+        cluster.start_with_tls("ca", "pinned", "--client-cert-auth")
+
+        assert "etcdserver" in cluster.handshake("pinned")
+        assert "alert" in cluster.handshake("root")
+        cluster.member.running.says('has the issuer "CN=pinned", which is no authority')
 
 
 @pytest.mark.parametrize(

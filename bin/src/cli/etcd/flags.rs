@@ -22,6 +22,8 @@ fn flag_of(path: &str) -> String {
         Some((side, name)) if name.starts_with("allowed-") => format!("{side}-cert-{name}"),
         Some(("client", name)) if name != "crl-file" => name.to_owned(),
         Some((side, name)) => format!("{side}-{name}"),
+        // etcd ignores this key outside of its table. To honour it there would make logins of certificates.
+        None if path == "client-cert-auth" => format!("({path})"),
         None => path.to_owned(),
     }
 }
@@ -154,6 +156,20 @@ mod tests {
             ["name", "data-dir", "quota-backend-bytes", "watch-progress-notify-interval", "max-txn-ops"];
         assert_eq!(names.map(|name| given.text(name)), ["a", "d", "-1", "5s", "128"]);
         assert_eq!(given.ignored(), ["flag --pre-vote", "environment variable ETCD_SERVICE_HOST"]);
+    }
+
+    #[test]
+    fn a_file_turns_logins_by_certificate_on_only_where_etcd_reads_that() {
+        for (path, logs_in) in [
+            ("/client-transport-security/client-cert-auth", "true"),
+            ("/peer-transport-security/client-cert-auth", "false"),
+            ("/client-cert-auth", "false"),
+        ] {
+            let arguments = vec!["--config-file=f".to_owned(), "--client-cert-auth".to_owned()];
+            let file = BTreeMap::from([(path.to_owned(), "true".to_owned())]);
+            let given = Given::read(arguments, std::iter::empty(), |_| Ok(file)).map_err(|it| it.message);
+            assert_eq!(given.unwrap().text("client-cert-auth"), logs_in, "{path}");
+        }
     }
 
     #[test]

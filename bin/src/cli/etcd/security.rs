@@ -110,8 +110,15 @@ pub(super) fn read(given: &Given, directory: &Path) -> Result<(Security, Option<
         clients = Some(auto_tls::load(given, directory, "client", &options)?.acceptor(ClientAuth::Nothing)?);
     } else if any_has_tls(given, &CLIENT_URLS) {
         let tls = load(given, ["trusted-ca-file", "cert-file", "key-file", "client-crl-file"], &options)?;
-        let checks =
-            given.parse("client-cert-auth", parse_bool)? || !given.text("trusted-ca-file").is_empty();
+
+        // As in etcd, authorities alone make a certificate necessary, but only `client-cert-auth` makes its name a login.
+        let logs_in = given.parse("client-cert-auth", parse_bool)?;
+        let checks = logs_in || !given.text("trusted-ca-file").is_empty();
+        let tls = if logs_in { tls } else { tls.without_logins() };
+        if checks && !logs_in {
+            tracing::info!("client-cert-auth is off: a client needs a certificate, but that logs no user in");
+        }
+
         let client_auth = allowed_names(given, "client")?.unwrap_or(if checks {
             ClientAuth::Certificate
         } else {

@@ -46,7 +46,7 @@ pub(super) const HONOURED: [(&str, &str, &str); 52] = [
     ("cert-file", "", "the certificate for client URLs with https"),
     ("key-file", "", "its key"),
     ("trusted-ca-file", "", "clients there need a certificate of these authorities"),
-    ("client-cert-auth", "false", "the same"),
+    ("client-cert-auth", "false", "the common name of a client's certificate logs it in as that user"),
     ("client-crl-file", "", "revoked certificates of clients"),
     ("client-cert-allowed-hostname", "", "their certificates must be for one of these hosts"),
     ("client-cert-allowed-cn", "", "or have one of these common names"),

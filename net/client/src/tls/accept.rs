@@ -136,6 +136,11 @@ impl Acceptor {
 }
 
 impl Admitted {
+    /// The user that the certificate logs in. `None`: at its port, [none does](Tls::without_logins).
+    pub fn user(&self) -> Option<&str> {
+        self.tls.names_users.then_some(&self.common_name)
+    }
+
     /// Fails once the certificate is revoked, or its authority is gone from the files. Expiry ends no connection: the client
     /// has renewed its certificate long before, and would lose calls.
     pub fn check(&mut self) -> io::Result<()> {

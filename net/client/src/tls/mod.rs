@@ -79,7 +79,11 @@ impl TlsError {
 
 /// The certificates of a process. Clones are cheap.
 #[derive(Clone, Debug)]
-pub struct Tls(Arc<Shared>);
+pub struct Tls {
+    shared: Arc<Shared>,
+    /// A client's certificate logs it in as the user that its common name names.
+    names_users: bool,
+}
 
 #[derive(Debug)]
 struct Shared {
@@ -119,12 +123,19 @@ impl Tls {
             .name("quorate-tls".to_owned())
             .spawn(move || follow(&files, contents, &weak));
         follower
-            .map(|_| Self(shared))
+            .map(|_| Self { shared, names_users: true })
             .map_err(|error| TlsError::new(format!("cannot start a thread: {error}")))
     }
 
+    /// Returns the same certificates for ports at which a client's certificate lets it connect, but logs nobody in. That is what
+    /// etcd does without `--client-cert-auth`.
+    #[must_use]
+    pub fn without_logins(self) -> Self {
+        Self { names_users: false, ..self }
+    }
+
     fn current(&self) -> Arc<Material> {
-        Arc::clone(&lock(&self.0.current))
+        Arc::clone(&lock(&self.shared.current))
     }
 
     /// Checks that others with the same authorities would accept this process's certificate as that of a client with this DNS
@@ -146,7 +157,7 @@ impl Tls {
 
     fn require(&self, purpose: Purpose) -> Result<(), TlsError> {
         self.current().check(&purpose)?;
-        lock(&self.0.purposes).push(purpose);
+        lock(&self.shared.purposes).push(purpose);
         Ok(())
     }
 
@@ -159,7 +170,7 @@ impl Tls {
     /// Whether the files have changed and cannot be used, so that older contents are still in use.
     #[doc(hidden)]
     pub fn is_stale(&self) -> bool {
-        self.0.stale.load(Relaxed)
+        self.shared.stale.load(Relaxed)
     }
 }
 

@@ -32,11 +32,11 @@ class Row(NamedTuple):
     refused: str
 
 
-def wait_until(what: str, look: Callable[[], T | None], seconds: float = SOON) -> T:
+def wait_until(what: str, look: Callable[[], T | None], seconds: float = SOON, pause: float = 0.01) -> T:
     end = time.monotonic() + seconds
     while not (found := look()):
         assert time.monotonic() < end, f"{what}: not within {seconds} s"
-        time.sleep(0.01)
+        time.sleep(pause)
     return found
 
 

@@ -4,10 +4,11 @@ import json
 import subprocess
 import time
 
+import members
 from cluster import Cluster
-from programs import ROOT, SIMULATOR
+from packing import unpack
+from programs import SIMULATOR
 
-ARCHIVES = ROOT / "tests/released"
 MEMBERS = "1=127.0.0.1:27702/127.0.0.1:27701"
 ENDPOINT = "127.0.0.1:27701"
 SOON = 40
@@ -32,10 +33,15 @@ def wait_until(what, look):
         time.sleep(0.05)
 
 
+def eventually(what, look):
+    """For what waits until an old lease has ended. Each look starts a program, so asking all the time would take a processor."""
+    return members.wait_until(what, look, pause=0.25)
+
+
 class Archive(Cluster):
-    def __init__(self, level):
+    def __init__(self, name):
         super().__init__(0)
-        subprocess.run(["tar", "-xJf", ARCHIVES / f"level-{level}.tar.xz", "-C", self.place], check=True)
+        unpack(name, self.place)
         self.said = {file.stem: self.read(file.stem) for file in self.place.glob("*.json")}
         self.status = self.said.get("status", {"masters": [None]})["masters"][0]
         self.compared = set()

@@ -9,6 +9,8 @@ from programs import PROGRAM, RELEASED
 
 pytestmark = pytest.mark.stage("interfaces")
 
+# The last feature level at which all values are in memory.
+OLD_LEVEL = 8
 KEYS = 2_000
 LOAD = f"--prefix load/ --key-space {KEYS} --value-size 4096 --clients 8"
 
@@ -32,24 +34,27 @@ def test_a_rolling_upgrade_and_downgrade_under_load_lose_nothing(monkeypatch):
                 wait_until("it is ready", lambda master=master: master.request("/readyz")[0] == 200)
 
         cluster.start_masters()
+        ask(f"level hold {OLD_LEVEL}")
+        wait_until("the old level", lambda: all_at(OLD_LEVEL))
+
         ask(f"bench put {LOAD} --in-order --count {KEYS} --warm-up 0s")
         ask(f"bench put {LOAD.replace('load/', 'kept/')} --in-order --count {KEYS} --warm-up 0s")
         kept = ask("kv list kept/")
-        old_level = json.loads(ask("level show"))["level"]
 
         load = cluster.spawn(
             PROGRAM, *f"bench put {LOAD} --rate 200 --duration 1h".split(), "--endpoints", cluster.endpoints
         )
         monkeypatch.setenv("QUORATE_VALUE_MEMORY", "1MiB")
         replace_programs(PROGRAM)
+        ask("level release")
         wait_until(
             "value files", lambda: all(any((cluster.place / it.name).glob("values-*")) for it in cluster.masters)
         )
         replace_programs(PROGRAM)
         assert json.loads(ask("kv list kept/"))["items"] == json.loads(kept)["items"]
 
-        ask(f"level hold {old_level}")
-        wait_until("the old level", lambda: all_at(old_level))
+        ask(f"level hold {OLD_LEVEL}")
+        wait_until("the old level", lambda: all_at(OLD_LEVEL))
         monkeypatch.delenv("QUORATE_VALUE_MEMORY")
         replace_programs(RELEASED)
         assert json.loads(ask("kv list kept/"))["items"] == json.loads(kept)["items"]

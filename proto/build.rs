@@ -55,14 +55,23 @@ const BOXED: [&str; 7] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
+
+    let has_clients = env::var_os("CARGO_FEATURE_GRPC_CLIENT").is_some();
+    let has_servers = env::var_os("CARGO_FEATURE_GRPC").is_some();
+    generate(has_clients, has_servers)
+}
+
+/// Writes the code into `OUT_DIR`. `tests/public-items` calls this too, to read the types that programs get.
+pub(crate) fn generate(has_clients: bool, has_servers: bool) -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     let descriptors = protox::compile(FILES, ["proto"])?;
     fs::write(out.join("quorate.bin"), protox::prost::Message::encode_to_vec(&descriptors))?;
-    if env::var_os("CARGO_FEATURE_GRPC_CLIENT").is_some() {
+
+    if has_clients {
         BOXED
             .iter()
             .fold(tonic_prost_build::configure(), |builder, field| builder.boxed(field))
-            .build_server(env::var_os("CARGO_FEATURE_GRPC").is_some())
+            .build_server(has_servers)
             .bytes(".")
             .compile_fds(descriptors)?;
     } else {

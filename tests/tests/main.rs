@@ -20,6 +20,10 @@ mod network;
 mod quota;
 mod recover;
 mod refusals;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, clippy::restriction, reason = "it is never edited, whatever later lints say")]
+#[path = "../released/program_0_3_0.rs"]
+mod released_0_3_0;
 mod storage;
 mod tapes;
 mod ticks;

@@ -2,17 +2,28 @@
 
 use crate::{
     needs::Need,
-    shell::{Outcome, Run as _, cargo, empty_directory, root, target, words},
+    shell::{Outcome, Run as _, at, cargo, empty_directory, root, target, words},
     step::{Action, Load, Step},
 };
-use std::{env, path::PathBuf, process::Command};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// The commit of the last release.
 macro_rules! released_commit {
     () => {
-        "9e87a1a"
+        "5b7378e"
     };
 }
+
+pub(crate) const LAST_RELEASE: &str = released_commit!();
+/// The commits of all releases.
+pub(crate) const HISTORY: Need = Need::Other {
+    probe: concat!("git cat-file -e ", released_commit!()),
+    advice: "it needs the history, with the releases: run `git fetch --unshallow`",
+};
 
 /// The test command of the README.
 pub(crate) const WORKSPACE_TESTS: &str = "test --workspace --locked";
@@ -47,13 +58,8 @@ pub(crate) static RELEASE: Step =
     build("build release", Load::Builds, || cargo("build --locked --release").run());
 
 /// The sources and the program of the last release.
-pub(crate) static RELEASED: Step = Step {
-    needs: &[Need::Other {
-        probe: concat!("git cat-file -e ", released_commit!()),
-        advice: "it needs the history, with the last release: run `git fetch --unshallow`",
-    }],
-    ..build("build released", Load::Builds, build_released)
-};
+pub(crate) static RELEASED: Step =
+    Step { needs: &[HISTORY], ..build("build released", Load::Builds, build_released) };
 
 /// The simulator on madsim, optimised. It runs the core level as well.
 pub(crate) static SIMULATOR: Step = build("build simulator", Load::Simulates, || {
@@ -97,18 +103,32 @@ pub(crate) fn planted_simulator(program: &str) -> PathBuf {
     root().join("target/planted/target-sim/seeds").join(program)
 }
 
-fn build_released() -> Outcome {
-    let sources = target("released/sources");
-    let archive = target("released/sources.tar");
+/// Puts the sources of a commit into `sources` of this folder, and returns that path.
+pub(crate) fn extract(commit: &str, folder: &Path) -> Outcome<PathBuf> {
+    let sources = folder.join("sources");
+    let archive = folder.join("sources.tar");
     empty_directory(&sources)?;
 
     // The files get the time of the commit, so cargo builds them only once.
-    words("git", "archive --output").arg(&archive).arg(released_commit!()).run()?;
+    words("git", "archive --output").arg(&archive).arg(commit).run()?;
     words("tar", "--extract --file").arg(&archive).current_dir(&sources).run()?;
+    Ok(sources)
+}
+
+fn build_released() -> Outcome {
+    let folder = target("released");
+    let stamp = folder.join("commit");
+
+    // Cargo would take what it has built of an earlier release for fresh, because the sources look older than that.
+    if !fs::read_to_string(&stamp).is_ok_and(|commit| commit == LAST_RELEASE) {
+        empty_directory(&folder)?;
+        fs::write(&stamp, LAST_RELEASE).map_err(at(&stamp))?;
+    }
+    let sources = extract(LAST_RELEASE, &folder)?;
 
     let mut build = cargo("build --locked --config profile.dev.debug=false");
     for package in ["quorate-core", "quorate-proto"] {
         build.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=0"));
     }
-    build.env("CARGO_TARGET_DIR", target("released")).current_dir(&sources).run()
+    build.env("CARGO_TARGET_DIR", &folder).current_dir(&sources).run()
 }

@@ -1,37 +1,20 @@
-//! Stages that only compute: linters, seeds, planted bugs, the fuzz corpus, and the released API.
+//! Stages that only compute: linters, seeds, planted bugs and the fuzz corpus.
 
 use crate::{
     builds::{self, SIMULATED, planted_simulator, simulator},
-    shell::{Outcome, Run as _, at, cargo, command, counted, root, target, words},
+    shell::{Outcome, Run as _, at, cargo, counted, root, target, words},
     suites::{self, TAPE_UNDER_A_BUG},
     tools,
 };
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-    process::Output,
-    time::SystemTime,
-};
+use std::{env, fs, path::Path, time::SystemTime};
 
 /// So many seeds from 0 on reach every mark.
 const SEEDS_FOR_ALL_MARKS: u64 = 20_000;
 /// The core, and the crates below it.
 const PURE_CRATES: [&str; 4] = ["quorate-base", "quorate-raft", "quorate-election-core", "quorate-core"];
-/// The crates that programs of others are written against.
-const LIBRARIES: [&str; 5] =
-    ["quorate-proto", "quorate-core", "quorate-election", "quorate-net", "quorate-sim"];
-/// The crates whose items those libraries re-export as their own, each with its folder.
-const PARTS: [(&str, &str); 4] = [
-    ("quorate-base", "core/base"),
-    ("quorate-raft", "core/raft"),
-    ("quorate-election-core", "core/election"),
-    ("quorate-client", "net/client"),
-];
-/// What rustdoc must write for cargo-semver-checks.
-const RUSTDOC_JSON: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 
 /// The first failure. All checks have run by then, so one run shows all that is wrong.
-fn all(outcomes: impl IntoIterator<Item = Outcome>) -> Outcome {
+pub(crate) fn all(outcomes: impl IntoIterator<Item = Outcome>) -> Outcome {
     outcomes.into_iter().collect::<Vec<_>>().into_iter().collect()
 }
 
@@ -196,80 +179,4 @@ fn same_without_bugs() -> Outcome {
         }
     }
     Ok(())
-}
-
-/// Holds the public items of each library against those of the last release.
-pub(crate) fn api() -> Outcome {
-    let released = describe_libraries(&target("released/sources"), "released")?;
-    let current = describe_libraries(root(), "current")?;
-
-    // A crate that is newer than the release has promised nothing under its own name.
-    let parts = PARTS.into_iter().map(|(part, _)| part);
-    let released_parts = parts.filter(|part| description(&released, part).exists());
-
-    all(LIBRARIES.into_iter().chain(released_parts).map(|library| {
-        // Whatever the version numbers say, nothing may break.
-        let output = command(tools::path("cargo-semver-checks/bin/cargo-semver-checks"))
-            .args(["semver-checks", "--release-type", "minor", "--baseline-rustdoc"])
-            .arg(with_parts(&released, library)?)
-            .arg("--current-rustdoc")
-            .arg(with_parts(&current, library)?)
-            .output();
-        counted(library, output.map_err(|error| error.to_string()).and_then(|output| only_grows(&output)))
-    }))
-}
-
-/// The file in which rustdoc describes a crate.
-fn description(folder: &Path, name: &str) -> PathBuf {
-    folder.join(format!("{}.json", name.replace('-', "_")))
-}
-
-/// Joins the description of a library with those of its own [`PARTS`], because cargo-semver-checks sees no item of another crate.
-///
-/// The parts of other libraries stay foreign. Joined, their types would look private, and a trait that takes one would look sealed.
-fn with_parts(folder: &Path, library: &str) -> Outcome<PathBuf> {
-    let joined = description(folder, &format!("{library}-joined"));
-    let library_folder = library.trim_start_matches("quorate-");
-    let parts = PARTS
-        .iter()
-        .filter(|(_, part_folder)| Path::new(part_folder).starts_with(library_folder))
-        .map(|(part, _)| description(folder, part));
-
-    words("python3", "tests/released/graft.py")
-        .arg(&joined)
-        .arg(description(folder, library))
-        .args(parts.filter(|part| part.exists()))
-        .run()?;
-    Ok(joined)
-}
-
-/// Judges a report of cargo-semver-checks. An enum may get a variant: a new message or record is one of the enum of all.
-fn only_grows(output: &Output) -> Outcome {
-    let report = String::from_utf8_lossy(&output.stdout);
-    println!("{report}{}", String::from_utf8_lossy(&output.stderr));
-
-    let broken = Vec::from_iter(report.lines().filter_map(|line| line.strip_prefix("--- failure ")));
-    let only_variants =
-        !broken.is_empty() && broken.iter().all(|lint| lint.starts_with("enum_variant_added:"));
-    if output.status.success() || only_variants {
-        Ok(())
-    } else {
-        Err(format!("cargo-semver-checks fails: {broken:?}"))
-    }
-}
-
-/// Has rustdoc describe the libraries of these sources. Returns the folder of the descriptions.
-fn describe_libraries(sources: &Path, name: &str) -> Outcome<PathBuf> {
-    let place = target("api").join(name);
-    let parts = PARTS.iter().filter(|(_, folder)| sources.join(folder).exists()).map(|(part, _)| part);
-
-    // The format is not stable, so the toolchain must be told to write it. That builds all anew, in a directory of its own.
-    cargo("doc --locked --lib --no-deps")
-        .args(LIBRARIES.iter().chain(parts).flat_map(|library| ["--package", library]))
-        .envs([("RUSTC_BOOTSTRAP", "1"), ("RUSTDOCFLAGS", RUSTDOC_JSON)])
-        .env("CARGO_TARGET_DIR", &place)
-        .env("CARGO_BUILD_BUILD_DIR", target("api/build"))
-        .current_dir(sources)
-        .run()?;
-    Ok(place.join("doc"))
 }

@@ -1,5 +1,6 @@
 //! `cargo xtask`: runs the tests of Quorate by tier or by stage, and makes its package.
 
+mod api;
 mod builds;
 mod checks;
 mod coverage;

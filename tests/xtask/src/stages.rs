@@ -1,7 +1,8 @@
 //! The stages of tests and their tiers. They start in this order, as far as what they wait for allows.
 
 use crate::{
-    builds::{NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, TESTS, TRACES},
+    api,
+    builds::{HISTORY, NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, TESTS, TRACES},
     checks, coverage,
     needs::{
         self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, IP, Need, OPENSSL, QEMU, RUSTFMT,
@@ -130,8 +131,8 @@ pub(crate) static STAGES: [Stage; 42] = [
         step: Step { name: "containers", load: Crowds, needs: &[Need::Root, IP, ENGINES], after: &[&SHIPPED, &PYTHON], action: Pytest("jobs") } },
     Stage { tier: LONG, about: "the .proto files and the flags of the last release still hold; both programs work together",
         step: Step { name: "interfaces", load: Waits, needs: ALONE, after: &[&SHIPPED, &RELEASED, &PYTHON, &BUF], action: Pytest("released") } },
-    Stage { tier: LONG, about: "Rust programs that were written against the last release still compile",
-        step: Step { name: "api", load: Builds, needs: &[needs::PYTHON], after: &[&RELEASED, &SEMVER_CHECKS], action: Call(checks::api) } },
+    Stage { tier: LONG, about: "Rust programs that were written against a release still compile",
+        step: Step { name: "api", load: Builds, needs: &[needs::PYTHON, HISTORY], after: &[&SEMVER_CHECKS], action: Call(api::check) } },
 
     Stage { tier: None, about: "all end-to-end tests, those of `unit` and of `system`",
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },

@@ -10,7 +10,7 @@ use super::{
 use crate::limits::TLS_FILE_BYTES;
 use rustls::{
     ClientConfig, ServerConfig,
-    client::danger::ServerCertVerifier,
+    client::{Resumption, danger::ServerCertVerifier},
     pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
@@ -323,5 +323,8 @@ fn client_config(
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
+
+    // A proxy may offer to resume a session, which would skip the checks of its chain.
+    config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }

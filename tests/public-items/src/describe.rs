@@ -283,10 +283,6 @@ impl<'a> Entry<'a> {
     ) -> Result<()> {
         // A derive names only the last step of its trait, and may take the place of a block.
         let name = last_step(&self.writer.of_trait(path)).to_owned();
-        if name == "Drop" {
-            // No program can call it.
-            return Ok(());
-        }
 
         let mut parts = vec![generics];
         for member in &block.items {

@@ -54,6 +54,8 @@ fn of_released_item(item: &str, before: &Members, now: &Members) -> Vec<String> 
             Some(new) => problems.push(changed(key, old, new)),
             // A trait's member that gets a default asks less of programs.
             None if kind(key) == "required" => {}
+            // No program can call it.
+            None if is_drop(key) => {}
             None => problems.push(format!("has lost `{key}`. Keep it, and add what is new beside it.")),
         }
     }
@@ -107,6 +109,9 @@ fn of_new_member(item: &str, before: &Members, key: &str) -> Option<String> {
         "field" if is_exhaustive(owner) => {
             "which breaks literals and patterns. Put it into a new type, which may hold this one."
         }
+        "impl" if is_drop(key) && is_exhaustive(owner) => {
+            "which keeps programs from moving fields out. Put what must be dropped into a new type."
+        }
         "required" if item.starts_with("trait ") => {
             "which breaks the implementations of programs. Give it a default, or put it into a new trait."
         }
@@ -151,6 +156,10 @@ fn of_new_value(key: &str, text: &str, opening: &str) -> Option<String> {
 
 fn kind(key: &str) -> &str {
     key.split(' ').next().unwrap_or(key)
+}
+
+fn is_drop(key: &str) -> bool {
+    key.split(' ').take(2).eq(["impl", "Drop"])
 }
 
 fn is_exhaustive(head: &str) -> bool {

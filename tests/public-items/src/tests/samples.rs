@@ -41,6 +41,17 @@ fn allowed(before: &str, after: &str) {
 }
 
 #[test]
+fn a_type_that_programs_take_apart_gets_no_drop() {
+    let open = "pub struct S { pub text: String }";
+    let closed = "pub struct S { text: String }";
+    let with_drop = |source| format!("{source} impl Drop for S {{ fn drop(&mut self) {{}} }}");
+
+    refused(open, &with_drop(open), "keeps programs from moving fields out");
+    allowed(&with_drop(open), open);
+    allowed(closed, &with_drop(closed));
+}
+
+#[test]
 fn an_item_that_is_gone_is_refused() {
     refused("pub fn f() {}", "", "`fn a::f` is gone");
     edit_refused("pub fn f() {}", "pub", "pub(crate)", "`fn a::f` is gone");

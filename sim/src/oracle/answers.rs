@@ -94,6 +94,12 @@ pub fn is_stale_read(request: &pb::ClientRequest) -> bool {
     )
 }
 
+/// Whether a follower may answer a linearizable read from its own state.
+fn may_follower_answer(request: &pb::ClientRequest) -> bool {
+    let Some(Ask::Keys(ask)) = &request.body else { return false };
+    matches!(ask.call, Some(pb::keys_request::Call::Txn(_))) && ask.only_reads()
+}
+
 /// Whether keys and ids in a request are valid. Everything else is valid in planned requests, except for deliberate errors.
 fn well_named(request: &pb::ClientRequest) -> bool {
     let key = |key: &Bytes| (1..=limits::KEY_BYTES).contains(&key.len());
@@ -236,7 +242,7 @@ impl Answers {
                 format!("{}; when it was asked, {floor} had been answered", told())
             });
             self.floor = self.floor.max(index);
-            if !matches!(&request.body, Some(Ask::Keys(ask)) if ask.only_reads()) {
+            if !may_follower_answer(request) {
                 self.leaders_floor = self.leaders_floor.max(index);
             }
         }

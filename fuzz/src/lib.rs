@@ -3,29 +3,47 @@
 //! Each target is a function of bytes that panics when something is wrong. `cargo fuzz run -s none NAME` hands it to
 //! libFuzzer; `cargo test` replays the corpus and tries some random inputs; `cargo run --release --bin NAME` tries random
 //! inputs for a while.
+//!
+//! Without the feature `full` there are only the targets that need nothing but the core.
+
+// The modules of those targets also have helpers for the others, and for making the corpus.
+#![cfg_attr(not(feature = "full"), allow(dead_code))]
 
 pub mod choices;
+#[cfg(feature = "full")]
 pub mod corpus;
 pub mod explore;
+#[cfg(feature = "full")]
 pub mod reach;
 
-mod catalog_history;
 mod cluster;
 mod command;
-mod declared_history;
-mod keys_history;
 mod machine;
 mod mutate;
-mod parsers;
 mod peer_message;
 mod requests;
-mod snapshot;
-mod sources_history;
-mod stories;
 mod tape;
+
+#[cfg(feature = "full")]
+mod catalog_history;
+#[cfg(feature = "full")]
+mod declared_history;
+#[cfg(feature = "full")]
+mod keys_history;
+#[cfg(feature = "full")]
+mod parsers;
+#[cfg(feature = "full")]
+mod snapshot;
+#[cfg(feature = "full")]
+mod sources_history;
+#[cfg(feature = "full")]
+mod stories;
+#[cfg(feature = "full")]
 mod users_history;
+#[cfg(feature = "full")]
 mod wal;
 
+#[cfg(feature = "full")]
 pub use parsers::{
     authority::run as authority, binlog::run as binlog, etcd_files::run as etcd_files, grpc::run as grpc,
     job_file::run as job_file, json_route::run as json_route, settings::run as settings, value::run as value,
@@ -35,6 +53,7 @@ pub use parsers::{
 pub type Target = fn(&[u8]);
 
 /// All targets, by the names of their programs and of their folders in the corpus.
+#[cfg(feature = "full")]
 pub const TARGETS: [(&str, Target); 14] = [
     ("authority", authority),
     ("binlog", binlog),
@@ -75,6 +94,7 @@ pub fn peer_message(bytes: &[u8]) {
 ///
 /// # Panics
 /// When a decoder does, or when an impossible log is accepted.
+#[cfg(feature = "full")]
 pub fn wal(bytes: &[u8]) {
     wal::run(bytes);
 }
@@ -83,6 +103,7 @@ pub fn wal(bytes: &[u8]) {
 ///
 /// # Panics
 /// When a decoder does, or when two ways of reading the same bytes differ.
+#[cfg(feature = "full")]
 pub fn snapshot(bytes: &[u8]) {
     snapshot::run(bytes);
 }

@@ -43,7 +43,7 @@ pub(crate) fn lint() -> Outcome {
             .check("eslint"),
         node("tsc", "--project tests/javascript").check("tsc"),
         clippy("--locked --workspace --features quorate/next-format,quorate/otel,quorate/fuzzing,quorate-net/fuzzing").check("clippy"),
-        clippy("--locked --manifest-path fuzz/Cargo.toml")
+        clippy("--locked --manifest-path fuzz/Cargo.toml --features full")
             .env("CARGO_TARGET_DIR", target(""))
             .check("clippy of fuzz"),
     ])
@@ -55,7 +55,7 @@ pub(crate) fn lint_simulated() -> Outcome {
 }
 
 pub(crate) fn fuzz(filter: &[String]) -> Outcome {
-    cargo("test --locked --manifest-path fuzz/Cargo.toml --lib --test replay --")
+    cargo("test --locked --manifest-path fuzz/Cargo.toml --features full --lib --test replay --")
         .args(filter)
         .env("CARGO_TARGET_DIR", target(""))
         .run()

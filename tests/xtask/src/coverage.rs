@@ -26,7 +26,7 @@ pub(crate) fn print() -> Outcome {
     let count = seeds("COVERAGE_SEEDS", 300)?;
 
     build("--profile seeds --package quorate-sim --bin quorate-sim")?;
-    build("--manifest-path fuzz/Cargo.toml --example replay-corpus")?;
+    build("--manifest-path fuzz/Cargo.toml --features full --example replay-corpus")?;
     let reports = [
         llvm.measure("seeds/quorate-sim", &format!("run --seeds 0..{count} --duration 5..15"))?,
         llvm.measure("debug/examples/replay-corpus", "")?,

@@ -23,6 +23,8 @@ mod mutate;
 mod peer_message;
 mod requests;
 mod tape;
+#[cfg(test)]
+mod tests;
 
 #[cfg(feature = "full")]
 mod catalog_history;

@@ -55,7 +55,7 @@ pub(crate) fn lint_simulated() -> Outcome {
 }
 
 pub(crate) fn fuzz(filter: &[String]) -> Outcome {
-    cargo("test --locked --manifest-path fuzz/Cargo.toml --features full --lib --test replay --")
+    cargo("test --locked --manifest-path fuzz/Cargo.toml --features full --lib --")
         .args(filter)
         .env("CARGO_TARGET_DIR", target(""))
         .run()

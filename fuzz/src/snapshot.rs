@@ -4,6 +4,7 @@ use crate::{choices::Choices, wal};
 use bytes::Bytes;
 use quorate_core::{
     contract::LogPosition,
+    level::VALUE_FILES_LEVEL,
     state::State,
     types::{Index, Term},
 };
@@ -23,6 +24,9 @@ pub(crate) mod form {
     /// A state, in pieces that get right checksums.
     pub(crate) const FRAMED: u8 = 2;
 }
+
+/// The first byte of a checkpoint. Peers are not sent its own chunks, but those of the whole snapshot that it stands for.
+const CHECKPOINT: u8 = VALUE_FILES_LEVEL as u8;
 
 /// The position of the snapshot whose file an input is. The seeds use it too.
 pub(crate) const fn place() -> LogPosition {
@@ -63,23 +67,51 @@ fn file(bytes: &[u8]) {
     let whole = decoded.as_ref().is_ok_and(|(header, _)| *header == own);
     assert!(checked.is_ok() == whole, "{checked:?}, and its bytes are {decoded:?}");
     let chunks = decoded.ok().filter(|_| whole).map(|(_, chunks)| chunks).unwrap_or_default();
-    for (number, chunk) in chunks.iter().enumerate() {
-        let read = store.read_chunk(at, number as u64);
-        // What begins like a checkpoint is decoded before it is sent, so its damage shows here already.
-        if matches!(read, Err(StorageError::Damaged { .. })) && State::decode(chunks.iter().cloned()).is_err()
-        {
-            break;
-        }
 
-        let wanted = Some((chunk.clone(), number + 1 == chunks.len()));
-        assert!(read.as_ref().ok() == Some(&wanted), "chunk {number}: {read:?}");
-    }
+    let as_checkpoint = if chunks.first().and_then(|chunk| chunk.first()) == Some(&CHECKPOINT) {
+        Some(sent_state(&store))
+    } else {
+        assert_sent_as_stored(&store, &chunks);
+        None
+    };
+
     let loaded = store.load(at);
     assert!(whole || loaded.is_err(), "a damaged snapshot was loaded");
+    if let Some(sent) = as_checkpoint {
+        let here = loaded.as_ref().ok().and_then(Option::as_ref).map(State::hash);
+        assert_eq!(sent.as_ref().map(State::hash), here, "a peer gets another state than a restart does");
+    }
+
     // Complete chunks may hold no valid state: then they are no longer sent to anybody.
     let sent = store.read_chunk(at, 0);
     let damaged = matches!(loaded, Err(StorageError::Damaged { .. }));
     assert!(!damaged || matches!(sent, Ok(None)), "{loaded:?}, and its first chunk is {sent:?}");
+}
+
+fn assert_sent_as_stored(store: &SnapshotStore, chunks: &[Bytes]) {
+    for (number, chunk) in chunks.iter().enumerate() {
+        let read = store.read_chunk(place(), number as u64);
+        let wanted = Some((chunk.clone(), number + 1 == chunks.len()));
+        assert!(read.as_ref().ok() == Some(&wanted), "chunk {number}: {read:?}");
+    }
+}
+
+/// The state that a peer reads from the chunks of a checkpoint. `None`: the sender or the peer finds it damaged.
+fn sent_state(store: &SnapshotStore) -> Option<State> {
+    let mut chunks = Vec::new();
+
+    loop {
+        let (chunk, last) = match store.read_chunk(place(), chunks.len() as u64) {
+            Ok(Some(read)) => read,
+            Err(StorageError::Damaged { .. }) => return None,
+            other => panic!("chunk {}: {other:?}", chunks.len()),
+        };
+
+        chunks.push(chunk);
+        if last {
+            return State::decode(chunks.into_iter()).ok();
+        }
+    }
 }
 
 /// `quorate snapshot` must accept a file exactly if its chunks are whole, and hold the state that its header names.

@@ -8,7 +8,7 @@ mod log;
 
 use anyhow::{Context as _, ensure};
 use choose::Candidate;
-use clap::Parser;
+use clap::{Parser, value_parser};
 use log::{EXTENSION, Log};
 use prost::Message as _;
 use quorate_core::{level::SHIPPED_LEVEL, types::Index};
@@ -33,13 +33,16 @@ struct Arguments {
     /// How many seeds are run.
     #[arg(long)]
     seeds: u64,
+    /// The highest feature level of any master's program.
+    #[arg(long, default_value_t = SHIPPED_LEVEL, value_parser = value_parser!(u32).range(1..=i64::from(SHIPPED_LEVEL)))]
+    level: u32,
     /// Keep only the most varied logs, up to so many bytes.
     #[arg(long)]
     most_bytes: Option<usize>,
 }
 
 fn main() -> anyhow::Result<()> {
-    let Arguments { folder, first, seeds, most_bytes } = Arguments::parse();
+    let Arguments { folder, first, seeds, level, most_bytes } = Arguments::parse();
     let limits = Limits { duration_min_ms: 5_000, duration_max_ms: 15_000, ..Limits::default() };
     let log_bytes = most_bytes.map_or(usize::MAX, |_| CHOSEN_LOG_BYTES);
     let write = |it: &Candidate| {
@@ -50,7 +53,7 @@ fn main() -> anyhow::Result<()> {
 
     let mut candidates = Vec::new();
     for seed in first..first + seeds {
-        let plan = with_shipped_programs(generate(seed, &limits));
+        let plan = with_programs_up_to(level, generate(seed, &limits));
         // A run that breaks a rule ends early. What it has committed is a log all the same.
         let (_, logs) = World::new(plan.clone(), true, None).run_keeping_logs();
 
@@ -72,14 +75,14 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The simulator's programs may know one level more than shipped ones, which promises nothing.
-fn with_shipped_programs(mut plan: Plan) -> Plan {
+/// Generated plans leave some levels out, and their programs may know one more than shipped ones, which promises nothing.
+fn with_programs_up_to(most: u32, mut plan: Plan) -> Plan {
     for level in &mut plan.masters.programs {
-        *level = SHIPPED_LEVEL.min(*level);
+        *level = most.min(*level);
     }
     for fault in &mut plan.faults {
         if let FaultKind::NewProgram { level, .. } = &mut fault.kind {
-            *level = SHIPPED_LEVEL.min(*level);
+            *level = most.min(*level);
         }
     }
     plan

@@ -26,7 +26,7 @@ jobs:
           - bugs noticed timeline
           - seeds properties
           - kubernetes mariadb runbooks dashboard traces containers
-          - interfaces api
+          - interfaces api replay
     steps:
       - uses: actions/checkout@v4
         with:

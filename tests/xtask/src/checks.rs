@@ -127,6 +127,9 @@ pub(crate) fn sim_stack() -> Outcome {
 pub(crate) fn long_seeds() -> Outcome {
     let mut migration = cargo("test --locked --profile seeds --package quorate-migration-sim");
     all([
+        builds::simulated_tests("test")
+            .args(["--test", "plans", "--", "--ignored", "no_real_bug_is_open"])
+            .run(),
         core_seeds(SEEDS_FOR_ALL_MARKS),
         stack_seeds(200),
         migration.env("MIGRATION_SEEDS", "0..5000").run(),
@@ -159,7 +162,8 @@ pub(crate) fn gate() -> Outcome {
 
 /// The bugs that a named test must notice, and the tests that plant one and need no madsim.
 pub(crate) fn noticed() -> Outcome {
-    let targets = ["--lib", "--test", "beside", "--test", "cluster", "--test", "exhaustive"];
+    let targets =
+        ["--lib", "--test", "beside", "--test", "cluster", "--test", "exhaustive", "--test", "released"];
 
     all([
         cargo("planted noticed").args(targets).check("bugs that a test notices"),

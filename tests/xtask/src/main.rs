@@ -6,6 +6,7 @@ mod checks;
 mod coverage;
 mod dist;
 mod needs;
+mod replay;
 mod schedule;
 mod share;
 mod shell;

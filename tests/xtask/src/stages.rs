@@ -8,7 +8,7 @@ use crate::{
         self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, IP, Need, OPENSSL, QEMU, RUSTFMT,
         SYSTEMD, XZ,
     },
-    share,
+    replay, share,
     step::{
         Action::{Call, Filtered, Pytest},
         Load::{Builds, Crowds, Simulates, Waits},
@@ -60,7 +60,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 42] = [
+pub(crate) static STAGES: [Stage; 43] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -133,6 +133,8 @@ pub(crate) static STAGES: [Stage; 42] = [
         step: Step { name: "interfaces", load: Waits, needs: ALONE, after: &[&SHIPPED, &RELEASED, &PYTHON, &BUF], action: Pytest("released") } },
     Stage { tier: LONG, about: "Rust programs that were written against a release still compile",
         step: Step { name: "api", load: Builds, needs: &[needs::PYTHON, HISTORY], after: &[&SEMVER_CHECKS], action: Call(api::check) } },
+    Stage { tier: LONG, about: "the core applies the logs of 2,000 fresh seeds of the last release as that did",
+        step: Step { name: "replay", load: Simulates, needs: &[HISTORY], after: &[&SIMULATOR], action: Call(replay::fresh_logs) } },
 
     Stage { tier: None, about: "all end-to-end tests, those of `unit` and of `system`",
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },

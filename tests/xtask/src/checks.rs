@@ -46,6 +46,9 @@ pub(crate) fn lint() -> Outcome {
         clippy("--locked --manifest-path fuzz/Cargo.toml --features full")
             .env("CARGO_TARGET_DIR", target(""))
             .check("clippy of fuzz"),
+        cargo("clippy --locked --manifest-path fuzz/Cargo.toml --bins -- --deny warnings")
+            .env("CARGO_TARGET_DIR", target(""))
+            .check("clippy of fuzz, with only the core"),
     ])
 }
 

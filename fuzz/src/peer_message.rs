@@ -33,7 +33,7 @@ impl Driver {
         while let Some(output) = self.node.poll_output() {
             match output {
                 Output::Send { to, envelope, .. } => {
-                    assert!(to != NodeId(0), "a message to node 0: {envelope:?}")
+                    assert!(to != NodeId(0), "a message to node 0: {envelope:?}");
                 }
                 Output::Write(write) => written = Some(write.io),
                 Output::SaveSnapshot(snapshot) => done.push(Input::SnapshotSaved { at: snapshot.at }),

@@ -55,7 +55,7 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
     let listed = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut files = Vec::new();
 
-    for path in listed.map(|entry| entry.unwrap().path()) {
+    for path in listed.map(|entry| entry.expect("a folder can be listed").path()) {
         if path.is_dir() {
             files.extend(files_below(&path));
         } else {
@@ -72,7 +72,8 @@ fn kept_logs() -> PathBuf {
 }
 
 fn read(file: &Path) -> Log {
-    Log::decode(&fs::read(file).unwrap()[..]).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+    let bytes = fs::read(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+    Log::decode(&bytes[..]).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
 /// Applies a log. An error describes the first index that differs.
@@ -107,7 +108,7 @@ fn difference(released: &Step, today: &Step) -> String {
         return format!("the state differs after {command:?}");
     }
 
-    let [then, now] = [released, today].map(|step| ClientReply::decode(&step.answer[..]).unwrap());
+    let [then, now] = [released, today].map(|step| ClientReply::decode(&step.answer[..]).ok());
     format!("the answer differs to {command:?}\n  released: {then:?}\n  today:    {now:?}")
 }
 

@@ -59,7 +59,8 @@ impl Decoder {
         }
 
         if self.has_ended && !self.buffer.is_empty() {
-            return Err(self.bad(&format!("{} bytes after its end", self.buffer.len())));
+            // How many is not known yet: more chunks may follow.
+            return Err(self.bad("there are bytes after its end"));
         }
         Ok(())
     }

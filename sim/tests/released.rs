@@ -128,6 +128,12 @@ fn the_logs_of_releases_lead_to_the_same_states_and_answers() {
     }
     println!("{} entries of {} logs are applied as they were released", reached.entries, files.len());
 
+    // The kept logs were chosen for what they reach. Fresh seeds may lack a rare request by chance.
+    assert!(reached.entries > 0, "{} has no entries", folder.display());
+    if folder != kept_logs() {
+        return;
+    }
+
     for (workload, kinds) in WORKLOADS {
         let missing = Vec::from_iter(kinds.split(' ').filter(|kind| !reached.kinds.contains(*kind)));
         assert!(missing.is_empty(), "of {workload}, no log applies {missing:?}");

@@ -12,6 +12,7 @@ pub(crate) enum Situation {
     LoneVoterMisjudges,
     RemovedCannotBeTold,
     PreferredRoomFreedLater,
+    CopyGoesBesideNamesake,
 }
 
 impl Situation {
@@ -26,6 +27,7 @@ impl Situation {
             Self::LoneVoterMisjudges => "a leader with a wrong hash is a majority by itself",
             Self::RemovedCannotBeTold => "a removed master knows no master that could tell it",
             Self::PreferredRoomFreedLater => "a preferred executor is freed in the entry that passes it over",
+            Self::CopyGoesBesideNamesake => "the copy of a job is deleted while a new job has that job's id",
         }
     }
 }

@@ -539,7 +539,7 @@ impl Jobs {
             });
         }
         if let (Some(old), None) = (old, new) {
-            let may = self.retention.may_go(state, proposal, id, old, deleted);
+            let may = self.retention.may_go(ledger, state, proposal, id, old, deleted);
             ledger.hold(Rule::DeleteTerminal, may, || {
                 format!("entry {index}, {:?}, removes job {id}, which was {old:?}", proposal.command)
             });
@@ -551,6 +551,10 @@ impl Jobs {
             );
             ledger.hold(Rule::OneCreate, asked, || {
                 format!("entry {index}, {:?}, makes job {id}", proposal.command)
+            });
+            self.retention.began(id, |other| {
+                let last = self.history.get(other).and_then(|history| history.last());
+                last.is_some_and(|(since, state)| *since < index && state.is_some_and(job_ended))
             });
         }
         if let Some(record) = record.filter(|record| job_ended(record.state())) {

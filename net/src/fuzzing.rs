@@ -1,8 +1,10 @@
 //! Entry points to the parsers of this crate, for the targets in `fuzz/`. None of them touches a file or a socket.
 
-pub use crate::services::port::fuzzing::{Parsed, grpc_charges, grpc_messages, http_request, shown_by_dm};
+pub use crate::master::services::port::fuzzing::{
+    Parsed, grpc_charges, grpc_messages, http_request, shown_by_dm,
+};
 
-use crate::{server::authority::AuthorityRewriter, tokens::Tokens};
+use crate::{master::tokens::Tokens, shared::serving::authority::AuthorityRewriter};
 
 /// What the HTTP/2 library gets of a connection whose bytes arrive in these pieces.
 #[must_use]

@@ -22,47 +22,29 @@
 //! # The runtime
 //!
 //! Everything else is what the program `quorate` is built from: [`server`] runs a master, [`storage`] keeps its log, [`agent`]
-//! runs an executor. The crate compiles for tokio, and with `--cfg madsim` for a simulated runtime. [`rt`] has what
-//! differs between the two. The simulated build has no TLS, no real files and no real processes.
+//! runs an executor, and [`worker`] a migration worker. The crate compiles for tokio, and with `--cfg madsim` for a simulated runtime.
+//! [`rt`] has what differs between the two. The simulated build has no TLS, no real files and no real processes.
 
-pub mod agent;
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub mod certificates;
-pub mod engine;
+// The three programs, and the tools of the command line. None of them uses another.
+mod executor;
+mod master;
+mod tools;
+pub mod worker;
+
+// What they build on.
+mod shared;
+pub mod storage;
+
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-#[doc(hidden)]
-pub mod import;
-pub mod kubernetes;
-pub mod limits;
-pub mod metastore;
-pub mod passwords;
-#[cfg(not(madsim))]
-pub mod ports;
-pub mod rt;
-pub mod server;
-pub mod storage;
-#[doc(hidden)]
-pub mod takeover;
-pub mod tape;
-pub mod tokens;
-pub mod worker;
+mod released_paths;
 
-mod driver;
-
-mod guest;
-mod listener;
-mod peers;
-mod problem_log;
-mod services;
-#[cfg(madsim)]
-mod without_tls;
+pub use released_paths::*;
 
 use quorate_client::dial;
 #[cfg(madsim)]
-use without_tls as tls;
+use shared::without_tls as tls;
 
 #[cfg(not(madsim))]
 #[doc(inline)]
@@ -82,13 +64,3 @@ pub use quorate_proto::etcd;
 pub use quorate_proto::v1 as api;
 
 pub use dial::{Connection, Credentials, Login};
-pub use driver::{AUDIT, Change, Identity, LoadError, LogWriter, NodeHandle, SnapshotFiles};
-// Documented in `server`.
-#[doc(hidden)]
-pub use server::{
-    NodeParts, RunningNode, SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, ServerError, scrub_round, start_node,
-};
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub use server::{ServerConfig, run_server, start_server};
-pub use services::{ETCD_VERSION, Etcd, address_of_url, is_ready, unknown_address};

@@ -10,7 +10,7 @@ module.exports = [
       "repro/",
       // Files that are older than this check. New ones do not join the list.
       "sim/src/timeline/{data,draw,layout,main,marks,panel}.js",
-      "net/src/dashboard/{api,cluster,dom,executors,jobs,keys,main,segments,table}.js",
+      "net/src/master/dashboard/{api,cluster,dom,executors,jobs,keys,main,segments,table}.js",
     ],
   },
   js.configs.recommended,

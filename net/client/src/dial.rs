@@ -18,7 +18,7 @@ pub use crate::simulated::Channel;
 #[cfg(not(madsim))]
 pub use tonic::transport::Channel;
 
-/// With this user agent a server answers refusals in the current format; see `net/src/services/released.rs`.
+/// With this user agent a server answers refusals in the current format; see `net/src/shared/serving/released.rs`.
 const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 
 /// When a client checks that its connection is alive.

@@ -3,7 +3,7 @@
 //! The details are a `google.rpc.Status`, as gRPC's richer error model requires: Go reports anything else as an internal error,
 //! and Python raises an exception. The first release put the bare refusal there and reads only that. The bytes cannot serve both,
 //! because field 1 is a code in each, with different values. So the user agent tells which form a client gets
-//! (`net/src/services/released.rs`), and [`refusal_of`] reads both.
+//! (`net/src/shared/serving/released.rs`), and [`refusal_of`] reads both.
 
 use crate::limits::REFUSAL_BYTES;
 use bytes::Bytes;

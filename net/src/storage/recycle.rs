@@ -12,7 +12,7 @@ use super::{
     segment::{self, SEGMENT_HEADER_BYTES, file_name, parse_file_name},
     snapshots::SnapshotStore,
 };
-use crate::{
+use crate::shared::{
     limits::PREPARE_RETRY,
     rt::{lock, mpsc, timeout},
 };

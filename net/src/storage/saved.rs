@@ -8,7 +8,7 @@ use super::{
     record::ReadError,
     values::{CheckpointFile, Directory, Listed, ReadAt, ValueMemory, decode_in_place, is_checkpoint},
 };
-use crate::limits::VALUE_FILE_BYTES;
+use crate::shared::limits::VALUE_FILE_BYTES;
 use bytes::Bytes;
 use quorate_core::{codec::CodecError, state::State};
 use std::sync::Arc;

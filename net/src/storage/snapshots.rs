@@ -15,7 +15,7 @@ use super::{
     record::ReadError,
     values::{self, Import, Listed, Outgoing, ValueMemory},
 };
-use crate::{limits::SNAPSHOT_PIECE_BYTES, rt::lock};
+use crate::shared::{limits::SNAPSHOT_PIECE_BYTES, rt::lock};
 use bytes::Bytes;
 use checkpoints::Found;
 use quorate_core::{

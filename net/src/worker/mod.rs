@@ -5,6 +5,8 @@ mod files;
 mod record;
 mod target;
 
+pub use crate::shared::table_rules::rule_for_tables;
+
 // For the worker of the program `quorate`, and for the simulator. They may change in any release.
 #[doc(hidden)]
 pub use {
@@ -16,8 +18,10 @@ pub use {
 use crate::{
     Client, ClientError,
     errors::refusal,
-    limits::{WORKER_EVENTS, WORKER_LOOK},
-    rt::{self, Tasks, mpsc, watch},
+    shared::{
+        limits::{WORKER_EVENTS, WORKER_LOOK},
+        rt::{self, Tasks, mpsc, watch},
+    },
 };
 use futures::FutureExt as _;
 use pb::client_reply::Body as Reply;
@@ -28,7 +32,6 @@ use quorate_core::{
     types::Time,
 };
 use quorate_proto::v1 as pb;
-use serde_json::Value;
 use std::{collections::BTreeMap, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 
 /// `EX_SOFTWARE` of `sysexits.h`.
@@ -63,33 +66,6 @@ impl<E: std::error::Error> From<E> for WorkerError {
     fn from(error: E) -> Self {
         Self::Passing(error.to_string())
     }
-}
-
-/// Checks a migration task of DM's OpenAPI whose target is a directory. Returns the reason to refuse the task if it has a rule
-/// that selects, renames or filters tables or events.
-#[must_use]
-pub fn rule_for_tables(task: &Value) -> Option<String> {
-    let is_empty = |it: &Value| match it {
-        Value::Array(items) => items.is_empty(),
-        Value::Object(fields) => fields.values().all(|it| it.is_null() || it == ""),
-        other => other.is_null() || other == "",
-    };
-    let is_any = |pattern: &Value| is_empty(pattern) || pattern == "*";
-    let copies_all = |rule: &Value| {
-        is_any(&rule["source"]["schema"]) && is_any(&rule["source"]["table"]) && is_empty(&rule["target"])
-    };
-
-    let rules = &task["table_migrate_rule"];
-    let field = if !is_empty(rules) && !rules.as_array().is_some_and(|rules| rules.iter().all(copies_all)) {
-        "table_migrate_rule"
-    } else if !is_empty(&task["binlog_filter_rule"]) {
-        "binlog_filter_rule"
-    } else {
-        return None;
-    };
-    Some(format!(
-        "{field} must be left out beside a path as the target: that gets every change of every table"
-    ))
 }
 
 /// One run of a relay or a subtask.

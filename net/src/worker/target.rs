@@ -6,7 +6,7 @@
 //! has lost the source writes nothing.
 
 use super::{Files, Position, Record, Unit, WorkerError};
-use crate::rt;
+use crate::shared::rt;
 use quorate_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
 use std::{

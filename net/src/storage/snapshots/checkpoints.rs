@@ -2,7 +2,7 @@
 
 use super::{SAVED, SnapshotStore, file_name, undecodable};
 use crate::{
-    rt::lock,
+    shared::rt::lock,
     storage::{
         error::{DiskError, StorageError},
         values::{CheckpointFile, Import, Listed, Outgoing, is_checkpoint, write_values},

@@ -207,7 +207,7 @@ fn a_large_snapshot_is_synced_in_pieces() {
     let (storage, _) = open(&disk).unwrap();
     let store = storage.snapshots();
     let chunk = vec![0; limits::SNAPSHOT_CHUNK_BYTES];
-    let most = crate::limits::SNAPSHOT_PIECE_BYTES + 2 * chunk.len();
+    let most = crate::shared::limits::SNAPSHOT_PIECE_BYTES + 2 * chunk.len();
     let chunks = || std::iter::repeat_n(Bytes::from(chunk.clone()), 20);
     store.save_chunks(position(1, 3), chunks()).unwrap();
     for (number, chunk) in chunks().enumerate() {

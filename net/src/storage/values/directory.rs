@@ -2,7 +2,7 @@
 
 use super::{ValueMemory, file_name, parse_file_name};
 use crate::{
-    rt::{Notify, lock},
+    shared::rt::{Notify, lock},
     storage::{
         disk::{Disk, remove_if_there},
         error::{DiskError, StorageError},

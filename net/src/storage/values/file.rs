@@ -13,8 +13,7 @@ use super::{
     file_name,
 };
 use crate::{
-    limits::VALUE_SCAN_BYTES,
-    rt::lock,
+    shared::{limits::VALUE_SCAN_BYTES, rt::lock},
     storage::error::{DiskError, StorageError},
 };
 use bytes::{Buf as _, Bytes};

@@ -2,7 +2,7 @@
 //! it, takes only the memory of its keys.
 
 use crate::{
-    rt::lock,
+    shared::rt::lock,
     storage::{
         error::DiskError,
         frames::{FramePlace, FrameReader, read_chunk},

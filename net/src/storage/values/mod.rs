@@ -36,7 +36,7 @@ pub(super) use save::{Import, write_values};
 pub(crate) use set::{FileSet, Listed};
 pub(super) use stream::Outgoing;
 
-use crate::limits::{VALUE_BLOCK_BYTES, VALUE_FILE_BYTES};
+use crate::shared::limits::{VALUE_BLOCK_BYTES, VALUE_FILE_BYTES};
 use quorate_core::limits::SNAPSHOT_LOG_BYTES;
 
 /// The default for the memory that values take, in bytes.

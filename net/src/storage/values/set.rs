@@ -1,7 +1,7 @@
 //! The value files of one state.
 
 use super::file::{FileCheck, ValueFile};
-use crate::{rt::lock, storage::error::StorageError};
+use crate::{shared::rt::lock, storage::error::StorageError};
 use bytes::Bytes;
 use quorate_core::state::{Freed, KeyVersion, State, ValueFiles};
 use std::{any::Any, ops::Range, sync::Arc};

@@ -6,7 +6,7 @@ use super::{
     file_name,
 };
 use crate::{
-    limits::{SNAPSHOT_PIECE_BYTES, VALUE_SCAN_BYTES},
+    shared::limits::{SNAPSHOT_PIECE_BYTES, VALUE_SCAN_BYTES},
     storage::error::DiskError,
 };
 use bytes::BufMut as _;

@@ -1,7 +1,7 @@
 //! A master alone, with its value files on a disk in memory, beside a model that has all values in memory.
 
 use crate::{
-    driver::SnapshotFiles,
+    master::driver::SnapshotFiles,
     storage::{
         Disk, Identity, MemoryDisk, OpenError, SnapshotStore, Storage, StorageOptions, ValueMemory, values,
     },

@@ -1,0 +1,299 @@
+//! The loop that owns an agent.
+
+use super::{
+    broker::Broker,
+    contact::{Contact, News},
+    error::AgentError,
+    event::Event,
+    link::MasterLink,
+    logs::LogStore,
+    machine::{Attempt, Bucket, Files, Machine, Order},
+    resources::Storage,
+    service::{Names, Service},
+    supervisor::{Shared, Supervisor},
+};
+use crate::shared::{
+    rt::{self, Listener, Notify, Semaphore, Tasks, mpsc, oneshot, select, watch},
+    serving::{grpc_port::serve_grpc, http::PortLimits, released::Readable},
+};
+use quorate_core::{
+    agent::{Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, ProcessEvent},
+    limits,
+    types::{AttemptId, CallKey, ExecutorId, RequestKey, Time},
+};
+use quorate_proto::v1::{
+    self as pb, client_reply, executor_output_server::ExecutorOutputServer,
+    executor_service_server::ExecutorServiceServer,
+};
+use std::{collections::BTreeMap, io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
+
+/// Capacity for every order that one attempt can get: an agent gives each kind once.
+const ORDERS: usize = 4;
+/// Tasks that are started at the same time. Starting hundreds at once would take all processors for seconds, and the lease would expire.
+const STARTS: usize = 8;
+
+/// The parts of an executor, in production and in a simulation.
+pub struct ExecutorParts<H> {
+    /// The agent's settings.
+    pub config: AgentConfig,
+    /// The seed of the agent's random numbers.
+    pub seed: u64,
+    /// The listener for calls from masters.
+    pub listener: Listener,
+    /// Runs the attempts.
+    pub machine: Arc<H>,
+    /// The file system with the two directories.
+    pub files: Arc<dyn Files>,
+    /// The directory for the output of attempts.
+    pub outputs: PathBuf,
+    /// The directory for local resources.
+    pub resources: PathBuf,
+    /// Where the resources `/s3/...` are.
+    pub bucket: Option<Box<dyn Bucket>>,
+}
+
+/// Runs an executor until `shutdown` resolves; then stops its tasks, removes it from the cluster and returns.
+///
+/// # Errors
+/// A port was closed, or the cluster refuses the executor's configuration.
+pub async fn run_executor<H: Machine, M: MasterLink>(
+    parts: ExecutorParts<H>,
+    masters: M,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), AgentError> {
+    let ExecutorParts { config, seed, listener, machine, files, outputs, resources, bucket } = parts;
+    let address = listener.address().map_err(|source| AgentError::System { source })?;
+
+    let masters = Arc::new(masters);
+    let logs = LogStore::at(Arc::clone(&files), outputs);
+    let shares_paths = config.labels.iter().all(|label| label.name != quorate_core::offer::TASK_USERS);
+    let broker =
+        Broker::new(Arc::clone(&masters), Storage { files, directory: resources, bucket, shares_paths });
+
+    let (events, inbox) = mpsc::channel(limits::AGENT_INPUTS);
+    let names = Names::default();
+    let service = Service { events: events.clone(), logs: logs.clone(), names: names.clone() };
+    let services = tonic::service::Routes::new(ExecutorOutputServer::new(service.clone())).add_service(
+        Readable(ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES)),
+    );
+    let server = serve_grpc(services, listener, PortLimits::MASTERS, Box::pin(std::future::pending()));
+
+    let check = config.lease.check;
+    let starts = Arc::new(Semaphore::new(STARTS));
+    let runtime = Runtime {
+        agent: Agent::new(config, seed, machine.now()),
+        shared: Arc::new(Shared { machine, broker: Arc::clone(&broker), logs, events, starts }),
+        masters,
+        contact: Contact::default(),
+        deadline: watch::channel(Time(0)).0,
+        running: BTreeMap::new(),
+        calls: BTreeMap::new(),
+        last_call: CallKey(0),
+        names,
+        refused: None,
+    };
+
+    select! {
+        result = runtime.run(inbox, check, shutdown) => result,
+        () = broker.run() => Err(AgentError::System { source: io::Error::other("the port of its broker was closed") }),
+        () = server => Err(AgentError::Listen { address, source: io::Error::other("it was closed") }),
+    }
+}
+
+/// An attempt that has not ended.
+struct Running {
+    orders: mpsc::Sender<Order>,
+    /// Asks for a health check.
+    check: Arc<Notify>,
+    /// Its supervisor, which ends when this is dropped.
+    _supervisor: Tasks,
+}
+
+struct Runtime<H, M> {
+    agent: Agent,
+    shared: Arc<Shared<H>>,
+    masters: Arc<M>,
+    contact: Contact,
+    /// The end of the executor's lease, which every supervisor passes on to its guard.
+    deadline: watch::Sender<Time>,
+    running: BTreeMap<AttemptId, Running>,
+    /// Calls from masters that wait for the agent's reply.
+    calls: BTreeMap<CallKey, oneshot::Sender<pb::ExecutorCallReply>>,
+    last_call: CallKey,
+    names: Names,
+    /// Why the cluster has refused the registration as invalid. That ends the executor.
+    refused: Option<String>,
+}
+
+impl<H: Machine, M: MasterLink> Runtime<H, M> {
+    async fn run(
+        mut self,
+        mut inbox: mpsc::Receiver<Event>,
+        check: Duration,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), AgentError> {
+        let mut shutdown = pin!(shutdown);
+        let mut is_shutting_down = false;
+
+        loop {
+            let has_stopped = self.drain();
+            if let Some(message) = self.refused.take() {
+                return Err(AgentError::Refused { message });
+            }
+            if has_stopped {
+                return Ok(());
+            }
+
+            // Timers stop while the machine is suspended, so a long one would fire too late.
+            let now = self.shared.machine.now().time;
+            let wait = self.agent.next_deadline().map_or(check, |next| next.since(now).min(check));
+            let input = select! {
+                // Shutdown is polled first: stopping a service may signal the tasks as well, and their ends are then no failures.
+                biased;
+                () = &mut shutdown, if !is_shutting_down => {
+                    is_shutting_down = true;
+                    AgentInput::Shutdown
+                }
+                Some(event) = inbox.recv() => self.input(event),
+                () = rt::sleep(wait) => AgentInput::Deadline,
+            };
+            self.agent.step(self.shared.machine.now(), input);
+        }
+    }
+
+    /// Notes what an event means for the runtime, and turns it into the agent's input.
+    fn input(&mut self, event: Event) -> AgentInput {
+        match event {
+            Event::Input(input) => {
+                if let AgentInput::Process { attempt, event } = &input
+                    && !matches!(event, ProcessEvent::Started | ProcessEvent::Checked { .. })
+                {
+                    self.running.remove(attempt);
+                }
+                if let AgentInput::Reply { reply, .. } = &input {
+                    self.heard(reply.as_deref());
+                }
+                input
+            }
+            Event::Call { call, reply } => {
+                self.last_call = self.last_call.next();
+                self.calls.insert(self.last_call, reply);
+                AgentInput::Call { key: self.last_call, call }
+            }
+        }
+    }
+
+    /// Carries out what the agent asks for. Returns true when the agent has stopped.
+    fn drain(&mut self) -> bool {
+        while let Some(output) = self.agent.poll_output() {
+            match output {
+                AgentOutput::Request { key, request, timeout } => self.request(key, *request, timeout),
+                AgentOutput::CallReply { key, reply } => {
+                    if let Some(waiting) = self.calls.remove(&key) {
+                        // The caller may be gone.
+                        let _ = waiting.send(*reply);
+                    }
+                }
+                AgentOutput::Start { attempt, specification, deadline } => {
+                    self.deadline.send_replace(deadline);
+                    self.start(attempt, *specification);
+                }
+                AgentOutput::Check { attempt } => {
+                    _ = self.running.get(&attempt).inspect(|running| running.check.notify_one());
+                }
+                AgentOutput::Terminate { attempt } => self.order(&attempt, Order::Terminate),
+                AgentOutput::Kill { attempt } => self.order(&attempt, Order::Kill),
+                AgentOutput::Extend { deadline } => {
+                    self.deadline.send_replace(deadline);
+                }
+                AgentOutput::Forget { attempt } => self.shared.machine.discard(&attempt),
+                AgentOutput::Trace(event) => self.trace(event),
+                AgentOutput::Stop => return true,
+            }
+        }
+        false
+    }
+
+    /// Sends a request in the background. The reply, or its absence, comes back as an event.
+    fn request(&self, key: RequestKey, request: pb::ClientRequest, timeout: Duration) {
+        let masters = self.masters.clone();
+        let events = self.shared.events.clone();
+        rt::spawn(async move {
+            let answer = rt::timeout(timeout, masters.request(request, timeout)).await;
+            let reply = answer.flatten().map(Box::new);
+            let _ = events.send(Event::Input(AgentInput::Reply { key, reply })).await;
+        });
+    }
+
+    /// Logs when the masters stop answering, repeats that, and logs when they answer again.
+    fn heard(&mut self, reply: Option<&pb::ClientReply>) {
+        let refusal = reply.and_then(|reply| match &reply.body {
+            Some(client_reply::Body::Refusal(refusal)) if refusal.code() == pb::RefusalCode::Unavailable => {
+                Some(refusal.message.as_str())
+            }
+            _ => None,
+        });
+
+        let news = self.contact.heard(self.shared.machine.now().time, reply.is_some() && refusal.is_none());
+        let masters = || self.masters.names();
+        match news {
+            None => {}
+            Some(News::Away(since)) => {
+                let why = refusal.unwrap_or("none can be reached, or none answers in time");
+                tracing::warn!(
+                    masters = masters(),
+                    ?since,
+                    why,
+                    "the masters do not answer; they are asked again and again"
+                );
+            }
+            Some(News::Back(after)) => {
+                tracing::info!(masters = masters(), ?after, "the masters answer again");
+            }
+        }
+    }
+
+    fn start(&mut self, id: AttemptId, specification: pb::JobSpecification) {
+        tracing::info!(attempt = %id, "starting");
+        let (orders, inbox) = mpsc::channel(ORDERS);
+        let check = Arc::new(Notify::new());
+
+        let executor = self.agent.executor().unwrap_or(ExecutorId(0));
+        let supervisor = Supervisor {
+            shared: Arc::clone(&self.shared),
+            attempt: Attempt { id: id.clone(), specification, executor, broker: None },
+            deadline: self.deadline.subscribe(),
+            orders: inbox,
+            check: Arc::clone(&check),
+        };
+
+        let mut task = Tasks::default();
+        task.spawn(supervisor.supervise());
+        self.running.insert(id, Running { orders, check, _supervisor: task });
+    }
+
+    fn order(&self, attempt: &AttemptId, order: Order) {
+        if let Some(running) = self.running.get(attempt) {
+            // A closed channel: the attempt has ended. A full one: it already has its orders.
+            let _ = running.orders.try_send(order);
+        }
+    }
+
+    fn trace(&mut self, event: AgentTrace) {
+        match event {
+            AgentTrace::Registered { executor } => {
+                self.names.add(executor);
+                self.shared.broker.registered(executor);
+                tracing::info!(%executor, "registered");
+            }
+            AgentTrace::Fenced { reason } => tracing::warn!(reason, "fenced: all work is being killed"),
+            AgentTrace::Refused { code: pb::RefusalCode::Invalid, message }
+                if self.agent.executor().is_none() =>
+            {
+                self.refused = Some(message);
+            }
+            AgentTrace::Refused { code, message } => tracing::warn!(?code, message, "the cluster refused"),
+            AgentTrace::BadSet { message } => tracing::warn!(message, "a desired set was ignored"),
+        }
+    }
+}

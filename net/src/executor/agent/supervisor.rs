@@ -1,0 +1,137 @@
+//! One task for each attempt: starts the guard, forwards orders, and reports what happened.
+
+use super::{
+    broker::{Broker, Pass},
+    event::Event,
+    logs::LogStore,
+    machine::{Attempt, Guard as _, Machine, Order, Output},
+};
+use crate::shared::{
+    limits::{LAST_OUTPUT, START_ALONE},
+    rt::{Instant, Notify, OwnedSemaphorePermit, Semaphore, mpsc, select, sleep_until, timeout, watch},
+};
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use quorate_core::{
+    agent::{AgentInput, ProcessEvent},
+    types::Time,
+};
+use std::sync::Arc;
+
+/// What the supervisors of an executor share.
+pub(super) struct Shared<H> {
+    pub(super) machine: Arc<H>,
+    pub(super) broker: Arc<Broker>,
+    pub(super) logs: LogStore,
+    pub(super) events: mpsc::Sender<Event>,
+    /// Limits how many attempts start at the same time, so that the executor itself can keep its lease meanwhile.
+    pub(super) starts: Arc<Semaphore>,
+}
+
+/// The supervisor of one attempt.
+pub(super) struct Supervisor<H> {
+    pub(super) shared: Arc<Shared<H>>,
+    pub(super) attempt: Attempt,
+    /// The end of the executor's lease.
+    pub(super) deadline: watch::Receiver<Time>,
+    pub(super) orders: mpsc::Receiver<Order>,
+    /// Asks for a health check.
+    pub(super) check: Arc<Notify>,
+}
+
+impl<H: Machine> Supervisor<H> {
+    /// Runs the attempt to its end. Dropping the future closes the guard's pipe, which kills the attempt.
+    pub(super) async fn supervise(mut self) {
+        let logs = self.shared.logs.clone();
+        let limit = self.attempt.specification.output_limit_bytes;
+        logs.run_blocking(&self.attempt.id, move |logs, it| logs.open(it, limit)).await;
+
+        let event = self.run().await.unwrap_or_else(|event| event);
+
+        timeout(LAST_OUTPUT, logs.run_blocking(&self.attempt.id, |logs, it| logs.ended(it))).await;
+        self.say(event).await;
+    }
+
+    /// Reports an event of the attempt to the agent.
+    async fn say(&self, event: ProcessEvent) {
+        let input = AgentInput::Process { attempt: self.attempt.id.clone(), event };
+        // If the receiving loop has ended, the agent has ended, too.
+        let _ = self.shared.events.send(Event::Input(input)).await;
+    }
+
+    /// Starts the attempt, and returns how it ended. The error says why it could not start.
+    async fn run(&mut self) -> Result<ProcessEvent, ProcessEvent> {
+        let machine = Arc::clone(&self.shared.machine);
+        let pass = self.admit().await?;
+        self.attempt.broker = pass.as_ref().map(Pass::access);
+
+        // Done before taking a permit: the directory may be on a disk that hangs, and must not delay other starts.
+        let workplace = machine.prepare(&self.attempt).await?;
+        let ends = || ProcessEvent::Unable { message: "it was told to end before it began".to_owned() };
+        select! {
+            biased;
+            fetched = machine.fetch(&workplace) => fetched?,
+            _end = self.orders.recv() => return Err(ends()),
+        }
+        let permit = self.permit().await.ok_or_else(ends)?;
+
+        let deadline = *self.deadline.borrow_and_update();
+        let mut guard = machine.start(&self.attempt, &workplace, deadline, self.output())?;
+        let reported = self.watch(&mut guard, permit, &workplace).await;
+        Ok(machine.finish(guard, &workplace, reported).await)
+    }
+
+    /// Gives a JobMaster or a job worker its access to the broker.
+    async fn admit(&self) -> Result<Option<Pass>, ProcessEvent> {
+        let Some(job) = self.attempt.specification.options().engine.clone() else { return Ok(None) };
+
+        let pass = self.shared.broker.admit(self.attempt.executor, &self.attempt.id, job).await;
+        pass.map(Some).map_err(|error| ProcessEvent::Unable { message: format!("its broker: {error}") })
+    }
+
+    /// Waits for a permit to start. `None`: the attempt was told to end.
+    async fn permit(&mut self) -> Option<OwnedSemaphorePermit> {
+        select! {
+            biased;
+            _end = self.orders.recv() => None,
+            permit = Arc::clone(&self.shared.starts).acquire_owned() => permit.ok(),
+        }
+    }
+
+    fn output(&self) -> Output {
+        let logs = self.shared.logs.clone();
+        let attempt = self.attempt.id.clone();
+        Box::new(move |data| logs.run_blocking(&attempt, move |logs, it| logs.append(it, &data)).boxed())
+    }
+
+    /// Forwards orders until the guard has reported how the attempt ended. `None`: the guard has died.
+    async fn watch(
+        &mut self,
+        guard: &mut H::Guard,
+        permit: OwnedSemaphorePermit,
+        workplace: &H::Workplace,
+    ) -> Option<ProcessEvent> {
+        let mut checks = FuturesUnordered::new();
+        let mut permit = Some(permit);
+        let permit_ends = Instant::now() + START_ALONE;
+
+        loop {
+            select! {
+                Some(order) = self.orders.recv() => guard.order(order).await,
+                Ok(()) = self.deadline.changed() => {
+                    let deadline = *self.deadline.borrow_and_update();
+                    guard.order(Order::Deadline(deadline)).await;
+                }
+                () = self.check.notified() => checks.push(self.shared.machine.check(&self.attempt, workplace)),
+                Some(failure) = checks.next() => self.say(ProcessEvent::Checked { failure }).await,
+                () = sleep_until(permit_ends), if permit.is_some() => drop(permit.take()),
+                report = guard.report() => {
+                    drop(permit.take());
+                    match report {
+                        Some(ProcessEvent::Started) => self.say(ProcessEvent::Started).await,
+                        end => return end,
+                    }
+                }
+            }
+        }
+    }
+}

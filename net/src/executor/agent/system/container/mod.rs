@@ -1,0 +1,121 @@
+//! Tasks that run in containers, through the command line of podman or docker.
+//!
+//! The agent pulls the image and creates the container, which runs nothing yet. A guard runs `start --attach`, and so has the
+//! output. Killing needs no engine: see [`Enclosure`].
+//!
+//! ```text
+//! containers/NAME            in the data directory; only the executor can enter it
+//! containers/NAME/files      the job's files and secrets, which the container mounts
+//! containers/NAME/variables  the task's environment, until the container is created
+//! ```
+
+mod arguments;
+mod blame;
+mod checks;
+mod engine;
+mod images;
+mod instance;
+mod listening;
+mod variables;
+
+pub use engine::ContainerEngine;
+pub(super) use instance::Container;
+
+use super::{
+    cgroups::CgroupChoice,
+    data::{DataDirectory, make_private},
+    guard::{Enclosure, REMOVE},
+    remove::remove_tree,
+};
+use crate::shared::limits::{CONTAINER_CREATIONS, ENGINE_CALL};
+use engine::Enforcement;
+use images::Images;
+use quorate_core::offer;
+use quorate_proto::v1 as pb;
+use std::{fs, path::PathBuf, sync::Arc};
+use tokio::sync::Semaphore;
+
+/// What the containers of an executor share.
+#[derive(Debug)]
+pub(super) struct Containers {
+    engine: ContainerEngine,
+    enforcement: Enforcement,
+    directory: PathBuf,
+    /// The beginning of the names of this executor's containers. It has the id of the data directory.
+    prefix: String,
+    images: Images,
+    creations: Semaphore,
+}
+
+impl Containers {
+    /// Checks the engine, and removes the containers that an earlier run has left in it.
+    pub(super) async fn open(
+        engine: ContainerEngine,
+        cgroup: &CgroupChoice,
+        data: &DataDirectory,
+    ) -> Result<Arc<Self>, String> {
+        let directory = data.containers();
+        let mut enforcement = engine.probe(&directory).await?;
+        if *cgroup == CgroupChoice::Off {
+            enforcement = Enforcement::default();
+        }
+
+        let made = fs::create_dir_all(&directory).and_then(|()| make_private(&directory));
+        made.map_err(|error| format!("{}: {error}", directory.display()))?;
+
+        let containers = Self {
+            engine,
+            enforcement,
+            directory,
+            prefix: prefix(data),
+            images: Images::default(),
+            creations: Semaphore::new(CONTAINER_CREATIONS),
+        };
+        containers.remove_leftovers().await?;
+
+        tracing::info!(%engine, "tasks with an image run in containers");
+        if let Some(resources) = enforcement.missing() {
+            tracing::warn!(resources, "in containers, these are counted, but not enforced");
+        }
+        Ok(Arc::new(containers))
+    }
+
+    /// The labels that tell the masters of the engine.
+    pub(super) fn labels(&self) -> impl Iterator<Item = pb::Pair> {
+        let label = |name: &str, value: &str| pb::Pair { name: name.to_owned(), value: value.to_owned() };
+        let unenforced = self.enforcement.missing().map(|it| label(ContainerEngine::UNENFORCED, it));
+        unenforced.into_iter().chain([label(offer::CONTAINERS, self.engine.name())])
+    }
+
+    async fn remove_leftovers(&self) -> Result<(), String> {
+        let names = self.engine.call(&["ps", "--all", "--format={{.Names}}"], ENGINE_CALL).await;
+
+        for name in names.map_err(|error| error.message)?.lines().filter(|it| it.starts_with(&self.prefix)) {
+            // A failure does not stop the executor: the container is dead, and its guard may be removing it too.
+            match self.engine.call(&[&REMOVE[..], &[name]].concat(), ENGINE_CALL).await {
+                Ok(_) => tracing::info!(name, "removed a container of an earlier run"),
+                Err(error) => {
+                    tracing::warn!(name, why = error.message, "a container of an earlier run stays");
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn prefix(data: &DataDirectory) -> String {
+    format!("quorate-{:012x}-", data.id())
+}
+
+/// Kills the containers that have outlived both an earlier run and their guards, and removes their files. This needs no engine.
+pub(super) fn kill_leftovers(data: &DataDirectory) {
+    let entries = fs::read_dir(data.containers()).into_iter().flatten().flatten();
+    let enclosures = entries.map(|entry| Enclosure::new(entry.path()));
+
+    for enclosure in enclosures.filter(|it| it.name().starts_with(&prefix(data))) {
+        if enclosure.kill() {
+            tracing::warn!(name = enclosure.name(), "killed a container of an earlier run");
+        }
+        super::data::tell(&remove_tree(&enclosure.directory));
+    }
+}

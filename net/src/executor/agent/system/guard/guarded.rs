@@ -1,0 +1,88 @@
+//! A command of the user's own under a guard: it ends in time even if this process is stopped or killed.
+
+use super::{Report, Terms};
+use crate::executor::agent::{GuardCommand, machine::Order};
+use quorate_core::types::Time;
+use std::{
+    io,
+    os::{fd::OwnedFd, unix::process::ExitStatusExt as _},
+    process::ExitStatus,
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
+    net::{
+        UnixStream,
+        unix::{OwnedReadHalf, OwnedWriteHalf},
+    },
+    process::Command,
+};
+
+/// A running command with all its descendants. It has this process's stdout and stderr, and no stdin. Dropping it kills them.
+#[derive(Debug)]
+pub struct Guarded {
+    orders: OwnedWriteHalf,
+    reports: Lines<BufReader<OwnedReadHalf>>,
+    /// The command's process group, once the guard has reported it.
+    group: Option<rustix::process::Pid>,
+}
+
+impl Guarded {
+    /// Starts the command. It is killed at `deadline`, on the clock of [`time`](crate::executor::agent::time).
+    ///
+    /// # Errors
+    /// The guard cannot be started.
+    pub fn start(argv: &[String], environment: &[(&str, String)], deadline: Time) -> io::Result<Self> {
+        let guard = GuardCommand::current()?;
+        let (own, other) = std::os::unix::net::UnixStream::pair()?;
+        Command::new(guard.program)
+            .args(guard.arguments)
+            .arg(Terms { deadline, files: None, is_attached: true }.text())
+            .args(argv)
+            .envs(environment.iter().cloned())
+            .stdin(OwnedFd::from(other))
+            .spawn()?;
+
+        own.set_nonblocking(true)?;
+        let (reports, orders) = UnixStream::from_std(own)?.into_split();
+        Ok(Self { orders, reports: BufReader::new(reports).lines(), group: None })
+    }
+
+    async fn order(&mut self, order: Order) {
+        // If the guard has ended, `ended` says how.
+        _ = self.orders.write_all(&order.encode()).await;
+    }
+
+    /// Moves the deadline, forward or back.
+    pub async fn kill_at(&mut self, deadline: Time) {
+        self.order(Order::Deadline(deadline)).await;
+    }
+
+    /// Sends SIGTERM to the command's process group.
+    pub async fn terminate(&mut self) {
+        self.order(Order::Terminate).await;
+    }
+
+    /// Waits until no process of the command is left. The call may be canceled, and made again.
+    ///
+    /// # Errors
+    /// The command could not be started, or its guard was killed.
+    pub async fn ended(&mut self) -> io::Result<ExitStatus> {
+        while let Ok(Some(line)) = self.reports.next_line().await {
+            match Report::parse(&line) {
+                Some(Report::Started { process }) => self.group = rustix::process::Pid::from_raw(process),
+                Some(Report::Exited { code }) => return Ok(ExitStatus::from_raw(code << 8)),
+                Some(Report::Signaled { signal }) => return Ok(ExitStatus::from_raw(signal)),
+                Some(Report::NotStarted { message } | Report::Unable { message }) => {
+                    return Err(io::Error::other(message));
+                }
+                None => {}
+            }
+        }
+
+        // The guard has died without a last report, so nobody else would kill the command.
+        self.group
+            .take()
+            .map(|group| rustix::process::kill_process_group(group, rustix::process::Signal::KILL));
+        Err(io::Error::other("its guard was killed"))
+    }
+}

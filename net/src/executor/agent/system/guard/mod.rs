@@ -1,0 +1,306 @@
+//! The guard of one attempt: a process with one thread between the agent and the task.
+
+mod command;
+mod descendants;
+pub(super) mod enclosure;
+mod guarded;
+mod protocol;
+mod signals;
+pub(super) mod user;
+mod wind_down;
+
+pub use command::GuardCommand;
+pub(super) use descendants::groups_in_session;
+pub(super) use enclosure::Enclosure;
+pub use guarded::Guarded;
+pub(crate) use protocol::{Adoption, Report, Terms};
+pub(super) use wind_down::REMOVE;
+
+use super::{cgroups, fault::is_of_the_machine};
+use crate::executor::agent::{clock, machine::Order};
+use quorate_core::types::Time;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    io::Errno,
+    process::{
+        Pid, Resource, Rlimit, Signal, WaitStatus, geteuid, getpid, getrlimit, kill_process_group,
+        set_child_subreaper, setrlimit, setsid,
+    },
+    thread::{CapabilitySet, capabilities, set_name, set_no_new_privs},
+    time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime},
+};
+use std::{
+    io::{self, Write as _},
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::process::CommandExt as _,
+    },
+    process::{Command, ExitCode, Stdio},
+};
+
+/// The name of a guard's process: `pkill quorate` is meant to end the agent, not its guards.
+const NAME: &core::ffi::CStr = c"task-guard";
+/// The longest time between two looks at the children, in seconds.
+const REAP_SECONDS: i64 = 1;
+
+/// The body of `quorate task-guard DEADLINE[/FILES] COMMAND [ARGUMENT]...`; `arguments` begin with the deadline.
+///
+/// The deadline is in nanoseconds of `CLOCK_BOOTTIME`; FILES is how many files the task may have open. Orders arrive on stdin,
+/// reports leave on stdout, and the task writes both its outputs to the guard's stderr. The guard kills everything below it
+/// when stdin closes, when the deadline passes, when it is told to, and when the task's first process has ended without being
+/// asked to; it sends its last report when nothing is left. The task inherits the guard's environment and working directory,
+/// unless it runs as another user.
+/// After `@DEADLINE`, stdin is a socket that takes the reports as well, and the task has the guard's stdout.
+///
+/// Must run in a process of its own with one thread: it reaps every child that it has. Exit code 0 if the task was
+/// started, 1 if not, 2 if the arguments are wrong.
+#[must_use]
+pub fn run_guard(arguments: &[String]) -> ExitCode {
+    let Some((terms, argv)) = arguments.split_first() else { return ExitCode::from(2) };
+    let (Some(terms), Some((program, rest))) = (Terms::parse(terms), argv.split_first()) else {
+        return ExitCode::from(2);
+    };
+
+    let mut command = Command::new(program);
+    command.args(rest);
+    match Guard::start(terms, command) {
+        Ok(mut guard) => {
+            report(terms.is_attached, &Report::Started { process: guard.first.as_raw_nonzero().get() });
+            guard.watch();
+
+            let end = match guard.container.take() {
+                Some(container) => guard.finish_container(&container, program),
+                None => guard.finish(),
+            };
+            report(terms.is_attached, &end);
+            ExitCode::SUCCESS
+        }
+        Err(why) => {
+            report(terms.is_attached, &why);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Sends one line to the agent. An error is ignored: if the agent is gone, nobody needs the report.
+fn report(is_attached: bool, report: &Report) {
+    if is_attached {
+        _ = rustix::io::write(io::stdin(), report.line().as_bytes());
+        return;
+    }
+
+    let mut out = io::stdout();
+    let _ = out.write_all(report.line().as_bytes()).and_then(|()| out.flush());
+}
+
+struct Guard {
+    /// The task's first process; it leads a process group of its own.
+    first: Pid,
+    /// How the first process ended.
+    status: Option<WaitStatus>,
+    /// Readable when a child has ended.
+    ended: OwnedFd,
+    /// Readable when the deadline has passed.
+    timer: OwnedFd,
+    deadline: Time,
+    /// The process groups that were asked to end.
+    terminated: Vec<Pid>,
+    /// The first bytes of an order that has not arrived completely.
+    partial: Vec<u8>,
+    /// The container to which the first process attaches, if the task is one.
+    container: Option<Enclosure>,
+}
+
+impl Guard {
+    fn start(terms: Terms, mut command: Command) -> Result<Self, Report> {
+        let deadline = terms.deadline;
+        let unable = |error| Report::Unable { message: format!("its guard: {error}") };
+        let (ended, timer) = prepare(terms).map_err(unable)?;
+        if clock::time() >= deadline {
+            return Err(Report::Unable {
+                message: "its deadline had passed before it could start".to_owned(),
+            });
+        }
+
+        // The task must begin in its control group, and the guard must not stay there: it would be throttled and killed with it.
+        let group = std::env::var_os(cgroups::VARIABLE).map(std::path::PathBuf::from);
+        group.as_deref().map_or(Ok(()), cgroups::join).map_err(unable)?;
+        user::switch(&mut command).map_err(unable)?;
+        let child = spawn(command.env_remove(cgroups::VARIABLE), terms.is_attached);
+        if let Some(Err(error)) = group.as_deref().map(cgroups::leave) {
+            descendants::kill_all(&mut |_, _| {});
+            return Err(unable(error));
+        }
+
+        let child = child.map_err(|error| {
+            let place =
+                command.get_current_dir().map(|path| format!(" in {}, as the task's user", path.display()));
+            let message =
+                format!("{}{}: {error}", command.get_program().to_string_lossy(), place.unwrap_or_default());
+            if is_of_the_machine(&error) {
+                Report::Unable { message }
+            } else {
+                Report::NotStarted { message }
+            }
+        })?;
+        Ok(Self {
+            first: child,
+            status: None,
+            ended,
+            timer,
+            deadline,
+            terminated: Vec::new(),
+            partial: Vec::new(),
+            container: Enclosure::of_this_guard(),
+        })
+    }
+
+    /// Follows orders and reaps children. Returns when everything is to be killed.
+    fn watch(&mut self) {
+        loop {
+            // A shell ends at once on SIGTERM, and leaves the program that it runs behind. So after the order to terminate, the
+            // end of the first process kills nothing: every process gets its time to end.
+            let any_left = self.reap();
+            let is_asked = !self.terminated.is_empty();
+            if !any_left || (self.status.is_some() && !is_asked) || clock::time() >= self.deadline {
+                return;
+            }
+            if self.container.as_ref().is_some_and(Enclosure::has_ended) {
+                return;
+            }
+            if is_asked {
+                descendants::terminate_groups(&mut self.terminated);
+            }
+
+            let stdin = io::stdin();
+            let mut ready = [
+                PollFd::new(&stdin, PollFlags::IN),
+                PollFd::new(&self.ended, PollFlags::IN),
+                PollFd::new(&self.timer, PollFlags::IN),
+            ];
+            match poll(&mut ready, Some(&Timespec { tv_sec: REAP_SECONDS, tv_nsec: 0 })) {
+                Ok(_) | Err(Errno::INTR) => {}
+                // Without new orders the guard cannot know how long the task may run.
+                Err(_) => return,
+            }
+
+            signals::clear(&self.ended);
+            if !ready[0].revents().is_empty() && !self.obey() {
+                return;
+            }
+        }
+    }
+
+    /// Reads and follows orders. Returns false when everything is to be killed.
+    fn obey(&mut self) -> bool {
+        let mut buffer = [0; 64 * Order::BYTES];
+        match rustix::io::read(io::stdin(), &mut buffer) {
+            Ok(0) => return false,
+            Ok(length) => self.partial.extend_from_slice(&buffer[..length]),
+            Err(Errno::INTR | Errno::AGAIN) => return true,
+            Err(_) => return false,
+        }
+
+        let whole = self.partial.len() / Order::BYTES * Order::BYTES;
+        let orders: Vec<u8> = self.partial.drain(..whole).collect();
+        let (orders, _) = orders.as_chunks::<{ Order::BYTES }>();
+        orders.iter().all(|order| match Order::decode(*order) {
+            Some(Order::Deadline(deadline)) => {
+                self.deadline = deadline;
+                set_timer(&self.timer, deadline).is_ok()
+            }
+            Some(Order::Terminate) => {
+                // While the first process is not reaped, its process group id cannot have been reused.
+                if self.status.is_none() {
+                    let _ = kill_process_group(self.first, Signal::TERM);
+                    self.terminated.push(self.first);
+                }
+                true
+            }
+            None if let (Some(container), Some(Adoption(first))) =
+                (&self.container, Adoption::decode(*order)) =>
+            {
+                container.adopt(first);
+                true
+            }
+            Some(Order::Kill) | None => false,
+        })
+    }
+
+    /// Reaps dead children, and notes how the first process ended. Returns whether any child is left.
+    fn reap(&mut self) -> bool {
+        let first = self.first;
+        let status = &mut self.status;
+        descendants::reap(&mut |process, how| {
+            if process == first {
+                *status = Some(how);
+            }
+        })
+    }
+
+    /// Kills all that is left, and says how the first process ended.
+    fn finish(&mut self) -> Report {
+        let first = self.first;
+        let status = &mut self.status;
+        descendants::kill_all(&mut |process, how| {
+            if process == first {
+                *status = Some(how);
+            }
+        });
+
+        let killed = Signal::KILL.as_raw();
+        self.status.map_or(Report::Signaled { signal: killed }, |status| match status.exit_status() {
+            Some(code) => Report::Exited { code },
+            None => Report::Signaled { signal: status.terminating_signal().unwrap_or(killed) },
+        })
+    }
+}
+
+/// Makes this process a guard. Returns two descriptors: one is readable when a child has ended, the other when the deadline has passed.
+fn prepare(terms: Terms) -> io::Result<(OwnedFd, OwnedFd)> {
+    // A new session, so that signals of a terminal or for the agent's process group do not reach the guard. Fails harmlessly if it already
+    // leads one.
+    let _ = setsid();
+    let ended = signals::take()?;
+    set_name(NAME)?;
+    set_child_subreaper(Some(getpid()))?;
+
+    if !may_kill_others() {
+        // Without this a child could become another user, with `sudo` for instance, and this guard could not kill it.
+        set_no_new_privs(true)?;
+    }
+    if let Some(files) = terms.files {
+        let limit = getrlimit(Resource::Nofile);
+        setrlimit(Resource::Nofile, Rlimit { current: Some(files), ..limit })?;
+    }
+
+    let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?;
+    set_timer(&timer, terms.deadline)?;
+    Ok((ended, timer))
+}
+
+/// Whether this process may kill processes of every user.
+pub(super) fn may_kill_others() -> bool {
+    capabilities(None).map_or_else(|_| geteuid().is_root(), |own| own.effective.contains(CapabilitySet::KILL))
+}
+
+/// Starts the task's first process, in a process group of its own.
+fn spawn(command: &mut Command, is_attached: bool) -> io::Result<Pid> {
+    let output = || io::stderr().as_fd().try_clone_to_owned().map(Stdio::from);
+    command
+        .process_group(0)
+        .stdin(Stdio::null())
+        .stdout(if is_attached { Stdio::inherit() } else { output()? })
+        .stderr(output()?);
+    Ok(Pid::from_child(&command.spawn()?))
+}
+
+fn set_timer(timer: &OwnedFd, deadline: Time) -> io::Result<()> {
+    let seconds = i64::try_from(deadline.0 / 1_000_000_000).unwrap_or(i64::MAX);
+    let nanoseconds = i64::try_from(deadline.0 % 1_000_000_000).unwrap_or(0);
+    // A time of zero would disarm the timer.
+    let at = Timespec { tv_sec: seconds, tv_nsec: nanoseconds.max(1) };
+    let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: at };
+    timerfd_settime(timer, TimerfdTimerFlags::ABSTIME, &once)?;
+    Ok(())
+}

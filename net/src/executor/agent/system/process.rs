@@ -1,0 +1,446 @@
+//! The real processes of attempts: each has a directory, an environment, a control group and a guard.
+
+use super::{
+    cgroups::{self, Group},
+    container::{Container, Containers},
+    data::{WorkDirectories, make_place, make_private},
+    environment::{Environment, port},
+    fault::{is_of_the_machine, not_started},
+    guard::{Adoption, GuardCommand, Report, Terms, enclosure, groups_in_session, user},
+    health, inputs,
+    users::{TaskUser, UserPool},
+};
+use crate::{
+    executor::agent::{
+        clock,
+        machine::{Attempt, Guard, Machine, Order, Output},
+    },
+    shared::{
+        limits::{LAST_OUTPUT, START_ALONE},
+        rt::lock,
+    },
+};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
+use quorate_core::{
+    agent::ProcessEvent,
+    limits,
+    types::{AttemptId, Now, Time},
+};
+use quorate_proto::v1 as pb;
+use rustix::process::{Pid, Signal, kill_process_group};
+use std::{
+    ffi::OsString,
+    io,
+    path::PathBuf,
+    process::Stdio,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{
+    fs,
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Lines},
+    process::{Child, ChildStderr, ChildStdin, ChildStdout, Command},
+    task::{JoinHandle, JoinSet},
+    time::timeout,
+};
+
+/// What the processes of all attempts are started with.
+pub(super) struct Processes {
+    pub(super) work: WorkDirectories,
+    /// Working directories that are being removed.
+    pub(super) removals: Mutex<JoinSet<()>>,
+    pub(super) guard: GuardCommand,
+    /// How many files a task may have open at a time: the limit before the executor raised its own.
+    pub(super) open_files: Option<u64>,
+    pub(super) cgroup: Option<PathBuf>,
+    pub(super) secrets: Option<PathBuf>,
+    pub(super) users: Option<Arc<UserPool>>,
+    /// Variables that no task inherits.
+    pub(super) withheld: &'static [&'static str],
+    pub(super) containers: Option<Arc<Containers>>,
+}
+
+/// What is prepared for an attempt before it starts.
+#[derive(Default)]
+pub(super) struct Workplace {
+    directory: PathBuf,
+    secrets: Vec<(String, OsString)>,
+    /// Its control group, if it has limits that are enforced.
+    group: Option<Group>,
+    /// The user that it runs as, unless that is the executor's.
+    user: Option<TaskUser>,
+    /// Its container, if the job has an image. It then has none of the above.
+    container: Option<Arc<Container>>,
+}
+
+/// A running guard. Dropping it closes the guard's stdin, which kills the attempt.
+pub(super) struct RunningGuard {
+    child: Child,
+    orders: ChildStdin,
+    reports: Lines<BufReader<ChildStdout>>,
+    /// The task's first process, once the guard has reported it.
+    process: Option<i32>,
+    /// The tokio task that stores the attempt's output, and returns the beginning of it.
+    output: JoinHandle<Vec<u8>>,
+    container: Option<Arc<Container>>,
+    /// Resolves when the container runs; `None` once that was reported. It is shared so that it keeps its result.
+    container_start: Option<Shared<BoxFuture<'static, Result<Pid, String>>>>,
+    /// A container that is asked to end before it is known to run gets its signal then.
+    is_asked_to_end: bool,
+}
+
+impl Machine for Processes {
+    type Workplace = Workplace;
+    type Guard = RunningGuard;
+
+    fn now(&self) -> Now {
+        clock::now()
+    }
+
+    async fn prepare(&self, attempt: &Attempt) -> Result<Workplace, ProcessEvent> {
+        if attempt.specification.options().extension().container.is_some() {
+            let container = self.prepare_container(attempt).await?;
+            return Ok(Workplace { container: Some(Arc::new(container)), ..Workplace::default() });
+        }
+
+        let directory = self.prepare_directory(attempt).await?;
+        let options = attempt.specification.options().clone();
+        let user = self.user(&options)?;
+        if attempt.specification.options.is_none() && user.is_none() {
+            return Ok(Workplace { directory, ..Workplace::default() });
+        }
+
+        let secrets = self.secrets.clone();
+        let cgroup = self.cgroup.clone();
+        let id = attempt.id.clone();
+        let is_own_directory = attempt.specification.working_directory.is_empty();
+        let prepared = tokio::task::spawn_blocking(move || {
+            let owner = user.as_ref().map(|it| it.account).filter(|_| is_own_directory);
+            let failed = |error| not_started(true, format!("{}: {error}", directory.display()));
+
+            owner.map_or(Ok(()), |_| make_private(&directory)).map_err(failed)?;
+            let secrets = inputs::provide(&options, &directory, secrets.as_deref())?;
+            owner.map_or(Ok(()), |owner| owner.take_over(&directory)).map_err(failed)?;
+
+            let group =
+                cgroup.map_or(Ok(None), |below| Group::create(&below, &id, &options.placement().resources));
+            let group = group.map_err(|error| not_started(true, format!("its control group: {error}")))?;
+            Ok(Workplace { directory, secrets, group, user, container: None })
+        });
+        prepared.await.map_err(|error| not_started(true, error.to_string()))?
+    }
+
+    async fn fetch(&self, workplace: &Workplace) -> Result<(), ProcessEvent> {
+        match &workplace.container {
+            Some(container) => container.create().await,
+            None => Ok(()),
+        }
+    }
+
+    fn start(
+        &self,
+        attempt: &Attempt,
+        workplace: &Workplace,
+        deadline: Time,
+        output: Output,
+    ) -> Result<RunningGuard, ProcessEvent> {
+        let mut command = self.guard(deadline);
+        match &workplace.container {
+            Some(container) => container.attach(&mut command),
+            None => self.execute(&mut command, attempt, workplace, &attempt.specification.argv),
+        }
+        command.envs(workplace.group.iter().map(|group| (cgroups::VARIABLE, &group.path)));
+        let mut child = command.spawn().map_err(|error| no_guard(attempt, &error))?;
+
+        let missing = || not_started(true, "a pipe to its guard is missing".to_owned());
+        let orders = child.stdin.take().ok_or_else(missing)?;
+        let reports = BufReader::new(child.stdout.take().ok_or_else(missing)?).lines();
+        let output = tokio::spawn(keep(child.stderr.take().ok_or_else(missing)?, output));
+
+        let container = workplace.container.clone();
+        let container_start = container.clone().map(|it| it.started().boxed().shared());
+        Ok(RunningGuard {
+            child,
+            orders,
+            reports,
+            process: None,
+            output,
+            container,
+            container_start,
+            is_asked_to_end: false,
+        })
+    }
+
+    fn check(&self, attempt: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
+        let check = attempt.specification.options().health.clone().unwrap_or_default();
+        let command = (!check.argv.is_empty()).then(|| self.check_command(attempt, workplace, &check));
+
+        let connected = workplace.container.as_ref().filter(|_| command.is_none());
+        if let Some(why) = connected.and_then(|it| it.closed_port(check.port)) {
+            return std::future::ready(Some(why)).boxed();
+        }
+
+        // A task of its own, because starting a command blocks while its directory is on a disk that hangs.
+        let mut task = JoinSet::new();
+        task.spawn(health::check(check, port(attempt), command));
+        async move { task.join_next().await?.unwrap_or_else(|error| Some(error.to_string())) }.boxed()
+    }
+
+    async fn finish(
+        &self,
+        mut guard: RunningGuard,
+        workplace: &Workplace,
+        reported: Option<ProcessEvent>,
+    ) -> ProcessEvent {
+        let event = match reported {
+            Some(event) => event,
+            None => orphaned(guard.process, &guard.child).await,
+        };
+
+        drop(guard.container_start);
+        drop(guard.orders);
+        let _ = guard.child.wait().await;
+        if let Some(container) = &workplace.container {
+            // The guard has done this, unless it was killed.
+            container.kill().await;
+        }
+
+        let printed = timeout(LAST_OUTPUT, &mut guard.output).await.ok().and_then(Result::ok);
+        guard.output.abort();
+
+        if let Some(container) = &workplace.container {
+            let end = container.end(event, &printed.unwrap_or_default()).await;
+            container.remove().await;
+            return end;
+        }
+
+        // The guard cannot tell that the kernel has killed for memory: only the control group can.
+        let is_success = matches!(event, ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code: 0, .. });
+        let killed = workplace.group.as_ref().filter(|_| !is_success).and_then(Group::out_of_memory);
+        killed.map_or(event, |message| ProcessEvent::Ended {
+            end: pb::AttemptEnd::Signaled,
+            code: Signal::KILL.as_raw(),
+            message,
+        })
+    }
+
+    fn discard(&self, attempt: &AttemptId) {
+        let mut removals = lock(&self.removals);
+        while removals.try_join_next().is_some() {}
+
+        if let Some(removal) = self.work.discard(attempt) {
+            removals.spawn_blocking(removal);
+        }
+    }
+}
+
+impl Processes {
+    /// Waits until the directories of all discarded attempts are removed.
+    pub(super) async fn finish_removals(&self) {
+        let mut removals = std::mem::take(&mut *lock(&self.removals));
+        while removals.join_next().await.is_some() {}
+    }
+
+    /// The user of a new attempt, if tasks run as others. The job may then have only its own project's files of secrets.
+    fn user(&self, options: &pb::JobOptions) -> Result<Option<TaskUser>, ProcessEvent> {
+        let Some(users) = &self.users else { return Ok(None) };
+        inputs::require_own_secrets(options)?;
+
+        let user = users.take(&options.placement().project);
+        user.map(Some).ok_or_else(|| not_started(true, "all ids of its task_users are in use".to_owned()))
+    }
+
+    async fn prepare_container(&self, attempt: &Attempt) -> Result<Container, ProcessEvent> {
+        let no_engine =
+            || not_started(true, "it has an image, and its executor has no --containers".to_owned());
+        let containers = self.containers.clone().ok_or_else(no_engine)?;
+        if self.users.is_some() {
+            inputs::require_own_secrets(attempt.specification.options())?;
+        }
+
+        let attempt = attempt.clone();
+        let secrets = self.secrets.clone();
+        let prepared =
+            tokio::task::spawn_blocking(move || Container::prepare(containers, &attempt, secrets.as_deref()));
+        prepared.await.map_err(|error| not_started(true, error.to_string()))?
+    }
+
+    async fn prepare_directory(&self, attempt: &Attempt) -> Result<PathBuf, ProcessEvent> {
+        let stated = &attempt.specification.working_directory;
+        if stated.is_empty() {
+            let directory = self.work.of(&attempt.id);
+            let place = directory.clone();
+            let made = tokio::task::spawn_blocking(move || make_place(&place)).await;
+
+            return match made.unwrap_or_else(|error| Err(io::Error::other(error))) {
+                Ok(()) => Ok(directory),
+                Err(error) => {
+                    Err(not_started(true, format!("working directory {}: {error}", directory.display())))
+                }
+            };
+        }
+
+        let what = format!("working directory {stated}");
+        match fs::metadata(stated).await {
+            Ok(found) if found.is_dir() => Ok(stated.into()),
+            Ok(_) => Err(not_started(false, format!("{what} is no directory"))),
+            Err(error) => Err(not_started(is_of_the_machine(&error), format!("{what}: {error}"))),
+        }
+    }
+
+    fn check_command(
+        &self,
+        attempt: &Attempt,
+        workplace: &Workplace,
+        check: &pb::HealthCheck,
+    ) -> health::Verdict {
+        let has_secrets = !attempt.specification.options().secrets.is_empty();
+        if let Some(container) = &workplace.container {
+            // The command ends with its container, so its guard needs no deadline.
+            return container.check(self.guard(Time(u64::MAX)), &check.argv, has_secrets);
+        }
+
+        let mut guard = self.guard(clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE);
+        self.execute(&mut guard, attempt, workplace, &check.argv);
+        health::run(guard, has_secrets).boxed()
+    }
+
+    /// Builds the command of a guard, without what it is to run, and with an empty environment.
+    fn guard(&self, deadline: Time) -> Command {
+        let terms = Terms { deadline, files: self.open_files, is_attached: false };
+        let mut command = Command::new(&self.guard.program);
+        // The name in process lists. It differs from the program's, so that killing by that name does not end guards.
+        command.arg0("executor:");
+        command.args(&self.guard.arguments).arg(terms.text());
+        command.env_clear().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    /// Makes a guard run `argv` as a plain process, in the attempt's directory and environment.
+    fn execute(&self, command: &mut Command, attempt: &Attempt, workplace: &Workplace, argv: &[String]) {
+        let mut environment = Environment::inherited(attempt, self.withheld);
+        environment.set_home(attempt, &workplace.directory, workplace.user.is_some());
+        environment.add_own(attempt, &workplace.secrets);
+
+        command.args(argv);
+        let Some(TaskUser { account, .. }) = &workplace.user else {
+            command.envs(environment.0).env_remove(cgroups::VARIABLE).env_remove(user::ACCOUNT);
+            command.env_remove(enclosure::DIRECTORY).current_dir(&workplace.directory);
+            return;
+        };
+
+        command.envs(environment.0.iter().map(|(name, value)| (user::wrapped(name), value)));
+        command.env(user::ACCOUNT, format!("{}:{}", account.user, account.group));
+        if attempt.specification.working_directory.is_empty() {
+            command.current_dir(&workplace.directory);
+        } else {
+            command.env(user::DIRECTORY, &workplace.directory);
+        }
+    }
+}
+
+impl Guard for RunningGuard {
+    async fn order(&mut self, order: Order) {
+        if let (Order::Terminate, Some(container)) = (order, &self.container) {
+            self.is_asked_to_end = true;
+            return container.terminate();
+        }
+        let _dead = self.orders.write_all(&order.encode()).await;
+    }
+
+    async fn report(&mut self) -> Option<ProcessEvent> {
+        while let Some(start) = self.container_start.clone() {
+            tokio::select! {
+                // The guard's report of a start is only about the engine's command.
+                report = self.own_report() => if !matches!(report, Some(ProcessEvent::Started)) {
+                    return report;
+                },
+                started = start => return Some(self.announce(started).await),
+            }
+        }
+        self.own_report().await
+    }
+}
+
+impl RunningGuard {
+    /// Tells the guard the first process of its container, and returns the event of the start.
+    async fn announce(&mut self, started: Result<Pid, String>) -> ProcessEvent {
+        match started {
+            Ok(first) => _ = self.orders.write_all(&Adoption(first).encode()).await,
+            Err(why) => return not_started(true, why),
+        }
+
+        if let Some(container) = self.container.as_ref().filter(|_| self.is_asked_to_end) {
+            container.terminate();
+        }
+
+        self.container_start = None;
+        ProcessEvent::Started
+    }
+
+    async fn own_report(&mut self) -> Option<ProcessEvent> {
+        let line = self.reports.next_line().await.ok()??;
+
+        Some(match Report::parse(&line)? {
+            Report::Started { process } => {
+                self.process = Some(process);
+                ProcessEvent::Started
+            }
+            Report::Exited { code } => {
+                ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code, message: String::new() }
+            }
+            Report::Signaled { signal } => {
+                let message = format!("ended by signal {signal}");
+                ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: signal, message }
+            }
+            Report::NotStarted { message } => not_started(false, message),
+            Report::Unable { message } => not_started(true, message),
+        })
+    }
+}
+
+/// Assigns the blame for a guard that could not be spawned. The guard is started with the job's arguments and directory: an
+/// error about these is the job's fault, any other this executor's.
+fn no_guard(attempt: &Attempt, error: &io::Error) -> ProcessEvent {
+    let bad_arguments =
+        error.kind() == io::ErrorKind::InvalidInput || error.kind() == io::ErrorKind::ArgumentListTooLong;
+    let bad_directory = !attempt.specification.working_directory.is_empty() && !is_of_the_machine(error);
+    not_started(!bad_arguments && !bad_directory, format!("its guard: {error}"))
+}
+
+/// The guard died without reporting an end: kills the task's process group.
+///
+/// A guard can die between starting its task and reporting it. The task is then found in the guard's session, whose id is not
+/// reused before the guard is reaped.
+async fn orphaned(reported: Option<i32>, guard: &Child) -> ProcessEvent {
+    let groups = match (reported.and_then(Pid::from_raw), guard.id()) {
+        (Some(group), _) => vec![group],
+        (None, Some(session)) => {
+            tokio::task::spawn_blocking(move || groups_in_session(session)).await.unwrap_or_default()
+        }
+        (None, None) => Vec::new(),
+    };
+    if groups.is_empty() {
+        return not_started(true, "its guard ended before it started anything".to_owned());
+    }
+
+    for group in groups {
+        let _ = kill_process_group(group, Signal::KILL);
+    }
+    let message = "its guard was killed".to_owned();
+    ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: Signal::KILL.as_raw(), message }
+}
+
+/// Stores what the task writes until both its outputs are closed. Returns the beginning, where an engine says why it has failed.
+async fn keep(mut pipe: ChildStderr, output: Output) -> Vec<u8> {
+    let mut beginning = Vec::new();
+    let mut buffer = vec![0; limits::OUTPUT_CHUNK_BYTES];
+    while let Ok(length @ 1..) = pipe.read(&mut buffer).await {
+        beginning.extend(buffer[..length].iter().take(limits::GUARD_REPORT_BYTES - beginning.len()));
+        output(buffer[..length].to_vec()).await;
+    }
+    beginning
+}

@@ -1,0 +1,172 @@
+//! Starts an executor on this machine.
+
+use super::{
+    container::{self, Containers},
+    data::DataDirectory,
+    files::LocalFiles,
+    guard::GuardCommand,
+    host::HostConfig,
+    object_store,
+    process::Processes,
+    users::UserPool,
+};
+use crate::{
+    executor::agent::{
+        error::AgentError,
+        link::MasterLink,
+        machine::Bucket,
+        runtime::{ExecutorParts, run_executor},
+    },
+    shared::{
+        rt::{self, Listener},
+        serving::descriptors::{descriptors, raise_descriptors},
+    },
+    tls::Acceptor,
+};
+use quorate_core::agent::AgentConfig;
+use std::{io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Files that an executor has open for each task: three pipes and one descriptor of the guard's process.
+const FILES_PER_TASK: u64 = 4;
+/// Files that an executor has open besides, with a reserve for connections.
+const OWN_FILES: u64 = 64;
+/// How long an executor that ends keeps removing working directories. The next start removes the rest.
+const LAST_REMOVALS: Duration = Duration::from_secs(2);
+
+/// The settings of an executor's process.
+#[derive(Clone, Debug)]
+pub struct AgentRuntimeConfig {
+    /// For the agent. An empty address is replaced by the one that the executor listens on, and a port 0 in it by the actual port.
+    pub agent: AgentConfig,
+    /// The address for calls from masters.
+    pub listen: SocketAddr,
+    /// The data directory, created if it is missing. Working directories of attempts are in `work/` below it.
+    pub data: PathBuf,
+    /// How guards are started.
+    pub guard: GuardCommand,
+}
+
+/// Runs an executor until `shutdown` resolves; then stops its tasks, removes it from the cluster and returns.
+///
+/// Dropping the future kills all tasks: their guards' pipes close.
+///
+/// # Errors
+/// The executor could not start, or the cluster refuses its configuration.
+pub async fn run_agent<M: MasterLink>(
+    config: AgentRuntimeConfig,
+    masters: M,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), AgentError> {
+    run_agent_with(config, None, masters, shutdown).await
+}
+
+/// Like [`run_agent`], with TLS at the executor's port. Whoever is let in there can start any command.
+///
+/// # Errors
+/// As [`run_agent`].
+pub async fn run_agent_with<M: MasterLink>(
+    config: AgentRuntimeConfig,
+    tls: Option<Acceptor>,
+    masters: M,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), AgentError> {
+    run_agent_on(config, HostConfig::default(), tls, masters, shutdown).await
+}
+
+/// Like [`run_agent_with`], with resources, secrets and an object store of the caller's choice.
+///
+/// # Errors
+/// As [`run_agent`].
+pub async fn run_agent_on<M: MasterLink>(
+    mut config: AgentRuntimeConfig,
+    host: HostConfig,
+    tls: Option<Acceptor>,
+    masters: M,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), AgentError> {
+    // If SIGCHLD is ignored, as some shells leave it, the system does not report how a child ended. A handler prevents that, and children
+    // do not inherit it.
+    let _children = signal(SignalKind::child()).map_err(|source| AgentError::System { source })?;
+    let open_files = raise_descriptors();
+    check_files(config.agent.slots);
+
+    let data = DataDirectory::open(&config.data)?;
+    tracing::info!(directory = %config.data.display(), id = format!("{:012x}", data.id()), "data directory");
+    config.agent.directory = data.id();
+
+    container::kill_leftovers(&data);
+    let (cgroup, mut labels) = host.prepare()?;
+    if host.users.is_some() {
+        data.admit_tasks().map_err(|source| AgentError::Data { path: config.data.clone(), source })?;
+    }
+
+    let containers = open_containers(&host, &data).await?;
+    labels.extend(containers.iter().flat_map(|it| it.labels()));
+
+    let withheld = if host.object_store.is_some() { object_store::KEYS } else { &[] };
+    config.agent.labels.retain(|own| labels.iter().all(|label| label.name != own.name));
+    config.agent.labels.extend(labels);
+
+    let address = config.listen;
+    let listener = Listener::bind(&address.to_string())
+        .await
+        .map_err(|source| AgentError::Listen { address, source })?;
+    let bound = listener.address().map_err(|source| AgentError::Listen { address, source })?;
+    if config.agent.address.is_empty() {
+        config.agent.address = bound.to_string();
+    } else if let Some(host) = config.agent.address.strip_suffix(":0") {
+        config.agent.address = format!("{host}:{}", bound.port());
+    }
+
+    let seed = rt::secret().map_err(|why| AgentError::System { source: io::Error::other(why) })?;
+    let machine = Arc::new(Processes {
+        work: data.work(),
+        removals: Default::default(),
+        guard: config.guard,
+        open_files,
+        cgroup,
+        secrets: host.secrets,
+        users: host.users.map(|users| UserPool::new(users, rt::random() as u32)),
+        withheld,
+        containers,
+    });
+    let parts = ExecutorParts {
+        config: config.agent,
+        seed: u64::from_le_bytes(std::array::from_fn(|place| seed[place])),
+        listener: listener.with_tls(tls),
+        machine: Arc::clone(&machine),
+        files: Arc::new(LocalFiles),
+        outputs: data.output(),
+        resources: data.resources(),
+        bucket: host.object_store.map(|store| Box::new(store) as Box<dyn Bucket>),
+    };
+    run_executor(parts, masters, shutdown).await?;
+
+    rt::timeout(LAST_REMOVALS, machine.finish_removals()).await;
+    Ok(())
+}
+
+async fn open_containers(
+    host: &HostConfig,
+    data: &DataDirectory,
+) -> Result<Option<Arc<Containers>>, AgentError> {
+    let Some(engine) = host.containers else { return Ok(None) };
+
+    let refused = |why| AgentError::System { source: io::Error::other(format!("containers: {why}")) };
+    Containers::open(engine, &host.cgroup, data).await.map(Some).map_err(refused)
+}
+
+/// Warns if the limit of open files is too low for the slots offered.
+fn check_files(slots: u32) {
+    let limit = descriptors();
+    if OWN_FILES + FILES_PER_TASK * u64::from(slots) > limit {
+        let room = limit.saturating_sub(OWN_FILES) / FILES_PER_TASK;
+        tracing::warn!(
+            slots,
+            limit,
+            room,
+            "the limit of open files leaves room for fewer tasks: raise it (ulimit -Hn)"
+        );
+    }
+}

@@ -1,0 +1,67 @@
+//! Does the node's work that needs values from files: at once if the cache has them, and otherwise on other threads.
+
+use crate::{
+    master::lanes::{Lanes, Work},
+    shared::{
+        limits::{COLD_READERS, REPAIR_RETRY, REPAIR_WAIT},
+        rt::{self, Instant, Semaphore},
+    },
+};
+use quorate_core::{
+    node::{ColdResult, ColdWork},
+    state::Reach,
+};
+use std::sync::Arc;
+
+/// The threads that read values for one node.
+#[derive(Debug)]
+pub(super) struct ColdReaders {
+    lanes: Lanes,
+    /// One permit for each thread. The queue for them needs no bound: the node bounds its work.
+    threads: Arc<Semaphore>,
+}
+
+impl ColdReaders {
+    pub(super) fn new(lanes: Lanes) -> Self {
+        Self { lanes, threads: Arc::new(Semaphore::new(COLD_READERS)) }
+    }
+
+    /// Returns the result if it takes no disk. Otherwise it arrives in the node's queue later.
+    pub(super) fn start(&self, mut work: ColdWork) -> Option<ColdResult> {
+        if work.is_quick()
+            && let Ok(result) = work.attempt(Reach::Cache)
+        {
+            return Some(result);
+        }
+
+        let lanes = self.lanes.clone();
+        let threads = Arc::clone(&self.threads);
+        rt::spawn(async move {
+            if let Some(result) = read(work, &threads, &lanes).await {
+                lanes.urgent(Work::Cold(result)).await;
+            }
+        });
+        None
+    }
+}
+
+/// Reads from the disk. If a value is damaged, waits a while for its repair. `None`: the driver has ended.
+async fn read(mut work: ColdWork, threads: &Semaphore, lanes: &Lanes) -> Option<ColdResult> {
+    let until = Instant::now() + if work.holds_up_log() { REPAIR_WAIT.1 } else { REPAIR_WAIT.0 };
+
+    while !lanes.is_closed() {
+        let thread = if work.is_urgent() { None } else { threads.acquire().await.ok() };
+        let attempt = move || match work.attempt(Reach::Disk) {
+            Err(_) if Instant::now() < until => Err(Box::new(work)),
+            Ok(result) | Err(result) => Ok(result),
+        };
+
+        match rt::blocking(attempt).await? {
+            Ok(result) => return Some(result),
+            Err(unfinished) => work = *unfinished,
+        }
+        drop(thread);
+        rt::sleep(REPAIR_RETRY.0).await;
+    }
+    None
+}

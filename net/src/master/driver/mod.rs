@@ -1,0 +1,393 @@
+//! One task owns the node: it feeds inputs in order of priority and carries out the outputs.
+
+mod calls;
+mod cold;
+mod handle;
+mod log_lines;
+mod writer;
+
+pub use handle::{Change, Identity, NodeHandle};
+pub use writer::{LoadError, LogWriter, SnapshotFiles};
+
+pub(crate) use calls::executor;
+pub use log_lines::AUDIT;
+pub(crate) use log_lines::audit;
+pub(crate) use quorate_client::Channels;
+pub(crate) use writer::{SnapshotWork, keep_snapshots, save_states, write_all};
+
+use crate::{
+    master::{
+        clock::Clock,
+        lanes::{LaneReader, Lanes, ReplyTo, Work},
+        peers::Links,
+        tape::Recorder,
+        view::View,
+        work::WorkDone,
+    },
+    shared::rt::{self, Duration, Instant, Semaphore, Sleep, broadcast, mpsc, oneshot, select},
+};
+use cold::ColdReaders;
+use quorate_core::{
+    Input, Node, Output,
+    contract::{Snapshot, StopReason, Write},
+    limits::{CALLS_INFLIGHT, TURN_INPUTS},
+    state::State,
+    trace::TraceEvent,
+    types::{CallKey, NodeId, Now, RequestKey, Time},
+    watch::Watches,
+};
+use quorate_proto::v1 as pb;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+/// Where the outputs of the node are sent.
+#[derive(Debug)]
+pub(crate) struct Outlets {
+    pub(crate) writes: mpsc::UnboundedSender<Write>,
+    pub(crate) saves: mpsc::UnboundedSender<Box<Snapshot>>,
+    pub(crate) snapshots: mpsc::UnboundedSender<SnapshotWork>,
+    pub(crate) peers: Links,
+    pub(crate) changes: broadcast::Sender<Change>,
+    pub(crate) channels: Arc<Channels>,
+    /// The driver's own queues, for the results of calls.
+    pub(crate) lanes: Lanes,
+    /// The leader's id, for other tasks; 0 = unknown.
+    pub(crate) leader: Arc<AtomicU64>,
+    pub(crate) work: Arc<WorkDone>,
+    pub(crate) view: Arc<View>,
+    /// Receives a message, once, if the node's state is found to differ from the majority's.
+    pub(crate) diverged: Option<oneshot::Sender<String>>,
+}
+
+/// Returns `None` while this process owns the log, and afterwards why it does not.
+pub(crate) type Tenure = Box<dyn Fn() -> Option<&'static str> + Send>;
+
+/// Owns and drives the node.
+pub(crate) struct Driver {
+    id: NodeId,
+    node: Node,
+    clock: Clock,
+    /// If the pause between two turns was longer than this, keep-alives that wait are handled before expired deadlines.
+    gap: Duration,
+    last_turn: Time,
+    reader: LaneReader,
+    outlets: Outlets,
+    /// Where the reply to each open request goes.
+    pending: BTreeMap<RequestKey, ReplyTo>,
+    /// Inputs were fed since the last step, so another step is due.
+    fed: bool,
+    /// The last turn reached its limit before the work was done.
+    behind: bool,
+    /// The inputs of the present turn.
+    inputs: u64,
+    /// Items that the driver itself has for the node.
+    own: VecDeque<Work>,
+    cold_readers: ColdReaders,
+    /// States that the node has given up in this turn. The watches share their data until the turn ends.
+    #[expect(clippy::vec_box, reason = "they come and go in their boxes")]
+    given_up: Vec<Box<State>>,
+    /// One permit for each call to an executor that may be in flight.
+    calls: Arc<Semaphore>,
+    stop: Option<StopReason>,
+    /// Records the inputs and outputs of the node.
+    tape: Option<Box<dyn Recorder>>,
+    /// How many trace events the state has produced. Tells replayed events from new ones.
+    events: u64,
+    /// Asked before each step: another process may have gone on with the log, and then no answer from this state is true.
+    pub(crate) tenure: Option<Tenure>,
+}
+
+impl Driver {
+    /// `clock`: the one whose time the node was created with. `gap`: the node's heartbeat period.
+    pub(crate) fn new(
+        id: NodeId,
+        node: Node,
+        clock: Clock,
+        gap: Duration,
+        reader: LaneReader,
+        outlets: Outlets,
+    ) -> Self {
+        Self {
+            id,
+            node,
+            clock,
+            gap,
+            last_turn: clock.now().time,
+            reader,
+            cold_readers: ColdReaders::new(outlets.lanes.clone()),
+            given_up: Vec::new(),
+            outlets,
+            pending: BTreeMap::new(),
+            fed: false,
+            behind: false,
+            inputs: 0,
+            own: VecDeque::new(),
+            calls: Arc::new(Semaphore::new(CALLS_INFLIGHT)),
+            stop: None,
+            tape: None,
+            events: 0,
+            tenure: None,
+        }
+    }
+
+    /// Records everything from the node's start on.
+    pub(crate) fn record(&mut self, tape: Option<Box<dyn Recorder>>) {
+        self.tape = tape;
+    }
+
+    /// Runs until the node stops for good.
+    pub(crate) async fn run(mut self) -> StopReason {
+        self.drain();
+        let mut timer = Box::pin(rt::sleep_until(Instant::now()));
+
+        loop {
+            self.turn();
+            if let Some(reason) = self.stop.take() {
+                tracing::error!(node = %self.id, %reason, "stops");
+                return reason;
+            }
+
+            self.outlets.view.publish(&self.node, self.id, !self.given_up.is_empty());
+            for state in core::mem::take(&mut self.given_up) {
+                self.snapshot(SnapshotWork::Drop(state));
+            }
+
+            if self.behind || !self.own.is_empty() {
+                // Work is left: does not wait, but lets other tasks run.
+                rt::yield_now().await;
+            } else {
+                self.wait(&mut timer).await;
+            }
+        }
+    }
+
+    /// Waits for work or a deadline, then does the work. A timer that is set too early is not reset: the deadline moves with
+    /// almost every turn, and an unnecessary wake-up is cheaper than a reset each time.
+    async fn wait(&mut self, timer: &mut Pin<Box<Sleep>>) {
+        let deadline = self.node.next_deadline().and_then(|(time, _)| self.clock.instant(time));
+        let until = deadline.unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
+        if timer.is_elapsed() || until < timer.deadline() {
+            timer.as_mut().reset(until);
+        }
+
+        let work = select! {
+            biased;
+            work = self.reader.next() => work,
+            () = timer.as_mut() => None,
+        };
+        if let Some(work) = work {
+            self.take(work);
+        }
+    }
+
+    /// Feeds a limited number of inputs, which the node handles as one batch. A final step ends the batch, whether a deadline
+    /// has passed or not.
+    fn turn(&mut self) {
+        let start = self.clock.now().time;
+        let mut limit = TURN_INPUTS;
+        if start.since(self.last_turn) > self.gap {
+            limit = limit.max(self.reader.urgent());
+        }
+        self.last_turn = start;
+
+        self.behind = true;
+        for _ in 0..limit {
+            if self.stop.is_some() {
+                return;
+            }
+            if let Some(work) = self.own.pop_front().or_else(|| self.reader.try_next()) {
+                self.take(work);
+            } else {
+                self.behind = false;
+                break;
+            }
+        }
+
+        let due = |(time, _)| time <= self.clock.now().time;
+        if self.fed || self.node.next_deadline().is_some_and(due) {
+            self.outlets.work.turn(core::mem::take(&mut self.inputs));
+            self.step(Input::Deadline, false);
+        }
+    }
+
+    /// Handles one item from the queues.
+    fn take(&mut self, work: Work) {
+        match work {
+            Work::Input(input) => self.feed(input),
+            Work::Request { key, caller, request, reply } => {
+                // The client may have gone while the request waited in its queue.
+                if !reply.is_closed() {
+                    self.pending.insert(key, reply);
+                    self.feed(match caller {
+                        Some(caller) => {
+                            log_lines::asked(&caller, &request);
+                            Input::RequestAs { key, caller, request }
+                        }
+                        None => Input::Request { key, request },
+                    });
+                }
+            }
+            Work::Gone(key) => {
+                if self.pending.remove(&key).is_some() {
+                    self.feed(Input::RequestGone { key });
+                }
+            }
+            Work::Cold(result) => self.feed_values(|node, now| node.feed_cold(now, result)),
+            Work::Stored(at, stored) => self.feed_values(|node, now| node.feed_stored(now, at, stored)),
+            // Takes constant time: the copy shares its data with the state.
+            Work::Snapshot(reply) => drop(reply.send(self.node.snapshot())),
+        }
+    }
+
+    fn feed(&mut self, input: Input) {
+        self.inputs += 1;
+        self.step(input, true);
+    }
+
+    /// Feeds the node with news of its value files. No tape has those: a node that records one keeps its values in memory.
+    fn feed_values(&mut self, feed: impl FnOnce(&mut Node, Now)) {
+        if self.tenure.as_ref().is_some_and(|ended| ended().is_some()) {
+            return self.step(Input::Deadline, false);
+        }
+
+        self.inputs += 1;
+        feed(&mut self.node, self.clock.now());
+        self.fed = true;
+        self.drain();
+    }
+
+    /// One step of the node. All outputs are taken before the next input. `fed`: more inputs of the same batch follow.
+    fn step(&mut self, input: Input, fed: bool) {
+        if self.stop.is_some() {
+            return;
+        }
+
+        let (input, fed) = match self.tenure.as_ref().and_then(|ended| ended()) {
+            Some(why) => (Input::WriteFailed { message: why.to_owned() }, false),
+            None => (input, fed),
+        };
+        let now = self.clock.now();
+        if let Some(tape) = &mut self.tape {
+            tape.input(now, &input, fed);
+        }
+
+        if fed {
+            self.node.feed(now, input);
+        } else {
+            self.node.step(now, input);
+        }
+        self.fed = fed;
+
+        self.drain();
+    }
+
+    /// Carries out all outputs of the node, and publishes its leader and a decided divergence.
+    fn drain(&mut self) {
+        while let Some(output) = self.node.poll_output() {
+            if let Some(tape) = &mut self.tape {
+                tape.output(&output);
+            }
+            self.carry_out(output);
+        }
+        if let Some(tape) = &mut self.tape {
+            tape.end();
+        }
+        while let Some(work) = self.node.poll_cold_work() {
+            self.own.extend(self.cold_readers.start(work).map(Work::Cold));
+        }
+
+        let leader = self.node.raft().leader().map_or(0, |leader| leader.0);
+        self.outlets.leader.store(leader, Ordering::Relaxed);
+        if self.node.divergence().is_some_and(|divergence| divergence.decided)
+            && let Some(tell) = self.outlets.diverged.take()
+        {
+            drop(tell.send(self.node.alarms().swap_remove(0)));
+        }
+    }
+
+    fn carry_out(&mut self, output: Output) {
+        match output {
+            Output::Send { to, lane, envelope } => {
+                self.outlets.peers.push(to, lane, *envelope);
+            }
+            // If the writer has ended, its error is already in the queue; no write may follow.
+            Output::Write(write) => drop(self.outlets.writes.send(write)),
+            Output::SaveSnapshot(snapshot) => drop(self.outlets.saves.send(snapshot)),
+            Output::StoreSnapshotChunk { at, number, data, last } => {
+                self.snapshot(SnapshotWork::Store { at, number, data, last });
+            }
+            Output::ReadSnapshotChunk { peer, at, number } => {
+                self.snapshot(SnapshotWork::Read { peer, at, number });
+            }
+            Output::LoadSnapshot { at } => self.snapshot(SnapshotWork::Load { at }),
+            Output::DropState(state) => self.given_up.push(state),
+            Output::Reply { key, reply } => {
+                if let Some(waiting) = self.pending.remove(&key) {
+                    self.outlets.work.answered(&reply);
+                    log_lines::answered(&reply);
+                    waiting.send(key, reply, self.node.refusal_reason(key));
+                }
+            }
+            Output::Call { key, address, call } => self.call(key, address, *call),
+            Output::Changed { index, jobs } => {
+                let _ = self.outlets.changes.send(Change { index, jobs: jobs.into() });
+            }
+            Output::Members(members) => self.outlets.peers.follow(members),
+            Output::Trace(event) => self.tell(&event),
+            Output::Stop(reason) => self.stop = Some(reason),
+        }
+    }
+
+    /// Logs an event, unless it happened before the node started.
+    fn tell(&mut self, event: &TraceEvent) {
+        let news = self.node.news();
+        let new = match event {
+            TraceEvent::MembershipChanged { index, .. } => news.is_new(*index),
+            event if event.of_state() => {
+                self.events += 1;
+                self.events > news.old()
+            }
+            _ => true,
+        };
+
+        if new {
+            self.outlets.work.happened(event);
+            log_lines::write(self.id, event);
+        } else {
+            tracing::debug!(node = %self.id, ?event, "an event of before the start");
+        }
+    }
+
+    fn snapshot(&self, work: SnapshotWork) {
+        drop(self.outlets.snapshots.send(work));
+    }
+
+    /// Calls an executor in the background. With too many calls in flight, the call counts as unanswered at once.
+    fn call(&mut self, key: CallKey, address: String, call: pb::ExecutorCall) {
+        let Ok(permit) = Arc::clone(&self.calls).try_acquire_owned() else {
+            self.own.push_back(Work::Input(Input::CallDone { key, reply: None }));
+            return;
+        };
+
+        let lanes = self.outlets.lanes.clone();
+        let channels = Arc::clone(&self.outlets.channels);
+        rt::spawn(async move {
+            let reply = calls::call(&channels, &address, call).await;
+            drop(permit);
+            lanes.control(Input::CallDone { key, reply: reply.map(Box::new) }).await;
+        });
+    }
+}
+
+impl Drop for Driver {
+    /// Ends all watches. Their values would keep the data directory open for as long as anybody has a handle of the node.
+    fn drop(&mut self) {
+        rt::lock(&self.outlets.view.watching).watches = Watches::default();
+    }
+}

@@ -1,0 +1,189 @@
+//! Streams a copy of the state to a client, as the bytes of a snapshot file, encoded on the fly.
+
+use super::{Api, BoxStream, refuse};
+use crate::{
+    errors::status_of,
+    master::driver::audit,
+    shared::{
+        limits::{BACKUP_POLL, BACKUP_STALL, BACKUP_WAIT, BACKUPS, STREAM_QUEUE},
+        rt::{self, Instant, OwnedSemaphorePermit, mpsc, oneshot, select, timeout},
+    },
+    storage::{
+        Identity,
+        frames::{FrameWriter, SnapshotHeader},
+    },
+};
+use futures::{StreamExt as _, TryStreamExt as _};
+use quorate_core::{
+    command::is_bcrypt,
+    contract::Snapshot,
+    level::KEYS_LEVEL,
+    limits::SNAPSHOT_CHUNK_BYTES,
+    state::{State, ValueError},
+    types::Index,
+};
+use quorate_proto::v1::{self as pb, RefusalCode};
+use std::sync::Arc;
+use tonic::Status;
+
+/// The kind of file that a client gets.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Format {
+    Own,
+    Etcd,
+}
+
+/// The next bytes of a file.
+pub(super) struct Part {
+    pub(super) data: Vec<u8>,
+    /// How many bytes follow. Only known for [`Format::Etcd`].
+    pub(super) remaining: u64,
+}
+
+/// Streams a snapshot file of Quorate's own.
+pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Status> {
+    Ok(start_as(api, Format::Own).await?.map_ok(|part| pb::SnapshotPart { data: part.data.into() }).boxed())
+}
+
+/// Takes the state with everything committed so far, and streams it. The node keeps running: its state is shared, not locked.
+pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part>, Status> {
+    // A linearizable read: everything acknowledged before it is at or below this index.
+    let (index, _) = api.ask(pb::ListMembersRequest { stale: false }).await?;
+    let snapshot = caught_up(api, Index(index)).await?;
+
+    snapshot
+        .state
+        .access()
+        .rights(api.caller())
+        .and_then(|it| it.root())
+        .map_err(|refused| status_of(&refused))?;
+
+    if matches!(format, Format::Etcd) && snapshot.state.feature_level() < KEYS_LEVEL {
+        let message = format!("etcd's format needs feature level {KEYS_LEVEL}: use `quorate snapshot save`");
+        return Err(refuse(RefusalCode::Precondition, message));
+    }
+
+    let permit = Arc::clone(&api.backups).try_acquire_owned().map_err(|_| {
+        let message =
+            format!("BACKUPS: this master streams {BACKUPS} snapshots already; try later, or another one");
+        refuse(RefusalCode::Exhausted, message)
+    })?;
+    if !api.caller().user.is_empty() {
+        audit(api.caller(), "save a snapshot", None, None);
+    }
+
+    let me = api.node.identity();
+    let identity = Identity::new(me.cluster, me.node, me.storage);
+    let (sender, stream) = mpsc::channel(STREAM_QUEUE);
+    let upload = Upload { api: api.clone(), sender, _permit: permit };
+    let (tell, sent) = oneshot::channel();
+    let send = async move {
+        let header = SnapshotHeader { identity, at: snapshot.at };
+        let is_whole = match format {
+            Format::Own => upload.send_own(header, &snapshot.state).await,
+            Format::Etcd => upload.send_as_etcd(header, &snapshot.state).await,
+        };
+        drop(upload);
+        _ = tell.send(is_whole);
+    };
+    // On its own thread, because a single chunk may take seconds: it skips all keys that come later, with the history.
+    rt::dedicated("quorate-backup", send)
+        .map_err(|error| refuse(RefusalCode::Exhausted, format!("cannot start a thread: {error}")))?;
+
+    // A snapshot that is cut off must end in an error, because etcd's tools cannot see that the trailer is missing.
+    let end = futures::stream::once(sent).filter_map(|whole| {
+        let cut = || Err(refuse(RefusalCode::Unavailable, "the snapshot was cut off: save it again"));
+        std::future::ready((!whole.unwrap_or(false)).then(cut))
+    });
+    Ok(rt::stream_of(stream).chain(end).boxed())
+}
+
+/// The node's state once it has applied everything up to an index. A follower may need a moment.
+async fn caught_up(api: &Api, index: Index) -> Result<Snapshot, Status> {
+    let until = Instant::now() + BACKUP_WAIT;
+    loop {
+        let snapshot = api.node.snapshot().await.map_err(|refused| status_of(&refused))?;
+        if snapshot.at.index >= index {
+            return Ok(snapshot);
+        }
+
+        if Instant::now() >= until {
+            let at = snapshot.at.index;
+            let message =
+                format!("{index} is committed, and this master has only applied {at}: ask another one");
+            return Err(refuse(RefusalCode::Unavailable, message));
+        }
+        rt::sleep(BACKUP_POLL).await;
+    }
+}
+
+/// Sends one snapshot to its client, and holds one of the [`BACKUPS`] permits meanwhile.
+struct Upload {
+    api: Api,
+    sender: mpsc::Sender<Result<Part, Status>>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Upload {
+    /// Sends the whole snapshot. Returns false if it ends without its trailer: the client accepted nothing for
+    /// too long, or the node stopped.
+    async fn send_own(&self, header: SnapshotHeader, state: &State) -> bool {
+        let (mut writer, bytes) = FrameWriter::begin(&header);
+        if !self.send(bytes, 0).await {
+            return false;
+        }
+
+        for chunk in state.try_encode_in(SNAPSHOT_CHUNK_BYTES) {
+            let chunk = match chunk {
+                Ok(chunk) => chunk,
+                Err(error) => return self.fail(error).await,
+            };
+            let Some(bytes) = writer.chunk(&chunk) else { return false };
+            if !self.send(bytes, 0).await {
+                return false;
+            }
+        }
+        self.send(writer.finish(), 0).await
+    }
+
+    /// Like [`send_own`](Self::send_own), for a file that etcd restores.
+    async fn send_as_etcd(&self, header: SnapshotHeader, state: &State) -> bool {
+        let mut hashes = state.access().users().filter(|it| !it.password_hash.is_empty());
+        if let Some(user) = hashes.find(|it| !is_bcrypt(&it.password_hash)) {
+            tracing::warn!(
+                user = user.name,
+                "etcd could not check a password in this backup: set it again with etcdctl"
+            );
+        }
+
+        let (header, _) = header.encode();
+        let (mut remaining, parts) = quorate_etcd_files::backup::write(state, &header);
+        for part in parts {
+            let part = match part {
+                Ok(part) => part,
+                Err(error) => return self.fail(error).await,
+            };
+            remaining -= part.len() as u64;
+            if !self.send(part, remaining).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Tells the client why the snapshot ends here. Returns false.
+    async fn fail(&self, error: ValueError) -> bool {
+        timeout(BACKUP_STALL, self.sender.send(Err(status_of(&error.into())))).await;
+        false
+    }
+
+    async fn send(&self, data: Vec<u8>, remaining: u64) -> bool {
+        let part = self.sender.send(Ok(Part { data, remaining }));
+        let sent = select! {
+            biased;
+            () = self.api.node.stopped() => None,
+            sent = timeout(BACKUP_STALL, part) => sent,
+        };
+        matches!(sent, Some(Ok(())))
+    }
+}

@@ -1,0 +1,163 @@
+//! The services on the client port: each call becomes a request to the node, or a few.
+
+mod backup;
+mod cluster;
+mod collections;
+mod etcd;
+mod feeds;
+mod fleet;
+mod health;
+mod jobs;
+mod kv;
+mod link;
+mod logins;
+mod logs;
+mod metrics;
+mod overview;
+mod participants;
+mod peer;
+pub(crate) mod port;
+mod requests;
+mod sessions;
+mod sources;
+mod timestamps;
+mod users;
+mod values;
+mod watch;
+
+pub use etcd::{ETCD_VERSION, Etcd, address_of_url, unknown_address};
+pub(crate) use health::HealthService;
+pub use health::is_ready;
+pub(crate) use link::Link;
+pub(crate) use overview::OverviewService;
+pub(crate) use peer::PeerService;
+pub(crate) use values::ValuesService;
+
+use crate::{
+    errors::{refusal_of, status_of},
+    master::{
+        driver::{Channels, NodeHandle},
+        quotas::CallerQuota,
+    },
+    shared::{limits::BACKUPS, rt::Semaphore},
+};
+use futures::Stream;
+use quorate_core::{node::Refused, state::NOBODY, throttle::Traffic};
+use quorate_proto::{calls::Call, v1 as pb};
+use std::{pin::Pin, sync::Arc};
+use tonic::{Request, Response, Status};
+
+/// The result type of a call that replies with a stream.
+pub(crate) type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
+
+/// The metadata key for the log index at which a reply is valid.
+const INDEX: &str = "quorate-index";
+
+/// All services of the client port.
+#[derive(Clone, Debug)]
+pub(crate) struct Api {
+    node: NodeHandle,
+    /// Connections to executors, for the output of attempts.
+    channels: Arc<Channels>,
+    /// Limits the copies of the state that are streamed at the same time.
+    backups: Arc<Semaphore>,
+    /// The caller in whose name requests go to the node. `None`: nobody.
+    caller: Option<Arc<pb::Caller>>,
+    /// The limits that apply to the caller. `None` for the master itself, and before a port has found the caller.
+    quota: Option<Arc<CallerQuota>>,
+}
+
+impl Api {
+    pub(crate) fn new(node: NodeHandle, channels: Arc<Channels>) -> Self {
+        Self { node, channels, backups: Arc::new(Semaphore::new(BACKUPS)), caller: None, quota: None }
+    }
+
+    /// These services with the master's own rights: for what the master does itself, or for other masters.
+    pub(crate) fn as_master(&self) -> Self {
+        Self { caller: Some(NodeHandle::master()), quota: None, ..self.clone() }
+    }
+
+    fn as_caller(&self, quota: &Arc<CallerQuota>) -> Self {
+        Self { caller: Some(Arc::clone(&quota.caller)), quota: Some(Arc::clone(quota)), ..self.clone() }
+    }
+
+    /// These services for the caller that the port has attached to a request.
+    fn of<T>(&self, request: &Request<T>) -> Self {
+        request.extensions().get().map_or_else(|| self.clone(), |quota| self.as_caller(quota))
+    }
+
+    fn caller(&self) -> &pb::Caller {
+        self.caller.as_deref().unwrap_or(&NOBODY)
+    }
+
+    /// Waits until the rate limits admit a request on a stream. For the call itself, the port has already waited.
+    async fn pace(&self, traffic: Traffic) -> Result<(), Refused> {
+        match &self.quota {
+            Some(quota) => quota.pace(traffic).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`ask`](Self::ask), for a request on a stream.
+    async fn ask_in_turn<C: Call>(
+        self,
+        request: Result<C, Status>,
+        traffic: Traffic,
+    ) -> Result<C::Reply, Status> {
+        self.pace(traffic).await.map_err(|refused| status_of(&refused.refusal))?;
+        Ok(self.ask(request?).await?.1)
+    }
+
+    /// Sends a request to the node. Returns the reply and the log index at which it is valid.
+    async fn ask<C: Call>(&self, request: C) -> Result<(u64, C::Reply), Status> {
+        let request = pb::ClientRequest { body: Some(request.into()) };
+        let reply = self
+            .node
+            .request_as(self.caller.clone(), request)
+            .await
+            .map_err(|refused| status_of(&refused.refusal))?;
+
+        let answer = reply.body.and_then(C::reply);
+        answer
+            .map(|answer| (reply.index, answer))
+            .ok_or_else(|| Status::internal("the node answered something else"))
+    }
+
+    /// Like [`ask`](Self::ask), for a method that only forwards its request.
+    async fn answer<C: Call>(&self, request: Request<C>) -> Result<Response<C::Reply>, Status> {
+        let (index, answer) = self.of(&request).ask(request.into_inner()).await?;
+        let mut response = Response::new(answer);
+        response.metadata_mut().insert(INDEX, index.into());
+        Ok(response)
+    }
+}
+
+/// A refusal that the service itself makes, as a status.
+fn refuse(code: pb::RefusalCode, message: impl Into<String>) -> Status {
+    status_of(&crate::errors::refusal(code, message))
+}
+
+/// Whether a status is a `NotFound` refusal.
+fn is_not_found(status: &Status) -> bool {
+    refusal_of(status).is_some_and(|refused| refused.code() == pb::RefusalCode::NotFound)
+}
+
+/// Declares a service method that forwards one request to the node, in the form that `async_trait` expands to.
+macro_rules! unary {
+    ($name:ident, $request:ty) => {
+        fn $name<'life0, 'async_trait>(
+            &'life0 self,
+            request: tonic::Request<$request>,
+        ) -> futures::future::BoxFuture<
+            'async_trait,
+            Result<tonic::Response<<$request as quorate_proto::calls::Call>::Reply>, tonic::Status>,
+        >
+        where
+            'life0: 'async_trait,
+            Self: 'async_trait,
+        {
+            Box::pin(self.answer(request))
+        }
+    };
+}
+use unary;

@@ -1,0 +1,244 @@
+//! Receives the messages of peers.
+
+use super::BoxStream;
+use crate::{
+    master::{
+        driver::{Identity, NodeHandle},
+        peers::{Directory, IncomingPeer, Known},
+    },
+    shared::{
+        limits::{PEER_ALIVE, STREAM_QUEUE, VISITORS},
+        rt::{self, Instant, mpsc, select},
+    },
+};
+use futures::StreamExt;
+use prost::Message;
+use quorate_core::{
+    limits::PEER_MESSAGE_BYTES,
+    types::{ClusterId, NodeId},
+};
+use quorate_proto::v1::{self as pb, peer_server::Peer};
+use std::future::pending;
+use tonic::{Request, Response, Status, Streaming};
+
+/// The service on the peer port.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerService {
+    node: NodeHandle,
+}
+
+impl PeerService {
+    pub(crate) const fn new(node: NodeHandle) -> Self {
+        Self { node }
+    }
+
+    /// Forwards all messages to the driver, and regularly sends a sign of life. Ends with the stream or the driver.
+    async fn receive(
+        self,
+        mut batches: Streaming<pb::PeerBatch>,
+        answers: mpsc::Sender<Result<pb::PeerBatch, Status>>,
+    ) {
+        let mut remote = RemotePeer::default();
+        let alive = rt::sleep_until(Instant::now());
+        futures::pin_mut!(alive);
+
+        let ended = loop {
+            let batch = select! {
+                biased;
+                () = self.node.stopped() => break Err(Status::unavailable("this node has stopped")),
+                () = answers.closed() => break Ok(()),
+                batch = batches.message() => batch,
+                batch = remote.answers() => {
+                    let _ = answers.send(Ok(batch)).await;
+                    continue;
+                }
+                () = alive.as_mut() => {
+                    alive.as_mut().reset(Instant::now() + PEER_ALIVE);
+                    // If the queue is full, it already contains a sign of life.
+                    let _ = answers.try_send(Ok(pb::PeerBatch::default()));
+                    continue;
+                }
+            };
+
+            let envelopes = match batch {
+                Ok(Some(batch)) => batch.envelopes,
+                Ok(None) => break Ok(()),
+                Err(status) => break Err(status),
+            };
+            if let Err(status) = self.take(envelopes, &mut remote).await {
+                break Err(status);
+            }
+        };
+
+        if let Err(status) = ended {
+            let _ = answers.send(Err(status)).await;
+        }
+    }
+
+    async fn take(&self, envelopes: Vec<pb::Envelope>, remote: &mut RemotePeer) -> Result<(), Status> {
+        let others = self.node.directory().known();
+        for envelope in envelopes {
+            let from = check(&envelope, self.node.identity(), self.node.former()).inspect_err(|status| {
+                // The peer gets the reason and logs it for its operator.
+                tracing::debug!(node = %self.node.identity().node, why = status.message(), "a peer is refused");
+            })?;
+            remote.identify(from, &others, self.node.directory())?;
+
+            self.node.work().peer(from, |it| it.received_bytes += envelope.encoded_len() as u64);
+            if !self.node.lanes().peer(envelope).await {
+                return Err(Status::unavailable("this node has stopped"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The node at the other end of a stream.
+#[derive(Debug, Default)]
+struct RemotePeer {
+    from: Option<NodeId>,
+    /// The peer's registration, through which it is answered on its own stream.
+    visit: Option<IncomingPeer>,
+}
+
+impl RemotePeer {
+    /// Records which node sends on the stream. If that node is a member, connects to it at once.
+    fn identify(&mut self, from: NodeId, others: &Known, directory: &Directory) -> Result<(), Status> {
+        if self.from != Some(from) {
+            self.from = Some(from);
+            self.visit = None;
+            others.kick(from);
+        }
+
+        if self.visit.is_none() {
+            let visit = directory.visit(from);
+            self.visit = Some(visit.ok_or_else(|| {
+                Status::resource_exhausted(format!(
+                    "VISITORS: {VISITORS} masters that are no members are connected already"
+                ))
+            })?);
+        }
+        Ok(())
+    }
+
+    /// Waits for the next messages that go to the peer on its own stream.
+    async fn answers(&self) -> pb::PeerBatch {
+        match &self.visit {
+            Some(visit) => visit.outbox.next_batch().await,
+            None => pending().await,
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    type ExchangeStream = BoxStream<pb::PeerBatch>;
+
+    async fn exchange(
+        &self,
+        request: Request<Streaming<pb::PeerBatch>>,
+    ) -> Result<Response<Self::ExchangeStream>, Status> {
+        let (answers, stream) = mpsc::channel(STREAM_QUEUE);
+        rt::spawn(self.clone().receive(request.into_inner(), answers));
+        Ok(Response::new(rt::stream_of(stream).boxed()))
+    }
+}
+
+/// Checks that a message is for this node and cluster, comes from another node, and is not too large. The sender need not
+/// be a known member: it may have been added while this node was down.
+fn check(envelope: &pb::Envelope, me: &Identity, former: Option<ClusterId>) -> Result<NodeId, Status> {
+    let wrong = |message: String| Err(Status::failed_precondition(message));
+    if envelope.cluster != me.cluster.0 {
+        let theirs = envelope.cluster;
+        let from = envelope.from;
+        if former == Some(ClusterId(theirs)) {
+            return wrong(format!(
+                "cluster {theirs:016x} was given up: node {} goes on with its state as cluster {}, without the directory of node \
+                 {from}; stop node {from}, add it to the new cluster, and start it with an empty directory and --join",
+                me.node, me.cluster
+            ));
+        }
+        return wrong(format!(
+            "node {} is of cluster {}, but node {from} is of cluster {theirs:016x}: correct the members or the token of one of them",
+            me.node, me.cluster
+        ));
+    }
+
+    if envelope.to != me.node.0 {
+        return wrong(format!(
+            "a message for node {} came to node {}: correct its address in the list of members of node {}",
+            envelope.to, me.node, envelope.from
+        ));
+    }
+
+    let from = NodeId(envelope.from);
+    if from == me.node || from == NodeId(0) {
+        return wrong(format!(
+            "node {from} is no peer of node {}: each master has an id of its own",
+            me.node
+        ));
+    }
+
+    let size = envelope.encoded_len();
+    if size > PEER_MESSAGE_BYTES {
+        let message = format!("a message has {size} bytes: PEER_MESSAGE_BYTES allows {PEER_MESSAGE_BYTES}");
+        return Err(Status::resource_exhausted(message));
+    }
+    Ok(from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_core::types::StorageId;
+
+    fn checked(envelope: &pb::Envelope) -> Result<NodeId, Status> {
+        let me = Identity { cluster: ClusterId(7), node: NodeId(1), storage: StorageId(3) };
+        check(envelope, &me, Some(ClusterId(6)))
+    }
+
+    fn envelope() -> pb::Envelope {
+        pb::Envelope { cluster: 7, from: 2, to: 1, storage: 9, ..Default::default() }
+    }
+
+    #[test]
+    fn a_message_of_a_member_is_accepted() {
+        assert_eq!(checked(&envelope()).unwrap(), NodeId(2));
+    }
+
+    #[test]
+    fn a_message_of_another_cluster_is_refused_with_both_ids() {
+        let status = checked(&pb::Envelope { cluster: 8, ..envelope() }).unwrap_err();
+        assert_eq!(status.code(), tonic::Code::FailedPrecondition);
+        assert!(status.message().contains("0007") && status.message().contains("0008"), "{status}");
+    }
+
+    #[test]
+    fn a_member_of_the_cluster_before_a_recovery_is_told_to_join_the_new_one() {
+        let status = checked(&pb::Envelope { cluster: 6, ..envelope() }).unwrap_err();
+        assert_eq!(status.code(), tonic::Code::FailedPrecondition);
+        assert!(status.message().contains("given up") && status.message().contains("--join"), "{status}");
+    }
+
+    #[test]
+    fn messages_with_a_wrong_sender_or_receiver_are_refused() {
+        for wrong in [
+            pb::Envelope { to: 2, ..envelope() },
+            pb::Envelope { from: 1, ..envelope() },
+            pb::Envelope { from: 0, ..envelope() },
+        ] {
+            let status = checked(&wrong).unwrap_err();
+            assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status}");
+        }
+    }
+
+    #[test]
+    fn a_message_over_its_limit_is_refused_by_name() {
+        let entry = pb::LogEntry { data: vec![0; PEER_MESSAGE_BYTES].into(), ..Default::default() };
+        let append = pb::AppendRequest { entries: vec![entry], ..Default::default() };
+        let large = pb::Envelope { body: Some(pb::envelope::Body::Append(append)), ..envelope() };
+        let status = checked(&large).unwrap_err();
+        assert_eq!(status.code(), tonic::Code::ResourceExhausted);
+        assert!(status.message().contains("PEER_MESSAGE_BYTES"), "{status}");
+    }
+}

@@ -1,0 +1,215 @@
+//! The engine's JSON: the names of its protobuf fields, all of them present, bytes in base64, and enums by name or number.
+
+use super::Answer;
+use crate::shared::serving::pages::{JSON, page};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use hyper::{Response, StatusCode};
+use pb::{Comparison, JobState};
+use quorate_core::offer;
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+use tonic::{Code, Status, body::Body};
+
+/// The engine's job types, which exist here once they are registered under these names. In this table and the next two, the index
+/// is the engine's number for the value.
+const TYPES: [&str; 5] = ["", "CVSDemo", "DM", "CDC", "FakeJob"];
+const OPERATORS: [(&str, Comparison); 4] = [
+    ("", Comparison::Unspecified),
+    ("Eq", Comparison::In),
+    ("Neq", Comparison::NotIn),
+    ("Regex", Comparison::Matches),
+];
+const STATES: [(&str, JobState); 7] = [
+    ("", JobState::Unspecified),
+    ("Created", JobState::Created),
+    ("Running", JobState::Running),
+    ("Failed", JobState::Failed),
+    ("Finished", JobState::Finished),
+    ("Canceling", JobState::Canceling),
+    ("Canceled", JobState::Canceled),
+];
+
+/// A failure as the engine reports it.
+pub(crate) struct Error {
+    status: StatusCode,
+    /// The name of the error, without `DFLOW:Err`.
+    name: &'static str,
+    pub(crate) message: String,
+}
+
+impl Error {
+    pub(super) const fn new(status: StatusCode, name: &'static str, message: String) -> Self {
+        Self { status, name, message }
+    }
+
+    pub(super) const fn invalid(message: String) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "InvalidArgument", message)
+    }
+
+    /// Converts a status as usual, except that a status with `code` becomes a bad request of this name.
+    pub(super) fn renamed(status: Status, code: Code, name: &'static str) -> Self {
+        if status.code() == code {
+            Self::new(StatusCode::BAD_REQUEST, name, status.message().to_owned())
+        } else {
+            status.into()
+        }
+    }
+
+    pub(crate) fn page(self) -> Response<Body> {
+        let shown = json!({ "code": format!("DFLOW:Err{}", self.name), "message": self.message });
+        page(self.status, JSON, shown.to_string())
+    }
+}
+
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        let (code, name) = match status.code() {
+            Code::InvalidArgument | Code::FailedPrecondition => (StatusCode::BAD_REQUEST, "InvalidArgument"),
+            Code::NotFound => (StatusCode::NOT_FOUND, "JobNotFound"),
+            Code::AlreadyExists => (StatusCode::CONFLICT, "JobAlreadyExists"),
+            Code::Unavailable | Code::Aborted => (StatusCode::SERVICE_UNAVAILABLE, "MasterNotReady"),
+            Code::ResourceExhausted => (StatusCode::TOO_MANY_REQUESTS, "MasterConcurrencyExceeded"),
+            Code::Unauthenticated => (StatusCode::UNAUTHORIZED, "Unauthenticated"),
+            Code::PermissionDenied => (StatusCode::FORBIDDEN, "PermissionDenied"),
+            _ => (StatusCode::INTERNAL_SERVER_ERROR, "Unknown"),
+        };
+        Self::new(code, name, status.message().to_owned())
+    }
+}
+
+/// Looks up an enum's value by its name or its number.
+fn named<T: Copy>(field: &str, text: &str, all: &[(&str, T)]) -> Answer<T> {
+    let found = text
+        .parse::<usize>()
+        .map_or_else(|_| all.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)), |at| all.get(at));
+    let names = || all[1..].iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+    found
+        .map(|(_, value)| *value)
+        .ok_or_else(|| Error::invalid(format!("{field} is {text:?}: it must be one of {}", names())))
+}
+
+fn name_of<T: PartialEq>(value: &T, all: &[(&'static str, T)]) -> &'static str {
+    all.iter().find(|(_, other)| other == value).map_or("", |(name, _)| name)
+}
+
+fn text(object: &Value, field: &str) -> Answer<String> {
+    match &object[field] {
+        Value::Null => Ok(String::new()),
+        Value::String(text) => Ok(text.clone()),
+        Value::Number(number) => Ok(number.to_string()),
+        other => Err(Error::invalid(format!("{field} is {:.80}: it must be a string", other.to_string()))),
+    }
+}
+
+pub(super) fn state_of(text: &str) -> Answer<JobState> {
+    named("state", text, &STATES)
+}
+
+pub(super) fn type_name(text: &str) -> &str {
+    text.parse::<usize>().ok().and_then(|at| TYPES.get(at)).map_or(text, |name| name)
+}
+
+pub(super) fn type_of(job: &pb::Job) -> &str {
+    let own = if job.specification().r#type() == pb::JobType::Service { "service" } else { "batch" };
+    job.options().engine.as_ref().map_or(own, |engine| &engine.r#type)
+}
+
+/// Formats random bits as a UUID of version 4 (RFC 9562).
+pub(super) fn uuid([high, low]: [u64; 2]) -> String {
+    let variant = low >> 50 | 0x8000;
+    format!(
+        "{:08x}-{:04x}-4{:03x}-{variant:04x}-{:012x}",
+        high >> 32,
+        high >> 16 & 0xffff,
+        high & 0xfff,
+        low << 16 >> 16
+    )
+}
+
+pub(super) fn master(member: &pb::Member) -> Value {
+    json!({ "id": member.id.to_string(), "name": format!("master-{}", member.id), "address": member.client_address, "is_leader": member.is_leader })
+}
+
+pub(super) fn executor(executor: &pb::Executor) -> Value {
+    let own = executor.labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX));
+    let labels: Value = own.map(|label| (label.name.as_str(), label.value.as_str())).collect();
+    json!({ "id": executor.id.to_string(), "name": executor.name, "address": executor.address, "labels": labels })
+}
+
+pub(super) fn job(job: &pb::Job, with_config: bool) -> Value {
+    let selector = |it: &pb::Selector| json!({ "label": it.label, "target": it.values.join(","), "op": name_of(&it.comparison(), &OPERATORS) });
+    let config =
+        job.options().engine.as_ref().filter(|_| with_config).map(|engine| STANDARD.encode(&engine.config));
+    json!({
+        "id": job.id,
+        "type": type_of(job),
+        "state": name_of(&job.state(), &STATES),
+        "config": config.unwrap_or_default(),
+        "detail": STANDARD.encode(&job.progress().detail),
+        "error": (!job.message.is_empty()).then(|| json!({ "code": "DFLOW:ErrWorkerFailed", "message": job.message })),
+        "selectors": job.options().placement().required.iter().map(selector).collect::<Value>(),
+    })
+}
+
+pub(crate) fn registration(body: &Value) -> Answer<pb::RegisterExecutorRequest> {
+    let label = |name: &String| Ok(pb::Pair { name: name.clone(), value: text(&body["labels"], name)? });
+    let labels = match &body["labels"] {
+        Value::Null => Vec::new(),
+        Value::Object(labels) => labels.keys().map(label).collect::<Answer<_>>()?,
+        _ => return Err(Error::invalid("labels must be an object of strings".to_owned())),
+    };
+    Ok(pb::RegisterExecutorRequest {
+        name: text(body, "name")?,
+        address: text(body, "address")?,
+        slots: 1,
+        labels,
+        ..Default::default()
+    })
+}
+
+/// Parses a new job: its id, which may be empty, and its specification with the engine's rules for retries.
+pub(crate) fn new_job(body: &Value, project: &str) -> Answer<(String, pb::JobSpecification)> {
+    let selector = |it: &Value| {
+        Ok(pb::Selector {
+            label: text(it, "label")?,
+            comparison: named("op", &text(it, "op")?, &OPERATORS)?.into(),
+            values: vec![text(it, "target")?],
+        })
+    };
+    let required = match &body["selectors"] {
+        Value::Null => Vec::new(),
+        Value::Array(selectors) => selectors.iter().map(selector).collect::<Answer<_>>()?,
+        _ => return Err(Error::invalid("selectors must be a list".to_owned())),
+    };
+
+    let config = STANDARD
+        .decode(text(body, "config")?)
+        .map_err(|error| Error::invalid(format!("config must be base64: {error}")))?;
+
+    let options = pb::JobOptions {
+        placement: Some(pb::PlacementRules { required, project: project.to_owned(), ..Default::default() }),
+        engine: Some(pb::EngineJob {
+            r#type: type_name(&text(body, "type")?).to_owned(),
+            config: config.into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let retry = Some(pb::RetryPolicy {
+        max_failures: 600,
+        backoff_initial_ms: 5_000,
+        backoff_max_ms: 300_000,
+        backoff_growth_percent: 120,
+        reset_after_ms: 600_000,
+    });
+
+    Ok((
+        text(body, "id")?,
+        pb::JobSpecification {
+            r#type: pb::JobType::Batch.into(),
+            retry,
+            options: Some(Box::new(options)),
+            ..Default::default()
+        },
+    ))
+}

@@ -1,0 +1,278 @@
+//! Takes many requests over one stream: a batch is passed to the driver at once, and replies that are ready are sent back together.
+
+use super::{Api, BoxStream};
+use crate::{
+    errors::refusal,
+    master::lanes::{Answer, InputLane, ReplyTo, request_lane},
+    shared::{
+        limits::{CALL_BYTES, MEMORY_POLL, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_REQUESTS},
+        rt::{self, Instant, Semaphore, lock, mpsc, select},
+    },
+};
+use futures::{StreamExt, stream};
+use prost::Message;
+use quorate_core::{node::Refused, throttle::Traffic, types::RequestKey};
+use quorate_proto::v1::{
+    self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_server::Requests,
+};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+use tonic::{Request, Response, Status, Streaming};
+
+#[tonic::async_trait]
+impl Requests for Api {
+    type ExchangeStream = BoxStream<pb::ReplyBatch>;
+
+    async fn exchange(
+        &self,
+        request: Request<Streaming<pb::RequestBatch>>,
+    ) -> Result<Response<Self::ExchangeStream>, Status> {
+        let (answers, queue) = mpsc::unbounded_channel();
+        let open = Arc::new(OpenRequests {
+            api: self.of(&request),
+            keys: Mutex::default(),
+            permits: Semaphore::new(STREAM_REQUESTS),
+            here: AtomicBool::new(false),
+        });
+
+        let (failed, failure) = mpsc::channel(1);
+        rt::spawn(receive(Arc::clone(&open), request.into_inner(), answers, failed));
+
+        let outgoing = ReplyStream { open, queue, failure, leader: None, told: false };
+        let replies = stream::unfold(Some(outgoing), |outgoing| async move {
+            let mut outgoing = outgoing?;
+            match outgoing.next_batch().await? {
+                Ok(batch) => Some((Ok(batch), Some(outgoing))),
+                Err(status) => Some((Err(status), None)),
+            }
+        });
+        Ok(Response::new(replies.boxed()))
+    }
+}
+
+/// The open requests of a stream.
+#[derive(Debug)]
+struct OpenRequests {
+    api: Api,
+    /// The requests that await a reply, each with the time at which it was passed to the driver.
+    keys: Mutex<BTreeMap<RequestKey, Instant>>,
+    /// One permit for each request that may still begin. A request's permit returns when its reply is sent.
+    permits: Semaphore,
+    /// Whether the client sent an empty batch that was not answered yet.
+    here: AtomicBool,
+}
+
+/// Passes batches on to the driver. Ends with the stream, with its sending half, or with the node.
+async fn receive(
+    open: Arc<OpenRequests>,
+    mut batches: Streaming<pb::RequestBatch>,
+    answers: mpsc::UnboundedSender<Answer>,
+    failed: mpsc::Sender<Status>,
+) {
+    let ended = loop {
+        let batch = select! {
+            biased;
+            () = answers.closed() => return,
+            () = open.api.node.stopped() => break Status::unavailable("this node has stopped"),
+            batch = batches.message() => batch,
+        };
+
+        let requests = match batch {
+            Ok(Some(batch)) => batch.requests,
+            Ok(None) => return,
+            Err(status) => break status,
+        };
+
+        let _waiting =
+            open.api.quota.as_ref().map(|quota| quota.hold(requests.iter().map(Message::encoded_len).sum()));
+        if requests.is_empty() {
+            open.say_here(&answers);
+        }
+
+        let count = u32::try_from(requests.len()).unwrap_or(u32::MAX);
+        if requests.len() > STREAM_BATCH {
+            break Status::invalid_argument(format!(
+                "a batch of {count} requests: STREAM_BATCH allows {STREAM_BATCH}"
+            ));
+        }
+
+        select! {
+            biased;
+            () = answers.closed() => return,
+            permits = open.permits.acquire_many(count) => match permits {
+                Ok(permits) => permits.forget(),
+                Err(_) => return,
+            },
+        }
+
+        for request in requests {
+            // A caller that is out of memory waits until answers of this stream are read. With no open request here it goes on:
+            // it might otherwise wait for other streams that wait as well.
+            while open.api.quota.as_ref().is_some_and(|quota| quota.is_full()) && !lock(&open.keys).is_empty()
+            {
+                // Without a sign of life, the client would take this master for gone.
+                open.say_here(&answers);
+                if rt::timeout(MEMORY_POLL, answers.closed()).await.is_some() {
+                    return;
+                }
+            }
+            open.take_in_turn(request, &answers);
+        }
+    };
+
+    // If the receiver is gone, nobody needs the reason.
+    let _ = failed.send(ended).await;
+}
+
+impl OpenRequests {
+    /// Queues a sign of life, unless one is queued already: one is enough for several empty batches.
+    fn say_here(&self, answers: &mpsc::UnboundedSender<Answer>) {
+        if !self.here.swap(true, Ordering::AcqRel) {
+            let _ = answers.send(Answer::Here);
+        }
+    }
+
+    /// Passes a request on when the caller's rate allows.
+    /// A request that must wait does so in its own task, so that keep-alives pass it.
+    fn take_in_turn(self: &Arc<Self>, asked: pb::NumberedRequest, answers: &mpsc::UnboundedSender<Answer>) {
+        let Some(quota) = &self.api.quota else { return self.take(asked, Ok(()), answers) };
+        let renews = asked.request.as_ref().map(request_lane) == Some(InputLane::KeepAlive);
+        match quota.turn(if renews { Traffic::KeepAlive } else { Traffic::Request }) {
+            Ok(wait) if !wait.is_zero() && quota.is_full() => {
+                self.take(
+                    asked,
+                    Err(quota.over_limit(pb::RefusalCode::Exhausted, "memory for requests that wait")),
+                    answers,
+                );
+            }
+            Ok(wait) if !wait.is_zero() => {
+                let open = Arc::clone(self);
+                let answers = answers.clone();
+                let memory = quota.hold(asked.encoded_len());
+                rt::spawn(async move {
+                    if rt::timeout(wait, answers.closed()).await.is_none() {
+                        open.take(asked, Ok(()), &answers);
+                    }
+                    drop(memory);
+                });
+            }
+            turn => self.take(asked, turn.map(drop), answers),
+        }
+    }
+
+    /// Passes one request on. Refuses it at once if clients may not ask for it, or its queue is full.
+    fn take(
+        &self,
+        asked: pb::NumberedRequest,
+        admitted: Result<(), Refused>,
+        answers: &mpsc::UnboundedSender<Answer>,
+    ) {
+        let number = asked.number;
+        let request = asked.request.unwrap_or_default();
+        let key = self.api.node.next_key();
+        let bytes = CALL_BYTES.1 + request.encoded_len();
+        let memory = || self.api.quota.as_ref().map(|quota| quota.hold(bytes));
+
+        let refused = if let Err(refused) = admitted {
+            refused.refusal
+        } else if let Some(Ask::RaiseAlarm(_) | Ask::ClearAlarm(_)) = request.body {
+            let message = "a master raises and clears its alarms by itself";
+            refusal(pb::RefusalCode::Invalid, message)
+        } else {
+            lock(&self.keys).insert(key, Instant::now());
+            let reply = ReplyTo::Stream { number, answers: answers.clone(), memory: memory() };
+            match self.api.node.lanes().request(key, self.api.caller.clone(), request, reply) {
+                Ok(()) => return,
+                Err(refused) => refused.refusal,
+            }
+        };
+
+        let reply = pb::ClientReply { index: 0, body: Some(Reply::Refusal(refused)) };
+        let _ = answers.send(Answer::Reply { key, number, reply: Box::new(reply), _memory: memory() });
+    }
+}
+
+/// The sending half of a stream.
+struct ReplyStream {
+    open: Arc<OpenRequests>,
+    queue: mpsc::UnboundedReceiver<Answer>,
+    failure: mpsc::Receiver<Status>,
+    /// The leader's address as the client was last told.
+    leader: Option<String>,
+    /// Whether the stream has begun. Its first batch names the leader without waiting for a reply.
+    told: bool,
+}
+
+impl ReplyStream {
+    /// The replies that are ready, up to the size of a batch. `None`: the client has ended its half, and everything is answered.
+    async fn next_batch(&mut self) -> Option<Result<pb::ReplyBatch, Status>> {
+        let mut batch = pb::ReplyBatch::default();
+        if !self.told {
+            self.told = true;
+            if self.tell_leader(&mut batch) {
+                return Some(Ok(batch));
+            }
+        }
+
+        let first = select! {
+            biased;
+            answer = self.queue.recv() => answer,
+            Some(status) = self.failure.recv() => return Some(Err(status)),
+        };
+
+        let mut next = Some(first?);
+        batch.replies.reserve((self.queue.len() + 1).min(STREAM_BATCH));
+        let mut bytes = 0;
+        {
+            let mut keys = lock(&self.open.keys);
+            let now = Instant::now();
+            while let Some(answer) = next.take() {
+                let Answer::Reply { key, number, mut reply, .. } = answer else {
+                    self.open.here.store(false, Ordering::Release);
+                    break;
+                };
+
+                if let Some(asked) = keys.remove(&key) {
+                    self.open.api.node.work().streamed(now - asked);
+                }
+                if let Some(Reply::Status(status)) = &mut reply.body {
+                    self.open.api.node.complete(status);
+                }
+                bytes += reply.encoded_len();
+                batch.replies.push(pb::NumberedReply { number, reply: Some(*reply) });
+                if batch.replies.len() < STREAM_BATCH && bytes < STREAM_BATCH_BYTES {
+                    next = self.queue.try_recv().ok();
+                }
+            }
+        }
+
+        self.open.permits.add_permits(batch.replies.len());
+        self.tell_leader(&mut batch);
+        Some(Ok(batch))
+    }
+
+    /// Adds the leader's address to the batch if the leader has changed. Returns whether it added one.
+    fn tell_leader(&mut self, batch: &mut pb::ReplyBatch) -> bool {
+        let leader = self.open.api.node.leader_elsewhere();
+        if leader == self.leader {
+            return false;
+        }
+
+        self.leader = leader;
+        batch.leader = self.leader.clone().unwrap_or_default();
+        !batch.leader.is_empty()
+    }
+}
+
+impl Drop for ReplyStream {
+    fn drop(&mut self) {
+        for key in std::mem::take(&mut *lock(&self.open.keys)).into_keys() {
+            self.open.api.node.lanes().gone(key);
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Records a node's inputs as a [tape](quorate_core::tape).
+
+#[cfg(not(madsim))]
+mod file;
+mod recorder;
+
+#[cfg(not(madsim))]
+pub use file::{FileTape, TapeOptions};
+#[doc(hidden)]
+pub use recorder::record;
+
+use crate::shared::rt::Finished;
+use core::fmt::Debug;
+use quorate_core::{
+    Input, Output,
+    tape::{StartRef, TapeWriter},
+    types::Now,
+};
+use std::io;
+
+/// Records the inputs and outputs of a node. Called in the driver's loop, so it must not block.
+pub trait Recorder: Send {
+    /// A step begins. `fed`: more inputs of the same batch follow.
+    fn input(&mut self, now: Now, input: &Input, fed: bool);
+    /// An output of the step, or of the node's start.
+    fn output(&mut self, output: &Output);
+    /// The step is complete: all outputs were taken.
+    fn end(&mut self);
+}
+
+/// A recorder, and a future that resolves once everything is written after the recorder was dropped.
+pub type Recording = (Box<dyn Recorder>, Option<Finished>);
+
+/// Creates a recorder when a node starts.
+pub trait TapeSource: Send + Debug {
+    /// Begins a tape, just before the node is created.
+    ///
+    /// # Errors
+    /// The system cannot start a thread.
+    fn begin(self: Box<Self>, start: &StartRef<'_>) -> io::Result<Recording>;
+}
+
+impl<S: FnMut(&[u8]) + Send> Recorder for TapeWriter<S> {
+    fn input(&mut self, now: Now, input: &Input, fed: bool) {
+        if fed { Self::fed(self, now, input) } else { Self::input(self, now, input) }
+    }
+
+    fn output(&mut self, output: &Output) {
+        Self::output(self, output);
+    }
+
+    fn end(&mut self) {
+        Self::end(self);
+    }
+}

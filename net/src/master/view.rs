@@ -1,0 +1,173 @@
+//! What the driver publishes after each turn, for services that read beside its loop.
+
+use crate::shared::{
+    limits::MIGRATION_GAUGES_PERIOD,
+    rt::{Instant, Notify, lock, watch},
+};
+use quorate_core::{
+    Node,
+    state::{Access, Stats},
+    types::NodeId,
+    watch::{StreamId, Watches},
+};
+use quorate_migration::progress::Progress;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+/// The facts about the node that change rarely.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub(crate) term: u64,
+    /// Since when no leader is known.
+    pub(crate) leaderless: Option<Instant>,
+    /// How many leaders the node has seen.
+    pub(crate) leaders: u64,
+    /// The cluster's feature level.
+    pub(crate) level: u32,
+    /// The node was removed, or its state is wrong.
+    pub(crate) serves_nothing: bool,
+    /// It serves nothing because of its data directory, which was removed from the cluster or has lost data.
+    pub(crate) is_excluded: bool,
+}
+
+/// The watches, and how the task of each stream is woken.
+#[derive(Debug, Default)]
+pub(crate) struct Watching {
+    pub(crate) watches: Watches,
+    pub(crate) wakers: BTreeMap<StreamId, Arc<Notify>>,
+}
+
+/// The space of the data directory, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DiskBytes {
+    pub(crate) used: u64,
+    pub(crate) free: u64,
+    /// 0 = none.
+    pub(crate) quota: u64,
+}
+
+/// What metrics say about the node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Gauges {
+    pub(crate) state: Stats,
+    pub(crate) failing_schedules: u64,
+    pub(crate) committed: u64,
+    pub(crate) pending: u64,
+    pub(crate) log_bytes: u64,
+    pub(crate) voters: u64,
+    pub(crate) is_learner: bool,
+    /// At a leader: how many entries each other member lacks.
+    pub(crate) lags: Vec<(NodeId, u64)>,
+    pub(crate) migration: MigrationGauges,
+    /// Measured outside the loop.
+    pub(crate) disk_bytes: Option<DiskBytes>,
+}
+
+/// At a leader: what migration workers report.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MigrationGauges {
+    /// Of the subtask that is furthest behind.
+    pub(crate) lag_seconds: u64,
+    /// About how many rows all loads have yet to write.
+    pub(crate) rows_left: u64,
+    /// Subtasks and relays that an error has paused.
+    pub(crate) errors: u64,
+    read_at: Option<Instant>,
+}
+
+impl MigrationGauges {
+    /// Reads the reports, unless that was just done: they may be many.
+    fn follow(&mut self, node: &Node) {
+        let mut reports = node.worker_reports().filter_map(|report| report.observed.as_ref()).peekable();
+        if reports.peek().is_none() {
+            *self = Self::default();
+        } else if self.read_at.is_none_or(|at| at.elapsed() >= MIGRATION_GAUGES_PERIOD) {
+            *self = Self { read_at: Some(Instant::now()), ..Self::default() };
+
+            for observed in reports {
+                let Progress { lag, load, .. } = Progress::parse(&observed.position);
+                let rows_left = load.map_or(0, |load| load.total.saturating_sub(load.rows));
+                self.lag_seconds = self.lag_seconds.max(lag.unwrap_or(0));
+                self.rows_left = self.rows_left.saturating_add(rows_left);
+                self.errors += u64::from(!observed.error.is_empty());
+            }
+        }
+    }
+}
+
+impl Gauges {
+    /// Updates the gauges of the consensus from the node.
+    fn follow(&mut self, node: &Node, me: NodeId) {
+        use quorate_core::raft::membership::MemberRole;
+        let raft = node.raft();
+        let membership = node.raft().membership();
+
+        self.committed = raft.commit().0;
+        self.pending = node.pending_proposals() as u64;
+        self.log_bytes = raft.log_bytes();
+        self.is_learner = membership.part(me) == MemberRole::Learner;
+        self.migration.follow(node);
+
+        self.voters = 0;
+        self.lags.clear();
+        for member in membership.members() {
+            self.voters += u64::from(membership.part(member) == MemberRole::Voter);
+            let progress = raft.progress(member).filter(|_| member != me);
+            self.lags.extend(progress.map(|it| (member, self.committed.saturating_sub(it.matched.0))));
+        }
+    }
+}
+
+/// The node as services see it, without asking the driver.
+#[derive(Debug, Default)]
+pub(crate) struct View {
+    pub(crate) access: watch::Sender<Access>,
+    pub(crate) gauges: Mutex<Gauges>,
+    pub(crate) standing: watch::Sender<Standing>,
+    /// The index up to which the node has applied its log, and the watches know of it.
+    pub(crate) applied: watch::Sender<u64>,
+    pub(crate) watching: Mutex<Watching>,
+}
+
+impl View {
+    /// Brings the view up to date, and wakes the streams whose watches have news. `moved`: values have left the state's memory.
+    pub(super) fn publish(&self, node: &Node, me: NodeId, moved: bool) {
+        let state = node.state();
+        if self.access.borrow().settings() != state.access().settings() {
+            self.access.send_replace(state.access().clone());
+        }
+
+        lock(&self.gauges).follow(node, me);
+        if node.is_serving() && (moved || *self.applied.borrow() != state.index().0) {
+            let mut gauges = lock(&self.gauges);
+            gauges.state = state.stats();
+            gauges.failing_schedules = state.failing_schedules();
+            drop(gauges);
+
+            let Watching { watches, wakers } = &mut *lock(&self.watching);
+            watches
+                .advance(state)
+                .iter()
+                .filter_map(|stream| wakers.get(stream))
+                .for_each(|it| it.notify_one());
+            self.applied.send_replace(state.index().0);
+        }
+
+        let old = *self.standing.borrow();
+        let term = node.raft().term().0;
+        let is_led = node.raft().leader().is_some();
+        let new = Standing {
+            term,
+            leaderless: (!is_led).then(|| old.leaderless.unwrap_or_else(Instant::now)),
+            leaders: old.leaders + u64::from(is_led && (old.leaderless.is_some() || old.term != term)),
+            level: state.feature_level(),
+            serves_nothing: !node.is_serving(),
+            is_excluded: node.is_excluded(),
+        };
+        if new != old {
+            self.standing.send_replace(new);
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Counters of what a node has done since it started, for its status and its metrics.
+
+use crate::shared::rt::{self, Duration, Instant, lock};
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use quorate_core::{trace::TraceEvent, types::NodeId};
+use quorate_proto::v1 as pb;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+/// What has passed between this node and one other member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PeerTraffic {
+    pub(crate) sent_bytes: u64,
+    pub(crate) received_bytes: u64,
+    /// How many streams to the member broke, or could not be opened.
+    pub(crate) failures: u64,
+    pub(crate) connected: bool,
+}
+
+/// Counters that only grow. Each is exact by itself, but they are not read at one moment.
+#[derive(Debug)]
+pub(crate) struct WorkDone {
+    start: Instant,
+    syncs: AtomicU64,
+    sync_us: AtomicU64,
+    entries: AtomicU64,
+    bytes: AtomicU64,
+    turns: AtomicU64,
+    inputs: AtomicU64,
+    peer_batches: AtomicU64,
+    peer_messages: AtomicU64,
+    answers: AtomicU64,
+    /// How many of the answers were refusals, by code.
+    pub(crate) refusals: Mutex<BTreeMap<pb::RefusalCode, u64>>,
+    pub(crate) peers: Mutex<BTreeMap<NodeId, PeerTraffic>>,
+    /// How often each event has happened, in the order of [`WorkDone::EVENTS`].
+    pub(crate) events: [AtomicU64; Self::EVENTS.len()],
+    pub(crate) damaged_files: AtomicU64,
+    pub(crate) sync_seconds: Histogram,
+    pub(crate) request_seconds: Histogram,
+}
+
+impl Default for WorkDone {
+    fn default() -> Self {
+        let zero = || AtomicU64::new(0);
+        Self {
+            start: Instant::now(),
+            syncs: zero(),
+            sync_us: zero(),
+            entries: zero(),
+            bytes: zero(),
+            turns: zero(),
+            inputs: zero(),
+            peer_batches: zero(),
+            peer_messages: zero(),
+            answers: zero(),
+            refusals: Mutex::default(),
+            peers: Mutex::default(),
+            events: Default::default(),
+            damaged_files: AtomicU64::new(0),
+            sync_seconds: Self::seconds(),
+            request_seconds: Self::seconds(),
+        }
+    }
+}
+
+impl WorkDone {
+    /// The events that are counted.
+    pub(crate) const EVENTS: [&str; 8] = [
+        "election_started",
+        "snapshot_installed",
+        "executor_lost",
+        "task_placed",
+        "task_moved",
+        "job_submitted",
+        "job_failed",
+        "task_preempted",
+    ];
+
+    /// A histogram for times from a quarter of a millisecond to 8 s.
+    pub(crate) fn seconds() -> Histogram {
+        Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
+    }
+
+    /// Records how long a request on a stream waited for its answer.
+    pub(crate) fn streamed(&self, after: Duration) {
+        self.request_seconds.observe(after.as_secs_f64());
+    }
+
+    /// Counts an event, if it is one of [`WorkDone::EVENTS`].
+    pub(crate) fn happened(&self, event: &TraceEvent) {
+        let place = match event {
+            TraceEvent::ElectionStarted { .. } => 0,
+            TraceEvent::SnapshotInstalled { .. } => 1,
+            TraceEvent::ExecutorGone { lost: true, .. } => 2,
+            TraceEvent::TaskPlaced { .. } => 3,
+            TraceEvent::TaskMoved { .. } => 4,
+            TraceEvent::JobSubmitted { .. } => 5,
+            TraceEvent::JobEnded { state: pb::JobState::Failed, .. } => 6,
+            TraceEvent::TaskPreempted { .. } => 7,
+            _ => return,
+        };
+        self.events[place].fetch_add(1, Relaxed);
+    }
+
+    /// Updates the traffic of a peer, if it is a member.
+    pub(crate) fn peer(&self, peer: NodeId, count: impl FnOnce(&mut PeerTraffic)) {
+        lock(&self.peers).get_mut(&peer).map(count);
+    }
+
+    /// Follows a change of the members: keeps the traffic of those that stay, and starts new ones at zero.
+    pub(crate) fn follow(&self, others: impl Iterator<Item = NodeId>) {
+        let mut peers = lock(&self.peers);
+        *peers = others.map(|peer| (peer, peers.get(&peer).copied().unwrap_or_default())).collect();
+    }
+
+    /// Counts one batch that the log wrote and synced.
+    pub(crate) fn synced(&self, took: Duration, entries: usize, bytes: usize) {
+        self.syncs.fetch_add(1, Relaxed);
+        self.sync_seconds.observe(took.as_secs_f64());
+        self.sync_us.fetch_add(micros(took), Relaxed);
+        self.entries.fetch_add(entries as u64, Relaxed);
+        self.bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Counts the inputs of one turn of the driver.
+    pub(crate) fn turn(&self, inputs: u64) {
+        self.turns.fetch_add(1, Relaxed);
+        self.inputs.fetch_add(inputs, Relaxed);
+    }
+
+    /// Counts a batch of messages sent to a peer.
+    pub(crate) fn peer_batch(&self, messages: usize) {
+        self.peer_batches.fetch_add(1, Relaxed);
+        self.peer_messages.fetch_add(messages as u64, Relaxed);
+    }
+
+    /// Counts a reply to a client.
+    pub(crate) fn answered(&self, reply: &pb::ClientReply) {
+        if let Some(pb::client_reply::Body::Refusal(refusal)) = &reply.body {
+            *lock(&self.refusals).entry(refusal.code()).or_default() += 1;
+        }
+        self.answers.fetch_add(1, Relaxed);
+    }
+
+    /// All counters, as a message.
+    pub(crate) fn told(&self) -> pb::Work {
+        pb::Work {
+            syncs: self.syncs.load(Relaxed),
+            sync_us: self.sync_us.load(Relaxed),
+            entries: self.entries.load(Relaxed),
+            bytes: self.bytes.load(Relaxed),
+            turns: self.turns.load(Relaxed),
+            inputs: self.inputs.load(Relaxed),
+            peer_batches: self.peer_batches.load(Relaxed),
+            peer_messages: self.peer_messages.load(Relaxed),
+            answers: self.answers.load(Relaxed),
+            cpu_us: micros(rt::processor_time()),
+            uptime_us: micros(self.start.elapsed()),
+        }
+    }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,14 @@
+//! The server behind every port of a master and of an executor: from an accepted connection, through TLS, to its requests.
+
+pub(crate) mod authority;
+pub(crate) mod connection;
+#[cfg(not(madsim))]
+pub(crate) mod descriptors;
+pub(crate) mod grpc_port;
+#[cfg(not(madsim))]
+mod handshake;
+pub(crate) mod http;
+pub(crate) mod incoming;
+pub(crate) mod limit;
+pub(crate) mod pages;
+pub(crate) mod released;

@@ -23,7 +23,7 @@ pub mod tape;
 // What the loop has in common with the tasks around it.
 mod clock;
 mod lanes;
-pub(crate) mod quotas;
+mod quotas;
 mod view;
 mod work;
 

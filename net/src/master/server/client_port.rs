@@ -4,6 +4,7 @@ use super::RunningNode;
 use crate::{
     master::{
         driver::NodeHandle,
+        quotas::{CallerQuota, QuotaRegistry, Visit},
         services::{Etcd, Link, port::Port},
     },
     shared::{
@@ -11,9 +12,10 @@ use crate::{
         serving::{
             connection::Incoming,
             http::{self, Handler, PortLimits},
-            incoming::incoming,
+            incoming::{Admission, incoming},
         },
     },
+    tls::Admitted,
 };
 use futures::{FutureExt as _, StreamExt as _, future};
 use std::sync::{Arc, Mutex};
@@ -30,7 +32,7 @@ pub(super) async fn serve(
     let takes_passwords = listener.tls.as_ref().is_some_and(|tls| tls.takes_passwords());
     let handler_of = |stream: &Incoming| {
         let link = Arc::new(Link {
-            quota: stream.quota()?,
+            quota: quota_of(stream)?,
             proven: Mutex::default(),
             has_tls,
             needs_password: takes_passwords && stream.certificate.is_none(),
@@ -53,9 +55,27 @@ pub(super) async fn serve(
         }
     }
 
-    let connections = incoming(listener, Some(Arc::clone(&port.quotas))).boxed();
+    let connections = incoming(listener, within_limits(Arc::clone(&port.quotas))).boxed();
     let closes = future::select(node.stopped().boxed(), port.drain.has_begun().boxed()).map(drop);
     http::serve(connections, limits, &handler_of, closes.boxed()).await;
+}
+
+/// Admits a connection unless its address has as many as it may. Its ticket is a [`Visit`].
+fn within_limits(quotas: Arc<QuotaRegistry>) -> Admission {
+    Arc::new(move |from| {
+        let visit = quotas.connect(from.ip().to_canonical().to_string())?;
+        Some(Box::new(visit))
+    })
+}
+
+/// The caller of a connection: the user that its certificate logs in, or nobody. A single call may still name another user.
+fn quota_of(stream: &Incoming) -> Option<Arc<CallerQuota>> {
+    let visit = stream.ticket::<Visit>();
+    debug_assert!(visit.is_some(), "each connection of a client port was admitted by `within_limits`");
+
+    let Visit(anonymous) = visit?;
+    let user = stream.certificate.as_ref().and_then(Admitted::user);
+    Some(user.map_or_else(|| Arc::clone(anonymous), |user| anonymous.as_user(user.to_owned(), 0)))
 }
 
 impl RunningNode {

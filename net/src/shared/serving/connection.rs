@@ -3,7 +3,6 @@
 
 use super::{authority::AuthorityRewriter, limit::Limit};
 use crate::{
-    master::quotas::{CallerQuota, Visit},
     shared::{
         limits::{GREETING_BYTES, GREETING_WITHIN, WRITE_STALL},
         listener::Socket,
@@ -12,19 +11,22 @@ use crate::{
     tls::Admitted,
 };
 use std::{
+    any::Any,
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, ready},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// What the owner of a port keeps for as long as a connection lasts. Its type is erased, so that the server is compiled once.
+pub(crate) type Ticket = Box<dyn Any + Send + Sync>;
 
 /// A connection's share of the connection limits of its port and of its address. Dropping it frees both.
 pub(super) struct Place {
     pub(super) from: SocketAddr,
     pub(super) _permit: OwnedSemaphorePermit,
-    pub(super) visit: Option<Visit>,
+    pub(super) ticket: Ticket,
 }
 
 pub(crate) struct Incoming {
@@ -60,11 +62,9 @@ impl Incoming {
         Self { is_http2: true, ..self }
     }
 
-    /// The caller of the connection: the user that its certificate logs in, or nobody. A single call may still name another user.
-    pub(crate) fn quota(&self) -> Option<Arc<CallerQuota>> {
-        let Visit(anonymous) = self.place.visit.as_ref()?;
-        let user = self.certificate.as_ref().and_then(Admitted::user);
-        Some(user.map_or_else(|| Arc::clone(anonymous), |user| anonymous.as_user(user.to_owned(), 0)))
+    /// The ticket with which the connection was admitted, if it is a `T`.
+    pub(crate) fn ticket<T: Any>(&self) -> Option<&T> {
+        self.place.ticket.downcast_ref()
     }
 
     /// Polls a write, and fails it if it has made no progress for [`WRITE_STALL`].

@@ -3,7 +3,7 @@
 use super::{
     connection::Incoming,
     http::{Handler, PortLimits, serve},
-    incoming::incoming,
+    incoming::{everybody, incoming},
 };
 use crate::shared::rt::Listener;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
@@ -19,6 +19,6 @@ pub async fn serve_grpc(services: Routes, listener: Listener, limits: PortLimits
         }))
     };
 
-    let connections = incoming(listener, None).map(|accepted| accepted.map(Incoming::with_only_http2));
+    let connections = incoming(listener, everybody()).map(|accepted| accepted.map(Incoming::with_only_http2));
     serve(connections.boxed(), limits, &handler_of, stop).await;
 }

@@ -3,60 +3,63 @@
 //! The server checks regularly whether an HTTP/2 connection is alive, but only once HTTP/2 has begun on it. Without a deadline
 //! a client could open connections, send nothing, and hold their descriptors forever.
 
-use super::connection::{Incoming, Place};
+use super::connection::{Incoming, Place, Ticket};
 #[cfg(not(madsim))]
 use super::{
     descriptors::{connections, descriptors},
     handshake::secure,
 };
-use crate::{
-    master::quotas::QuotaRegistry,
-    shared::{
-        listener::Accepted,
-        rt::{Listener, Semaphore},
-    },
+use crate::shared::{
+    listener::Accepted,
+    rt::{Listener, Semaphore},
 };
 use futures::{Stream, StreamExt, future::ready};
-use std::{io, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
+
+/// Decides whether a port takes one more connection from an address. `None`: it does not.
+pub(crate) type Admission = Arc<dyn Fn(SocketAddr) -> Option<Ticket> + Send + Sync>;
+
+/// The admission of a port that has no limit for each address.
+pub(super) fn everybody() -> Admission {
+    Arc::new(|_| Some(Box::new(())))
+}
 
 /// The connections of a listener, after their handshakes. Connections over a limit are closed at once, so that their clients try
-/// another master. With `quotas`, the connections of each address are limited too.
+/// another master. So are those that `admission` refuses.
 pub(crate) fn incoming(
     listener: Listener,
-    quotas: Option<Arc<QuotaRegistry>>,
+    admission: Admission,
 ) -> impl Stream<Item = io::Result<Incoming>> + Send {
     #[cfg(not(madsim))]
     let limit = connections(descriptors());
     #[cfg(madsim)]
     let limit = crate::shared::limits::CONNECTIONS;
 
-    at_most(limit, listener, quotas)
+    at_most(limit, listener, admission)
 }
 
 /// Like [`incoming`], with at most `limit` connections at a time.
 fn at_most(
     limit: usize,
     listener: Listener,
-    quotas: Option<Arc<QuotaRegistry>>,
+    admission: Admission,
 ) -> impl Stream<Item = io::Result<Incoming>> + Send {
     let room = Arc::new(Semaphore::new(limit));
     let tls = listener.tls.clone();
     let begin = move |accepted: io::Result<Accepted>| {
         let room = Arc::clone(&room);
         let tls = tls.clone();
-        let quotas = quotas.clone();
+        let admission = Arc::clone(&admission);
         async move {
             let (stream, from) = accepted?;
 
-            let visit = quotas
-                .map(|quotas| quotas.connect(from.ip().to_canonical().to_string()).ok_or(()))
-                .transpose();
-            let (Ok(_permit), Ok(visit)) = (room.try_acquire_owned(), visit) else {
+            let ticket = admission(from);
+            let (Ok(_permit), Some(ticket)) = (room.try_acquire_owned(), ticket) else {
                 tracing::warn!(%from, limit, "one connection too many, in all or of its address, is closed");
                 return Ok(None);
             };
 
-            let place = Place { from, _permit, visit };
+            let place = Place { from, _permit, ticket };
             Ok(match tls {
                 None => Some(Incoming::new(stream, place)),
                 #[cfg(not(madsim))]
@@ -86,7 +89,7 @@ mod tests {
     async fn one_connection_too_many_is_closed_and_there_is_room_when_another_ends() {
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.address().unwrap();
-        let mut connections = Box::pin(at_most(2, listener, None));
+        let mut connections = Box::pin(at_most(2, listener, everybody()));
         let mut clients = Vec::new();
         let mut served = Vec::new();
         for _ in 0..2 {

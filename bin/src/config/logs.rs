@@ -1,6 +1,6 @@
 //! Settings of the log on stderr: its level and its format.
 
-use super::{keys::Key, layer::Layer, values::one_of};
+use super::{keys::Key, layer::Layer, moved_modules::with_present_paths, values::one_of};
 use crate::{
     failure::Failure,
     output::{self, limit, stderr},
@@ -53,8 +53,9 @@ impl Logs {
     pub(crate) fn start(&self) {
         static LIMIT: LazyLock<limit::Limit> = LazyLock::new(limit::Limit::default);
 
+        let level = with_present_paths(&self.level);
         // The audit log is written whatever the level is, unless a filter names its target.
-        let Ok(filter) = EnvFilter::try_new(format!("{}=info,{}", quorate_net::AUDIT, self.level)) else {
+        let Ok(filter) = EnvFilter::try_new(format!("{}=info,{level}", quorate_net::AUDIT)) else {
             return;
         };
 

@@ -13,6 +13,7 @@ pub(crate) mod known;
 pub(crate) mod layer;
 pub(crate) mod logs;
 pub(crate) mod metastore;
+mod moved_modules;
 mod paths;
 pub(crate) mod pod;
 pub(crate) mod reader;

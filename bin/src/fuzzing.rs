@@ -2,7 +2,8 @@
 //!
 //! None of them touches a file, a process or a socket that its input names: the keys that would are taken out first.
 
-pub use crate::{cli::etcd::fuzzing::etcd_settings, worker::binlog::fuzzing::binlog_records};
+pub use crate::cli::etcd::fuzzing::etcd_settings;
+pub use quorate_worker::fuzzing::binlog_records;
 
 use crate::{
     cli::{

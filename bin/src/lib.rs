@@ -17,7 +17,6 @@ mod local;
 mod output;
 mod process;
 mod service_manager;
-mod worker;
 
 /// Runs the command that the arguments of the process name.
 #[doc(hidden)]

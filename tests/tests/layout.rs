@@ -92,7 +92,8 @@ fn crates_depend_only_on_lower_ones() {
         ("quorate-net", &net),
         ("quorate-sim", &[&core[..], &["quorate-client", "quorate-net"]].concat()),
         ("quorate-migration-sim", &["quorate-proto", "quorate-base", "quorate-migration"]),
-        ("quorate", &net),
+        ("quorate-worker", &net),
+        ("quorate", &[&net[..], &["quorate-worker"]].concat()),
     ];
     for (package, allowed) in allowed {
         let ours = crates(package).into_iter().filter(|name| name.starts_with("quorate") && name != package);

@@ -10,7 +10,7 @@ pub(crate) struct Build {
     /// The features that are on, in each library that has them. `None` stands for all.
     features: Option<&'static [&'static str]>,
     is_simulated: bool,
-    /// The libraries that need more features of others than this build has.
+    /// The libraries that need more of others than this build has.
     pub(crate) without: &'static [&'static str],
 }
 
@@ -20,7 +20,7 @@ pub(crate) const BUILDS: [Build; 4] = [
         name: "caller",
         features: Some(&["grpc-client"]),
         is_simulated: false,
-        without: &["quorate_net", "quorate_sim"],
+        without: &["quorate_net", "quorate_sim", "quorate_worker"],
     },
     Build {
         name: "server",
@@ -29,7 +29,7 @@ pub(crate) const BUILDS: [Build; 4] = [
         without: &[],
     },
     Build { name: "features", features: None, is_simulated: false, without: &[] },
-    Build { name: "madsim", features: None, is_simulated: true, without: &[] },
+    Build { name: "madsim", features: None, is_simulated: true, without: &["quorate_worker"] },
 ];
 
 /// Judges the conditions in the sources of one library.

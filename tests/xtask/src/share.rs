@@ -10,7 +10,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The libraries of `net`, each with the folder of its sources.
+/// The libraries of `net` that the simulator links, each with the folder of its sources.
+///
+/// `net/worker` is not among them: it talks to real databases, and its rules are in `core/migration`, which has a simulator of its own.
 const LIBRARIES: [(&str, &str); 3] = [
     ("quorate_net", "net/src"),
     ("quorate_client", "net/client/src"),

@@ -6,15 +6,11 @@ use super::{Shared, files, say, sources};
 use crate::{
     failure::Failure,
     output::{self, Format, harmless},
-    worker::{
-        GTID_NEEDS_DATABASE,
-        database::{self, Finding, TableReport, Target},
-        mysql::Server,
-    },
 };
 use clap::Args;
 use quorate_migration::{error::Error, task::Task};
 use quorate_proto::v1 as pb;
+use quorate_worker::operator::{self, Finding, GTID_NEEDS_DATABASE, Server, TableReport, Target};
 use serde_json::json;
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -116,19 +112,18 @@ impl TaskFiles {
             notes.push(format!("task {}: its file is right", task.name));
 
             for (source, target) in targets(&task)? {
-                let mut findings =
-                    database::check(servers.get(source), &target, database::mode(task.mode())).await;
+                let mut findings = operator::check(servers.get(source), &target, task.mode()).await;
                 if !servers.contains_key(source) {
                     findings
                         .push(Finding::Warning("its tables are not checked: name its file too".to_owned()));
                 }
 
-                failures += findings.iter().filter(|it| matches!(it, Finding::Failure(_))).count();
+                failures += findings.iter().filter(|it| it.is_failure()).count();
                 notes.extend(findings.is_empty().then(|| format!("source {source}: nothing is in the way")));
-                notes.extend(findings.into_iter().map(|finding| match finding {
-                    Finding::Failure(what) => format!("source {source}: fails: {what}"),
-                    Finding::Warning(what) => format!("source {source}: warning: {what}"),
-                }));
+                for finding in findings {
+                    let kind = if finding.is_failure() { "fails" } else { "warning" };
+                    notes.push(format!("source {source}: {kind}: {}", finding.text()));
+                }
             }
         }
 
@@ -154,7 +149,7 @@ impl TaskFiles {
             if subtasks.is_empty() {
                 return Err(Failure::usage(format!("the target of task {} is no database", task.name)));
             }
-            reports.extend(database::verify(&subtasks).await.map_err(failure)?);
+            reports.extend(operator::verify(&subtasks).await.map_err(failure)?);
         }
 
         if shared.output == Format::Json {

@@ -2,12 +2,9 @@
 //!
 //! A key that only tunes DM is named as one without effect. A key without which the target would get other data is refused.
 
-use crate::{
-    config::{
-        reader::{Field, Keys},
-        values::{one_of, parse_number},
-    },
-    worker::database::{OWN_VARIABLES, is_word},
+use crate::config::{
+    reader::{Field, Keys},
+    values::{one_of, parse_number},
 };
 use pb::TaskMode;
 use quorate_migration::{
@@ -19,6 +16,7 @@ use quorate_migration::{
     task::{Action, Database, Filter, Instance, META_SCHEMA, Precondition, Route, Selection, Task, Tls},
 };
 use quorate_proto::v1 as pb;
+use quorate_worker::operator::{is_own_variable, is_word};
 use std::collections::BTreeMap;
 
 const MYSQL_PORT: u16 = 3306;
@@ -144,7 +142,7 @@ fn database(keys: &Keys<'_>) -> (Database, String) {
         if !is_word(name) {
             field.fail("it is no name of a variable");
         }
-        if OWN_VARIABLES.iter().any(|(own, _)| own.eq_ignore_ascii_case(name)) {
+        if is_own_variable(name) {
             field.without_effect();
         }
         let value = field.text();

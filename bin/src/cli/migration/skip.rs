@@ -1,7 +1,7 @@
 //! `quorate task skip` and `replace`: put an order into the `config` of a migration task, for its migration worker to carry out.
 
 use super::{Change, Shared, files, say, sources};
-use crate::{failure::Failure, worker::with_order};
+use crate::failure::Failure;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use pb::{Stage, StageAction};
 use quorate_migration::{
@@ -11,6 +11,7 @@ use quorate_migration::{
     task::Order,
 };
 use quorate_proto::v1 as pb;
+use quorate_worker::operator::with_order;
 use std::path::PathBuf;
 
 pub(super) const SKIP_EXAMPLES: &str = "\

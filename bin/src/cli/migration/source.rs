@@ -4,11 +4,11 @@ use super::{Change, Shared, change, files, obeyed, or_dash, say, sources};
 use crate::{
     failure::Failure,
     output::{self, Format, Table},
-    worker::mysql::Server,
 };
 use clap::{Args, Subcommand};
 use pb::{StageAction, source_config::Upstream};
 use quorate_proto::v1 as pb;
+use quorate_worker::operator::Server;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

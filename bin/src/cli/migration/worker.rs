@@ -9,10 +9,10 @@ use crate::{
     failure::Failure,
     output::{self, Format, Table},
     process,
-    worker::Copier,
 };
 use clap::{Args, Subcommand};
 use quorate_proto::v1 as pb;
+use quorate_worker::{OpenError, Worker};
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 
@@ -87,7 +87,7 @@ impl WorkerCommand {
 impl RunArgs {
     async fn run(self, shared: &Shared) -> Result<(), Failure> {
         let cluster = shared.cluster()?;
-        let copier = Copier::new(&self.shared_dir, &self.data_dir, self.relay_size)?;
+        let worker = self.open()?;
         Logs { json: shared.output == Format::Json, level: "info".to_owned() }.start();
 
         let registration = pb::RegisterWorkerRequest {
@@ -97,13 +97,18 @@ impl RunArgs {
             ttl_ms: milliseconds(self.lease),
             relay_ttl_ms: self.relay_lease.map_or(0, milliseconds),
         };
-        Ok(quorate_net::worker::run(
-            &cluster,
-            registration,
-            copier,
-            process::stop_signal(self.exit_with_parent)?,
-        )
-        .await?)
+        let stop = process::stop_signal(self.exit_with_parent)?;
+        Ok(worker.run(&cluster, registration, stop).await?)
+    }
+
+    fn open(&self) -> Result<Worker, Failure> {
+        Worker::open(&self.shared_dir, &self.data_dir, self.relay_size).map_err(|error| {
+            let (flag, path) = match error {
+                OpenError::SharedDirectory(_) => ("--shared-dir", &self.shared_dir),
+                _ => ("--data-dir", &self.data_dir),
+            };
+            Failure::usage(format!("{flag} {}: {error}", path.display()))
+        })
     }
 }
 

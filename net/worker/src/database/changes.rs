@@ -6,7 +6,7 @@ use super::{
     log::RowsEvent,
     sql,
 };
-use crate::worker::binlog::{bytes::Input, rows::Image, table::Layout as Stored, value::Cell};
+use crate::binlog::{bytes::Input, rows::Image, table::Layout as Stored, value::Cell};
 use quorate_migration::{
     error::{Error, Outcome},
     name::{TableName, quote},

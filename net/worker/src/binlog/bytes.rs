@@ -11,14 +11,14 @@ pub(super) type Parsed<T> = Result<T, String>;
 
 /// What is left of an event.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::worker) struct Input<'a>(pub(in crate::worker) &'a [u8]);
+pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Input<'a> {
-    pub(in crate::worker) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(in crate::worker) fn take(&mut self, length: usize) -> Parsed<&'a [u8]> {
+    pub(crate) fn take(&mut self, length: usize) -> Parsed<&'a [u8]> {
         self.0.split_off(..length).ok_or_else(|| "the event ends too early".to_owned())
     }
 
@@ -27,7 +27,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a number of up to eight bytes.
-    pub(in crate::worker) fn little_endian(&mut self, length: usize) -> Parsed<u64> {
+    pub(crate) fn little_endian(&mut self, length: usize) -> Parsed<u64> {
         Ok(self.take(length)?.iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
     }
 

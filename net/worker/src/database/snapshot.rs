@@ -7,7 +7,7 @@ use super::{
     source::Source,
     sql,
 };
-use crate::worker::{
+use crate::{
     Position as FilePosition,
     mysql::{Flavor, Server},
 };

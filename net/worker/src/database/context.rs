@@ -1,7 +1,7 @@
 //! The session in which a source has run a statement, and the same session in the target.
 
 use super::sql;
-use crate::worker::{
+use crate::{
     binlog::{charsets::Charsets, variables::Variables},
     mysql::{Flavor, Settings},
 };

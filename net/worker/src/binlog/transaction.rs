@@ -7,7 +7,7 @@ use super::{
     rows::{Format, Rows},
     table::Table,
 };
-use crate::worker::mysql::Flavor;
+use crate::mysql::Flavor;
 use mysql_async::binlog::events::{Event, QueryEvent};
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 

@@ -13,7 +13,7 @@ const BINARY: usize = 63;
 
 /// A value that may still be in the character set of its column.
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::worker) enum Cell<'a> {
+pub(crate) enum Cell<'a> {
     Ready(Value),
     /// A finite `FLOAT`.
     Float(f32),
@@ -30,7 +30,7 @@ pub(super) fn hex(bytes: &[u8]) -> Value {
     json!({ "hex": hex_digits(bytes) })
 }
 
-pub(in crate::worker) fn hex_digits(bytes: &[u8]) -> String {
+pub(crate) fn hex_digits(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut digits, byte| {
         _ = write!(digits, "{byte:02x}");
         digits

@@ -1,6 +1,6 @@
 //! Writes values as SQL. All sessions of a migration read SQL as utf8mb4, with backslashes as escapes.
 
-use crate::worker::binlog::value::hex_digits;
+use crate::binlog::value::hex_digits;
 
 /// The name of the character set that stands for bytes.
 pub(super) const BINARY: &str = "binary";
@@ -32,7 +32,8 @@ pub(super) fn hex_string(charset: &str, bytes: &[u8]) -> String {
 }
 
 /// Whether a name can stand in SQL as it is.
-pub(crate) fn is_word(name: &str) -> bool {
+#[must_use]
+pub fn is_word(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_')
 }
 

@@ -13,6 +13,10 @@ use serde_json::{Map, Value};
 /// The key under which the config has the last [`Order`] for each source, by the source's name.
 const ORDERS: &str = "skip";
 
+/// Why a source with `enable-gtid` is not copied into a directory.
+pub const GTID_NEEDS_DATABASE: &str =
+    "enable-gtid is true: a task into a directory follows positions; set it to false";
+
 /// A config that is no JSON is meant for a custom worker, and is null here.
 fn parse(subtask: &pb::Subtask) -> Value {
     serde_json::from_str(&subtask.config).unwrap_or_default()
@@ -44,7 +48,8 @@ pub(super) fn task(subtask: &pb::Subtask) -> Outcome<Task> {
 }
 
 /// A config with an order for a source added. `None`: the config is no object of JSON.
-pub(crate) fn with_order(config: &str, source: &str, order: &Order) -> Option<String> {
+#[must_use]
+pub fn with_order(config: &str, source: &str, order: &Order) -> Option<String> {
     let mut config: Map<_, _> =
         if config.is_empty() { Map::new() } else { serde_json::from_str(config).ok()? };
 

@@ -1,7 +1,7 @@
 //! Where TiDB as a target differs from MySQL.
 
 use super::connection::Connection;
-use crate::worker::mysql::Settings;
+use crate::mysql::Settings;
 use mysql_async::prelude::Queryable as _;
 use quorate_migration::{
     error::{Error, Outcome},

@@ -4,7 +4,7 @@ use super::{
     changes::{Modes, Statement},
     sql,
 };
-use crate::worker::{
+use crate::{
     endpoint::{Endpoint, quoted},
     mysql::Settings,
 };
@@ -19,7 +19,7 @@ const PACKET_BYTES: usize = 256 * 1024;
 const STRICT: &str = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES,STRICT_ALL_TABLES'";
 const LENIENT: &str = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'";
 /// The variables on which the data depends. A task cannot set them.
-pub(crate) const OWN_VARIABLES: [(&str, &str); 10] = [
+pub(super) const OWN_VARIABLES: [(&str, &str); 10] = [
     ("character_set_client", "utf8mb4"),
     ("character_set_connection", "utf8mb4"),
     ("character_set_results", "utf8mb4"),
@@ -32,6 +32,12 @@ pub(crate) const OWN_VARIABLES: [(&str, &str); 10] = [
     // The first lane is idle while the others load.
     ("wait_timeout", "604800"),
 ];
+
+/// Whether the worker sets this variable of its sessions itself, so that a task cannot.
+#[must_use]
+pub fn is_own_variable(name: &str) -> bool {
+    OWN_VARIABLES.iter().any(|(own, _)| own.eq_ignore_ascii_case(name))
+}
 
 /// A statement in the packet that is not sent yet.
 struct Queued {

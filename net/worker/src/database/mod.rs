@@ -18,10 +18,10 @@ mod sql;
 mod tidb;
 mod verify;
 
-pub(crate) use check::{Finding, check};
-pub(crate) use connection::OWN_VARIABLES;
-pub(crate) use sql::is_word;
-pub(crate) use verify::{TableReport, verify};
+pub use check::{Finding, check};
+pub use connection::is_own_variable;
+pub use sql::is_word;
+pub use verify::{TableReport, verify};
 
 use super::{
     config,
@@ -60,7 +60,7 @@ const REPORT_PERIOD: Duration = Duration::from_millis(200);
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(Runtime::new);
 
 /// The target of a subtask.
-pub(crate) struct Target {
+pub struct Target {
     endpoint: Endpoint,
     /// The name of the task.
     name: String,
@@ -73,7 +73,10 @@ pub(crate) struct Target {
 
 impl Target {
     /// The target of the task `name` for one of its sources.
-    pub(crate) fn new(name: &str, source: &str, task: Task, password: &str) -> Outcome<Arc<Self>> {
+    ///
+    /// # Errors
+    /// The task has nothing for the source, or one of its rules is invalid.
+    pub fn new(name: &str, source: &str, task: Task, password: &str) -> Outcome<Arc<Self>> {
         let missing =
             || Error::Permanent(format!("the config of task {name} has nothing for source {source}"));
         let instance = task.instances.get(source).ok_or_else(missing)?.clone();
@@ -98,7 +101,10 @@ impl Target {
     }
 
     /// Deletes the subtask's checkpoint, so that it begins anew.
-    pub(crate) async fn remove_meta(self: &Arc<Self>) -> Outcome {
+    ///
+    /// # Errors
+    /// The target cannot be reached, or refuses.
+    pub async fn remove_meta(self: &Arc<Self>) -> Outcome {
         Session::open(self).await?.remove_records().await
     }
 }
@@ -241,7 +247,7 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
     }
 }
 
-pub(crate) const fn mode(mode: pb::TaskMode) -> Mode {
+const fn mode(mode: pb::TaskMode) -> Mode {
     match mode {
         pb::TaskMode::Unspecified | pb::TaskMode::Incremental => Mode::Incremental,
         pb::TaskMode::Full => Mode::Full,

@@ -10,7 +10,7 @@ use super::{
     session::Session,
     source::{self, Described, Source},
 };
-use crate::worker::{endpoint::Endpoint, mysql::Server};
+use crate::{endpoint::Endpoint, mysql::Server};
 use mysql_async::{Conn, Row, prelude::Queryable as _};
 use quorate_migration::{
     error::{Outcome, excerpt},
@@ -39,16 +39,18 @@ const NAMED_ROWS: usize = 100;
 
 /// What was found about a table of the target.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct TableReport {
-    pub(crate) table: String,
+#[non_exhaustive]
+pub struct TableReport {
+    /// Its name, with its schema.
+    pub table: String,
     /// How many rows its sources have.
-    pub(crate) rows: u64,
+    pub rows: u64,
     /// How many rows differ.
-    pub(crate) differing: u64,
+    pub differing: u64,
     /// The first of them, or why the table cannot be compared.
-    pub(crate) differences: Vec<String>,
+    pub differences: Vec<String>,
     /// Whether the task was behind a source, which may explain differences.
-    pub(crate) was_behind: bool,
+    pub was_behind: bool,
 }
 
 /// A table on one of the servers.
@@ -78,7 +80,13 @@ struct Verifier {
 }
 
 /// Compares all tables of a task. Each of its sources comes with its target.
-pub(crate) async fn verify(subtasks: &[(Server, Arc<Target>)]) -> Outcome<Vec<TableReport>> {
+///
+/// # Errors
+/// A server cannot be reached, or refuses a query.
+pub async fn verify(subtasks: &[(Server, Arc<Target>)]) -> Outcome<Vec<TableReport>> {
+    // Without a source, there is no target either.
+    let Some((_, first)) = subtasks.first() else { return Ok(Vec::new()) };
+
     let mut sources = Vec::new();
     let mut tables = BTreeMap::<TableName, Vec<Side>>::new();
     for (server, target) in subtasks {
@@ -91,7 +99,7 @@ pub(crate) async fn verify(subtasks: &[(Server, Arc<Target>)]) -> Outcome<Vec<Ta
         sources.push((source, Session::open(target).await?));
     }
 
-    let endpoint = subtasks.first().expect("a task has a source").1.endpoint.clone();
+    let endpoint = first.endpoint.clone();
     let mut connection = endpoint.connect().await?;
     endpoint.in_time(source::set_up_reading(&mut connection)).await?;
     let mut verifier = Verifier { sources, target: (endpoint, connection), is_behind: false };

@@ -6,8 +6,8 @@ use super::{
     progress::Meter,
     source::Source,
 };
-use crate::worker::{
-    self, Position as FilePosition,
+use crate::{
+    Position as FilePosition,
     binlog::{
         self,
         bytes::Input,
@@ -191,7 +191,7 @@ impl Collector {
         }
     }
 
-    async fn send(&mut self, end: FilePosition, problem: Option<String>) -> worker::Outcome {
+    async fn send(&mut self, end: FilePosition, problem: Option<String>) -> crate::Outcome {
         self.sent = end.clone();
         let FilePosition { log, offset, fingerprint } = end;
         let transaction = Transaction {
@@ -207,7 +207,7 @@ impl Collector {
     }
 
     /// Moves the position without a transaction. Ids do not move so.
-    async fn move_to(&mut self, position: FilePosition) -> worker::Outcome {
+    async fn move_to(&mut self, position: FilePosition) -> crate::Outcome {
         if self.gtids.is_some() || position == self.sent { Ok(()) } else { self.send(position, None).await }
     }
 }
@@ -333,18 +333,18 @@ impl Output for Collector {
         _: &FilePosition,
         end: FilePosition,
         problem: Option<String>,
-    ) -> worker::Outcome {
+    ) -> crate::Outcome {
         if let Some((gtids, gtid)) = self.gtids.as_mut().zip(self.gtid.take()) {
             gtids.add(gtid);
         }
         self.send(end, problem).await
     }
 
-    async fn rotated(&mut self, start: FilePosition) -> worker::Outcome {
+    async fn rotated(&mut self, start: FilePosition) -> crate::Outcome {
         self.move_to(start).await
     }
 
-    async fn idle(&mut self, end: FilePosition) -> worker::Outcome {
+    async fn idle(&mut self, end: FilePosition) -> crate::Outcome {
         self.move_to(end).await?;
         Ok(self.sender.send(Item::Idle).await?)
     }

@@ -1,19 +1,13 @@
-//! The migration worker that comes with Quorate. It copies the lines of a file, or the changes of a MySQL server as lines of
-//! JSON, into a file below the migration task's target. Or it loads a server's tables into another, and keeps them in step.
+//! Runs the relays and the subtasks of a worker. Those into a directory are here; `database` has those into a database.
 
-pub(crate) mod binlog;
-mod config;
-pub(crate) mod database;
-mod endpoint;
-mod file;
-pub(crate) mod mysql;
-mod relay;
-mod shared_directory;
-mod upstream;
-
-pub(crate) use config::with_order;
-
-use crate::failure::Failure;
+use crate::{
+    OpenError, Outcome, POLL, about, binlog, blocking,
+    config::{self, GTID_NEEDS_DATABASE},
+    database,
+    relay::{self, RelayLog},
+    shared_directory::SharedDirectory,
+    upstream::{self, Reader, Upstream},
+};
 use quorate_migration::task::Order;
 use quorate_net::{
     agent::remove_tree,
@@ -21,31 +15,15 @@ use quorate_net::{
     worker::{Migration, Position, Record, Target, Unit, WorkerError},
 };
 use quorate_proto::v1 as pb;
-
-use relay::RelayLog;
-use shared_directory::SharedDirectory;
 use std::{
     fs::{self, DirBuilder, File},
-    io,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
-    time::Duration,
 };
-use upstream::{Reader, Upstream};
 
 /// The folder of dumps and relay logs in the data directory. The worker may delete anything in it.
 const OWN: &str = "quorate-worker";
-/// How often a file, or the relay log, is asked for more.
-const POLL: Duration = Duration::from_millis(50);
-
-/// Why a source with `enable-gtid` is not copied into a directory.
-pub(crate) const GTID_NEEDS_DATABASE: &str =
-    "enable-gtid is true: a task into a directory follows positions; set it to false";
-
-type Outcome<T = ()> = Result<T, WorkerError>;
-/// Where the reader of a source sends its records.
-type Sender = tokio::sync::mpsc::Sender<Outcome<Record>>;
 
 /// Runs the relays and the subtasks that the cluster assigns to this worker.
 pub(crate) struct Copier {
@@ -56,16 +34,6 @@ pub(crate) struct Copier {
     relay: Mutex<Option<(String, Arc<Mutex<RelayLog>>)>>,
     /// Keeps other workers out of `own`.
     _lock: File,
-}
-
-/// Runs disk work on a blocking thread. The work is never given up halfway.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Outcome<T> + Send + 'static) -> Outcome<T> {
-    tokio::task::spawn_blocking(work).await?
-}
-
-/// Turns an I/O error into a passing error that names `path`.
-fn about(path: &Path) -> impl Fn(io::Error) -> WorkerError {
-    move |error| WorkerError::Passing(format!("{}: {error}", path.display()))
 }
 
 /// Runs `work`, or returns `None` if the unit is told to stop first. Only for work that writes nothing, since it is dropped.
@@ -88,17 +56,14 @@ fn dump_name(subtask: &pb::Subtask) -> String {
 impl Copier {
     /// # Errors
     /// A directory cannot be used, or another worker has it.
-    pub(crate) fn new(shared: &Path, data: &Path, relay_bytes: u64) -> Result<Self, Failure> {
-        let failed = |flag: &str, path: &Path, why: String| {
-            Failure::usage(format!("{flag} {}: {why}", path.display()))
-        };
-        fs::read_dir(shared).map_err(|error| failed("--shared-dir", shared, error.to_string()))?;
+    pub(crate) fn new(shared: &Path, data: &Path, relay_bytes: u64) -> Result<Self, OpenError> {
+        fs::read_dir(shared).map_err(OpenError::SharedDirectory)?;
 
         let own = data.join(OWN);
         let opened =
             DirBuilder::new().recursive(true).mode(0o700).create(&own).and_then(|()| File::open(&own));
-        let folder = opened.map_err(|error| failed("--data-dir", data, error.to_string()))?;
-        folder.try_lock().map_err(|_| failed("--data-dir", data, "another worker uses it".to_owned()))?;
+        let folder = opened.map_err(OpenError::DataDirectory)?;
+        folder.try_lock().map_err(|_| OpenError::DataDirectoryInUse)?;
 
         Ok(Self { shared: shared.to_owned(), own, relay_bytes, relay: Mutex::new(None), _lock: folder })
     }

@@ -6,7 +6,7 @@ use super::{
     value::{binary, hex, hex_digits},
     variables::Variables,
 };
-use crate::worker::{
+use crate::{
     Outcome,
     mysql::{Collation, Server},
 };
@@ -28,7 +28,7 @@ struct Characters {
 }
 
 /// Decodes the texts of one server.
-pub(in crate::worker) struct Charsets {
+pub(crate) struct Charsets {
     server: Server,
     collations: HashMap<usize, Collation>,
     /// By collation: `latin2_czech_cs` has other characters than the rest of `latin2`.
@@ -44,16 +44,12 @@ impl Charsets {
         Self { server, collations, characters: HashMap::new() }
     }
 
-    pub(in crate::worker) fn collation(&self, id: usize) -> Option<&Collation> {
+    pub(crate) fn collation(&self, id: usize) -> Option<&Collation> {
         self.collations.get(&id)
     }
 
     /// Decodes a statement, which is in the character set of the client that has sent it.
-    pub(in crate::worker) async fn decode_statement(
-        &mut self,
-        variables: &Variables,
-        text: &[u8],
-    ) -> Outcome<Value> {
+    pub(crate) async fn decode_statement(&mut self, variables: &Variables, text: &[u8]) -> Outcome<Value> {
         match variables.client_collation {
             Some(collation) => self.decode(collation, text).await,
             None => Ok(binary(text)),

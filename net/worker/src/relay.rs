@@ -196,14 +196,14 @@ impl RelayLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::local::Directory;
+    use tempfile::TempDir;
 
     fn at(offset: u64) -> Position {
         Position { offset, ..Position::default() }
     }
 
     /// The bytes 0 to 199 of a source, in records of ten.
-    fn filled(directory: &Directory, bytes: u64) -> RelayLog {
+    fn filled(directory: &TempDir, bytes: u64) -> RelayLog {
         let mut log = RelayLog::open(directory.path().join("log"), bytes).unwrap();
         let record = |end: u8| Record { end: at(end.into()), bytes: (end.saturating_sub(10)..end).collect() };
         log.append((0..=200).step_by(10).map(record).collect()).unwrap();
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn it_is_read_from_any_place_that_it_still_has() {
-        let directory = Directory::new(None, "quorate-relay", false).unwrap();
+        let directory = TempDir::new().unwrap();
         let log = filled(&directory, FILES * 40);
         assert_eq!(all_after(&log, 45), Vec::from_iter(45..200));
         assert!(all_after(&log, 39).is_empty(), "the oldest files are gone");
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_place_in_an_earlier_log_skips_nothing() {
-        let [one, other] = [(); 2].map(|()| Directory::new(None, "quorate-relay", false).unwrap());
+        let [one, other] = [(); 2].map(|()| TempDir::new().unwrap());
         let (_, cursor) = filled(&one, u64::MAX).read(&at(190), None).unwrap().unwrap();
         let (records, _) = filled(&other, u64::MAX).read(&at(0), Some(cursor)).unwrap().unwrap();
         assert_eq!(records.len(), 20);
@@ -244,7 +244,7 @@ mod tests {
             offset,
             fingerprint: Some(server.into()),
         };
-        let directory = Directory::new(None, "quorate-relay", false).unwrap();
+        let directory = TempDir::new().unwrap();
         let mut log = RelayLog::open(directory.path().join("log"), u64::MAX).unwrap();
         log.append([4, 100].map(|offset| Record { end: of("one", offset), bytes: vec![1] }).into()).unwrap();
 
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_torn_record_is_cut_off() {
-        let directory = Directory::new(None, "quorate-relay", false).unwrap();
+        let directory = TempDir::new().unwrap();
         let path = filled(&directory, u64::MAX).path(1);
         let mut bytes = fs::read(&path).unwrap();
         *bytes.last_mut().unwrap() ^= 1;

@@ -118,8 +118,9 @@ impl Log {
     }
 }
 
+/// A source that is a MySQL or MariaDB server.
 #[derive(Clone)]
-pub(crate) struct Server {
+pub struct Server {
     pub(super) endpoint: Endpoint,
     flavor: String,
     /// Whether the source asks to be followed by transaction ids.
@@ -128,7 +129,8 @@ pub(crate) struct Server {
 
 impl Server {
     /// `None`: the source is no server.
-    pub(crate) fn of(upstream: &Upstream, password: &str) -> Option<Self> {
+    #[must_use]
+    pub fn of(upstream: &Upstream, password: &str) -> Option<Self> {
         let server = upstream.server()?;
         let tls = upstream.tls().map(|it| Tls {
             ca: it.ca.clone(),
@@ -274,7 +276,7 @@ impl Server {
     ///
     /// # Errors
     /// A message that says why a worker could not follow this server.
-    pub(crate) async fn check(&self) -> Result<String, String> {
+    pub async fn check(&self) -> Result<String, String> {
         let tried = async {
             let (_, settings) = self.connect().await?;
             let position = self.position().await?;

@@ -9,21 +9,21 @@ const TOO_MANY_SCHEMAS: u8 = 254;
 
 /// What decides the effect of a statement that defines data. `None`: the event does not say.
 #[derive(Clone, Debug, Default)]
-pub(in crate::worker) struct Variables {
-    pub(in crate::worker) flags: u64,
-    pub(in crate::worker) sql_mode: u64,
+pub(crate) struct Variables {
+    pub(crate) flags: u64,
+    pub(crate) sql_mode: u64,
     /// `auto_increment_increment` and `auto_increment_offset`.
-    pub(in crate::worker) auto_increment: Option<(u64, u64)>,
-    pub(in crate::worker) client_collation: Option<usize>,
-    pub(in crate::worker) server_collation: Option<usize>,
-    pub(in crate::worker) time_zone: Option<String>,
+    pub(crate) auto_increment: Option<(u64, u64)>,
+    pub(crate) client_collation: Option<usize>,
+    pub(crate) server_collation: Option<usize>,
+    pub(crate) time_zone: Option<String>,
     /// Of the time at which the statement began.
-    pub(in crate::worker) microseconds: u64,
-    pub(in crate::worker) explicit_defaults_for_timestamp: Option<bool>,
+    pub(crate) microseconds: u64,
+    pub(crate) explicit_defaults_for_timestamp: Option<bool>,
 }
 
 impl Variables {
-    pub(in crate::worker) fn of(event: &QueryEvent<'_>) -> Parsed<Self> {
+    pub(crate) fn of(event: &QueryEvent<'_>) -> Parsed<Self> {
         let mut input = Input(event.status_vars_raw());
         let mut variables = Self::default();
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::borrow::Cow;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::worker) enum Change {
+pub(crate) enum Change {
     Insert,
     Update,
     Delete,
@@ -17,8 +17,8 @@ pub(in crate::worker) enum Change {
 
 /// What the type of an event says about its rows.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::worker) struct Format {
-    pub(in crate::worker) change: Change,
+pub(crate) struct Format {
+    pub(crate) change: Change,
     /// The second version has more data in its header.
     is_second_version: bool,
     is_compressed: bool,
@@ -40,18 +40,18 @@ impl Format {
 }
 
 /// The value of each column of a table. `None`: the event leaves it out.
-pub(in crate::worker) type Image<'a> = Vec<Option<Cell<'a>>>;
+pub(crate) type Image<'a> = Vec<Option<Cell<'a>>>;
 
 /// A rows event whose images are not decoded yet.
-pub(in crate::worker) struct Rows<'a> {
+pub(crate) struct Rows<'a> {
     pub(super) table_id: u64,
     columns: usize,
     /// For the images before and after a change: a bit for each column that is in them.
     before: Option<Cow<'a, [u8]>>,
     after: Option<Cow<'a, [u8]>>,
     /// Whether the session had `foreign_key_checks` on.
-    pub(in crate::worker) checks_foreign_keys: bool,
-    pub(in crate::worker) images: Cow<'a, [u8]>,
+    pub(crate) checks_foreign_keys: bool,
+    pub(crate) images: Cow<'a, [u8]>,
 }
 
 impl<'a> Rows<'a> {
@@ -77,22 +77,18 @@ impl<'a> Rows<'a> {
     }
 
     /// Whether these are updates or deletes.
-    pub(in crate::worker) const fn has_old_rows(&self) -> bool {
+    pub(crate) const fn has_old_rows(&self) -> bool {
         self.before.is_some()
     }
 
     /// Keeps the rows beyond their event.
-    pub(in crate::worker) fn into_owned(self) -> Rows<'static> {
+    pub(crate) fn into_owned(self) -> Rows<'static> {
         let own = |bytes: Cow<'_, [u8]>| Cow::from(bytes.into_owned());
         Rows { before: self.before.map(own), after: self.after.map(own), images: own(self.images), ..self }
     }
 
     /// Reads the next row of `images`: its image before the change, and that after.
-    pub(in crate::worker) fn next<'b>(
-        &self,
-        table: &Table,
-        input: &mut Input<'b>,
-    ) -> Parsed<[Option<Image<'b>>; 2]> {
+    pub(crate) fn next<'b>(&self, table: &Table, input: &mut Input<'b>) -> Parsed<[Option<Image<'b>>; 2]> {
         let Table { schema, name, columns, .. } = table;
         if columns.len() != self.columns {
             return Err(format!("{schema}.{name} has {} columns, and a row {}", columns.len(), self.columns));

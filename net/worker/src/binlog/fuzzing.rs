@@ -1,7 +1,7 @@
-//! Reads a binary log without a server: the worker's part of [`crate::fuzzing`].
+//! Reads a binary log without a server, for the fuzzer.
 
 use super::{Lines, Reader, charsets::Charsets};
-use crate::worker::mysql::{Collation, Flavor, Server};
+use crate::mysql::{Collation, Flavor, Server};
 use futures::FutureExt as _;
 use mysql_async::binlog::{
     BinlogVersion,

@@ -10,7 +10,7 @@ use super::{
     value::{Cell, binary, hex},
     variables::Variables,
 };
-use crate::worker::{Outcome, Position, Record, Sender};
+use crate::{Outcome, Position, Record, Sender};
 use mysql_async::binlog::events::QueryEvent;
 use quorate_migration::error::CAN_BE_SKIPPED;
 use quorate_net::worker::WorkerError;
@@ -113,7 +113,7 @@ impl Output for Lines {
 }
 
 /// The line that stands in the target for a part of the log that is left out.
-pub(in crate::worker) fn skipped(from: &str, to: &str, why: &str) -> Vec<u8> {
+pub(crate) fn skipped(from: &str, to: &str, why: &str) -> Vec<u8> {
     format!("{}\n", json!({ "type": "skipped", "from": from, "to": to, "why": why })).into_bytes()
 }
 

@@ -5,13 +5,13 @@ use super::{
     rows::{Format, Rows},
     table::Table,
 };
-use crate::worker::{Outcome, Position};
+use crate::{Outcome, Position};
 use mysql_async::binlog::events::{Event, QueryEvent};
 use quorate_net::worker::WorkerError;
 use std::sync::Arc;
 
 /// Why an event adds nothing to its transaction.
-pub(in crate::worker) enum Unread {
+pub(crate) enum Unread {
     /// The event is not understood.
     Event(String),
     /// The server does not answer a query that decoding the event needs.
@@ -31,7 +31,7 @@ impl From<WorkerError> for Unread {
 }
 
 /// Collects the content of one transaction after the other.
-pub(in crate::worker) trait Output {
+pub(crate) trait Output {
     /// Sees each event of a transaction before it is read.
     fn event(&mut self, _: &Event) -> Result<(), Unread> {
         Ok(())

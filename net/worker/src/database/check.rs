@@ -7,7 +7,7 @@ use super::{
     source::{Described, Source},
     sql,
 };
-use crate::worker::mysql::{Flavor, Server, Settings};
+use crate::mysql::{Flavor, Server, Settings};
 use mysql_async::{Conn, prelude::Queryable as _};
 use quorate_migration::{
     error::{Error, Outcome},
@@ -20,16 +20,35 @@ use quorate_migration::{
     subtask::Mode,
     task::Precondition,
 };
+use quorate_proto::v1 as pb;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// What the target's user needs in each schema that is written. In the meta schema, the first five do.
 const TARGET_RIGHTS: [&str; 8] = ["SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "DROP", "ALTER", "INDEX"];
 
+/// What [`check`] has found about a subtask.
 #[derive(Debug)]
-pub(crate) enum Finding {
+#[non_exhaustive]
+pub enum Finding {
     /// The subtask would pause.
     Failure(String),
+    /// The subtask would run, but perhaps not as its operator expects.
     Warning(String),
+}
+
+impl Finding {
+    /// Whether the subtask would pause.
+    #[must_use]
+    pub fn is_failure(&self) -> bool {
+        matches!(self, Self::Failure(_))
+    }
+
+    /// What was found, for people.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        let (Self::Failure(text) | Self::Warning(text)) = self;
+        text
+    }
 }
 
 /// The rights of a server's user, as `SHOW GRANTS` prints them: a list of rights, and what they are on.
@@ -93,8 +112,8 @@ fn computed_from_timestamps<'a>(table: &Table, layout: &'a Layout) -> Vec<&'a Co
 }
 
 /// Checks a subtask against its target, and against its source if that is given.
-pub(crate) async fn check(server: Option<&Server>, target: &Arc<Target>, mode: Mode) -> Vec<Finding> {
-    let mut check = Check { target, mode, findings: Vec::new() };
+pub async fn check(server: Option<&Server>, target: &Arc<Target>, mode: pb::TaskMode) -> Vec<Finding> {
+    let mut check = Check { target, mode: super::mode(mode), findings: Vec::new() };
 
     let mut source = None;
     if let Some(server) = server {

@@ -4,7 +4,7 @@
 //! character set.
 
 use super::bytes::{Input, Parsed};
-use crate::worker::mysql::Flavor;
+use crate::mysql::Flavor;
 
 /// The kinds of optional metadata that decide a value. The others describe keys and the like.
 const SIGNEDNESS: u8 = 1;
@@ -14,7 +14,7 @@ const COLUMN_NAME: u8 = 4;
 
 /// How the values of a column are laid out. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::worker) enum Layout {
+pub(crate) enum Layout {
     Integer {
         size: usize,
     },
@@ -65,23 +65,23 @@ pub(in crate::worker) enum Layout {
 }
 
 #[derive(Debug)]
-pub(in crate::worker) struct Column {
+pub(crate) struct Column {
     /// `@` and its number if the log has no names.
-    pub(in crate::worker) name: String,
-    pub(in crate::worker) layout: Layout,
+    pub(crate) name: String,
+    pub(crate) layout: Layout,
     /// `None`: the log does not say.
     pub(super) is_unsigned: Option<bool>,
     /// `None`: the log does not say, or the column has no text.
-    pub(in crate::worker) collation: Option<usize>,
+    pub(crate) collation: Option<usize>,
 }
 
 #[derive(Debug)]
-pub(in crate::worker) struct Table {
-    pub(in crate::worker) schema: String,
-    pub(in crate::worker) name: String,
-    pub(in crate::worker) columns: Vec<Column>,
+pub(crate) struct Table {
+    pub(crate) schema: String,
+    pub(crate) name: String,
+    pub(crate) columns: Vec<Column>,
     /// Whether the log has the names of the columns.
-    pub(in crate::worker) has_names: bool,
+    pub(crate) has_names: bool,
 }
 
 impl Layout {

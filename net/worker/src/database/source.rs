@@ -1,7 +1,7 @@
 //! Asks a source for its tables and its positions.
 
 use super::layout::{self, Column, Layout, Status};
-use crate::worker::{
+use crate::{
     Position as FilePosition,
     endpoint::from_worker,
     mysql::{Flavor, Server, Settings},

@@ -45,10 +45,10 @@ pub(super) mod event {
     pub(super) const XA_PREPARE: u8 = 38;
     pub(super) const PARTIAL_UPDATE_ROWS: u8 = 39;
     pub(super) const TRANSACTION_PAYLOAD: u8 = 40;
-    pub(in crate::worker) const GTID: u8 = 33;
-    pub(in crate::worker) const ANONYMOUS_GTID: u8 = 34;
-    pub(in crate::worker) const TAGGED_GTID: u8 = 42;
-    pub(in crate::worker) const MARIADB_GTID: u8 = 162;
+    pub(crate) const GTID: u8 = 33;
+    pub(crate) const ANONYMOUS_GTID: u8 = 34;
+    pub(crate) const TAGGED_GTID: u8 = 42;
+    pub(crate) const MARIADB_GTID: u8 = 162;
     pub(super) const QUERY_COMPRESSED: u8 = 165;
 
     /// Each of these begins a transaction.

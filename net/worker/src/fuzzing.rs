@@ -1,0 +1,3 @@
+//! The entry point to the reader of binary logs, for the targets in `fuzz/`.
+
+pub use crate::binlog::fuzzing::binlog_records;

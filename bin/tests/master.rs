@@ -261,3 +261,45 @@ fn snapshots(place: &Place) {
         .expect("the test sees to it");
     assert!(restored.status.success() && Path::new(&data).join("identity").exists(), "{restored:?}");
 }
+
+/// Counts the numbers that a double cannot hold, and checks that each has a field beside it with its digits as text.
+fn large_numbers(value: &serde_json::Value) -> usize {
+    let Some(fields) = value.as_object() else {
+        return value.as_array().into_iter().flatten().map(large_numbers).sum();
+    };
+
+    let mut count = 0;
+    for (name, field) in fields {
+        if field.as_u64().is_some_and(|number| number > 1 << 53) {
+            assert_eq!(value[format!("{name}_text")], field.to_string(), "{name} in {value}");
+            count += 1;
+        }
+        count += large_numbers(field);
+    }
+    count
+}
+
+#[test]
+fn a_timestamp_in_json_is_also_there_as_text() {
+    let place = Place::new("timestamps");
+    let _master = place.server(&place.members(), Stdio::null(), &[]);
+
+    // The catalog needs a feature level that a new cluster reaches a moment after its start.
+    let begun = Instant::now();
+    while !place.run(&["collection", "create", "photos", "--field", "id:int64:key"]).status.success() {
+        assert!(begun.elapsed() < SOON, "no collection can be created");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+
+    for command in [
+        "tso get",
+        "collection list",
+        "collection watch --after 0 --count 1",
+        "partition list photos",
+        "tenant create acme",
+    ] {
+        let words: Vec<&str> = command.split(' ').chain(["-o", "json"]).collect();
+        let value = serde_json::from_slice(&place.ok(&words)).unwrap();
+        assert!(large_numbers(&value) > 0, "{command} prints no timestamp: {value}");
+    }
+}

@@ -55,6 +55,7 @@ fn a_write_holds_the_tick_across_a_change_of_leaders_and_a_dead_proxy_does_not()
             cluster.master(leader).kill();
             while client.call(pb::GetParticipantRequest { id: dead }).await.is_ok() {}
             let proxies = &cli.json(&["tick", "show"])["proxies"];
+            assert_eq!(proxies["tick_text"], proxies["tick"].to_string());
             assert!(
                 proxies["tick"].as_u64().unwrap() <= timestamp && proxies["slowest"] == proxy.id(),
                 "{proxies}"

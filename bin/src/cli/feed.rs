@@ -43,6 +43,7 @@ impl WatchArgs {
                 for (text, mut json) in lines(message) {
                     json["position"] = message.position.into();
                     json["timestamp"] = message.timestamp.into();
+                    json["timestamp_text"] = message.timestamp.to_string().into();
                     output::line(&match format {
                         Format::Table => format!("{}  {at}  {text}", message.position),
                         Format::Json => json.to_string(),

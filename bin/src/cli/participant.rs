@@ -141,7 +141,12 @@ async fn show_ticks(cluster: &Client, format: Format) -> Result<(), Failure> {
         let count = own().count();
         let slowest = own().min_by_key(|participant| participant.tick);
 
-        json[of] = json!({ "tick": tick, "registered": count, "slowest": slowest.map(|it| it.id) });
+        json[of] = json!({
+            "tick": tick,
+            "tick_text": tick.to_string(),
+            "registered": count,
+            "slowest": slowest.map(|it| it.id),
+        });
         let slowest = slowest.map_or_else(|| "-".to_owned(), |it| format!("{} ({})", it.name, it.id));
         table.row([of.to_owned(), tick.to_string(), time_of(tick), count.to_string(), slowest]);
     }
@@ -186,6 +191,7 @@ fn to_json(participant: &pb::Participant) -> Value {
         "address": participant.address,
         "result_channels": participant.result_channels,
         "tick": participant.tick,
+        "tick_text": participant.tick.to_string(),
         "ttl_ms": participant.ttl_ms,
         "removing": participant.removing,
     })

@@ -110,5 +110,6 @@ fn to_json(tenant: &pb::Tenant) -> Value {
         "insert_channels": tenant.insert_channels,
         "query_channel": tenant.query_channel,
         "created": tenant.created,
+        "created_text": tenant.created.to_string(),
     })
 }

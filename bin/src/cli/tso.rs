@@ -59,5 +59,12 @@ impl TsoCommand {
 }
 
 fn to_json(first: Timestamp, count: u32) -> Value {
-    json!({ "first": first.0, "count": count, "unix_ms": first.unix_ms(), "counter": first.counter() })
+    json!({
+        "first": first.0,
+        // Parsers that read numbers as doubles, such as jq, round a timestamp.
+        "first_text": first.0.to_string(),
+        "count": count,
+        "unix_ms": first.unix_ms(),
+        "counter": first.counter(),
+    })
 }

@@ -1,4 +1,6 @@
 //! Collections, partitions and segments, as text and as JSON.
+//!
+//! In JSON, each timestamp is also in a field `NAME_text`: parsers that read numbers as doubles, such as jq, round it.
 
 use super::time;
 use quorate_core::types::Timestamp;
@@ -71,6 +73,7 @@ pub(crate) fn collection(collection: &pb::Collection) -> Value {
         "channels": collection.channels,
         "segment_rows": collection.segment_rows,
         "created": collection.created,
+        "created_text": collection.created.to_string(),
         "created_at": time::utc(created.unix_ms()),
     })
 }
@@ -83,6 +86,7 @@ pub(crate) fn partition(partition: &pb::Partition) -> Value {
         "collection": partition.collection,
         "name": partition.name,
         "created": partition.created,
+        "created_text": partition.created.to_string(),
         "created_at": created_at,
     })
 }
@@ -98,6 +102,7 @@ pub(crate) fn segment(segment: &pb::Segment) -> Value {
         "rows": segment.rows,
         "assigned": assigned(segment),
         "opened": segment.opened,
+        "opened_text": segment.opened.to_string(),
         "opened_at": time::utc(Timestamp(segment.opened).unix_ms()),
     })
 }
@@ -123,5 +128,13 @@ mod tests {
         assert_eq!(bar(&segment(0, vec![]), 100), "....................");
         assert_eq!(bar(&segment(50, vec![room(20), room(5)]), 100), "##########+++++.....");
         assert_eq!(bar(&segment(100, vec![room(9)]), 100), "####################");
+    }
+
+    #[test]
+    fn a_segment_has_its_timestamp_as_text_too() {
+        let shown = segment(&pb::Segment { opened: 471_491_354_469_072_897, ..Default::default() });
+
+        assert_eq!(shown["opened"], 471_491_354_469_072_897_u64);
+        assert_eq!(shown["opened_text"], "471491354469072897");
     }
 }

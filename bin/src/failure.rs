@@ -1,6 +1,10 @@
 //! The error of a command: what was wrong, what would be right, and the exit code.
 
-use std::{fmt, process::ExitCode};
+use std::{
+    fmt,
+    os::unix::process::ExitStatusExt as _,
+    process::{ExitCode, ExitStatus},
+};
 
 /// The kinds of errors, each with its exit code. Scripts depend on the codes, so they never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +17,8 @@ pub(crate) enum Kind {
     Unreachable,
     /// The reader of stdout has closed it. The command ends quietly, as any filter does.
     ReaderGone,
+    /// The command of `lock` or `elect` has failed, and `--child-exit-code` passes on this exit code.
+    Child(u8),
 }
 
 impl Kind {
@@ -23,6 +29,7 @@ impl Kind {
             Self::Usage => 2,
             Self::Unreachable => 3,
             Self::ReaderGone => 0,
+            Self::Child(code) => code,
         }
     }
 
@@ -33,6 +40,7 @@ impl Kind {
             Self::Usage => "usage",
             Self::Unreachable => "unreachable",
             Self::ReaderGone => "reader-gone",
+            Self::Child(_) => "child",
         }
     }
 }
@@ -67,6 +75,20 @@ impl Failure {
     /// The error when stdout was closed.
     pub(crate) fn reader_gone() -> Self {
         Self { kind: Kind::ReaderGone, message: "nobody reads stdout any more".to_owned(), next: None }
+    }
+
+    /// The error when a user's program has failed. If it `passes_code`, this process ends as a shell would report that end.
+    pub(crate) fn child(program: impl fmt::Display, status: ExitStatus, passes_code: bool) -> Self {
+        /// A shell reports the end by a signal as its number plus this.
+        const SIGNALED: i32 = 128;
+        debug_assert!(!status.success(), "{program} has not failed");
+
+        let code = status.code().or_else(|| status.signal().map(|signal| SIGNALED + signal));
+        let kind = match code.and_then(|code| u8::try_from(code).ok()) {
+            Some(code) if passes_code => Kind::Child(code),
+            _ => Kind::Refused,
+        };
+        Self { kind, message: format!("{program} has ended with {status}"), next: None }
     }
 
     /// Adds the next step.

@@ -303,3 +303,36 @@ fn a_timestamp_in_json_is_also_there_as_text() {
         assert!(large_numbers(&value) > 0, "{command} prints no timestamp: {value}");
     }
 }
+
+#[test]
+fn lock_and_elect_pass_on_the_exit_code_only_if_asked() {
+    let place = Place::new("exit-codes");
+    let _master = place.server(&place.members(), Stdio::null(), &[]);
+
+    // Leases need a feature level that a new cluster reaches a moment after its start.
+    let begun = Instant::now();
+    while !place.run(&["lock", "door", "--", "true"]).status.success() {
+        assert!(begun.elapsed() < SOON, "no lock can be taken");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+
+    for command in ["lock door", "elect --name boss"] {
+        for (flag, script, code) in [
+            ("", "exit 7", 1),
+            ("--child-exit-code", "exit 7", 7),
+            ("--child-exit-code", "kill -9 $$", 137),
+            ("--child-exit-code", "exit 0", 0),
+        ] {
+            let flags = command.split(' ').chain(flag.split_whitespace());
+            let words: Vec<&str> = flags.chain(["--", "sh", "-c", script]).collect();
+            let output = place.run(&words);
+            assert_eq!(output.status.code(), Some(code), "{words:?}: {output:?}");
+        }
+    }
+
+    assert_eq!(
+        place.run(&["lock", "door", "--child-exit-code"]).status.code(),
+        Some(2),
+        "it needs a command"
+    );
+}

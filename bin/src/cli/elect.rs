@@ -58,6 +58,9 @@ pub(super) struct ElectArgs {
     /// Only make the present leader step down
     #[arg(long, conflicts_with = "command")]
     reset: bool,
+    /// If the command fails, end with its exit code instead of 1; after a signal, with 128 plus its number
+    #[arg(long, conflicts_with_all = ["show", "reset"])]
+    child_exit_code: bool,
     /// What to run while it leads
     #[arg(last = true, value_name = "COMMAND", required_unless_present_any = ["show", "reset"])]
     command: Vec<String>,
@@ -126,7 +129,7 @@ impl ElectArgs {
                 }
                 Ok(Some(status)) if status.success() => break Ok(()),
                 Ok(Some(status)) => {
-                    break Err(Failure::refused(format!("{} has ended with {status}", self.command[0])));
+                    break Err(Failure::child(&self.command[0], status, self.child_exit_code));
                 }
                 Err(error) => break Err(Failure::refused(format!("the command cannot be run: {error}"))),
             }

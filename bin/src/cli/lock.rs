@@ -48,6 +48,9 @@ pub(super) struct LockArgs {
     /// How long it stays taken after this process has died
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = lease::parse_seconds)]
     ttl: i64,
+    /// If the command fails, end with its exit code instead of 1; after a signal, with 128 plus its number
+    #[arg(long, requires = "command")]
+    child_exit_code: bool,
     /// What to run meanwhile; without it, it is held until Ctrl-C
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -82,7 +85,7 @@ pub(super) enum ElectionCommand {
 impl LockArgs {
     pub(super) async fn run(self, shared: &Shared, value: Bytes) -> Result<(), Failure> {
         let cluster = shared.cluster()?;
-        let work = async |held| while_held(&held, &self.command, shared.output).await;
+        let work = async |held| while_held(&held, &self.command, self.child_exit_code, shared.output).await;
 
         match cluster.with_lock(bytes(self.name), value, self.ttl, interruption()?, work).await? {
             Some(ended) => ended,
@@ -120,7 +123,12 @@ impl Drop for Running {
 }
 
 /// Runs the command to its end. Without a command, prints who holds the lock, and never returns.
-async fn while_held(held: &LeaderKey, command: &[OsString], format: Format) -> Result<(), Failure> {
+async fn while_held(
+    held: &LeaderKey,
+    command: &[OsString],
+    passes_code: bool,
+    format: Format,
+) -> Result<(), Failure> {
     let Some((program, arguments)) = command.split_first() else {
         let value = json!({ "key": String::from_utf8_lossy(&held.key), "revision": held.rev });
         done(format, &value, &format!("{} holds it, since revision {}", output::word(&held.key), held.rev))?;
@@ -141,11 +149,7 @@ async fn while_held(held: &LeaderKey, command: &[OsString], format: Format) -> R
         })?);
 
     let status = running.0.wait().await?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(Failure::refused(format!("{} has ended with {status}", program.display())))
-    }
+    if status.success() { Ok(()) } else { Err(Failure::child(program.display(), status, passes_code)) }
 }
 
 async fn leader(cluster: &Client, name: &OsStr) -> Result<Option<KeyValue>, Failure> {
@@ -161,7 +165,9 @@ impl ElectionCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         match self {
             Self::Campaign { name, value, ttl } => {
-                LockArgs { name, ttl, command: Vec::new() }.run(shared, bytes(value)).await
+                LockArgs { name, ttl, child_exit_code: false, command: Vec::new() }
+                    .run(shared, bytes(value))
+                    .await
             }
             Self::Leader { name } => match leader(&shared.cluster()?, &name).await? {
                 Some(item) => print_value(name.as_bytes(), Some(plain(item)), shared.output),

@@ -231,3 +231,21 @@ fn an_unreachable_cluster_is_said_so_within_the_timeout() {
         }
     }
 }
+
+#[test]
+fn version_is_a_command_too() {
+    let output = run(&["version"]);
+    assert!(output.status.success(), "{}", errors(&output));
+    assert_eq!(output.stdout, run(&["--version"]).stdout);
+
+    let value: serde_json::Value = serde_json::from_slice(&run(&["version", "-o", "json"]).stdout).unwrap();
+    assert_eq!(value["version"], env!("CARGO_PKG_VERSION"));
+}
+
+#[test]
+fn a_synonym_runs_the_command_that_it_stands_for() {
+    // Only the command itself checks an id, after the arguments are parsed.
+    for verb in ["status", "rm", "drop", "remove"] {
+        assert_wrong_use(&["job", verb, "a/b"], "`a/b` is no job id");
+    }
+}

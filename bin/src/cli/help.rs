@@ -15,7 +15,7 @@ const HEADINGS: [(&str, &[&str]); 8] = [
         &["collection", "partition", "segment", "participant", "tick", "tenant", "id", "tso"],
     ),
     ("Data migration", &["source", "worker", "relay", "task"]),
-    ("This program", &["completions", "man"]),
+    ("This program", &["completions", "man", "version"]),
 ];
 
 /// The template of the page. clap has only one heading for all commands, so its list is left out, and ours is `before-help`.

@@ -38,6 +38,7 @@ mod snapshot;
 mod snapshot_file;
 mod standby;
 mod status;
+mod synonyms;
 mod tenant;
 mod tso;
 mod user;
@@ -299,6 +300,13 @@ enum Command {
     Completions(manual::CompletionsArgs),
     /// Write the manual pages into a directory
     Man(manual::ManArgs),
+    /// Print the version of this program
+    Version,
+}
+
+/// The whole command line, as it is parsed.
+fn definition() -> clap::Command {
+    synonyms::with_synonyms(Cli::command())
 }
 
 /// The hidden command that an agent starts for each attempt. Clap does not parse it, because all arguments are for the guard.
@@ -319,7 +327,7 @@ pub(crate) fn main() -> ExitCode {
         words.insert(1, etcd::NAME.into());
     }
 
-    let matches = help::with_headings(Cli::command()).try_get_matches_from(&words);
+    let matches = help::with_headings(definition()).try_get_matches_from(&words);
     let cli = match matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches)) {
         Ok(cli) => cli,
         Err(error) => return wrong_arguments(&error),
@@ -399,7 +407,13 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Bench(command) => block_on(command.threads(), shared.closing(command.run(&shared))),
         Command::Completions(args) => args.run(Cli::command()),
         Command::Man(args) => args.run(Cli::command()),
+        Command::Version => print_version(shared.output),
     }
+}
+
+fn print_version(format: Format) -> Result<(), Failure> {
+    let version = env!("CARGO_PKG_VERSION");
+    kv::done(format, &serde_json::json!({ "version": version }), &format!("quorate {version}"))
 }
 
 /// Runs a command's future on a runtime of its own, which is multi-threaded if `threads` is set.
@@ -449,7 +463,7 @@ fn wrong_arguments(error: &clap::Error) -> ExitCode {
     let default = if json { Format::Json } else { Format::Table };
     let arguments = || std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
 
-    if shows_help && let Some(flag) = arguments::help_behind_a_value(&Cli::command(), arguments().skip(1)) {
+    if shows_help && let Some(flag) = arguments::help_behind_a_value(&definition(), arguments().skip(1)) {
         let failure = Failure::usage(format!("{flag} asks for help, and nothing was done"))
             .with_next(format!("if it is a value, write it behind `--`, as in `-- {flag}`"));
         output::failure::print(&failure, arguments::wanted(arguments(), default));
@@ -476,13 +490,13 @@ mod tests {
 
     #[test]
     fn the_command_line_is_well_formed() {
-        Cli::command().debug_assert();
+        definition().debug_assert();
     }
 
     #[test]
     fn a_help_flag_that_may_be_a_value_is_detected() {
         let found =
-            |text: &str| arguments::help_behind_a_value(&Cli::command(), text.split(' ').map(str::to_owned));
+            |text: &str| arguments::help_behind_a_value(&definition(), text.split(' ').map(str::to_owned));
         for text in
             ["--help", "kv put --help", "-o json kv put -h", "kv --timeout 5s put --help", "kv put k -- -h"]
         {

@@ -50,6 +50,12 @@ fn a_job_is_submitted_watched_read_listed_and_deleted() {
     }
     cli.run(&["job", "logs", "hello", "--task", "3"]).refused(1, &["3"]);
 
+    let unnamed = cli.run(&["job", "logs", "hello"]);
+    let named = cli.run(&["job", "logs", "hello", "--task", "0"]);
+    assert!(unnamed.stderr.contains("task 0 of 3; --all"), "{unnamed}");
+    assert_eq!(named.stderr, "");
+    assert_eq!(unnamed.ok(), named.ok(), "the note is not on stdout");
+
     let generated =
         cli.json(&words(&[], "exit 0"))["id"].as_str().expect("the cluster makes an id").to_owned();
     let _done = cluster.wait_job(&generated, "finished", SOON);

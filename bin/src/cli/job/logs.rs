@@ -4,7 +4,7 @@ use super::{checked_id, show};
 use crate::{
     cluster::Client,
     failure::Failure,
-    output::{self, records},
+    output::{self, Format, records},
 };
 use clap::Args;
 use futures::{StreamExt as _, stream};
@@ -61,7 +61,7 @@ struct Source {
 type Sources = BTreeMap<(String, u32, u64), Source>;
 
 impl LogsArgs {
-    pub(super) async fn run(mut self, cluster: &Client) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, cluster: &Client, format: Format) -> Result<(), Failure> {
         let one = pb::GetJobRequest {
             id: checked_id(self.id.clone())?,
             tasks: true,
@@ -70,13 +70,19 @@ impl LogsArgs {
             stale: false,
         };
         let status = cluster.call(one.clone()).await?;
+        let size = status.size();
         let is_system = status.job.as_ref().is_some_and(|job| job.specification().is_system());
-        if is_system && status.size() == 0 {
+        if is_system && size == 0 {
             output::note(&format!("note: job {0} has no tasks; `quorate job why {0}` says why", self.id));
         }
         self.all |= self.task.is_none()
             && self.epoch == 0
             && status.job.is_some_and(|job| job.options().is_parent() || is_system);
+
+        // Scripts read task 0 from stdout, and with `-o json` they parse stderr after a failure.
+        if !self.all && self.task.is_none() && size > 1 && format == Format::Table {
+            output::note(&format!("note: this is task 0 of {size}; --all prints all, --task NUMBER another"));
+        }
 
         let is_plain = !(self.attempts || self.follow || self.tail.is_some());
         let has_no_output =

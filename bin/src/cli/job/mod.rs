@@ -219,7 +219,7 @@ impl JobCommand {
                 cancel(&cluster, ids, force_after, watch, format).await
             }
             Self::Delete { ids, ended } => delete(&cluster, ids, ended, format).await,
-            Self::Logs(args) => args.run(&cluster).await,
+            Self::Logs(args) => args.run(&cluster, format).await,
             Self::Events(Named { id }) => history::events(&cluster, &checked_id(id)?, format).await,
             Self::Why(Named { id }) => history::why(&cluster, &checked_id(id)?, format).await,
             Self::Applied(command) => command.run(&cluster, format).await,

@@ -121,6 +121,30 @@ fn a_dev_cluster_runs_jobs_and_leaves_no_process_or_file() {
 }
 
 #[test]
+fn executors_are_named_by_their_names() {
+    let mut dev = Dev::start();
+
+    let shown: Value =
+        serde_json::from_slice(&dev.run(&["executor", "show", "agent-2", "-o", "json"]).stdout).unwrap();
+    assert_eq!(shown["name"], "agent-2");
+
+    // A drain needs a feature level that a new cluster reaches a moment after its start.
+    dev.until("a drain is taken", |_| dev.run(&["executor", "drain", "agent-2"]).status.success());
+    for verb in ["drain", "undrain", "remove"] {
+        let output = dev.run(&["executor", verb, "agent-2", "-o", "json"]);
+        let done: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(done["executor"], shown["id"], "{verb}");
+    }
+
+    let output = dev.run(&["executor", "show", "agent-3"]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stderr).contains("none of this name"), "{}", text(&output.stderr));
+
+    dev.signal("-INT");
+    dev.child.wait().unwrap();
+}
+
+#[test]
 fn nothing_survives_a_parent_that_is_killed() {
     let mut dev = Dev::start();
     // With the directory as an argument, `processes` finds those of the task too.

@@ -136,7 +136,7 @@ fn invalid_arguments_of_jobs_are_refused_without_a_cluster() {
     cli.run(&["job", "submit", "--env", "NOVALUE", "--", "true"]).refused(2, &["NOVALUE", "NAME=VALUE"]);
     cli.run(&["job", "submit", "--backoff", "soon", "--", "true"]).refused(2, &["soon", "500ms"]);
     cli.run(&["job", "show", "../x"]).refused(2, &["../x"]);
-    cli.run(&["executor", "show", "first"]).refused(2, &["first"]);
+    cli.run(&["executor", "show", ""]).refused(2, &["the id or the name"]);
 }
 
 #[test]

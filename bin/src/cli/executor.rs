@@ -1,10 +1,13 @@
 //! `quorate executor`: the executors of the cluster.
 
-use super::Shared;
+use super::{
+    Shared,
+    executor_name::{Known, Wanted},
+};
 use crate::config::values::parse_duration;
 use crate::{
     cluster::{self, Client},
-    failure::Failure,
+    failure::{Failure, Kind},
     output::{self, Format, Table, records},
 };
 use clap::{Args, Subcommand};
@@ -24,8 +27,9 @@ const EXAMPLES: &str = "\
 Examples:
   See which executors are registered, and how busy they are:
     quorate executor list
-  See what executor 2 runs:
+  See what an executor runs, by its id or by its name:
     quorate executor show 2
+    quorate executor show agent-2
   Empty executor 2 before its machine is worked on, and wait until it holds nothing; let it take tasks again:
     quorate executor drain 2 --wait
     quorate executor undrain 2
@@ -42,9 +46,9 @@ pub(super) enum ExecutorCommand {
     /// Show one executor and the attempts that it holds
     #[command(after_help = EXAMPLES)]
     Show {
-        /// Id of the executor
-        #[arg(value_name = "ID")]
-        executor: u64,
+        /// Name or id of the executor; a name that is a number is written name:7
+        #[arg(value_name = "EXECUTOR")]
+        executor: Wanted,
     },
     /// Give an executor no new tasks, and move what it runs
     ///
@@ -55,16 +59,16 @@ pub(super) enum ExecutorCommand {
     /// Let an executor take tasks again, or come back after it was removed
     #[command(after_help = EXAMPLES)]
     Undrain {
-        /// Id of the executor, or the id that it had last
-        #[arg(value_name = "ID")]
-        executor: u64,
+        /// Name or id of the executor, or the id that it had last
+        #[arg(value_name = "EXECUTOR")]
+        executor: Wanted,
     },
     /// Take an executor out for good: as `drain`, and when it holds nothing it goes, and is kept out until `undrain`
     #[command(after_help = EXAMPLES)]
     Remove {
-        /// Id of the executor
-        #[arg(value_name = "ID")]
-        executor: u64,
+        /// Name or id of the executor; a name that is a number is written name:7
+        #[arg(value_name = "EXECUTOR")]
+        executor: Wanted,
         /// After how long whatever it still runs is asked to end [default: 1h]
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         deadline: Option<Duration>,
@@ -74,9 +78,9 @@ pub(super) enum ExecutorCommand {
 /// How an executor is drained.
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
-    /// Id of the executor
-    #[arg(value_name = "ID")]
-    executor: u64,
+    /// Name or id of the executor; a name that is a number is written name:7
+    #[arg(value_name = "EXECUTOR")]
+    executor: Wanted,
     /// Only give it nothing new: what it runs stays
     #[arg(long, conflicts_with_all = ["deadline", "wait"])]
     keep_running: bool,
@@ -94,6 +98,7 @@ impl ExecutorCommand {
         match self {
             Self::List => list(&cluster, shared.output).await,
             Self::Show { executor } => {
+                let executor = id_of(&cluster, &executor, shared.output).await?;
                 let status = cluster.get_executor(executor).await?;
                 show(&status, shared.output)?;
                 let reasons = drain_blockers(&cluster, &status, shared.output).await;
@@ -101,6 +106,7 @@ impl ExecutorCommand {
             }
             Self::Drain(args) => args.run(&cluster, shared.output).await,
             Self::Undrain { executor } => {
+                let executor = id_of(&cluster, &executor, shared.output).await?;
                 let open = pb::ExecutorDrain::Unspecified;
                 let is_here = cluster.drain_executor(executor, open, None).await?.is_some();
                 match shared.output {
@@ -110,7 +116,10 @@ impl ExecutorCommand {
                 }
             }
             Self::Remove { executor, deadline } => {
-                match check_deadline(deadline)? {
+                let deadline = check_deadline(deadline)?;
+                let executor = id_of(&cluster, &executor, shared.output).await?;
+
+                match deadline {
                     // Without a deadline, this sends the request that feature level 1 also has.
                     None => cluster.remove_executor(executor).await?,
                     deadline => {
@@ -129,6 +138,24 @@ impl ExecutorCommand {
     }
 }
 
+/// The id of the executor that the user has named.
+async fn id_of(cluster: &Client, wanted: &Wanted, format: Format) -> Result<u64, Failure> {
+    let (present, away) = match (present_and_away(cluster).await, wanted) {
+        // An id needs no list, so it is for the command's own request to be refused.
+        (Err(failure), Wanted::Id(id)) if failure.kind == Kind::Refused => return Ok(*id),
+        (listed, _) => listed?,
+    };
+
+    let present = present.into_iter().filter_map(|status| status.executor).map(Known::from);
+    let known: Vec<Known> = present.chain(away.into_iter().map(Known::from)).collect();
+    let (id, note) = wanted.find(&known)?;
+
+    if let (Some(note), Format::Table) = (note, format) {
+        output::note(&note);
+    }
+    Ok(id)
+}
+
 fn check_deadline(deadline: Option<Duration>) -> Result<Option<Duration>, Failure> {
     let limit = Duration::from_millis(DRAIN_DEADLINE_MS.0);
     match deadline {
@@ -141,9 +168,11 @@ fn check_deadline(deadline: Option<Duration>) -> Result<Option<Duration>, Failur
 
 impl DrainArgs {
     async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
-        let id = self.executor;
+        let deadline = check_deadline(self.deadline)?;
+        let id = id_of(cluster, &self.executor, format).await?;
+
         let drain = if self.keep_running { pb::ExecutorDrain::Closed } else { pb::ExecutorDrain::Moving };
-        let mut status = cluster.drain_executor(id, drain, check_deadline(self.deadline)?).await?;
+        let mut status = cluster.drain_executor(id, drain, deadline).await?;
 
         let mut printed = BTreeSet::new();
         while let Some(executor) = status.as_ref().filter(|executor| self.wait && executor.slots_used > 0) {

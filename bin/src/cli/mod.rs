@@ -11,6 +11,7 @@ pub(crate) mod credentials;
 mod elect;
 pub(crate) mod etcd;
 mod executor;
+mod executor_name;
 mod feed;
 mod help;
 mod import;

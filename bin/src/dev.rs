@@ -3,7 +3,7 @@
 use crate::{
     cluster,
     failure::{Failure, Kind},
-    local::{Directory, LocalCluster, Process},
+    local::{Directory, LocalCluster, Ports, Process},
     output::{self, Format},
     process,
 };
@@ -26,8 +26,8 @@ Examples:
   Start a cluster that is gone after Ctrl-C:
     quorate dev
   Start one that keeps its data, and its ports, for the next time:
-    quorate dev --data-dir ./dev
-  Use it from another terminal, with the line that dev prints:
+    quorate dev --data-dir ./dev --port 7701
+  Use it from another terminal; unless it has the port 7701, begin with the line that dev prints:
     export QUORATE_ENDPOINTS=...
     quorate status";
 
@@ -38,6 +38,9 @@ pub(crate) struct DevArgs {
     /// Keep the data here; without it, in a temporary directory that is removed at the end
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
+    /// The first of six ports in a row for the masters; 0 = any [default: 7701 if those are free; any with --data-dir]
+    #[arg(long, value_name = "PORT")]
+    port: Option<u16>,
     /// Number of executors; they have the labels zone=a and zone=b in turns
     #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=20))]
     agents: u64,
@@ -49,6 +52,18 @@ pub(crate) struct DevArgs {
     containers: Option<ContainerEngine>,
 }
 
+impl DevArgs {
+    fn ports(&self) -> Ports {
+        match self.port {
+            // A kept cluster needs its ports at each start, and the next `quorate dev` would take the usual ones meanwhile.
+            None if self.data_dir.is_some() => Ports::Any,
+            None => Ports::Usual,
+            Some(0) => Ports::Any,
+            Some(first) => Ports::From(first),
+        }
+    }
+}
+
 /// Runs the cluster until SIGINT or SIGTERM.
 ///
 /// # Errors
@@ -57,7 +72,8 @@ pub(crate) async fn run(args: DevArgs, format: Format) -> Result<(), Failure> {
     output::stderr::detach(false, output::limit::ROUND, || None);
     let directory = Directory::new(args.data_dir.clone(), "quorate-dev", false)?;
     let flags = args.containers.map_or_else(Vec::new, |engine| vec!["--containers", engine.name()]);
-    let mut local = LocalCluster::start(directory.path(), MASTERS, args.agents, args.slots, &flags)?;
+    let mut local =
+        LocalCluster::start(directory.path(), args.ports(), MASTERS, args.agents, args.slots, &flags)?;
 
     let result = tokio::select! {
         () = process::interrupt() => Ok(()),

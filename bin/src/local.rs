@@ -1,5 +1,9 @@
 //! A cluster of child processes on loopback, for `dev` and `demo`.
 
+mod ports;
+
+pub(crate) use ports::Ports;
+
 use crate::{
     cluster::Client,
     config::{
@@ -9,8 +13,9 @@ use crate::{
     failure::Failure,
     process,
 };
-use quorate_core::{contract::MemberAddress, types::NodeId};
-use quorate_net::{agent::remove_tree, ports::ReservedPort};
+use ports::Held;
+use quorate_core::types::NodeId;
+use quorate_net::agent::remove_tree;
 use quorate_proto::v1 as pb;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -200,17 +205,18 @@ pub(crate) struct LocalCluster {
     /// Client addresses of the masters, in the same order.
     pub(crate) endpoints: Vec<String>,
     /// Reserves the masters' ports while the masters are down.
-    _ports: Vec<ReservedPort>,
+    _ports: Held,
 }
 
 impl LocalCluster {
-    /// Starts this many masters and executors in a directory. Reuses the ports of the last start there, or chooses free
-    /// ones.
+    /// Starts this many masters and executors in a directory. Reuses the ports of the last start there, or chooses
+    /// `ports`.
     ///
     /// # Errors
     /// No port is free, or a process cannot be started.
     pub(crate) fn start(
         directory: &Path,
+        ports: Ports,
         masters: u64,
         agents: u64,
         slots: u32,
@@ -219,7 +225,7 @@ impl LocalCluster {
         // If SIGCHLD is ignored, as some shells leave it, the end of a process would not be noticed.
         let _children = signal(SignalKind::child())?;
 
-        let (members, ports) = members(directory, masters)?;
+        let (members, held) = members(directory, ports, masters)?;
         let endpoints: Vec<String> = members.values().map(|address| address.client.clone()).collect();
         let list = format_members(&members);
 
@@ -243,7 +249,7 @@ impl LocalCluster {
             masters: members.keys().map(master).collect(),
             agents: (1..=agents).map(agent).collect(),
             endpoints: endpoints.clone(),
-            _ports: ports,
+            _ports: held,
         };
         cluster.processes().try_for_each(Process::start)?;
         Ok(cluster)
@@ -332,42 +338,26 @@ impl LocalCluster {
 }
 
 /// The masters' addresses from the directory, or new ones with free ports, which are stored there and reserved.
-fn members(directory: &Path, masters: u64) -> Result<(Members, Vec<ReservedPort>), Failure> {
+fn members(directory: &Path, ports: Ports, masters: u64) -> Result<(Members, Held), Failure> {
     let path = directory.join(MEMBERS_FILE);
     let broken = |why: String| Failure::refused(format!("{} cannot be used: {why}", path.display()));
     match fs::read_to_string(&path) {
         Ok(text) => {
             let members = parse_members(text.trim())
                 .map_err(|why| broken(why).with_next("name another directory, a new or empty one"))?;
-            return Ok((members, Vec::new()));
+            return ports.take_again(&members).map(|held| (members, held));
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(broken(error.to_string())),
     }
 
-    let (members, ports) = free_members(masters)
-        .map_err(|error| Failure::refused(format!("no free port on 127.0.0.1 could be found: {error}")))?;
+    let (members, held) = ports.choose(masters)?;
 
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(FILE_MODE).open(&path);
     let mut file = file.map_err(|error| broken(error.to_string()))?;
     writeln!(file, "{}", format_members(&members)).map_err(|error| broken(error.to_string()))?;
-    Ok((members, ports))
-}
-
-fn free_members(masters: u64) -> io::Result<(Members, Vec<ReservedPort>)> {
-    let mut reserved = Vec::new();
-    let mut free = || {
-        let port = ReservedPort::new()?;
-        let address = port.address().to_string();
-        reserved.push(port);
-        Ok::<_, io::Error>(address)
-    };
-
-    let members = (1..=masters)
-        .map(|id| Ok((NodeId(id), MemberAddress { peer: free()?, client: free()? })))
-        .collect::<io::Result<_>>()?;
-    Ok((members, reserved))
+    Ok((members, held))
 }
 
 #[cfg(test)]
@@ -380,12 +370,12 @@ mod tests {
         let file = directory.path().join(MEMBERS_FILE);
         // A foreign file with the same name, which must not be overwritten.
         fs::write(&file, [0xff, 0xfe]).unwrap();
-        assert!(members(directory.path(), 3).is_err());
+        assert!(members(directory.path(), Ports::Any, 3).is_err());
         assert_eq!(fs::read(&file).unwrap(), [0xff, 0xfe]);
         fs::remove_file(&file).unwrap();
-        let (first, reserved) = members(directory.path(), 3).unwrap();
-        assert_eq!((first.len(), reserved.len()), (3, 6));
-        assert_eq!(members(directory.path(), 3).unwrap().0, first);
+        let (first, _held) = members(directory.path(), Ports::Any, 3).unwrap();
+        assert_eq!(first.len(), 3);
+        assert_eq!(members(directory.path(), Ports::Any, 3).unwrap().0, first);
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod summary;
 use crate::{
     cluster,
     failure::Failure,
-    local::{Directory, LocalCluster},
+    local::{Directory, LocalCluster, Ports},
     output::Format,
     process,
 };
@@ -72,7 +72,7 @@ pub(crate) async fn run(args: DemoArgs, format: Format) -> Result<(), Failure> {
     let executors = if agents == 0 { String::new() } else { format!(" and {agents} executors") };
 
     screen.say(&format!("starting {MASTERS} masters{executors} in {}", directory.path().display()));
-    let mut local = LocalCluster::start(directory.path(), MASTERS, agents, jobs::SLOTS, &[])?;
+    let mut local = LocalCluster::start(directory.path(), Ports::Any, MASTERS, agents, jobs::SLOTS, &[])?;
     let result = tokio::select! {
         result = play(what, &mut local, &directory, &screen) => result,
         () = process::interrupt() => Err(Failure::refused("the demo was interrupted").with_next("run it again; it takes about twenty seconds")),

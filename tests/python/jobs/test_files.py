@@ -3,6 +3,7 @@
 import json
 import re
 
+from cluster import Cluster
 from fleet import has, started, tour
 from members import run
 from programs import PROGRAM, ROOT
@@ -69,3 +70,18 @@ def test_each_mistake_is_named_with_its_line() -> None:
             (head + 'secrets = [{ variable = "A", key = "none" }]', 1, "line 3: secrets[0].key"),
         ]:
             has(fleet("job check -", str(text), int(str(code))), *map(str, words))
+
+
+def test_dev_takes_the_default_endpoint_unless_it_is_taken() -> None:
+    with Cluster(0) as empty:
+        first = empty.spawn(PROGRAM, "dev", "--agents", "0")
+        first.says("QUORATE_ENDPOINTS=127.0.0.1:7701,127.0.0.1:7703,127.0.0.1:7705")
+        run("env", "-u", "QUORATE_ENDPOINTS", PROGRAM, "kv", "put", "color", "green")
+
+        second = empty.spawn(PROGRAM, "dev", "--agents", "0")
+        assert ":7701" not in second.says("QUORATE_ENDPOINTS=")
+        has(run(PROGRAM, "dev", "--port", "7703", check=False).stderr, "127.0.0.1:7703 is not free")
+
+        for dev in first, second:
+            dev.process.terminate()
+            dev.process.wait()

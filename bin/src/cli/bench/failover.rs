@@ -3,7 +3,7 @@
 use crate::{
     cluster::{self, Client},
     failure::Failure,
-    local::{Directory, LocalCluster},
+    local::{Directory, LocalCluster, Ports},
     output::{self, Format},
     process,
 };
@@ -108,7 +108,7 @@ impl Writes {
 impl FailoverArgs {
     pub(super) async fn run(self, format: Format) -> Result<(), Failure> {
         let directory = Directory::new(self.data_dir.clone(), "quorate-failover", false)?;
-        let mut local = LocalCluster::start(directory.path(), MASTERS, 0, 1, &[])?;
+        let mut local = LocalCluster::start(directory.path(), Ports::Any, MASTERS, 0, 1, &[])?;
 
         let result = tokio::select! {
             () = process::interrupt() => Err(Failure::refused("interrupted")),

@@ -188,8 +188,12 @@ impl Process {
     }
 
     fn last_lines(&self) -> String {
-        let text =
-            fs::read(&self.log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
+        let bytes = match fs::read(&self.log) {
+            Ok(bytes) => bytes,
+            Err(error) => return format!("\n  its log {} cannot be read: {error}", self.log.display()),
+        };
+
+        let text = String::from_utf8_lossy(&bytes);
         let lines: Vec<&str> = text.lines().rev().take(LOG_LINES).collect();
         lines.iter().rev().map(|line| format!("\n  {line}")).collect()
     }
@@ -387,5 +391,13 @@ mod tests {
         assert!(path.join("given").is_dir());
         drop(outer);
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_log_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+        let directory = Directory::new(None, "quorate-test", false).unwrap();
+        let process = Process::new(directory.path(), "master-1".to_owned(), Vec::new());
+
+        assert!(process.last_lines().contains("master-1.log cannot be read"));
     }
 }

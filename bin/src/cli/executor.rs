@@ -210,7 +210,7 @@ impl DrainArgs {
     }
 }
 
-/// Explains why tasks stay on a draining executor, a line for each reason. Jobs that cannot be read are left out.
+/// Explains why tasks stay on a draining executor, a line for each reason.
 async fn drain_blockers(cluster: &Client, status: &pb::ExecutorStatus, format: Format) -> Vec<String> {
     if format != Format::Table || status.executor.as_ref().is_none_or(|it| it.drain == 0) {
         return Vec::new();
@@ -228,10 +228,17 @@ async fn drain_blockers(cluster: &Client, status: &pb::ExecutorStatus, format: F
             limit: 1,
             stale: false,
         };
-        let waiting = cluster.call(ask).await.map(|status| status.waiting).unwrap_or_default();
-        lines.extend(waiting.iter().map(|it| {
-            output::harmless(&format!("task {} of {}: {}", attempt.number, attempt.job, it.reason))
-        }));
+        let reasons = match cluster::found(cluster.call(ask).await) {
+            Ok(Some(job)) => job.waiting.into_iter().map(|tasks| tasks.reason).collect(),
+            // The job was deleted meanwhile.
+            Ok(None) => Vec::new(),
+            // The drain goes on, whether or not this user may read the job.
+            Err(error) => vec![format!("why it stays is not known: {error}")],
+        };
+
+        for reason in reasons {
+            lines.push(output::harmless(&format!("task {} of {}: {reason}", attempt.number, attempt.job)));
+        }
     }
     lines
 }

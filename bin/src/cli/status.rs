@@ -8,6 +8,7 @@ use crate::{
 };
 use clap::Args;
 use futures::future::join_all;
+use quorate_net::ClientError;
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
@@ -56,7 +57,7 @@ pub(super) async fn ask_everybody(cluster: &Client) -> Vec<Answer> {
     let has_leader =
         answers.iter().any(|answer| answer.status.as_ref().is_ok_and(|status| status.leader != 0));
     let members = if has_leader { cluster.members().await } else { cluster.known_members().await };
-    let others = members.map(|reply| reply.members).unwrap_or_default();
+    let others = members_or_note(members);
     let known =
         |id| answers.iter().any(|answer| answer.status.as_ref().is_ok_and(|status| status.node == id));
     let others = others.into_iter().filter(|member| !known(member.id)).map(|member| member.client_address);
@@ -65,6 +66,20 @@ pub(super) async fn ask_everybody(cluster: &Client) -> Vec<Answer> {
     answers.extend(ask(cluster, others).await);
     answers.sort_by_key(|answer| answer.status.as_ref().map_or(u64::MAX, |status| status.node));
     answers
+}
+
+/// The members in a reply. Without one, the named endpoints are still worth asking, but must not pass for the whole cluster.
+pub(super) fn members_or_note(reply: Result<pb::ListMembersReply, ClientError>) -> Vec<pb::Member> {
+    match reply {
+        Ok(reply) => reply.members,
+        Err(error) => {
+            let why = output::harmless(&error.to_string());
+            output::note(&format!(
+                "note: only the named endpoints are asked; the members are not known: {why}"
+            ));
+            Vec::new()
+        }
+    }
 }
 
 impl StatusArgs {

@@ -43,7 +43,10 @@ pub(crate) fn task_state(value: i32) -> &'static str {
 
 /// The name of an attempt's end; empty if it has not ended.
 pub(crate) fn attempt_end(value: i32) -> &'static str {
-    match pb::AttemptEnd::try_from(value).unwrap_or_default() {
+    // An end that only a later version knows is an end all the same.
+    let Ok(end) = pb::AttemptEnd::try_from(value) else { return "unknown" };
+
+    match end {
         pb::AttemptEnd::Unspecified => "",
         pb::AttemptEnd::Exited => "exited",
         pb::AttemptEnd::Signaled => "signaled",
@@ -387,5 +390,10 @@ mod tests {
         assert_eq!(binary["value_base64"], "/w==");
         assert!(binary.get("value").is_none());
         assert!(key_value(&item(b"x"), true).get("value").is_none());
+    }
+
+    #[test]
+    fn an_unknown_end_differs_from_none() {
+        assert_eq!([0, 1_000].map(attempt_end), ["", "unknown"]);
     }
 }

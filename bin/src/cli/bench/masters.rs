@@ -1,6 +1,6 @@
 //! Compares the masters' own counters before and after a measurement.
 
-use crate::{cluster::Client, output::records};
+use crate::{cli::status::members_or_note, cluster::Client, output::records};
 use futures::future::join_all;
 use quorate_proto::v1 as pb;
 use std::{collections::BTreeMap, time::Duration};
@@ -11,7 +11,7 @@ pub(super) type Statuses = BTreeMap<u64, pb::StatusReply>;
 /// Asks all masters that can be reached.
 pub(super) async fn ask(cluster: &Client) -> Statuses {
     let mut endpoints = cluster.endpoints();
-    let members = cluster.members().await.map(|reply| reply.members).unwrap_or_default();
+    let members = members_or_note(cluster.members().await);
     endpoints.extend(members.into_iter().map(|member| member.client_address));
     endpoints.sort();
     endpoints.dedup();

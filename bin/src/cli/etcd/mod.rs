@@ -129,8 +129,14 @@ fn warn<'a>(given: &Given, addresses: impl Iterator<Item = &'a Address>) {
         );
     }
     if let urls @ [_, _, ..] = &Vec::from_iter(list(given.text("initial-advertise-peer-urls")))[..] {
-        let used = urls::peer_address(urls.iter().copied()).unwrap_or_default();
-        tracing::warn!("initial-advertise-peer-urls has several URLs: other members use only {used}");
+        match urls::peer_address(urls.iter().copied()) {
+            Ok(used) => {
+                tracing::warn!("initial-advertise-peer-urls has several URLs: other members use only {used}");
+            }
+            Err(why) => {
+                tracing::warn!("initial-advertise-peer-urls has several URLs, and the first is wrong: {why}")
+            }
+        }
     }
 
     for (open, _) in addresses

@@ -110,17 +110,21 @@ impl Api {
 
     /// Sends a request to the node. Returns the reply and the log index at which it is valid.
     async fn ask<C: Call>(&self, request: C) -> Result<(u64, C::Reply), Status> {
-        let request = pb::ClientRequest { body: Some(request.into()) };
+        let body: pb::client_request::Body = request.into();
+        let id = body.id_field().copied().flatten();
+        let request = pb::ClientRequest { body: Some(body) };
         let reply = self
             .node
             .request_as(self.caller.clone(), request)
             .await
             .map_err(|refused| status_of(&refused.refusal))?;
 
-        let answer = reply.body.and_then(C::reply);
-        answer
-            .map(|answer| (reply.index, answer))
-            .ok_or_else(|| Status::internal("the node answered something else"))
+        match (reply.body.and_then(C::reply), id) {
+            (Some(answer), _) => Ok((reply.index, answer)),
+            // The session has taken the request for a retry, and has repeated the answer to the earlier change.
+            (None, Some(id)) => Err(reused_sequence(id)),
+            (None, None) => Err(Status::internal("the node answered something else")),
+        }
     }
 
     /// Like [`ask`](Self::ask), for a method that only forwards its request.
@@ -135,6 +139,15 @@ impl Api {
 /// A refusal that the service itself makes, as a status.
 fn refuse(code: pb::RefusalCode, message: impl Into<String>) -> Status {
     status_of(&crate::errors::refusal(code, message))
+}
+
+/// The refusal of a change whose number its session has used for a change of another kind.
+fn reused_sequence(pb::RequestId { session, sequence, .. }: pb::RequestId) -> Status {
+    let message = format!(
+        "request_id.sequence is {sequence}: session {session} has used this number for another kind of change, \
+         and this one was not made; give each change a new number, and reuse one only for a retry"
+    );
+    refuse(pb::RefusalCode::Invalid, message)
 }
 
 /// Whether a status is a `NotFound` refusal.

@@ -13,6 +13,7 @@ use crate::{
                 Answer, Etcd, error,
                 methods::{PREFIX_BYTES, Reply},
             },
+            refuse,
         },
     },
     shared::{
@@ -31,7 +32,7 @@ use hyper::{
 };
 use prost::Message as _;
 use prost_reflect::{DeserializeOptions, DynamicMessage, SerializeOptions};
-use quorate_core::key_error::KeyError;
+use quorate_core::{key_error::KeyError, limits::REQUEST_BYTES};
 use serde_json::json;
 use std::sync::Arc;
 use tonic::{Status, body::Body};
@@ -53,7 +54,7 @@ impl Port {
         let etcd = self.etcd.as_caller(quota);
         let needs_leader = request.headers().get("grpc-metadata-hasleader").is_some_and(|it| it == "true");
         let limit = GATEWAY_REQUEST_BYTES.max(2 * etcd.message_bytes());
-        let objects = Objects { limit, ..Objects::new(request.into_body()) };
+        let objects = Objects { limit, is_etcds: route.etcd.is_some(), ..Objects::new(request.into_body()) };
         let mut reader = Reader { etcd: Arc::clone(&etcd), objects, route };
 
         let first = timeout(GATEWAY_STALL, reader.message()).await.ok_or_else(stalled)??.unwrap_or_default();
@@ -183,11 +184,26 @@ pub(super) struct Objects {
     unread: BytesMut,
     /// The size of the largest object.
     limit: usize,
+    /// Whether the call is one of etcd's, whose clients know an error by its text.
+    is_etcds: bool,
 }
 
 impl Objects {
     pub(super) fn new(body: Body) -> Self {
-        Self { body, unread: BytesMut::new(), limit: GATEWAY_REQUEST_BYTES }
+        Self { body, unread: BytesMut::new(), limit: GATEWAY_REQUEST_BYTES, is_etcds: false }
+    }
+
+    fn too_large(&self) -> Status {
+        if self.is_etcds {
+            return error(KeyError::TooLarge);
+        }
+
+        let limit = self.limit;
+        let message = format!(
+            "the request has more than {limit} bytes of JSON: at most {limit} are read, \
+             and at most {REQUEST_BYTES} are taken once it is encoded as protobuf"
+        );
+        refuse(quorate_proto::v1::RefusalCode::Invalid, message)
     }
 
     /// The next object, or what is left of a body that ends inside one.
@@ -201,7 +217,7 @@ impl Objects {
 
             seen = self.unread.len();
             if seen > self.limit {
-                return Err(error(KeyError::TooLarge));
+                return Err(self.too_large());
             }
 
             let Some(frame) = self.body.frame().await else {
@@ -249,5 +265,24 @@ impl Nesting {
             _ => {}
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_oversize_request_is_refused_in_the_words_of_its_api() {
+        let refusal = |is_etcds| {
+            let body = Body::new(http_body_util::Full::new(Bytes::from_static(b"{\"description\": \"long")));
+            let mut objects = Objects { limit: 8, is_etcds, ..Objects::new(body) };
+            futures::executor::block_on(objects.next()).unwrap_err()
+        };
+
+        let own = refusal(false);
+        assert_eq!(own.code(), tonic::Code::InvalidArgument);
+        assert!(own.message().contains("more than 8 bytes") && own.message().contains("1572864"), "{own}");
+        assert_eq!(refusal(true).message(), "etcdserver: request is too large");
     }
 }

@@ -1,10 +1,9 @@
 //! The cluster's records as JSON, and the names of their states.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_core::{calendar::NEVER, offer};
 use quorate_proto::v1 as pb;
 use serde_json::{Map, Value, json};
-
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// The name of a job's type.
 pub(crate) fn job_type(value: i32) -> &'static str {
@@ -342,7 +341,7 @@ pub(crate) fn key_value(item: &pb::KeyValue, keys_only: bool) -> Value {
 fn insert_bytes(fields: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => fields.insert(name.to_owned(), json!(text)),
-        Err(_) => fields.insert(format!("{name}_base64"), json!(base64(bytes))),
+        Err(_) => fields.insert(format!("{name}_base64"), json!(STANDARD.encode(bytes))),
     };
 }
 
@@ -350,33 +349,9 @@ fn pairs(pairs: &[pb::Pair]) -> Value {
     pairs.iter().map(|pair| (pair.name.clone(), json!(pair.value))).collect::<Map<String, Value>>().into()
 }
 
-/// Base64 according to RFC 4648, with padding.
-fn base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-        let group = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for place in 0..4 {
-            let digit = (group >> (18 - 6 * place) & 63) as usize;
-            text.push(if place <= chunk.len() { char::from(BASE64[digit]) } else { '=' });
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn base64_is_the_standard_one() {
-        for (bytes, text) in
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")]
-        {
-            assert_eq!(base64(bytes.as_bytes()), text);
-        }
-        assert_eq!(base64(&[0xFB, 0xFF]), "+/8=");
-    }
 
     #[test]
     fn values_are_lossless_in_json() {
@@ -388,6 +363,7 @@ mod tests {
         assert_eq!(key_value(&item(b"line\n\0"), false)["value"], "line\n\0");
         let binary = key_value(&item(&[0xFF]), false);
         assert_eq!(binary["value_base64"], "/w==");
+        assert_eq!(key_value(&item(&[0xFB, 0xFF]), false)["value_base64"], "+/8=", "the standard alphabet");
         assert!(binary.get("value").is_none());
         assert!(key_value(&item(b"x"), true).get("value").is_none());
     }

@@ -1,6 +1,7 @@
 //! Formats times for people.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use jiff::civil::{DateTime, datetime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A duration in its largest suitable unit.
 pub(crate) fn length(ms: u64) -> String {
@@ -15,27 +16,14 @@ pub(crate) fn length(ms: u64) -> String {
 
 /// A time in UTC, to the millisecond, as in RFC 3339.
 pub(crate) fn utc(unix_ms: u64) -> String {
-    let days = unix_ms / 86_400_000;
-    let of_day = unix_ms % 86_400_000;
+    const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
+    /// After 400 years the calendar repeats.
+    const ERA_MS: u64 = 146_097 * 86_400_000;
 
-    // Years begin with March here, so that a leap day is the last day of its year: each 400 years have 146,097 days.
-    // https://howardhinnant.github.io/date_algorithms.html#civil_from_days
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let of_era = shifted % 146_097;
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let (year, month) =
-        if month < 10 { (era * 400 + year, month + 3) } else { (era * 400 + year + 1, month - 9) };
-
-    let seconds = of_day / 1_000;
-    let ms = of_day % 1_000;
-    let hours = seconds / 3_600;
-    let minutes = seconds / 60 % 60;
-    let seconds = seconds % 60;
-    format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.{ms:03}Z")
+    // jiff ends with the year 9999, and a number from outside may not.
+    let time = EPOCH + Duration::from_millis(unix_ms % ERA_MS);
+    let year = unix_ms / ERA_MS * 400 + u64::from(time.year().unsigned_abs());
+    format!("{year}-{}.{:03}Z", time.strftime("%m-%dT%H:%M:%S"), time.millisecond())
 }
 
 /// Unix milliseconds by this machine's clock.
@@ -54,7 +42,7 @@ mod tests {
 
     #[test]
     fn a_time_is_printed_in_utc() {
-        let shown = [0, 951_782_399_999, 951_782_400_000, 1_798_675_200_123].map(utc);
+        let shown = [0, 951_782_399_999, 951_782_400_000, 1_798_675_200_123, 253_402_300_800_000].map(utc);
         assert_eq!(
             shown,
             [
@@ -62,6 +50,7 @@ mod tests {
                 "2000-02-28T23:59:59.999Z",
                 "2000-02-29T00:00:00.000Z",
                 "2026-12-31T00:00:00.123Z",
+                "10000-01-01T00:00:00.000Z",
             ]
         );
     }

@@ -1,5 +1,6 @@
 //! A time in UTC with a resolution of seconds, written as `2026-03-01T12:30:00Z`.
 
+use jiff::civil::{DateTime, datetime};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{
     fmt,
@@ -7,12 +8,9 @@ use std::{
 };
 
 const DAY: u64 = 24 * 3_600;
-/// Days from March 1 of the year 0 to January 1, 1970, in the Gregorian calendar.
-const EPOCH_DAYS: u64 = 719_468;
+const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 /// Days in 400 years, after which the calendar repeats.
 const ERA_DAYS: u64 = 146_097;
-/// The last year with four digits.
-const YEAR_MAX: u64 = 9_999;
 
 /// Seconds since 1970, UTC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +38,10 @@ impl Timestamp {
     /// The date alone, such as `2026-03-01`.
     #[must_use]
     pub fn date(self) -> String {
-        let (year, month, day) = civil(self.day());
-        format!("{year:04}-{month:02}-{day:02}")
+        // jiff ends with the year 9999, and a timestamp may not.
+        let time = EPOCH + Duration::from_secs(self.day() % ERA_DAYS * DAY);
+        let year = self.day() / ERA_DAYS * 400 + u64::from(time.year().unsigned_abs());
+        format!("{year}-{:02}-{:02}", time.month(), time.day())
     }
 
     /// Parses a date, a full time, or a length of time before `now` such as `7d`, `12h` or `30m`.
@@ -67,51 +67,18 @@ impl Timestamp {
     /// Parses a date, or a date with a time in UTC.
     fn parse(text: &str) -> Option<Self> {
         let (date, time) = text.split_once('T').unwrap_or((text, "00:00:00Z"));
-        let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
-        let [hours, minutes, seconds] = numbers(time.strip_suffix('Z')?, ':', [2, 2, 2])?;
-        if hours > 23 || minutes > 59 || seconds > 59 || year < 1_970 {
+        let time = time.strip_suffix('Z')?;
+        let text = format!("{date}T{time}");
+
+        // jiff reads more forms than are written, and takes a leap second for the one before.
+        let parsed: DateTime = text.parse().ok()?;
+        if parsed.subsec_nanosecond() != 0 || parsed.to_string() != text {
             return None;
         }
-        let number = days(year, month, day);
-        // An invalid day, such as February 30, gives another date when converted back.
-        (civil(number) == (year, month, day))
-            .then_some(Self(number * DAY + hours * 3_600 + minutes * 60 + seconds))
+
+        // A time before 1970 is negative.
+        u64::try_from(parsed.duration_since(EPOCH).as_secs()).ok().map(Self)
     }
-}
-
-/// Parses three numbers of fixed widths.
-fn numbers(text: &str, between: char, widths: [usize; 3]) -> Option<[u64; 3]> {
-    let mut parts = text.split(between);
-    let mut numbers = [0; 3];
-    for (number, width) in numbers.iter_mut().zip(widths) {
-        let part = parts.next()?;
-        if part.len() != width || !part.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        *number = part.parse().ok()?;
-    }
-    parts.next().is_none().then_some(numbers)
-}
-
-/// Converts days since 1970 to year, month and day. The computation uses years that begin in March, so that the leap day is the last one.
-fn civil(day: u64) -> (u64, u64, u64) {
-    let day = day + EPOCH_DAYS;
-    let (era, of_era) = (day / ERA_DAYS, day % ERA_DAYS);
-    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    (year, month, of_year - (153 * shifted + 2) / 5 + 1)
-}
-
-/// Converts a date to days since 1970.
-fn days(year: u64, month: u64, day: u64) -> u64 {
-    let shifted_year = year - u64::from(month <= 2);
-    let (era, year_of_era) = (shifted_year / 400, shifted_year % 400);
-    let shifted = if month > 2 { month - 3 } else { month + 9 };
-    let of_year = (153 * shifted + 2) / 5 + day.max(1) - 1;
-    era * ERA_DAYS + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + of_year - EPOCH_DAYS
 }
 
 impl fmt::Display for Timestamp {
@@ -131,8 +98,7 @@ impl Serialize for Timestamp {
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let timestamp = Self::parse(&text).filter(|timestamp| civil(timestamp.day()).0 <= YEAR_MAX);
-        timestamp.ok_or_else(|| {
+        Self::parse(&text).ok_or_else(|| {
             de::Error::custom(format!("{text:?} is no time in UTC, such as 2026-03-01T12:30:00Z"))
         })
     }
@@ -156,9 +122,10 @@ mod tests {
             assert_eq!(Timestamp::parse(text), Some(Timestamp(seconds)), "{text}");
         }
         for day in 0..60_000 {
-            let (year, month, of_month) = civil(day);
-            assert_eq!(days(year, month, of_month), day);
+            let begin = Timestamp::of_day(day);
+            assert_eq!(Timestamp::parse(&begin.date()), Some(begin));
         }
+        assert_eq!(Timestamp(253_402_300_800).date(), "10000-01-01");
     }
 
     #[test]
@@ -175,6 +142,10 @@ mod tests {
             "2026-01-01T25:00:00Z",
             "2026-01-01T10:00:00",
             "2026-01-01T10:00:00+01:00",
+            "2026-01-01T10:00:60Z",
+            "2026-01-01T10:00:00.5Z",
+            "2026-01-01T10:00Z",
+            "20260101",
             "1969-12-31",
             "+026-01-01",
             "2026-01-01-01",

@@ -116,14 +116,10 @@ pub(super) fn type_of(job: &pb::Job) -> &str {
 
 /// Formats random bits as a UUID of version 4 (RFC 9562).
 pub(super) fn uuid([high, low]: [u64; 2]) -> String {
-    let variant = low >> 50 | 0x8000;
-    format!(
-        "{:08x}-{:04x}-4{:03x}-{variant:04x}-{:012x}",
-        high >> 32,
-        high >> 16 & 0xffff,
-        high & 0xfff,
-        low << 16 >> 16
-    )
+    // The variant takes the two highest bits, so the next 14 come from the top of `low`, as in every release.
+    let low = ((low >> 50) << 48) | (low & 0xffff_ffff_ffff);
+    let bits = (u128::from(high) << 64) | u128::from(low);
+    uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid().to_string()
 }
 
 pub(super) fn master(member: &pb::Member) -> Value {
@@ -212,4 +208,19 @@ pub(crate) fn new_job(body: &Value, project: &str) -> Answer<(String, pb::JobSpe
             ..Default::default()
         },
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_bits_give_the_uuid_that_they_always_gave() {
+        assert_eq!(uuid([0, 0]), "00000000-0000-4000-8000-000000000000");
+        assert_eq!(uuid([u64::MAX, u64::MAX]), "ffffffff-ffff-4fff-bfff-ffffffffffff");
+        assert_eq!(
+            uuid([0x0123_4567_89ab_cdef, 0xfedc_ba98_7654_3210]),
+            "01234567-89ab-4def-bfb7-ba9876543210"
+        );
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 37] = [
+const FILES: [&str; 39] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -40,7 +40,12 @@ const FILES: [&str; 37] = [
     "proto/quorate/v1/stream.proto",
     "proto/quorate/v1/takeover.proto",
     "proto/quorate/v1/values.proto",
+    "proto/quorate/v2/job_definition.proto",
+    "proto/quorate/v2/jobs.proto",
 ];
+
+/// The package whose types may get further fields and variants, because no program can name all of them.
+const GROWING: &str = ".quorate.v2";
 
 /// Large and often absent: inline they would make every request and reply larger.
 const BOXED: [&str; 7] = [
@@ -73,12 +78,14 @@ pub(crate) fn generate(has_clients: bool, has_servers: bool) -> Result<(), Box<d
             .fold(tonic_prost_build::configure(), |builder, field| builder.boxed(field))
             .build_server(has_servers)
             .bytes(".")
+            .type_attribute(GROWING, "#[non_exhaustive]")
             .compile_fds(descriptors)?;
     } else {
         BOXED
             .iter()
             .fold(&mut prost_build::Config::new(), |config, field| config.boxed(field))
             .bytes(["."])
+            .type_attribute(GROWING, "#[non_exhaustive]")
             .compile_fds(descriptors)?;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! The messages of Quorate, and, with the feature `grpc`, its services. The feature `grpc-client` has only their clients.
 //!
 //! The messages are generated from the files in `proto/`, with the comments there as documentation. [`calls`] pairs each request with
-//! its reply. [`etcd`] has the messages of etcd's API.
+//! its reply. The types of [`v1`] are released, and never change; what is new goes into [`v2`]. [`etcd`] has the messages of etcd's API.
 
 pub mod calls;
 pub mod etcd;
@@ -33,6 +33,10 @@ mod generated {
         pub mod v1 {
             package!("quorate.v1");
         }
+        /// The part of the API whose types can grow. They are `#[non_exhaustive]`: begin with `default()`, and set the fields.
+        pub mod v2 {
+            package!("quorate.v2");
+        }
     }
     /// gRPC's own service for load balancers and probes.
     pub mod health {
@@ -55,7 +59,10 @@ mod generated {
     }
 }
 
-pub use generated::{health, quorate::v1};
+pub use generated::{
+    health,
+    quorate::{v1, v2},
+};
 
 /// The compiled descriptors of all files, as an encoded `FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/quorate.bin"));

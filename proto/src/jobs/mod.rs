@@ -1,12 +1,11 @@
 //! Reads the nested messages of a job. An absent message reads as its default.
 
+mod compat;
+mod definition;
+
 use crate::v1 as pb;
 use core::fmt;
-use prost::Message as _;
 use std::sync::LazyLock;
-
-/// The path of the file in which a specification carries its [`JobExtension`](pb::JobExtension).
-const EXTENSION: &[u8] = b"/extension";
 
 macro_rules! or_default {
     ($message:ident, $found:expr) => {{
@@ -26,13 +25,6 @@ impl pb::Job {
     #[must_use]
     pub fn options(&self) -> &pb::JobOptions {
         self.specification().options()
-    }
-
-    /// For a schedule: why a run has failed or was left out, unless another has finished since.
-    #[must_use]
-    pub fn missed_run(&self) -> Option<&str> {
-        let progress = self.progress();
-        str::from_utf8(&progress.detail).ok().filter(|why| progress.cursor.is_some() && !why.is_empty())
     }
 
     /// How far the job has come.
@@ -68,20 +60,6 @@ impl pb::JobStatus {
         } else {
             specification.own_tasks()
         }
-    }
-}
-
-impl pb::JobProgress {
-    /// The change from one version to another that is under way.
-    #[must_use]
-    pub fn change(&self) -> Option<&pb::Rollout> {
-        self.rollout.as_ref().filter(|it| it.fallback != self.version)
-    }
-
-    /// The trial of a service's first version, until it has passed.
-    #[must_use]
-    pub fn trial(&self) -> Option<&pb::Rollout> {
-        self.rollout.as_ref().filter(|it| it.fallback == self.version)
     }
 }
 
@@ -123,41 +101,6 @@ impl pb::JobOptions {
         (self.first_port != 0).then(|| self.first_port.saturating_add(task))
     }
 
-    /// The encoded extension, if the job has one.
-    #[must_use]
-    pub const fn extension_file(&self) -> Option<&pb::JobFile> {
-        match self.files.as_slice() {
-            [.., last] if matches!(last.path.as_bytes(), EXTENSION) => Some(last),
-            _ => None,
-        }
-    }
-
-    /// The job's ports, time limits and other newer options. A cluster takes no job whose extension it cannot decode.
-    #[must_use]
-    pub fn extension(&self) -> pb::JobExtension {
-        let decoded = self.extension_file().and_then(|file| pb::JobExtension::decode(&*file.content).ok());
-        decoded.unwrap_or_default()
-    }
-
-    /// Replaces the extension. An empty one leaves no trace, so that older masters take the job.
-    pub fn set_extension(&mut self, extension: &pb::JobExtension) {
-        if self.extension_file().is_some() {
-            self.files.pop();
-        }
-
-        let content = extension.encode_to_vec();
-        if !content.is_empty() {
-            let path = String::from_utf8_lossy(EXTENSION).into_owned();
-            self.files.push(pb::JobFile { path, content: content.into(), executable: false });
-        }
-    }
-
-    /// The files for the working directory.
-    #[must_use]
-    pub fn own_files(&self) -> &[pb::JobFile] {
-        &self.files[..self.files.len() - usize::from(self.extension_file().is_some())]
-    }
-
     /// Whether the job has runs, steps or job workers.
     #[must_use]
     pub fn is_parent(&self) -> bool {
@@ -173,20 +116,6 @@ impl pb::JobExtension {
     pub fn main_port(&self) -> Option<&str> {
         let is_main = |port: &&pb::Port| self.ports.len() == 1 || port.name == "http";
         self.ports.iter().find(is_main).map(|port| port.name.as_str())
-    }
-}
-
-impl pb::Reservation {
-    /// Whether this is the room that a failed task keeps until it starts again.
-    #[must_use]
-    pub const fn is_backoff(&self) -> bool {
-        self.epoch == 0 && !self.forced
-    }
-
-    /// Whether this is the room that a waiting task collects from the tasks that it has preempted.
-    #[must_use]
-    pub const fn is_claim(&self) -> bool {
-        self.epoch == 0 && self.forced
     }
 }
 

@@ -30,6 +30,36 @@ pub const MEMORY: &str = "memory";
 /// In quotas and explanations, slots are a resource like the others.
 pub const SLOTS: &str = "slots";
 
+/// What an executor's labels say that it offers, besides amounts of resources.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Offer {
+    /// It waits for a job's `stop_delay`.
+    pub(crate) delays_stops: bool,
+    pub(crate) runs_containers: bool,
+    /// The only projects whose jobs it takes; empty if it takes all jobs.
+    pub(crate) projects: Vec<String>,
+    /// Why it does not enforce processors and memory, if it does not.
+    pub(crate) unenforced: Option<String>,
+}
+
+impl Offer {
+    /// The offer of an executor; `None` if it does not know the options of applied jobs.
+    pub(crate) fn of(executor: &pb::Executor) -> Option<Self> {
+        executor.label(OPTIONS)?;
+        Some(Self {
+            delays_stops: executor.label(DELAYS_STOPS).is_some(),
+            runs_containers: executor.label(CONTAINERS).is_some(),
+            projects: projects(&executor.labels).map(str::to_owned).collect(),
+            unenforced: executor.label(UNENFORCED).map(str::to_owned),
+        })
+    }
+}
+
+/// The bucket in which an executor keeps resources, if it has one.
+pub(crate) fn store(executor: &pb::Executor) -> Option<&str> {
+    executor.label(STORE).filter(|store| !store.is_empty())
+}
+
 /// The labels of an executor that knows options, and has these resources.
 #[must_use]
 pub fn labels(amounts: &[pb::Amount]) -> Vec<pb::Pair> {

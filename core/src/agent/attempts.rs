@@ -132,6 +132,7 @@ pub(super) fn slots_of(specification: &pb::JobSpecification) -> u32 {
     specification.slots_per_task.max(1)
 }
 
+#[allow(clippy::disallowed_methods, reason = "an attempt arrives in the released encoding")]
 fn stop_delay_of(specification: &pb::JobSpecification) -> Duration {
     let delay_ms = specification.options().extension().stop_delay_ms;
     Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(delay_ms))

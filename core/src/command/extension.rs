@@ -15,6 +15,7 @@ use quorate_proto::v1 as pb;
 const PORT_NAME_BYTES: usize = 32;
 
 /// Takes the extension out of a job's options, and checks it.
+#[allow(clippy::disallowed_methods, reason = "a request arrives in the released encoding")]
 pub(super) fn take(job: &pb::JobSpecification, options: &mut pb::JobOptions) -> Checked<pb::JobExtension> {
     let mut extension = options.extension();
     // Decoding drops the fields of newer programs.

@@ -35,6 +35,7 @@ mod txn;
 pub use access::{Access, NOBODY, ROOT};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
+pub use jobs::{JobFacts, StopCause, TaskFacts};
 pub use keys::{KeyStatus, PUTS_STOPPED};
 pub(crate) use machine::missing_value;
 pub use machine::{
@@ -70,97 +71,97 @@ feature::features! { jobs, migration, access, keys, catalog, cluster }
 records::kinds! {
     many {
         /// `alarms/<node>`
-        Alarm(NodeId) = "alarms": Alarm;
+        Alarm(NodeId) = "alarms": pb::Alarm;
         /// `collections/<id>`
-        Collection(CollectionId) = "collections": Collection;
+        Collection(CollectionId) = "collections": pb::Collection;
         /// `configuration/<path>`
-        Setting(String) = "configuration": Setting;
+        Setting(String) = "configuration": pb::Setting;
         /// `drained/<executor>`
-        Drained(ExecutorId) = "drained": DrainedExecutor;
+        Drained(ExecutorId) = "drained": pb::DrainedExecutor;
         /// `executors/<id>`
-        Executor(ExecutorId) = "executors": Executor;
+        Executor(ExecutorId) = "executors": pb::Executor;
         /// `feeds/<number>`
-        Feed(pb::Feed) = "feeds": FeedHead;
+        Feed(pb::Feed) = "feeds": pb::FeedHead;
         /// `job-types/<name>`
-        JobType(String) = "job-types": RegisteredType;
+        JobType(String) = "job-types": pb::RegisteredType;
         /// `job-versions/<job>/<version>`
-        JobVersion((JobId, u32)) = "job-versions": JobVersion;
+        JobVersion((JobId, u32)) = "job-versions": jobs::JobVersion;
         /// `jobs/<id>`
-        Job(JobId) = "jobs": Job;
+        Job(JobId) = "jobs": jobs::Job;
         /// `key-leases/<id>`
-        KeyLease(i64) = "key-leases": KeyLease;
+        KeyLease(i64) = "key-leases": pb::KeyLease;
         /// `leases/<id>`
-        Lease(LeaseId) = "leases": Lease;
+        Lease(LeaseId) = "leases": pb::Lease;
         /// `messages/<position>`
-        Message(Position) = "messages": FeedMessage;
+        Message(Position) = "messages": pb::FeedMessage;
         /// `names/<node>`
-        Name(NodeId) = "names": MemberName;
+        Name(NodeId) = "names": pb::MemberName;
         /// `owners/<lease>`
-        Owner(LeaseId) = "owners": Owner;
+        Owner(LeaseId) = "owners": pb::Owner;
         /// `participants/<id>`
-        Participant(ParticipantId) = "participants": Participant;
+        Participant(ParticipantId) = "participants": pb::Participant;
         /// `partitions/<id>`
-        Partition(PartitionId) = "partitions": Partition;
+        Partition(PartitionId) = "partitions": pb::Partition;
         /// `projects/<name>`
-        Project(String) = "projects": Project;
+        Project(String) = "projects": pb::Project;
         /// `resources/<serial>`
-        Resource(Index) = "resources": Resource;
+        Resource(Index) = "resources": pb::Resource;
         /// `roles/<name>`
-        Role(String) = "roles": UserRole;
+        Role(String) = "roles": pb::UserRole;
         /// `segments/<id>`
-        Segment(SegmentId) = "segments": Segment;
+        Segment(SegmentId) = "segments": pb::Segment;
         /// `statistics/<segment>`
-        Statistics(SegmentId) = "statistics": SegmentStatistics;
+        Statistics(SegmentId) = "statistics": pb::SegmentStatistics;
         /// `tasks/<job>/<number>`
-        Task(TaskKey) = "tasks": Task;
+        Task(TaskKey) = "tasks": jobs::Task;
         /// `tenants/<name>`
-        Tenant(String) = "tenants": Tenant;
+        Tenant(String) = "tenants": pb::Tenant;
         /// `~users/<name>`
-        User(String) = "~users": User;
+        User(String) = "~users": pb::User;
         /// `sources/<name>`
-        Source(String) = "sources": Source;
+        Source(String) = "sources": pb::Source;
         /// `workers/<name>`
-        Worker(String) = "workers": Worker;
+        Worker(String) = "workers": pb::Worker;
         /// `bounds/<source>`
-        Bound(String) = "bounds": Bound;
+        Bound(String) = "bounds": pb::Bound;
         /// `bounds-by-worker/<worker>`
-        WorkerBound(String) = "bounds-by-worker": WorkerBound;
+        WorkerBound(String) = "bounds-by-worker": pb::WorkerBound;
         /// `subtasks/<source>/<task>`
-        Subtask(SubtaskKey) = "subtasks": Subtask;
+        Subtask(SubtaskKey) = "subtasks": pb::Subtask;
         /// `~passwords/<source>` and `~passwords/<source>/<task>`
-        Password(String) = "~passwords": UpstreamPassword;
+        Password(String) = "~passwords": pb::UpstreamPassword;
         /// `reservations/<job>/<number>`
-        Reservation(TaskKey) = "reservations": Reservation;
+        Reservation(TaskKey) = "reservations": pb::Reservation;
         /// `ports/<job>/<number>`
-        Ports(TaskKey) = "ports": TaskPorts;
+        Ports(TaskKey) = "ports": pb::TaskPorts;
         /// `published/<job>/<number>`
-        Published(TaskKey) = "published": Publication;
+        Published(TaskKey) = "published": pb::Publication;
         /// `restarts/<job>`
-        Restart(JobId) = "restarts": Restart;
+        Restart(JobId) = "restarts": pb::Restart;
         /// `deadlines/<job>`
-        Deadline(JobId) = "deadlines": JobDeadline;
+        Deadline(JobId) = "deadlines": pb::JobDeadline;
         /// `project-policies/<name>`
-        Policy(String) = "project-policies": ProjectPolicy;
+        Policy(String) = "project-policies": pb::ProjectPolicy;
     }
     one {
         /// `ids`
-        Ids = "ids": IdBound;
+        Ids = "ids": pb::IdBound;
         /// `key-limits`
-        KeyLimits = "key-limits": KeyLimits;
+        KeyLimits = "key-limits": pb::KeyLimits;
         /// `level`
-        Level = "level": FeatureLevel;
+        Level = "level": pb::FeatureLevel;
         /// `membership`
-        Membership = "membership": Membership;
+        Membership = "membership": pb::Membership;
         /// `placement`
-        Placement = "placement": PlacementCursor;
+        Placement = "placement": pb::PlacementCursor;
         /// `timestamps`
-        Timestamps = "timestamps": TimestampBound;
+        Timestamps = "timestamps": pb::TimestampBound;
         /// `~access`
-        Access = "~access": AccessSettings;
+        Access = "~access": pb::AccessSettings;
         /// `source-fence`
-        SourceFence = "source-fence": SourceFence;
+        SourceFence = "source-fence": pb::SourceFence;
         /// `preemption`
-        Preemption = "preemption": PreemptionRound;
+        Preemption = "preemption": pb::PreemptionRound;
     }
 }
 

@@ -79,7 +79,7 @@ impl<'a> ApplyTxn<'a> {
     /// Puts a shared record.
     pub(crate) fn put<R: Record<Tables = SharedTables>>(&mut self, id: &R::Id, record: R) {
         let record = record.written_in(self.shared, id, &self.stamp());
-        self.store(R::key(id), Some(&record.encode_to_vec()));
+        self.store(R::key(id), Some(&record.encoded()));
         R::changed(self.shared, id, Some(record));
     }
 
@@ -99,7 +99,7 @@ impl<T> ApplyTxn<'_, &mut T> {
     /// Puts a record of the feature.
     pub(crate) fn put<R: Record<Tables = T>>(&mut self, id: &R::Id, record: R) {
         let record = record.written_in(self.tables, id, &self.stamp());
-        self.store(R::key(id), Some(&record.encode_to_vec()));
+        self.store(R::key(id), Some(&record.encoded()));
         R::changed(self.tables, id, Some(record));
     }
 

@@ -90,6 +90,8 @@ pub struct Jobs {
     pub safeguarded_since: Option<Index>,
     backoffs: Backoffs,
     tasks: BTreeMap<TaskKey, pb::Task>,
+    /// The tasks that are being stopped at their time limit.
+    overdue: BTreeSet<TaskKey>,
     /// Requests that were refused because the job existed.
     told: BTreeSet<(SessionId, u64)>,
     cancels: BTreeMap<JobId, Cancel>,
@@ -236,7 +238,15 @@ impl Jobs {
             self.claims.push(Claim::Refused(index, attempt.clone()));
         }
         self.fleet.applied(ledger, state, index, proposal, applied, took_effect);
-        self.claims.extend(results::check(ledger, state, &proposal.command, &applied.touched, &self.tasks));
+        let claims = results::check(
+            ledger,
+            state,
+            &proposal.command,
+            &applied.touched,
+            &self.tasks,
+            &mut self.overdue,
+        );
+        self.claims.extend(claims);
         let canceled_until = match &proposal.command {
             Command::CancelJob { id, .. } => self.cancels.get(id).map(|cancel| cancel.due),
             _ => None,

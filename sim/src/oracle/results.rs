@@ -5,19 +5,21 @@ use pb::{AttemptEnd, AttemptPhase, JobState, JobType, TaskState};
 use quorate_core::{
     command::Command,
     limits::EXECUTOR_UNABLE,
-    state::{RecordKey, State},
+    state::{RecordKey, State, StopCause},
     types::{AttemptId, Epoch, TaskKey},
 };
 use quorate_proto::v1 as pb;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks the tasks that an entry has touched. `before`: all tasks without that entry.
+/// Checks the tasks that an entry has touched. `before`: all tasks without that entry. `overdue`: the tasks that are being stopped
+/// at their time limit, which this brings up to date.
 pub(super) fn check(
     ledger: &mut Ledger,
     state: &State,
     command: &Command,
     touched: &[RecordKey],
     before: &BTreeMap<TaskKey, pb::Task>,
+    overdue: &mut BTreeSet<TaskKey>,
 ) -> Vec<Claim> {
     let reports = if let Command::ReportAttempts { reports, .. } = command { &reports[..] } else { &[] };
     let index = state.index();
@@ -25,6 +27,11 @@ pub(super) fn check(
 
     for key in touched {
         let RecordKey::Task(key) = key else { continue };
+        let was_overdue = overdue.remove(key);
+        if state.task_facts(key).stop == Some(StopCause::TimeLimit) {
+            overdue.insert(key.clone());
+        }
+
         let Some((old, new)) = before.get(key).zip(state.task(key)) else { continue };
         let attempt = || AttemptId { task: key.clone(), epoch: Epoch(old.epoch) };
         let says = || format!("entry {index}, with {reports:?}, makes {new:?} of {old:?}");
@@ -39,7 +46,7 @@ pub(super) fn check(
         let ended = reports.iter().filter(|it| old.executor != 0 && it.phase() == AttemptPhase::Ended);
         let report = ended.into_iter().find(|it| it.attempt.as_ref().is_some_and(is_own));
 
-        ledger.hold(Rule::ResultTrue, follows(state, key, report, (old, new)), says);
+        ledger.hold(Rule::ResultTrue, follows(state, key, report, (old, new), was_overdue), says);
         claims.extend(report.map(|report| Claim::Ended(index, attempt(), report.end(), report.code)));
     }
     claims
@@ -51,6 +58,7 @@ fn follows(
     key: &TaskKey,
     report: Option<&pb::AttemptReport>,
     (old, new): (&pb::Task, &pb::Task),
+    was_overdue: bool,
 ) -> bool {
     let has_failed = new.failures_total > old.failures_total;
     let Some((report, job)) = report.zip(state.job(&key.job)) else { return !has_failed };
@@ -61,7 +69,7 @@ fn follows(
         (AttemptEnd::Exited, 0) if job.specification().r#type() == JobType::Batch => {
             new.state() == TaskState::Finished || is_overtaken
         }
-        (AttemptEnd::Stopped, _) if old.stopping.contains("time limit") => has_failed || is_overtaken,
+        (AttemptEnd::Stopped, _) if was_overdue => has_failed || is_overtaken,
         (AttemptEnd::Exited, 0) | (AttemptEnd::Stopped, _) => !has_failed,
         // That depends on the feature level, and has a rule of its own.
         (AttemptEnd::NotStarted, EXECUTOR_UNABLE) => true,

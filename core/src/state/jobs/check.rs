@@ -1,6 +1,7 @@
 //! The invariants of jobs, tasks and executors, for oracles.
 
 use super::{
+    facts::Task,
     states::{is_ended, is_held, is_terminal},
     tables::Tables,
 };
@@ -164,7 +165,7 @@ fn check_reservation(tables: &Tables, view: &View<'_>, key: &TaskKey) -> Result<
     }
 
     let waits =
-        |task: &pb::Task| task.state() == TaskState::Pending && task.not_before_ms == reservation.until_ms;
+        |task: &Task| task.state() == TaskState::Pending && task.not_before_ms == reservation.until_ms;
     if reservation.is_backoff() && !tables.jobs.task(key).is_some_and(waits) {
         return Err(format!("task {key} has room for the end of a backoff, and is in none"));
     }

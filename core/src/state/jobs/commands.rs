@@ -70,7 +70,7 @@ fn apply_internal(txn: &mut Txn<'_>, command: Command) -> Handled {
 }
 
 fn submit_job(txn: &mut Txn<'_>, id: Option<JobId>, specification: pb::JobSpecification) -> Outcome {
-    let id = job::submit(txn, id, specification)?;
+    let id = job::submit(txn, id, specification.into())?;
     reconcile::run(txn);
     job::reply(txn, &id)
 }

@@ -72,8 +72,7 @@ fn withdraw(txn: &mut Txn<'_>, task: &TaskKey) {
 fn entries(tables: &Tables, task: &TaskKey) -> Option<Vec<(String, String)>> {
     let pb::TaskPorts { host, ports, .. } = tables.serving_ports(task)?;
     let specification = versions::get(tables, &task.job, tables.jobs.task(task)?.version)?;
-    let extension =
-        Some(specification).filter(|it| it.r#type() == pb::JobType::Service)?.options().extension();
+    let extension = Some(specification).filter(|it| it.r#type() == pb::JobType::Service)?.extension();
 
     let own = extension.ports.iter().map(|pb::Port { name, .. }| pb::PublishRule {
         port: name.clone(),
@@ -92,13 +91,13 @@ fn entries(tables: &Tables, task: &TaskKey) -> Option<Vec<(String, String)>> {
 }
 
 /// Warns of each key that a job wants to publish, and another job publishes too.
-pub(crate) fn warnings(tables: &Tables, id: &JobId, options: &pb::JobOptions) -> Vec<String> {
+pub(crate) fn warnings(tables: &Tables, id: &JobId, extension: &pb::JobExtension) -> Vec<String> {
     let is_taken = |rule: &pb::PublishRule| {
         let mut others = tables.jobs.jobs().filter(|(other, job)| *other != id && is_active(job));
-        others.any(|(_, job)| job.options().extension().publish.iter().any(|it| it.key == rule.key))
+        others.any(|(_, job)| job.extension().publish.iter().any(|it| it.key == rule.key))
     };
 
-    let taken = options.extension().publish.into_iter().enumerate().filter(|(_, rule)| is_taken(rule));
+    let taken = extension.publish.iter().enumerate().filter(|(_, rule)| is_taken(rule));
     taken
         .map(|(at, rule)| {
             format!("publish[{at}].key is {:?}: another job writes and deletes the same keys", rule.key)

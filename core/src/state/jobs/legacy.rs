@@ -3,8 +3,8 @@
 //! Its choices are frozen, because every log since feature level 1 must replay to them. New rules go into `placement`.
 
 use super::{
+    facts::Start,
     slots::{Need, SlotLedger},
-    states::UNTIL_ID_IS_FREE,
 };
 use crate::{
     limits::PLACEMENT_TIES,
@@ -57,8 +57,7 @@ impl Placer {
         let queues = self.queues(ledger.most_free_slots());
         queues
             .filter_map(|((slots, ..), _)| self.first_due(*slots, time.next()))
-            .map(|((_, due, ..), _)| *due)
-            .filter(|due| due.0 != UNTIL_ID_IS_FREE)
+            .filter_map(|((_, due, ..), _)| Start::of(*due).time())
             .min()
     }
 

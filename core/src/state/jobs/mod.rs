@@ -5,6 +5,7 @@
 //!
 //! | module | what it decides |
 //! |---|---|
+//! | `facts`, `compat` | jobs and tasks with typed facts, and how released records encode those |
 //! | `states` | what the state of one record means |
 //! | `slots`, `legacy` | the ledger of slots, and the frozen placer of submitted jobs |
 //! | `tables` | the indexes over all records |
@@ -18,9 +19,11 @@
 
 mod check;
 mod commands;
+mod compat;
 mod controller;
 mod discovery;
 mod engine;
+mod facts;
 mod fleet;
 mod job_types;
 mod legacy;
@@ -37,6 +40,8 @@ mod tables;
 mod timers;
 mod waiting;
 
+pub(crate) use facts::{Job, JobVersion, Task};
+pub use facts::{JobFacts, StopCause, TaskFacts};
 pub(crate) use tables::Tables;
 
 use super::{

@@ -1,6 +1,11 @@
 //! The right that each request about jobs or executors needs, and its line in the audit log.
 
-use super::{controller::apply, lifecycle::progress::find, tables::Tables};
+use super::{
+    controller::apply,
+    facts::{Job, Specification, SpecificationRef},
+    lifecycle::progress::find,
+    tables::Tables,
+};
 use crate::{
     command::Command,
     level::{DEDICATED_LEVEL, EXTENDED_LEVEL},
@@ -55,9 +60,9 @@ pub(crate) fn authorize_request(
             rights.job(Read, it.attempt.as_ref().map_or("", |attempt| &attempt.job))
         }
         Request::PlanJob(it) => {
-            rights.job(Read, &it.id).and(may_apply(rights, &it.id, it.specification.as_ref()))
+            rights.job(Read, &it.id).and(may_apply_given(rights, &it.id, it.specification.as_ref()))
         }
-        Request::ApplyJob(it) => may_apply(rights, &it.id, it.specification.as_ref()),
+        Request::ApplyJob(it) => may_apply_given(rights, &it.id, it.specification.as_ref()),
         Request::ControlJob(it) if it.action() == pb::JobAction::RollBack => {
             may_apply(rights, &it.id, apply::rollback_target(tables, it).ok())
         }
@@ -76,9 +81,11 @@ pub(crate) fn authorize_request(
 }
 
 /// Checks the rights to apply a job, and to all that it names: a job gets nothing that whoever applies it may not have.
-fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<&pb::JobSpecification>) -> Verdict {
+fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<SpecificationRef<'_>>) -> Verdict {
     rights.job(Write, id)?;
-    let Some(options) = specification.map(pb::JobSpecification::options) else { return Ok(()) };
+    // Without a specification the request is refused for that.
+    let Some(specification) = specification else { return Ok(()) };
+    let options = specification.options();
 
     if options.is_parent() {
         may_have_children(rights, id)?;
@@ -89,7 +96,7 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<&pb::JobSpecif
         rights.key(Read, &RecordKey::Project(project.clone()).public_key())?;
     }
 
-    for rule in options.extension().publish {
+    for rule in &specification.extension().publish {
         let prefix = rule.key.split("{task}").next().unwrap_or_default().to_owned().into();
         rights.keys(Write, &prefix, &prefix_end(&prefix))?;
     }
@@ -97,6 +104,12 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<&pb::JobSpecif
     options.after.iter().try_for_each(|other| rights.job(Read, other))?;
     let mut secrets = options.secrets.iter().filter(|secret| !secret.key.is_empty());
     secrets.try_for_each(|secret| rights.key(Read, &secret.key.clone().into()))
+}
+
+/// [`may_apply`] for the specification of a request.
+fn may_apply_given(rights: &Rights<'_>, id: &str, given: Option<&pb::JobSpecification>) -> Verdict {
+    let given = given.cloned().map(Specification::from);
+    may_apply(rights, id, given.as_ref().map(Specification::borrowed))
 }
 
 fn may_have_children(rights: &Rights<'_>, id: &str) -> Verdict {
@@ -118,7 +131,7 @@ fn may_run(
         rights.job(Read, id)?;
     }
 
-    let is_new_work = |job: &&pb::Job| !parameters.is_empty() || apply::is_plain_batch(job);
+    let is_new_work = |job: &&Job| !parameters.is_empty() || apply::is_plain_batch(job);
     match find(tables, id).ok().map(|(_, job)| job).filter(is_new_work) {
         Some(job) if view.level >= EXTENDED_LEVEL => {
             may_have_children(rights, id).and_then(|()| may_apply(rights, id, Some(job.specification())))

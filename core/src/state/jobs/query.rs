@@ -2,7 +2,9 @@
 
 use super::{
     controller::{self, apply, family},
-    discovery, fleet,
+    discovery,
+    facts::Specification,
+    fleet,
     lifecycle::{job, progress::find, versions},
     placement::{explain, projects},
     preemption,
@@ -84,14 +86,16 @@ impl Tables {
         let mut status = job::status(self, &id, view.index).ok_or_else(|| missing(&id))?;
 
         if request.tasks {
+            let mut tasks = Vec::new();
             for (_, task) in self.jobs.tasks(&id, request.from_task) {
-                if !page.takes(task) {
+                if !page.takes(&task.released) {
                     status.more_tasks = true;
                     break;
                 }
-                status.tasks.push(task.clone());
+                tasks.push(task);
             }
-            status.waiting = waiting::explain(self, view, &id, &status.tasks, time);
+            status.waiting = waiting::explain(self, view, &id, &tasks, time);
+            status.tasks = tasks.into_iter().map(|task| task.released.clone()).collect();
         }
         Ok(Body::Job(status))
     }
@@ -146,21 +150,24 @@ impl Tables {
     pub(crate) fn plan_job(&self, view: &View<'_>, request: &pb::PlanJobRequest) -> Outcome {
         controller::require_level(view, JOBS_LEVEL)?;
 
-        let mut wanted = applied_specification(&request.id, request.specification.as_ref())?;
-        if wanted.options().extension_file().is_some() {
+        let mut wanted =
+            Specification::from(applied_specification(&request.id, request.specification.as_ref())?);
+        if wanted.borrowed().is_extended() {
             controller::require_level(view, EXTENDED_LEVEL)?;
         }
         let id = JobId::parse(&request.id).ok_or_else(|| missing(&request.id))?;
         let change = Some(apply::decide(self, &id, &mut wanted, &request.with)?);
 
-        let demand = Demand::new(&wanted, 0);
+        let demand = Demand::new(wanted.borrowed(), 0);
         let mut warnings = explain::warnings(self, &demand);
         warnings.extend(explain::port_warning(self, &demand, &id, &wanted));
-        warnings.extend(discovery::warnings(self, &id, wanted.options()));
+        warnings.extend(discovery::warnings(self, &id, wanted.extension()));
 
         for (at, step) in wanted.options().steps.iter().enumerate() {
-            let own = family::derived(&wanted, |options| family::take_resources(options, &step.resources));
-            let own = Demand::new(&own, 0);
+            let own = family::derived(wanted.borrowed(), |options| {
+                family::take_resources(options, &step.resources)
+            });
+            let own = Demand::new(own.borrowed(), 0);
             let found = step
                 .resources
                 .iter()
@@ -178,7 +185,7 @@ impl Tables {
             }
         }
 
-        let current = self.jobs.job(&id).map(|job| Box::new(job.specification().clone()));
+        let current = self.jobs.job(&id).map(|job| Box::new(job.specification().released.clone()));
         let with_seconds =
             wanted.options().schedule.as_ref().filter(|it| it.cron.split_whitespace().count() == 6);
         let seconds = with_seconds.map(|it| {
@@ -195,7 +202,7 @@ impl Tables {
         Ok(Body::PlanJob(pb::PlanJobReply {
             change,
             current,
-            wanted: Some(Box::new(wanted)),
+            wanted: Some(Box::new(wanted.released)),
             warnings,
             notes,
         }))

@@ -3,11 +3,12 @@
 use super::{
     controller::{dependencies, rollout, runs, system, time_limits},
     engine,
+    facts::{Job, Start},
     fleet::{aside, moving},
     lifecycle::{job, ports, progress::edit, reservations, resources},
     placement,
     preemption::{claims, round},
-    states::{UNTIL_ID_IS_FREE, is_active},
+    states::is_active,
     tables::Txn,
 };
 use crate::{
@@ -59,13 +60,13 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
 
     while let Some(id) = txn.next_dirty() {
         time_limits::fail_if_overdue(txn, &id);
-        if txn.tables().jobs.job(&id).is_some_and(is_active) {
+        if txn.tables().jobs.job(&id).is_some_and(|job| is_active(job)) {
             let is_done = dependencies::check_dependencies(txn, &id);
             runs::forget_old(txn, &id);
             rollout::stop_surplus(txn, &id);
             dependencies::release_dependents(txn, &id);
-            let wake_ms = if is_done { advance(txn, &id) } else { txn.time.next().0 };
-            edit(txn, &id, None, |progress| progress.wake_ms = wake_ms);
+            let wake_ms = if is_done { advance(txn, &id) } else { Some(txn.time.next().0) };
+            edit(txn, &id, None, |progress| progress.wake_ms = wake_ms.unwrap_or(0));
             rollout::delete_surplus(txn, &id);
             system::delete_unwanted(txn, &id);
             engine::follow(txn, &id);
@@ -78,15 +79,16 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
     ports::release_ended(txn);
 }
 
-/// Takes the next step of a job's change or trial, and keeps its time limits. Returns when to look again; 0 = when a task changes.
-fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
+/// Takes the next step of a job's change or trial, and keeps its time limits. Returns when to look again, if not only when
+/// a task changes.
+fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let rollout_ms = rollout::advance(txn, id);
     let limit_ms = time_limits::stop_overdue(txn, id);
 
     // A drain waits for the time at which the tasks have settled, and cluster time passes only with entries.
     let tables = txn.tables();
     let is_system = tables.jobs.is_system(id);
-    let is_fully_online = |job: &pb::Job| {
+    let is_fully_online = |job: &Job| {
         job.specification().r#type() == JobType::Service
             && !is_system
             && tables.jobs.counts(id).online >= job.specification().tasks
@@ -104,10 +106,10 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
         (has_own_ports || is_system).then(|| tables.scheduler.queue.next_of(id, txn.time)).flatten();
 
     let wakes = [
-        Some(rollout_ms).filter(|ms| *ms != 0),
+        rollout_ms,
         Some(settles_ms).filter(|ms| *ms > txn.time.0),
         limit_ms,
-        next_task.map(|due| due.0).filter(|ms| *ms != UNTIL_ID_IS_FREE),
+        next_task.and_then(|due| Start::of(due).time()).map(|due| due.0),
     ];
-    wakes.into_iter().flatten().min().unwrap_or(0)
+    wakes.into_iter().flatten().min()
 }

@@ -1,6 +1,11 @@
 //! Keeps a restored cluster from running a task while the old cluster may still run it.
 
-use super::{discovery, placement, reconcile, tables::Txn};
+use super::{
+    discovery,
+    facts::{Start, Task},
+    placement, reconcile,
+    tables::Txn,
+};
 use crate::{
     level::JOBS_LEVEL,
     types::{ClusterTime, JobId, TaskKey},
@@ -23,13 +28,12 @@ fn put_off(txn: &mut Txn<'_>, until: ClusterTime) {
     let tables = txn.tables();
     let jobs: Vec<JobId> = tables.jobs.jobs().map(|(id, _)| id.clone()).collect();
     for job in jobs {
-        let waits = |(_, task): &(&TaskKey, &pb::Task)| {
+        let waits = |(_, task): &(&TaskKey, &Task)| {
             task.state() == TaskState::Pending && task.not_before_ms < until.0
         };
         let tasks = txn.tables().jobs.tasks(&job, 0).filter(waits);
-        let tasks: Vec<_> = tasks.map(|(key, task)| (key.clone(), task.clone())).collect();
-        for (key, task) in tasks {
-            txn.put(&key, pb::Task { not_before_ms: until.0, ..task });
+        for key in Vec::from_iter(tasks.map(|(key, _)| key.clone())) {
+            txn.edit(&key, |task: &mut Task| task.set_start(Start::NotBefore(until)));
         }
     }
 }

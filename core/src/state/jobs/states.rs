@@ -1,5 +1,6 @@
 //! What the states of jobs, tasks and executors mean: questions that one record answers by itself.
 
+use super::facts::Task;
 use crate::{
     mark::{self, CoverageMark},
     refuse::not_found,
@@ -8,20 +9,9 @@ use crate::{
 use pb::{AttemptEnd, ExecutorDrain, JobState, TaskState};
 use quorate_proto::v1 as pb;
 
-/// The `not_before_ms` of a task that waits for its job's id to be free.
-pub(crate) const UNTIL_ID_IS_FREE: u64 = u64::MAX;
-
-/// The `stopping` of a preempted task. It does not name the other job: not everybody who may read this one may know its id.
-pub(crate) const PREEMPTED: &str = "a task of higher priority has preempted it";
-
-/// Whether a task's last attempt ended because it was preempted.
-pub(crate) fn was_preempted(task: &pb::Task) -> bool {
-    task.attempts.last().is_some_and(|attempt| attempt.replaced && attempt.end.ends_with(PREEMPTED))
-}
-
 /// Whether a job has ended for good.
 pub(crate) const fn is_terminal(state: JobState) -> bool {
-    matches!(state, JobState::Finished | JobState::Failed | JobState::Canceled)
+    state.is_terminal()
 }
 
 /// Whether an executor holds a task that is in this state.
@@ -65,7 +55,7 @@ pub(crate) fn own_executor(task: &TaskKey) -> ExecutorId {
 }
 
 /// The executor that has just given a task back unasked. It gets the task again only if no other executor can take it.
-pub(crate) fn avoided(task: &pb::Task) -> Option<ExecutorId> {
+pub(crate) fn avoided(task: &Task) -> Option<ExecutorId> {
     let gave_back = matches!(task.last_end(), AttemptEnd::Stopped | AttemptEnd::NotStarted);
     let was_asked = task.attempts.last().is_some_and(|attempt| attempt.replaced);
     (gave_back && !was_asked).then_some(ExecutorId(task.last_executor))

@@ -98,10 +98,9 @@ impl Tables {
         let running = self.jobs.tasks(id, 0).filter(|(_, task)| task.executor != 0);
         let versions = running.filter_map(|(_, task)| versions::get(self, id, task.version));
 
-        let versions = versions.chain(self.jobs.job(id).map(pb::Job::specification));
-        let stop_ms = versions
-            .map(|it| it.stop_timeout_ms.saturating_add(it.options().extension().stop_delay_ms))
-            .max();
+        let versions = versions.chain(self.jobs.job(id).map(|job| job.specification()));
+        let stop_ms =
+            versions.map(|it| it.stop_timeout_ms.saturating_add(it.extension().stop_delay_ms)).max();
         stop_ms.unwrap_or(0).saturating_add(CANCEL_MARGIN_MS).max(CANCEL_TIMEOUT_MS.1)
     }
 

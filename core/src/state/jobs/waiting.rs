@@ -1,10 +1,11 @@
 //! Explains to clients why tasks of a job wait.
 
 use super::{
+    facts::{Start, Task},
     fleet::moving,
     placement::explain,
     preemption,
-    states::{UNTIL_ID_IS_FREE, end_description, is_closed, was_preempted},
+    states::{end_description, is_closed},
     tables::Tables,
 };
 use crate::{
@@ -21,7 +22,7 @@ pub(crate) fn explain(
     tables: &Tables,
     view: &View<'_>,
     id: &JobId,
-    tasks: &[pb::Task],
+    tasks: &[&Task],
     time: ClusterTime,
 ) -> Vec<pb::WaitingTasks> {
     let created = tables.jobs.job(id).map_or(0, |job| job.created_wall_ms);
@@ -30,22 +31,22 @@ pub(crate) fn explain(
 
     for task in tasks {
         let key = TaskKey { job: id.clone(), number: task.number };
-        let (mut reason, next_ms) = match task.not_before_ms {
+        let (mut reason, next_ms) = match task.start() {
             _ if task.state() != TaskState::Pending => {
                 let Some(reason) = moving::why_it_stays(tables, view, ExecutorId(task.executor), &key) else {
                     continue;
                 };
                 (reason, 0)
             }
-            UNTIL_ID_IS_FREE => (earlier_job(tables, id), 0),
-            due if due > time.0 => (why_delayed(task), due - time.0),
+            Start::WhenIdIsFree => (earlier_job(tables, id), 0),
+            Start::NotBefore(due) if due > time => (why_delayed(task), due.0 - time.0),
             _ if let Some(claim) = tables.jobs.reservations.get(&key).filter(|it| it.is_claim()) => {
                 (format!("tasks of lower priority are stopping for it on executor {}", claim.executor), 0)
             }
             _ if tables.jobs.is_system(id) => why_not_placed(tables, &key, time),
             _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
         };
-        if was_preempted(task) {
+        if task.facts.was_preempted {
             reason = format!("it was preempted on executor {}; {reason}", task.last_executor);
         }
 

@@ -4,6 +4,7 @@ use super::{State, level};
 use crate::{
     key_error::KeyError,
     state::{
+        JobFacts, TaskFacts,
         access::Access,
         keys::KeyStatus,
         rights::{Mode, Rights},
@@ -231,23 +232,35 @@ impl State {
     /// One job.
     #[must_use]
     pub fn job(&self, id: &JobId) -> Option<&pb::Job> {
-        self.tables.jobs.jobs.job(id)
+        self.tables.jobs.jobs.job(id).map(|job| &job.released)
+    }
+
+    /// What the cluster knows of a job beyond the fields of its record.
+    #[must_use]
+    pub fn job_facts(&self, id: &JobId) -> Option<&JobFacts> {
+        self.tables.jobs.jobs.job(id).map(|job| &job.facts)
     }
 
     /// All jobs, in order of their ids.
     pub fn jobs(&self) -> impl Iterator<Item = (&JobId, &pb::Job)> {
-        self.tables.jobs.jobs.jobs()
+        self.tables.jobs.jobs.jobs().map(|(id, job)| (id, &job.released))
     }
 
     /// One task.
     #[must_use]
     pub fn task(&self, key: &TaskKey) -> Option<&pb::Task> {
-        self.tables.jobs.jobs.task(key)
+        self.tables.jobs.jobs.task(key).map(|task| &task.released)
+    }
+
+    /// What the cluster knows of a task beyond the fields of its record. A task that does not exist has the default.
+    #[must_use]
+    pub fn task_facts(&self, key: &TaskKey) -> TaskFacts {
+        self.tables.jobs.jobs.task(key).map(|task| task.facts).unwrap_or_default()
     }
 
     /// The tasks of a job, in order of their numbers.
     pub fn tasks(&self, job: &JobId) -> impl Iterator<Item = (&TaskKey, &pb::Task)> {
-        self.tables.jobs.jobs.tasks(job, 0)
+        self.tables.jobs.jobs.tasks(job, 0).map(|(key, task)| (key, &task.released))
     }
 
     /// One executor.

@@ -162,8 +162,8 @@ pub(crate) trait Keyed {
 /// Declares the kinds of records: those of which there are many, by their ids, and those of which there is one.
 macro_rules! kinds {
     (
-        many { $($(#[$doc:meta])* $kind:ident($id:ty) = $folder:literal: $record:ident;)* }
-        one { $($(#[$one_doc:meta])* $one:ident = $file:literal: $one_record:ident;)* }
+        many { $($(#[$doc:meta])* $kind:ident($id:ty) = $folder:literal: $record:ty;)* }
+        one { $($(#[$one_doc:meta])* $one:ident = $file:literal: $one_record:ty;)* }
     ) => {
         /// Names one record.
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,7 +172,7 @@ macro_rules! kinds {
             $($(#[$one_doc])* $one,)*
         }
 
-        $(impl records::Keyed for pb::$record {
+        $(impl records::Keyed for $record {
             type Id = $id;
 
             fn key(id: &$id) -> RecordKey {
@@ -180,7 +180,7 @@ macro_rules! kinds {
             }
         })*
 
-        $(impl records::Keyed for pb::$one_record {
+        $(impl records::Keyed for $one_record {
             type Id = ();
 
             fn key(_: &()) -> RecordKey {
@@ -213,16 +213,16 @@ macro_rules! kinds {
             /// See [`records::load`].
             fn load(&mut self, key: &RecordKey, value: &[u8]) -> Result<(), String> {
                 match key {
-                    $(RecordKey::$kind(id) => records::load::<pb::$record>(self.as_mut(), id, value),)*
-                    $(RecordKey::$one => records::load::<pb::$one_record>(self.as_mut(), &(), value),)*
+                    $(RecordKey::$kind(id) => records::load::<$record>(self.as_mut(), id, value),)*
+                    $(RecordKey::$one => records::load::<$one_record>(self.as_mut(), &(), value),)*
                 }
             }
 
             /// See [`records::agrees`].
             fn agree(&self, key: &RecordKey, value: &[u8]) -> Result<bool, String> {
                 match key {
-                    $(RecordKey::$kind(id) => records::agrees::<pb::$record>(self.as_ref(), id, value),)*
-                    $(RecordKey::$one => records::agrees::<pb::$one_record>(self.as_ref(), &(), value),)*
+                    $(RecordKey::$kind(id) => records::agrees::<$record>(self.as_ref(), id, value),)*
+                    $(RecordKey::$one => records::agrees::<$one_record>(self.as_ref(), &(), value),)*
                 }
             }
         }

@@ -1,20 +1,23 @@
 //! Records are what the state machine stores about its own things: one protobuf message under one key of the system store.
 //! Tables are indexes over the records, and can be rebuilt from them.
 //!
+//! A record with facts that its released message has no field for is a [`Stored`].
+//!
 //! A new kind of record is a line in `kinds!` (`state/mod.rs`), and an implementation of [`Record`] in its feature's folder.
 
 mod key;
+mod stored;
 
 pub(crate) use key::{Keyed, Name, key_of, kinds};
+pub(crate) use stored::{Coded, Facts, Stored};
 
 use super::RecordKey;
 use crate::types::Index;
 use imbl::{OrdMap, OrdSet};
-use prost::Message;
 use std::collections::BTreeSet;
 
 /// A message that is stored under a key, with the table that indexes all messages of its kind.
-pub(crate) trait Record: Keyed + Message + Default + PartialEq {
+pub(crate) trait Record: Keyed + Coded + Default + PartialEq {
     /// The tables of the feature that owns the record. No other feature can write it.
     type Tables;
 
@@ -49,7 +52,7 @@ pub(crate) struct Stamp<'a> {
 
 /// Adds a record from a snapshot to its tables.
 pub(crate) fn load<R: Record>(tables: &mut R::Tables, id: &R::Id, value: &[u8]) -> Result<(), String> {
-    let record = R::decode(value).map_err(|error| error.to_string())?;
+    let record = R::decoded(value)?;
     record.validate(tables, id)?;
 
     R::changed(tables, id, Some(record));
@@ -58,7 +61,7 @@ pub(crate) fn load<R: Record>(tables: &mut R::Tables, id: &R::Id, value: &[u8]) 
 
 /// Whether the tables hold the record that is stored as `value`. A missing record equals an empty one.
 pub(crate) fn agrees<R: Record>(tables: &R::Tables, id: &R::Id, value: &[u8]) -> Result<bool, String> {
-    let record = R::decode(value).map_err(|error| error.to_string())?;
+    let record = R::decoded(value)?;
     Ok(record == R::stored(tables, id).unwrap_or_default())
 }
 

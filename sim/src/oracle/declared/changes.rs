@@ -85,7 +85,8 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
 
     // Preemption comes later in an entry than the rollout, to which its victims were still up.
     let was_up = |key| step.before.task(key).is_some_and(|old| old.stopping.is_empty());
-    let is_up = |key, task: &pb::Task| task.stopping.is_empty() || (is_preempted(task) && was_up(key));
+    let is_up =
+        |key, task: &pb::Task| task.stopping.is_empty() || (is_preempted(step.after, key) && was_up(key));
     let available = online().filter(|(key, task)| is_up(key, task) && counts(task)).count() as u32;
     let stopped = Vec::from_iter(online().filter(|(key, task)| was_up(key) && !is_up(key, task)));
 

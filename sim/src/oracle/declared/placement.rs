@@ -1,6 +1,6 @@
 //! Where tasks with options may go, by trying every executor.
 
-use super::{Step, is_active, preemption::was_preempted, system::keeps_system_tasks};
+use super::{Step, is_active, system::keeps_system_tasks};
 use crate::{
     oracle::{
         Ledger, Rule,
@@ -69,7 +69,7 @@ impl<'a> Contender<'a> {
     }
 
     fn rank(&self, state: &State) -> (bool, (i32, i32)) {
-        (self.specification.is_system() && !was_preempted(self.task), self.priority(state))
+        (self.specification.is_system() && !state.task_facts(self.key).was_preempted, self.priority(state))
     }
 
     pub(super) fn is_within_quota(&self, state: &State, others: &[&Self]) -> bool {
@@ -263,7 +263,8 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         let opened = pb::Executor { drain: if is_pinned { 0 } else { executor.drain }, ..executor.clone() };
         ledger.hold(Rule::Fits, placed.fits(&opened, &earlier) && placed.has_room(executor, &others), says);
         ledger.hold(Rule::QuotaKept, placed.is_within_quota(state, &others), says);
-        if new.len() == 1 && !has_preempted(placed.task) {
+        // A task takes the room that it had claimed, wherever else there is some by now.
+        if new.len() == 1 && !state.task_facts(placed.key).has_preempted {
             let best = is_best(ledger, step, placed, executor, &old);
             ledger.hold(Rule::Preferred, best, says);
         }
@@ -277,7 +278,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             .task(it.key)
             .is_some_and(|old| old.executor != 0 && (old.version != it.task.version || has_gone_back));
         has_failed
-            || has_preempted(it.task)
+            || state.task_facts(it.key).has_preempted
             || record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()
     };
     for left in waiting(state, &reserved, time).filter(|_| !new.is_empty()) {
@@ -325,11 +326,6 @@ fn is_best(
         ledger.reach(Situation::PreferredRoomFreedLater);
     }
     was_taken
-}
-
-/// Whether a task's attempt has the room that it had claimed, wherever else there is some by now.
-fn has_preempted(task: &pb::Task) -> bool {
-    task.attempts.last().is_some_and(|attempt| attempt.placed_because.contains("made room"))
 }
 
 /// The preferences that an executor misses, and how many tasks of the job its value of the spread label has.

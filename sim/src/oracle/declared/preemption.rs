@@ -12,7 +12,7 @@ use crate::oracle::{
 use pb::{change_registry_request::Change, client_request::Body as Ask};
 use quorate_core::{
     offer,
-    state::{RecordKey, State},
+    state::{RecordKey, State, StopCause},
     types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -30,12 +30,9 @@ pub(super) fn next_round(state: &State) -> Option<u64> {
     record::<pb::PreemptionRound>(state, &RecordKey::Preemption).map(|round| round.due_ms)
 }
 
-pub(super) fn is_preempted(task: &pb::Task) -> bool {
-    task.stopping.contains("preempted")
-}
-
-pub(super) fn was_preempted(task: &pb::Task) -> bool {
-    task.attempts.last().is_some_and(|attempt| attempt.end.contains("preempted"))
+/// Whether a task's attempt is asked to end for a task of higher priority.
+pub(super) fn is_preempted(state: &State, key: &TaskKey) -> bool {
+    state.task_facts(key).stop == Some(StopCause::Preempted)
 }
 
 fn key_of(reservation: &pb::Reservation) -> Option<TaskKey> {
@@ -57,7 +54,8 @@ impl Preemption {
             self.preemptible.extend(policy.preemptible.then(|| policy.project.clone()));
         }
 
-        let is_victim = |key: &RecordKey| matches!(key, RecordKey::Task(key) if step.after.task(key).is_some_and(is_preempted));
+        let is_victim =
+            |key: &RecordKey| matches!(key, RecordKey::Task(key) if is_preempted(step.after, key));
         if self.preemptible.is_empty() && !step.touched.iter().any(is_victim) {
             return;
         }
@@ -96,9 +94,7 @@ impl Preemption {
     ) {
         let state = step.after;
         let staying = Vec::from_iter(held.iter().filter(|it| it.task.stopping.is_empty()));
-        let is_new = |it: &&Contender<'_>| {
-            is_preempted(it.task) && !step.before.task(it.key).is_some_and(is_preempted)
-        };
+        let is_new = |it: &&Contender<'_>| is_preempted(state, it.key) && !is_preempted(step.before, it.key);
 
         for victim in held.iter().filter(is_new) {
             let Some(executor) = state.executor(ExecutorId(victim.task.executor)) else { continue };
@@ -118,8 +114,9 @@ impl Preemption {
                     claimant.fits(executor, &staying) && claimant.is_within_quota(state, &staying);
                 ledger.hold(Rule::PreemptsFairly, can_start, || says("for a task that cannot start there"));
 
-                let spared =
-                    Vec::from_iter(held.iter().filter(|it| it.key == victim.key || !is_preempted(it.task)));
+                let spared = Vec::from_iter(
+                    held.iter().filter(|it| it.key == victim.key || !is_preempted(state, it.key)),
+                );
                 ledger
                     .hold(Rule::PreemptsFairly, !claimant.has_room(executor, &spared), || says("needlessly"));
             }

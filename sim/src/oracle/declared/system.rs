@@ -1,10 +1,6 @@
 //! System jobs have their tasks where the executors are.
 
-use super::{
-    Step,
-    placement::suits,
-    preemption::{is_preempted, was_preempted},
-};
+use super::{Step, placement::suits, preemption::is_preempted};
 use crate::oracle::{Ledger, Rule};
 use pb::ExecutorDrain;
 use quorate_core::{
@@ -34,9 +30,11 @@ pub(super) fn most_available(step: &Step<'_>, id: &JobId, job: &pb::Job) -> u32 
         return job.specification().own_tasks();
     }
 
-    let has_room = |task: &pb::Task| task.epoch != 0 && !was_preempted(task);
-    let had_room = |key| step.before.task(key).is_some_and(|old| has_room(old) && !is_preempted(old));
-    step.after.tasks(id).filter(|(key, task)| has_room(task) && had_room(key)).count() as u32
+    let has_room = |state: &State, key| {
+        state.task(key).is_some_and(|task| task.epoch != 0) && !state.task_facts(key).was_preempted
+    };
+    let had_room = |key| has_room(step.before, key) && !is_preempted(step.before, key);
+    step.after.tasks(id).filter(|(key, _)| has_room(step.after, key) && had_room(key)).count() as u32
 }
 
 /// Whether a held task is of a system job, and would not start again on its executor.

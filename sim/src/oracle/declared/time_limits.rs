@@ -2,7 +2,7 @@
 
 use super::{Memory, Step, is_active, job as find};
 use crate::oracle::{Ledger, Rule};
-use quorate_core::types::JobId;
+use quorate_core::{state::StopCause, types::JobId};
 use quorate_proto::v1 as pb;
 
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job), memory: &Memory) {
@@ -13,7 +13,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
     if time_limit_ms != 0 && job.options().schedule.is_none() && !is_part {
         let is_over = memory.created_ms + time_limit_ms <= time;
         let is_late = is_over && step.has_tended && is_active(job);
-        let is_early = !is_over && job.message.starts_with("it has reached its time limit");
+        let is_early = !is_over && step.after.job_facts(id).is_some_and(|facts| facts.has_timed_out);
         ledger.hold(Rule::TimeLimited, !is_late && !is_early, || {
             step.says(format_args!("job {id} was created at {}, and is {job:?}", memory.created_ms))
         });
@@ -24,7 +24,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
     for (key, task) in online {
         let is_over = task.online_since_ms + task_time_limit_ms <= time;
         let is_late = is_over && step.has_tended && is_active(job) && task.stopping.is_empty();
-        let is_early = !is_over && task.stopping.contains("time limit");
+        let is_early = !is_over && step.after.task_facts(key).stop == Some(StopCause::TimeLimit);
         ledger.hold(Rule::TimeLimited, !is_late && !is_early, || {
             step.says(format_args!("task {key} may run for {task_time_limit_ms} ms, and is {task:?}"))
         });

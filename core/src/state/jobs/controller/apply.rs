@@ -5,6 +5,8 @@ use crate::{
     level::EXTENDED_LEVEL,
     refuse::{not_found, precondition},
     state::jobs::{
+        compat,
+        facts::{Specification, SpecificationRef},
         job_types,
         lifecycle::{
             job,
@@ -30,7 +32,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, request: pb::ApplyJobRequest) -> Changed 
         return Err(job::taken(&id));
     }
 
-    apply_specification(txn, &id, request.specification.unwrap_or_default(), "applied")
+    apply_specification(txn, &id, request.specification.unwrap_or_default().into(), "applied")
 }
 
 /// Pauses, resumes, rolls back, restarts or runs a job.
@@ -90,12 +92,7 @@ pub(crate) fn is_plain_batch(job: &pb::Job) -> bool {
 }
 
 /// Carries out what [`decide`] decides. `verb` begins the text of the job's event.
-fn apply_specification(
-    txn: &mut Txn<'_>,
-    id: &JobId,
-    mut wanted: pb::JobSpecification,
-    verb: &str,
-) -> Changed {
+fn apply_specification(txn: &mut Txn<'_>, id: &JobId, mut wanted: Specification, verb: &str) -> Changed {
     let change = decide(txn.tables(), id, &mut wanted, &[])?;
     match txn.tables().jobs.job(id) {
         None => family::create(txn, id, &wanted, None),
@@ -125,12 +122,7 @@ fn apply_specification(
 /// Decides what applying `wanted` would do to a job, without writing. Fills in the command of a registered job type.
 ///
 /// `coming` names jobs that count as existing, because they are planned together with this one.
-pub(crate) fn decide(
-    tables: &Tables,
-    id: &JobId,
-    wanted: &mut pb::JobSpecification,
-    coming: &[String],
-) -> Changed {
+pub(crate) fn decide(tables: &Tables, id: &JobId, wanted: &mut Specification, coming: &[String]) -> Changed {
     if let Some(engine) = wanted.options().engine.as_ref().filter(|_| wanted.argv.is_empty()) {
         wanted.argv = job_types::named(tables, &engine.r#type)?.argv.clone();
     }
@@ -151,7 +143,7 @@ pub(crate) fn decide(
         }
     }
 
-    if wanted.is_system() && job.is_none_or(|job| job.specification() != wanted) {
+    if wanted.is_system() && job.is_none_or(|job| job.specification() != wanted.borrowed()) {
         system::has_room(tables, id, wanted)?;
     }
 
@@ -160,13 +152,13 @@ pub(crate) fn decide(
     };
     let current = job.specification();
     let version = job.progress().version;
-    if current == wanted && (is_active(job) || job.state() == JobState::Finished) {
+    if current == wanted.borrowed() && (is_active(job) || job.state() == JobState::Finished) {
         return Ok(change(id, JobEffect::Unspecified, version));
     }
 
     is_changeable(job)?;
     let kind = |it: &pb::JobSpecification| (it.r#type(), it.options().schedule.is_some());
-    if kind(current) != kind(wanted) || kind(current) == (JobType::Batch, false) {
+    if kind(&current) != kind(wanted) || kind(&current) == (JobType::Batch, false) {
         return Err(precondition(format!(
             "job {id} differs: only a service or a schedule changes, and stays one; cancel and delete it first"
         )));
@@ -198,10 +190,10 @@ pub(crate) fn decide(
 pub(crate) fn rollback_target<'a>(
     tables: &'a Tables,
     request: &pb::ControlJobRequest,
-) -> Result<&'a pb::JobSpecification, pb::Refusal> {
+) -> Result<SpecificationRef<'a>, pb::Refusal> {
     let (id, job) = find(tables, &request.id)?;
     let pb::JobProgress { version, previous, .. } = *job.progress();
-    let candidates = [request.version, job.progress().change().map_or(0, |it| it.fallback), previous];
+    let candidates = [request.version, compat::fallback(job.progress()).unwrap_or(0), previous];
     candidates
         .into_iter()
         .find(|version| *version != 0)

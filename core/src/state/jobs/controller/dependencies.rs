@@ -60,7 +60,7 @@ fn is_reached(tables: &Tables, id: &JobId, job: &pb::Job) -> bool {
 /// Whether `other` is an earlier run of the schedule whose run or step `job` is. The job waits for that run, but does not care
 /// how it ends.
 fn replaces(tables: &Tables, job: &pb::Job, other: &str) -> bool {
-    let parent = |job: &pb::Job| tables.jobs.job(&JobId::parse(&job.progress().parent)?);
+    let parent = |job: &pb::Job| Some(&tables.jobs.job(&JobId::parse(&job.progress().parent)?)?.released);
     let schedule = other.rsplit_once('.').map(|(schedule, _)| schedule);
     let mut above = [parent(job), parent(job).and_then(parent)].into_iter().flatten();
     above.any(|it| it.options().schedule.is_some() && Some(it.id.as_str()) == schedule)

@@ -6,6 +6,7 @@ use crate::{
     refuse::{exhausted, invalid},
     state::{
         jobs::{
+            facts::{Specification, SpecificationRef, StopCause},
             lifecycle::{
                 job,
                 progress::{self, edit},
@@ -23,7 +24,7 @@ use quorate_proto::v1 as pb;
 pub(crate) fn has_room(
     tables: &Tables,
     id: &JobId,
-    specification: &pb::JobSpecification,
+    specification: &Specification,
 ) -> Result<(), pb::Refusal> {
     let steps = job::steps(specification);
     job::has_room(
@@ -47,12 +48,7 @@ pub(crate) fn has_room(
 }
 
 /// Creates an applied job with its steps. The caller has checked [`has_room`].
-pub(crate) fn create(
-    txn: &mut Txn<'_>,
-    id: &JobId,
-    specification: &pb::JobSpecification,
-    parent: Option<&JobId>,
-) {
+pub(crate) fn create(txn: &mut Txn<'_>, id: &JobId, specification: &Specification, parent: Option<&JobId>) {
     let options = specification.options();
     let progress = pb::JobProgress {
         version: 1,
@@ -70,23 +66,20 @@ pub(crate) fn create(
     // The time limit of a job covers its steps and workers.
     let parent = parent.and_then(|parent| txn.tables().jobs.job(parent));
     if parent.is_none_or(|parent| parent.options().schedule.is_some()) {
-        time_limits::start(txn, id, options);
+        time_limits::start(txn, id, specification);
     }
 
     for step in job::steps(specification) {
         let Ok(child) = child_id(id, &step.name) else { continue };
-        let shared = derived(specification, |options| {
+        let mut own = derived(specification.borrowed(), |options| {
             options.steps.clear();
             options.after.extend(step.after.iter().map(|name| format!("{id}.{name}")));
             take_resources(options, &step.resources);
             keep_apart(options, id, &child);
         });
-        create(
-            txn,
-            &child,
-            &pb::JobSpecification { argv: step.argv.clone(), tasks: step.tasks, ..shared },
-            Some(id),
-        );
+        own.argv.clone_from(&step.argv);
+        own.tasks = step.tasks;
+        create(txn, &child, &own, Some(id));
     }
 }
 
@@ -111,7 +104,7 @@ pub(crate) fn pause(txn: &mut Txn<'_>, id: &JobId, paused: bool) {
         }
     });
 
-    tasks.iter().for_each(|key| task::stop(txn, key, "the job is paused"));
+    tasks.iter().for_each(|key| task::stop(txn, key, StopCause::Paused));
     children.iter().for_each(|child| pause(txn, child, paused));
 }
 
@@ -152,10 +145,11 @@ pub(crate) fn child_id(parent: &JobId, name: &str) -> Result<JobId, pb::Refusal>
 
 /// Derives a child's specification from its parent's. An ended child is kept for as long as its parent wants it.
 pub(crate) fn derived(
-    parent: &pb::JobSpecification,
+    parent: SpecificationRef<'_>,
     change: impl FnOnce(&mut pb::JobOptions),
-) -> pb::JobSpecification {
-    let mut child = pb::JobSpecification { keep_ms: JOB_KEEP_MS.0, ..parent.clone() };
+) -> Specification {
+    let mut child = parent.owned();
+    child.keep_ms = JOB_KEEP_MS.0;
     change(child.options.get_or_insert_default());
     child
 }

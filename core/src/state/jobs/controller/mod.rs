@@ -15,6 +15,7 @@ pub(crate) mod time_limits;
 pub(crate) mod trial;
 
 use super::{
+    compat,
     lifecycle::progress::edit,
     tables::{Tables, Txn},
 };
@@ -54,12 +55,9 @@ pub(crate) fn downgrade_blocker(tables: &Tables, level: u32) -> Option<pb::Refus
 /// The refusal of a downgrade to `level`, if a job has an extension in any version that it keeps.
 pub(crate) fn extension_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
     let current = tables.jobs.jobs().map(|(id, job)| (id, job.specification()));
-    let kept =
-        tables.relations.versions.iter().filter_map(|((id, _), it)| Some((id, it.specification.as_ref()?)));
+    let kept = tables.relations.versions.iter().filter_map(|((id, _), it)| Some((id, it.specification()?)));
 
-    let (id, _) = current
-        .chain(kept)
-        .find(|(_, it)| level < EXTENDED_LEVEL && it.options().extension_file().is_some())?;
+    let (id, _) = current.chain(kept).find(|(_, it)| level < EXTENDED_LEVEL && it.is_extended())?;
     Some(precondition(format!(
         "job {id} has ports, time limits or other options of feature level {EXTENDED_LEVEL}: it must be deleted first"
     )))
@@ -74,6 +72,6 @@ pub(crate) fn leave_extended_level(txn: &mut Txn<'_>) {
 
     let failing = txn.tables().jobs.jobs().filter(|(_, job)| job.missed_run().is_some());
     for id in Vec::from_iter(failing.map(|(id, _)| id.clone())) {
-        edit(txn, &id, None, |progress| progress.detail.clear());
+        edit(txn, &id, None, |progress| compat::set_missed_run(progress, None));
     }
 }

@@ -5,7 +5,7 @@
 use crate::{
     level::EXTENDED_LEVEL,
     refuse::precondition,
-    state::jobs::{lifecycle::progress::edit, tables::Txn},
+    state::jobs::{compat, lifecycle::progress::edit, tables::Txn},
     types::JobId,
 };
 use quorate_proto::v1 as pb;
@@ -61,8 +61,7 @@ fn begin(txn: &mut Txn<'_>, id: &JobId, event: String) {
 
     edit(txn, id, Some(event), |progress| {
         if progress.trial().is_some() {
-            // The trial begins again afterwards, as after a rollback: see `rollout::begin`.
-            progress.previous = progress.version;
+            compat::suspend_trial(progress, progress.version);
         }
 
         // No task counts for a change that is under way any more, so its deadline begins again.

@@ -7,8 +7,10 @@ use super::{census, restart, system, trial};
 use crate::{
     level::SAFEGUARDS_LEVEL,
     state::jobs::{
+        compat,
+        facts::{Job, Specification, SpecificationRef, StopCause, Task},
         lifecycle::{progress::edit, reservations, task, versions},
-        states::{UNTIL_ID_IS_FREE, is_held, was_preempted},
+        states::is_held,
         tables::{Tables, Txn},
     },
     types::{JobId, TaskKey},
@@ -20,7 +22,7 @@ pub(crate) fn begin(
     txn: &mut Txn<'_>,
     id: &JobId,
     change: &pb::JobChange,
-    specification: pb::JobSpecification,
+    specification: Specification,
     event: String,
 ) {
     let Some(old) = txn.tables().jobs.job(id).map(|job| job.progress().clone()) else { return };
@@ -39,8 +41,7 @@ pub(crate) fn begin(
             None => task::create(txn, &key),
             // The task backs off because another version has failed, which is no reason to delay this one.
             Some(task)
-                if version != old.version
-                    && (txn.time.next().0..UNTIL_ID_IS_FREE).contains(&task.not_before_ms) =>
+                if version != old.version && task.start().time().is_some_and(|start| start > txn.time) =>
             {
                 reservations::end_backoff(txn, &key, task.clone());
             }
@@ -50,22 +51,15 @@ pub(crate) fn begin(
 
     edit(txn, id, Some(event), |progress| {
         if change.effect() == pb::JobEffect::Rolling {
-            let earlier = old.change().cloned().unwrap_or_default();
             if old.trial().is_some() {
-                // Marks a first version that has not passed its trial, so that a rollback to it resumes the trial.
-                // No other version is its own predecessor.
-                progress.previous = old.version;
+                compat::suspend_trial(progress, old.version);
             }
 
-            // A later version that was still on trial is nothing to go back to.
-            let proven = if earlier.fallback == 0 { old.version } else { earlier.fallback };
-            let fallback = if proven == version { 0 } else { proven };
-            progress.rollout = Some(pb::Rollout {
-                fallback,
-                available: earlier.available,
-                deadline_ms,
-                ..Default::default()
-            });
+            // A later version that has not been rolled out is nothing to go back to.
+            let proven = compat::fallback(&old).unwrap_or(old.version);
+            let fallback = Some(proven).filter(|proven| *proven != version);
+            let available = old.change().map_or(0, |earlier| earlier.available);
+            progress.rollout = Some(pb::Rollout { available, deadline_ms, ..compat::new_rollout(fallback) });
             return;
         }
 
@@ -73,65 +67,46 @@ pub(crate) fn begin(
             progress.previous = old.version;
         }
         if old.trial().is_some() {
-            progress.rollout = Some(trial::anew(version));
+            progress.rollout = Some(compat::new_trial(version));
         }
     });
 }
 
-/// Takes the next step of a change. Returns when to look again; 0 = when a task changes.
-pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
-    let Some(job) = txn.tables().jobs.job(id).filter(|job| !job.progress().paused) else { return 0 };
-    let Some(mut rollout) = job.progress().rollout.clone() else { return 0 };
+/// Takes the next step of a change. Returns when to look again, if not only when a task changes.
+pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
+    let job = txn.tables().jobs.job(id).filter(|job| !job.progress().paused)?;
+    let mut rollout = job.progress().rollout.clone()?;
     if job.progress().trial().is_some() {
         return trial::advance(txn, id, rollout);
     }
 
     let policy = job.options().update.unwrap_or_default();
     let version = job.progress().version;
+    let fallback = compat::fallback(job.progress());
     let tasks = most_available(txn.tables(), id);
+
+    // A change that has failed replaces no more tasks.
     if !rollout.failure.is_empty() {
-        if !policy.halt_on_failure {
-            go_back(txn, id, rollout.fallback);
+        if let Some(fallback) = fallback.filter(|_| !policy.halt_on_failure) {
+            go_back(txn, id, fallback);
         }
-        return 0;
+        return None;
     }
 
     let mut census = census::count(txn, id, version, policy.healthy_for_ms);
     let available = census.proven + census.serving.len() as u32;
-    let is_trial = rollout.fallback != 0;
+    let is_change = fallback.is_some();
     rollout.available = rollout.available.max(available).min(tasks);
 
     // A restart lasts until its last task is available, so that the next change knows how many may be missing.
-    let needed = if is_trial {
+    let needed = if is_change {
         Some(rollout.available.max(1))
     } else {
         txn.tables().relations.restarts.contains_key(id).then_some(rollout.available)
     };
     if census.outdated == 0 && needed.is_none_or(|needed| census.on_trial == 0 && census.proven >= needed) {
-        let has_restarted = restart::end(txn, id);
-        let event = if is_trial {
-            format!("version {version} is rolled out")
-        } else if has_restarted {
-            format!("all tasks are restarted, in version {version}")
-        } else {
-            format!("back at version {version}")
-        };
-
-        let has_trials = txn.level() >= SAFEGUARDS_LEVEL;
-        edit(txn, id, Some(event), |progress| {
-            progress.rollout = None;
-            if is_trial {
-                progress.previous = rollout.fallback;
-            // The way back has led to a first version that had not passed its trial: see `begin`.
-            } else if has_trials && progress.previous == version {
-                progress.previous = 0;
-                progress.rollout = Some(trial::anew(version));
-            }
-        });
-        if has_trials {
-            txn.mark_dirty(id.clone());
-        }
-        return 0;
+        complete(txn, id, version, fallback);
+        return None;
     }
 
     // Each further task that becomes available renews the deadline.
@@ -139,34 +114,59 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> u64 {
         rollout.proven = census.proven;
         rollout.deadline_ms = txn.time.plus_ms(policy.deadline_ms).0;
     }
-    let deadline = is_trial.then_some(rollout.deadline_ms);
+    let deadline = is_change.then_some(rollout.deadline_ms);
     if deadline.is_some_and(|deadline| deadline <= txn.time.0) {
         trial::miss_deadline(txn, id, &policy);
-        return 0;
+        return None;
     }
 
     // A task that would get no successor stays until the new version works somewhere.
-    if is_trial && census.proven == 0 {
+    if is_change && census.proven == 0 {
         census.serving.retain(|key| !system::is_unwanted(txn.tables(), key));
     }
 
     // Unready tasks serve nobody, so all of them are stopped; serving ones only as far as `parallel` allows.
     let spare = available.saturating_sub(rollout.available.saturating_sub(policy.parallel));
-    let because = format!("version {version} replaces it");
     for key in census.unready.iter().chain(census.serving.iter().take(spare as usize)) {
         let is_restarted = txn.tables().jobs.task(key).is_some_and(|task| task.version == version);
-        task::stop(txn, key, if is_restarted { "the job restarts" } else { &because });
+        task::stop(txn, key, if is_restarted { StopCause::Restart } else { StopCause::Replaced(version) });
     }
 
     edit(txn, id, None, |progress| progress.rollout = Some(rollout));
-    census.next_ms.into_iter().chain(deadline).min().unwrap_or(0)
+    census.next_ms.into_iter().chain(deadline).min()
+}
+
+/// Ends the rollout of `version`, all of whose tasks are there. `fallback` is that of a change.
+fn complete(txn: &mut Txn<'_>, id: &JobId, version: u32, fallback: Option<u32>) {
+    let has_restarted = restart::end(txn, id);
+    let event = if fallback.is_some() {
+        format!("version {version} is rolled out")
+    } else if has_restarted {
+        format!("all tasks are restarted, in version {version}")
+    } else {
+        format!("back at version {version}")
+    };
+
+    let has_trials = txn.level() >= SAFEGUARDS_LEVEL;
+    edit(txn, id, Some(event), |progress| {
+        progress.rollout = None;
+        if let Some(fallback) = fallback {
+            progress.previous = fallback;
+        } else if has_trials {
+            compat::resume_trial(progress);
+        }
+    });
+    if has_trials {
+        txn.mark_dirty(id.clone());
+    }
 }
 
 /// The most tasks that a change may count on. Of a system job, those that never had room or were preempted do not count:
 /// they would seem to make up for the tasks of executors that have left.
 fn most_available(tables: &Tables, id: &JobId) -> u32 {
     if tables.jobs.is_system(id) {
-        tables.jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0 && !was_preempted(task)).count() as u32
+        tables.jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0 && !task.facts.was_preempted).count()
+            as u32
     } else {
         tables.jobs.full_size(id)
     }
@@ -187,23 +187,26 @@ fn go_back(txn: &mut Txn<'_>, id: &JobId, version: u32) {
 }
 
 /// An earlier version of a job, with the number of tasks that the service has now.
-pub(crate) fn at_scale_of(job: &pb::Job, earlier: &pb::JobSpecification) -> pb::JobSpecification {
+pub(crate) fn at_scale_of(job: &Job, earlier: SpecificationRef<'_>) -> Specification {
     let tasks = job.specification().tasks;
     let scales = earlier.r#type() == pb::JobType::Service
         && earlier.options().first_port.saturating_add(tasks) <= 1 << 16;
-    pb::JobSpecification { tasks: if scales { tasks } else { earlier.tasks }, ..earlier.clone() }
+
+    let mut specification = earlier.owned();
+    specification.tasks = if scales { tasks } else { earlier.tasks };
+    specification
 }
 
 /// Stops the running tasks that a service no longer has since it shrank.
 pub(crate) fn stop_surplus(txn: &mut Txn<'_>, id: &JobId) {
-    surplus(txn, id, true).iter().for_each(|key| task::stop(txn, key, "the job has fewer tasks now"));
+    surplus(txn, id, true).iter().for_each(|key| task::stop(txn, key, StopCause::Surplus));
 }
 
 /// Deletes surplus tasks that have stopped. Keeps them while the job is dirty: this entry may still roll back to a version
 /// that has them.
 pub(crate) fn delete_surplus(txn: &mut Txn<'_>, id: &JobId) {
     if !txn.is_dirty(id) {
-        surplus(txn, id, false).into_iter().for_each(|key| txn.delete::<pb::Task>(&key));
+        surplus(txn, id, false).into_iter().for_each(|key| txn.delete::<Task>(&key));
     }
 }
 
@@ -216,6 +219,6 @@ fn surplus(txn: &Txn<'_>, id: &JobId, held: bool) -> Vec<TaskKey> {
 
     let wanted = jobs.job(id).map_or(0, |job| job.specification().own_tasks());
     let tasks =
-        jobs.tasks(id, wanted).filter(|(_, task)| task.stopping.is_empty() && is_held(task.state()) == held);
+        jobs.tasks(id, wanted).filter(|(_, task)| !task.is_stopping() && is_held(task.state()) == held);
     tasks.map(|(key, _)| key.clone()).collect()
 }

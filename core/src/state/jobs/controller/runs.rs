@@ -43,7 +43,7 @@ pub(crate) fn come_due(txn: &mut Txn<'_>, due: &pb::DueRun) {
     let event = started.map(|started| match started {
         Ok(_) => format!("run {name} begins{others}"),
         Err(why) => {
-            note_missed_run(txn, &id, format!("run {name} was left out: {why}"));
+            note_missed_run(txn, &id, Some(format!("run {name} was left out: {why}")));
             format!("run {name} is left out: {why}{others}")
         }
     });
@@ -118,7 +118,7 @@ pub(crate) fn repeat(
     }
 
     let run = family::child_id(id, name)?;
-    let mut specification = job.specification().clone();
+    let mut specification = job.specification().owned();
     set_parameters(&mut specification, parameters)?;
     let Some(options) = &mut specification.options else { return job::submit(txn, Some(run), specification) };
 

@@ -9,6 +9,7 @@ use crate::{
     state::{
         RecordKey,
         jobs::{
+            facts::{Specification, Task},
             lifecycle::{job, task},
             placement::search::mismatch,
             states::{is_emptied, own_executor, system_task},
@@ -22,17 +23,13 @@ use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
 /// Refuses a system job that is one too many, or that matches more executors than a job may have tasks.
-pub(crate) fn has_room(
-    tables: &Tables,
-    id: &JobId,
-    wanted: &pb::JobSpecification,
-) -> Result<(), pb::Refusal> {
+pub(crate) fn has_room(tables: &Tables, id: &JobId, wanted: &Specification) -> Result<(), pb::Refusal> {
     let all = &tables.relations.system_jobs;
     if all.len() >= SYSTEM_JOBS && !all.contains(id) {
         return Err(exhausted(format!("type is system: {SYSTEM_JOBS} such jobs run, which is the limit")));
     }
 
-    let demand = Demand::new(wanted, 0);
+    let demand = Demand::new(wanted.borrowed(), 0);
     let matching = tables.scheduler.hosts.iter().filter(|host| wants_task(&demand, host)).count() as u32;
     if matching > JOB_TASKS {
         return Err(exhausted(format!(
@@ -90,7 +87,7 @@ pub(crate) fn delete_unwanted(txn: &mut Txn<'_>, id: &JobId) {
     }
 
     let was_at_limit = tables.jobs.counts(id).total() >= JOB_TASKS;
-    unwanted.iter().for_each(|key| txn.delete::<pb::Task>(key));
+    unwanted.iter().for_each(|key| txn.delete::<Task>(key));
     if was_at_limit {
         cover_fleet(txn, id);
     }

@@ -9,6 +9,7 @@ use crate::{
     level::SAFEGUARDS_LEVEL,
     limits::EVENT_BYTES,
     state::jobs::{
+        compat::new_trial,
         lifecycle::progress::edit,
         states::{end_description, shortened},
         tables::Txn,
@@ -16,37 +17,34 @@ use crate::{
     types::{JobId, TaskKey},
 };
 use pb::JobType;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2::RolloutKind};
 
 /// The trial with which a new job begins, if it has one.
 pub(crate) fn of_new(txn: &Txn<'_>, specification: &pb::JobSpecification) -> Option<pb::Rollout> {
     let is_service = specification.r#type() == JobType::Service;
-    (is_service && txn.level() >= SAFEGUARDS_LEVEL).then(|| anew(1))
+    (is_service && txn.level() >= SAFEGUARDS_LEVEL).then(|| new_trial(1))
 }
 
-/// A new trial of this version, whose deadline is not set yet.
-pub(crate) fn anew(version: u32) -> pb::Rollout {
-    pb::Rollout { fallback: version, ..Default::default() }
-}
-
-/// Takes the next step of a trial. Returns when to look again; 0 = when a task changes.
-pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId, mut trial: pb::Rollout) -> u64 {
-    let Some(job) = txn.tables().jobs.job(id) else { return 0 };
+/// Takes the next step of a trial. Returns when to look again, if not only when a task changes.
+pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId, mut trial: pb::Rollout) -> Option<u64> {
+    let job = txn.tables().jobs.job(id)?;
     let policy = job.options().update.unwrap_or_default();
     let version = job.progress().version;
 
+    // The clock of the trial starts only when the tasks may.
     if !job.progress().awaits.is_empty() {
-        edit(txn, id, None, |progress| progress.rollout = Some(anew(version)));
-        return 0;
+        edit(txn, id, None, |progress| progress.rollout = Some(new_trial(version)));
+        return None;
     }
 
     let census = census::count(txn, id, version, policy.healthy_for_ms);
     if census.proven >= txn.tables().jobs.full_size(id) {
         edit(txn, id, Some(format!("version {version} is rolled out")), |progress| progress.rollout = None);
-        return 0;
+        return None;
     }
+    // A trial that has failed has no deadline any more, but may still pass.
     if !trial.failure.is_empty() {
-        return census.next_ms.unwrap_or(0);
+        return census.next_ms;
     }
 
     if trial.deadline_ms == 0 || census.proven > trial.proven {
@@ -59,7 +57,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId, mut trial: pb::Rollout) -> 
     if deadline_ms <= txn.time.0 {
         miss_deadline(txn, id, &policy);
     }
-    census.next_ms.map_or(deadline_ms, |next| next.min(deadline_ms))
+    Some(census.next_ms.map_or(deadline_ms, |next| next.min(deadline_ms)))
 }
 
 /// Ends all trials, because the feature level is lowered to one at which first versions are not judged.
@@ -84,11 +82,11 @@ pub(crate) fn miss_deadline(txn: &mut Txn<'_>, id: &JobId, policy: &pb::UpdatePo
     });
 }
 
-/// Records the first failure of a rollout or trial. A rollback, whose fallback is 0, cannot fail.
+/// Records the first failure of a rollout or trial. A rollback and a restart cannot fail.
 fn fail(txn: &mut Txn<'_>, id: &JobId, why: impl FnOnce() -> String) {
-    let Some(progress) = txn.tables().jobs.job(id).map(pb::Job::progress) else { return };
-    let Some(rollout) = progress.rollout.as_ref().filter(|it| it.fallback != 0 && it.failure.is_empty())
-    else {
+    let Some(progress) = txn.tables().jobs.job(id).map(|job| job.progress()) else { return };
+    let can_fail = matches!(progress.rollout_kind(), RolloutKind::Trial | RolloutKind::Change);
+    let Some(rollout) = progress.rollout.as_ref().filter(|it| can_fail && it.failure.is_empty()) else {
         return;
     };
 

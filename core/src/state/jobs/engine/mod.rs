@@ -8,6 +8,7 @@ pub(crate) mod resources;
 
 use super::{
     controller::family,
+    facts::{Job, Task},
     lifecycle::{
         job,
         progress::{edit, find},
@@ -41,11 +42,11 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Identifies the caller of a request, and returns it with its task. Refuses an attempt that no longer holds the task.
-    fn of<'a>(tables: &'a Tables, request: &pb::EngineRequest) -> Result<(Self, &'a pb::Task), pb::Refusal> {
+    fn of<'a>(tables: &'a Tables, request: &pb::EngineRequest) -> Result<(Self, &'a Task), pb::Refusal> {
         let attempt = request.attempt.clone().unwrap_or_default();
         let found = find(tables, &attempt.job).ok().and_then(|(id, job)| {
             let key = TaskKey { job: id, number: attempt.number };
-            let holds = |task: &&pb::Task| {
+            let holds = |task: &&Task| {
                 task.executor != 0 && (task.executor, task.epoch) == (request.executor, attempt.epoch)
             };
             Some((tables.jobs.task(&key).filter(holds)?, root_of(job)?, key))
@@ -66,7 +67,7 @@ impl Caller {
         &self,
         tables: &'a Tables,
         name: &str,
-    ) -> Result<(JobId, Option<&'a pb::Job>), pb::Refusal> {
+    ) -> Result<(JobId, Option<&'a Job>), pb::Refusal> {
         if !self.is_master() {
             return Err(precondition(format!(
                 "job {} is a worker: only its JobMaster plans workers",
@@ -97,7 +98,10 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::EngineRequest) -> Result<pb
             request.sequence, task.sequence
         )));
     }
-    txn.put(&caller.task, pb::Task { sequence: request.sequence, ..task.clone() });
+
+    let mut task = task.clone();
+    task.sequence = request.sequence;
+    txn.put(&caller.task, task);
 
     match change {
         Change::StartWorker(new) => start_worker(txn, &caller, new)?,
@@ -155,7 +159,7 @@ fn start_worker(txn: &mut Txn<'_>, caller: &Caller, new: pb::NewWorker) -> Done 
         values: vec![bucket.clone()],
     };
 
-    let specification = family::derived(master.specification(), |options| {
+    let mut specification = family::derived(master.specification(), |options| {
         let required = new.required.into_iter().chain(buckets.into_iter().map(reaches));
         options.placement.get_or_insert_default().required.extend(required);
         family::take_resources(options, &new.resources);
@@ -163,14 +167,14 @@ fn start_worker(txn: &mut Txn<'_>, caller: &Caller, new: pb::NewWorker) -> Done 
         options.after = Vec::new();
         options.health = None;
         options.first_port = 0;
-        let task_time_limit_ms = options.extension().task_time_limit_ms;
-        options.set_extension(&pb::JobExtension { task_time_limit_ms, ..Default::default() });
 
         let engine = options.engine.get_or_insert_default();
         engine.worker = new.name;
         engine.config = new.config;
         engine.opens = new.opens;
     });
+    let task_time_limit_ms = master.extension().task_time_limit_ms;
+    specification.set_extension(&pb::JobExtension { task_time_limit_ms, ..Default::default() });
 
     let limit = WORKERS.min(FAMILY_BYTES / specification.encoded_len());
     if tables.relations.children(&root).take(limit).count() == limit {

@@ -6,7 +6,7 @@
 use super::{Caller, Done};
 use crate::{
     limits::{PAGE_ITEMS, RESOURCES},
-    offer::STORE,
+    offer,
     refuse::{already_exists, exhausted, not_found, precondition},
     state::{
         jobs::{
@@ -27,9 +27,9 @@ use std::collections::BTreeSet;
 pub(crate) fn open(txn: &mut Txn<'_>, caller: &Caller, id: String) -> Result<pb::Resource, pb::Refusal> {
     let tables = txn.tables();
     let own = &caller.task.job;
-    let (executor, store) = match tables.fleet.get(caller.executor).and_then(|it| it.label(STORE)) {
+    let (executor, store) = match tables.fleet.get(caller.executor).and_then(offer::store) {
         _ if id.starts_with("/local/") => (caller.executor.0, ""),
-        Some(store) if !store.is_empty() => (0, store),
+        Some(store) => (0, store),
         _ => {
             return Err(precondition(format!(
                 "resource {id}: executor {} has no object store; start it with --s3-url",
@@ -173,7 +173,7 @@ pub(crate) fn executor_of(tables: &Tables, root: &JobId, ids: &[String]) -> Resu
 /// The kinds of garbage that an executor can delete.
 fn within_reach(tables: &Tables, id: ExecutorId) -> impl Iterator<Item = By> {
     let executor = tables.fleet.get(id);
-    let store = executor.and_then(|it| it.label(STORE)).filter(|store| !store.is_empty());
+    let store = executor.and_then(offer::store);
     executor
         .map(|it| By::Garbage(it.id, String::new()))
         .into_iter()

@@ -6,7 +6,8 @@ use crate::{
     limits::{EXECUTOR_UNABLE, REFUSED_WAIT_MS},
     mark::{self, CoverageMark},
     state::jobs::{
-        controller::{dependencies, time_limits::OVERDUE, trial},
+        controller::{dependencies, trial},
+        facts::StopCause,
         lifecycle::{
             job, reservations,
             task::{self, End},
@@ -56,7 +57,7 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
     let specification = job.specification.as_ref();
     let batch = specification.is_some_and(|it| it.r#type() == JobType::Batch);
     let mut retry = specification.and_then(|it| it.retry).unwrap_or_default();
-    let is_asked = !task.stopping.is_empty();
+    let is_asked = task.is_stopping();
     if job.progress().change().is_some() || (is_asked && !batch) {
         // Retry without a limit: a failure during a change fails the change, and one of a task that was asked to stop must
         // not fail the service either.
@@ -72,9 +73,9 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
     let gave_back_twice = way == AttemptEnd::Stopped && gave_back_before(&task) && !is_asked;
     let online_ms =
         if task.online_since_ms == 0 { 0 } else { txn.time.0.saturating_sub(task.online_since_ms) };
-    let is_overdue = way == AttemptEnd::Stopped && task.stopping == OVERDUE;
+    let is_overdue = way == AttemptEnd::Stopped && task.facts.stop == Some(StopCause::TimeLimit);
     if is_overdue {
-        OVERDUE.clone_into(&mut end.message);
+        end.message = StopCause::TimeLimit.sentence();
     }
     task::release(&mut task, end);
 

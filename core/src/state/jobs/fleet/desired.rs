@@ -5,7 +5,11 @@ use crate::{
     limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES, piece},
     mark::{self, CoverageMark},
     state::{
-        jobs::{lifecycle::versions, tables::Tables},
+        jobs::{
+            facts::{Kill, ReservationKind, Specification},
+            lifecycle::versions,
+            tables::Tables,
+        },
         shared::View,
         store::ValueError,
     },
@@ -46,7 +50,7 @@ pub(crate) fn set(
         desired.push(pb::DesiredAttempt {
             attempt: Some(pb::AttemptKey { job: task.job.clone(), number: task.number, epoch: task.epoch }),
             stop: job.state() == JobState::Canceling
-                || !task.stopping.is_empty()
+                || task.is_stopping()
                 || moving::moves(tables, view, executor, key),
             specification,
         });
@@ -63,10 +67,10 @@ fn ending(tables: &Tables, executor: ExecutorId, reports: &[pb::AttemptReport]) 
         reports.iter().any(|it| it.attempt.as_ref() == Some(attempt) && it.phase() != AttemptPhase::Ended)
     };
 
-    let ending = tables.jobs.reservations.on(executor).filter(|(_, it)| it.epoch != 0);
-    let named = ending.filter_map(|(_, it)| {
-        let attempt = pb::AttemptKey { job: it.job.clone(), number: it.number, epoch: it.epoch };
-        let is_to_be_killed = it.forced && is_alive(&attempt);
+    let named = tables.jobs.reservations.on(executor).filter_map(|(_, it)| {
+        let ReservationKind::Ending { epoch, kill } = ReservationKind::of(it) else { return None };
+        let attempt = pb::AttemptKey { job: it.job.clone(), number: it.number, epoch: epoch.0 };
+        let is_to_be_killed = kill == Kill::Now && is_alive(&attempt);
         (!is_to_be_killed).then_some(pb::DesiredAttempt {
             attempt: Some(attempt),
             stop: true,
@@ -84,7 +88,7 @@ impl Tables {
         key: &TaskKey,
     ) -> Result<Option<pb::JobSpecification>, ValueError> {
         let version = self.jobs.task(key).and_then(|task| versions::get(self, &key.job, task.version));
-        let Some(mut specification) = version.cloned() else { return Ok(None) };
+        let Some(mut specification) = version.map(|version| version.owned()) else { return Ok(None) };
 
         let store = view.user_keys;
         for secret in specification.options.iter_mut().flat_map(|options| &mut options.secrets) {
@@ -94,20 +98,22 @@ impl Tables {
 
         let ports = self.ports.all.get(key).map_or(&[][..], |it| &it.ports);
         resolve_extension(&mut specification, ports);
-        Ok(Some(specification))
+        Ok(Some(specification.released))
     }
 }
 
 /// Resolves the extension for an attempt with these ports, as far as possible into fields that every executor knows. What is left
 /// of it, the stop delay and the container, goes only to executors whose labels say that they know it.
-fn resolve_extension(specification: &mut pb::JobSpecification, ports: &[pb::Port]) {
-    let Some(options) = specification.options.as_mut().filter(|it| it.extension_file().is_some()) else {
+fn resolve_extension(specification: &mut Specification, ports: &[pb::Port]) {
+    if !specification.borrowed().is_extended() {
         return;
-    };
-    let extension = options.extension();
+    }
+
+    let extension = specification.extension().clone();
     let main = extension.main_port();
 
     let on_host = |name: &str| ports.iter().find(|port| port.name == name).map(|port| port.number);
+    let options = specification.options.get_or_insert_default();
     if let Some(check) = options.health.as_mut().filter(|it| it.argv.is_empty() && it.port == 0) {
         check.port = on_host(&extension.health_port).or_else(|| on_host(main?)).unwrap_or(0);
     }
@@ -123,7 +129,7 @@ fn resolve_extension(specification: &mut pb::JobSpecification, ports: &[pb::Port
         }
     }
 
-    options.set_extension(&pb::JobExtension {
+    specification.set_extension(&pb::JobExtension {
         stop_delay_ms: extension.stop_delay_ms,
         ports: if extension.container.is_some() { ports.to_vec() } else { Vec::new() },
         container: extension.container,

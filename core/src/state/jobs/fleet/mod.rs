@@ -18,7 +18,7 @@ use crate::{
     mark::{self, CoverageMark},
     offer,
     refuse::{exhausted, not_found, precondition, stale},
-    state::feature::Outcome,
+    state::{feature::Outcome, jobs::facts::Task},
     trace::TraceEvent,
     types::{ExecutorId, Incarnation, LeaseId},
 };
@@ -31,7 +31,7 @@ pub(crate) fn status(tables: &Tables, executor: &pb::Executor, attempts: bool) -
     let ledger = &tables.jobs.slots;
     let id = ExecutorId(executor.id);
     let attempt =
-        |task: &pb::Task| pb::AttemptKey { job: task.job.clone(), number: task.number, epoch: task.epoch };
+        |task: &Task| pb::AttemptKey { job: task.job.clone(), number: task.number, epoch: task.epoch };
     let held = ledger.held(id).filter(|_| attempts).filter_map(|key| tables.jobs.task(key));
 
     pb::ExecutorStatus {

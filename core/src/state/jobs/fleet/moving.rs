@@ -9,6 +9,7 @@ use crate::{
     mark::{self, CoverageMark},
     state::{
         jobs::{
+            facts::Task,
             placement::{explain, projects, search::Search},
             states::is_emptied,
             tables::Tables,
@@ -122,8 +123,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
 /// The time at which a service's tasks on executors that are not being emptied will all have been online for `healthy_for`.
 pub(crate) fn settles_ms(tables: &Tables, id: &JobId) -> u64 {
     let policy = tables.jobs.job(id).and_then(|job| job.options().update).unwrap_or_default();
-    let stays =
-        |task: &&pb::Task| tables.fleet.get(ExecutorId(task.executor)).is_some_and(|it| !is_emptied(it));
+    let stays = |task: &&Task| tables.fleet.get(ExecutorId(task.executor)).is_some_and(|it| !is_emptied(it));
 
     let newest =
         tables.jobs.tasks(id, 0).map(|(_, task)| task).filter(stays).map(|task| task.online_since_ms).max();

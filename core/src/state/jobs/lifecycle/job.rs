@@ -12,6 +12,8 @@ use crate::{
     state::{
         feature::Outcome,
         jobs::{
+            compat,
+            facts::{Job, JobVersion, Specification, Task},
             states::{is_ended, is_held, is_terminal, missing},
             tables::{Tables, Txn},
         },
@@ -26,7 +28,7 @@ use quorate_proto::v1 as pb;
 pub(crate) fn submit(
     txn: &mut Txn<'_>,
     id: Option<JobId>,
-    specification: pb::JobSpecification,
+    specification: Specification,
 ) -> Result<JobId, pb::Refusal> {
     has_room(txn.tables(), 1, specification.tasks)?;
 
@@ -66,19 +68,19 @@ pub(crate) fn taken(id: &JobId) -> pb::Refusal {
 pub(crate) fn create(
     txn: &mut Txn<'_>,
     id: &JobId,
-    specification: pb::JobSpecification,
+    specification: Specification,
     progress: Option<pb::JobProgress>,
 ) {
     let count = specification.own_tasks();
-    let job = pb::Job {
+    let mut job = Job::from(pb::Job {
         id: id.as_str().to_owned(),
-        specification: Some(specification),
         state: JobState::Created as i32,
         created_wall_ms: txn.wall_ms,
         created_index: txn.index.0,
         progress: progress.map(Box::new),
         ..Default::default()
-    };
+    });
+    job.replace_specification(specification);
     txn.put(id, job);
 
     for number in 0..count {
@@ -188,9 +190,9 @@ pub(crate) fn delete_with_children(txn: &mut Txn<'_>, id: &JobId) {
 
     let tasks: Vec<_> = txn.tables().jobs.tasks(id, 0).map(|(key, _)| key.clone()).collect();
     for key in tasks {
-        txn.delete::<pb::Task>(&key);
+        txn.delete::<Task>(&key);
     }
-    txn.delete::<pb::Job>(id);
+    txn.delete::<Job>(id);
 }
 
 /// Deletes the children, versions and resources of a job that is about to be deleted.
@@ -199,7 +201,7 @@ fn delete_belongings(txn: &mut Txn<'_>, id: &JobId) {
         delete_with_children(txn, &child);
     }
     for version in versions::replaced(txn.tables(), id).iter().map(|it| it.version).collect::<Vec<_>>() {
-        txn.delete::<pb::JobVersion>(&(id.clone(), version));
+        txn.delete::<JobVersion>(&(id.clone(), version));
     }
     resources::lose_with_job(txn, id);
 }
@@ -217,7 +219,10 @@ pub(crate) fn running(txn: &mut Txn<'_>, id: &JobId) {
         let parent = JobId::parse(&job.progress().parent);
         job.set_state(JobState::Running);
         txn.put(id, job);
-        parent.inspect(|parent| running(txn, parent));
+
+        if let Some(parent) = parent {
+            running(txn, &parent);
+        }
     }
 }
 
@@ -288,6 +293,7 @@ fn end(txn: &mut Txn<'_>, id: &JobId, state: JobState, message: String) {
     job.ended_wall_ms = txn.wall_ms;
     job.ended_ms = txn.time.0.max(1);
     job.cancel_deadline_ms = 0;
+    job.facts.has_timed_out = compat::is_about_time_limit(&message);
     job.message = message;
     job.progress.iter_mut().for_each(|progress| progress.rollout = None);
     txn.put(id, job);
@@ -312,18 +318,19 @@ fn notify_relatives(txn: &mut Txn<'_>, id: &JobId) {
     let Ok((parent_id, parent)) = find(tables, &child.progress().parent) else { return };
     if parent.options().schedule.is_some() {
         match child.state() {
-            JobState::Finished => note_missed_run(txn, &parent_id, String::new()),
+            JobState::Finished => note_missed_run(txn, &parent_id, None),
             JobState::Failed => {
-                note_missed_run(txn, &parent_id, format!("{id} has failed: {}", child.message));
+                note_missed_run(txn, &parent_id, Some(format!("{id} has failed: {}", child.message)));
             }
             _ => {}
         }
     } else if child.state() != JobState::Finished
-        && !steps(parent.specification()).is_empty()
+        && !steps(&parent.specification()).is_empty()
         && parent.message.is_empty()
     {
         let why = if child.state() == JobState::Canceled { "it was canceled" } else { &child.message };
-        txn.put(&parent_id, pb::Job { message: format!("step {id}: {why}"), ..parent.clone() });
+        let message = format!("step {id}: {why}");
+        txn.edit(&parent_id, |parent: &mut Job| parent.message = message);
     }
 
     txn.mark_dirty(parent_id);
@@ -338,7 +345,7 @@ pub(crate) fn mark_dependents(txn: &mut Txn<'_>, id: &JobId) {
 /// A job as clients see it, without its tasks.
 pub(crate) fn status(tables: &Tables, id: &JobId, index: Index) -> Option<pb::JobStatus> {
     // Answers are kept in the state, and after a downgrade some masters would not know events.
-    let job = pb::Job { events: Vec::new(), ..tables.jobs.job(id)?.clone() };
+    let job = pb::Job { events: Vec::new(), ..tables.jobs.job(id)?.released.clone() };
     let counts = Some(tables.jobs.counts(id));
     Some(pb::JobStatus { job: Some(job), counts, index: index.0, ..Default::default() })
 }
@@ -348,7 +355,7 @@ pub(crate) fn reply(txn: &Txn<'_>, id: &JobId) -> Outcome {
     status(txn.tables(), id, txn.index).map(Body::Job).ok_or_else(|| missing(id))
 }
 
-fn get(txn: &Txn<'_>, id: &JobId) -> Result<pb::Job, pb::Refusal> {
+fn get(txn: &Txn<'_>, id: &JobId) -> Result<Job, pb::Refusal> {
     txn.tables().jobs.job(id).cloned().ok_or_else(|| missing(id))
 }
 

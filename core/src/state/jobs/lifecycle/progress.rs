@@ -4,6 +4,8 @@ use crate::{
     level::EXTENDED_LEVEL,
     limits::EVENT_BYTES,
     state::jobs::{
+        compat,
+        facts::Job,
         states::{missing, shortened},
         tables::{Tables, Txn, history},
     },
@@ -12,7 +14,7 @@ use crate::{
 use quorate_proto::v1 as pb;
 
 /// Finds a job by an id that has not been parsed yet.
-pub(crate) fn find<'a>(tables: &'a Tables, id: &str) -> Result<(JobId, &'a pb::Job), pb::Refusal> {
+pub(crate) fn find<'a>(tables: &'a Tables, id: &str) -> Result<(JobId, &'a Job), pb::Refusal> {
     let found = JobId::parse(id).and_then(|id| tables.jobs.job(&id).map(|job| (id, job)));
     found.ok_or_else(|| missing(format_args!("{id:.80}")))
 }
@@ -29,8 +31,11 @@ pub(crate) fn edit(
 
     change(&mut progress);
     if event.is_some() || *progress != *job.progress() {
-        let mut job = pb::Job { progress: Some(progress), ..job.clone() };
-        event.into_iter().for_each(|text| history::note(&txn.stamp(), &mut job, text));
+        let mut job = job.clone();
+        job.progress = Some(progress);
+        if let Some(text) = event {
+            history::note(&txn.stamp(), &mut job, text);
+        }
         txn.put(id, job);
     }
 }
@@ -44,9 +49,10 @@ pub(crate) fn from_now(txn: &Txn<'_>, old: Option<pb::ScheduleCursor>) -> pb::Sc
     }
 }
 
-/// Notes why a schedule's run has failed or was left out; an empty text says that one has finished.
-pub(crate) fn note_missed_run(txn: &mut Txn<'_>, schedule: &JobId, why: String) {
+/// Notes why a schedule's run has failed or was left out; `None` says that one has finished.
+pub(crate) fn note_missed_run(txn: &mut Txn<'_>, schedule: &JobId, why: Option<String>) {
     if txn.level() >= EXTENDED_LEVEL {
-        edit(txn, schedule, None, |progress| progress.detail = shortened(why, EVENT_BYTES).into());
+        let why = why.map(|why| shortened(why, EVENT_BYTES));
+        edit(txn, schedule, None, |progress| compat::set_missed_run(progress, why));
     }
 }

@@ -12,11 +12,12 @@ use crate::{
     state::{
         RecordKey,
         jobs::{
-            states::{UNTIL_ID_IS_FREE, is_closed, may_run},
+            facts::{Kill, ReservationKind, Start, Task},
+            states::{is_closed, may_run},
             tables::{Tables, Txn, reservations::keys_of},
         },
     },
-    types::{ClusterTime, ExecutorId, JobId, TaskKey},
+    types::{ClusterTime, Epoch, ExecutorId, JobId, TaskKey},
 };
 use pb::{AttemptPhase, JobType, TaskState};
 use quorate_proto::v1 as pb;
@@ -27,20 +28,21 @@ pub(crate) fn keep_through_backoff(txn: &mut Txn<'_>, key: &TaskKey) {
     let tables = txn.tables();
     let Some(task) = tables.jobs.task(key).filter(|_| txn.level() >= SAFEGUARDS_LEVEL) else { return };
 
-    let reservation =
-        pb::Reservation { until_ms: task.not_before_ms, ..room_of(tables, key, task, task.last_executor) };
+    let kind = ReservationKind::Backoff { until: ClusterTime(task.not_before_ms) };
+    let reservation = kind.reserving(room_of(tables, key, task, task.last_executor));
     if is_of_use(tables, key, &reservation) {
         txn.put(key, reservation);
     }
 }
 
 /// Ends the backoff of a task now. It keeps its place until it is placed, later in this entry.
-pub(crate) fn end_backoff(txn: &mut Txn<'_>, key: &TaskKey, task: pb::Task) {
-    let now = txn.time.0;
-    txn.put(key, pb::Task { not_before_ms: now, ..task });
+pub(crate) fn end_backoff(txn: &mut Txn<'_>, key: &TaskKey, mut task: Task) {
+    let now = txn.time;
+    task.set_start(Start::NotBefore(now));
+    txn.put(key, task);
 
     if let Some(kept) = txn.tables().jobs.reservations.get(key).filter(|it| it.is_backoff()).cloned() {
-        txn.put(key, pb::Reservation { until_ms: now, ..kept });
+        txn.put(key, ReservationKind::Backoff { until: now }.reserving(kept));
     }
 }
 
@@ -48,7 +50,8 @@ pub(crate) fn end_backoff(txn: &mut Txn<'_>, key: &TaskKey, task: pb::Task) {
 pub(crate) fn keep_while_ending(txn: &mut Txn<'_>, key: &TaskKey, task: &pb::Task, forced: bool) {
     if txn.level() >= SAFEGUARDS_LEVEL {
         let room = room_of(txn.tables(), key, task, task.executor);
-        txn.put(key, pb::Reservation { epoch: task.epoch, forced, ..room });
+        let kill = if forced { Kill::Now } else { Kill::Never };
+        txn.put(key, ReservationKind::Ending { epoch: Epoch(task.epoch), kill }.reserving(room));
     }
 }
 
@@ -66,10 +69,21 @@ pub(crate) fn ending_below(tables: &Tables, id: &JobId) -> Vec<TaskKey> {
 /// Has the attempts of [`ending_below`] killed at `at`, unless they are to be killed sooner already.
 pub(crate) fn kill_ending(txn: &mut Txn<'_>, id: &JobId, at: ClusterTime) {
     for key in ending_below(txn.tables(), id) {
-        let is_later = |it: &&pb::Reservation| !it.forced && !(1..=at.0).contains(&it.until_ms);
-        if let Some(reservation) = txn.tables().jobs.reservations.get(&key).filter(is_later).cloned() {
-            txn.put(&key, pb::Reservation { until_ms: at.0.max(1), ..reservation });
-        }
+        set_kill(txn, &key, |planned| match planned {
+            Kill::Never => Some(Kill::At(at)),
+            Kill::At(later) if later > at => Some(Kill::At(at)),
+            Kill::At(_) | Kill::Now => None,
+        });
+    }
+}
+
+/// Changes when an attempt of an ended job is killed, unless `change` returns `None`.
+fn set_kill(txn: &mut Txn<'_>, key: &TaskKey, change: impl FnOnce(Kill) -> Option<Kill>) {
+    if let Some(reservation) = txn.tables().jobs.reservations.get(key)
+        && let ReservationKind::Ending { epoch, kill } = ReservationKind::of(reservation)
+        && let Some(kill) = change(kill)
+    {
+        txn.put(key, ReservationKind::Ending { epoch, kill }.reserving(reservation.clone()));
     }
 }
 
@@ -78,9 +92,8 @@ pub(crate) fn force_due(txn: &mut Txn<'_>) {
     let table = &txn.tables().jobs.reservations;
     let due = table.cancels.iter().take_while(|(at, _)| *at <= txn.time).take(piece(EXPIRIES));
 
-    let due = Vec::from_iter(due.filter_map(|(_, key)| Some((key.clone(), table.get(key)?.clone()))));
-    for (key, reservation) in due {
-        txn.put(&key, pb::Reservation { forced: true, until_ms: 0, ..reservation });
+    for key in Vec::from_iter(due.map(|(_, key)| key.clone())) {
+        set_kill(txn, &key, |_| Some(Kill::Now));
     }
 }
 
@@ -106,9 +119,10 @@ pub(crate) fn release(txn: &mut Txn<'_>, key: &TaskKey) {
         return;
     }
 
-    let waiting = jobs.tasks(&key.job, 0).filter(|(_, task)| task.not_before_ms == UNTIL_ID_IS_FREE);
-    for (key, task) in Vec::from_iter(waiting.map(|(key, task)| (key.clone(), task.clone()))) {
-        txn.put(&key, pb::Task { not_before_ms: txn.time.0, ..task });
+    let waiting = jobs.tasks(&key.job, 0).filter(|(_, task)| task.start() == Start::WhenIdIsFree);
+    let now = Start::NotBefore(txn.time);
+    for key in Vec::from_iter(waiting.map(|(key, _)| key.clone())) {
+        txn.edit(&key, |task: &mut Task| task.set_start(now));
     }
 }
 

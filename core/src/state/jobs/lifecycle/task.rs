@@ -5,7 +5,8 @@ use crate::{
     limits::MESSAGE_BYTES,
     mark::{self, CoverageMark},
     state::jobs::{
-        states::{UNTIL_ID_IS_FREE, is_ended, is_held, shortened},
+        facts::{Start, StopCause, Task},
+        states::{is_ended, is_held, shortened},
         tables::{Txn, history},
     },
     trace::TraceEvent,
@@ -28,14 +29,15 @@ pub(crate) struct End {
 /// Creates a pending task. It may run as soon as no attempt of an earlier job with the same id does.
 pub(crate) fn create(txn: &mut Txn<'_>, key: &TaskKey) {
     let is_free = txn.tables().jobs.reservations.first_ending(&key.job).is_none();
-    let task = pb::Task {
+    let mut task = Task::from(pb::Task {
         job: key.job.as_str().to_owned(),
         number: key.number,
         state: TaskState::Pending as i32,
-        // The current time, so that tasks are placed in the order in which they came, also among tasks that backed off.
-        not_before_ms: if is_free { txn.time.0 } else { UNTIL_ID_IS_FREE },
         ..Default::default()
-    };
+    });
+
+    // The current time, so that tasks are placed in the order in which they came, also among tasks that backed off.
+    task.set_start(if is_free { Start::NotBefore(txn.time) } else { Start::WhenIdIsFree });
     txn.put(key, task);
 }
 
@@ -90,15 +92,14 @@ pub(crate) fn cancel(txn: &mut Txn<'_>, key: &TaskKey) {
 }
 
 /// Asks the attempt of a task to end, if it has one. The task waits again after that.
-pub(crate) fn stop(txn: &mut Txn<'_>, key: &TaskKey, because: &str) {
-    if let Some(task) =
-        txn.tables().jobs.task(key).filter(|task| is_held(task.state()) && task.stopping.is_empty())
-    {
-        txn.put(key, pb::Task { stopping: because.to_owned(), ..task.clone() });
+pub(crate) fn stop(txn: &mut Txn<'_>, key: &TaskKey, cause: StopCause) {
+    // The first cause stays, because it decides whether the end counts as a failure.
+    if txn.tables().jobs.task(key).is_some_and(|task| is_held(task.state()) && !task.is_stopping()) {
+        txn.edit(key, |task: &mut Task| task.set_stop(Some(cause)));
     }
 }
 
-pub(crate) fn find(txn: &Txn<'_>, key: &TaskKey) -> Option<pb::Task> {
+pub(crate) fn find(txn: &Txn<'_>, key: &TaskKey) -> Option<Task> {
     txn.tables().jobs.task(key).cloned()
 }
 
@@ -107,12 +108,12 @@ pub(crate) fn attempt(key: &TaskKey, task: &pb::Task) -> AttemptId {
 }
 
 /// Takes a task from its executor, and records how the attempt ended. The caller sets the task's new state.
-pub(crate) fn release(task: &mut pb::Task, end: End) {
+pub(crate) fn release(task: &mut Task, end: End) {
     debug_assert!(is_held(task.state()), "only a task that an executor holds is released");
 
     task.last_executor = task.executor;
     task.executor = 0;
-    task.stopping = String::new();
+    task.set_stop(None);
     task.sequence = 0;
     task.online_since_ms = 0;
 

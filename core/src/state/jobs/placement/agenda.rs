@@ -6,7 +6,7 @@ use crate::{
     state::{
         RecordKey,
         jobs::{
-            states::{is_held, own_executor, system_task, was_preempted},
+            states::{is_held, own_executor, system_task},
             tables::{Txn, demand::Demand, queue, scheduler::Table},
         },
     },
@@ -80,7 +80,7 @@ fn ranked_system_task(txn: &Txn<'_>, key: TaskKey) -> Option<(Rank, Arc<Demand>)
     let demand = tables.jobs.demand(&key.job)?;
 
     let is_due = task.state() == TaskState::Pending && task.not_before_ms <= txn.time.0;
-    let goes_first = !was_preempted(task);
+    let goes_first = !task.facts.was_preempted;
     is_due.then(|| {
         (
             (Reverse((goes_first, projects::priority(tables, demand))), (ClusterTime(0), 0, key)),

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     limits::EXPLAINED_EXECUTORS,
-    offer::{CONTAINERS, CPU, MEMORY, SLOTS, UNENFORCED, shown},
+    offer::{CPU, MEMORY, SLOTS, shown},
     state::jobs::{
         states::own_executor,
         tables::{Tables, demand::Demand},
@@ -115,7 +115,7 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
             "project is {given}: the executors that would fit take only the jobs of certain projects"
         ));
     }
-    if demand.has_image && allowed().all(|host| host.record.label(CONTAINERS).is_none()) {
+    if demand.has_image && allowed().all(|host| !host.offer.runs_containers) {
         all.push("image is set: no executor that would fit runs containers (`--containers`)".to_owned());
     }
     if !rules.spread.is_empty() && hosts().all(|host| host.record.label(&rules.spread).is_none()) {
@@ -194,7 +194,7 @@ pub(crate) fn unenforced(tables: &Tables, demand: &Demand) -> Option<String> {
         Some(format!(
             "resources are counted, but not enforced on {}: {}",
             host.record.name,
-            host.record.label(UNENFORCED)?
+            host.offer.unenforced.as_ref()?
         ))
     })
 }

@@ -222,10 +222,10 @@ pub(crate) fn mismatch<'a>(demand: &'a Demand, host: &Host) -> Option<Obstacle<'
     if let Some(unmet) = demand.required.iter().find(|condition| !condition.holds(&host.record)) {
         return Some(Obstacle::Label(&unmet.selector));
     }
-    if demand.delays_stop && host.record.label(offer::DELAYS_STOPS).is_none() {
+    if demand.delays_stop && !host.offer.delays_stops {
         return Some(Obstacle::TooOld);
     }
-    (demand.has_image && host.record.label(offer::CONTAINERS).is_none()).then_some(Obstacle::NoContainers)
+    (demand.has_image && !host.offer.runs_containers).then_some(Obstacle::NoContainers)
 }
 
 /// The obstacle, if any, that comes from an executor's free resources or from the tasks that it has already.

@@ -8,6 +8,8 @@ use crate::{
     state::{
         RecordKey,
         jobs::{
+            compat::ROOM_WAS_MADE,
+            facts::ReservationKind,
             lifecycle::{reservations, task},
             placement::{
                 projects,
@@ -26,10 +28,8 @@ pub(super) fn open(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId) {
     debug_assert!(txn.tables().jobs.reservations.get(key).is_none(), "task {key} has no room yet");
 
     let job = key.job.to_string();
-    txn.put(
-        key,
-        pb::Reservation { job, number: key.number, executor: executor.0, forced: true, ..Default::default() },
-    );
+    let room = pb::Reservation { job, number: key.number, executor: executor.0, ..Default::default() };
+    txn.put(key, ReservationKind::Claim.reserving(room));
 }
 
 /// How much of a resource the claims of these tasks still lack together.
@@ -57,8 +57,7 @@ pub(crate) fn settle(txn: &mut Txn<'_>) {
         let executor = ExecutorId(claim.executor);
         let is_covered = |(name, amount)| reserved(&claim, name) == amount;
         let is_complete = jobs.demand(&key.job).is_some_and(|demand| demand.amounts().all(is_covered));
-        let has_hope =
-            jobs.slots.held(executor).filter_map(|it| jobs.task(it)).any(|it| !it.stopping.is_empty());
+        let has_hope = jobs.slots.held(executor).filter_map(|it| jobs.task(it)).any(|it| it.is_stopping());
 
         if is_complete {
             redeem(txn, &key, executor);
@@ -79,7 +78,7 @@ fn redeem(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId) {
         return;
     };
     if projects::exceeded(tables, demand).is_none() && Search::new(tables, demand, key).fits(host) {
-        task::assign(txn, key, executor, "tasks of lower priority have made room for it".to_owned());
+        task::assign(txn, key, executor, ROOM_WAS_MADE.to_owned());
     }
 }
 

@@ -10,9 +10,9 @@ use crate::{
     state::{
         RecordKey,
         jobs::{
+            facts::StopCause,
             lifecycle::{reservations, task},
             placement::{projects, search::Search},
-            states::PREEMPTED,
             tables::{Tables, Txn, demand::Demand, hosts::Host, reservations::keys_of, scheduler::Sums},
         },
         records::Delta,
@@ -253,7 +253,7 @@ fn preempt(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, victims: Vec<
     for victim in victims {
         if victim.is_held {
             mark::hit(CoverageMark::Preempted);
-            task::stop(txn, &victim.key, PREEMPTED);
+            task::stop(txn, &victim.key, StopCause::Preempted);
         } else {
             reservations::release(txn, &victim.key);
         }

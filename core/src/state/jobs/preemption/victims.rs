@@ -3,8 +3,9 @@
 use super::claims;
 use crate::{
     state::jobs::{
+        facts::StopCause,
         placement::{projects, search},
-        states::{PREEMPTED, is_active},
+        states::is_active,
         tables::{Tables, demand::Demand, hosts::Host},
     },
     types::{JobId, TaskKey},
@@ -82,13 +83,13 @@ pub(super) fn choose(tables: &Tables, demand: &Demand, host: &Host) -> Option<Ve
             continue;
         };
         let victim = victim(tables, demand, key, task);
-        if victim.is_none() && task.stopping != PREEMPTED {
+        if victim.is_none() && task.facts.stop != Some(StopCause::Preempted) {
             continue;
         }
 
         let frees = amounts(&|name| taken.amount(name));
         room.iter_mut().zip(&frees).for_each(|(room, freed)| *room += freed);
-        candidates.extend(victim.filter(|_| task.stopping.is_empty()).map(|victim| (victim, frees)));
+        candidates.extend(victim.filter(|_| !task.is_stopping()).map(|victim| (victim, frees)));
     }
 
     let mut surplus = difference(&room, &needed)?;

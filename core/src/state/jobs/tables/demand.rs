@@ -3,7 +3,10 @@
 use crate::{
     command::pattern,
     offer::SLOTS,
-    state::jobs::states::{is_closed, is_emptied, own_executor},
+    state::jobs::{
+        facts::{Job, SpecificationRef},
+        states::{is_closed, is_emptied, own_executor},
+    },
     types::{ExecutorId, JobId, TaskKey},
 };
 use core::cmp::Ordering;
@@ -69,9 +72,9 @@ pub(crate) struct Demand {
 
 impl Demand {
     /// The demand of a specification's tasks. `pinned` is an executor's id; 0 = none.
-    pub(crate) fn new(specification: &pb::JobSpecification, pinned: u64) -> Arc<Self> {
+    pub(crate) fn new(specification: SpecificationRef<'_>, pinned: u64) -> Arc<Self> {
         let rules = specification.options().placement().clone();
-        let extension = specification.options().extension();
+        let extension = specification.extension();
 
         let mut encoded = rules.encode_to_vec();
         encoded.extend(extension.ports.iter().flat_map(Message::encode_length_delimited_to_vec));
@@ -81,7 +84,7 @@ impl Demand {
             required: rules.required.iter().cloned().map(Condition::new).collect(),
             preferred: rules.preferred.iter().cloned().map(Condition::new).collect(),
             apart: rules.apart.iter().filter_map(|id| JobId::parse(id)).collect(),
-            ports: extension.ports,
+            ports: extension.ports.clone(),
             delays_stop: extension.stop_delay_ms != 0,
             has_image: extension.container.is_some(),
             is_system: extension.system,
@@ -91,8 +94,8 @@ impl Demand {
     }
 
     /// Whether this is the job's demand. Cheaper than [`Self::new`], which compiles regular expressions.
-    pub(crate) fn is_of(&self, job: &pb::Job) -> bool {
-        let extension = job.options().extension();
+    pub(crate) fn is_of(&self, job: &Job) -> bool {
+        let extension = job.extension();
         self.slots == job.specification().slots_per_task
             && self.ports == extension.ports
             && self.delays_stop == (extension.stop_delay_ms != 0)

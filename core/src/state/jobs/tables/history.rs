@@ -73,7 +73,7 @@ pub(crate) fn of_task(tables: &Tables, stamp: &Stamp<'_>, key: &TaskKey, task: &
             attempt.online_wall_ms = 0;
         }
 
-        attempt.replaced = !old.stopping.is_empty();
+        attempt.replaced = old.is_stopping();
         attempt.ended_wall_ms = stamp.wall_ms;
         attempt.end = match task.last_end() {
             AttemptEnd::Stopped if attempt.replaced => format!("stopped: {}", old.stopping),

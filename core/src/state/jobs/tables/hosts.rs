@@ -1,7 +1,7 @@
 //! The executors that can run applied jobs: what each has free, and indexes over those that take tasks.
 
 use crate::{
-    offer::{self, OPTIONS, SLOTS},
+    offer::{self, Offer, SLOTS},
     state::{
         jobs::states::is_closed,
         records::{Delta, index},
@@ -27,6 +27,7 @@ struct Stock {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Host {
     pub(crate) record: Arc<pb::Executor>,
+    pub(crate) offer: Arc<Offer>,
     /// The executor's own labels as `name=value`; the labels of its projects, or the empty tag if it takes all jobs; and the
     /// name of the label for containers, if it has that.
     tags: Arc<[Arc<str>]>,
@@ -40,8 +41,8 @@ impl Host {
 
     /// Whether the executor takes the jobs of a project. The empty name means no project.
     pub(crate) fn serves(&self, project: &str) -> bool {
-        let mut projects = offer::projects(&self.record.labels).peekable();
-        projects.peek().is_none() || projects.any(|it| it == project)
+        let projects = &self.offer.projects;
+        projects.is_empty() || projects.iter().any(|it| it == project)
     }
 
     /// How much the executor has of a resource in all.
@@ -82,20 +83,23 @@ impl Hosts {
     /// Follows an executor's record that was put or deleted. An executor's labels never change, so its tags and stocks stay.
     pub(crate) fn executor_changed(&mut self, id: ExecutorId, new: Option<&Arc<pb::Executor>>) {
         let old = self.take(id);
-        let Some(record) = new.filter(|it| it.label(OPTIONS).is_some()).cloned() else { return };
+        let Some(record) = new.cloned() else { return };
         if let Some(old) = old {
             return self.add(Host { record, ..old });
         }
 
+        // An older executor would ignore the options of applied jobs, and so is no host for them.
+        let Some(offer) = Offer::of(&record) else { return };
+
         let own = record.labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX));
         let mut tags = Vec::from_iter(own.map(|label| format!("{}={}", label.name, label.value).into()));
-        tags.extend(offer::projects(&record.labels).map(|project| offer::dedication(project).name.into()));
-        tags.extend((!offer::is_dedicated(&record.labels)).then(Arc::default));
-        tags.extend(record.label(offer::CONTAINERS).map(|_| offer::CONTAINERS.into()));
+        tags.extend(offer.projects.iter().map(|project| offer::dedication(project).name.into()));
+        tags.extend(offer.projects.is_empty().then(Arc::default));
+        tags.extend(offer.runs_containers.then(|| offer::CONTAINERS.into()));
 
         let amounts = offer::amounts(&record).chain([(SLOTS, record.slots.into())]);
         let stocks = amounts.map(|(name, total)| Stock { name: name.into(), total, used: 0 }).collect();
-        self.add(Host { record, tags: tags.into(), stocks });
+        self.add(Host { record, offer: Arc::new(offer), tags: tags.into(), stocks });
     }
 
     /// Adds amounts to what an executor uses, or subtracts them.

@@ -6,6 +6,7 @@ use crate::{
     limits::{FORGOTTEN_JOBS, JOB_TASKS, JOBS_KEPT, TASKS_KEPT, piece, several_pieces},
     state::{
         jobs::{
+            facts::{Job, Task},
             legacy::Placer,
             slots::{Need, SlotLedger},
             states::{is_terminal, may_run},
@@ -25,8 +26,8 @@ const FOR_EVER: ClusterTime = ClusterTime(u64::MAX);
 /// Jobs and tasks by id, and indexes over them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    jobs: OrdMap<JobId, Arc<pb::Job>>,
-    tasks: OrdMap<TaskKey, Arc<pb::Task>>,
+    jobs: OrdMap<JobId, Arc<Job>>,
+    tasks: OrdMap<TaskKey, Arc<Task>>,
     counts: OrdMap<JobId, pb::TaskCounts>,
     /// Jobs that are being canceled, by the time at which the cancel is forced.
     deadlines: OrdSet<(ClusterTime, JobId)>,
@@ -45,8 +46,8 @@ pub(crate) struct Table {
 
 impl Table {
     /// Follows a job's record that was put or deleted.
-    fn job_changed(&mut self, id: &JobId, new: Option<Arc<pb::Job>>) {
-        let deadline = |job: &Arc<pb::Job>| {
+    fn job_changed(&mut self, id: &JobId, new: Option<Arc<Job>>) {
+        let deadline = |job: &Arc<Job>| {
             (job.cancel_deadline_ms != 0).then(|| (ClusterTime(job.cancel_deadline_ms), id.clone()))
         };
         if let Some(gone) = self.jobs.get(id).and_then(deadline) {
@@ -59,12 +60,16 @@ impl Table {
         if let Some(until) = self.jobs.get(id).and_then(|job| kept_until(job)) {
             self.ended.remove(&(until, id.clone()));
         }
-        if let Some(until) = new.as_deref().filter(|job| !self.is_part(job)).and_then(kept_until) {
+        if let Some(until) = new.as_deref().filter(|job| !self.is_part(job)).and_then(|job| kept_until(job)) {
             self.ended.insert((until, id.clone()));
         }
 
-        self.jobs.get(id).inspect(|old| self.jobs_in[old.state() as usize] -= 1);
-        new.as_ref().inspect(|new| self.jobs_in[new.state() as usize] += 1);
+        if let Some(old) = self.jobs.get(id) {
+            self.jobs_in[old.state() as usize] -= 1;
+        }
+        if let Some(new) = &new {
+            self.jobs_in[new.state() as usize] += 1;
+        }
 
         match new {
             Some(job) => self.jobs.insert(id.clone(), job),
@@ -73,7 +78,7 @@ impl Table {
     }
 
     /// Follows a task's record that was put or deleted.
-    fn task_changed(&mut self, key: &TaskKey, new: Option<Arc<pb::Task>>) {
+    fn task_changed(&mut self, key: &TaskKey, new: Option<Arc<Task>>) {
         let old = self.tasks.get(key).cloned();
         let mut counts = self.counts.get(&key.job).copied().unwrap_or_default();
 
@@ -106,22 +111,22 @@ impl Table {
     }
 
     /// One job.
-    pub(crate) fn job(&self, id: &JobId) -> Option<&pb::Job> {
+    pub(crate) fn job(&self, id: &JobId) -> Option<&Job> {
         self.jobs.get(id).map(Arc::as_ref)
     }
 
     /// Jobs, in order of their ids.
-    pub(crate) fn jobs(&self) -> impl Iterator<Item = (&JobId, &pb::Job)> {
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = (&JobId, &Job)> {
         self.jobs.iter().map(|(id, job)| (id, job.as_ref()))
     }
 
     /// One task.
-    pub(crate) fn task(&self, key: &TaskKey) -> Option<&pb::Task> {
+    pub(crate) fn task(&self, key: &TaskKey) -> Option<&Task> {
         self.tasks.get(key).map(Arc::as_ref)
     }
 
     /// A job's tasks from a number on, in order.
-    pub(crate) fn tasks(&self, job: &JobId, from: u32) -> impl Iterator<Item = (&TaskKey, &pb::Task)> {
+    pub(crate) fn tasks(&self, job: &JobId, from: u32) -> impl Iterator<Item = (&TaskKey, &Task)> {
         let key = |number| TaskKey { job: job.clone(), number };
         self.tasks.range(key(from)..=key(u32::MAX)).map(|(key, task)| (key, task.as_ref()))
     }
@@ -196,7 +201,7 @@ impl Table {
 
     /// Whether a job is a step or a job worker. These are deleted with their parent, which may still need them.
     /// A parent is always read before its children, because its id is the beginning of theirs.
-    fn is_part(&self, job: &pb::Job) -> bool {
+    fn is_part(&self, job: &Job) -> bool {
         let parent = JobId::parse(&job.progress().parent).and_then(|id| self.jobs.get(&id));
         parent.is_some_and(|parent| parent.options().schedule.is_none())
     }
@@ -207,7 +212,7 @@ impl Table {
     }
 
     /// Whether the index has the deadline of a cancel as the record has it.
-    pub(crate) fn deadline_agrees(&self, id: &JobId, job: &pb::Job) -> bool {
+    pub(crate) fn deadline_agrees(&self, id: &JobId, job: &Job) -> bool {
         job.cancel_deadline_ms == 0
             || self.deadlines.contains(&(ClusterTime(job.cancel_deadline_ms), id.clone()))
     }
@@ -241,7 +246,7 @@ impl Table {
     }
 }
 
-impl Record for pb::Job {
+impl Record for Job {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &JobId, new: Option<Self>) {
@@ -287,7 +292,7 @@ impl Record for pb::Job {
     }
 }
 
-impl Record for pb::Task {
+impl Record for Task {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, key: &TaskKey, new: Option<Self>) {
@@ -329,6 +334,7 @@ impl Record for pb::Task {
             self.since_wall_ms = 0;
             self.starts = 0;
         }
+        self.follow_history();
         self
     }
 }

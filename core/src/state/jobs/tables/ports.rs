@@ -58,7 +58,7 @@ impl Tables {
     pub(crate) fn serving_ports(&self, key: &TaskKey) -> Option<&pb::TaskPorts> {
         let ports = self.ports.all.get(key).filter(|it| !it.stopping)?;
         let task = self.jobs.task(key)?;
-        (task.state() == pb::TaskState::Online && task.stopping.is_empty()).then_some(ports)
+        (task.state() == pb::TaskState::Online && !task.is_stopping()).then_some(ports)
     }
 }
 

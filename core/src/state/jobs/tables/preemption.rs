@@ -3,7 +3,7 @@
 use super::Tables;
 use crate::{
     state::{
-        jobs::states::is_active,
+        jobs::{facts::Job, states::is_active},
         records::{Record, index, replacement, require_own_id, set},
     },
     types::{ClusterTime, JobId},
@@ -23,7 +23,7 @@ pub(crate) struct Table {
 
 impl Table {
     /// Follows an applied job's record that was put or deleted.
-    pub(crate) fn job_changed(&mut self, id: &JobId, old: Option<&pb::Job>, new: Option<&pb::Job>) {
+    pub(crate) fn job_changed(&mut self, id: &JobId, old: Option<&Job>, new: Option<&Job>) {
         for (job, delta) in replacement(old, new) {
             let pb::PlacementRules { project, priority, .. } = job.options().placement();
             if project.is_empty() || !is_active(job) {

@@ -4,7 +4,10 @@ use super::{Tables, demand::Demand};
 use crate::{
     limits::CLOCK_CORRECTION_MS,
     state::{
-        jobs::states::{is_active, is_terminal, may_run},
+        jobs::{
+            facts::{Job, JobVersion},
+            states::{is_active, is_terminal, may_run},
+        },
         records::{Delta, Record, index, replacement, require_own_id, set},
     },
     types::{ClusterTime, JobId},
@@ -20,7 +23,7 @@ type Links = OrdSet<(JobId, Option<JobId>)>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
     /// Replaced versions, by job and version number.
-    pub(crate) versions: OrdMap<(JobId, u32), Arc<pb::JobVersion>>,
+    pub(crate) versions: OrdMap<(JobId, u32), Arc<JobVersion>>,
     pub(crate) children: Links,
     /// The children that have not ended.
     pub(crate) open_children: Links,
@@ -46,7 +49,7 @@ pub(crate) struct Table {
 
 impl Table {
     /// Follows an applied job's record that was put or deleted.
-    pub(crate) fn job_changed(&mut self, id: &JobId, old: Option<&pb::Job>, new: Option<&pb::Job>) {
+    pub(crate) fn job_changed(&mut self, id: &JobId, old: Option<&Job>, new: Option<&Job>) {
         for (job, delta) in replacement(old, new) {
             let progress = job.progress();
             let link = |to: &String| Some((JobId::parse(to)?, Some(id.clone())));
@@ -72,7 +75,7 @@ impl Table {
                 index(&mut self.failing, id.clone(), delta);
             }
 
-            let extension = job.options().extension();
+            let extension = job.extension();
             extension.restart_on.iter().for_each(|key| self.watch(key, id, delta));
             if extension.system {
                 index(&mut self.system_jobs, id.clone(), delta);
@@ -115,11 +118,11 @@ impl Table {
     }
 }
 
-impl Record for pb::JobVersion {
+impl Record for JobVersion {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &(JobId, u32), new: Option<Self>) {
-        let specification = new.as_ref().and_then(|it| it.specification.as_ref());
+        let specification = new.as_ref().and_then(Self::specification);
         set(&mut tables.jobs.demands, id, specification.map(|it| Demand::new(it, 0)));
         set(&mut tables.relations.versions, id, new.map(Arc::new));
     }

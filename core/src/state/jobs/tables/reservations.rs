@@ -2,7 +2,10 @@
 
 use super::Tables;
 use crate::{
-    state::records::{Delta, Record, index, replacement, require_own_id, set},
+    state::{
+        jobs::facts::{Kill, ReservationKind},
+        records::{Delta, Record, index, replacement, require_own_id, set},
+    },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
 use imbl::{OrdMap, OrdSet};
@@ -33,15 +36,15 @@ impl Table {
             self.by_executor.remove(&executor);
         }
 
-        if reservation.is_claim() {
-            index(&mut self.claims, key.clone(), delta);
-        } else if reservation.is_backoff() {
-            index(&mut self.backoffs, (ClusterTime(reservation.until_ms), key.clone()), delta);
-        } else {
-            index(&mut self.ending, key.clone(), delta);
-        }
-        if reservation.epoch != 0 && reservation.until_ms != 0 {
-            index(&mut self.cancels, (ClusterTime(reservation.until_ms), key.clone()), delta);
+        match ReservationKind::of(reservation) {
+            ReservationKind::Claim => index(&mut self.claims, key.clone(), delta),
+            ReservationKind::Backoff { until } => index(&mut self.backoffs, (until, key.clone()), delta),
+            ReservationKind::Ending { kill, .. } => {
+                index(&mut self.ending, key.clone(), delta);
+                if let Kill::At(at) = kill {
+                    index(&mut self.cancels, (at, key.clone()), delta);
+                }
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use super::{Tables, demand::Demand, hosts, queue};
 use crate::{
     offer::SLOTS,
     state::{
-        jobs::states::{UNTIL_ID_IS_FREE, is_held},
+        jobs::{facts::Start, states::is_held},
         records::{Delta, Record, require_own_id, set},
     },
     types::{ClusterTime, ExecutorId, TaskKey},
@@ -97,7 +97,7 @@ impl Table {
         let from = if self.cursor.unfinished { 0 } else { self.cursor.tried_before_ms };
         self.queue
             .first_due_from(ClusterTime(from))
-            .filter(|due| due.0 != UNTIL_ID_IS_FREE)
+            .and_then(|due| Start::of(due).time())
             .map(|due| due.max(ClusterTime(self.cursor.not_before_ms)))
     }
 }

@@ -1,0 +1,194 @@
+//! Jobs and tasks as the rules see them: the released messages, with typed facts beside them.
+
+use crate::{
+    state::records::Stored,
+    types::{ClusterTime, Epoch},
+};
+use core::ops::Deref;
+use quorate_proto::v1 as pb;
+use std::sync::{Arc, LazyLock};
+
+pub(crate) type Task = Stored<pb::Task, TaskFacts>;
+pub(crate) type Job = Stored<pb::Job, JobFacts>;
+pub(crate) type JobVersion = Stored<pb::JobVersion, Extension>;
+pub(crate) type Specification = Stored<pb::JobSpecification, Extension>;
+
+/// Why the attempt of a task is asked to end. A cancel and a drain are no such causes: they follow from the job and the executor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StopCause {
+    /// Its job is paused.
+    Paused,
+    /// Its service restarts.
+    Restart,
+    /// This version of its job replaces it.
+    Replaced(u32),
+    /// Its service has shrunk.
+    Surplus,
+    /// A task of higher priority gets its room.
+    Preempted,
+    /// It has run for too long, so its end counts as a failure.
+    TimeLimit,
+    /// The record has a cause that this program does not give.
+    Other,
+}
+
+/// What the cluster knows of a task beyond the fields of its record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TaskFacts {
+    /// Set while its attempt is asked to end.
+    pub stop: Option<StopCause>,
+    /// Its newest attempt has ended because it was preempted.
+    pub was_preempted: bool,
+    /// Its newest attempt was placed in room that it has preempted others for.
+    pub has_preempted: bool,
+}
+
+/// What the cluster knows of a job beyond the fields of its record.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct JobFacts {
+    /// It has failed because it has reached its time limit.
+    pub has_timed_out: bool,
+    pub(crate) extension: Extension,
+}
+
+/// The ports, time limits, container and other newer options of a specification. Most jobs have none, and then take no memory.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Extension(pub(super) Option<Arc<pb::JobExtension>>);
+
+impl Deref for Extension {
+    type Target = pb::JobExtension;
+
+    fn deref(&self) -> &pb::JobExtension {
+        static ABSENT: LazyLock<pb::JobExtension> = LazyLock::new(Default::default);
+        self.0.as_deref().unwrap_or(&ABSENT)
+    }
+}
+
+/// A specification that a job or a version lends.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct SpecificationRef<'a> {
+    pub(crate) released: &'a pb::JobSpecification,
+    extension: &'a Extension,
+}
+
+impl Deref for SpecificationRef<'_> {
+    type Target = pb::JobSpecification;
+
+    fn deref(&self) -> &pb::JobSpecification {
+        self.released
+    }
+}
+
+impl<'a> SpecificationRef<'a> {
+    pub(crate) fn options(self) -> &'a pb::JobOptions {
+        self.released.options()
+    }
+
+    pub(crate) fn extension(self) -> &'a pb::JobExtension {
+        self.extension
+    }
+
+    /// Whether the specification needs the feature level of extensions.
+    pub(crate) const fn is_extended(self) -> bool {
+        self.extension.0.is_some()
+    }
+
+    /// Whether this is a service with a task on each executor that matches.
+    pub(crate) fn is_system(self) -> bool {
+        self.extension.system
+    }
+
+    /// How many tasks the specification gives the job itself: none to a schedule, a job of steps or a system job.
+    pub(crate) fn own_tasks(self) -> u32 {
+        let options = self.options();
+        if options.schedule.is_none() && options.steps.is_empty() && !self.is_system() {
+            self.tasks
+        } else {
+            0
+        }
+    }
+
+    pub(crate) fn owned(self) -> Specification {
+        Specification { released: self.released.clone(), facts: self.extension.clone() }
+    }
+}
+
+impl Specification {
+    pub(crate) const fn borrowed(&self) -> SpecificationRef<'_> {
+        SpecificationRef { released: &self.released, extension: &self.facts }
+    }
+
+    pub(crate) fn extension(&self) -> &pb::JobExtension {
+        &self.facts
+    }
+
+    pub(crate) fn is_system(&self) -> bool {
+        self.borrowed().is_system()
+    }
+
+    pub(crate) fn own_tasks(&self) -> u32 {
+        self.borrowed().own_tasks()
+    }
+}
+
+impl Job {
+    pub(crate) fn specification(&self) -> SpecificationRef<'_> {
+        SpecificationRef { released: self.released.specification(), extension: &self.facts.extension }
+    }
+
+    pub(crate) fn extension(&self) -> &pb::JobExtension {
+        &self.facts.extension
+    }
+
+    /// Gives the job a specification, and returns the one that it had.
+    pub(crate) fn replace_specification(&mut self, new: Specification) -> Specification {
+        Specification {
+            released: self.released.specification.replace(new.released).unwrap_or_default(),
+            facts: core::mem::replace(&mut self.facts.extension, new.facts),
+        }
+    }
+}
+
+impl JobVersion {
+    pub(crate) fn specification(&self) -> Option<SpecificationRef<'_>> {
+        Some(SpecificationRef { released: self.released.specification.as_ref()?, extension: &self.facts })
+    }
+}
+
+impl Task {
+    /// Whether its attempt is asked to end, for any [`StopCause`].
+    pub(crate) const fn is_stopping(&self) -> bool {
+        self.facts.stop.is_some()
+    }
+}
+
+/// When a task that waits may be placed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    NotBefore(ClusterTime),
+    /// When no attempt of an earlier job with the same id runs any more.
+    WhenIdIsFree,
+}
+
+/// Why room is taken on an executor although no task is held there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReservationKind {
+    /// A failed task of a service starts again at this time.
+    Backoff { until: ClusterTime },
+    /// A waiting task collects the room of the tasks that it has preempted.
+    Claim,
+    /// This attempt may still run, although its job has ended.
+    Ending { epoch: Epoch, kill: Kill },
+}
+
+/// When an attempt of an ended job is killed, instead of being asked to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kill {
+    /// Nobody has canceled the job.
+    Never,
+    At(ClusterTime),
+    Now,
+}

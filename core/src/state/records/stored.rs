@@ -1,0 +1,67 @@
+//! Records that know more than their released messages have fields for.
+
+use core::ops::{Deref, DerefMut};
+use prost::Message;
+
+/// How a record becomes bytes, and bytes a record.
+pub(crate) trait Coded: Sized {
+    fn encoded(&self) -> Vec<u8>;
+    fn decoded(bytes: &[u8]) -> Result<Self, String>;
+}
+
+impl<M: Message + Default> Coded for M {
+    fn encoded(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+
+    fn decoded(bytes: &[u8]) -> Result<Self, String> {
+        Self::decode(bytes).map_err(|error| error.to_string())
+    }
+}
+
+/// The typed facts about a released message. The `compat.rs` of their feature implements this, and no other code knows how the
+/// message says them.
+pub(crate) trait Facts<Released> {
+    /// Reads the facts from the fields in which earlier releases have encoded them.
+    fn read(released: &Released) -> Self;
+}
+
+/// A released message with its facts. It derefs to the message, which getters lend to other crates and clients read.
+///
+/// Only this type is a [`Record`](super::Record), not the message: so no put can lose the facts. `State::check` notices facts
+/// that their message does not have.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Stored<Released, F> {
+    pub(crate) released: Released,
+    pub(crate) facts: F,
+}
+
+impl<Released, F: Facts<Released>> From<Released> for Stored<Released, F> {
+    fn from(released: Released) -> Self {
+        Self { facts: F::read(&released), released }
+    }
+}
+
+impl<Released, F> Deref for Stored<Released, F> {
+    type Target = Released;
+
+    fn deref(&self) -> &Released {
+        &self.released
+    }
+}
+
+impl<Released, F> DerefMut for Stored<Released, F> {
+    fn deref_mut(&mut self) -> &mut Released {
+        &mut self.released
+    }
+}
+
+impl<Released: Message + Default, F: Facts<Released>> Coded for Stored<Released, F> {
+    fn encoded(&self) -> Vec<u8> {
+        self.released.encoded()
+    }
+
+    fn decoded(bytes: &[u8]) -> Result<Self, String> {
+        Released::decoded(bytes).map(Self::from)
+    }
+}

@@ -36,6 +36,11 @@ NEVER_DONE = {
 }
 
 
+def path_of(route: str) -> str:
+    """A route of /v1 is named without that prefix."""
+    return route if route.startswith("/") else f"/v1/{route}"
+
+
 class Api:
     def __init__(self, cluster: Secured, session: requests.Session, address: str) -> None:
         self.url, self.session, self.address = f"https://{cluster.masters[0].client}", session, address
@@ -49,7 +54,7 @@ class Api:
 
     def line(self, route: str, text: bytes) -> Any:
         """Checks one line of a stream, which schemathesis does not look into."""
-        content = self.description["paths"][f"/v1/{route}"]["post"]["responses"]["200"]["content"]
+        content = self.description["paths"][path_of(route)]["post"]["responses"]["200"]["content"]
         line = json.loads(text)
         jsonschema_rs.validate({**content["application/x-ndjson"]["schema"], "components": self.description["components"]}, line)
         assert list(line) in (["result"], ["error"]), line
@@ -66,14 +71,14 @@ class Api:
         return response
 
     def call(self, route: str, **body: Any) -> Any:
-        response = self.send(route, self.schema[f"/v1/{route}"]["POST"].Case(body=body, media_type="application/json"))
+        response = self.send(route, self.schema[path_of(route)]["POST"].Case(body=body, media_type="application/json"))
         assert response.status_code == 200, f"{route}: {response.text}"
         self.done.add(route)
         return response.json()
 
     def stream(self, route: str, **body: Any) -> None:
         """Reads only the first line."""
-        with self.session.post(f"{self.url}/v1/{route}", json=body, stream=True, timeout=SOON) as response:
+        with self.session.post(f"{self.url}{path_of(route)}", json=body, stream=True, timeout=SOON) as response:
             assert response.headers["content-type"] == "application/x-ndjson", f"{route}: {response.text}"
             first = next(response.iter_lines())
             assert self.line(route, first), f"{route}: {first!r}"
@@ -89,7 +94,7 @@ class Api:
             phases=[hypothesis.Phase.generate],
             suppress_health_check=list(hypothesis.HealthCheck),
         )
-        @hypothesis.given(self.schema[f"/v1/{route}"]["POST"].as_strategy(mode))
+        @hypothesis.given(self.schema[path_of(route)]["POST"].as_strategy(mode))
         def check(case: Any) -> None:
             if isinstance(case.body, dict):
                 # The master connects to an executor's address.
@@ -144,6 +149,10 @@ def jobs(api: Api) -> None:
     api.call("job-operations/run", id="nightly")
     api.call("job-operations/list-endpoints")
     api.call("job-operations/list-policies")
+    definition = api.call("/v2/jobs/get", id="nightly")["definition"]
+    for method in ("plan", "apply"):
+        api.call(f"/v2/jobs/{method}", id="nightly", definition=definition)
+    api.call("/v2/jobs/list")
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")
 
@@ -205,7 +214,7 @@ def without_login(api: Api) -> None:
         nobody.trust_env, nobody.verify = False, api.session.verify
         root, api.session = api.session, nobody
         for route in sorted(api.routes):
-            response = api.send(route, api.schema[f"/v1/{route}"]["POST"].Case(body={}, media_type="application/json"))
+            response = api.send(route, api.schema[path_of(route)]["POST"].Case(body={}, media_type="application/json"))
             assert response.status_code == 401, f"{route}: {response.text}"
         api.session = root
 

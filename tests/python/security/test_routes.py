@@ -61,6 +61,8 @@ VALID: dict[str, dict[str, Any]] = {
     "SubmitJob": {"specification": {"type": 1, "argv": ["true"]}},
     "ApplyJob": {"specification": {"type": 1, "argv": ["true"]}},
     "ApplyExtended": {"specification": {"type": 1, "argv": ["true"]}},
+    "quorate.v2.ApplyJobRequest": {"definition": {"type": 1, "argv": ["true"]}},
+    "quorate.v2.PlanJobRequest": {"definition": {"type": 1, "argv": ["true"]}},
     "ControlJob": {"action": 1},
     "ChangeRegistry": {"delete_project": "x"},
     "ChangeSources": {"remove_worker": "none"},
@@ -121,7 +123,8 @@ class Trial:
         own = {"session": self.foreign, "request_id": {"session": self.sessions[user], "sequence": self.sequence, "lowest_open": 1}}
         fields = [it for it in kind.fields if it.name in FILLED and not it.message_type]
         plain = {it.name: {it.TYPE_STRING: "x", it.TYPE_BYTES: b64("x")}.get(it.type, 9) for it in fields}
-        return {**plain, **{name: value for name, value in own.items() if name in kind.fields_by_name}, **VALID.get(short(kind), {})}
+        valid = VALID.get(kind.full_name) or VALID.get(short(kind), {})
+        return {**plain, **{name: value for name, value in own.items() if name in kind.fields_by_name}, **valid}
 
     def grpc(self, method: Any, body: dict[str, object], user: str) -> str:
         request = json_format.ParseDict(body, message_factory.GetMessageClass(method.input_type)()).SerializeToString()

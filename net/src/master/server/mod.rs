@@ -54,17 +54,20 @@ use quorate_core::{
     contract::{ConfigError, Recovered, StopReason},
     tape::StartRef,
 };
-use quorate_proto::health::health_server::HealthServer;
-use quorate_proto::v1::{
-    cluster_server::ClusterServer, collections_server::CollectionsServer,
-    configuration_server::ConfigurationServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
-    fleet_server::FleetServer, job_control_server::JobControlServer,
-    job_operations_server::JobOperationsServer, jobs_server::JobsServer,
-    key_value_store_server::KeyValueStoreServer, overview_server::OverviewServer,
-    participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
-    segments_server::SegmentsServer, sessions_server::SessionsServer, sources_server::SourcesServer,
-    takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
-    users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
+use quorate_proto::{
+    health::health_server::HealthServer,
+    v1::{
+        cluster_server::ClusterServer, collections_server::CollectionsServer,
+        configuration_server::ConfigurationServer, discovery_server::DiscoveryServer,
+        feeds_server::FeedsServer, fleet_server::FleetServer, job_control_server::JobControlServer,
+        job_operations_server::JobOperationsServer, jobs_server::JobsServer,
+        key_value_store_server::KeyValueStoreServer, overview_server::OverviewServer,
+        participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
+        segments_server::SegmentsServer, sessions_server::SessionsServer, sources_server::SourcesServer,
+        takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
+        users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
+    },
+    v2,
 };
 
 use std::{
@@ -444,6 +447,7 @@ fn services(api: Api) -> Routes {
         .add_service(Readable(JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(JobControlServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(JobOperationsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES))
+        .add_service(v2::jobs_server::JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES))
         .add_service(Readable(TimestampsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))

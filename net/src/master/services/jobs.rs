@@ -1,6 +1,6 @@
 //! The services for jobs.
 
-use super::{Api, BoxStream, logs, unary, watch};
+use super::{Api, BoxStream, logs, refuse, unary, watch};
 use quorate_proto::v1::{
     self as pb, job_control_server::JobControl, job_operations_server::JobOperations, jobs_server::Jobs,
 };
@@ -54,15 +54,49 @@ impl JobOperations for Api {
 
     async fn apply(
         &self,
-        request: Request<pb::ApplyExtendedRequest>,
+        mut request: Request<pb::ApplyExtendedRequest>,
     ) -> Result<Response<pb::JobChange>, Status> {
-        let plain =
-            request.map(|pb::ApplyExtendedRequest { request_id, id, mut specification, extension }| {
-                if let Some((specification, extension)) = specification.as_mut().zip(extension) {
-                    specification.options.get_or_insert_default().set_extension(&extension);
-                }
-                pb::ApplyJobRequest { request_id, id, specification, only_new: false }
-            });
+        let pb::ApplyExtendedRequest { specification, extension, .. } = request.get_mut();
+        if let Some((specification, extension)) = specification.as_mut().zip(extension.as_ref()) {
+            let options = specification.options.get_or_insert_default();
+            require_nothing_dropped(&options.extension(), extension)?;
+            options.set_extension(extension);
+        }
+
+        let plain = request.map(|pb::ApplyExtendedRequest { request_id, id, specification, .. }| {
+            pb::ApplyJobRequest { request_id, id, specification, only_new: false }
+        });
         self.answer(plain).await
     }
+}
+
+/// Refuses an extension that lacks an option of the one that its specification carries. A program that has read the job sees
+/// that one only as a file of bytes, and so cannot mean to remove anything of it.
+fn require_nothing_dropped(carried: &pb::JobExtension, given: &pb::JobExtension) -> Result<(), Status> {
+    let options = |it: &pb::JobExtension| {
+        [
+            ("container", it.container.is_some()),
+            ("system", it.system),
+            ("ports", !it.ports.is_empty()),
+            ("health_port", !it.health_port.is_empty()),
+            ("publish", !it.publish.is_empty()),
+            ("restart_on", !it.restart_on.is_empty()),
+            ("stop_delay_ms", it.stop_delay_ms != 0),
+            ("time_limit_ms", it.time_limit_ms != 0),
+            ("task_time_limit_ms", it.task_time_limit_ms != 0),
+        ]
+    };
+
+    let pairs = options(carried).into_iter().zip(options(given));
+    let dropped = Vec::from_iter(pairs.filter_map(|((name, had), (_, has))| (had && !has).then_some(name)));
+    if dropped.is_empty() {
+        return Ok(());
+    }
+
+    let why = format!(
+        "extension lacks {}, which the last of the specification's files has: read and apply the job with quorate.v2.Jobs, or \
+         leave that file out to remove them",
+        dropped.join(", ")
+    );
+    Err(refuse(pb::RefusalCode::Invalid, why))
 }

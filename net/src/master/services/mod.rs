@@ -7,6 +7,7 @@ mod etcd;
 mod feeds;
 mod fleet;
 mod health;
+mod job_definitions;
 mod jobs;
 mod kv;
 mod link;

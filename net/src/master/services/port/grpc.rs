@@ -1,6 +1,6 @@
 //! Carries the calls over gRPC, as gRPC's `doc/PROTOCOL-HTTP2.md` describes it.
 
-use super::{Port, routes::Route};
+use super::{Port, routes::Route, unknown_fields};
 use crate::{
     master::{
         quotas::CallerQuota,
@@ -12,7 +12,7 @@ use crate::{
             },
         },
     },
-    shared::limits::GATEWAY_REPLY_BYTES,
+    shared::limits::{DECODE_BYTES, GATEWAY_REPLY_BYTES},
 };
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -53,6 +53,9 @@ impl Port {
         mut request: Request<Body>,
     ) -> Answer<Response<Body>> {
         let Some(method) = route.etcd else {
+            if route.grows {
+                request = request.map(|body| with_known_fields(route, body));
+            }
             request.extensions_mut().insert(Arc::clone(quota));
             let Ok(response) = Box::pin(self.services.clone().call(request)).await;
             return Ok(response);
@@ -85,6 +88,16 @@ impl Port {
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         Ok(response)
     }
+}
+
+/// The same body, which ends with an error at the first message that has an unknown field.
+fn with_known_fields(route: &'static Route, body: Body) -> Body {
+    let checked = messages(body, DECODE_BYTES).map(|message| {
+        let message = message?;
+        unknown_fields::refuse(route.method.input(), &message)?;
+        prefixed(Ok(message)).map(Frame::data)
+    });
+    Body::new(StreamBody::new(checked))
 }
 
 fn prefixed(message: Answer<Bytes>) -> Answer<Bytes> {

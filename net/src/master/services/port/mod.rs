@@ -14,6 +14,7 @@ mod gzip;
 mod openapi;
 pub(super) mod routes;
 mod targets;
+mod unknown_fields;
 
 use super::{Api, Etcd, Link, OverviewService, etcd, logins::Logins, metrics::Metrics};
 use crate::{
@@ -173,7 +174,7 @@ impl Port {
             _ if is_grpc(request.headers()) => {
                 return Err(Status::unimplemented(format!("unknown method {path}")));
             }
-            _ if path.starts_with("/v1/") => {
+            _ if path.starts_with("/v1/") || path.starts_with("/v2/jobs/") => {
                 return Err(Status::not_found("Not Found: /v1/openapi.json lists the routes"));
             }
             _ if path.starts_with("/v3") => return Err(Status::not_found("Not Found")),

@@ -1,4 +1,4 @@
-//! Describes `/v1/` as OpenAPI 3.1, from the descriptors that the gateway uses too.
+//! Describes `/v1/` and `/v2/` as OpenAPI 3.1, from the descriptors that the gateway uses too.
 //! The texts are the comments of the .proto files.
 
 use super::routes::{ROUTES, Route};
@@ -61,7 +61,7 @@ fn described(mut schema: Value, file: &FileDescriptor, path: &[i32]) -> Value {
 struct Schemas(Map<String, Value>);
 
 impl Schemas {
-    fn operation(&mut self, Route { method, .. }: &Route) -> Value {
+    fn operation(&mut self, Route { method, grows, .. }: &Route) -> Value {
         let request = self.message(&method.input());
         let reply = self.message(&method.output());
         let error = reference("Error");
@@ -74,9 +74,11 @@ impl Schemas {
 
         let failed =
             |description| json!({ "description": description, "content": { JSON: { "schema": error } } });
+        // Both packages have a service `Jobs`, and generated clients name their methods by these ids.
+        let service = format!("{}{}", method.parent_service().name(), if *grows { "V2" } else { "" });
         let operation = json!({
-            "operationId": format!("{}_{}", method.parent_service().name(), method.name()),
-            "tags": [method.parent_service().name()],
+            "operationId": format!("{service}_{}", method.name()),
+            "tags": [service],
             "requestBody": { "content": { JSON: { "schema": request } } },
             "responses": {
                 "200": done,

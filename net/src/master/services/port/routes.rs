@@ -63,6 +63,8 @@ pub(crate) struct Route {
     pub(super) traffic: Traffic,
     /// Whether the server sends answers unasked. Slowing the requests down would not slow such answers down.
     pub(super) pushes: bool,
+    /// Whether the method is of `quorate.v2`, whose messages grow.
+    pub(super) grows: bool,
 }
 
 /// Converts `CamelCase` to `camel-case`.
@@ -84,8 +86,8 @@ impl Route {
                 .iter()
                 .flat_map(|it| ["v3", "v3beta", "v3alpha"].map(|root| format!("/{root}/{it}")))
                 .collect(),
-            None if service.package_name() == "quorate.v1" => {
-                vec![format!("/v1/{}/{}", kebab(service.name()), kebab(name))]
+            None if let Some(version) = service.package_name().strip_prefix("quorate.") => {
+                vec![format!("/{version}/{}/{}", kebab(service.name()), kebab(name))]
             }
             None => Vec::new(),
         };
@@ -101,6 +103,7 @@ impl Route {
             is_open: OPEN.contains(&method.full_name()),
             traffic: if is_urgent { Traffic::KeepAlive } else { Traffic::Request },
             pushes: method.is_server_streaming() && (!method.is_client_streaming() || name == "Watch"),
+            grows: service.package_name() == "quorate.v2",
             method,
         }
     }
@@ -298,6 +301,8 @@ mod tests {
         for (method, path, handler) in [
             ("POST", "/v3/kv/range", "etcdserverpb.KV.Range"),
             ("POST", "/etcdserverpb.KV/Range", "none"),
+            ("POST", "/v1/jobs/get", "quorate.v1.Jobs.Get"),
+            ("POST", "/v2/jobs/get", "quorate.v2.Jobs.Get"),
             ("GET", "/", "file"),
             ("POST", "/health", "probe Health"),
             ("GET", "/health/", "none"),

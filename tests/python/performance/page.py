@@ -46,10 +46,6 @@ PUTS = [f"put --clients {clients}" for clients in (1, 64, 256)]
 VECTOR_DATABASE = ["timestamp --clients 1", "timestamp --clients 1000 --connections 1", "assign --clients 64"]
 WITH_TLS = [READS[1], PUTS[1]]
 IN_EXTERNAL_MODE = PUTS[:2]
-OVER_ETCDS_API = [
-    f"{load} --api etcd"
-    for load in (READS[1], f"{READS[1]} --stale", *PUTS, "txn --clients 64", f"{PUTS[1]} --watchers 100")
-]
 
 FAILURES = {"kill": "is killed", "terminate": "is asked to end", "freeze": "falls silent"}
 
@@ -162,10 +158,6 @@ def measure_rates(effort: Effort) -> Rates:
         with EtcdCluster(ETCD, 1) as store, running_masters(3, store.endpoints) as cluster:
             rates.measure("external", cluster.client, IN_EXTERNAL_MODE)
 
-        for kind, program in (("as etcd", PROGRAM), ("etcd", ETCD)):
-            with EtcdCluster(program, 3) as members:
-                rates.measure(kind, [PROGRAM, "--endpoints", members.leader().url], OVER_ETCDS_API)
-
     return rates
 
 
@@ -185,17 +177,6 @@ def own_api(rates: Rates) -> str:
     rows = [row(1, "one", load) for load in PUTS]
     rows += [row(3, "three", load) for load in (*PUTS, *READS, *VECTOR_DATABASE)]
     return f"### Writes, reads, timestamps and segments\n\n{table(heads, rows)}"
-
-
-def beside_etcd(rates: Rates) -> str:
-    def row(load: str) -> list[str]:
-        own = rates.median("as etcd", load)
-        theirs = rates.median("etcd", load)
-        waits = [f"{rates.median(kind, load, 'p99_ms'):.1f}" for kind in ("as etcd", "etcd")]
-        return [f"`quorate bench {load}`", f"{own:,.0f}", f"{theirs:,.0f}", f"{own / theirs:.1f}", *waits]
-
-    heads = ["command", "Quorate, a second", "etcd, a second", "ratio", "Quorate, p99 in ms", "etcd, p99 in ms"]
-    return f"### Beside etcd\n\n{table(heads, map(row, OVER_ETCDS_API))}"
 
 
 def tls_and_external_mode(rates: Rates) -> str:
@@ -357,7 +338,6 @@ def main() -> None:
     parts = [
         circumstances(effort, rates, directory),
         own_api(rates),
-        beside_etcd(rates),
         tls_and_external_mode(rates),
         failover(effort),
         memory_and_restart(effort),

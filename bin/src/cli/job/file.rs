@@ -11,6 +11,7 @@ use crate::{
     failure::Failure,
     output::harmless,
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use pb::{JobType, Overlap, PullPolicy};
 use quorate_core::{
     command::{applied_specification, dependency_order},
@@ -155,6 +156,7 @@ fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
 fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
     let kind = job.get("type").text();
     let config = job.get("config");
+    let config_base64 = job.get("config_base64");
     let argv = command(&job.get("command"));
     let mut extension = extension(job);
 
@@ -165,7 +167,11 @@ fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
     let built_in = one_of(&kind, "type", &types).ok().or(extension.system.then_some(JobType::Service));
 
     match built_in {
-        Some(_) => config.parsed(|_| Err("only a registered type reads that".to_owned())),
+        Some(_) => {
+            for field in [&config, &config_base64] {
+                field.parsed::<()>(|_| Err("only a registered type reads that".to_owned()));
+            }
+        }
         None if has_program => {
             job.get("type")
                 .fail(&format!("`{kind}` is wrong: with a command it must be batch, service or system"));
@@ -175,7 +181,7 @@ fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
 
     let engine = built_in.is_none().then(|| pb::EngineJob {
         r#type: kind,
-        config: config.text().into(),
+        config: bytes(&config, &config_base64).into(),
         ..Default::default()
     });
 
@@ -414,9 +420,23 @@ fn command(field: &Field<'_>) -> Vec<String> {
     }
 }
 
+/// Reads bytes that are given either as text or in base64.
+fn bytes(text: &Field<'_>, base64: &Field<'_>) -> Vec<u8> {
+    let decoded = base64.parsed(|encoded| {
+        if text.is_text() {
+            return Err("it is given as text too: choose one".to_owned());
+        }
+
+        // `base64` breaks its lines.
+        let encoded = String::from_iter(encoded.split_whitespace());
+        STANDARD.decode(encoded).map(Some).map_err(|error| format!("that is no base64: {error}"))
+    });
+    decoded.unwrap_or_else(|| text.text().into_bytes())
+}
+
 /// Reads a file that a job brings along. Its `source` is relative to the job file `beside`.
 fn file(keys: &Keys<'_>, beside: &Path) -> pb::JobFile {
-    let content = keys.get("content").text();
+    let content = bytes(&keys.get("content"), &keys.get("base64"));
     let copied = keys.get("source").parsed(|source| {
         if !content.is_empty() {
             return Err("the file has a content as well: choose one".to_owned());
@@ -438,7 +458,7 @@ fn file(keys: &Keys<'_>, beside: &Path) -> pb::JobFile {
 
     pb::JobFile {
         path: keys.get("path").text(),
-        content: copied.unwrap_or(content.into()).into(),
+        content: copied.unwrap_or(content).into(),
         executable: keys.get("executable").flag(),
     }
 }

@@ -1,6 +1,7 @@
 //! `quorate job`.
 
 mod apply;
+mod export;
 pub(crate) mod fields;
 pub(crate) mod file;
 mod history;
@@ -101,6 +102,9 @@ pub(super) enum JobCommand {
     /// Say why each task is where it is, or why it waits
     #[command(after_help = EXAMPLES)]
     Why(Named),
+    /// Print a job as the file that applies it
+    #[command(after_help = EXAMPLES)]
+    Export(Named),
     #[command(flatten)]
     Applied(apply::ApplyCommand),
 }
@@ -222,6 +226,7 @@ impl JobCommand {
             Self::Logs(args) => args.run(&cluster, format).await,
             Self::Events(Named { id }) => history::events(&cluster, &checked_id(id)?, format).await,
             Self::Why(Named { id }) => history::why(&cluster, &checked_id(id)?, format).await,
+            Self::Export(Named { id }) => export::run(&cluster, &checked_id(id)?, format).await,
             Self::Applied(command) => command.run(&cluster, format).await,
         }
     }

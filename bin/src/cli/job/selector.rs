@@ -1,7 +1,7 @@
 //! Conditions on labels, as job files write them: Kubernetes' selectors, and `matches`.
 
 use pb::Comparison::{self, In, Matches, NotIn};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 /// The operators. The first match wins, so `==` and `=~` stand before `=`.
 const SIGNS: [(&str, Comparison); 8] = [
@@ -29,6 +29,33 @@ pub(crate) fn parse(text: &str) -> Result<Vec<pb::Selector>, String> {
         rest = behind;
     }
     Ok(selectors)
+}
+
+/// A condition as [`parse`] reads it.
+pub(super) fn written(selector: &v2::Selector) -> String {
+    let label = &selector.label;
+    let values = Vec::from_iter(selector.values.iter().map(|value| quoted(value))).join(", ");
+
+    match (selector.comparison(), selector.values.len()) {
+        (v2::Comparison::Exists, _) => label.clone(),
+        (v2::Comparison::Matches, _) => format!("{label} matches {values}"),
+        (v2::Comparison::NotIn, 1) => format!("{label} != {values}"),
+        (v2::Comparison::NotIn, _) => format!("{label} not in ({values})"),
+        (_, 1) => format!("{label} = {values}"),
+        _ => format!("{label} in ({values})"),
+    }
+}
+
+/// A value in quotes, unless it is one plain word.
+fn quoted(value: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./".contains(letter);
+    if !value.is_empty() && value.chars().all(is_plain) {
+        value.to_owned()
+    } else if value.contains('\'') {
+        format!("\"{value}\"")
+    } else {
+        format!("'{value}'")
+    }
 }
 
 /// Parses the first condition of a text. Also returns what follows its comma.

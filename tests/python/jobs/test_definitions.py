@@ -1,0 +1,74 @@
+"""A job is read, changed in one option and applied: over JSON, as a file, and through the older API."""
+
+import json
+import urllib.error
+import urllib.request
+
+import pytest
+from fleet import has, started
+
+WEB = {
+    "type": "JOB_TYPE_SERVICE",
+    "argv": ["sleep", "60"],
+    "container": {"image": "localhost/web:1", "pull": "PULL_POLICY_NEVER"},
+    "ports": [{"name": "http", "container": 80}],
+}
+
+
+def call(fleet, route, **body):
+    with urllib.request.urlopen(f"http://{fleet.address}{route}", json.dumps(body).encode()) as answer:
+        return json.load(answer)
+
+
+def refusal(fleet, route, **body):
+    with pytest.raises(urllib.error.HTTPError) as refused:
+        call(fleet, route, **body)
+    return json.load(refused.value)["message"]
+
+
+def test_a_job_that_is_read_changed_and_applied_keeps_its_image():
+    with started() as fleet:
+        assert call(fleet, "/v2/jobs/apply", id="web", definition=WEB, only_new=True)["effect"] == "JOB_EFFECT_CREATED"
+        read = call(fleet, "/v2/jobs/get", id="web")["definition"]
+        assert read["container"]["image"] == "localhost/web:1" and read["files"] == []
+        assert call(fleet, "/v2/jobs/apply", id="web", definition=read)["effect"] == "JOB_EFFECT_UNSPECIFIED"
+
+        changed = {"id": "web", "definition": {**read, "stop_delay_ms": "1000"}}
+        for route in ("/v2/jobs/plan", "/v2/jobs/apply"):
+            has(refusal(fleet, route, **changed, only_new=True), "there is one of this id")
+        plan = call(fleet, "/v2/jobs/plan", **changed)
+        assert (plan["current"], plan["wanted"]) == (read, changed["definition"])
+        assert call(fleet, "/v2/jobs/apply", **changed) == plan["change"]
+
+        (listed,) = call(fleet, "/v2/jobs/list")["jobs"]
+        assert listed["definition"] == changed["definition"] and listed["rollout"] == "ROLLOUT_KIND_TRIAL"
+        has(fleet("job show web"), "image: localhost/web:1")
+
+
+def test_the_older_api_drops_no_option_that_its_user_cannot_see():
+    with started() as fleet:
+        call(fleet, "/v2/jobs/apply", id="web", definition=WEB)
+        read = call(fleet, "/v1/jobs/get", id="web")["job"]["specification"]
+
+        said = refusal(fleet, "/v1/job-operations/apply", id="web", specification=read, extension={"stop_delay_ms": 1000})
+        has(said, "extension lacks container, ports")
+        call(fleet, "/v1/job-control/apply", id="web", specification={**read, "tasks": 2})
+        has(fleet("job export web"), 'image = "localhost/web:1"', "tasks = 2")
+
+        read["options"]["files"].pop()
+        call(fleet, "/v1/job-operations/apply", id="web", specification=read, extension={"stop_delay_ms": 1000})
+        assert "container" not in call(fleet, "/v2/jobs/get", id="web")["definition"]
+
+
+def test_an_exported_job_applies_without_a_change():
+    with started() as fleet:
+        binary = {"path": "logo", "content": "/wD+"}
+        call(fleet, "/v2/jobs/apply", id="web", definition={**WEB, "files": [binary]})
+
+        for form in ("", "-o json"):
+            file = fleet(f"job export web {form}")
+            has(file, "/wD+")
+            has(fleet("job apply -", file), "unchanged")
+
+        fleet("job submit --id once -- true")
+        has(fleet("job export once"), "inherit_environment = true")

@@ -4,6 +4,16 @@ use super::Node;
 use crate::{identity::DirectoryStatus, raft::quorum::Decision, types::NodeId};
 
 impl Node {
+    /// Whether one of this node's [alarms](Self::alarms) says that it waits for a majority of the masters: to confirm its data
+    /// directory, or to elect a leader.
+    #[must_use]
+    pub fn waits_for_majority(&self) -> bool {
+        let is_unconfirmed = *self.identity.standing() == DirectoryStatus::Greeting;
+        let is_alone = self.alarm.is_none() && self.lacks_majority().is_some();
+
+        is_unconfirmed || is_alone
+    }
+
     /// The masters that are missing, if too few are reachable to elect a leader. `None`: there is a leader or may soon be one,
     /// or something else keeps this node from taking part.
     pub(super) fn lacks_majority(&self) -> Option<String> {

@@ -9,7 +9,7 @@ use super::{
 use crate::{oracle::Rule, users};
 use quorate_core::{key_error::KeyError, random::Rng, types::NodeId};
 use quorate_net::{
-    metastore::{EtcdAccess, EtcdFiles, FileSizes, GuardedStore, Lease, MetastoreConfig, OUSTED},
+    metastore::{ETCD_FULL, EtcdAccess, EtcdFiles, FileSizes, GuardedStore, Lease, MetastoreConfig, OUSTED},
     rt::{Duration, Notify, select, sleep},
 };
 use std::{collections::BTreeMap, io, sync::Arc};
@@ -138,9 +138,7 @@ impl Simulation {
             failure.contains(OUSTED) || failure.contains("etcdserver: ") || KeyError::of(&failure).is_some();
         let mut world = self.world();
         world.event(&programs::name(client), "ends", || failure.clone());
-        world
-            .ledger
-            .hold(Rule::FilesKept, is_expected || failure.contains("the etcd is full"), || failure.clone());
+        world.ledger.hold(Rule::FilesKept, is_expected || failure.contains(ETCD_FULL), || failure.clone());
     }
 
     async fn work(

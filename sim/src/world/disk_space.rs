@@ -64,8 +64,7 @@ impl World {
             .count();
         // A master that is cut off reports for whom it waits, and so does the rest of a cluster without a majority.
         let alone = master.outside || self.excused.is_some();
-        let waits = |said: &&String| alone && is_waiting(said);
-        let waits = node.alarms().iter().filter(waits).count();
+        let waits = usize::from(alone && node.waits_for_majority());
         let diverged = usize::from(master.outside && node.divergence().is_some());
         let newest = self.newest().map(|newest| newest.state().index());
         let behind = master.outside || newest.is_some_and(|newest| node.state().index() < newest);
@@ -87,9 +86,4 @@ impl World {
 
 fn is_about_state(alarm: &pb::Alarm) -> bool {
     alarm.kind() == pb::AlarmKind::Differs
-}
-
-/// Whether this is the alarm of a master that does not hear from a majority.
-pub(super) fn is_waiting(alarm: &str) -> bool {
-    alarm.starts_with("waits until a majority")
 }

@@ -3,7 +3,7 @@
 //! Directories are damaged, and members changed, only while every membership that may still decide something keeps a
 //! majority of intact directories. Data that a majority has lost cannot be recovered.
 
-use super::{Event, MILLISECOND, World, disk_space};
+use super::{Event, MILLISECOND, World};
 use crate::{
     draw::{Purpose, chance, draw},
     marks::SimMark,
@@ -452,11 +452,10 @@ impl World {
     /// A member that has just started, and has not yet heard from a majority.
     pub(super) fn waits_for_others(&self) -> Option<String> {
         let waits = |master: &&crate::master::Master| {
-            let alarms = master.node.as_ref().map(|node| node.alarms()).unwrap_or_default();
             let counts = !master.outside && !master.wiped && !master.rolled;
             counts
                 && self.is_member(usize::from(master.place))
-                && alarms.iter().any(|it| disk_space::is_waiting(it))
+                && master.node.as_ref().is_some_and(quorate_core::Node::waits_for_majority)
         };
         self.masters.iter().find(waits).map(|master| format!("node {} waits for a majority", master.id))
     }

@@ -1,6 +1,6 @@
 //! Masters that run on although their directory was removed or replaced. Each must learn that, if any master can tell it.
 
-use super::{World, disk_space};
+use super::World;
 use crate::{master::Master, network::Endpoint, oracle::directories::is_given_up, situation::Situation};
 use quorate_core::{Node, types::NodeId};
 
@@ -18,7 +18,7 @@ impl World {
 
             let can_be_told =
                 self.masters.iter().any(|peer| knows(node, peer.id) && self.can_tell(peer, master));
-            if can_be_told || !node.alarms().iter().any(|it| disk_space::is_waiting(it)) {
+            if can_be_told || !node.waits_for_majority() {
                 return Some(format!(
                     "node {} serves what it held when its directory was given up",
                     master.id

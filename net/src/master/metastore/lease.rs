@@ -24,7 +24,8 @@ use std::sync::{
 
 /// Why a process stops that has lost its lease.
 pub const OUSTED: &str = "its lease in the metastore has ended, and another process may have its log";
-const FULL: &str = "the etcd is full: run `etcdctl compact`, `etcdctl defrag` and `etcdctl alarm disarm`, or raise its --quota-backend-bytes";
+/// Why a process stops whose etcd takes no more writes.
+pub const ETCD_FULL: &str = "the etcd is full: run `etcdctl compact`, `etcdctl defrag` and `etcdctl alarm disarm`, or raise its --quota-backend-bytes";
 
 /// A transaction, and where its answer goes.
 type Asked = (TxnRequest, answers::Sender<Result<TxnResponse, String>>);
@@ -210,7 +211,7 @@ async fn commit(leadership: &Leadership, transaction: TxnRequest) -> Result<TxnR
             Ok(answer) => return Ok(answer),
             Err(WriteError::NotLeader) => return Err(OUSTED.to_owned()),
             Err(WriteError::Unknown(status)) if KeyError::of(status.message()) == Some(KeyError::NoSpace) => {
-                return Err(FULL.to_owned());
+                return Err(ETCD_FULL.to_owned());
             }
             Err(WriteError::Refused(status))
                 if KeyError::of(status.message()) != Some(KeyError::TooManyRequests) =>

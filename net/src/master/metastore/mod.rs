@@ -15,7 +15,7 @@ pub use config::{EtcdAccess, MetastoreConfig};
 #[doc(hidden)]
 pub use {
     files::{EtcdFiles, FileSizes},
-    lease::{GuardedStore, Lease, OUSTED},
+    lease::{ETCD_FULL, GuardedStore, Lease, OUSTED},
 };
 
 use crate::storage::Disk;

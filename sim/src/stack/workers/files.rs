@@ -49,6 +49,15 @@ pub(super) struct SharedFiles {
     pub(super) simulation: Simulation,
     pub(super) server: Arc<Mutex<FileServer>>,
     pub(super) epoch: u64,
+    /// Whose checkpoint the subtask has read last.
+    pub(super) owner: Arc<Mutex<Option<Owner>>>,
+}
+
+/// Who has written a checkpoint.
+#[derive(serde::Deserialize)]
+pub(super) struct Owner {
+    pub(super) task: String,
+    pub(super) epoch: u64,
 }
 
 /// The lock on a target, which ends with its process.
@@ -174,7 +183,11 @@ impl Files for SharedFiles {
     }
 
     async fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        self.call(path, whole).await
+        let checkpoint = self.call(path, whole).await?;
+
+        // A checkpoint that cannot be read has no owner, and so excuses no refusal.
+        *lock(&self.owner) = serde_json::from_slice(&checkpoint).ok();
+        Ok(checkpoint)
     }
 
     async fn write_synced(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {

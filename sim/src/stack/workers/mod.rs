@@ -8,7 +8,7 @@ use super::{
     shared::{Simulation, World},
 };
 use crate::oracle::Rule;
-use files::{SharedFiles, source_text};
+use files::{Owner, SharedFiles, source_text};
 use quorate_core::random::Rng;
 use quorate_net::{
     Client, ClientOptions, Credentials,
@@ -16,7 +16,10 @@ use quorate_net::{
     worker::{self, Migration, Position, Record, Target, Unit, WorkerError},
 };
 use quorate_proto::v1::{self as pb, change_sources_request::Change, source_config::Upstream};
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, Mutex},
+};
 
 /// The time between two writes of a subtask.
 const WRITE_PERIOD: Duration = Duration::from_millis(60);
@@ -26,8 +29,6 @@ const STALL_MS: u64 = 3_500;
 const STALLED: &str = "a worker was to stall before its claim";
 /// The bytes of one write.
 const RECORD_BYTES: u64 = 24;
-/// The refusals of a target that are no fault: another task has it, or a later worker.
-const EXPECTED_REFUSALS: [&str; 2] = ["is that of task", "was written under epoch"];
 
 /// The requests that create a source, and start a task on it that never finishes.
 pub(super) fn start_migration(number: u32) -> [pb::ChangeSourcesRequest; 2] {
@@ -106,17 +107,20 @@ impl Migration for Copier {
             return Ok(());
         };
 
-        let copied = self.copy(&unit, subtask).await;
+        let owner = Arc::default();
+        let mut has_claimed = false;
+        let copied = self.copy(&unit, subtask, &owner, &mut has_claimed).await;
         let mut world = self.simulation.world();
         world.event("", "subtask", || format!("{:?} ends: {copied:?}", unit.work));
 
         if let Err(WorkerError::Lasting(why)) = &copied {
-            world.count(if why.contains("epoch") {
-                "a target has fenced a worker"
-            } else {
-                "a target was refused"
-            });
-            let is_expected = EXPECTED_REFUSALS.iter().any(|words| why.contains(words));
+            // A refusal is no fault if the target belongs to a later worker, or to another task before it was claimed.
+            let owner = lock(&owner).take();
+            let is_taken = !has_claimed && owner.as_ref().is_some_and(|owner| owner.task != subtask.task);
+            let is_fenced = !is_taken && owner.is_some_and(|owner| owner.epoch > unit.work.epoch);
+            world.count(if is_fenced { "a target has fenced a worker" } else { "a target was refused" });
+
+            let is_expected = is_taken || is_fenced;
             world
                 .ledger
                 .hold(Rule::TargetWhole, is_expected, || format!("{:?} cannot go on: {why}", unit.work));
@@ -131,7 +135,14 @@ fn position(offset: u64) -> Position {
 }
 
 impl Copier {
-    async fn copy(&self, unit: &Unit, subtask: &pb::Subtask) -> Result<(), WorkerError> {
+    /// Leaves in `owner` and `has_claimed` what is needed to judge a refusal.
+    async fn copy(
+        &self,
+        unit: &Unit,
+        subtask: &pb::Subtask,
+        owner: &Arc<Mutex<Option<Owner>>>,
+        has_claimed: &mut bool,
+    ) -> Result<(), WorkerError> {
         // A worker that stands still later holds the lock on its target. Only one that has not got so far meets the fence.
         // The first one of a run always does: later ones seldom have the time.
         if random().is_multiple_of(STALL_ONE_IN) || !self.simulation.world().counts.contains_key(STALLED) {
@@ -140,9 +151,15 @@ impl Copier {
         }
 
         let server = Arc::clone(&self.simulation.world().file_server);
-        let files = SharedFiles { simulation: self.simulation.clone(), server, epoch: unit.work.epoch };
+        let files = SharedFiles {
+            simulation: self.simulation.clone(),
+            server,
+            epoch: unit.work.epoch,
+            owner: Arc::clone(owner),
+        };
         let mut target = Target::new(files, Path::new(""), subtask, unit);
         target.claim(position(0)).await?;
+        *has_claimed = true;
         self.simulation.world().count("a target was claimed");
 
         loop {

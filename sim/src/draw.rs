@@ -6,7 +6,8 @@ use quorate_core::random::mix;
 /// Chances in plans are given in parts per million.
 pub const MILLION: u64 = 1_000_000;
 
-/// The purposes of draws. Draws for different purposes are independent.
+/// The purposes of draws. Draws for different purposes are independent. This enum is released: a new purpose is a constant
+/// of this file, from 100 on, for `draw_for`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names say it")]
 pub enum Purpose {
@@ -31,7 +32,12 @@ pub enum Purpose {
 /// A random number for this purpose.
 #[must_use]
 pub fn draw(seed: u64, purpose: Purpose, counters: &[u64]) -> u64 {
-    let first = mix(seed ^ mix(purpose as u64 ^ 0x5151_AD5E_ED00_0001));
+    draw_for(seed, purpose as u64, counters)
+}
+
+/// Like [`draw`], for the purpose with this number.
+pub(crate) fn draw_for(seed: u64, purpose: u64, counters: &[u64]) -> u64 {
+    let first = mix(seed ^ mix(purpose ^ 0x5151_AD5E_ED00_0001));
     counters.iter().fold(first, |hash, &counter| mix(hash.rotate_left(7) ^ mix(counter.wrapping_add(1))))
 }
 
@@ -67,6 +73,7 @@ mod tests {
             draw(1, Purpose::Message, &[2, 1]),
             draw(1, Purpose::Message, &[1, 3]),
             draw(1, Purpose::Message, &[1]),
+            draw_for(1, 100, &[1, 2]),
         ] {
             assert_ne!(base, other);
         }

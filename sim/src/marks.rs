@@ -1,6 +1,8 @@
 //! Marks of the simulator itself: they show that faults had an effect, and that clients, jobs and settings varied
 //! enough. A mark that no seed reaches is a gap in the generator. The core has its own marks: `quorate_core::mark`.
 
+use std::collections::BTreeMap;
+
 /// Declares the marks, each with a name and a description.
 macro_rules! sim_marks {
     ($($name:ident = $text:literal,)*) => {
@@ -213,20 +215,51 @@ sim_marks! {
     SettleExecutorLost = "settle: an executor outside of the core was gone for good",
 }
 
+macro_rules! added_marks {
+    ($($(#[$attribute:meta])* $name:ident = $text:literal,)*) => {
+        /// A mark that was added after [`SimMark`] was released.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum AddedMark { $($(#[$attribute])* $name,)* }
+
+        impl AddedMark {
+            pub(crate) const ALL: &'static [Self] = &[$($(#[$attribute])* Self::$name,)*];
+
+            pub(crate) fn text(self) -> &'static str {
+                match self { $($(#[$attribute])* Self::$name => $text,)* }
+            }
+        }
+    };
+}
+
+added_marks! {
+    #[cfg(test)]
+    Tried = "knob: only tests reach this",
+}
+
 /// How often each mark was reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SimCounts([u64; SimMark::ALL.len()]);
+pub struct SimCounts {
+    released: [u64; SimMark::ALL.len()],
+    /// Those of the added marks, by text.
+    added: BTreeMap<&'static str, u64>,
+}
 
 impl Default for SimCounts {
     fn default() -> Self {
-        Self([0; SimMark::ALL.len()])
+        Self { released: [0; SimMark::ALL.len()], added: BTreeMap::new() }
     }
 }
 
 impl SimCounts {
     /// Counts a mark.
     pub const fn hit(&mut self, mark: SimMark) {
-        self.0[mark as usize] += 1;
+        self.released[mark as usize] += 1;
+    }
+
+    /// Counts an added mark.
+    #[cfg_attr(not(test), allow(dead_code, reason = "no mark was added yet"))]
+    pub(crate) fn hit_added(&mut self, mark: AddedMark) {
+        *self.added.entry(mark.text()).or_default() += 1;
     }
 
     /// Counts a mark if the condition holds.
@@ -239,19 +272,39 @@ impl SimCounts {
     /// How often a mark was reached.
     #[must_use]
     pub const fn of(&self, mark: SimMark) -> u64 {
-        self.0[mark as usize]
+        self.released[mark as usize]
     }
 
     /// Adds other counts.
     pub fn add(&mut self, other: &Self) {
-        for (count, more) in self.0.iter_mut().zip(other.0) {
+        for (count, more) in self.released.iter_mut().zip(other.released) {
             *count += more;
+        }
+        for (text, more) in &other.added {
+            *self.added.entry(text).or_default() += more;
         }
     }
 
     /// The marks that were reached, with their counts.
     pub fn reached(self) -> impl Iterator<Item = (&'static str, u64)> {
-        let counts = SimMark::ALL.iter().map(|mark| mark.text()).zip(self.0);
-        counts.filter(|(_, count)| *count > 0)
+        let counts = SimMark::ALL.iter().map(|mark| mark.text()).zip(self.released);
+        counts.filter(|(_, count)| *count > 0).chain(self.added)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_added_mark_is_counted_and_listed_like_a_released_one() {
+        let mut counts = SimCounts::default();
+        counts.hit(SimMark::CutLost);
+        counts.hit_added(AddedMark::Tried);
+        counts.add(&counts.clone());
+
+        let reached = Vec::from_iter(counts.reached());
+        assert_eq!(reached, [(SimMark::CutLost.text(), 2), (AddedMark::Tried.text(), 2)]);
+        assert!(crate::reached_marks::all().any(|text| text == AddedMark::Tried.text()));
     }
 }

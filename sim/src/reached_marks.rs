@@ -1,6 +1,9 @@
 //! The marks that seeds have reached, those of the core (`quorate_core::mark`) and of the simulator. A mark is identified by its text.
 
-use crate::{marks::SimMark, seeds::Seeds};
+use crate::{
+    marks::{AddedMark, SimMark},
+    seeds::Seeds,
+};
 use quorate_core::mark::{self, CoverageMark};
 use std::collections::BTreeMap;
 
@@ -17,7 +20,8 @@ fn of_core() -> impl Iterator<Item = &'static str> {
 }
 
 fn of_simulator() -> impl Iterator<Item = &'static str> {
-    SimMark::ALL.iter().map(|mark| mark.text())
+    let released = SimMark::ALL.iter().map(|mark| mark.text());
+    released.chain(AddedMark::ALL.iter().map(|mark| mark.text()))
 }
 
 /// Resets the core's counters of this thread, before a run.
@@ -161,7 +165,7 @@ mod tests {
         marks.add(1, &Hits::from([(CoverageMark::ElectionWon.text(), 2)]));
         assert_eq!(marks.reached(), (1, CoverageMark::ALL.len()));
         marks.add(2, &Hits::from([(SimMark::ThreeMasters.text(), 1)]));
-        assert_eq!(marks.reached(), (2, CoverageMark::ALL.len() + SimMark::ALL.len()));
+        assert_eq!(marks.reached(), (2, CoverageMark::ALL.len() + SimMark::ALL.len() + AddedMark::ALL.len()));
         marks.add(3, &Hits::from([(SimMark::ThreeMasters.text(), 1), (SimMark::CutLost.text(), 1)]));
         assert_eq!(marks.reached(), (3, all().count()));
         assert_eq!(

@@ -4,7 +4,7 @@ use crate::{
     bugs::planted::{current, plant},
     latency::Samples,
     oracle::{Rule, Violation},
-    plan::{Limits, Plan, generate},
+    plan::{FullPlan, Limits, Plan, generate},
     reached_marks::{self, Hits},
     summary::Summary,
     tapes::Tapes,
@@ -84,23 +84,46 @@ impl Level {
         }
     }
 
+    /// The full plan of a seed on this level.
+    pub(crate) fn full_plan(self, seed: u64, limits: &Limits) -> FullPlan {
+        FullPlan::generate(seed, limits, self != Self::Core)
+    }
+
     /// Runs a plan on this level. `oracles`: the stack level ignores this and always uses them. `tapes`: records the masters.
     #[must_use]
     pub fn run(self, plan: &Plan, oracles: bool, tapes: Option<Tapes>) -> Outcome {
+        self.run_full(&plan.clone().into(), oracles, tapes)
+    }
+
+    /// Like [`run`](Self::run), for a full plan.
+    #[must_use]
+    pub fn run_full(self, plan: &FullPlan, oracles: bool, tapes: Option<Tapes>) -> Outcome {
         match self {
-            Self::Core => run_taped(plan, oracles, None, tapes),
+            Self::Core => run_full(plan, oracles, None, tapes),
             #[cfg(madsim)]
-            Self::Stack => crate::stack::run::run_plan(plan, None, false, tapes),
+            Self::Stack => crate::stack::run::run_bounded(plan, None, false, tapes, u64::MAX).0,
         }
     }
 
     /// Runs a plan with oracles. `None`: it has more events than this.
     #[must_use]
     pub fn run_within(self, plan: &Plan, events_max: u64) -> Option<Outcome> {
+        self.run_full_within(&plan.clone().into(), events_max)
+    }
+
+    /// Like [`run_within`](Self::run_within), for a full plan.
+    pub(crate) fn run_full_within(self, plan: &FullPlan, events_max: u64) -> Option<Outcome> {
         match self {
-            Self::Core => run_within(plan, events_max),
+            Self::Core => {
+                let run = AssertUnwindSafe(|| World::of(plan.clone(), true, None).run_within(events_max));
+                catch_unwind(run).unwrap_or_else(|panic| Some(crashed(panic)))
+            }
             #[cfg(madsim)]
-            Self::Stack => crate::stack::run::run_within(plan, events_max),
+            Self::Stack => {
+                let (outcome, over_bound) =
+                    crate::stack::run::run_bounded(plan, None, false, None, events_max);
+                (!over_bound).then_some(outcome)
+            }
         }
     }
 
@@ -146,8 +169,13 @@ pub fn run_plan(plan: &Plan, oracles: bool, log: Option<Sink>) -> Outcome {
 /// Like [`run_plan`], and records a tape of each run of each master.
 #[must_use]
 pub fn run_taped(plan: &Plan, oracles: bool, log: Option<Sink>, tapes: Option<Tapes>) -> Outcome {
+    run_full(&plan.clone().into(), oracles, log, tapes)
+}
+
+/// Like [`run_taped`], for a full plan.
+pub(crate) fn run_full(plan: &FullPlan, oracles: bool, log: Option<Sink>, tapes: Option<Tapes>) -> Outcome {
     let plan = plan.clone();
-    let run = AssertUnwindSafe(|| World::new(plan, oracles, log).taped(tapes).run());
+    let run = AssertUnwindSafe(|| World::of(plan, oracles, log).taped(tapes).run());
     reached_marks::clear();
     let mut outcome = catch_unwind(run).unwrap_or_else(crashed);
     outcome.marks.extend(reached_marks::take());
@@ -157,9 +185,7 @@ pub fn run_taped(plan: &Plan, oracles: bool, log: Option<Sink>, tapes: Option<Ta
 /// Runs a plan on the core level with oracles. `None`: it has more events than this.
 #[must_use]
 pub fn run_within(plan: &Plan, events_max: u64) -> Option<Outcome> {
-    let plan = plan.clone();
-    let run = AssertUnwindSafe(|| World::new(plan, true, None).run_within(events_max));
-    catch_unwind(run).unwrap_or_else(|panic| Some(crashed(panic)))
+    Level::Core.run_within(plan, events_max)
 }
 
 /// The stored text of a panic, or its message.
@@ -233,13 +259,13 @@ pub fn run(job: &Job, progress: impl Fn(&Summary) + Sync) -> Summary {
             // Stops at the end, which may be the highest possible number.
             let more = |seed| (seed < job.seeds.end).then(|| seed + 1);
             let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) else { return };
-            let plan = job.level.plan(seed, &job.limits);
+            let plan = job.level.full_plan(seed, &job.limits);
             let tapes = job.check_tapes.then(Tapes::default);
-            let outcome = job.level.run(&plan, job.oracles, tapes.clone());
+            let outcome = job.level.run_full(&plan, job.oracles, tapes.clone());
             // The stack level has run on another thread.
-            quorate_core::limits::shrink_pieces(plan.piece_items());
+            quorate_core::limits::shrink_pieces(plan.settings().piece_items);
             let checked = tapes.map(|tapes| tapes.check());
-            let second = job.twice.then(|| job.level.run(&plan, job.oracles, None).hash);
+            let second = job.twice.then(|| job.level.run_full(&plan, job.oracles, None).hash);
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
             let (summary, last) = &mut *shared;
             summary.add(seed, outcome, second);

@@ -9,8 +9,8 @@
 )]
 
 use quorate_sim::{
-    plan::Plan,
-    run::{Outcome, keep_panics, run_plan},
+    plan::FullPlan,
+    run::{Level, Outcome, keep_panics},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fs, path::PathBuf};
@@ -51,30 +51,30 @@ fn index() -> Vec<Known> {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("index.json: {error}"))
 }
 
-fn plan(known: &Known) -> Plan {
+fn plan(known: &Known) -> FullPlan {
     let text = fs::read_to_string(folder().join(&known.plan)).unwrap_or_default();
-    Plan::read(&text).unwrap_or_else(|error| panic!("{}: {error}", known.plan))
+    FullPlan::read(&text).unwrap_or_else(|error| panic!("{}: {error}", known.plan))
 }
 
-fn reseeded(plan: &Plan, number: u64) -> Plan {
-    Plan { seed: plan.seed.wrapping_add(number), ..plan.clone() }
+fn reseeded(plan: &FullPlan, number: u64) -> FullPlan {
+    plan.clone().with_seed(plan.seed().wrapping_add(number))
 }
 
-fn clean(known: &Known, plan: &Plan) -> Outcome {
-    let outcome = run_plan(plan, true, None);
-    assert_eq!(outcome.violation, None, "{} with seed {} and without its bug", known.plan, plan.seed);
-    assert_eq!(outcome.excused, None, "{} with seed {} and without its bug", known.plan, plan.seed);
+fn clean(known: &Known, plan: &FullPlan) -> Outcome {
+    let outcome = Level::Core.run_full(plan, true, None);
+    assert_eq!(outcome.violation, None, "{} with seed {} and without its bug", known.plan, plan.seed());
+    assert_eq!(outcome.excused, None, "{} with seed {} and without its bug", known.plan, plan.seed());
     outcome
 }
 
 fn breaks_its_rule(known: &Known, outcome: &Outcome) -> bool {
-    outcome.violation.as_ref().is_some_and(|violation| violation.rule.name() == known.rule)
+    outcome.violation.as_ref().is_some_and(|violation| violation.name() == known.rule)
 }
 
 /// Whether a run of a real bug's plan gets to where the bug showed. That of a fixed one must be clean.
-fn gets_there(known: &Known, plan: &Plan) -> bool {
+fn gets_there(known: &Known, plan: &FullPlan) -> bool {
     let Some(situation) = known.reaches.as_deref() else {
-        return breaks_its_rule(known, &run_plan(plan, true, None));
+        return breaks_its_rule(known, &Level::Core.run_full(plan, true, None));
     };
 
     let outcome = clean(known, plan);
@@ -89,8 +89,8 @@ fn every_plan_is_in_the_index_once_and_holds_a_rule_of_the_simulator() {
     let files = fs::read_dir(folder()).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     assert_eq!(named, files.filter(|file| file != "index.json").collect());
     for known in &index {
-        let rules = quorate_sim::oracle::Rule::ALL;
-        assert!(rules.iter().any(|rule| rule.name() == known.rule), "{}: there is no such rule", known.rule);
+        let mut rules = quorate_sim::oracle::rule_names();
+        assert!(rules.any(|rule| rule == known.rule), "{}: there is no such rule", known.rule);
         assert!(
             known.bug.is_some() != known.about.is_some(),
             "{}: it has a bug, or a text about it",
@@ -128,7 +128,7 @@ fn the_plan_of_each_real_bug_still_gets_to_where_it_showed() {
             )
         });
         if number > 0 {
-            println!("{}: the seed {} gets there at once", known.plan, reseeded(&plan, number).seed);
+            println!("{}: the seed {} gets there at once", known.plan, reseeded(&plan, number).seed());
         }
     }
 }
@@ -150,7 +150,7 @@ mod planted {
         (0..SEEDS).find_map(|number| {
             let plan = reseeded(&plan, number);
             plant(Some(bug));
-            let outcome = run_plan(&plan, true, None);
+            let outcome = Level::Core.run_full(&plan, true, None);
             plant(None);
             if number > 0 {
                 clean(known, &plan);

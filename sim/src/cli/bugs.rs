@@ -207,16 +207,16 @@ fn try_bug(bug: Bug, args: &BugArgs, level: Level, stop: &Stop) -> Trial {
     let limits = args.limits.limits();
     let trial = measure(args.first, stop, |seed| {
         let begun = core_time(level);
-        let plan = level.plan(seed, &limits);
+        let plan = level.full_plan(seed, &limits);
         plant(Some(bug));
-        let outcome = level.run(&plan, true, None);
+        let outcome = level.run_full(&plan, true, None);
         plant(None);
         Seed {
             seed,
             rule: outcome.violation.map(|violation| violation.rule),
             events: outcome.events,
             cost: core_time(level).saturating_sub(begun),
-            faults: plan.faults.iter().map(|fault| fault.kind.name()).collect(),
+            faults: plan.kinds().collect(),
         }
     });
     plant(None);

@@ -23,8 +23,8 @@ mod tape;
 use crate::{
     arguments::seconds,
     oracle::Rule,
-    plan::{Limits, generate},
-    run::{Outcome, run_plan},
+    plan::{FullPlan, Limits},
+    run::{Level, Outcome},
     summary::Summary,
 };
 use clap::{Args, Parser, Subcommand};
@@ -199,7 +199,8 @@ pub fn main() -> ExitCode {
         Command::Speed(args) => Ok(speed::speed(&args)),
         Command::Plan { seed, level, limits } => print_plan(seed, &level, &limits),
         Command::Hash { seed, limits } => {
-            println!("{:016x}", run_plan(&generate(seed, &limits.limits()), true, None).hash);
+            let plan = Level::Core.full_plan(seed, &limits.limits());
+            println!("{:016x}", Level::Core.run_full(&plan, true, None).hash);
             Ok(ExitStatus::Clean)
         }
     };
@@ -218,8 +219,8 @@ pub fn main() -> ExitCode {
 }
 
 fn print_plan(seed: u64, level: &level::LevelArg, limits: &LimitArgs) -> anyhow::Result<ExitStatus> {
-    let generate = if level.is_stack() { crate::plan::generate_with_services } else { generate };
-    println!("{}", serde_json::to_string_pretty(&generate(seed, &limits.limits()))?);
+    let plan = FullPlan::generate(seed, &limits.limits(), level.is_stack());
+    println!("{}", serde_json::to_string_pretty(&plan)?);
     Ok(ExitStatus::Clean)
 }
 
@@ -229,7 +230,7 @@ pub(crate) fn print_failure(seed: u64, outcome: &Outcome) {
         "  seed {seed} at {:.6} s, step {}: {}",
         violation.time as f64 / 1e9,
         violation.step,
-        violation.rule.name()
+        violation.name()
     );
     eprintln!("  {}", violation.message);
     for machine in &outcome.machines {

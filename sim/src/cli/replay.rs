@@ -3,9 +3,9 @@
 use super::{ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format, shrink::BugArgs};
 use crate::{
     bugs::planted::current_key,
-    plan::Plan,
-    record::run_recorded,
-    run::{Level, Outcome, Sink, keep_panics, run_taped},
+    plan::FullPlan,
+    record::run_recorded_full,
+    run::{Level, Outcome, Sink, keep_panics, run_full},
     tapes::Tapes,
     timeline,
 };
@@ -38,14 +38,14 @@ impl PlanSource {
     }
 
     /// Generates or reads the plan.
-    pub(crate) fn read(&self, level: Level, limits: &LimitArgs) -> anyhow::Result<Plan> {
+    pub(crate) fn read(&self, level: Level, limits: &LimitArgs) -> anyhow::Result<FullPlan> {
         match self {
-            Self::Seed(seed) => Ok(level.plan(*seed, &limits.limits())),
+            Self::Seed(seed) => Ok(level.full_plan(*seed, &limits.limits())),
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).with_context(|| {
                     format!("cannot read {}: give a seed, or the file of a plan", path.display())
                 })?;
-                Plan::read(&text).map_err(|error| {
+                FullPlan::read(&text).map_err(|error| {
                     anyhow::anyhow!("{} is no plan that can be run: {error}", path.display())
                 })
             }
@@ -124,14 +124,14 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
         draw(args, level, &plan, path)?;
     }
     if json {
-        println!("{}", lines::replayed(level, &plan, &outcome, tapes));
+        println!("{}", lines::replayed(level, &plan.base, &outcome, tapes));
     } else {
         text(args, &plan, &outcome, tapes);
     }
-    print_failure(plan.seed, &outcome);
+    print_failure(plan.seed(), &outcome);
     let excused = outcome.excused.is_some();
     if let Some(why) = outcome.excused {
-        eprintln!("  seed {} did not become whole, and could not: {why}", plan.seed);
+        eprintln!("  seed {} did not become whole, and could not: {why}", plan.seed());
     }
     Ok(match outcome.violation {
         Some(violation) => ExitStatus::of(violation.rule),
@@ -141,13 +141,13 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
     })
 }
 
-fn text(args: &ReplayArgs, plan: &Plan, outcome: &Outcome, tapes: Option<usize>) {
+fn text(args: &ReplayArgs, plan: &FullPlan, outcome: &Outcome, tapes: Option<usize>) {
     if let (Some(directory), Some(tapes)) = (&args.tape, tapes) {
         println!("{tapes} tapes in {}", directory.display());
         if tapes == 0 && plan.has_value_files() {
             println!("the masters of this seed keep their values in files, and no tape can hold such a run");
         }
-        if let items @ 1.. = plan.piece_items() {
+        if let items @ 1.. = plan.settings().piece_items {
             println!("replay them with --piece-items {items}");
         }
     }
@@ -162,12 +162,12 @@ fn text(args: &ReplayArgs, plan: &Plan, outcome: &Outcome, tapes: Option<usize>)
     );
 }
 
-fn draw(args: &ReplayArgs, level: Level, plan: &Plan, path: &Path) -> anyhow::Result<()> {
+fn draw(args: &ReplayArgs, level: Level, plan: &FullPlan, path: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(level == Level::Core, "--timeline: only the core level records what it draws");
-    let (outcome, recording) = run_recorded(plan);
+    let (outcome, recording) = run_recorded_full(plan);
     let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
     let command = format!("{} replay {}{}{bug}", level.command(), args.plan.text(), args.limits.text());
-    let page = timeline::page(plan, &outcome, &recording, &command)?;
+    let page = timeline::page(&plan.base, &outcome, &recording, &command)?;
     std::fs::write(path, page).with_context(|| format!("--timeline: cannot write {}", path.display()))
 }
 
@@ -188,10 +188,16 @@ fn printer(args: &ReplayArgs, level: Level) -> Sink {
 }
 
 #[cfg_attr(not(madsim), allow(unused_variables, reason = "the core logs nothing of its own"))]
-fn run_one(level: Level, plan: &Plan, sink: Option<Sink>, verbose: bool, tapes: Option<Tapes>) -> Outcome {
+fn run_one(
+    level: Level,
+    plan: &FullPlan,
+    sink: Option<Sink>,
+    verbose: bool,
+    tapes: Option<Tapes>,
+) -> Outcome {
     match level {
-        Level::Core => run_taped(plan, true, sink, tapes),
+        Level::Core => run_full(plan, true, sink, tapes),
         #[cfg(madsim)]
-        Level::Stack => crate::stack::run::run_plan(plan, sink, verbose, tapes),
+        Level::Stack => crate::stack::run::run_bounded(plan, sink, verbose, tapes, u64::MAX).0,
     }
 }

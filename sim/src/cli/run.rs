@@ -9,7 +9,7 @@ use super::{
 use crate::{
     arguments::{Shard, length_of_time, seeds, shard},
     repro,
-    results::{Commit, FinishedSearch, ResultFile, Timestamp, parse_commit, records},
+    results::{Commit, FinishedSearch, Record, ResultFile, Timestamp, parse_commit, records},
     run::{Job, Level, keep_panics, run},
     summary::Summary,
 };
@@ -148,9 +148,19 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
     let kept = file.map_or(Ok(()), |(mut file, commit)| {
         let replay = |seed| report::replay(level, seed, &args.limits);
         let check_again = |seed, check: &str| report::check_again(level, seed, check, &args.limits);
-        let (job, summary, commit, plans) = (&job, &summary, &commit, &plans);
+        let (job, summary, commit) = (&job, &summary, &commit);
         let (at, replay, check_again) = (Timestamp::now(), &replay, &check_again);
-        file.append(&records(&FinishedSearch { job, summary, commit, at, plans, replay, check_again }))
+        let search =
+            FinishedSearch { job, summary, commit, at, plans: &BTreeMap::new(), replay, check_again };
+        let mut records = records(&search);
+
+        // The search could hold plans only for released rules.
+        for record in &mut records {
+            if let Record::Failure(failing) = record {
+                failing.plan = plans.get(failing.rule.as_str()).map(|path| path.display().to_string());
+            }
+        }
+        file.append(&records)
     });
     let gaps = args.all_marks && !report::all_reached(&summary, args.output);
     let ended = match ExitStatus::of_all(&summary) {

@@ -11,7 +11,6 @@ use super::{
 use crate::{
     arguments::{length_of_time, seeds},
     bugs::planted::{self, Bug},
-    oracle::Rule,
     repro,
     run::{Level, keep_panics},
     shrink::{Options, Progress, Row, Shrunk, table},
@@ -100,36 +99,41 @@ pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
     }
     let Some(which) = &args.plan else { anyhow::bail!("give a seed, or the file of a plan") };
     args.bug.plant();
-    let plan = which.read(level, &args.limits)?;
+    // Otherwise the settings of an older plan could not be shrunk.
+    let plan = which.read(level, &args.limits)?.with_named_settings();
     keep_panics();
-    let made = repro::make(&plan, options, &args.out);
+    let made = repro::make_full(&plan, options, &args.out);
     let _ = std::panic::take_hook();
     clear();
     let made = made?;
     match (args.output, &made) {
         (Format::Text, None) => println!("no rule is broken: there is nothing to shrink"),
         (Format::Text, Some(made)) => println!("{made}"),
-        (Format::Json, None) => println!("{}", lines::nothing_to_shrink(level, plan.seed)),
-        (Format::Json, Some(made)) => println!("{}", lines::made(plan.seed, made)),
+        (Format::Json, None) => println!("{}", lines::nothing_to_shrink(level, plan.seed())),
+        (Format::Json, Some(made)) => println!("{}", lines::made(plan.seed(), made)),
     }
     Ok(made.map_or(ExitStatus::Clean, |made| ExitStatus::of(made.violation.rule)))
 }
 
-/// Shrinks the fastest failing seed of each violated rule. Returns the directories with the plans, and prints errors of writing.
-pub(super) fn failures(summary: &Summary, level: Level, args: &RunArgs) -> BTreeMap<Rule, PathBuf> {
+/// Shrinks the fastest failing seed of each violated rule. Returns the files of the plans by the names of the rules, and prints errors of writing.
+pub(super) fn failures(summary: &Summary, level: Level, args: &RunArgs) -> BTreeMap<&'static str, PathBuf> {
     let mut plans = BTreeMap::new();
     let threads = threads(args.jobs);
     let options = Options { level, budget: args.shrink_budget, threads, progress: &show };
     for group in summary.groups() {
-        let plan = level.plan(group.fastest, &args.limits.limits());
+        let plan = level.full_plan(group.fastest, &args.limits.limits());
         keep_panics();
-        let made = repro::make(&plan, options, &args.repro);
+        let made = repro::make_full(&plan, options, &args.repro);
         let _ = std::panic::take_hook();
         clear();
         match made {
             Ok(Some(made)) => {
-                eprintln!("\nSHRUNK  {}, from seed {}\n{made}", group.rule.name(), group.fastest);
-                plans.insert(group.rule, made.directory.join(repro::PLAN));
+                eprintln!(
+                    "\nSHRUNK  {}, from seed {}\n{made}",
+                    group.failure.violation.name(),
+                    group.fastest
+                );
+                plans.insert(group.failure.violation.name(), made.directory.join(repro::PLAN));
             }
             // The failure needs the oracles to be off, or did not occur again.
             Ok(None) => eprintln!("\nseed {} does not fail again: nothing was shrunk", group.fastest),
@@ -205,6 +209,6 @@ fn line(row: &Row) -> String {
         shrunk.wall.as_secs_f64(),
         if shrunk.finished { " " } else { "+" },
         shrunk.runs,
-        shrunk.violation.rule.name()
+        shrunk.violation.name()
     )
 }

@@ -3,7 +3,7 @@
 
 use crate::{
     bugs::statistics::{Share, Z95, Z999, difference, wilson},
-    plan::{FaultKind, Limits, generate},
+    plan::{FaultKind, FullPlan, Limits},
     reached_marks::{Marks, Reached},
     seeds::Seeds,
 };
@@ -55,8 +55,8 @@ fn kinds(seeds: &Seeds, limits: &Limits) -> BTreeMap<&'static str, Seeds> {
     let mut kinds: BTreeMap<&'static str, Seeds> =
         FaultKind::NAMES.iter().map(|name| (*name, Seeds::default())).collect();
     for seed in seeds.iter() {
-        for fault in generate(seed, limits).faults {
-            kinds.entry(fault.kind.name()).or_default().insert(seed);
+        for kind in FullPlan::generate(seed, limits, false).kinds() {
+            kinds.entry(kind).or_default().insert(seed);
         }
     }
     kinds

@@ -1,8 +1,9 @@
 //! Rules that must hold after every step. An oracle checks what is really on disks, in messages, in the committed log, and
 //! what really runs, not what a master believes. `docs/invariants.md` describes each rule.
 //!
-//! A new rule needs a line in [`Rule`] and a call of [`Ledger::hold`].
+//! A new rule needs a line in `added.rs` and a call of `Ledger::hold_added`.
 
+pub(crate) mod added;
 pub mod agent_rules;
 pub mod answers;
 mod barriers;
@@ -37,6 +38,7 @@ mod segments;
 pub mod sources;
 pub mod timestamps;
 
+pub use added::rule_names;
 pub use agent_rules::AgentRules;
 pub use answers::Answers;
 pub use contact::Contact;
@@ -378,6 +380,8 @@ pub struct Ledger {
     /// How many steps there were.
     pub step: u64,
     counts: Checks,
+    /// How often each added rule was checked, by name.
+    added_counts: BTreeMap<&'static str, u64>,
     situations: BTreeMap<Situation, u64>,
 }
 
@@ -429,7 +433,12 @@ impl Ledger {
     /// How often each rule was checked, by name.
     #[must_use]
     pub fn looked(&self) -> BTreeMap<&'static str, u64> {
-        Rule::ALL.iter().map(|rule| rule.name()).zip(self.counts.0).collect()
+        let mut looked: BTreeMap<_, _> =
+            Rule::ALL.iter().map(|rule| rule.name()).zip(self.counts.0).collect();
+        for rule in added::AddedRule::ALL {
+            looked.insert(rule.name(), self.added_counts.get(rule.name()).copied().unwrap_or(0));
+        }
+        looked
     }
 }
 

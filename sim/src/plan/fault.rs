@@ -1,5 +1,5 @@
-//! The faults. Each has a beginning and an end, so that any of them can be removed from a plan. A new kind needs a
-//! variant here, a line in `kinds` and in the generator, its limits in `validate`, and an arm in `world::faults`.
+//! The faults. Each has a beginning and an end, so that any of them can be removed from a plan. These types are
+//! released: a new kind goes into `action`.
 
 use serde::{Deserialize, Serialize};
 

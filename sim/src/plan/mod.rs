@@ -1,20 +1,25 @@
 //! A plan: everything that determines a run. A seed only generates a plan; the plan is what runs, is saved and is replayed.
 
+mod action;
 mod damageable;
 mod fault;
+mod full;
 mod generate;
 mod kinds;
 mod links;
 mod log;
 mod operation;
 pub mod places;
+mod settings;
 mod steps;
 #[cfg(test)]
 mod tests;
 mod validate;
 
+pub(crate) use action::{Action, ActionKind};
 pub use damageable::Damageable;
 pub use fault::{Fault, FaultKind, MessageKind, Way};
+pub use full::FullPlan;
 pub use generate::{GENERATOR, Limits, generate, generate_with_services};
 pub use links::{Link, Topology, between, both_ways, others, to_masters};
 pub use log::LogPlan;
@@ -22,6 +27,7 @@ pub use operation::{
     Behaviour, Expectation, InvalidRequest, JobPlan, Look, MemberAction, MemberStep, Operation,
     PlannedOperation, SeldomPlan,
 };
+pub(crate) use settings::Settings;
 pub use steps::{ElectionStep, EtcdStep, JobStep, MigrationStep, ServiceStep, Step, UserStep};
 pub use validate::PlanError;
 
@@ -32,7 +38,7 @@ use quorate_core::{
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The plan of a whole run, stored as JSON.
+/// The plan of a whole run, stored as JSON. [`FullPlan`] adds what came after its release.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {

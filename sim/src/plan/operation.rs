@@ -1,4 +1,4 @@
-//! The operations of clients. A new one needs a variant here, a line in the generator and an arm in `RequestBuilder::request`.
+//! The operations of clients. These types are released: a new kind goes into `action`.
 
 use super::{EtcdStep, JobStep, Step, UserStep};
 use crate::draw::{again, chance, within};

@@ -3,6 +3,7 @@
 
 use super::FaultKind;
 use crate::record::Actor;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 /// Fields with numbers of masters.
@@ -53,6 +54,11 @@ fn numbers(value: &Value) -> Vec<u8> {
 /// The machines that a fault names; all masters, if it names none.
 #[must_use]
 pub fn touches(kind: &FaultKind, masters: u8) -> Vec<Actor> {
+    touched_by(kind, masters)
+}
+
+/// Like [`touches`], for the kind of a fault or of an action.
+pub(crate) fn touched_by(kind: &impl Serialize, masters: u8) -> Vec<Actor> {
     let mut touched = Vec::new();
     if let Ok(Value::Object(fields)) = serde_json::to_value(kind) {
         for (name, value) in &fields {
@@ -71,8 +77,24 @@ pub fn touches(kind: &FaultKind, masters: u8) -> Vec<Actor> {
     touched
 }
 
-/// The same fault with the new numbers. `None`: it names a machine that was removed.
-pub(crate) fn moved(kind: &FaultKind, moves: Moves<'_>) -> Option<FaultKind> {
+/// The first field of a kind that names a machine for which `moves` has no number, with that machine.
+pub(super) fn first_missing(kind: &impl Serialize, moves: Moves<'_>) -> Option<(String, u8)> {
+    let Ok(Value::Object(fields)) = serde_json::to_value(kind) else {
+        unreachable!("a kind is an enum with a tag, so its JSON is an object")
+    };
+
+    for (name, value) in fields {
+        if let Some(place) = moves.of(&name)
+            && let Some(missing) = numbers(&value).into_iter().find(|number| place(*number).is_none())
+        {
+            return Some((name, missing));
+        }
+    }
+    None
+}
+
+/// The same fault or action with the new numbers. `None`: it names a machine that was removed.
+pub(crate) fn moved<Kind: Serialize + DeserializeOwned>(kind: &Kind, moves: Moves<'_>) -> Option<Kind> {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(kind) else { return None };
     for (name, value) in &mut fields {
         if let Some(place) = moves.of(name) {

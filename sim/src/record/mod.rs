@@ -9,7 +9,14 @@ mod state;
 pub use recorder::{Recorder, Shared};
 pub use state::{ExecutorState, MasterState, Operation};
 
-use crate::{network::Endpoint, oracle::Violation, plan::Plan, run, run::Outcome, world::World};
+use crate::{
+    network::Endpoint,
+    oracle::Violation,
+    plan::{FullPlan, Plan},
+    run,
+    run::Outcome,
+    world::World,
+};
 use std::{
     cell::RefCell,
     fmt,
@@ -137,9 +144,14 @@ pub struct Recording {
 /// Runs a plan and records it. A panic is a violation like any other.
 #[must_use]
 pub fn run_recorded(plan: &Plan) -> (Outcome, Recording) {
+    run_recorded_full(&plan.clone().into())
+}
+
+/// Like [`run_recorded`], for a full plan.
+pub(crate) fn run_recorded_full(plan: &FullPlan) -> (Outcome, Recording) {
     let recorder = Rc::new(RefCell::new(Recorder::default()));
     let (plan, shared) = (plan.clone(), recorder.clone());
-    let run = AssertUnwindSafe(|| World::new(plan, true, None).recorded(shared).run());
+    let run = AssertUnwindSafe(|| World::of(plan, true, None).recorded(shared).run());
     let outcome = catch_unwind(run).unwrap_or_else(run::crashed);
     let mut recording = core::mem::take(&mut *recorder.borrow_mut()).into_recording();
     if let Some(violation) = &outcome.violation {
@@ -155,7 +167,7 @@ fn pin(recording: &mut Recording, violation: &Violation) {
         time: recording.end,
         actor: Actor::Cluster,
         kind: "violation",
-        text: format!("{}: {}", violation.rule.name(), violation.message),
+        text: format!("{}: {}", violation.name(), violation.message),
         cause: last.and_then(|last| u32::try_from(last).ok()),
         raft: None,
     });

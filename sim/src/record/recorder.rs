@@ -5,7 +5,7 @@ use crate::{
     client::Client,
     executor::Executor,
     master::Master,
-    plan::{Plan, places},
+    plan::{Action, Plan, places},
     queue::{Queue, UNCAUSED},
     world::Event,
 };
@@ -23,6 +23,7 @@ pub struct Recorder {
     recording: Recording,
     bands: Vec<Option<usize>>,
     plan: Option<Plan>,
+    actions: Vec<Action>,
     /// The cause of the event that is being handled.
     cause: u32,
     /// The first event that was recorded while it is handled.
@@ -56,6 +57,12 @@ impl Recorder {
         self.cause = UNCAUSED;
     }
 
+    /// Adds the actions of the plan, after [`begin`](Self::begin).
+    pub(crate) fn add_actions(&mut self, actions: &[Action]) {
+        self.bands.resize(self.bands.len() + actions.len(), None);
+        self.actions = actions.to_vec();
+    }
+
     /// Notes the event that is about to be handled.
     pub fn popped(&mut self, time: u64, cause: u32, event: &Event) {
         self.recording.end = time;
@@ -82,21 +89,20 @@ impl Recorder {
     }
 
     fn band_begins(&mut self, fault: usize, time: u64) {
-        let Some((plan, planned)) = self.plan.as_ref().and_then(|plan| Some((plan, plan.faults.get(fault)?)))
-        else {
+        let Some(plan) = &self.plan else { return };
+        let masters = plan.masters.clocks.len() as u8;
+        let (name, text, touches) = if let Some(planned) = plan.faults.get(fault) {
+            let text = format!("{:?} for {} ms", planned.kind, planned.for_ms);
+            (planned.kind.name(), text, places::touches(&planned.kind, masters))
+        } else if let Some(action) = self.actions.get(fault - plan.faults.len()) {
+            let text = format!("{:?} for {} ms", action.kind, action.for_ms);
+            (action.kind.name(), text, places::touched_by(&action.kind, masters))
+        } else {
             return;
         };
-        let masters = plan.masters.clocks.len() as u8;
+
         let place = self.recording.bands.len();
-        self.recording.bands.push(Band {
-            fault,
-            from: time,
-            to: 0,
-            name: planned.kind.name(),
-            text: format!("{:?} for {} ms", planned.kind, planned.for_ms),
-            touches: places::touches(&planned.kind, masters),
-            effective: false,
-        });
+        self.recording.bands.push(Band { fault, from: time, to: 0, name, text, touches, effective: false });
         if let Some(band) = self.bands.get_mut(fault) {
             *band = Some(place);
         }

@@ -14,7 +14,7 @@ fn beginning(head: &Head<'_>) -> String {
     let mut text = String::new();
     if let Some(violation) = head.violation {
         let (time, step) = (violation.time as f64 / 1e9, violation.step);
-        let _ = writeln!(text, "# {}\n# {}", violation.rule.name(), flat(&violation.message));
+        let _ = writeln!(text, "# {}\n# {}", violation.name(), flat(&violation.message));
         let _ = writeln!(text, "# at {time:.6} s, step {step}, hash {:016x}", head.hash);
     }
     let _ = writeln!(text, "# {}\n#", head.command);
@@ -23,14 +23,14 @@ fn beginning(head: &Head<'_>) -> String {
 
 /// Runs a plan on the stack level. Returns its events: the true time in nanoseconds, and a line with machine, event and details.
 #[cfg(madsim)]
-pub(super) fn stack_lines(plan: &crate::plan::Plan) -> (crate::run::Outcome, Vec<(u64, String)>) {
+pub(super) fn stack_lines(plan: &crate::plan::FullPlan) -> (crate::run::Outcome, Vec<(u64, String)>) {
     use std::sync::{Arc, Mutex, PoisonError};
     let lines = Arc::new(Mutex::new(Vec::new()));
     let into = Arc::clone(&lines);
     let sink = Box::new(move |time: u64, line: &str| {
         into.lock().unwrap_or_else(PoisonError::into_inner).push((time, line.to_owned()));
     });
-    let outcome = crate::stack::run::run_plan(plan, Some(sink), false, None);
+    let outcome = crate::stack::run::run_bounded(plan, Some(sink), false, None, u64::MAX).0;
     let lines = core::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
     (outcome, lines)
 }

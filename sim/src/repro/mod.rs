@@ -5,11 +5,11 @@ mod log;
 
 use crate::{
     bugs::planted::current_key,
-    oracle::{Rule, Violation},
-    plan::Plan,
-    record::run_recorded,
+    oracle::Violation,
+    plan::{FullPlan, Plan},
+    record::run_recorded_full,
     run::Level,
-    shrink::{Options, Shrunk, events_bound, operations, shrink},
+    shrink::{Options, Shrunk, events_bound, operations, shrink_full},
     timeline,
 };
 use anyhow::Context;
@@ -72,7 +72,13 @@ impl fmt::Display for Repro {
 /// # Errors
 /// The directory or its files cannot be written.
 pub fn make(plan: &Plan, options: Options<'_>, root: &Path) -> anyhow::Result<Option<Repro>> {
-    shrink(plan, options).map(|shrunk| write(shrunk, options.level, root)).transpose()
+    make_full(&plan.clone().into(), options, root)
+}
+
+/// Like [`make`], for a full plan.
+pub(crate) fn make_full(plan: &FullPlan, options: Options<'_>, root: &Path) -> anyhow::Result<Option<Repro>> {
+    let Some((shrunk, small)) = shrink_full(plan, options) else { return Ok(None) };
+    write_full(shrunk, &small, options.level, root).map(Some)
 }
 
 /// Writes the directory of a shrunk plan, unless it already contains a smaller plan that violates the same rule.
@@ -80,11 +86,17 @@ pub fn make(plan: &Plan, options: Options<'_>, root: &Path) -> anyhow::Result<Op
 /// # Errors
 /// The directory or its files cannot be written.
 pub fn write(shrunk: Shrunk, level: Level, root: &Path) -> anyhow::Result<Repro> {
-    let directory = root.join(name(shrunk.violation.rule, level));
+    let small = shrunk.plan.clone().into();
+    write_full(shrunk, &small, level, root)
+}
+
+/// Like [`write()`], with the whole of the shrunk plan.
+fn write_full(shrunk: Shrunk, small: &FullPlan, level: Level, root: &Path) -> anyhow::Result<Repro> {
+    let directory = root.join(name(&shrunk.violation, level));
     fs::create_dir_all(&directory).with_context(|| format!("cannot make {}", directory.display()))?;
     let path = directory.join(PLAN);
     let older = older(&path, level, &shrunk);
-    let plan = older.as_ref().unwrap_or(&shrunk.plan);
+    let plan = older.as_ref().unwrap_or(small);
     let command = command(level, &path);
     let put = |name: &str, text: String| {
         let path = directory.join(name);
@@ -95,11 +107,11 @@ pub fn write(shrunk: Shrunk, level: Level, root: &Path) -> anyhow::Result<Repro>
     }
     let outcome = match level {
         Level::Core => {
-            let (outcome, recording) = run_recorded(plan);
+            let (outcome, recording) = run_recorded_full(plan);
             let head =
                 log::Head { violation: outcome.violation.as_ref(), hash: outcome.hash, command: &command };
             put(LOG, log::text(&head, &recording))?;
-            put(TIMELINE, timeline::page(plan, &outcome, &recording, &command)?)?;
+            put(TIMELINE, timeline::page(&plan.base, &outcome, &recording, &command)?)?;
             outcome
         }
         #[cfg(madsim)]
@@ -116,20 +128,20 @@ pub fn write(shrunk: Shrunk, level: Level, root: &Path) -> anyhow::Result<Repro>
 }
 
 /// The name of the directory. It differs between levels, because their plans are not comparable.
-fn name(rule: Rule, level: Level) -> String {
+fn name(violation: &Violation, level: Level) -> String {
     match level {
-        Level::Core => rule.signature(),
+        Level::Core => violation.signature(),
         #[cfg(madsim)]
-        Level::Stack => format!("{}-on-{}", rule.signature(), level.name()),
+        Level::Stack => format!("{}-on-{}", violation.signature(), level.name()),
     }
 }
 
 /// The existing plan, if it is smaller and still violates the same rule within a bounded number of events.
-fn older(path: &Path, level: Level, shrunk: &Shrunk) -> Option<Plan> {
-    let plan = Plan::read(&fs::read_to_string(path).ok()?).ok()?;
-    let outcome = level.run_within(&plan, events_bound(shrunk.events))?;
-    let same = outcome.violation.is_some_and(|violation| violation.rule == shrunk.violation.rule);
-    let size = (plan.faults.len(), operations(&plan), outcome.events);
+fn older(path: &Path, level: Level, shrunk: &Shrunk) -> Option<FullPlan> {
+    let plan = FullPlan::read(&fs::read_to_string(path).ok()?).ok()?;
+    let outcome = level.run_full_within(&plan, events_bound(shrunk.events))?;
+    let same = outcome.violation.is_some_and(|violation| violation.name() == shrunk.violation.name());
+    let size = (plan.spans().count(), operations(&plan.base), outcome.events);
     (same && size < (shrunk.faults, shrunk.operations, shrunk.events)).then_some(plan)
 }
 

@@ -3,15 +3,16 @@
 //! need.
 
 use super::{reduce::reduce, search::Search};
-use crate::plan::{Fault, FaultKind, FlowPlan, LogPlan, Operation, Plan, places::names};
+use crate::plan::{FlowPlan, FullPlan, LogPlan, Operation, Settings, places::names};
 use core::ops::Range;
 use quorate_core::level::FIRST_LEVEL;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::time::Duration;
 
 /// The plan with harmless values everywhere, except for faults, times and counts.
-fn benign(plan: &Plan) -> Plan {
-    let mut calm = plan.clone();
+fn benign(plan: &FullPlan) -> FullPlan {
+    let mut calm = plan.base.clone();
     calm.masters.timing_ms = [50, 250, 450, 400, 5_000];
     calm.masters.snapshot_entries = 100_000;
     calm.masters.trailing_entries = 1_000;
@@ -47,7 +48,10 @@ fn benign(plan: &Plan) -> Plan {
             }
         }
     }
-    calm
+
+    // Settings that the plan does not name stay so: the caller may only be able to keep its base.
+    let settings = plan.settings.and(Some(Settings::HARMLESS));
+    FullPlan { base: calm, settings, actions: plan.actions.clone() }
 }
 
 /// Collects the paths of all values. A list of numbers counts as one value.
@@ -68,7 +72,7 @@ fn leaves<'a>(value: &'a Value, path: String, into: &mut Vec<(String, &'a Value)
 }
 
 /// The values of a plan that are not harmless.
-fn differences(plan: &Plan) -> Vec<(String, Value)> {
+fn differences(plan: &FullPlan) -> Vec<(String, Value)> {
     let (Ok(here), Ok(calm)) = (serde_json::to_value(plan), serde_json::to_value(benign(plan))) else {
         return Vec::new();
     };
@@ -78,21 +82,21 @@ fn differences(plan: &Plan) -> Vec<(String, Value)> {
     all.into_iter().filter(differs).map(|(path, value)| (path, value.clone())).collect()
 }
 
-fn calmer(plan: &Plan, range: Range<usize>) -> Option<Plan> {
+fn calmer(plan: &FullPlan, range: Range<usize>) -> Option<FullPlan> {
     let mut written = serde_json::to_value(plan).ok()?;
     for (path, value) in differences(plan).get(range)? {
         *written.pointer_mut(path)? = value.clone();
     }
-    let mut plan: Plan = serde_json::from_value(written).ok()?;
+    let mut plan = FullPlan::from_json(written).ok()?;
     // Masters that are not listed have the default, so a list of defaults can be dropped.
-    if plan.masters.flow.iter().all(|flow| *flow == FlowPlan::default()) {
-        plan.masters.flow.clear();
+    if plan.base.masters.flow.iter().all(|flow| *flow == FlowPlan::default()) {
+        plan.base.masters.flow.clear();
     }
-    if plan.masters.programs.iter().all(|level| *level == FIRST_LEVEL) {
-        plan.masters.programs.clear();
+    if plan.base.masters.programs.iter().all(|level| *level == FIRST_LEVEL) {
+        plan.base.masters.programs.clear();
     }
-    if plan.masters.batch_us.iter().all(|most| *most == 0) {
-        plan.masters.batch_us.clear();
+    if plan.base.masters.batch_us.iter().all(|most| *most == 0) {
+        plan.base.masters.batch_us.clear();
     }
     Some(plan)
 }
@@ -102,15 +106,24 @@ pub(super) fn knobs(search: &mut Search<'_>) -> bool {
     reduce(search, |plan| differences(plan).len(), calmer)
 }
 
-/// Replaces each fault by a milder form where possible, trying the mildest first.
+/// Replaces each fault and each action by a milder form where possible.
 pub(super) fn faults(search: &mut Search<'_>) -> bool {
+    let changed = soften(search, |plan, place| Some(&mut plan.base.faults.get_mut(place)?.kind));
+    changed | soften(search, |plan, place| Some(&mut plan.actions.get_mut(place)?.kind))
+}
+
+/// Tries the milder forms of each kind in a list, the mildest first. `kind_at` finds the kind at a place in that list.
+fn soften<Kind: Clone + Serialize + DeserializeOwned + Sync>(
+    search: &mut Search<'_>,
+    kind_at: fn(&mut FullPlan, usize) -> Option<&mut Kind>,
+) -> bool {
     let mut changed = false;
     let mut place = 0;
-    while place < search.best.faults.len() {
-        let milder: Vec<FaultKind> = milder(&search.best.faults[place]);
-        let with = |plan: &Plan, number: usize| {
+    while let Some(kind) = kind_at(&mut search.best, place) {
+        let milder = milder(&*kind);
+        let with = |plan: &FullPlan, number: usize| {
             let mut plan = plan.clone();
-            plan.faults[place].kind = milder.get(number)?.clone();
+            *kind_at(&mut plan, place)? = milder.get(number)?.clone();
             Some(plan)
         };
         if search.first(milder.len(), with).is_some() {
@@ -128,8 +141,8 @@ const SELDOM: [&str; 2] = ["one_in", "period_ms"];
 const SELDOM_MOST: i64 = 1_000_000;
 
 /// Forms with smaller numbers and shorter lists. The numbers of machines are left alone.
-fn milder(fault: &Fault) -> Vec<FaultKind> {
-    let Ok(Value::Object(fields)) = serde_json::to_value(&fault.kind) else { return Vec::new() };
+fn milder<Kind: Serialize + DeserializeOwned>(kind: &Kind) -> Vec<Kind> {
+    let Ok(Value::Object(fields)) = serde_json::to_value(kind) else { return Vec::new() };
     let mut all = Vec::new();
     let strength = |name: &str, value: &Value| value.is_array() || !names(name);
     for (name, value) in fields.iter().filter(|(name, value)| strength(name, value)) {
@@ -137,7 +150,7 @@ fn milder(fault: &Fault) -> Vec<FaultKind> {
         for milder in values {
             let mut fields = fields.clone();
             fields.insert(name.clone(), milder);
-            all.extend(serde_json::from_value::<FaultKind>(Value::Object(fields)).ok());
+            all.extend(serde_json::from_value::<Kind>(Value::Object(fields)).ok());
         }
     }
     all
@@ -183,9 +196,21 @@ pub(super) fn round_down(number: i64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::{FaultKind, Limits, generate};
 
     fn forms(kind: FaultKind) -> Vec<FaultKind> {
-        milder(&Fault { at_ms: 0, for_ms: 1, kind })
+        milder(&kind)
+    }
+
+    #[test]
+    fn a_named_setting_is_made_harmless_by_itself() {
+        let mut plan = FullPlan::from(generate(1, &Limits::default()));
+        assert!(differences(&plan).iter().all(|(path, _)| !path.starts_with("/settings")));
+
+        plan.settings = Some(Settings { piece_items: 2, clients_killed: true, ..Settings::HARMLESS });
+        let place = differences(&plan).iter().position(|(path, _)| path == "/settings/piece_items").unwrap();
+        let calmer = calmer(&plan, place..place + 1).unwrap();
+        assert_eq!(calmer.settings, Some(Settings { clients_killed: true, ..Settings::HARMLESS }));
     }
 
     #[test]

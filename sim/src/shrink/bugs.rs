@@ -1,13 +1,13 @@
 //! Shrinks a plan for each planted bug, and makes a table of their sizes.
 
-use super::{Options, Shrunk, shrink};
+use super::{Options, Shrunk, shrink_full};
 use crate::{
     bugs::{
         STACK_LAYER,
         planted::{Bug, current, layer, plant},
     },
-    plan::{Limits, generate},
-    run::run_plan,
+    plan::Limits,
+    run::Level,
 };
 use std::ops::Range;
 
@@ -30,9 +30,9 @@ pub fn table(
     let row = |bug: &Bug| {
         plant(Some(*bug));
         let found = seeds.clone().find_map(|seed| {
-            let plan = generate(seed, limits);
-            run_plan(&plan, true, None).violation?;
-            Some((seed, shrink(&plan, options)?))
+            let plan = Level::Core.full_plan(seed, limits);
+            Level::Core.run_full(&plan, true, None).violation?;
+            Some((seed, shrink_full(&plan, options)?.0))
         });
         let row = Row { bug: bug.key(), found };
         each(&row);

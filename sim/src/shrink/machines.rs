@@ -2,7 +2,7 @@
 
 use super::search::Search;
 use crate::plan::{
-    Operation, Plan,
+    FullPlan, Operation,
     places::{Moves, moved},
 };
 use core::ops::Range;
@@ -11,9 +11,9 @@ use core::ops::Range;
 pub(super) fn masters(search: &mut Search<'_>) -> bool {
     let mut changed = false;
     loop {
-        let count = search.best.masters.clocks.len() as u8;
+        let count = search.best.base.masters.clocks.len() as u8;
         let pairs: Vec<[u8; 2]> = (0..count).flat_map(|a| (0..a).map(move |b| [a, b])).collect();
-        let fewer = |plan: &Plan, number: usize| without_masters(plan, pairs.get(number)?);
+        let fewer = |plan: &FullPlan, number: usize| without_masters(plan, pairs.get(number)?);
         if count < 3 || search.first(pairs.len(), fewer).is_none() {
             return changed;
         }
@@ -25,7 +25,7 @@ pub(super) fn masters(search: &mut Search<'_>) -> bool {
 pub(super) fn executors(search: &mut Search<'_>) -> bool {
     let mut changed = false;
     loop {
-        let count = search.best.executors.clocks.len();
+        let count = search.best.base.executors.clocks.len();
         if count < 2 || search.first(count, |plan, number| Some(without_executor(plan, number))).is_none() {
             return changed;
         }
@@ -41,52 +41,52 @@ fn place_without(gone: &[u8]) -> impl Fn(u8) -> Option<u8> {
     }
 }
 
-fn without_masters(plan: &Plan, gone: &[u8]) -> Option<Plan> {
+fn without_masters(plan: &FullPlan, gone: &[u8]) -> Option<FullPlan> {
     let mut plan = plan.clone();
     let place = place_without(gone);
     let mut number = 0..;
-    plan.masters.clocks.retain(|_| number.next().and_then(&place).is_some());
-    let founders = plan.masters.founders;
-    plan.masters.founders -= gone.iter().filter(|&&gone| gone < founders).count() as u8;
+    plan.base.masters.clocks.retain(|_| number.next().and_then(&place).is_some());
+    let founders = plan.base.masters.founders;
+    plan.base.masters.founders -= gone.iter().filter(|&&gone| gone < founders).count() as u8;
     let mut number = 0..;
-    plan.masters.flow.retain(|_| number.next().and_then(&place).is_some());
+    plan.base.masters.flow.retain(|_| number.next().and_then(&place).is_some());
     let mut number = 0..;
-    plan.masters.programs.retain(|_| number.next().and_then(&place).is_some());
+    plan.base.masters.programs.retain(|_| number.next().and_then(&place).is_some());
     let mut number = 0..;
-    plan.masters.batch_us.retain(|_| number.next().and_then(&place).is_some());
+    plan.base.masters.batch_us.retain(|_| number.next().and_then(&place).is_some());
     follow(&mut plan, Moves { master: &place, ..Moves::NONE });
     // At least one founder must be left.
-    let founded = founders == 0 || plan.masters.founders > 0;
-    (founded && !plan.masters.clocks.is_empty()).then_some(plan)
+    let founded = founders == 0 || plan.base.masters.founders > 0;
+    (founded && !plan.base.masters.clocks.is_empty()).then_some(plan)
 }
 
-fn without_executor(plan: &Plan, gone: usize) -> Plan {
+fn without_executor(plan: &FullPlan, gone: usize) -> FullPlan {
     let mut plan = plan.clone();
-    plan.executors.clocks.remove(gone);
+    plan.base.executors.clocks.remove(gone);
     follow(&mut plan, Moves { executor: &place_without(&[gone as u8]), ..Moves::NONE });
     plan
 }
 
 /// The plan without some of its clients.
-pub(super) fn without_clients(plan: &Plan, gone: Range<usize>) -> Plan {
+pub(super) fn without_clients(plan: &FullPlan, gone: Range<usize>) -> FullPlan {
     let mut plan = plan.clone();
     let places: Vec<u8> = gone.clone().map(|place| place as u8).collect();
-    plan.clients.drain(gone);
+    plan.base.clients.drain(gone);
     follow(&mut plan, Moves { client: &place_without(&places), ..Moves::NONE });
     plan
 }
 
 /// Renumbers machines in faults and in the core, and removes faults whose machine is gone.
-fn follow(plan: &mut Plan, moves: Moves<'_>) {
-    if let Some(recovery) = &mut plan.recovery {
+fn follow(plan: &mut FullPlan, moves: Moves<'_>) {
+    if let Some(recovery) = &mut plan.base.recovery {
         recovery.master = (moves.master)(recovery.master).unwrap_or(0);
     }
-    plan.left_out = plan.left_out.iter().filter_map(|&place| (moves.master)(place)).collect();
-    if let Some(core) = &mut plan.core {
+    plan.base.left_out = plan.base.left_out.iter().filter_map(|&place| (moves.master)(place)).collect();
+    if let Some(core) = &mut plan.base.core {
         core.masters = core.masters.iter().filter_map(|&place| (moves.master)(place)).collect();
         core.executors = core.executors.iter().filter_map(|&place| (moves.executor)(place)).collect();
     }
-    for client in &mut plan.clients {
+    for client in &mut plan.base.clients {
         client.operations.retain_mut(|planned| {
             if let Operation::TransferLeader { to: Some(to) }
             | Operation::RaiseAlarm { master: to }
@@ -100,11 +100,18 @@ fn follow(plan: &mut Plan, moves: Moves<'_>) {
             !steps.is_empty()
         });
     }
-    plan.faults = core::mem::take(&mut plan.faults)
+    plan.base.faults = core::mem::take(&mut plan.base.faults)
         .into_iter()
         .filter_map(|mut fault| {
             fault.kind = moved(&fault.kind, moves)?;
             Some(fault)
+        })
+        .collect();
+    plan.actions = core::mem::take(&mut plan.actions)
+        .into_iter()
+        .filter_map(|mut action| {
+            action.kind = moved(&action.kind, moves)?;
+            Some(action)
         })
         .collect();
 }

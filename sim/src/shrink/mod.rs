@@ -13,7 +13,11 @@ mod times;
 
 pub use bugs::{Row, table};
 
-use crate::{oracle::Violation, plan::Plan, run::Level};
+use crate::{
+    oracle::Violation,
+    plan::{FullPlan, Plan},
+    run::Level,
+};
 use search::Search;
 pub(crate) use search::events_bound;
 use std::{
@@ -99,8 +103,13 @@ pub fn operations(plan: &Plan) -> usize {
 /// Shrinks a failing plan. `None`: the plan does not fail.
 #[must_use]
 pub fn shrink(plan: &Plan, options: Options<'_>) -> Option<Shrunk> {
+    shrink_full(&plan.clone().into(), options).map(|(shrunk, _)| shrunk)
+}
+
+/// Like [`shrink`], for a full plan. Also returns the whole of the small plan, of which [`Shrunk`] holds only the base.
+pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<(Shrunk, FullPlan)> {
     let start = Instant::now();
-    let outcome = options.level.run(plan, true, None);
+    let outcome = options.level.run_full(plan, true, None);
     let violation = outcome.violation.clone()?;
     let mut search = Search::new(plan.clone(), violation.clone(), outcome.events, options, start);
     let mut finished = false;
@@ -119,21 +128,21 @@ pub fn shrink(plan: &Plan, options: Options<'_>) -> Option<Shrunk> {
         times::truncate(&mut search);
     }
     let (best, runs, cut) = (search.best, search.runs, search.cut);
-    let outcome = options.level.run(&best, true, None);
+    let outcome = options.level.run_full(&best, true, None);
     let shrunk = Shrunk {
         violation: outcome.violation.unwrap_or(violation),
         hash: outcome.hash,
         events: outcome.events,
-        faults_before: plan.faults.len(),
-        faults: best.faults.len(),
-        operations_before: operations(plan),
-        operations: operations(&best),
+        faults_before: plan.spans().count(),
+        faults: best.spans().count(),
+        operations_before: operations(&plan.base),
+        operations: operations(&best.base),
         runs: runs + 2,
         wall: start.elapsed(),
         finished: finished && !cut,
-        plan: best,
+        plan: best.base.clone(),
     };
-    Some(shrunk)
+    Some((shrunk, best))
 }
 
 /// Runs all stages once. Returns whether anything was removed.
@@ -149,9 +158,10 @@ fn round(search: &mut Search<'_>) -> bool {
 type Pass = fn(&mut Search<'_>) -> bool;
 
 /// The most effective stages come first, because they make all later runs shorter.
-const STAGES: [(&str, Pass); 9] = [
+const STAGES: [(&str, Pass); 10] = [
     ("what comes after the violation", times::truncate),
     ("faults", reduce::faults),
+    ("actions", reduce::actions),
     ("clients", reduce::clients),
     ("operations", reduce::operations),
     ("masters", machines::masters),

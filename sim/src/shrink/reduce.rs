@@ -1,15 +1,15 @@
 //! Removes items from lists: all of them, then halves, quarters, and single ones.
 
 use super::{machines::without_clients, search::Search};
-use crate::plan::Plan;
+use crate::plan::FullPlan;
 use core::ops::Range;
 
 /// Removes items where possible, and returns whether it did. `count` returns the number of items in a plan, `without` a
 /// plan without a range of them.
 pub(super) fn reduce(
     search: &mut Search<'_>,
-    count: impl Fn(&Plan) -> usize,
-    without: impl Fn(&Plan, Range<usize>) -> Option<Plan> + Sync,
+    count: impl Fn(&FullPlan) -> usize,
+    without: impl Fn(&FullPlan, Range<usize>) -> Option<FullPlan> + Sync,
 ) -> bool {
     let mut changed = false;
     let mut chunk = count(&search.best);
@@ -38,45 +38,66 @@ pub(super) fn reduce(
 
 /// Removes faults, and masters that are stopped at the end.
 pub(super) fn faults(search: &mut Search<'_>) -> bool {
-    let kept = search.one(|plan| plan.recovery.is_some().then(|| Plan { recovery: None, ..plan.clone() }));
+    let kept = search.one(|plan| {
+        let mut plan = plan.clone();
+        plan.base.recovery.take()?;
+        Some(plan)
+    });
     let changed = kept
         | reduce(
             search,
-            |plan| plan.faults.len(),
+            |plan| plan.base.faults.len(),
             |plan, range| {
                 let mut plan = plan.clone();
-                plan.faults.drain(range);
+                plan.base.faults.drain(range);
                 Some(plan)
             },
         );
     changed
         | reduce(
             search,
-            |plan| plan.left_out.len(),
+            |plan| plan.base.left_out.len(),
             |plan, range| {
                 let mut plan = plan.clone();
-                plan.left_out.drain(range);
+                plan.base.left_out.drain(range);
                 Some(plan)
             },
         )
 }
 
+/// Removes actions.
+pub(super) fn actions(search: &mut Search<'_>) -> bool {
+    reduce(
+        search,
+        |plan| plan.actions.len(),
+        |plan, range| {
+            let mut plan = plan.clone();
+            plan.actions.drain(range);
+            Some(plan)
+        },
+    )
+}
+
 /// Removes whole clients.
 pub(super) fn clients(search: &mut Search<'_>) -> bool {
-    reduce(search, |plan| plan.clients.len(), |plan, range| Some(without_clients(plan, range)))
+    reduce(search, |plan| plan.base.clients.len(), |plan, range| Some(without_clients(plan, range)))
 }
 
 /// Removes operations of clients. They form one list in the order of the clients, because the operations of one client belong together.
 pub(super) fn operations(search: &mut Search<'_>) -> bool {
-    reduce(search, super::operations, |plan, range| {
-        let mut plan = plan.clone();
-        let mut first = 0;
-        for client in &mut plan.clients {
-            let length = client.operations.len();
-            let within = |place: usize| place.clamp(first, first + length) - first;
-            client.operations.drain(within(range.start)..within(range.end));
-            first += length;
-        }
-        Some(plan)
-    })
+    reduce(
+        search,
+        |plan| super::operations(&plan.base),
+        |plan, range| {
+            let mut plan = plan.clone();
+            let mut first = 0;
+            for client in &mut plan.base.clients {
+                let length = client.operations.len();
+                let within = |place: usize| place.clamp(first, first + length) - first;
+                client.operations.drain(within(range.start)..within(range.end));
+                first += length;
+            }
+            Some(plan)
+        },
+    )
 }

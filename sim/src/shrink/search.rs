@@ -4,7 +4,7 @@ use super::{Options, Progress, operations};
 use crate::bugs::planted::{current, plant};
 use crate::{
     oracle::{Rule, Violation},
-    plan::Plan,
+    plan::FullPlan,
 };
 use core::hash::Hasher;
 use quorate_core::random::mix;
@@ -34,7 +34,7 @@ const TELL: Duration = Duration::from_millis(100);
 /// The search.
 pub(super) struct Search<'a> {
     /// The smallest failing plan so far.
-    pub(super) best: Plan,
+    pub(super) best: FullPlan,
     /// The violation in its run.
     pub(super) violation: Violation,
     /// How many plans were run.
@@ -55,14 +55,14 @@ pub(super) struct Search<'a> {
 
 struct Found {
     place: usize,
-    plan: Plan,
+    plan: FullPlan,
     violation: Violation,
     events: u64,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(
-        best: Plan,
+        best: FullPlan,
         violation: Violation,
         events: u64,
         options: Options<'a>,
@@ -94,7 +94,7 @@ impl<'a> Search<'a> {
     pub(super) fn first(
         &mut self,
         count: usize,
-        candidate: impl Fn(&Plan, usize) -> Option<Plan> + Sync,
+        candidate: impl Fn(&FullPlan, usize) -> Option<FullPlan> + Sync,
     ) -> Option<usize> {
         if count == 0 || self.over() {
             return None;
@@ -127,7 +127,7 @@ impl<'a> Search<'a> {
                     continue;
                 }
                 runs.fetch_add(1, Ordering::Relaxed);
-                let outcome = search.options.level.run_within(&plan, bound);
+                let outcome = search.options.level.run_full_within(&plan, bound);
                 let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
                 match outcome {
                     Some(outcome) if search.same(outcome.violation.as_ref()) => {
@@ -159,13 +159,13 @@ impl<'a> Search<'a> {
     }
 
     /// Tries a single candidate.
-    pub(super) fn one(&mut self, candidate: impl Fn(&Plan) -> Option<Plan> + Sync) -> bool {
+    pub(super) fn one(&mut self, candidate: impl Fn(&FullPlan) -> Option<FullPlan> + Sync) -> bool {
         self.first(1, |plan, _| candidate(plan)).is_some()
     }
 
     /// Whether this is a violation of the same rule.
     fn same(&self, violation: Option<&Violation>) -> bool {
-        violation.is_some_and(|violation| violation.rule == self.violation.rule)
+        violation.is_some_and(|violation| violation.name() == self.violation.name())
     }
 
     fn tell(&mut self) {
@@ -175,8 +175,8 @@ impl<'a> Search<'a> {
         self.told = Instant::now();
         (self.options.progress)(&Progress {
             stage: self.stage,
-            faults: self.best.faults.len(),
-            operations: operations(&self.best),
+            faults: self.best.spans().count(),
+            operations: operations(&self.best.base),
             runs: self.runs,
             wall: self.start.elapsed(),
         });
@@ -184,24 +184,24 @@ impl<'a> Search<'a> {
 
     /// Whether the violation happened in the phase with faults. The time of a panic is unknown.
     pub(super) fn before_settling(&self) -> bool {
-        self.violation.rule != Rule::Panic && self.violation.time < self.best.duration_ms * 1_000_000
+        self.violation.rule != Rule::Panic && self.violation.time < self.best.base.duration_ms * 1_000_000
     }
 }
 
-fn reseed(mut plan: Plan, number: u64) -> Plan {
+fn reseed(mut plan: FullPlan, number: u64) -> FullPlan {
     if number > 0 {
-        plan.seed = mix(plan.seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15)) >> 32;
+        plan.base.seed = mix(plan.base.seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15)) >> 32;
     }
     plan
 }
 
-fn fingerprint(plan: &Plan) -> u64 {
+fn fingerprint(plan: &FullPlan) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(&serde_json::to_vec(plan).unwrap_or_default());
     hasher.finish()
 }
 
 /// Whether a plan is valid and a correct cluster recovers from it.
-pub(super) fn valid(plan: &Plan) -> bool {
-    plan.validate().is_ok() && plan.survivable()
+pub(super) fn valid(plan: &FullPlan) -> bool {
+    plan.validate().is_ok() && plan.base.survivable()
 }

@@ -1,7 +1,7 @@
 //! Makes a plan shorter: it removes everything after the violation, closes gaps, and shortens faults and rounds times.
 
 use super::{reduce::reduce, search::Search};
-use crate::plan::Plan;
+use crate::plan::{FullPlan, Plan};
 
 const MILLISECOND: u64 = 1_000_000;
 /// The length to which a gap is reduced, in milliseconds.
@@ -20,13 +20,14 @@ pub(super) fn truncate(search: &mut Search<'_>) -> bool {
         let end_ms = (search.violation.time / MILLISECOND + 1).next_multiple_of(END);
         changed |= search.one(|plan| {
             let mut plan = plan.clone();
-            plan.duration_ms = plan.duration_ms.min(end_ms);
-            plan.faults.retain(|fault| fault.at_ms <= end_ms);
-            for client in &mut plan.clients {
+            plan.base.duration_ms = plan.base.duration_ms.min(end_ms);
+            plan.base.faults.retain(|fault| fault.at_ms <= end_ms);
+            plan.actions.retain(|action| action.at_ms <= end_ms);
+            for client in &mut plan.base.clients {
                 client.operations.retain(|operation| operation.at_ms <= end_ms);
             }
-            plan.left_out.clear();
-            plan.recovery = None;
+            plan.base.left_out.clear();
+            plan.base.recovery = None;
             Some(plan)
         });
     }
@@ -34,31 +35,31 @@ pub(super) fn truncate(search: &mut Search<'_>) -> bool {
 }
 
 /// The beginnings and ends of everything in the plan.
-fn planned(plan: &Plan) -> Vec<u64> {
-    let faults = plan.faults.iter().flat_map(|fault| [fault.at_ms, fault.at_ms + fault.for_ms]);
-    let operations = plan.clients.iter().flat_map(|client| &client.operations);
+fn planned(plan: &FullPlan) -> Vec<u64> {
+    let faults = plan.spans().flat_map(|(at_ms, for_ms)| [at_ms, at_ms + for_ms]);
+    let operations = plan.base.clients.iter().flat_map(|client| &client.operations);
     let mut times: Vec<u64> = faults.chain(operations.map(|operation| operation.at_ms)).collect();
-    times.extend([0, plan.duration_ms]);
+    times.extend([0, plan.base.duration_ms]);
     times.sort_unstable();
     times.dedup();
     times
 }
 
 /// Moves everything after a time forward.
-fn earlier(plan: &Plan, after: u64, by: u64) -> Plan {
+fn earlier(plan: &FullPlan, after: u64, by: u64) -> FullPlan {
     let mut plan = plan.clone();
     let moved = |at: u64| if at > after { at - by } else { at };
-    for fault in &mut plan.faults {
-        let end = moved(fault.at_ms + fault.for_ms);
-        fault.at_ms = moved(fault.at_ms);
-        fault.for_ms = end.saturating_sub(fault.at_ms);
+    for (at_ms, for_ms) in plan.spans_mut() {
+        let end = moved(*at_ms + *for_ms);
+        *at_ms = moved(*at_ms);
+        *for_ms = end.saturating_sub(*at_ms);
     }
-    for client in &mut plan.clients {
+    for client in &mut plan.base.clients {
         for operation in &mut client.operations {
             operation.at_ms = moved(operation.at_ms);
         }
     }
-    plan.duration_ms = moved(plan.duration_ms);
+    plan.base.duration_ms = moved(plan.base.duration_ms);
     plan
 }
 
@@ -83,7 +84,7 @@ fn close_gaps(search: &mut Search<'_>, part: u64) -> bool {
             .filter(|&(by, _)| by >= GAP)
             .collect();
         gaps.sort_unstable_by(|one, other| other.cmp(one));
-        let shorter = |plan: &Plan, number: usize| {
+        let shorter = |plan: &FullPlan, number: usize| {
             let (by, after) = *gaps.get(number)?;
             Some(earlier(plan, after, by))
         };
@@ -97,30 +98,30 @@ fn close_gaps(search: &mut Search<'_>, part: u64) -> bool {
 fn shorten_faults(search: &mut Search<'_>) -> bool {
     let mut changed = false;
     let mut place = 0;
-    while place < search.best.faults.len() {
-        let long = search.best.faults[place].for_ms;
+    loop {
+        let Some((_, long)) = search.best.spans().nth(place) else { return changed };
         let lengths: Vec<u64> = [SHORTEST, long / 8, long / 4, long / 2]
             .into_iter()
             .filter(|&length| length < long && length >= SHORTEST)
             .collect();
-        let with = |plan: &Plan, number: usize| {
+        let with = |plan: &FullPlan, number: usize| {
             let mut plan = plan.clone();
-            plan.faults[place].for_ms = *lengths.get(number)?;
+            *plan.spans_mut().nth(place)?.1 = *lengths.get(number)?;
             Some(plan)
         };
         changed |= search.first(lengths.len(), with).is_some();
         place += 1;
     }
-    changed
 }
 
 /// The times of a plan that are not multiples of a unit.
-fn uneven(plan: &mut Plan, unit: u64) -> Vec<&mut u64> {
-    let Plan { faults, clients, .. } = plan;
+fn uneven(plan: &mut FullPlan, unit: u64) -> Vec<&mut u64> {
+    let Plan { faults, clients, .. } = &mut plan.base;
+    let actions = plan.actions.iter_mut().flat_map(|action| [&mut action.at_ms, &mut action.for_ms]);
     let faults = faults.iter_mut().flat_map(|fault| [&mut fault.at_ms, &mut fault.for_ms]);
     let operations = clients.iter_mut().flat_map(|client| &mut client.operations);
     let operations = operations.map(|operation| &mut operation.at_ms);
-    let all = faults.chain(operations);
+    let all = faults.chain(operations).chain(actions);
     all.filter(|time| **time % unit != 0).collect()
 }
 
@@ -136,8 +137,8 @@ pub(super) fn round(search: &mut Search<'_>) -> bool {
                 for time in uneven(&mut plan, unit).get_mut(range)? {
                     **time = (**time + unit / 2) / unit * unit;
                 }
-                let sorted = plan.faults.is_sorted_by_key(|fault| fault.at_ms);
-                (sorted && plan.faults.iter().all(|fault| fault.for_ms > 0)).then_some(plan)
+                let sorted = plan.base.faults.is_sorted_by_key(|fault| fault.at_ms);
+                (sorted && plan.base.faults.iter().all(|fault| fault.for_ms > 0)).then_some(plan)
             },
         );
     }

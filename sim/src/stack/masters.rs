@@ -192,14 +192,13 @@ impl World {
         if self.plan.faults.iter().any(full) {
             return 4 << 10;
         }
-        [4 << 10, 64 << 10, 1 << 20][(again(self.plan.seed, 0x5E6) % 3) as usize]
+        self.settings.segment_bytes
     }
 
     /// The memory that the masters of this run have for values, if they keep those in files. Masters that must record tapes do not.
     pub(super) fn value_memory(&self) -> Option<ValueMemory> {
-        let bytes = [1 << 10, 4 << 10, 8 << 10, 64 << 10][(again(self.plan.seed, 0x7A1) % 4) as usize];
-        (self.plan.has_value_files() && !self.steps.contains(&ServiceStep::ReplayTapes))
-            .then_some(ValueMemory(bytes))
+        (self.has_value_files && !self.steps.contains(&ServiceStep::ReplayTapes))
+            .then_some(ValueMemory(self.settings.value_memory_bytes))
     }
 
     /// The settings that a master starts with.

@@ -17,6 +17,7 @@
 //! What madsim lacks is left out of the plans or done here: all masters share one clock, while agents have their own;
 //! messages are not duplicated; disks lose unsynced data.
 
+mod actions;
 mod clients;
 mod commits;
 mod damage;

@@ -66,7 +66,7 @@ impl Simulation {
 
         let mut world = self.world();
         world.clients.iter().for_each(AbortHandle::abort);
-        if world.plan.seed.is_multiple_of(2) {
+        if world.settings.clients_killed {
             (1..=world.clients.len()).for_each(|place| Handle::current().kill(format!("c{place}")));
         }
         for client in world.clients_with_programs() {

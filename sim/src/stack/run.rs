@@ -11,7 +11,7 @@ use crate::{
     bugs::planted,
     network::Endpoint,
     oracle::{Rule, Violation},
-    plan::Plan,
+    plan::{FullPlan, Plan},
     reached_marks,
     run::{Outcome, Sink, take_panic},
     tapes::Tapes,
@@ -34,33 +34,34 @@ pub const MEMORY_LEFT: &str = "a run left memory behind";
 /// records each run of each master.
 #[must_use]
 pub fn run_plan(plan: &Plan, log: Option<Sink>, verbose: bool, tapes: Option<Tapes>) -> Outcome {
-    run_bounded(plan, log, verbose, tapes, u64::MAX).0
+    run_bounded(&plan.clone().into(), log, verbose, tapes, u64::MAX).0
 }
 
 /// Runs a plan. `None`: it has more events than this, such as writes, answers and elections. Activity without events
 /// cannot go on forever, because each turn of a task takes some simulated time.
 #[must_use]
 pub fn run_within(plan: &Plan, events_max: u64) -> Option<Outcome> {
-    let (outcome, over_bound) = run_bounded(plan, None, false, None, events_max);
+    let (outcome, over_bound) = run_bounded(&plan.clone().into(), None, false, None, events_max);
     (!over_bound).then_some(outcome)
 }
 
-/// Also returns whether the run had too many events.
-fn run_bounded(
-    plan: &Plan,
+/// Runs a full plan. Also returns whether the run had too many events.
+pub(crate) fn run_bounded(
+    plan: &FullPlan,
     log: Option<Sink>,
     verbose: bool,
     tapes: Option<Tapes>,
     events_max: u64,
 ) -> (Outcome, bool) {
-    let (seed, plan) = (plan.seed, plan.clone());
+    let seed = plan.seed();
+    let plan = plan.clone();
     let shared = Arc::new(OnceLock::new());
     let kept = Arc::clone(&shared);
     let bug = planted::current();
     let thread =
         std::thread::Builder::new().name(format!("seed {seed}")).stack_size(8 << 20).spawn(move || {
             planted::plant(bug);
-            quorate_core::limits::shrink_pieces(plan.piece_items());
+            quorate_core::limits::shrink_pieces(plan.settings().piece_items);
             let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
             // The runtime must exist before the simulated time can begin.
             let run = perform(|| Simulation::new(plan, log, tapes, events_max), &kept);
@@ -154,9 +155,16 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
     let _ = shared.set(simulation.shared());
     let machines = build(&simulation, &plan);
     let duration = plan.duration_ms * MILLISECOND;
+    let first_action = plan.faults.len();
     for (number, fault) in plan.faults.into_iter().enumerate() {
         simulation.spawn(simulation.clone().fault(number, fault));
     }
+
+    let actions = simulation.world().actions.clone();
+    for (action, number) in actions.into_iter().zip(first_action..) {
+        simulation.spawn(simulation.clone().act(number, action));
+    }
+
     while simulation.now() < duration {
         simulation.until(duration.min(simulation.now() + SECOND / 4)).await;
         // Madsim frees ended tasks only when it is asked for their number.

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     draw::{Purpose, draw},
     oracle::{Ledger, ProcessRules, Rule},
-    plan::{CorePlan, Operation, Plan, ServiceStep},
+    plan::{Action, CorePlan, FullPlan, Operation, Plan, ServiceStep, Settings},
     rows::SharedRows,
     run::Sink,
     tapes::Tapes,
@@ -55,6 +55,12 @@ pub(super) struct Simulation {
 pub(super) struct World {
     /// The plan.
     pub(super) plan: Plan,
+    /// Its settings.
+    pub(super) settings: Settings,
+    /// Its actions.
+    pub(super) actions: Vec<Action>,
+    /// Whether it lets the masters keep their values in files.
+    pub(super) has_value_files: bool,
     /// The kinds of steps that its clients of services make.
     pub(super) steps: BTreeSet<ServiceStep>,
     /// The results of the oracles.
@@ -214,7 +220,11 @@ impl World {
 
 impl Simulation {
     /// A run that begins at the present simulated time, and ends if it has more than `events_max` events.
-    pub(super) fn new(plan: Plan, sink: Option<Sink>, tapes: Option<Tapes>, events_max: u64) -> Self {
+    pub(super) fn new(plan: FullPlan, sink: Option<Sink>, tapes: Option<Tapes>, events_max: u64) -> Self {
+        let settings = plan.settings();
+        let has_value_files = plan.has_value_files();
+        let FullPlan { base: plan, actions, .. } = plan;
+
         let masters = MasterMachine::all(&plan);
         let executors = ExecutorMachine::all(&plan);
         let operations = plan.clients.iter().flat_map(|client| &client.operations);
@@ -267,6 +277,9 @@ impl Simulation {
             hasher: SipHasher13::new(),
             sink,
             plan,
+            settings,
+            actions,
+            has_value_files,
         };
         Self { start: Instant::now(), world: Arc::new(Mutex::new(world)) }
     }

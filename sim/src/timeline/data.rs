@@ -38,7 +38,7 @@ pub(super) fn columns(plan: &Plan, outcome: &Outcome, recording: &Recording, com
     let bands = bands(recording, &lane);
     json!({
         "violation": outcome.violation.as_ref().map(|violation| json!({
-            "rule": violation.rule.name(),
+            "rule": violation.name(),
             "message": violation.message,
             "step": violation.step,
         })),

@@ -6,6 +6,9 @@ use quorate_core::{agent::AgentInput, point::Failpoint, raft::Role};
 
 impl World {
     pub(super) fn fault_begins(&mut self, fault: usize) {
+        if let Some(action) = self.action(fault) {
+            return self.action_begins(fault, &action);
+        }
         if self.settling {
             return;
         }
@@ -224,6 +227,9 @@ impl World {
     }
 
     pub(super) fn fault_ends(&mut self, fault: usize) {
+        if let Some(action) = self.action(fault) {
+            return self.action_ends(fault, &action);
+        }
         // Some faults end early.
         if self.settling || !self.active.remove(&fault) {
             return;

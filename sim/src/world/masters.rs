@@ -68,12 +68,12 @@ impl World {
         let run = master.run;
         let start = StartRef { config: &config, recovered: &recovered, seed, now };
         // A master with a tape keeps its values in memory, which would be another run.
-        let tapes = self.tapes.as_ref().filter(|_| !self.plan.has_value_files());
+        let tapes = self.tapes.as_ref().filter(|_| !self.has_value_files);
         master.tape = tapes.map(|tapes| TapeWriter::begin(tapes.sink(place, run), &start));
 
         recovered.snapshot =
             recovered.snapshot.map(|it| Snapshot { state: self.as_loaded(at, it.state), ..it });
-        self.masters[at].node = Some(match self.plan.has_value_files() {
+        self.masters[at].node = Some(match self.has_value_files {
             // The plan's own limits of the log decide when a checkpoint is due.
             true => Node::with_value_files(config, recovered, seed, now, u64::MAX),
             false => Node::new(config, recovered, seed, now),

@@ -1,5 +1,6 @@
 //! The world of a run: all machines of a plan, and the event loop. It has one thread, no async code, and its own time.
 
+mod actions;
 mod clients;
 mod committed;
 pub(crate) mod describe;
@@ -38,7 +39,7 @@ use crate::{
     master::Master,
     network::{Endpoint, Network},
     oracle::{Ledger, Oracles, Register, Rule, log},
-    plan::{CorePlan, Damageable, Plan},
+    plan::{Action, CorePlan, Damageable, FullPlan, Plan},
     queue::Queue,
     record::{Actor, Shared},
     rows::SharedRows,
@@ -180,6 +181,10 @@ pub enum Event {
 /// A run.
 pub struct World {
     plan: Plan,
+    /// The actions of the plan.
+    actions: Vec<Action>,
+    /// Whether the masters keep their values in files.
+    has_value_files: bool,
     /// The timing of the plan's masters, which every step needs.
     timing: Timing,
     time: u64,
@@ -252,7 +257,14 @@ impl World {
     /// A world according to its plan, before any event.
     #[must_use]
     pub fn new(plan: Plan, oracles: bool, log: Option<Sink>) -> Self {
-        quorate_core::limits::shrink_pieces(plan.piece_items());
+        Self::of(plan.into(), oracles, log)
+    }
+
+    /// Like [`new`](Self::new), for a full plan.
+    pub(crate) fn of(plan: FullPlan, oracles: bool, log: Option<Sink>) -> Self {
+        quorate_core::limits::shrink_pieces(plan.settings().piece_items);
+        let has_value_files = plan.has_value_files();
+        let FullPlan { base: plan, actions, .. } = plan;
 
         let count = |length: usize| 0..u8::try_from(length).unwrap_or(u8::MAX);
         let masters_count = plan.masters.clocks.len() as u8;
@@ -314,6 +326,8 @@ impl World {
             held_before: None,
             committed: Vec::new(),
             finished: false,
+            actions,
+            has_value_files,
             plan,
         }
     }
@@ -329,6 +343,7 @@ impl World {
     #[must_use]
     pub fn recorded(mut self, recorder: Shared) -> Self {
         recorder.borrow_mut().begin(&self.plan);
+        recorder.borrow_mut().add_actions(&self.actions);
         self.recorder = Some(recorder);
         self
     }
@@ -403,6 +418,9 @@ impl World {
         }
         for (fault, planned) in self.plan.faults.iter().enumerate() {
             self.queue.push(planned.at_ms * MILLISECOND, Event::FaultBegin { fault });
+        }
+        for (action, fault) in self.actions.iter().zip(self.plan.faults.len()..) {
+            self.queue.push(action.at_ms * MILLISECOND, Event::FaultBegin { fault });
         }
         self.queue.push(self.plan.duration_ms * MILLISECOND, Event::Settle);
     }

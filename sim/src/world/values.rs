@@ -28,7 +28,7 @@ impl World {
 
     /// A state that was read from a snapshot, as its master's storage hands it to the node.
     pub(super) fn as_loaded(&mut self, at: usize, state: State) -> State {
-        if !self.plan.has_value_files() {
+        if !self.has_value_files {
             return state;
         }
 

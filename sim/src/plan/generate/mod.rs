@@ -23,8 +23,10 @@ mod upgrades;
 mod users;
 
 use super::{
-    ClientPlan, Damageable, Fault, FaultKind, Operation, Plan, RecoveryPlan, validate::TIME_MOST_MS,
+    ClientPlan, Damageable, Fault, FaultKind, FullPlan, Operation, Plan, RecoveryPlan, Settings,
+    validate::TIME_MOST_MS,
 };
+use crate::draw::again;
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
@@ -173,9 +175,36 @@ pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
     plan
 }
 
+impl FullPlan {
+    /// Generates the plan of a seed. `services`: with the clients of the services that only the stack level runs.
+    pub(crate) fn generate(seed: u64, limits: &Limits, services: bool) -> Self {
+        let base = if services { generate_with_services(seed, limits) } else { generate(seed, limits) };
+
+        // New settings and actions are drawn here, each as a part of its own.
+        Self::from(base).with_named_settings()
+    }
+}
+
+impl Settings {
+    /// The settings of a plan that does not name them. Saved plans rely on these values, so they never change, and that of a new
+    /// setting is the one under which a run stays as it was.
+    pub(super) fn implied_by(plan: &Plan) -> Self {
+        let memory = (again(plan.seed, 0x7A1) % 4) as usize;
+        let segment = (again(plan.seed, 0x5E6) % 3) as usize;
+
+        Self {
+            piece_items: plan.piece_items(),
+            value_files: plan.has_value_files(),
+            value_memory_bytes: [1 << 10, 4 << 10, 8 << 10, 64 << 10][memory],
+            segment_bytes: [4 << 10, 64 << 10, 1 << 20][segment],
+            clients_killed: plan.seed.is_multiple_of(2),
+        }
+    }
+}
+
 impl Plan {
     /// How many items one piece of work takes at most, such as the tasks that one entry places; 0 = as in a shipped program. It
-    /// is drawn from the seed, in a plan that has faults.
+    /// is drawn from the seed, in a plan that has faults. A [`FullPlan`] may name another size.
     #[must_use]
     pub fn piece_items(&self) -> usize {
         if self.generator < FIRST_WITH_PIECES || self.faults.is_empty() {
@@ -187,12 +216,16 @@ impl Plan {
     /// Whether the masters keep their values in files. That is drawn from the seed, in a plan whose programs can.
     #[must_use]
     pub fn has_value_files(&self) -> bool {
+        self.can_have_value_files() && percent(&mut Rng::new(self.seed, PART_VALUE_FILES), VALUE_FILES)
+    }
+
+    /// Whether any program of the plan can keep its values in files.
+    pub(super) fn can_have_value_files(&self) -> bool {
         let is_new =
             |fault: &Fault| matches!(fault.kind, FaultKind::NewProgram { level: VALUE_FILES_LEVEL.., .. });
-        let can = self.masters.programs.iter().any(|level| *level >= VALUE_FILES_LEVEL)
-            || self.faults.iter().any(is_new);
 
-        can && percent(&mut Rng::new(self.seed, PART_VALUE_FILES), VALUE_FILES)
+        self.masters.programs.iter().any(|level| *level >= VALUE_FILES_LEVEL)
+            || self.faults.iter().any(is_new)
     }
 }
 

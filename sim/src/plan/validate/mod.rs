@@ -4,7 +4,10 @@ mod checks;
 mod faults;
 mod operations;
 
-use super::{ClockPlan, Fault, FaultKind, Plan};
+use super::{
+    ActionKind, ClockPlan, Fault, FaultKind, FullPlan, Plan, Settings,
+    places::{Moves, first_missing},
+};
 use crate::{draw::MILLION, master::Master, network::PLACES};
 use checks::{Checked, places, range, range_signed, session, wrong};
 use core::fmt::{self, Display};
@@ -21,6 +24,8 @@ const CLOCK_MOST_MS: u64 = 1_000_000_000_000;
 const BATCH_MOST_US: u64 = 10_000;
 /// The most operations of one client.
 const OPERATIONS: usize = 100_000;
+/// The largest piece of work that is smaller than in a shipped program, in items.
+const PIECE_MOST: u64 = 64;
 /// The most faults of a plan.
 const FAULTS: usize = 100_000;
 
@@ -51,15 +56,78 @@ struct Sizes {
     clients: usize,
 }
 
+impl FullPlan {
+    /// Checks whether the plan can run.
+    pub(crate) fn validate(&self) -> Checked {
+        self.base.validate()?;
+        self.settings().validate()?;
+
+        range("number of actions", self.actions.len() as u64, 0, FAULTS as u64)?;
+        for (number, action) in self.actions.iter().enumerate() {
+            let field = format!("actions[{number}]");
+            range(format!("{field}.at_ms"), action.at_ms, 0, TIME_MOST_MS)?;
+            range(format!("{field}.for_ms"), action.for_ms, 0, TIME_MOST_MS)?;
+            self.has_machines(&field, &action.kind)?;
+            action.kind.validate(&field)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the plan has each machine that an action names.
+    fn has_machines(&self, field: &str, kind: &ActionKind) -> Checked {
+        let below = |count: usize| move |place: u8| (usize::from(place) < count).then_some(place);
+        let present = Moves {
+            master: &below(self.base.masters.clocks.len()),
+            executor: &below(self.base.executors.clocks.len()),
+            client: &below(self.base.clients.len()),
+        };
+
+        match first_missing(kind, present) {
+            Some((name, place)) => Err(wrong(format!("{field}.{name}"), place, "a machine of the plan")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Settings {
+    fn validate(self) -> Checked {
+        // All fields are named, so that a new one is not forgotten.
+        let Self { piece_items, value_files: _, value_memory_bytes, segment_bytes, clients_killed: _ } = self;
+
+        range("settings.piece_items", piece_items as u64, 0, PIECE_MOST)?;
+        range("settings.value_memory_bytes", value_memory_bytes, 1 << 10, 1 << 20)?;
+        range("settings.segment_bytes", segment_bytes, 4 << 10, 1 << 20)
+    }
+}
+
+impl ActionKind {
+    /// Checks the parameters that are no machines.
+    fn validate(&self, _field: &str) -> Checked {
+        match *self {
+            #[cfg(test)]
+            Self::Idle { .. } => Ok(()),
+        }
+    }
+}
+
 impl Plan {
     /// Reads a plan of any generator.
     ///
     /// # Errors
-    /// It is not valid JSON, or has an unknown field or an invalid value.
+    /// It is not valid JSON, or has an unknown field or an invalid value. Or it has something that only a [`FullPlan`] can hold.
     pub fn read(text: &str) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let plan: Self = serde_json::from_str(text)?;
-        plan.validate()?;
-        Ok(plan)
+        let plan = FullPlan::read(text)?;
+
+        // Without these parts the plan would be that of another run.
+        if plan.settings() != Settings::implied_by(&plan.base) {
+            let right = "what the seed gives, or be read with `FullPlan::read`";
+            return Err(wrong("settings", format!("{:?}", plan.settings()), right).into());
+        }
+        if !plan.actions.is_empty() {
+            let right = "0, or be read with `FullPlan::read`";
+            return Err(wrong("number of actions", plan.actions.len(), right).into());
+        }
+        Ok(plan.base)
     }
 
     /// Checks whether the plan can run.

@@ -1,0 +1,199 @@
+//! A plan with everything that came after [`Plan`] was released. That type can get no field, so plans grow here.
+
+use super::{Action, Plan, Settings};
+use serde::Serialize;
+use serde_json::Value;
+
+/// A [`Plan`] with its further settings and actions. This is what both levels run, what is shrunk, and what a file holds. Its
+/// JSON is that of the `Plan`, with more fields.
+// It does not deref to its base, because a function that takes a `Plan` would then silently run without the rest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct FullPlan {
+    #[serde(flatten)]
+    pub(crate) base: Plan,
+    /// `None`: the plan does not name them, and they follow its seed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) settings: Option<Settings>,
+    /// They are numbered behind the faults of the base.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) actions: Vec<Action>,
+}
+
+impl From<Plan> for FullPlan {
+    fn from(base: Plan) -> Self {
+        Self { base, settings: None, actions: Vec::new() }
+    }
+}
+
+impl FullPlan {
+    /// Reads a plan of any generator.
+    ///
+    /// # Errors
+    /// It is not valid JSON, or has an unknown field or an invalid value.
+    pub fn read(text: &str) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+        let json: Value = serde_json::from_str(text)?;
+
+        let plan = if json.get("settings").is_some() || json.get("actions").is_some() {
+            Self::from_json(json)?
+        } else {
+            // From the text, because only then an error names its line.
+            Self::from(serde_json::from_str::<Plan>(text)?)
+        };
+
+        plan.validate()?;
+        Ok(plan)
+    }
+
+    /// The plan in this JSON, which is not yet validated.
+    pub(crate) fn from_json(mut json: Value) -> serde_json::Result<Self> {
+        let settings = json.as_object_mut().and_then(|fields| fields.remove("settings"));
+        let actions = json.as_object_mut().and_then(|fields| fields.remove("actions"));
+        let mut plan = Self::from(serde_json::from_value::<Plan>(json)?);
+
+        if let Some(named) = settings {
+            plan.settings = Some(plan.settings().overridden(named)?);
+        }
+        if let Some(actions) = actions {
+            plan.actions = serde_json::from_value(actions)?;
+        }
+        Ok(plan)
+    }
+
+    /// The seed of every random draw in the run.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        self.base.seed
+    }
+
+    /// The same plan with other random draws.
+    #[must_use]
+    pub fn with_seed(mut self, seed: u64) -> Self {
+        self.base.seed = seed;
+        self
+    }
+
+    /// The settings with which it runs.
+    pub(crate) fn settings(&self) -> Settings {
+        self.settings.unwrap_or_else(|| Settings::implied_by(&self.base))
+    }
+
+    /// The same run, with settings that are written down: they can be edited and shrunk, and stay when the seed changes.
+    pub(crate) fn with_named_settings(mut self) -> Self {
+        self.settings = Some(self.settings());
+        self
+    }
+
+    /// Whether the masters keep their values in files.
+    pub(crate) fn has_value_files(&self) -> bool {
+        self.settings().value_files && self.base.can_have_value_files()
+    }
+
+    /// The name of the kind of each fault and each action.
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = &'static str> {
+        let faults = self.base.faults.iter().map(|fault| fault.kind.name());
+        faults.chain(self.actions.iter().map(|action| action.kind.name()))
+    }
+
+    /// The beginning and the length of each fault and each action, in milliseconds.
+    pub(crate) fn spans(&self) -> impl Iterator<Item = (u64, u64)> {
+        let faults = self.base.faults.iter().map(|fault| (fault.at_ms, fault.for_ms));
+        faults.chain(self.actions.iter().map(|action| (action.at_ms, action.for_ms)))
+    }
+
+    /// Like [`spans`](Self::spans), to change them.
+    pub(crate) fn spans_mut(&mut self) -> impl Iterator<Item = (&mut u64, &mut u64)> {
+        let faults = self.base.faults.iter_mut().map(|fault| (&mut fault.at_ms, &mut fault.for_ms));
+        faults.chain(self.actions.iter_mut().map(|action| (&mut action.at_ms, &mut action.for_ms)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        plan::{ActionKind, Limits, generate},
+        record::run_recorded_full,
+        run::{Level, run_plan},
+    };
+    use serde_json::json;
+
+    fn short(seed: u64) -> Plan {
+        generate(seed, &Limits { duration_min_ms: 1_000, duration_max_ms: 1_000, faults: false })
+    }
+
+    /// The text of a plan with one more field.
+    fn with(field: &str, value: Value) -> String {
+        let mut json = serde_json::to_value(short(1)).unwrap();
+        json[field] = value;
+        json.to_string()
+    }
+
+    fn refusal(field: &str, value: Value) -> String {
+        FullPlan::read(&with(field, value)).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_generated_plan_names_the_settings_of_its_seed_and_survives_json() {
+        for seed in 0..50 {
+            let base = generate(seed, &Limits::default());
+            let plan = FullPlan::generate(seed, &Limits::default(), false);
+            assert_eq!(plan.settings.unwrap().piece_items, base.piece_items());
+            assert_eq!(plan.has_value_files(), base.has_value_files());
+
+            let text = serde_json::to_string(&plan).unwrap();
+            assert_eq!(FullPlan::read(&text).unwrap(), plan);
+            assert_eq!(Plan::read(&text).unwrap(), base);
+        }
+    }
+
+    #[test]
+    fn settings_follow_the_seed_only_while_they_are_not_named() {
+        let unnamed = FullPlan::from(short(1));
+        assert_eq!(serde_json::to_string(&unnamed).unwrap(), serde_json::to_string(&short(1)).unwrap());
+        assert_ne!(unnamed.clone().with_seed(2).settings(), unnamed.settings());
+
+        let named = unnamed.clone().with_named_settings();
+        assert_eq!(named.with_seed(2).settings(), unnamed.settings());
+    }
+
+    #[test]
+    fn an_edited_setting_reaches_the_run_and_leaves_the_others_alone() {
+        let plan = FullPlan::read(&with("settings", json!({ "piece_items": 3 }))).unwrap();
+        assert_eq!(plan.settings(), Settings { piece_items: 3, ..Settings::implied_by(&short(1)) });
+
+        let _world = crate::world::World::of(plan, false, None);
+        assert_eq!(quorate_core::limits::piece(100), 3);
+        quorate_core::limits::shrink_pieces(0);
+    }
+
+    #[test]
+    fn what_cannot_be_run_is_refused_by_name() {
+        let action =
+            |kind: &str, master: u8| json!([{ "at_ms": 1, "for_ms": 1, "kind": kind, "master": master }]);
+
+        assert!(refusal("settings", json!({ "colour": 1 })).contains("colour"));
+        assert!(refusal("settings", json!({ "piece_items": 65 })).contains("settings.piece_items is 65"));
+        assert!(refusal("settings", json!(7)).contains("expected a map"));
+        assert!(refusal("actions", action("meteor", 0)).contains("meteor"));
+        assert!(refusal("actions", action("idle", 9)).contains("actions[0].master is 9"));
+
+        let edited = Plan::read(&with("settings", json!({ "piece_items": 3 })));
+        assert!(edited.unwrap_err().to_string().contains("FullPlan::read"));
+        assert!(Plan::read(&with("actions", action("idle", 0))).is_err());
+    }
+
+    #[test]
+    fn an_action_is_run_counted_and_recorded() {
+        let mut plan = FullPlan::from(short(1)).with_named_settings();
+        let plain = Level::Core.run_full(&plan, true, None);
+        assert_eq!(plain.hash, run_plan(&short(1), true, None).hash);
+
+        plan.actions.push(Action { at_ms: 100, for_ms: 200, kind: ActionKind::Idle { master: 0 } });
+        let (outcome, recording) = run_recorded_full(&plan);
+        assert_eq!(outcome.counts.get("idle"), Some(&1));
+        assert_ne!(outcome.hash, plain.hash);
+
+        let band = recording.bands.iter().find(|band| band.name == "idle").unwrap();
+        assert_eq!((band.from, band.to, band.effective), (100_000_000, 300_000_000, true));
+    }
+}

@@ -1,0 +1,42 @@
+//! The settings of a plan that the released structs have no field for, those of its disks too.
+//!
+//! A new one is a field here. The compiler then asks for its value in a plan that does not name it (`Settings::implied_by`), for
+//! its harmless value, and for its bounds (`validate`).
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The field `settings` of a saved plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Settings {
+    /// How many items one piece of work takes at most, such as the tasks that one entry places; 0 = as in a shipped program.
+    pub(crate) piece_items: usize,
+    /// Whether the masters keep their values in files, if any program of the plan can.
+    pub(crate) value_files: bool,
+    /// On the stack level, the memory that a master with value files has for values, in bytes.
+    pub(crate) value_memory_bytes: u64,
+    /// On the stack level, the size of a segment of the log, in bytes. A plan that fills a disk always has the smallest.
+    pub(crate) segment_bytes: u64,
+    /// On the stack level, whether the clients are killed at the end. Otherwise they only drop their connections.
+    pub(crate) clients_killed: bool,
+}
+
+impl Settings {
+    /// The values that the shrinker tries.
+    pub(crate) const HARMLESS: Self = Self {
+        piece_items: 0,
+        value_files: false,
+        value_memory_bytes: 64 << 10,
+        segment_bytes: 1 << 20,
+        clients_killed: false,
+    };
+
+    /// These settings, with the values of those that a saved plan names. It need not name all, because it may be older than some.
+    pub(super) fn overridden(self, named: Value) -> serde_json::Result<Self> {
+        let mut all: Map<String, Value> = serde_json::from_value(serde_json::to_value(self)?)?;
+        all.extend(serde_json::from_value::<Map<String, Value>>(named)?);
+
+        serde_json::from_value(Value::Object(all))
+    }
+}

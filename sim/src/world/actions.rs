@@ -1,0 +1,48 @@
+//! Begins and ends the actions of a plan. They use the events of faults, with numbers behind those of the faults.
+
+use super::{Event, MILLISECOND, World};
+use crate::plan::{Action, ActionKind};
+
+impl World {
+    /// The action with this number. `None`: it is the number of a fault.
+    pub(super) fn action(&self, number: usize) -> Option<Action> {
+        let place = number.checked_sub(self.plan.faults.len())?;
+        self.actions.get(place).cloned()
+    }
+
+    pub(super) fn action_begins(&mut self, number: usize, action: &Action) {
+        if self.settling {
+            return;
+        }
+
+        self.mark(50, number as u8, 0, &[]);
+        self.note("fault", || format!("{number} for {} ms: {:?}", action.for_ms, action.kind));
+
+        if self.begin_action(&action.kind) {
+            self.count(action.kind.name());
+            let ends = action.end_ms(self.plan.duration_ms) * MILLISECOND;
+            self.queue.push(ends, Event::FaultEnd { fault: number });
+        }
+    }
+
+    pub(super) fn action_ends(&mut self, number: usize, action: &Action) {
+        self.note("fault", || format!("{number} ends"));
+        self.end_action(&action.kind);
+    }
+
+    /// Returns whether the action had an effect.
+    fn begin_action(&mut self, kind: &ActionKind) -> bool {
+        match *kind {
+            #[cfg(test)]
+            ActionKind::Idle { .. } => true,
+        }
+    }
+
+    /// Reverts what the beginning did.
+    fn end_action(&mut self, kind: &ActionKind) {
+        match *kind {
+            #[cfg(test)]
+            ActionKind::Idle { .. } => {}
+        }
+    }
+}

@@ -17,7 +17,7 @@ mod watch;
 
 pub use cluster::{address_of_url, unknown_address};
 
-use super::{Api, logins::Logins, metrics::Operations};
+use super::{Api, logins::Logins, operations::Operations};
 use crate::{
     errors::grpc_code,
     master::{passwords::Scheme, quotas::CallerQuota, view::Standing},

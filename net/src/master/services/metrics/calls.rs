@@ -2,7 +2,7 @@
 
 use super::{Labels, Metrics, Page};
 use crate::{
-    master::services::port::routes::{ROUTES, Route},
+    master::services::route::{ROUTES, Route},
     shared::rt::{Instant, lock},
 };
 use prometheus_client::metrics::{counter::Counter, family::Family, histogram::Histogram};

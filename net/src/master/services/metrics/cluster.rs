@@ -4,7 +4,7 @@ use super::{Page, hex};
 use crate::{
     master::{
         driver::NodeHandle,
-        services::{ETCD_VERSION, port::routes::kebab},
+        services::{ETCD_VERSION, route::kebab},
         view::DiskBytes,
         work::WorkDone,
     },

@@ -3,16 +3,14 @@
 
 mod calls;
 mod cluster;
-mod operations;
 #[cfg(not(madsim))]
 mod process;
 #[cfg(feature = "otel")]
 mod traces;
 
 pub(crate) use calls::Count;
-pub(crate) use operations::Operations;
 
-use super::{logins::Logins, port::routes::ROUTES};
+use super::{logins::Logins, operations::Operations, route::ROUTES};
 use crate::{
     master::{
         driver::{Channels, NodeHandle},
@@ -161,7 +159,7 @@ impl Metrics {
         let mut text = String::new();
         cluster::describe(&mut page, &self.node);
         self.describe_calls(&mut page);
-        operations.describe(&mut page);
+        describe_operations(&mut page, operations);
         self.describe_network(&mut page, quotas, logins, security);
         self.describe_process(&mut page);
 
@@ -208,4 +206,12 @@ impl Metrics {
             [(env!("CARGO_PKG_VERSION"), 1)],
         );
     }
+}
+
+#[rustfmt::skip]
+fn describe_operations(page: &mut Page, operations: &Operations) {
+    page.counter("etcd_mvcc_range", "Ranges that this master was asked for", operations.ranges.load(Relaxed));
+    page.counter("etcd_mvcc_put", "Puts that this master was asked for", operations.puts.load(Relaxed));
+    page.counter("etcd_mvcc_delete", "Deletes that this master was asked for", operations.deletes.load(Relaxed));
+    page.counter("etcd_mvcc_txn", "Calls at this master that have changed keys", operations.changes.load(Relaxed));
 }

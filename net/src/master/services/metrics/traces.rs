@@ -1,7 +1,7 @@
 //! A span for each call, named as <https://opentelemetry.io/docs/specs/semconv/rpc/grpc/> says, and sent by OTLP over gRPC. The
 //! library takes its settings from the `OTEL_` variables.
 
-use crate::master::services::port::routes::Route;
+use crate::master::services::route::Route;
 use hyper::HeaderMap;
 use opentelemetry::{
     KeyValue,

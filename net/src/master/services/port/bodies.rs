@@ -1,13 +1,14 @@
 //! Counts the bytes of requests and answers: against the caller's rate, and against its memory for as long as
 //! this master holds them.
 
-use super::{grpc::trailers, gzip::Inflater, routes::Route};
+use super::{grpc::trailers, gzip::Inflater};
 use crate::{
     master::{
         quotas::Held,
         services::{
             etcd::methods::PREFIX_BYTES,
             metrics::{Count, Metrics},
+            route::Route,
         },
     },
     shared::{

@@ -10,8 +10,9 @@ use super::{
     },
     gateway::{Objects, message_of},
     grpc,
-    routes::{Route, Target},
+    routes::Target,
 };
+use crate::master::services::route::Route;
 use bytes::Bytes;
 use futures::{StreamExt as _, executor::block_on, stream};
 use http_body_util::StreamBody;

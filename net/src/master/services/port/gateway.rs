@@ -2,7 +2,7 @@
 //! a line, inside `result`. Under `/v3/` this is the gateway of <https://etcd.io/docs/v3.6/dev-guide/api_grpc_gateway/>. Under
 //! `/v1/`, an unknown field is refused, answers have all their fields, and a change needs no request id.
 
-use super::{Port, routes::Route};
+use super::Port;
 use crate::{
     errors::status_of,
     master::{
@@ -14,6 +14,7 @@ use crate::{
                 methods::{PREFIX_BYTES, Reply},
             },
             refuse,
+            route::Route,
         },
     },
     shared::{

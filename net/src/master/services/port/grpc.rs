@@ -1,6 +1,6 @@
 //! Carries the calls over gRPC, as gRPC's `doc/PROTOCOL-HTTP2.md` describes it.
 
-use super::{Port, routes::Route, unknown_fields};
+use super::{Port, unknown_fields};
 use crate::{
     master::{
         quotas::CallerQuota,
@@ -10,6 +10,7 @@ use crate::{
                 Answer,
                 methods::{PREFIX_BYTES, Reply, prefix},
             },
+            route::Route,
         },
     },
     shared::limits::{DECODE_BYTES, GATEWAY_REPLY_BYTES},

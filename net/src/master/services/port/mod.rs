@@ -12,11 +12,11 @@ mod gateway;
 mod grpc;
 mod gzip;
 mod openapi;
-pub(super) mod routes;
+mod routes;
 mod targets;
 mod unknown_fields;
 
-use super::{Api, Etcd, Link, OverviewService, etcd, logins::Logins, metrics::Metrics};
+use super::{Api, Etcd, Link, OverviewService, etcd, logins::Logins, metrics::Metrics, route::Route};
 use crate::{
     errors::status_of,
     master::{
@@ -37,7 +37,7 @@ use hyper::{
     header::{AUTHORIZATION, CONNECTION, HeaderValue},
 };
 use quorate_core::{key_error::KeyError, node::Refused, throttle::Traffic};
-use routes::{Route, Target};
+use routes::Target;
 use std::sync::Arc;
 use tonic::{Status, body::Body, service::Routes};
 

@@ -1,8 +1,10 @@
 //! Describes `/v1/` and `/v2/` as OpenAPI 3.1, from the descriptors that the gateway uses too.
 //! The texts are the comments of the .proto files.
 
-use super::routes::{ROUTES, Route};
-use crate::shared::serving::pages::{JSON, JSON_LINES};
+use crate::{
+    master::services::route::{ROUTES, Route},
+    shared::serving::pages::{JSON, JSON_LINES},
+};
 use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;

@@ -37,7 +37,7 @@ fn first_unknown(message: &DynamicMessage) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::master::services::port::routes::ROUTES;
+    use crate::master::services::route::ROUTES;
     use prost::{Message as _, encoding};
     use quorate_proto::v2;
 

@@ -1,6 +1,5 @@
 //! Counts the operations on keys that clients of etcd's API have asked this master for.
 
-use super::Page;
 use quorate_proto::{
     etcd::{TxnResponse, response_op::Response},
     v1 as pb,
@@ -9,10 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
-    ranges: AtomicU64,
-    puts: AtomicU64,
-    deletes: AtomicU64,
-    changes: AtomicU64,
+    pub(super) ranges: AtomicU64,
+    pub(super) puts: AtomicU64,
+    pub(super) deletes: AtomicU64,
+    pub(super) changes: AtomicU64,
 }
 
 impl Operations {
@@ -33,13 +32,5 @@ impl Operations {
                 Response::ResponseTxn(nested) => self.count_in(nested),
             }
         }
-    }
-
-    #[rustfmt::skip]
-    pub(super) fn describe(&self, page: &mut Page) {
-        page.counter("etcd_mvcc_range", "Ranges that this master was asked for", self.ranges.load(Relaxed));
-        page.counter("etcd_mvcc_put", "Puts that this master was asked for", self.puts.load(Relaxed));
-        page.counter("etcd_mvcc_delete", "Deletes that this master was asked for", self.deletes.load(Relaxed));
-        page.counter("etcd_mvcc_txn", "Calls at this master that have changed keys", self.changes.load(Relaxed));
     }
 }

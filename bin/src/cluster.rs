@@ -2,6 +2,7 @@
 
 use crate::{
     config::{agent::AgentSettings, server::ServerSettings, tls::TlsSettings},
+    connect::client_with,
     failure::Failure,
     service_manager,
 };
@@ -45,21 +46,6 @@ const LEADER_POLL_PERIOD: Duration = Duration::from_millis(50);
 /// Wrong use: an endpoint is not an address.
 pub(crate) fn client(endpoints: &[String], timeout: Duration) -> Result<Client, Failure> {
     client_with(endpoints, timeout, Credentials::default())
-}
-
-/// Like [`client`], with TLS or a login.
-pub(crate) fn client_with(
-    endpoints: &[String],
-    timeout: Duration,
-    credentials: Credentials,
-) -> Result<Client, Failure> {
-    Client::with_credentials(endpoints, client_options(timeout), credentials).map_err(Failure::from)
-}
-
-/// The options of a client with this time limit for each request.
-pub(crate) fn client_options(timeout: Duration) -> ClientOptions {
-    let default = ClientOptions::default();
-    ClientOptions { request_timeout: default.request_timeout.min(timeout), deadline: timeout, ..default }
 }
 
 /// Turns the refusal `NotFound` into `None`.

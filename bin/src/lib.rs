@@ -6,7 +6,7 @@
 mod cli;
 mod cluster;
 mod config;
-mod demo;
+mod connect;
 mod dev;
 mod failure;
 #[cfg(feature = "fuzzing")]

@@ -1,13 +1,15 @@
 //! How the command line authenticates. The flags are named as `etcdctl`'s. No flag takes a password, because other users of
 //! the machine can read a process's arguments.
 
-use crate::{config::encoding, failure::Failure};
-use clap::Args;
-use quorate_net::{
-    Credentials, Login,
-    metastore::EtcdAccess,
-    tls::{Connector, Tls, TlsFiles},
+use crate::{
+    config::{
+        credentials::{connector, password},
+        encoding,
+    },
+    failure::Failure,
 };
+use clap::Args;
+use quorate_net::{Credentials, Login, metastore::EtcdAccess};
 use std::{
     env,
     io::{IsTerminal as _, Read as _, stdin},
@@ -61,29 +63,6 @@ impl CredentialArgs {
 
         Ok(EtcdAccess { endpoints, tls, login })
     }
-}
-
-/// Loads a client's TLS from these files. `None` if no file is given.
-pub(crate) fn connector([ca, cert, key]: [Option<PathBuf>; 3]) -> Result<Option<Connector>, Failure> {
-    let files = Some(TlsFiles { ca, cert, key, crl: None }).filter(|files| *files != TlsFiles::default());
-    Ok(files.map(|files| Tls::load(files)?.connector(None)).transpose()?)
-}
-
-/// Reads a user's password from the environment variable `variable`, or else asks at the terminal.
-pub(crate) fn password(user: &str, variable: &str) -> Result<String, Failure> {
-    if user.contains(':') {
-        return Err(Failure::usage(format!(
-            "the name of the user has a colon: leave the password out, and set {variable}"
-        )));
-    }
-
-    (env::var(variable).or_else(|_| rpassword::prompt_password(format!("Password of {user}: ")))).map_err(
-        |_| {
-            Failure::usage(format!(
-                "user {user} needs a password, and there is no terminal to ask at: set {variable}"
-            ))
-        },
-    )
 }
 
 /// Reads a new password, which is typed twice or is the first line of stdin. Returns its hash.

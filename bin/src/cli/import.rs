@@ -1,7 +1,15 @@
 //! `quorate import etcd`: copies the keys of a running etcd with their revisions, and its leases, users and roles. It only reads there.
 
-use super::{Shared, credentials, kv::done};
-use crate::{cluster, config::values::parse_endpoints, failure::Failure, output, process};
+use super::{Shared, kv::done};
+use crate::{
+    config::{
+        credentials::{connector, password},
+        values::parse_endpoints,
+    },
+    connect::client_options,
+    failure::Failure,
+    output, process,
+};
 use clap::{Args, Subcommand};
 use quorate_net::{
     Client, ClientOptions,
@@ -60,19 +68,15 @@ pub(super) struct EtcdArgs {
 impl EtcdArgs {
     fn connector(self, shared: &Shared) -> Result<SourceConnector, Failure> {
         let from = parse_endpoints(&self.from).map_err(|why| Failure::usage(format!("--from: {why}")))?;
-        let tls = credentials::connector([self.from_cacert, self.from_cert, self.from_key])?;
+        let tls = connector([self.from_cacert, self.from_cert, self.from_key])?;
 
-        let password = self
-            .from_user
-            .as_ref()
-            .map(|name| credentials::password(name, "QUORATE_FROM_PASSWORD"))
-            .transpose()?;
+        let password =
+            self.from_user.as_ref().map(|name| password(name, "QUORATE_FROM_PASSWORD")).transpose()?;
         let user =
             self.from_user.zip(password).map(|(name, password)| AuthenticateRequest { name, password });
 
         // One large value may take all of the time on a slow link.
-        let options =
-            ClientOptions { request_timeout: shared.timeout, ..cluster::client_options(shared.timeout) };
+        let options = ClientOptions { request_timeout: shared.timeout, ..client_options(shared.timeout) };
         Ok(SourceConnector {
             endpoints: from,
             options,

@@ -8,6 +8,7 @@ mod certs;
 mod collection;
 pub(crate) mod configuration;
 pub(crate) mod credentials;
+mod demo;
 mod elect;
 pub(crate) mod etcd;
 mod executor;
@@ -48,13 +49,12 @@ mod wal;
 use crate::{
     cluster::{self, Client},
     config::values::{parse_duration, parse_endpoints},
-    demo, dev,
+    connect::client_with,
+    dev,
     failure::Failure,
     init,
     output::{self, Format},
 };
-pub(crate) use executor::all as all_executors;
-pub(crate) use job::show::whole as whole_job;
 
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
 use futures::{
@@ -158,7 +158,7 @@ impl Shared {
 
     /// Like [`cluster`](Self::cluster), for a client that begins with these endpoints.
     fn cluster_at(&self, endpoints: &[String]) -> Result<Client, Failure> {
-        let cluster = cluster::client_with(
+        let cluster = client_with(
             endpoints,
             self.timeout,
             self.loaded.get_or_init(|| self.credentials.load()).clone()?,

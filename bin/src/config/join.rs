@@ -8,7 +8,7 @@ use super::{
     server,
     values::{format_members, parse_endpoints},
 };
-use crate::{cluster, failure::Failure};
+use crate::{connect::client_with, failure::Failure};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_net::{Credentials, metastore::Metastore, storage::make_directory};
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(crate) async fn fill(
 
 /// Asks the cluster for its id and members. Fails if `node` is not among them.
 async fn ask(endpoints: &[String], credentials: Credentials, node: NodeId) -> Result<Known, Failure> {
-    let cluster = cluster::client_with(endpoints, ASK_TIMEOUT, credentials)?;
+    let cluster = client_with(endpoints, ASK_TIMEOUT, credentials)?;
     // There may be no leader just because this master is missing, so a member's own view will do.
     let reply = match cluster.members().await {
         Ok(reply) => reply,

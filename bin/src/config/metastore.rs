@@ -1,12 +1,13 @@
 //! The settings of external mode, in which a master keeps its log and its snapshots in an etcd.
 
 use super::{
+    credentials::{connector, password},
     identity::node,
     keys::{Key, key},
     layer::Layer,
     values::{parse_endpoints, parse_period},
 };
-use crate::{cli::credentials, failure::Failure, process};
+use crate::{failure::Failure, process};
 use quorate_core::election::TTL_SECONDS;
 use quorate_net::metastore::{EtcdAccess, MetastoreConfig};
 use std::path::PathBuf;
@@ -75,12 +76,10 @@ pub(crate) fn resolve(layer: &Layer) -> Result<Option<MetastoreConfig>, Failure>
     }
 
     let (endpoints, prefix) = layer.read("metastore", Default::default(), parse_url)?;
-    let tls = credentials::connector(
+    let tls = connector(
         ["metastore_ca", "metastore_cert", "metastore_key"].map(|name| given(name).map(PathBuf::from)),
     )?;
-    let login = |user: String| {
-        credentials::password(&user, "QUORATE_METASTORE_PASSWORD").map(|password| (user, password))
-    };
+    let login = |user: String| password(&user, "QUORATE_METASTORE_PASSWORD").map(|password| (user, password));
     let access = EtcdAccess { endpoints, tls, login: given("metastore_user").map(login).transpose()? };
 
     let ttl = layer.read("metastore_ttl", TTL, parse_ttl)?;

@@ -1,6 +1,7 @@
 //! Configuration from a TOML file, environment variables and flags; each overrides the one before.
 
 pub(crate) mod agent;
+pub(crate) mod credentials;
 pub(crate) mod document;
 pub(crate) mod encoding;
 pub(crate) mod environment;

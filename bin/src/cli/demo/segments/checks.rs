@@ -1,7 +1,7 @@
 //! Compares what the cluster says of its segments with the rows in the log.
 
 use super::log::Log;
-use crate::demo::summary::{Check, Summary, ms};
+use crate::cli::demo::summary::{Check, Summary, ms};
 use quorate_proto::v1 as pb;
 use serde_json::json;
 use std::time::{Duration, Instant};

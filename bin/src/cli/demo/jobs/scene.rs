@@ -1,9 +1,8 @@
 //! Polls the cluster through the client, and prints what has changed.
 
 use super::{panel, view::View};
-use crate::demo::screen::Screen;
 use crate::{
-    cli::{all_executors, whole_job},
+    cli::{demo::screen::Screen, executor::all as all_executors, job::show::whole as whole_job},
     cluster::Client,
     failure::Failure,
     output::records,

@@ -4,7 +4,7 @@ use super::{
     story::{Facts, TASKS},
     task_log::TaskLog,
 };
-use crate::demo::summary::{Check, Summary, ms};
+use crate::cli::demo::summary::{Check, Summary, ms};
 use quorate_core::contract::LeaseTimes;
 use quorate_proto::v1 as pb;
 use serde_json::json;
@@ -147,7 +147,7 @@ fn moved(facts: &Facts, again: Option<Duration>, lease: LeaseTimes) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::jobs::story::Epochs;
+    use crate::cli::demo::jobs::story::Epochs;
     use std::{collections::BTreeMap, path::Path, time::Instant};
 
     const LOST: (u32, u64) = (0, 5);

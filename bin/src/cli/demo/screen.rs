@@ -12,7 +12,7 @@ const WIDTH: usize = 100;
 
 /// Prints to stdout, or to stderr if stdout is for JSON.
 #[derive(Debug)]
-pub(in crate::demo) struct Screen {
+pub(in crate::cli::demo) struct Screen {
     started: Instant,
     uses_stderr: bool,
     /// Whether the output is a terminal, on which the panel is drawn.
@@ -23,7 +23,7 @@ pub(in crate::demo) struct Screen {
 
 impl Screen {
     /// `format`: the format in which the summary will be printed.
-    pub(in crate::demo) fn new(format: Format) -> Self {
+    pub(in crate::cli::demo) fn new(format: Format) -> Self {
         let uses_stderr = format == Format::Json;
         let is_live =
             if uses_stderr { std::io::stderr().is_terminal() } else { std::io::stdout().is_terminal() };
@@ -31,12 +31,12 @@ impl Screen {
     }
 
     /// Seconds since the start.
-    pub(in crate::demo) fn seconds(&self) -> f64 {
+    pub(in crate::cli::demo) fn seconds(&self) -> f64 {
         self.started.elapsed().as_secs_f64()
     }
 
     /// Prints a line above the panel.
-    pub(in crate::demo) fn say(&self, text: &str) {
+    pub(in crate::cli::demo) fn say(&self, text: &str) {
         let panel = self.panel.lock().unwrap_or_else(PoisonError::into_inner);
         let clear = self.clear(&panel);
         let line = format!("{:7.3}s  {text}\n", self.seconds());
@@ -44,7 +44,7 @@ impl Screen {
     }
 
     /// Redraws the panel.
-    pub(in crate::demo) fn draw(&self, lines: Vec<String>) {
+    pub(in crate::cli::demo) fn draw(&self, lines: Vec<String>) {
         if !self.is_live {
             return;
         }
@@ -60,7 +60,7 @@ impl Screen {
     }
 
     /// Removes the panel.
-    pub(in crate::demo) fn close(&self) {
+    pub(in crate::cli::demo) fn close(&self) {
         let mut panel = self.panel.lock().unwrap_or_else(PoisonError::into_inner);
         let clear = self.clear(&panel);
         panel.clear();

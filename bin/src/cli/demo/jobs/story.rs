@@ -5,7 +5,9 @@ use super::{
     task_log::{SCRIPT, TaskLog},
     view::View,
 };
-use crate::{cluster::Client, demo::screen::Screen, failure::Failure, local::LocalCluster, output::records};
+use crate::{
+    cli::demo::screen::Screen, cluster::Client, failure::Failure, local::LocalCluster, output::records,
+};
 use quorate_core::contract::LeaseTimes;
 use quorate_proto::v1 as pb;
 use std::{

@@ -1,16 +1,18 @@
 //! A client with a session. It makes one operation after the other, and retries each with the same request id at any master.
 
+pub use crate::event::Busy;
+
 use crate::{
+    event::Event,
     invalid_requests,
-    oracle::{Ledger, register::Recorded, rights::is_denial},
+    oracle::{Ledger, reading::is_denial, register::Recorded},
     plan::{ClientPlan, InvalidRequest, Look, MigrationStep, Operation},
-    requests::RequestBuilder,
+    requests::{RequestBuilder, member_changes},
     rows::SharedRows,
     users,
-    world::{Event, members},
 };
 use bytes::Bytes;
-use quorate_core::{state::ROOT, types::Index};
+use quorate_core::state::ROOT;
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,21 +22,6 @@ use std::{
 /// The keys under which the pages of executors and jobs are remembered. No prefix of keys begins like this.
 const PAGE_OF_EXECUTORS: &str = "\0executors";
 const PAGE_OF_JOBS: &str = "\0jobs";
-
-/// The operation in progress.
-#[derive(Clone, Debug)]
-pub struct Busy {
-    /// The request, which is the same in each try.
-    pub request: Box<pb::ClientRequest>,
-    /// The highest index of an answer before the first try.
-    pub floor: Index,
-    /// The time of the first try, in nanoseconds.
-    pub call: u64,
-    /// The time at which it gives up, in nanoseconds.
-    pub until: u64,
-    /// The number of tries.
-    pub attempts: u32,
-}
 
 /// One client.
 pub struct Client {
@@ -224,7 +211,7 @@ impl Client {
             }
             Operation::Look { at } => self.look(at),
             Operation::ChangeMembers { steps } => {
-                Ask::ChangeMembers(pb::ChangeMembersRequest { request_id, changes: members::request(steps) })
+                Ask::ChangeMembers(pb::ChangeMembersRequest { request_id, changes: member_changes(steps) })
             }
             Operation::TransferLeader { to } => Ask::TransferLeader(pb::TransferLeaderRequest {
                 to: to.map_or(0, |place| u64::from(place) + 1),

@@ -1,6 +1,9 @@
 //! The jobs with options that simulated users apply, what executors offer them, and what their JobMasters ask for.
 
-use crate::plan::{JobPlan, JobStep};
+use crate::{
+    agreed::SECRET_KEY,
+    plan::{JobPlan, JobStep},
+};
 use pb::{
     Comparison, JobAction, change_registry_request::Change as Registry, client_request::Body as Ask,
     engine_change::Change,
@@ -15,8 +18,6 @@ const BATCHES: [&str; 6] = ["load-0", "load-1", "load-2", "load-3", "load-4", "l
 pub(crate) const SYSTEM_JOBS: [&str; 2] = ["logs", "probe"];
 const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
 pub(crate) const SCHEDULES: [&str; 2] = ["nightly", "hourly"];
-/// The key from which jobs get their secret.
-pub(crate) const SECRET_KEY: &str = "secret";
 
 fn pick<T: Copy>(draws: &mut Rng, from: &[T]) -> T {
     from[draws.range(0, from.len() as u64 - 1) as usize]

@@ -1,6 +1,6 @@
 //! A simulated client of etcd's API: registers, sets, transactions, leases, and a lock that fences its writes.
 
-use crate::{oracle::keys::CHOSEN_IDS, plan::EtcdStep};
+use crate::{agreed::CHOSEN_IDS, plan::EtcdStep};
 use bytes::Bytes;
 use quorate_core::random::Rng;
 use quorate_proto::{

@@ -2,8 +2,8 @@
 
 use crate::{
     clock::Clock,
+    event::{Event, Origin},
     plan::{Behaviour, ExecutorsPlan},
-    world::{Event, Origin},
 };
 use bytes::Bytes;
 use quorate_core::{
@@ -35,7 +35,7 @@ pub struct Process {
     /// What the task does by itself.
     pub behaviour: Behaviour,
     /// What it does besides, if its job has options.
-    pub hosted: Option<crate::world::Hosted>,
+    pub hosted: Option<crate::hosted::Hosted>,
 }
 
 /// The time that a process may take to end.

@@ -4,6 +4,7 @@
 //! A seed generates a [`plan`], a [`world`] runs it, and after every step [`oracle`]s check what has happened. The same
 //! plan gives the same run, event by event, and the same hash on every machine.
 
+mod agreed;
 pub mod arguments;
 pub mod bugs;
 pub mod cli;
@@ -14,19 +15,27 @@ mod declared;
 pub mod disk;
 pub mod draw;
 mod election;
+mod endpoint;
 mod etcd_client;
+mod event;
 pub mod executor;
+mod hosted;
 pub mod invalid_requests;
 pub mod latency;
 pub mod marks;
 pub mod master;
+mod meter;
 mod migration;
 pub mod network;
+mod notes;
 pub mod oracle;
+mod outcome;
+mod panics;
 pub mod plan;
 pub mod queue;
 pub mod reached_marks;
 pub mod record;
+mod recorded_run;
 pub mod repro;
 pub mod requests;
 pub mod results;
@@ -39,6 +48,7 @@ mod situation;
 pub mod stack;
 pub mod summary;
 pub mod tapes;
+mod time;
 pub mod timeline;
 mod users;
 pub mod value_files;

@@ -1,16 +1,21 @@
 //! The machine of a master: its node, disk and clock, and the requests that wait for an answer.
 
+pub use crate::plan::founders::CLUSTER;
+
 use crate::{
     clock::Clock,
     disk::{Disk, Image},
-    oracle::promises::Asked,
-    plan::{MastersPlan, Plan},
+    event::{DiskEvent, Origin},
+    notes::{Asked, Batch, ToldDamage},
+    plan::{
+        MastersPlan, Plan,
+        founders::{first_storage, member},
+    },
     tapes::TapeSink,
-    world::{DiskEvent, Origin, disks::ToldDamage, steps::Batch},
 };
 use quorate_core::{
     Input, Node,
-    contract::{Config, MemberAddress},
+    contract::Config,
     node::Divergence,
     point::Failpoint,
     tape::TapeWriter,
@@ -19,8 +24,6 @@ use quorate_core::{
 use quorate_proto::v1 as pb;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The id of the simulated cluster. A recovery replaces it.
-pub const CLUSTER: ClusterId = ClusterId(0xC1);
 /// Added to the storage id of a directory each time it is emptied.
 pub const WIPED_STORAGE: u64 = 1_000;
 
@@ -149,7 +152,7 @@ impl Master {
         Self {
             place,
             id: NodeId(id),
-            storage: StorageId(100 + id),
+            storage: first_storage(place),
             cluster: CLUSTER,
             node: None,
             values: crate::value_files::ValueDisk::default(),
@@ -203,27 +206,20 @@ impl Master {
     /// The configuration of its node.
     #[must_use]
     pub fn config(&self, plan: &Plan) -> Config {
-        let member = |place: usize| {
-            let address = MemberAddress { peer: format!("m{place}:1"), client: format!("m{place}:2") };
-            (NodeId(place as u64 + 1), address)
+        let planned = plan.config_of(self.place);
+        let members = match &self.joins {
+            Some(told) => told.iter().chain([&self.id]).map(|node| member(node.0 as usize - 1)).collect(),
+            None => planned.members,
         };
+
         Config {
             cluster: self.cluster,
             node: self.id,
             storage: self.storage,
-            members: match &self.joins {
-                Some(told) => told.iter().chain([&self.id]).map(|node| member(node.0 as usize - 1)).collect(),
-                None => (0..plan.masters.founding()).map(member).collect(),
-            },
+            members,
             joins: self.joins.is_some(),
-            timing: plan.masters.timing(),
-            executor_lease: plan.executors.lease(),
-            snapshot_entries: plan.masters.snapshot_entries,
-            trailing_entries: plan.masters.trailing_entries,
-            log_bytes: plan.masters.log.bytes(),
-            snapshot_rate: plan.masters.log.snapshot_rate,
-            flow: plan.masters.flow(usize::from(self.place)),
             level: self.program,
+            ..planned
         }
     }
 

@@ -1,5 +1,7 @@
 //! Delivers messages: delayed, lost, duplicated, reordered, or not at all while a link is cut.
 
+pub use crate::endpoint::{Endpoint, PLACES};
+
 use crate::{
     draw::{Purpose, again, chance, draw, within},
     marks::{SimCounts, SimMark},
@@ -8,31 +10,8 @@ use crate::{
 
 const MICROSECOND: u64 = 1_000;
 
-/// A sender or receiver.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Endpoint {
-    /// A master, by its number.
-    Master(u8),
-    /// An executor, by its number.
-    Executor(u8),
-    /// A client, by its number.
-    Client(u8),
-}
-
-/// The most endpoints of one kind.
-pub const PLACES: usize = 16;
 const ENDPOINTS: usize = 3 * PLACES;
 const LANES: usize = 4;
-
-impl Endpoint {
-    const fn place(self) -> usize {
-        match self {
-            Self::Master(place) => place as usize % PLACES,
-            Self::Executor(place) => PLACES + place as usize % PLACES,
-            Self::Client(place) => 2 * PLACES + place as usize % PLACES,
-        }
-    }
-}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {

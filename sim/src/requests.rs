@@ -3,12 +3,13 @@
 use crate::{
     etcd_client::EtcdClient,
     oracle::Ledger,
-    plan::{EtcdStep, Expectation, Operation},
+    plan::{EtcdStep, Expectation, MemberAction, MemberStep, Operation},
     rows::{Rows, SharedRows},
 };
 use prost::bytes::Bytes;
 use quorate_proto::v1::{
     self as pb, client_reply::Body, client_request::Body as Ask, compare_and_set_request::Expected,
+    member_change,
 };
 use std::collections::BTreeMap;
 
@@ -179,4 +180,30 @@ impl RequestBuilder {
             None => _ = self.seen.remove(&key),
         }
     }
+}
+
+/// The request for these steps.
+pub(crate) fn member_changes(steps: &[MemberStep]) -> Vec<pb::MemberChange> {
+    let change = |step: &MemberStep| {
+        let id = u64::from(step.master) + 1;
+        let addressed = |host: char| pb::AddMember {
+            id,
+            peer_address: format!("{host}{}:1", step.master),
+            client_address: format!("{host}{}:2", step.master),
+        };
+        use member_change::Change as Asked;
+        let change = match step.what {
+            MemberAction::Add => Asked::Add(addressed('m')),
+            MemberAction::Promote => Asked::Promote(id),
+            MemberAction::Demote => Asked::Demote(id),
+            MemberAction::Remove => Asked::Remove(id),
+            MemberAction::Replace => Asked::Replace(id),
+            MemberAction::Update => Asked::Update(addressed('n')),
+            MemberAction::Prefer => Asked::Priority(pb::MemberPriority { id, priority: 5 }),
+            MemberAction::Avoid => Asked::Priority(pb::MemberPriority { id, priority: -1 }),
+            MemberAction::Neither => Asked::Priority(pb::MemberPriority { id, priority: 0 }),
+        };
+        pb::MemberChange { change: Some(change) }
+    };
+    steps.iter().map(change).collect()
 }

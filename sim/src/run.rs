@@ -1,19 +1,20 @@
 //! Runs single plans, and many seeds on several threads. The result does not depend on the order in which threads finish.
 
+pub use crate::{
+    outcome::{Outcome, Sink},
+    panics::keep_panics,
+};
+
 use crate::{
     bugs::planted::{current, plant},
-    latency::Samples,
-    oracle::{Rule, Violation},
+    outcome::crashed,
     plan::{FullPlan, Limits, Plan, generate},
-    reached_marks::{self, Hits},
+    reached_marks,
     summary::Summary,
     tapes::Tapes,
     world::World,
 };
 use std::{
-    any::Any,
-    cell::RefCell,
-    collections::BTreeMap,
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
@@ -22,36 +23,6 @@ use std::{
     },
     time::{Duration, Instant},
 };
-
-/// Receives the event log: the true time in nanoseconds, and a line.
-pub type Sink = Box<dyn FnMut(u64, &str) + Send>;
-
-/// The result of a run.
-#[derive(Clone, Debug, Default)]
-pub struct Outcome {
-    /// The violation, if there was one.
-    pub violation: Option<Violation>,
-    /// A hash over all events and outputs.
-    pub hash: u64,
-    /// The simulated time, in nanoseconds.
-    pub time: u64,
-    /// How many events there were.
-    pub events: u64,
-    /// How many steps masters and agents made.
-    pub steps: u64,
-    /// The final state of each machine, as a line.
-    pub machines: Vec<String>,
-    /// How many states each oracle has checked.
-    pub looked: BTreeMap<&'static str, u64>,
-    /// Counters of faults with an effect, messages, and outcomes.
-    pub counts: BTreeMap<&'static str, u64>,
-    /// If the cluster did not recover, and could not have: why.
-    pub excused: Option<String>,
-    /// Measured times.
-    pub samples: Samples,
-    /// The marks that were reached, with their counts.
-    pub marks: Hits,
-}
 
 /// Which parts of the product run in the simulator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,25 +112,6 @@ impl Level {
     }
 }
 
-thread_local! {
-    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
-}
-
-/// Stores the text and place of panics instead of printing them, because a panic is reported as a violation.
-pub fn keep_panics() {
-    std::panic::set_hook(Box::new(|panic| {
-        let text = panic.to_string();
-        PANIC.with(|kept| {
-            kept.borrow_mut().get_or_insert(text);
-        });
-    }));
-}
-
-/// The first panic of this thread since the last call.
-pub(crate) fn take_panic() -> Option<String> {
-    PANIC.with(|kept| kept.borrow_mut().take())
-}
-
 /// Runs a plan on the core level. A panic is reported as a violation.
 #[must_use]
 pub fn run_plan(plan: &Plan, oracles: bool, log: Option<Sink>) -> Outcome {
@@ -186,22 +138,6 @@ pub(crate) fn run_full(plan: &FullPlan, oracles: bool, log: Option<Sink>, tapes:
 #[must_use]
 pub fn run_within(plan: &Plan, events_max: u64) -> Option<Outcome> {
     Level::Core.run_within(plan, events_max)
-}
-
-/// The stored text of a panic, or its message.
-#[allow(clippy::needless_pass_by_value, reason = "it is what catch_unwind gives out")]
-pub(crate) fn panic_text(panic: Box<dyn Any + Send>) -> String {
-    let text = panic.downcast_ref::<String>().cloned();
-    let text = text.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.to_owned()));
-    take_panic().or(text).unwrap_or_else(|| "a panic without a text".to_owned())
-}
-
-/// The result of a run that panicked.
-pub(crate) fn crashed(panic: Box<dyn Any + Send>) -> Outcome {
-    Outcome {
-        violation: Some(Violation { rule: Rule::Panic, message: panic_text(panic), time: 0, step: 0 }),
-        ..Outcome::default()
-    }
 }
 
 /// A search: seeds and how to run them.

@@ -3,9 +3,9 @@
 use crate::{
     latency::Samples,
     oracle::{Rule, Violation},
+    outcome::Outcome,
     plan::FaultKind,
     reached_marks::Marks,
-    run::Outcome,
 };
 use quorate_core::random::mix;
 use std::{collections::BTreeMap, time::Duration};

@@ -1,6 +1,6 @@
 //! Collects the tapes of a run, and replays tapes to check them.
 
-use crate::run::panic_text;
+use crate::panics::panic_text;
 use anyhow::Context;
 use bytes::Bytes;
 use quorate_core::tape::{Difference, Replay, Step, Tape, TapeError};

@@ -1,6 +1,7 @@
 //! Who simulated clients are, and what an administrator does to their rights.
 
 use crate::{
+    agreed::GUESTS,
     etcd_client::span,
     plan::{Operation, Plan, UserStep},
 };
@@ -16,8 +17,6 @@ use quorate_proto::{
 };
 use std::sync::Arc;
 
-/// Users whose rights change, and as many roles.
-pub(crate) const GUESTS: [&str; 2] = ["ann", "bob"];
 /// Ranges that are granted. They are few, so that revocations find them.
 const RANGES: u32 = 12;
 

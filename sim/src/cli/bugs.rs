@@ -1,6 +1,6 @@
 //! `cargo planted sim bugs`: measures how soon each planted bug is noticed.
 
-use super::{ExitStatus, LimitArgs, level::LevelArg, run::threads};
+use super::{ExitStatus, LimitArgs, level::LevelArg, threads};
 use crate::{
     arguments::length_of_time,
     bugs::{
@@ -8,7 +8,8 @@ use crate::{
         planted::{Bug, layer, plant},
         table::{self, Row},
     },
-    run::{Level, keep_panics},
+    panics::keep_panics,
+    run::Level,
 };
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};

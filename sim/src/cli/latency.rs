@@ -1,6 +1,6 @@
 //! `cargo sim latency`: how long failover, jobs and moved tasks take in simulated time, as a table that is the same everywhere.
 
-use super::{ExitStatus, LimitArgs, golden::GoldenArgs, report, run};
+use super::{ExitStatus, LimitArgs, golden::GoldenArgs, report, run, threads};
 use crate::{
     arguments::seeds,
     latency::Measure,
@@ -25,7 +25,7 @@ pub(super) struct LatencyArgs {
 }
 
 pub(super) fn latency(args: &LatencyArgs) -> anyhow::Result<ExitStatus> {
-    let job = Job { limits: args.limits.limits(), ..Job::new(args.seeds.clone(), run::threads(args.jobs)) };
+    let job = Job { limits: args.limits.limits(), ..Job::new(args.seeds.clone(), threads(args.jobs)) };
     let summary = run::with_progress(&job);
     report::failures(&summary, Level::Core, &args.limits);
     if !summary.clean() {

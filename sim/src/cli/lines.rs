@@ -2,9 +2,10 @@
 
 use crate::{
     oracle::Violation,
+    outcome::Outcome,
     plan::Plan,
     repro::{PLAN, Repro},
-    run::{Level, Outcome},
+    run::Level,
     shrink::{Row, Shrunk},
     summary::faults,
 };

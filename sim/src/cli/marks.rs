@@ -1,12 +1,6 @@
 //! `cargo sim marks`: which marks the seeds have reached.
 
-use super::{
-    ExitStatus, LimitArgs,
-    level::LevelArg,
-    report,
-    run::{threads, with_progress},
-    swarm,
-};
+use super::{ExitStatus, LimitArgs, level::LevelArg, report, run::with_progress, swarm, threads};
 use crate::{
     arguments::seeds,
     bugs::statistics::{Z95, wilson},

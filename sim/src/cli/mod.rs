@@ -22,9 +22,11 @@ mod tape;
 
 use crate::{
     arguments::seconds,
+    bugs::planted::{self, Bug},
     oracle::Rule,
+    outcome::Outcome,
     plan::{FullPlan, Limits},
-    run::{Level, Outcome},
+    run::Level,
     summary::Summary,
 };
 use clap::{Args, Parser, Subcommand};
@@ -236,4 +238,26 @@ pub(crate) fn print_failure(seed: u64, outcome: &Outcome) {
     for machine in &outcome.machines {
         eprintln!("    {machine}");
     }
+}
+
+/// A bug that is planted on purpose.
+#[derive(Args)]
+pub(crate) struct BugArgs {
+    /// Plant this bug: one of those that `cargo planted sim bugs --list` prints.
+    #[arg(long, value_name = "BUG", value_parser = planted::named)]
+    bug: Option<Bug>,
+}
+
+impl BugArgs {
+    /// Plants the bug for the runs of this thread.
+    pub(crate) fn plant(&self) {
+        if self.bug.is_some() {
+            planted::plant(self.bug);
+        }
+    }
+}
+
+/// The requested number of threads, or one for each core.
+fn threads(asked: Option<usize>) -> usize {
+    asked.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from))
 }

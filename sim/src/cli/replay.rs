@@ -1,11 +1,13 @@
 //! `cargo sim replay`: runs one seed or plan and prints its events.
 
-use super::{ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format, shrink::BugArgs};
+use super::{BugArgs, ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format};
 use crate::{
     bugs::planted::current_key,
+    outcome::{Outcome, Sink},
+    panics::keep_panics,
     plan::FullPlan,
-    record::run_recorded_full,
-    run::{Level, Outcome, Sink, keep_panics, run_full},
+    recorded_run::run_recorded_full,
+    run::{Level, run_full},
     tapes::Tapes,
     timeline,
 };

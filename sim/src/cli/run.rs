@@ -1,16 +1,19 @@
 //! `cargo sim run`: runs many seeds.
 
 use super::{
-    ExitStatus, LimitArgs,
+    BugArgs, ExitStatus, LimitArgs,
     level::LevelArg,
     report::{self, Format},
-    shrink::{self, BugArgs},
+    shrink::{clear, show},
+    threads,
 };
 use crate::{
     arguments::{Shard, length_of_time, seeds, shard},
+    panics::keep_panics,
     repro,
     results::{Commit, FinishedSearch, Record, ResultFile, Timestamp, parse_commit, records},
-    run::{Job, Level, keep_panics, run},
+    run::{Job, Level, run},
+    shrink::Options,
     summary::Summary,
 };
 use clap::Args;
@@ -113,11 +116,6 @@ impl RunArgs {
     }
 }
 
-/// The requested number of threads, or one for each core.
-pub(super) fn threads(asked: Option<usize>) -> usize {
-    asked.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from))
-}
-
 pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
     anyhow::ensure!(
         !(args.all_marks && args.level.is_stack()),
@@ -144,7 +142,7 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
     report::failures(&summary, level, &args.limits);
     // If one of these cannot be written, the others still are.
     let report = args.junit.as_ref().map_or(Ok(()), |path| report::junit(&summary, level, path));
-    let plans = if args.no_shrink { BTreeMap::new() } else { shrink::failures(&summary, level, args) };
+    let plans = if args.no_shrink { BTreeMap::new() } else { shrink_failures(&summary, level, args) };
     let kept = file.map_or(Ok(()), |(mut file, commit)| {
         let replay = |seed| report::replay(level, seed, &args.limits);
         let check_again = |seed, check: &str| report::check_again(level, seed, check, &args.limits);
@@ -214,4 +212,32 @@ fn progress(summary: &Summary, job: &Job) -> String {
         summary.faults(),
         summary.failing(),
     )
+}
+
+/// Shrinks the fastest failing seed of each violated rule. Returns the files of the plans by the names of the rules, and prints errors of writing.
+fn shrink_failures(summary: &Summary, level: Level, args: &RunArgs) -> BTreeMap<&'static str, PathBuf> {
+    let mut plans = BTreeMap::new();
+    let threads = threads(args.jobs);
+    let options = Options { level, budget: args.shrink_budget, threads, progress: &show };
+    for group in summary.groups() {
+        let plan = level.full_plan(group.fastest, &args.limits.limits());
+        keep_panics();
+        let made = repro::make_full(&plan, options, &args.repro);
+        let _ = std::panic::take_hook();
+        clear();
+        match made {
+            Ok(Some(made)) => {
+                eprintln!(
+                    "\nSHRUNK  {}, from seed {}\n{made}",
+                    group.failure.violation.name(),
+                    group.fastest
+                );
+                plans.insert(group.failure.violation.name(), made.directory.join(repro::PLAN));
+            }
+            // The failure needs the oracles to be off, or did not occur again.
+            Ok(None) => eprintln!("\nseed {} does not fail again: nothing was shrunk", group.fastest),
+            Err(error) => eprintln!("\nerror: {error:#}"),
+        }
+    }
+    plans
 }

@@ -1,24 +1,18 @@
 //! `cargo sim shrink`: reduces a failing plan.
 
 use super::{
-    ExitStatus, LimitArgs,
-    level::LevelArg,
-    lines,
-    replay::PlanSource,
-    report::Format,
-    run::{RunArgs, threads},
+    BugArgs, ExitStatus, LimitArgs, level::LevelArg, lines, replay::PlanSource, report::Format, threads,
 };
 use crate::{
     arguments::{length_of_time, seeds},
-    bugs::planted::{self, Bug},
+    bugs::planted::Bug,
+    panics::keep_panics,
     repro,
-    run::{Level, keep_panics},
+    run::Level,
     shrink::{Options, Progress, Row, Shrunk, table},
-    summary::Summary,
 };
 use clap::Args;
 use std::{
-    collections::BTreeMap,
     io::{IsTerminal, Write},
     ops::Range,
     path::PathBuf,
@@ -54,23 +48,6 @@ pub(super) struct ShrinkArgs {
     level: LevelArg,
     #[command(flatten)]
     limits: LimitArgs,
-}
-
-/// A bug that is planted on purpose.
-#[derive(Args)]
-pub(crate) struct BugArgs {
-    /// Plant this bug: one of those that `cargo planted sim bugs --list` prints.
-    #[arg(long, value_name = "BUG", value_parser = planted::named)]
-    bug: Option<Bug>,
-}
-
-impl BugArgs {
-    /// Plants the bug for the runs of this thread.
-    pub(crate) fn plant(&self) {
-        if self.bug.is_some() {
-            planted::plant(self.bug);
-        }
-    }
 }
 
 /// Prints the progress, on a terminal in place, otherwise line by line.
@@ -113,34 +90,6 @@ pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
         (Format::Json, Some(made)) => println!("{}", lines::made(plan.seed(), made)),
     }
     Ok(made.map_or(ExitStatus::Clean, |made| ExitStatus::of(made.violation.rule)))
-}
-
-/// Shrinks the fastest failing seed of each violated rule. Returns the files of the plans by the names of the rules, and prints errors of writing.
-pub(super) fn failures(summary: &Summary, level: Level, args: &RunArgs) -> BTreeMap<&'static str, PathBuf> {
-    let mut plans = BTreeMap::new();
-    let threads = threads(args.jobs);
-    let options = Options { level, budget: args.shrink_budget, threads, progress: &show };
-    for group in summary.groups() {
-        let plan = level.full_plan(group.fastest, &args.limits.limits());
-        keep_panics();
-        let made = repro::make_full(&plan, options, &args.repro);
-        let _ = std::panic::take_hook();
-        clear();
-        match made {
-            Ok(Some(made)) => {
-                eprintln!(
-                    "\nSHRUNK  {}, from seed {}\n{made}",
-                    group.failure.violation.name(),
-                    group.fastest
-                );
-                plans.insert(group.failure.violation.name(), made.directory.join(repro::PLAN));
-            }
-            // The failure needs the oracles to be off, or did not occur again.
-            Ok(None) => eprintln!("\nseed {} does not fail again: nothing was shrunk", group.fastest),
-            Err(error) => eprintln!("\nerror: {error:#}"),
-        }
-    }
-    plans
 }
 
 fn bugs(args: &ShrinkArgs, options: Options<'_>) -> anyhow::Result<ExitStatus> {

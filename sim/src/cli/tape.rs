@@ -1,8 +1,8 @@
 //! `cargo sim tape`: replays the tape of a node on the core, and compares the outputs.
 
-use super::{ExitStatus, report::Format, shrink::BugArgs};
+use super::{BugArgs, ExitStatus, report::Format};
 use crate::{
-    run::keep_panics,
+    panics::keep_panics,
     tapes::{CheckError, Checked, check},
     world::describe,
 };

@@ -1,13 +1,14 @@
 //! The measured scenarios: small clusters without faults, with constant latencies and one kind of load.
 
-use super::{Cost, Meter};
 use crate::{
+    meter::{Cost, Meter},
+    outcome::Outcome,
     plan::{
         ClientPlan, ClockPlan, DiskPlan, ExecutorsPlan, GENERATOR, JobPlan, LogPlan, MastersPlan,
         NetworkPlan, Operation, Plan, PlannedOperation,
     },
-    run::Outcome,
-    world::{MILLISECOND, World},
+    time::MILLISECOND,
+    world::World,
 };
 
 /// The beginning of the load, in milliseconds. By then the cluster is running and its executors are registered.

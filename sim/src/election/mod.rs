@@ -7,10 +7,11 @@
 mod conduct;
 
 use crate::{
+    agreed::{ELECTION_KEY, ELECTION_WORK},
     draw::{again, within},
     oracle::{Ledger, Rule},
     plan::ElectionStep,
-    world::MILLISECOND,
+    time::MILLISECOND,
 };
 use conduct::Conduct;
 use core::time::Duration;
@@ -30,10 +31,6 @@ use quorate_proto::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The leader's key.
-pub(crate) const KEY: &str = "election/members/leader";
-/// Leaders write their tokens here.
-pub(crate) const WORK: &str = "election/work";
 /// Some work is slower to stop than its lease allows.
 const STOP_MS: [u64; 6] = [0, 20, 100, 200, 280, 2_500];
 
@@ -151,7 +148,7 @@ impl Election {
             }
             ElectionStep::Delete => {
                 self.is_tampered = true;
-                return keys(TxnRequest::of(DeleteRangeRequest::of(KEY)));
+                return keys(TxnRequest::of(DeleteRangeRequest::of(ELECTION_KEY)));
             }
         }
         None
@@ -332,11 +329,11 @@ impl Election {
 
 /// The write of a leader, in either branch of its transaction.
 fn work(token: i64, luck: u32) -> TxnRequest {
-    let put = PutRequest::of(WORK, token.to_string());
+    let put = PutRequest::of(ELECTION_WORK, token.to_string());
     if luck.is_multiple_of(2) {
         return TxnRequest::of(put);
     }
 
-    let never = quorate_proto::etcd::Compare::created(WORK, -1);
+    let never = quorate_proto::etcd::Compare::created(ELECTION_WORK, -1);
     TxnRequest { compare: vec![never], success: Vec::new(), failure: vec![put.into()] }
 }

@@ -11,7 +11,7 @@ use crate::{
     draw::{again, within},
     oracle::{Ledger, Rule},
     plan::MigrationStep,
-    world::MILLISECOND,
+    time::MILLISECOND,
 };
 use obedience::Obedience;
 use quorate_core::{

@@ -3,7 +3,7 @@
 use super::Unit;
 use crate::{
     oracle::{Ledger, Rule},
-    world::MILLISECOND,
+    time::MILLISECOND,
 };
 use pb::{Stage, client_reply::Body};
 use quorate_core::{

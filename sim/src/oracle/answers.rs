@@ -1,7 +1,14 @@
 //! Checks the answers to clients and executors against the committed log, in one pass without a search.
 
-use super::{Consensus, Ledger, Reference, Rule, fleet::Fleet, pages, reference::refusal, rights::is_denial};
-use crate::{client::Busy, rows::UNREACHED, situation::Situation};
+pub use super::reading::{brief, request_id};
+
+use super::{
+    Consensus, Ledger, Reference, Rule,
+    fleet::Fleet,
+    pages,
+    reading::{is_denial, refusal},
+};
+use crate::{agreed::UNREACHED, event::Busy, situation::Situation};
 use bytes::Bytes;
 use quorate_core::{
     key_error::KeyError,
@@ -9,9 +16,7 @@ use quorate_core::{
     state::Members,
     types::{ExecutorId, Index},
 };
-use quorate_proto::v1::{
-    self as pb, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
-};
+use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of the keys of Quorate's own records.
@@ -26,12 +31,6 @@ pub struct Answers {
     leaders_floor: Index,
     /// For each client, what that was when it began its request.
     leaders_floors: BTreeMap<u8, Index>,
-}
-
-/// The request id, if the request is a change.
-#[must_use]
-pub fn request_id(request: &pb::ClientRequest) -> Option<&pb::RequestId> {
-    request.body.as_ref()?.request_id()
 }
 
 /// Whether a request reads Quorate's own records.
@@ -382,47 +381,6 @@ impl Answers {
             format!("job {} is said to be {:?} as of {index}; the log says {known:?}", job.id, job.state())
         });
     }
-}
-
-/// A value, or its beginning.
-fn short(value: &Bytes) -> String {
-    const SHOWN: usize = 40;
-    if value.len() <= SHOWN {
-        return format!("{value:?}");
-    }
-    format!("{:?}... of {} bytes", value.slice(..SHOWN), value.len())
-}
-
-/// A short description of a request.
-#[must_use]
-pub fn brief(request: &pb::ClientRequest) -> String {
-    let id = request_id(request).map_or_else(String::new, |id| format!(" {}/{}", id.session, id.sequence));
-    let what = match &request.body {
-        Some(Ask::Put(ask)) => format!("put {:?}={}", ask.key, short(&ask.value)),
-        Some(Ask::Get(ask)) => format!("get {:?}{}", ask.key, if ask.stale { " stale" } else { "" }),
-        Some(Ask::Delete(ask)) => format!("delete {:?}", ask.key),
-        Some(Ask::CompareAndSet(ask)) => format!("cas {:?} {:?}->{:?}", ask.key, ask.expected, ask.new_value),
-        Some(Ask::List(_)) => "list".to_owned(),
-        Some(Ask::SubmitJob(ask)) => format!("submit {:?}", ask.id),
-        Some(Ask::CancelJob(ask)) => format!("cancel {:?}", ask.id),
-        Some(Ask::GetJob(ask)) => format!("job {:?}", ask.id),
-        Some(Ask::ListJobs(_)) => "jobs".to_owned(),
-        Some(Ask::DeleteJob(ask)) => format!("delete job {:?}", ask.id),
-        Some(Ask::Heartbeat(ask)) => format!("heartbeat {}.{}", ask.executor, ask.sequence),
-        Some(Ask::RegisterExecutor(ask)) => format!("register {}", ask.name),
-        Some(Ask::OpenSession(_)) => "open session".to_owned(),
-        Some(call @ (Ask::Keys(_) | Ask::ChangeKeys(_))) => super::keys::short(call),
-        // Tapes of real masters are shown with this as well.
-        Some(Ask::ChangeUsers(ask)) => match &ask.change {
-            Some(Change::Enable(_)) => "enable authentication".to_owned(),
-            Some(Change::AddUser(it)) => format!("add user {:?}", it.user),
-            Some(Change::SetPassword(it)) => format!("set the password of {:?}", it.user),
-            without_secrets => format!("{without_secrets:?}"),
-        },
-        Some(other) => format!("{other:?}"),
-        None => "nothing".to_owned(),
-    };
-    format!("{what}{id}")
 }
 
 #[cfg(test)]

@@ -1,7 +1,11 @@
 //! Tracks which members lack disk space, from the committed log, independently of the state's own table, and checks that
 //! requests that need disk space are refused if too few members have some.
 
-use super::{Ledger, Rule, answers::brief, directories::Directories, reference::refusal};
+use super::{
+    Ledger, Rule,
+    directories::Directories,
+    reading::{brief, refusal},
+};
 use crate::master::Master;
 use quorate_core::{
     codec,

@@ -1,7 +1,7 @@
 //! Upper bounds on what a leader does by itself: it expires leases, places tasks, forces cancels and forgets jobs soon after their
 //! time, unless something hinders it. What is due is computed from the records of its state, independently of the core's indexes.
 
-use super::{Ledger, Rule, contact::LATE_HEARTBEATS, jobs::job_ended, pages};
+use super::{Ledger, Rule, contact::LATE_HEARTBEATS, pages, reading::job_ended};
 use crate::master::Master;
 use quorate_core::{
     Input, Node, codec,

@@ -1,6 +1,6 @@
 //! Checks the messages that each committed entry puts into the feeds, and what readers get of them.
 
-use super::{Ledger, Rule, barriers::Barriers, reference::record};
+use super::{Ledger, Rule, barriers::Barriers, reading::record};
 use quorate_core::{
     command::Command,
     level::TICKS_LEVEL,

@@ -1,6 +1,6 @@
 //! Tracks drained executors, and executors that cannot start tasks, from the committed log, independently of the state's own tables.
 
-use super::{Ledger, Rule, reference::refusal};
+use super::{Ledger, Rule, reading::refusal};
 use pb::{AttemptEnd, ExecutorDrain, JobState, TaskState};
 use quorate_core::{
     command::{Command, Proposal},

@@ -1,6 +1,6 @@
 //! Tracks how long each ended job is kept, from the committed log, independently of the state's own tables.
 
-use super::{Ledger, jobs::job_ended};
+use super::{Ledger, reading::job_ended};
 use crate::situation::Situation;
 use quorate_core::{
     command::{Command, Proposal},

@@ -1,8 +1,10 @@
 //! Checks jobs, tasks and executors along the committed log, as far as that is possible without knowing what really runs.
 
+pub use super::{reading::job_ended, results::Claim};
+
 use super::{
     Ledger, Rule, declared::keeps_system_tasks, delays, fleet::Fleet, job_retention::JobRetention,
-    reference::refusal, reservations::Backoffs, results,
+    reading::refusal, reservations::Backoffs, results,
 };
 use crate::situation::Situation;
 use quorate_core::{
@@ -29,21 +31,6 @@ pub struct Registered {
     pub from: Index,
     /// The entry that removed it.
     pub to: Option<Index>,
-}
-
-/// A statement of the log about what really ran, which can be checked.
-#[derive(Clone, Debug)]
-pub enum Claim {
-    /// An attempt ran, and finished successfully by itself.
-    Finished(Index, AttemptId),
-    /// An attempt runs, and has passed its health check.
-    Online(Index, AttemptId),
-    /// An executor has reported that an attempt has ended in this way, with this code.
-    Ended(Index, AttemptId, AttemptEnd, i32),
-    /// An executor refused an attempt for good.
-    Refused(Index, AttemptId),
-    /// No process of a job runs any more. The last index is the entry that created the job, which distinguishes jobs with the same id.
-    Quiet(Index, JobId, Index),
 }
 
 /// If a leader has proposed nothing for this long, in milliseconds, it may not have been running, and gets the full time again.
@@ -102,12 +89,6 @@ pub struct Jobs {
     /// The last index in the log of the node that committed the newest entry first. `None`: unknown, or the send window
     /// is [too small](CROWDED_BYTES); then the deadlines of leaders are not checked.
     pub ends_at: Option<Index>,
-}
-
-/// Whether a job in this state has ended.
-#[must_use]
-pub const fn job_ended(state: JobState) -> bool {
-    matches!(state, JobState::Finished | JobState::Failed | JobState::Canceled)
 }
 
 const fn task_ended(state: TaskState) -> bool {

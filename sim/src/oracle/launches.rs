@@ -1,7 +1,10 @@
 //! Holds what an executor starts against what its user has sent. The specifications are those of the requests in the log, and those
 //! of steps, runs and workers are derived here: none is read from a record.
 
-use super::{Ledger, Rule, jobs::job_ended, reference::Item};
+use super::{
+    Ledger, Rule,
+    reading::{Item, job_ended},
+};
 use bytes::Bytes;
 use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{

@@ -1,6 +1,10 @@
 //! Refusals because a limit is reached: it must be.
 
-use super::{Ledger, Rule, answers::brief, disk_space::SAYS, reference::refusal};
+use super::{
+    Ledger, Rule,
+    disk_space::SAYS,
+    reading::{brief, refusal},
+};
 use crate::master::{Master, Waiting};
 use prost::Message;
 use quorate_core::{

@@ -153,7 +153,7 @@ fn addresses(member: &pb::AddMember) -> [String; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::reference::refusal;
+    use crate::oracle::reading::refusal;
     use quorate_core::{
         command::{Proposal, RequestId},
         state::ApplyContext,

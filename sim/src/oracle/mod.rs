@@ -4,6 +4,7 @@
 //! A new rule needs a line in `added.rs` and a call of `Ledger::hold_added`.
 
 pub(crate) mod added;
+mod admission;
 pub mod agent_rules;
 pub mod answers;
 mod barriers;
@@ -28,15 +29,18 @@ pub mod processes;
 pub mod promises;
 pub mod quorum;
 pub mod raft;
+pub(crate) mod reading;
 pub mod reference;
 pub mod register;
 pub mod reservations;
-mod results;
+pub(crate) mod results;
 pub mod retained_log;
 pub mod rights;
 mod segments;
 pub mod sources;
+mod stamps;
 pub mod timestamps;
+pub(crate) mod watches;
 
 pub use added::rule_names;
 pub use agent_rules::AgentRules;
@@ -55,6 +59,7 @@ pub use timestamps::Timestamps;
 
 use crate::{plan::Plan, situation::Situation};
 use std::collections::BTreeMap;
+use watches::Watchers;
 
 macro_rules! rules {
     ($($name:ident = $text:literal,)*) => {
@@ -464,7 +469,7 @@ pub struct Oracles {
     /// Timestamps that clients got.
     pub timestamps: Timestamps,
     /// Clients that watch keys.
-    pub watchers: keys::Watchers,
+    pub watchers: Watchers,
     /// The tasks that really run.
     pub process_rules: ProcessRules,
     /// The reactions of agents.

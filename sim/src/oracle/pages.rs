@@ -1,6 +1,6 @@
 //! Checks lists of executors, jobs and tasks against the records themselves, page by page.
 
-use super::{Ledger, Rule, answers::brief};
+use super::{Ledger, Rule, reading::brief};
 use bytes::Bytes;
 use core::fmt::Debug;
 use pb::{JobState, JobType, TaskState, client_reply::Body, client_request::Body as Ask};

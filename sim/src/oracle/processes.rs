@@ -1,6 +1,6 @@
 //! Checks the processes that really run on all machines, whatever masters and agents believe.
 
-use super::{Ledger, Rule, jobs::Claim};
+use super::{Ledger, Rule, results::Claim};
 use pb::{executor_call::Body, executor_call_reply::Body as Answer};
 use quorate_core::{
     agent::ProcessEvent,

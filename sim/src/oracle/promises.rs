@@ -1,6 +1,8 @@
 //! Read leases: a leader may answer a read or a keep-alive without a round of heartbeats only while a majority of the voters has
 //! promised to elect nobody else. The promises are taken from the messages and clocks of the voters, not from what the leader believes.
 
+pub use crate::notes::Asked;
+
 use super::{Ledger, Rule, quorum::is_quorum};
 use crate::master::Master;
 use quorate_core::{
@@ -10,15 +12,6 @@ use quorate_core::{
     types::{NodeId, Term, Time},
 };
 use quorate_proto::v1::{self as pb, envelope::Body};
-
-/// What was so when a request arrived.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Asked {
-    /// Answers to heartbeats that the node had taken.
-    answers: u64,
-    /// A majority of the voters could elect nobody else.
-    alone: bool,
-}
 
 /// What one master has said, and was told.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,21 +1,15 @@
 //! Applies the committed log once more, beside the nodes. This gives the correct state and answer for each index, and,
 //! independently of the state's own code, the content of the keys.
 
+pub use super::reading::{Item, refusal};
+
 use super::{
-    Jobs, Ledger, Rule,
-    declared::Declared,
-    disk_space::Alarms,
-    feeds::Feeds,
-    keys::Keys,
-    launches::Launches,
-    limit_refusals,
-    members::Roster,
-    rights::{Rights, is_denial},
-    segments::Segments,
+    Jobs, Ledger, Rule, declared::Declared, disk_space::Alarms, feeds::Feeds, keys::Keys, launches::Launches,
+    limit_refusals, members::Roster, reading::is_denial, rights::Rights, segments::Segments, stamps::Stamps,
 };
 use crate::master::Master;
 use bytes::Bytes;
-use prost::Message;
+use prost::Message as _;
 use quorate_core::{
     codec,
     command::{Command, Expected, Proposal, RequestId},
@@ -34,9 +28,6 @@ const WHOLE_CHECK_ENTRIES: u64 = 512;
 
 /// So many proposals of one kind in a row may come too late to change anything.
 const IN_VAIN: u32 = 10;
-
-/// A value and its revision.
-pub type Item = (Bytes, u64);
 
 /// The effect of a client's request.
 #[derive(Clone, Debug)]
@@ -92,7 +83,7 @@ pub struct Reference {
     pub declared: Declared,
     pub(crate) launches: Launches,
     /// The timestamps in entries.
-    pub stamps: super::timestamps::Stamps,
+    pub stamps: Stamps,
     /// The rules of a migration's scheduler.
     pub sources: super::sources::Sources,
     /// Events since this list was last taken.
@@ -164,21 +155,6 @@ const fn errand(command: &Command) -> Option<&'static str> {
         Command::CleanCatalog => "clean",
         _ => return None,
     })
-}
-
-/// The refusal in a reply, if it is one.
-#[must_use]
-pub const fn refusal(reply: &pb::ClientReply) -> Option<&pb::Refusal> {
-    if let Some(Body::Refusal(refusal)) = &reply.body { Some(refusal) } else { None }
-}
-
-/// A record as it is stored, and not as a table has it.
-pub(super) fn record<M: Message + Default>(state: &State, key: &RecordKey) -> Option<M> {
-    let get = pb::GetRequest { key: key.public_key(), stale: true };
-    let Body::Get(got) = state.query(&pb::ClientRequest { body: Some(get.into()) }).body? else {
-        return None;
-    };
-    M::decode(got.item?.value).ok()
 }
 
 /// The revision in the answer to a change.

@@ -1,12 +1,12 @@
 //! Checks that the records of tasks follow the reports of executors, and passes on what these claim about processes.
 
-use super::{Ledger, Rule, jobs::Claim};
+use super::{Ledger, Rule};
 use pb::{AttemptEnd, AttemptPhase, JobState, JobType, TaskState};
 use quorate_core::{
     command::Command,
     limits::EXECUTOR_UNABLE,
     state::{RecordKey, State, StopCause},
-    types::{AttemptId, Epoch, TaskKey},
+    types::{AttemptId, Epoch, Index, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,4 +75,19 @@ fn follows(
         (AttemptEnd::NotStarted, EXECUTOR_UNABLE) => true,
         _ => has_failed || is_overtaken,
     }
+}
+
+/// A statement of the log about what really ran, which can be checked.
+#[derive(Clone, Debug)]
+pub enum Claim {
+    /// An attempt ran, and finished successfully by itself.
+    Finished(Index, AttemptId),
+    /// An attempt runs, and has passed its health check.
+    Online(Index, AttemptId),
+    /// An executor has reported that an attempt has ended in this way, with this code.
+    Ended(Index, AttemptId, AttemptEnd, i32),
+    /// An executor refused an attempt for good.
+    Refused(Index, AttemptId),
+    /// No process of a job runs any more. The last index is the entry that created the job, which distinguishes jobs with the same id.
+    Quiet(Index, JobId, Index),
 }

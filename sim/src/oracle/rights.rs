@@ -1,16 +1,13 @@
 //! The rules of users and roles: a plain model says for each entry of the log who may do what.
 
-use super::{
-    Ledger, Rule,
-    answers::{brief, request_id},
-    keys::{Keys, short, within},
-    reference::{Reference, refusal},
-};
+pub use super::reading::is_denial;
+
+use super::keys::{Keys, within};
 use bytes::Bytes;
-use pb::{change_users_request::Change, client_reply::Body, client_request::Body as Ask, keys_request::Call};
+use pb::{change_users_request::Change, client_request::Body as Ask, keys_request::Call};
 use quorate_core::{
-    command::{Command, Proposal},
-    state::{NOBODY, ROOT, State},
+    command::Command,
+    state::{ROOT, State},
     types::{Index, SessionId},
 };
 use quorate_proto::{
@@ -19,28 +16,21 @@ use quorate_proto::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Whether a caller was refused for who it is.
-#[must_use]
-pub fn is_denial(reply: &pb::ClientReply) -> bool {
-    refusal(reply)
-        .is_some_and(|it| matches!(it.code(), pb::RefusalCode::Denied | pb::RefusalCode::Unauthenticated))
-}
-
 #[derive(Clone, Debug, Default)]
-struct Model {
-    enabled: bool,
+pub(super) struct Model {
+    pub(super) enabled: bool,
     /// With the entry that set the password, and the roles.
     users: BTreeMap<String, (u64, BTreeSet<String>)>,
     /// By role, key and end.
     permissions: BTreeMap<(String, Bytes, Bytes), Type>,
-    owners: BTreeMap<u64, String>,
+    pub(super) owners: BTreeMap<u64, String>,
 }
 
 /// A right to keys.
 type Need = (Type, Bytes, Bytes);
 
 impl Model {
-    fn change(&mut self, index: u64, change: Change) {
+    pub(super) fn change(&mut self, index: u64, change: Change) {
         match change {
             Change::Enable(_) => self.enabled = true,
             Change::Disable(_) => self.enabled = false,
@@ -62,7 +52,7 @@ impl Model {
     }
 
     /// `needs`: `None` for the role root.
-    fn allows(
+    pub(super) fn allows(
         &self,
         caller: &pb::Caller,
         session: Option<u64>,
@@ -93,14 +83,14 @@ impl Model {
 }
 
 /// What the requests of users need, after an entry.
-struct Needs<'a>(&'a Keys, Index);
+pub(super) struct Needs<'a>(pub(super) &'a Keys, pub(super) Index);
 
-fn one(mode: Type, key: &Bytes) -> Need {
+pub(super) fn one(mode: Type, key: &Bytes) -> Need {
     (mode, key.clone(), Bytes::new())
 }
 
 impl Needs<'_> {
-    fn of_request(&self, ask: &Ask) -> Option<Vec<Need>> {
+    pub(super) fn of_request(&self, ask: &Ask) -> Option<Vec<Need>> {
         let job = |id| Bytes::from(format!("/_frame/jobs/{id}"));
         Some(match ask {
             Ask::OpenSession(_) => Vec::new(),
@@ -117,7 +107,7 @@ impl Needs<'_> {
         })
     }
 
-    fn of_command(&self, command: &Command) -> Option<Vec<Need>> {
+    pub(super) fn of_command(&self, command: &Command) -> Option<Vec<Need>> {
         self.of_request(&match command.clone() {
             Command::OpenSession { .. } | Command::CloseSession { .. } => {
                 pb::OpenSessionRequest::default().into()
@@ -178,7 +168,7 @@ impl Needs<'_> {
 pub struct Rights(BTreeMap<Index, Model>);
 
 impl Rights {
-    fn at(&self, index: Index) -> &Model {
+    pub(super) fn at(&self, index: Index) -> &Model {
         static NONE: Model = Model {
             enabled: false,
             users: BTreeMap::new(),
@@ -188,7 +178,7 @@ impl Rights {
         self.0.range(..=index).next_back().map_or(&NONE, |(_, model)| model)
     }
 
-    fn from(&mut self, index: Index) -> &mut Model {
+    pub(super) fn from(&mut self, index: Index) -> &mut Model {
         let model = self.at(index).clone();
         self.0.entry(index).or_insert(model)
     }
@@ -207,109 +197,6 @@ impl Rights {
         let is_open = |session: &u64| state.session_lease(SessionId(*session)).is_some();
         if !self.at(state.index()).owners.keys().all(is_open) {
             self.from(state.index()).owners.retain(|session, _| is_open(session));
-        }
-    }
-}
-
-impl Reference {
-    /// Checks an entry that the state has applied, and no other model yet. False: it did not get as far as its session.
-    pub(super) fn admitted(
-        &mut self,
-        ledger: &mut Ledger,
-        named: Option<&pb::Caller>,
-        proposal: &Proposal,
-        reply: &pb::ClientReply,
-    ) -> bool {
-        let (index, session, command) =
-            (self.state.index(), proposal.request.map(|it| it.session.0), &proposal.command);
-        let (model, caller) = (self.rights.at(index), named.unwrap_or(&NOBODY));
-        let told = || {
-            format!(
-                "entry {index} of {caller:?}, {}, is answered {}; {model:?}",
-                short(command),
-                short(reply)
-            )
-        };
-
-        if session.is_some() && model.enabled {
-            let is_own = model.allows(caller, session, || Some(Vec::new()));
-            ledger.hold(Rule::SessionOwned, is_own || is_denial(reply), told);
-            if !is_own {
-                return false;
-            }
-        }
-
-        let is_of_client = named.is_some() || session.is_some() || matches!(command, Command::Keys { .. });
-        if is_of_client && self.is_asked_anew(proposal, reply) {
-            let closed = if let Command::CloseSession { session } = command { Some(session.0) } else { None };
-            let allowed = model.allows(caller, closed, || Needs(&self.etcd, index).of_command(command));
-            ledger.hold(
-                if allowed { Rule::RightHonoured } else { Rule::RightNeeded },
-                allowed != is_denial(reply),
-                told,
-            );
-            let used =
-                if let Some(Body::OpenSession(open)) = &reply.body { Some(open.session) } else { session };
-            if let Some(session) = used.filter(|it| model.enabled && !model.owners.contains_key(it)) {
-                self.rights.from(index).owners.insert(session, caller.user.clone());
-            }
-            if let (Command::Users { change }, None) = (command, refusal(reply)) {
-                self.rights.from(index).change(index.0, *change.clone());
-            }
-        }
-        self.rights.follow_sessions(&self.state);
-        true
-    }
-
-    /// Checks an answer against who its client really is.
-    pub fn told(
-        &self,
-        ledger: &mut Ledger,
-        caller: &pb::Caller,
-        request: &pb::ClientRequest,
-        reply: &pb::ClientReply,
-    ) {
-        let (index @ Index(1..), Some(ask)) = (Index(reply.index), &request.body) else { return };
-        let (model, id) = (self.rights.at(index), request_id(request));
-        let told = || format!("{} of {caller:?} is answered {}; {model:?}", brief(request), short(reply));
-        if let Some(Body::ListJobs(list)) = &reply.body {
-            let may_read = |id: &&str| {
-                model.allows(caller, None, || {
-                    Some(vec![one(Type::Read, &format!("/_frame/jobs/{id}").into())])
-                })
-            };
-            let listed =
-                BTreeSet::from_iter(list.jobs.iter().filter_map(|it| Some(it.job.as_ref()?.id.as_str())));
-            ledger.hold(Rule::RightNeeded, listed.iter().all(may_read), told);
-
-            let is_whole = *ask == Ask::ListJobs(pb::ListJobsRequest::default()) && !list.more;
-            let there = self
-                .jobs
-                .history
-                .keys()
-                .map(String::as_str)
-                .filter(|id| self.jobs.job_at(id, index).is_some());
-            ledger.hold(
-                Rule::RightHonoured,
-                !is_whole || there.filter(may_read).all(|id| listed.contains(id)),
-                told,
-            );
-            return;
-        }
-
-        let allowed =
-            || model.allows(caller, id.map(|it| it.session), || Needs(&self.etcd, index).of_request(ask));
-        if is_denial(reply) {
-            ledger.hold(Rule::RightHonoured, !allowed(), told);
-            let first =
-                id.and_then(|it| self.requests.get(&(it.session, it.sequence))).filter(|it| it.index < index);
-            let is_own = |it: &pb::RequestId| {
-                model.owners.contains_key(&it.session)
-                    && model.allows(caller, Some(it.session), || Some(Vec::new()))
-            };
-            ledger.hold(Rule::AppliedOnce, first.is_none() || !id.is_some_and(is_own), told);
-        } else if id.is_none() {
-            ledger.hold(Rule::RightNeeded, allowed(), told);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Follows the states of segments in the committed log.
 
-use super::{Ledger, Rule, reference::record};
-use crate::rows::SEGMENT_BYTES;
+use super::{Ledger, Rule, reading::record};
+use crate::agreed::SEGMENT_BYTES;
 use quorate_core::{
     command::Command,
     state::{Applied, RecordKey, State},

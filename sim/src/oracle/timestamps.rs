@@ -1,7 +1,9 @@
 //! Checks the timestamps that clients get: against each other, and against those that leaders put into entries.
 
-use super::{Ledger, Reference, Rule};
-use quorate_core::{command::Command, state::State, types::Index};
+pub use super::stamps::Stamps;
+
+use super::{Ledger, Reference, Rule, stamps::newest_before};
+use quorate_core::{state::State, types::Index};
 use quorate_proto::v1::{self as pb, client_reply::Body};
 use std::collections::BTreeMap;
 
@@ -12,32 +14,6 @@ pub struct Timestamps {
     blocks: BTreeMap<u64, u64>,
     /// Above all timestamps that were answered up to a time, by that time in nanoseconds.
     above: BTreeMap<u64, u64>,
-}
-
-/// The timestamps in the entries that have taken effect.
-#[derive(Default)]
-pub struct Stamps {
-    by_index: BTreeMap<Index, u64>,
-    /// The highest that was committed up to a time, by that time in nanoseconds.
-    highest: BTreeMap<u64, u64>,
-}
-
-impl Stamps {
-    pub(super) fn applied(&mut self, time: u64, index: Index, command: &Command) {
-        if let Command::Catalog { at, .. } = command {
-            self.by_index.insert(index, at.0);
-            self.highest.insert(time, newest_before(&self.highest, u64::MAX).max(at.0));
-        }
-    }
-
-    /// Counts all entries as committed at `time`: a recovery commits entries that clients still wait for.
-    pub fn recovered_at(&mut self, time: u64) {
-        self.highest = BTreeMap::from([(time, newest_before(&self.highest, u64::MAX))]);
-    }
-}
-
-fn newest_before(by_time: &BTreeMap<u64, u64>, time: u64) -> u64 {
-    by_time.range(..time).next_back().map_or(0, |(_, value)| *value)
 }
 
 impl Timestamps {
@@ -102,6 +78,7 @@ impl Timestamps {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_core::command::Command;
     use quorate_core::{command::Proposal, level::TIMESTAMPS_LEVEL, state::ApplyContext, types::ClusterTime};
 
     fn violated(answers: &[(u64, u64, u64, u32)]) -> Option<Rule> {

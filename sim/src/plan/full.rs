@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::{
         plan::{ActionKind, Limits, generate},
-        record::run_recorded_full,
+        recorded_run::run_recorded_full,
         run::{Level, run_plan},
     };
     use serde_json::json;

@@ -1,7 +1,7 @@
 //! The links that each fault cuts, for both levels.
 
 use super::{FaultKind, Way};
-use crate::network::Endpoint;
+use crate::endpoint::Endpoint;
 
 /// One direction between two machines.
 pub type Link = (Endpoint, Endpoint);

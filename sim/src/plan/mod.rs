@@ -3,6 +3,7 @@
 mod action;
 mod damageable;
 mod fault;
+pub(crate) mod founders;
 mod full;
 mod generate;
 mod kinds;

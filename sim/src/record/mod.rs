@@ -6,57 +6,9 @@
 mod recorder;
 mod state;
 
+pub use crate::{endpoint::Actor, recorded_run::run_recorded};
 pub use recorder::{Recorder, Shared};
 pub use state::{ExecutorState, MasterState, Operation};
-
-use crate::{
-    network::Endpoint,
-    oracle::Violation,
-    plan::{FullPlan, Plan},
-    run,
-    run::Outcome,
-    world::World,
-};
-use std::{
-    cell::RefCell,
-    fmt,
-    panic::{AssertUnwindSafe, catch_unwind},
-    rc::Rc,
-};
-
-/// The machine to which an event belongs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Actor {
-    /// None: faults, and events of the simulator itself.
-    Cluster,
-    /// A master, by its number.
-    Master(u8),
-    /// An executor, by its number.
-    Executor(u8),
-    /// A client, by its number.
-    Client(u8),
-}
-
-impl From<Endpoint> for Actor {
-    fn from(endpoint: Endpoint) -> Self {
-        match endpoint {
-            Endpoint::Master(place) => Self::Master(place),
-            Endpoint::Executor(place) => Self::Executor(place),
-            Endpoint::Client(place) => Self::Client(place),
-        }
-    }
-}
-
-impl fmt::Display for Actor {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cluster => write!(formatter, "---"),
-            Self::Master(place) => write!(formatter, "node {}", place + 1),
-            Self::Executor(place) => write!(formatter, "exec {place}"),
-            Self::Client(place) => write!(formatter, "client {place}"),
-        }
-    }
-}
 
 /// One event. Its id is its index in the recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,38 +91,6 @@ pub struct Recording {
     pub clients: Vec<Vec<Operation>>,
     /// The time of the last event, in nanoseconds.
     pub end: u64,
-}
-
-/// Runs a plan and records it. A panic is a violation like any other.
-#[must_use]
-pub fn run_recorded(plan: &Plan) -> (Outcome, Recording) {
-    run_recorded_full(&plan.clone().into())
-}
-
-/// Like [`run_recorded`], for a full plan.
-pub(crate) fn run_recorded_full(plan: &FullPlan) -> (Outcome, Recording) {
-    let recorder = Rc::new(RefCell::new(Recorder::default()));
-    let (plan, shared) = (plan.clone(), recorder.clone());
-    let run = AssertUnwindSafe(|| World::of(plan, true, None).recorded(shared).run());
-    let outcome = catch_unwind(run).unwrap_or_else(run::crashed);
-    let mut recording = core::mem::take(&mut *recorder.borrow_mut()).into_recording();
-    if let Some(violation) = &outcome.violation {
-        pin(&mut recording, violation);
-    }
-    (outcome, recording)
-}
-
-/// Adds the violation as the last event. Its cause is the last event before it.
-fn pin(recording: &mut Recording, violation: &Violation) {
-    let last = recording.events.iter().rposition(|event| event.actor != Actor::Cluster);
-    recording.events.push(Recorded {
-        time: recording.end,
-        actor: Actor::Cluster,
-        kind: "violation",
-        text: format!("{}: {}", violation.name(), violation.message),
-        cause: last.and_then(|last| u32::try_from(last).ok()),
-        raft: None,
-    });
 }
 
 #[cfg(test)]

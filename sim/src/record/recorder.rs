@@ -1,13 +1,14 @@
 //! Makes the recording during a run.
 
-use super::{Actor, Band, ExecutorState, Fate, MasterState, Message, Operation, Recorded, Recording};
+use super::{Band, ExecutorState, Fate, MasterState, Message, Operation, Recorded, Recording};
 use crate::{
     client::Client,
+    endpoint::Actor,
+    event::Event,
     executor::Executor,
     master::Master,
     plan::{Action, Plan, places},
     queue::{Queue, UNCAUSED},
-    world::Event,
 };
 use std::{cell::RefCell, rc::Rc};
 

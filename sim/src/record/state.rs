@@ -1,6 +1,6 @@
 //! The states of machines, as far as the timeline shows them.
 
-use crate::{client::Client, executor::Executor, master::Master, oracle::answers};
+use crate::{client::Client, executor::Executor, master::Master, oracle::reading::brief};
 use quorate_core::{Node, agent::Agent, raft::Role};
 
 /// The state of a master.
@@ -117,6 +117,6 @@ impl Operation {
     #[must_use]
     pub fn of(client: &Client) -> Option<Self> {
         let busy = client.busy.as_ref()?;
-        Some(Self { from: busy.call, request: answers::brief(&busy.request), ..Self::default() })
+        Some(Self { from: busy.call, request: brief(&busy.request), ..Self::default() })
     }
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    plan::{Limits, generate},
+    plan::{Limits, Plan, generate},
     run::run_plan,
 };
 use std::collections::BTreeSet;

@@ -23,7 +23,7 @@ fn beginning(head: &Head<'_>) -> String {
 
 /// Runs a plan on the stack level. Returns its events: the true time in nanoseconds, and a line with machine, event and details.
 #[cfg(madsim)]
-pub(super) fn stack_lines(plan: &crate::plan::FullPlan) -> (crate::run::Outcome, Vec<(u64, String)>) {
+pub(super) fn stack_lines(plan: &crate::plan::FullPlan) -> (crate::outcome::Outcome, Vec<(u64, String)>) {
     use std::sync::{Arc, Mutex, PoisonError};
     let lines = Arc::new(Mutex::new(Vec::new()));
     let into = Arc::clone(&lines);

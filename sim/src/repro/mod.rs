@@ -7,7 +7,7 @@ use crate::{
     bugs::planted::current_key,
     oracle::Violation,
     plan::{FullPlan, Plan},
-    record::run_recorded_full,
+    recorded_run::run_recorded_full,
     run::Level,
     shrink::{Options, Shrunk, events_bound, operations, shrink_full},
     timeline,

@@ -7,9 +7,9 @@
 mod participants;
 
 pub use participants::Participants;
-pub(crate) use participants::UNREACHED;
 
 use crate::{
+    agreed::TEXT_BYTES,
     election::Election,
     migration::Migration,
     oracle::{Ledger, Rule},
@@ -22,11 +22,6 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
-
-/// The length of a string in a row: 65 rows fit into the smallest segment.
-const TEXT_BYTES: u32 = 1_000;
-/// What these rows take, each with its key.
-pub(crate) const SEGMENT_BYTES: u64 = 65 * (TEXT_BYTES as u64 + 8);
 
 /// The rows of one run, shared by its clients.
 #[derive(Clone, Debug, Default)]

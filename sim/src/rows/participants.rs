@@ -1,8 +1,9 @@
 //! Proxies, writers and query nodes that know only what the cluster tells them. Writers read up to the proxies' tick, so a tick that
 //! comes too early loses rows here as it would in a real system.
 
-use super::{Rooms, Rows, SEGMENT_BYTES};
+use super::{Rooms, Rows};
 use crate::{
+    agreed::{SEGMENT_BYTES, UNREACHED},
     oracle::{Ledger, Rule},
     plan::Step,
 };
@@ -18,8 +19,6 @@ use quorate_proto::v1::{
 use std::collections::{BTreeMap, VecDeque};
 
 const COLLECTION: &str = "vectors";
-/// The tick that nobody can have reached.
-pub(crate) const UNREACHED: u64 = u64::MAX;
 
 /// Rows with room and a timestamp.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Begins and ends the actions of a plan. Each has its own task.
 
-use super::shared::{MILLISECOND, Simulation};
+use super::{MILLISECOND, Simulation};
 use crate::plan::{Action, ActionKind};
 
 impl Simulation {

@@ -1,48 +1,28 @@
 //! The clients, which use the real client library.
 
 use super::{
+    MILLISECOND, SimulatedClient, Simulation,
     etcd::{
         connection::Connections,
-        logins::{Token, change_users, login_of, usual_login},
+        logins::{change_users, login_of, usual_login},
     },
     executors::output::OUTPUT_LIMIT_BYTES,
     history::Ended,
-    shared::{MILLISECOND, Simulation},
     workers,
 };
 use crate::{
     declared,
     draw::{Purpose, draw},
-    oracle::answers::brief,
+    oracle::reading::brief,
     plan::{ClientPlan, EtcdStep, MigrationStep, Operation, ServiceStep},
     requests::RequestBuilder,
 };
 use quorate_core::random::Rng;
-use quorate_net::{
-    Client, ClientOptions, Credentials, Login,
-    rt::{Duration, Tasks},
-};
+use quorate_net::{Client, ClientOptions, Credentials, Login, rt::Duration};
 use quorate_proto::{
     etcd::{PutRequest, RangeRequest, TxnRequest},
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
 };
-
-/// One client.
-pub(super) struct SimulatedClient {
-    pub(super) simulation: Simulation,
-    place: usize,
-    pub(super) name: String,
-    options: ClientOptions,
-    pub(super) client: Client,
-    pub(super) request_builder: RequestBuilder,
-    /// Its connections for etcd's API.
-    pub(super) connections: Connections,
-    /// How long it waits for an answer of that API.
-    pub(super) patience: Duration,
-    pub(super) tokens: Vec<Token>,
-    /// What it follows in the background.
-    pub(super) streams: Vec<Tasks>,
-}
 
 fn connect(simulation: &Simulation, options: &ClientOptions, login: Login) -> Client {
     let endpoints = simulation.world().endpoints();

@@ -1,7 +1,7 @@
 //! Faults of masters' disks that do not concern single writes: full, hanging, unreadable or damaged disks, and the background
 //! check that finds damage.
 
-use super::shared::{SECOND, Simulation, World};
+use super::{SECOND, Simulation, World};
 use crate::{
     draw::{Purpose, again, within},
     oracle::Rule,

@@ -1,7 +1,7 @@
 //! The log and the snapshots of a simulated machine. Accesses take time, and the oracles see what becomes durable. If a
 //! disk is halted because its process is about to be killed, the process never learns the result of its last write.
 
-use super::shared::Simulation;
+use super::Simulation;
 use crate::draw::{Purpose, again, within};
 use prost::bytes::Bytes;
 use quorate_core::{

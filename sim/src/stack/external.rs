@@ -1,11 +1,7 @@
 //! External mode, with the simulated cluster as its etcd: several processes want the files of one master, and whoever holds the
 //! lease writes them. The election, the lease and the files are the product's own. A plain map of the files is the truth.
 
-use super::{
-    etcd::logins::password_of,
-    programs,
-    shared::{Simulation, World},
-};
+use super::{Simulation, World, etcd::logins::password_of, programs};
 use crate::{oracle::Rule, users};
 use quorate_core::{key_error::KeyError, random::Rng, types::NodeId};
 use quorate_net::{

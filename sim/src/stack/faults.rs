@@ -1,9 +1,6 @@
 //! Begins and ends the faults. Each fault has its own task.
 
-use super::{
-    masters::STOP_MS,
-    shared::{MILLISECOND, Simulation},
-};
+use super::{MILLISECOND, Simulation, masters::STOP_MS};
 use crate::{
     draw::{Purpose, chance, within},
     plan::{Fault, FaultKind, Link, Topology},
@@ -237,7 +234,7 @@ impl Simulation {
     }
 }
 
-impl super::shared::World {
+impl super::World {
     /// Whether anything was committed.
     pub(super) fn begun(&self) -> bool {
         self.commits.frontier().0 > 0

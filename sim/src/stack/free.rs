@@ -1,7 +1,7 @@
 //! Frees the memory of a finished run. In madsim, timers and channels keep the futures that wait for them, and these
 //! keep each other and the world, so each run would leak its memory.
 
-use super::shared::{Simulation, World};
+use super::{Simulation, World};
 use madsim::{runtime::Runtime, task::AbortHandle, time::sleep};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

@@ -5,8 +5,8 @@ use super::commits::Commits;
 use crate::{
     oracle::{
         Ledger, Rule, Timestamps,
-        answers::{brief, of_records},
-        jobs::job_ended,
+        answers::of_records,
+        reading::{brief, job_ended},
     },
     wgl::{Action, Operation, Verdict, check},
 };

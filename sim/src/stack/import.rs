@@ -1,12 +1,12 @@
 //! `quorate import etcd`, with the simulated cluster as the etcd. The target is a cluster of one master, on the importer's machine.
 
 use super::{
+    Simulation,
     etcd::logins::{password_of, usual_login},
     programs,
-    shared::Simulation,
 };
 use crate::{
-    oracle::{Rule, keys::short},
+    oracle::{Rule, reading::short},
     users,
 };
 use futures::TryStreamExt as _;

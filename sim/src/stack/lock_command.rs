@@ -1,6 +1,6 @@
 //! Clients that run work under a lock, as `quorate lock` does. The truth is whether the work still runs.
 
-use super::{clients::SimulatedClient, shared::World};
+use super::{SimulatedClient, World};
 use crate::oracle::Rule;
 use bytes::Bytes;
 use quorate_core::random::Rng;

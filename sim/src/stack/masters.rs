@@ -1,16 +1,17 @@
 //! The machine of a master: the real runtime of a node, on a disk in memory.
 
 use super::{
+    Simulation, World,
+    addresses::{address, ip},
     damage::{OpenStore, Troubles},
     disk::{UNREADABLE, Watched},
     etcd::{logins::TOKEN_TTL, members::announce},
-    shared::{Simulation, World},
 };
 use crate::{
     draw::{Purpose, again},
-    master::{CLUSTER, WIPED_STORAGE},
+    master::WIPED_STORAGE,
     oracle::Rule,
-    plan::{Fault, FaultKind, Plan, ServiceStep},
+    plan::{Fault, FaultKind, Plan, ServiceStep, founders::CLUSTER},
 };
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};
 use quorate_core::{
@@ -30,7 +31,7 @@ use quorate_net::{
     tokens::Tokens,
 };
 use quorate_proto::v1 as pb;
-use std::{collections::BTreeMap, future::pending, net::IpAddr, sync::Arc};
+use std::{collections::BTreeMap, future::pending, sync::Arc};
 
 /// How long a master may take to end when it is asked to, in milliseconds. Then it is killed.
 pub(super) const STOP_MS: u64 = 2_000;
@@ -84,22 +85,6 @@ pub(super) struct Machine {
     terminate: Option<oneshot::Sender<()>>,
     /// Its last status in this run, and the time of the request for it.
     pub(super) status: Option<(u64, pb::StatusReply)>,
-}
-
-/// The address of a master's machine. Its last digit is the master's place, as that of a pod's name is its ordinal.
-pub(super) fn ip(place: usize) -> IpAddr {
-    IpAddr::from([10, 0, 0, 100 + place as u8])
-}
-
-/// The addresses of all masters, with `{}` for the place.
-pub(super) fn pattern() -> MemberAddress {
-    MemberAddress { peer: "10.0.0.10{}:7001".to_owned(), client: "10.0.0.10{}:7002".to_owned() }
-}
-
-/// The addresses of a master. `moved`: after its address was changed.
-pub(super) fn address(place: usize, moved: bool) -> MemberAddress {
-    let (ip, ports) = (ip(place), if moved { [7011, 7012] } else { [7001, 7002] });
-    MemberAddress { peer: format!("{ip}:{}", ports[0]), client: format!("{ip}:{}", ports[1]) }
 }
 
 impl World {

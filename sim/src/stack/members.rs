@@ -3,11 +3,7 @@
 //! Directories are damaged, and members changed, only while every membership that may still decide something keeps a
 //! majority of intact directories. Data that a majority has lost cannot be recovered.
 
-use super::{
-    history::Ended,
-    masters::{Machine, address},
-    shared::{MILLISECOND, Simulation, World},
-};
+use super::{MILLISECOND, Simulation, World, addresses::address, history::Ended, masters::Machine};
 use crate::{
     draw::{Purpose, chance},
     oracle::{Rule, quorum::is_quorum},

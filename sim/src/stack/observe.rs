@@ -1,6 +1,6 @@
 //! Requests the status of each master regularly.
 
-use super::shared::Simulation;
+use super::Simulation;
 use quorate_core::types::{Index, Term};
 use quorate_net::rt::{Duration, timeout};
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};

@@ -1,10 +1,7 @@
 //! Masters in a StatefulSet that is scaled up and down. The simulator is Kubernetes: it starts and ends the pods, and says how many
 //! there are to be. The leader changes the members by itself.
 
-use super::{
-    masters::pattern,
-    shared::{SECOND, Simulation, World},
-};
+use super::{SECOND, Simulation, World, addresses::pattern};
 use crate::{oracle::Rule, plan::ServiceStep};
 use quorate_core::types::NodeId;
 use quorate_net::{

@@ -3,10 +3,10 @@
 //!
 //! Each runs on a machine of its own, which shares the links of its client.
 
-use super::shared::{Simulation, World};
+use super::{Simulation, World};
 use crate::{
     draw::{Purpose, chance},
-    network::Endpoint,
+    endpoint::Endpoint,
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};

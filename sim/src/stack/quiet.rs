@@ -1,10 +1,10 @@
 //! Checks that a master gives back what it held for its clients, once they have all gone. It reads `/metrics`, as an operator would.
 
 use super::{
+    SECOND, Simulation,
     etcd::{connection::Connections, logins::usual_login},
-    shared::{SECOND, Simulation},
 };
-use crate::{network::Endpoint, oracle::Rule};
+use crate::{endpoint::Endpoint, oracle::Rule};
 use http_body_util::BodyExt as _;
 use madsim::{runtime::Handle, task::AbortHandle};
 use quorate_net::{

@@ -3,9 +3,9 @@
 //!
 //! Madsim has a single loss rate and range of latencies, so these are repaired for all machines.
 
-use super::shared::{Simulation, World};
+use super::{Simulation, World};
 use crate::{
-    network::Endpoint,
+    endpoint::Endpoint,
     plan::{CorePlan, between, both_ways},
 };
 use std::collections::BTreeSet;

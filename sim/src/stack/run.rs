@@ -2,18 +2,16 @@
 //! maps.
 
 use super::{
-    clients::SimulatedClient,
-    free::free,
-    settle::inspector,
-    shared::{MILLISECOND, SECOND, Simulation, Stopped, World},
+    MILLISECOND, SECOND, SimulatedClient, Simulation, Stopped, World, free::free, settle::inspector,
 };
 use crate::{
     bugs::planted,
-    network::Endpoint,
+    endpoint::Endpoint,
     oracle::{Rule, Violation},
+    outcome::{Outcome, Sink},
+    panics::take_panic,
     plan::{FullPlan, Plan},
     reached_marks,
-    run::{Outcome, Sink, take_panic},
     tapes::Tapes,
 };
 use madsim::runtime::{Handle, Runtime};

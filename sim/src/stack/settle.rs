@@ -1,16 +1,10 @@
 //! Checks the cluster after the faults. Within a time limit every accepted job must have ended, the executors of the core
 //! must serve, and its masters must agree. If that fails, it is a violation only if the cluster could have recovered at all.
 
-use super::{
-    clients::SimulatedClient,
-    damage::findings,
-    history::open_jobs,
-    shared::{MILLISECOND, Simulation, World},
-};
+use super::{MILLISECOND, SimulatedClient, Simulation, World, damage::findings, history::open_jobs};
 use crate::{
-    master::CLUSTER,
-    oracle::{Rule, jobs::job_ended},
-    plan::{ClientPlan, CorePlan},
+    oracle::{Rule, reading::job_ended},
+    plan::{ClientPlan, CorePlan, founders::CLUSTER},
     world::recoverable::{AvailableMachines, CoreMaster, kept_out, recoverable},
 };
 use quorate_core::types::NodeId;

@@ -1,13 +1,12 @@
 //! Clients that follow keys, feeds and an election in the background, through the client library and its changes of master.
 
 use super::{
-    clients::SimulatedClient,
+    SECOND, SimulatedClient, Simulation, World,
     etcd::queue::{LOCK, holder},
-    shared::{SECOND, Simulation, World},
 };
 use crate::{
     etcd_client::span,
-    oracle::{Rule, keys::Subscription},
+    oracle::{Rule, watches::Subscription},
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorate_core::random::Rng;

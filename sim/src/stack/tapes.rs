@@ -1,7 +1,7 @@
 //! The tapes of masters. A plan can let them record with the shipped recorder, and replay the result. The simulator's user can ask
 //! for tapes too, which must not change the run: so there are none of masters with value files.
 
-use super::shared::{Simulation, World};
+use super::{Simulation, World};
 use crate::{
     draw::{Purpose, within},
     oracle::Rule,

@@ -1,9 +1,10 @@
 //! The data of a timeline, stored in columns, which is compact and fast to read.
 
 use crate::{
+    endpoint::Actor,
+    outcome::Outcome,
     plan::Plan,
-    record::{Actor, Fate, Recording},
-    run::Outcome,
+    record::{Fate, Recording},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 
 mod data;
 
-use crate::{plan::Plan, record::Recording, run::Outcome};
+use crate::{outcome::Outcome, plan::Plan, record::Recording};
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("style.css");

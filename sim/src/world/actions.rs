@@ -1,7 +1,11 @@
 //! Begins and ends the actions of a plan. They use the events of faults, with numbers behind those of the faults.
 
-use super::{Event, MILLISECOND, World};
-use crate::plan::{Action, ActionKind};
+use super::World;
+use crate::{
+    event::Event,
+    plan::{Action, ActionKind},
+    time::MILLISECOND,
+};
 
 impl World {
     /// The action with this number. `None`: it is the number of a fault.

@@ -1,14 +1,18 @@
 //! Events of clients: they make requests, wait, retry at other masters, and give up.
 
-use super::{Event, MILLISECOND, Origin, World, describe};
+use super::{World, describe};
 use crate::{
-    client::Busy,
     draw::{Purpose, again, chance, draw, within},
+    endpoint::Endpoint,
+    event::{Busy, Event, Origin},
     invalid_requests,
     marks::SimMark,
-    network::Endpoint,
-    oracle::{Rule, answers, reference},
+    oracle::{
+        Rule, answers,
+        reading::{brief, refusal, request_id},
+    },
     plan::MessageKind,
+    time::MILLISECOND,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -58,7 +62,7 @@ impl World {
         busy.attempts += 1;
         let (attempt, to) = (client.attempt, client.target);
         let bytes = Bytes::from(busy.request.encode_to_vec());
-        let text = watched.then(|| answers::brief(&busy.request));
+        let text = watched.then(|| brief(&busy.request));
         let limit = self.time + client.plan.timeout_ms * MILLISECOND;
         self.mark(40, place, attempt, &bytes);
         self.line(Endpoint::Client(place), "ask", || format!("-> {} {}", to + 1, text.unwrap_or_default()));
@@ -153,9 +157,9 @@ impl World {
         let (Some(which), Some(busy), Some(oracles)) = (client.wrong, &client.busy, &self.oracles) else {
             return;
         };
-        let id = answers::request_id(&busy.request);
+        let id = request_id(&busy.request);
         let done = id.and_then(|id| oracles.reference.requests.get(&(id.session, id.sequence)));
-        let code = reply.map(|reply| reference::refusal(reply).map(pb::Refusal::code));
+        let code = reply.map(|reply| refusal(reply).map(pb::Refusal::code));
         let right = code.is_none_or(|code| code == Some(invalid_requests::code(which)));
         self.ledger.hold(Rule::WrongRefused, right && done.is_none(), || {
             format!(

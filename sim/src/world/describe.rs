@@ -25,7 +25,7 @@ pub(crate) fn envelope(envelope: &pb::Envelope) -> String {
             )
         }
         Some(Body::Forward(forward)) => {
-            let request = forward.request.as_ref().map(crate::oracle::answers::brief);
+            let request = forward.request.as_ref().map(crate::oracle::reading::brief);
             format!("forward {}: {}", forward.id, request.as_deref().unwrap_or("read index"))
         }
         Some(Body::ForwardReply(forward)) => {
@@ -86,10 +86,10 @@ pub(crate) fn input(input: &Input) -> String {
         Input::Deadline => "deadline".to_owned(),
         Input::Peer(message) => format!("<- {} {}", message.from, envelope(message)),
         Input::Request { key, request } => {
-            format!("request {key}: {}", crate::oracle::answers::brief(request))
+            format!("request {key}: {}", crate::oracle::reading::brief(request))
         }
         Input::RequestAs { key, caller, request } => {
-            format!("request {key} of {:?}: {}", caller.user, crate::oracle::answers::brief(request))
+            format!("request {key} of {:?}: {}", caller.user, crate::oracle::reading::brief(request))
         }
         Input::WriteDone { io } => format!("write {io} done"),
         Input::SnapshotLoaded { at, state } => format!("snapshot {at:?} loaded: {}", state.is_some()),

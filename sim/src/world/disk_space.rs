@@ -1,7 +1,9 @@
 //! Masters without disk space: the operator who clears their alarms at the end, and the alarms that a recovered cluster may still have.
 
-use super::{Event, World, recoverable::kept_out};
-use crate::{client::Client, master::Master, oracle::disk_space::without_room, plan::Operation};
+use super::{World, recoverable::kept_out};
+use crate::{
+    client::Client, event::Event, master::Master, oracle::disk_space::without_room, plan::Operation,
+};
 use quorate_core::{
     Node,
     types::{Index, NodeId},

@@ -1,14 +1,17 @@
 //! Events of masters' disks: writes and snapshots that become durable or fail, and damage that is found.
 
-use super::{DiskEvent, Event, MICROSECOND, MILLISECOND, World, describe};
+use super::{World, describe};
 use crate::{
     disk::StoredSnapshot,
     draw::{Purpose, again, draw, within},
+    endpoint::Endpoint,
+    event::{DiskEvent, Event},
     marks::SimMark,
     master::Master,
-    network::Endpoint,
+    notes::ToldDamage,
     oracle::Rule,
     situation::Situation,
+    time::{MICROSECOND, MILLISECOND},
     value_files::ValueNews,
 };
 use quorate_core::{
@@ -16,21 +19,9 @@ use quorate_core::{
     contract::{LogPosition, Write},
     types::Index,
 };
-use std::collections::BTreeSet;
 
 /// The time in which a running node must replace damaged data that it was told about, in milliseconds.
 const MEND_MS: u64 = 5_000;
-
-/// The damage that one run of a master was told about.
-#[derive(Clone, Debug)]
-pub struct ToldDamage {
-    run: u64,
-    time: u64,
-    /// The end of its log at that time.
-    last: Index,
-    entries: BTreeSet<Index>,
-    snapshot: Option<LogPosition>,
-}
 
 impl World {
     pub(super) fn write(&mut self, at: usize, write: Write) {

@@ -1,12 +1,13 @@
 //! Events of executors: steps of agents, and their requests.
 
-use super::{Event, Origin, World, describe, processes::SIGKILL};
+use super::{World, describe, processes::SIGKILL};
 use crate::{
     draw::{Purpose, draw},
+    endpoint::Endpoint,
+    event::{Event, Origin},
     executor::{Asked, Executor, Process},
     marks::SimMark,
-    network::Endpoint,
-    oracle::{Rule, answers},
+    oracle::{Rule, reading::brief},
     plan::MessageKind,
 };
 use bytes::Bytes;
@@ -236,7 +237,7 @@ impl World {
         let sent = executor.clock.local(self.time);
         let limit = executor.clock.true_time(sent + timeout).max(self.time + 1);
         self.mark(24, place, key.0, &bytes);
-        self.line(Endpoint::Executor(place), "ask", || format!("-> {} {}", to + 1, answers::brief(&request)));
+        self.line(Endpoint::Executor(place), "ask", || format!("-> {} {}", to + 1, brief(&request)));
         let kind = match &request.body {
             Some(Ask::Heartbeat(_)) => MessageKind::AgentHeartbeat,
             _ => MessageKind::Other,

@@ -1,7 +1,12 @@
 //! Begins and ends the faults. The end of a fault reverts what its beginning did.
 
-use super::{Event, MICROSECOND, MILLISECOND, World};
-use crate::{marks::SimMark, plan::FaultKind};
+use super::World;
+use crate::{
+    event::Event,
+    marks::SimMark,
+    plan::FaultKind,
+    time::{MICROSECOND, MILLISECOND},
+};
 use quorate_core::{agent::AgentInput, point::Failpoint, raft::Role};
 
 impl World {

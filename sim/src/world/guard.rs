@@ -9,8 +9,8 @@
 use super::World;
 use crate::{
     disk::Image,
+    endpoint::Endpoint,
     master::Master,
-    network::Endpoint,
     oracle::{Rule, quorum::is_quorum},
 };
 use quorate_core::{

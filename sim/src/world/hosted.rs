@@ -1,14 +1,17 @@
 //! What executors do for tasks with options: health checks, ports, the calls of JobMasters and workers, and the deletion of garbage.
 
-use super::{Event, MILLISECOND, Origin, World};
+use super::World;
 use crate::{
     declared::{SYSTEM_JOBS, engine_change, labels},
     draw::{Purpose, again, chance, draw, within},
+    endpoint::Endpoint,
+    event::{Event, Origin},
     executor::Executor,
-    network::Endpoint,
-    oracle::{Ledger, Rule, declared::suits, pages::records},
+    hosted::Hosted,
+    oracle::{Rule, declared::suits, pages::records},
     plan::MessageKind,
     situation::Situation,
+    time::MILLISECOND,
 };
 use bytes::Bytes;
 use pb::{client_reply::Body, engine_request::Call};
@@ -16,75 +19,15 @@ use prost::Message;
 use quorate_core::{
     agent::ProcessEvent,
     offer,
-    types::{AttemptId, ClusterTime, RequestKey, Time},
+    types::{AttemptId, ClusterTime, RequestKey},
 };
 use quorate_proto::v1 as pb;
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 /// The keys of the broker's requests begin here, above those of the agent.
 const BROKER: u64 = 1 << 60;
 /// The share of its requests of which a copy comes much later, in parts per million.
 const LATE_PPM: u64 = 200_000;
-
-/// The part of a process that its job's options decide.
-#[derive(Clone, Debug)]
-pub struct Hosted {
-    /// With a health check: how many pass after the first, and after how many the agent must have given up.
-    health: Option<(u64, u64)>,
-    checks: u64,
-    /// With a registered type: whether it is the JobMaster.
-    is_master: Option<bool>,
-    sequence: u64,
-    ports: Vec<u32>,
-    resources: Vec<pb::Amount>,
-    stop_delay: Duration,
-    /// Whether its agent has counted it as running.
-    has_served: bool,
-    /// Since when its agent counts it as stopping, by the agent's clock.
-    stopping_since: Option<Time>,
-}
-
-impl Hosted {
-    pub(crate) fn of(specification: &pb::JobSpecification, task: u32) -> Option<Self> {
-        let options = specification.options.as_ref()?;
-        let extension = options.extension();
-
-        // The engine binds the host's ports for a container; a process binds those of its variables.
-        let ports = if extension.container.is_some() {
-            extension.ports.iter().map(|port| port.number).collect()
-        } else {
-            let variables = specification.environment.iter().filter(|it| it.name.starts_with("PORT_"));
-            variables.filter_map(|it| it.value.parse().ok()).chain(options.own_port(task)).collect()
-        };
-        let health = options.health.as_ref().map(|check| match check.http[1..].parse().unwrap_or(0) {
-            0 => (0, 3 + check.start_within_ms / check.interval_ms),
-            passes => (passes, 1 + passes + u64::from(check.failures)),
-        });
-        Some(Self {
-            health,
-            checks: 0,
-            is_master: options.engine.as_ref().map(|it| it.worker.is_empty()),
-            sequence: 0,
-            ports,
-            resources: options.placement().resources.clone(),
-            stop_delay: Duration::from_millis(extension.stop_delay_ms),
-            has_served: false,
-            stopping_since: None,
-        })
-    }
-
-    /// Makes the next health check, and returns why it has failed.
-    pub(crate) fn check(&mut self, ledger: &mut Ledger, attempt: &AttemptId) -> Option<String> {
-        let (passes, most) = self.health?;
-        let failure = (!(1..=passes).contains(&self.checks)).then(|| "no answer".to_owned());
-
-        self.checks += 1;
-        ledger.hold(Rule::Healthy, self.checks <= most, || {
-            format!("{attempt} is kept, and checked a {}. time", self.checks)
-        });
-        failure
-    }
-}
 
 fn garbage_of(executor: &Executor, call: Call) -> pb::EngineRequest {
     pb::EngineRequest { executor: executor.id.unwrap_or_default().0, call: Some(call), ..Default::default() }

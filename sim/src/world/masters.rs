@@ -1,12 +1,15 @@
 //! Events of masters: starts, writes, messages, answers and crashes. Their steps are in `steps`.
 
-use super::{DiskEvent, Event, MILLISECOND, World, describe};
+use super::{World, describe};
 use crate::{
     disk::StoredSnapshot,
     draw::{Purpose, again, draw, within},
+    endpoint::Endpoint,
+    event::{DiskEvent, Event},
     marks::SimMark,
-    network::Endpoint,
-    oracle::{Rule, answers, promises::Asked, raft::quorum_term},
+    notes::Asked,
+    oracle::{Rule, answers, raft::quorum_term, reading::brief},
+    time::MILLISECOND,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -402,7 +405,7 @@ impl World {
             *left >= 0
         });
         self.ledger.hold(Rule::ForwardedOnce, direct, || {
-            format!("node {} forwards {:?} more often than clients asked it", at + 1, answers::brief(request))
+            format!("node {} forwards {:?} more often than clients asked it", at + 1, brief(request))
         });
     }
 

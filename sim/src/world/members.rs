@@ -3,13 +3,16 @@
 //! Directories are damaged, and members changed, only while every membership that may still decide something keeps a
 //! majority of intact directories. Data that a majority has lost cannot be recovered.
 
-use super::{Event, MILLISECOND, World};
+use super::World;
 use crate::{
     draw::{Purpose, chance, draw},
+    endpoint::Endpoint,
+    event::Event,
     marks::SimMark,
-    network::Endpoint,
     oracle::{Rule, contact::LATE_HEARTBEATS, quorum::is_quorum},
     plan::{CorePlan, MemberAction, MemberStep, Operation},
+    requests::member_changes,
+    time::MILLISECOND,
 };
 use quorate_core::{
     codec,
@@ -21,8 +24,9 @@ use quorate_core::{
     state::Members,
     types::{Index, NodeId},
 };
-use quorate_proto::v1::{
-    self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask, member_change,
+use quorate_proto::{
+    v1 as pb,
+    v1::{RefusalCode, client_reply::Body, client_request::Body as Ask, member_change},
 };
 use std::{collections::BTreeSet, time::Duration};
 
@@ -63,32 +67,6 @@ struct Wait {
     replaced: bool,
     /// Whether the cluster has confirmed the change.
     told: bool,
-}
-
-/// The request for these steps.
-pub(crate) fn request(steps: &[MemberStep]) -> Vec<pb::MemberChange> {
-    let change = |step: &MemberStep| {
-        let id = u64::from(step.master) + 1;
-        let addressed = |host: char| pb::AddMember {
-            id,
-            peer_address: format!("{host}{}:1", step.master),
-            client_address: format!("{host}{}:2", step.master),
-        };
-        use member_change::Change as Asked;
-        let change = match step.what {
-            MemberAction::Add => Asked::Add(addressed('m')),
-            MemberAction::Promote => Asked::Promote(id),
-            MemberAction::Demote => Asked::Demote(id),
-            MemberAction::Remove => Asked::Remove(id),
-            MemberAction::Replace => Asked::Replace(id),
-            MemberAction::Update => Asked::Update(addressed('n')),
-            MemberAction::Prefer => Asked::Priority(pb::MemberPriority { id, priority: 5 }),
-            MemberAction::Avoid => Asked::Priority(pb::MemberPriority { id, priority: -1 }),
-            MemberAction::Neither => Asked::Priority(pb::MemberPriority { id, priority: 0 }),
-        };
-        pb::MemberChange { change: Some(change) }
-    };
-    steps.iter().map(change).collect()
 }
 
 impl MemberHistory {
@@ -257,7 +235,7 @@ impl World {
             steps.iter().any(|it| it.what == MemberAction::Replace && usize::from(it.master) == place)
         };
         let given_up = (0..self.masters.len()).find(|place| replaced(*place));
-        match members.changed(&request(steps)) {
+        match members.changed(&member_changes(steps)) {
             Ok(next) => {
                 self.enough_without(given_up, next.membership())
                     && self.in_force().into_iter().all(|voters| self.enough_without(given_up, voters))

@@ -2,8 +2,9 @@
 
 use super::World;
 use crate::{
+    endpoint::Endpoint,
     marks::SimMark,
-    network::{Endpoint, Scope, Trouble},
+    network::{Scope, Trouble},
     plan::{FaultKind, Link, MessageKind, Topology, between, both_ways, to_masters},
 };
 

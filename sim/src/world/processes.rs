@@ -1,13 +1,16 @@
 //! The processes of tasks and their guards, and frozen machines.
 
-use super::{Event, Hosted, MILLISECOND, World};
+use super::World;
 use crate::{
     draw::{Purpose, again, chance, draw, within},
+    endpoint::Endpoint,
+    event::Event,
     executor::{Grace, Process},
+    hosted::Hosted,
     marks::SimMark,
-    network::Endpoint,
     oracle::{Rule, processes::ProcessReport},
     plan::Behaviour,
+    time::MILLISECOND,
 };
 use quorate_core::{
     agent::{Agent, AgentInput, ProcessEvent},

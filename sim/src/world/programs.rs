@@ -4,8 +4,11 @@
 //! own data needs no more. After a request to let the level rise, there are no more downgrades, because it is not known when
 //! that takes effect.
 
-use super::{Event, MILLISECOND, World};
-use crate::{marks::SimMark, network::Endpoint, oracle::Rule, plan::Operation, situation::Situation};
+use super::World;
+use crate::{
+    endpoint::Endpoint, event::Event, marks::SimMark, oracle::Rule, plan::Operation, situation::Situation,
+    time::MILLISECOND,
+};
 use quorate_core::{
     Node,
     identity::DirectoryStatus,

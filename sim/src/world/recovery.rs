@@ -3,11 +3,11 @@
 //! no directory has is lost, but everything else must be kept, and no task may run twice at the same time.
 
 use super::{World, members::MemberHistory, programs::Levels};
-use crate::declared::SCHEDULES;
+use crate::{declared::SCHEDULES, plan::founders::CLUSTER};
 use crate::{
     disk::{Disk, Image, StoredSnapshot},
     marks::SimMark,
-    master::{CLUSTER, WIPED_STORAGE},
+    master::WIPED_STORAGE,
     oracle::{Duties, Logs, Promises, Reference, RetainedLog, Rule, Timestamps, quorum::is_quorum},
     plan::{CorePlan, RecoveryPlan},
 };

@@ -1,7 +1,7 @@
 //! Masters that run on although their directory was removed or replaced. Each must learn that, if any master can tell it.
 
 use super::World;
-use crate::{master::Master, network::Endpoint, oracle::directories::is_given_up, situation::Situation};
+use crate::{endpoint::Endpoint, master::Master, oracle::directories::is_given_up, situation::Situation};
 use quorate_core::{Node, types::NodeId};
 
 impl World {

@@ -1,14 +1,16 @@
 //! Requests to masters, their answers, and calls to executors.
 
-use super::{Event, MILLISECOND, Origin, World, describe, masters::fingerprint};
+use super::{World, describe, masters::fingerprint};
 use crate::{
     draw::{Purpose, again, chance, draw, within},
+    endpoint::Endpoint,
+    event::{Event, Origin},
     executor::place_of,
     marks::SimMark,
     master::Waiting,
-    network::Endpoint,
-    oracle::{Rule, answers, limit_refusals},
+    oracle::{Rule, answers, limit_refusals, reading::brief},
     plan::MessageKind,
+    time::MILLISECOND,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -35,7 +37,7 @@ impl World {
             return self.ledger.fail(Rule::Contract, "a request does not decode".to_owned());
         };
         self.mark(9, to, 0, bytes);
-        self.line(Endpoint::Master(to), "asked", || format!("{} by {origin:?}", answers::brief(&request)));
+        self.line(Endpoint::Master(to), "asked", || format!("{} by {origin:?}", brief(&request)));
         let (quorum_term, asked) = self.asked_now(at);
         let master = &mut self.masters[at];
         let key = master.request_key();
@@ -82,12 +84,7 @@ impl World {
             self.latency.heard(ExecutorId(beat.executor), self.time);
         }
         self.line(Endpoint::Master(at as u8), "answer", || {
-            format!(
-                "{} to {:?}: {}",
-                answers::brief(&waiting.request),
-                waiting.origin,
-                describe::reply(reply)
-            )
+            format!("{} to {:?}: {}", brief(&waiting.request), waiting.origin, describe::reply(reply))
         });
         self.answer(at as u8, waiting.origin, Some(Bytes::from(reply.encode_to_vec())));
     }
@@ -121,7 +118,7 @@ impl World {
             format!(
                 "leader {} acknowledges {}, whose lease {lease} entry {ended:?} ends",
                 at + 1,
-                answers::brief(request)
+                brief(request)
             )
         });
     }

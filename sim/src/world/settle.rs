@@ -3,14 +3,16 @@
 //! permanent ones show that the cluster does not wait for the broken machines. Within a time limit every accepted job
 //! must have ended, all replicas of the core must agree, and clients must be served.
 
-use super::{Event, MILLISECOND, World, recoverable::recoverable};
+use super::{World, recoverable::recoverable};
 use crate::{
+    endpoint::Endpoint,
+    event::Event,
     executor::Executor,
     marks::SimMark,
     master::Master,
-    network::Endpoint,
-    oracle::{Rule, jobs::job_ended, keys::unswept_key, pages::reservations},
+    oracle::{Rule, keys::unswept_key, pages::reservations, reading::job_ended},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
+    time::MILLISECOND,
 };
 use quorate_core::{Node, types::Index};
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};

@@ -4,13 +4,15 @@
 //! after a restart it has the same state as the others, from its log. So this tests the rules about which masters continue, and
 //! which do not.
 
-use super::{Event, MILLISECOND, World};
+use super::World;
 use crate::{
+    endpoint::Endpoint,
+    event::Event,
     marks::SimMark,
     master::Master,
-    network::Endpoint,
     oracle::{Rule, answers::is_stale_read, quorum::is_quorum},
     situation::Situation,
+    time::MILLISECOND,
 };
 use quorate_core::{
     Input, Node, codec,

@@ -1,11 +1,14 @@
 //! How masters handle inputs: singly or in batches, and at once or later on a slow processor.
 
-use super::{Event, MICROSECOND, World};
+use super::World;
 use crate::{
     draw::{Purpose, draw, within},
+    endpoint::Endpoint,
+    event::Event,
     marks::SimMark,
-    network::Endpoint,
+    notes::Batch,
     oracle::{Rule, disk_space},
+    time::MICROSECOND,
     value_files::ValueNews,
 };
 use quorate_core::{Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
@@ -13,15 +16,6 @@ use quorate_proto::v1 as pb;
 
 /// How many inputs a paused process finds when it continues. The system has dropped the others.
 const HELD_INPUTS: usize = 20_000;
-
-/// A batch of inputs: the node is fed with each as it arrives, and a final step ends the batch, as in the real driver.
-#[derive(Clone, Copy, Debug)]
-pub struct Batch {
-    /// The number of the batch in this run, from 1 on.
-    pub number: u64,
-    /// How many inputs it has.
-    pub inputs: usize,
-}
 
 impl World {
     pub(super) fn step_master(&mut self, at: usize, input: Input) {

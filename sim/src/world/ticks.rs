@@ -1,10 +1,12 @@
 //! Faults that repeat an action while they are active.
 
-use super::{Event, MILLISECOND, World};
+use super::World;
 use crate::{
+    event::Event,
     marks::SimMark,
     network::{Scope, Trouble},
     plan::{FaultKind, between, both_ways},
+    time::MILLISECOND,
 };
 use quorate_core::types::ExecutorId;
 

@@ -1,11 +1,12 @@
 //! Masters that keep their values in files: their checkpoints, and the work that their nodes hand out.
 
-use super::{DiskEvent, World};
+use super::World;
 use crate::{
     disk::StoredSnapshot,
     draw::{Purpose, again, draw},
+    endpoint::Endpoint,
+    event::DiskEvent,
     marks::SimMark,
-    network::Endpoint,
     oracle::Rule,
     value_files::ValueNews,
 };

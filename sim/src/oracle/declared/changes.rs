@@ -5,7 +5,7 @@ use super::{
     preemption::is_preempted,
     system::{has_no_successor, most_available, size},
 };
-use crate::oracle::{Ledger, Rule, reference::record};
+use crate::oracle::{Ledger, Rule, reading::record};
 use pb::TaskState;
 use quorate_core::{
     command::Command,

@@ -1,7 +1,7 @@
 //! The calls of JobMasters and workers, and the lives of resources.
 
 use super::{Step, is_active, job};
-use crate::oracle::{Ledger, Rule, pages::records, reference::record};
+use crate::oracle::{Ledger, Rule, pages::records, reading::record};
 use pb::{client_request::Body as Ask, engine_change::Change, engine_request::Call};
 use quorate_core::{
     command::Command,

@@ -3,7 +3,7 @@
 use super::{Memory, Step, is_active, job as find};
 use crate::{
     declared::PERIOD_MS,
-    oracle::{Ledger, Rule, jobs::job_ended, pages::reservations},
+    oracle::{Ledger, Rule, pages::reservations, reading::job_ended},
 };
 use pb::{JobState, JobType, Overlap, TaskState};
 use quorate_core::{

@@ -11,11 +11,10 @@ mod time_limits;
 pub(super) use changes::told;
 pub(super) use engine::change_of;
 pub(crate) use placement::suits;
-pub(super) use system::keeps_system_tasks;
 
 use super::Ledger;
-use crate::declared::SECRET_KEY;
-use pb::JobState;
+use crate::agreed::SECRET_KEY;
+use pb::{ExecutorDrain, JobState};
 use quorate_core::{
     command::{Command, Proposal},
     limits::{EXPIRIES, SEARCHED_PLACEMENTS, TENDED_RECORDS, piece, several_pieces},
@@ -190,4 +189,9 @@ impl Declared {
         self.preemption.check(ledger, &step, took_effect);
         self.engine.check(ledger, &step, took_effect);
     }
+}
+
+/// Whether an executor's drain, or its removal, lets it start tasks of system jobs.
+pub(super) fn keeps_system_tasks(executor: &pb::Executor) -> bool {
+    !executor.removing && [ExecutorDrain::Unspecified, ExecutorDrain::Closed].contains(&executor.drain())
 }

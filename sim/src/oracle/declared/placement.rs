@@ -1,11 +1,11 @@
 //! Where tasks with options may go, by trying every executor.
 
-use super::{Step, is_active, system::keeps_system_tasks};
+use super::{Step, is_active, keeps_system_tasks};
 use crate::{
     oracle::{
         Ledger, Rule,
         pages::{records, reservations},
-        reference::record,
+        reading::record,
     },
     situation::Situation,
 };

@@ -7,7 +7,7 @@ use super::{
 use crate::oracle::{
     Ledger, Rule,
     pages::{records, reservations},
-    reference::record,
+    reading::record,
 };
 use pb::{change_registry_request::Change, client_request::Body as Ask};
 use quorate_core::{

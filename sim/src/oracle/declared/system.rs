@@ -1,8 +1,7 @@
 //! System jobs have their tasks where the executors are.
 
-use super::{Step, placement::suits, preemption::is_preempted};
+use super::{Step, keeps_system_tasks, placement::suits, preemption::is_preempted};
 use crate::oracle::{Ledger, Rule};
-use pb::ExecutorDrain;
 use quorate_core::{
     state::State,
     types::{ExecutorId, JobId},
@@ -17,11 +16,6 @@ pub(super) fn size(state: &State, id: &JobId, job: &pb::Job) -> u32 {
     } else {
         job.specification().tasks
     }
-}
-
-/// Whether an executor's drain, or its removal, lets it start tasks of system jobs.
-pub(in crate::oracle) fn keeps_system_tasks(executor: &pb::Executor) -> bool {
-    !executor.removing && [ExecutorDrain::Unspecified, ExecutorDrain::Closed].contains(&executor.drain())
 }
 
 /// The most tasks that a change may count on. Of a system job, those are the ones that had room before the entry and after it.

@@ -3,14 +3,19 @@
 mod job_keys;
 mod model;
 mod published;
-mod watches;
 
+pub use super::watches::{Subscription, Watchers};
 pub(crate) use job_keys::unswept_key;
-pub(super) use model::within;
-pub use watches::{Subscription, Watchers};
+pub(super) use model::{revision_of, within};
 
-use super::{Ledger, Rule, reference::refusal, rights::is_denial};
-use crate::{election, etcd_client::FENCED};
+use super::{
+    Ledger, Rule,
+    reading::{is_denial, refusal, short},
+};
+use crate::{
+    agreed::{CHOSEN_IDS, ELECTION_KEY, ELECTION_WORK},
+    etcd_client::FENCED,
+};
 use model::Model;
 use published::Published;
 use quorate_core::{
@@ -31,39 +36,32 @@ use std::{collections::BTreeMap, fmt::Debug};
 
 /// What a second of a lease lasts at least, in true nanoseconds: clocks drift.
 const SURE_SECOND: u64 = 800_000_000;
-/// Clients choose ids up to this one, and use them again.
-pub(crate) const CHOSEN_IDS: i64 = 2;
 
 /// What could be asked for after an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Bounds {
-    revision: i64,
-    compacted: i64,
+pub(super) struct Bounds {
+    pub(super) revision: i64,
+    pub(super) compacted: i64,
     /// The last revision that was made while there was no history.
-    unrecorded: i64,
+    pub(super) unrecorded: i64,
 }
 
 /// The state of these rules.
 #[derive(Default)]
 pub struct Keys {
-    model: Model,
+    pub(super) model: Model,
     published: Published,
     /// From which index on.
     bounds: BTreeMap<Index, Bounds>,
     has_history: bool,
     /// Whether the plan has such clients.
-    used: bool,
+    pub(super) used: bool,
     /// The term of the newest leader, and the cluster time with which it began.
     reign: (Term, ClusterTime),
     /// Until which true time clients rely on each lease.
     promised: BTreeMap<i64, u64>,
     /// The last transaction, with its whole answer.
     last: Option<(pb::KeysRequest, pb::KeysReply)>,
-}
-
-/// Values may be large.
-pub(crate) fn short(value: &impl Debug) -> String {
-    format!("{value:?}").replace("........", "").chars().take(1_500).collect()
 }
 
 /// The answer of the store. `None`: something else has refused, such as the feature level.
@@ -76,7 +74,7 @@ fn said(reply: &pb::ClientReply) -> Option<Result<pb::KeysReply, KeyError>> {
 }
 
 impl Keys {
-    fn bounds_at(&self, index: Index) -> Bounds {
+    pub(super) fn bounds_at(&self, index: Index) -> Bounds {
         self.bounds.range(..=index).next_back().map(|(_, bounds)| *bounds).unwrap_or_default()
     }
 
@@ -192,11 +190,11 @@ impl Keys {
     /// What the store has accepted from the members of the election.
     fn election(&self, ledger: &mut Ledger, event: &Event) {
         let Some(new) = event.kv.as_ref().filter(|it| it.version > 0) else { return };
-        if new.key == election::WORK {
-            let key = self.model.keys.get(election::KEY.as_bytes());
+        if new.key == ELECTION_WORK {
+            let key = self.model.keys.get(ELECTION_KEY.as_bytes());
             let reigns = key.is_some_and(|it| it.version == 1 && new.value == it.create_revision.to_string());
             ledger.hold(Rule::ReignFenced, reigns, || format!("{new:?} is written under {key:?}"));
-        } else if new.key == election::KEY {
+        } else if new.key == ELECTION_KEY {
             let old = event.prev_kv.as_ref();
             let is_kept =
                 old.is_none_or(|old| (old.version, old.lease, &old.value) == (1, new.lease, &new.value));

@@ -17,14 +17,14 @@ pub(in crate::oracle) fn within(key: &Bytes, start: &Bytes, end: &Bytes) -> bool
     if end.is_empty() { key == start } else { key >= start && (end[..] == [0] || key < end) }
 }
 
-pub(super) fn revision_of(event: &Event) -> i64 {
+pub(in crate::oracle) fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |it| it.mod_revision)
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Model {
+pub(in crate::oracle) struct Model {
     pub(super) keys: BTreeMap<Bytes, KeyValue>,
-    pub(super) events: Vec<Event>,
+    pub(in crate::oracle) events: Vec<Event>,
     pub(super) revision: i64,
     pub(super) compacted: i64,
     /// For each lease its time to live in seconds, and its end in cluster time.

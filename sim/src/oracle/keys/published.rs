@@ -1,7 +1,7 @@
 //! The keys that say where the tasks of services listen, in the model.
 
 use super::model::Model;
-use crate::oracle::{Ledger, Rule, reference::record};
+use crate::oracle::{Ledger, Rule, reading::record};
 use bytes::Bytes;
 use pb::client_reply::Body;
 use quorate_core::{

@@ -4,8 +4,8 @@ use super::{
     leader_changes::{add, some_clients},
     members::add_spares,
     pick,
-    scenes::quick,
     settings::clock,
+    staging::quick,
 };
 use crate::plan::{Fault, FaultKind, FlowPlan, MemberAction, MemberStep, MessageKind, Operation, Plan};
 use quorate_core::random::Rng;

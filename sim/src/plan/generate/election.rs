@@ -2,7 +2,7 @@
 
 use super::{
     PART_ELECTION, percent, pick,
-    scenes::{planned, sometime},
+    staging::{planned, sometime},
     states::more_clients,
 };
 use crate::plan::{ElectionStep as Step, Fault, FaultKind, Operation, Plan};
@@ -26,7 +26,7 @@ const MIXES: [(&[Step], u64); 5] = [
 pub(super) fn add_to(plan: &mut Plan) {
     let (draws, first) = (&mut Rng::new(plan.seed, PART_ELECTION), plan.clients.len());
     let reaches_level = plan.masters.programs.iter().any(|level| *level >= KEYS_LEVEL);
-    if !percent(draws, CASES) || !reaches_level || first + MEMBERS > crate::network::PLACES {
+    if !percent(draws, CASES) || !reaches_level || first + MEMBERS > crate::endpoint::PLACES {
         return;
     }
     let (members, (mix, one_in)) = (draws.range(2, MEMBERS as u64) as usize, *pick(draws, &MIXES));

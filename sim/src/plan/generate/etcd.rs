@@ -1,6 +1,6 @@
 //! The scene of services that keep keys, leases and a lock through etcd's API, while the history is compacted all the time.
 
-use super::{percent, pick, scenes::planned, states::more_clients, upgrades};
+use super::{percent, pick, staging::planned, states::more_clients, upgrades};
 use crate::plan::{EtcdStep, Fault, Operation, Plan};
 use quorate_core::{level::TICKS_LEVEL, random::Rng};
 

@@ -2,7 +2,7 @@
 
 use super::{
     percent, pick,
-    scenes::{client, planned, quick},
+    staging::{client, planned, quick},
 };
 use crate::plan::{ClientPlan, DiskPlan, Fault, FaultKind, MemberAction, MemberStep, Operation, Plan, Way};
 use quorate_core::random::Rng;

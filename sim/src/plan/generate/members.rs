@@ -2,8 +2,8 @@
 
 use super::{
     percent, pick,
-    scenes::{client, planned, quick, sometime},
     settings::clock,
+    staging::{client, planned, quick, sometime},
 };
 use crate::plan::{
     ClientPlan, DiskPlan, Fault, FaultKind, FlowPlan, Look, MemberAction, MemberStep, Operation, Plan,

@@ -18,6 +18,7 @@ mod services;
 mod settings;
 mod single_fault_scenes;
 mod sources;
+mod staging;
 mod states;
 mod upgrades;
 mod users;

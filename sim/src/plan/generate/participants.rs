@@ -2,7 +2,7 @@
 
 use super::{
     percent, pick,
-    scenes::{planned, sometime},
+    staging::{planned, sometime},
     states::more_clients,
     upgrades,
 };

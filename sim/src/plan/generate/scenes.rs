@@ -4,6 +4,7 @@ use super::{
     PART_DAMAGEABLE, PART_SCENES, TIME_MOST_MS, client_scenes, directories, leader_changes, members,
     participants, percent, pick,
     settings::{Pace, least_grace},
+    staging::{client, planned, quick, sometime},
     upgrades,
 };
 use crate::plan::{
@@ -82,22 +83,8 @@ pub(super) fn add(plan: &mut Plan) -> (Vec<Fault>, bool) {
     (faults, alone)
 }
 
-/// A time in the safety phase at which there should be a leader.
-pub(super) fn sometime(draws: &mut Rng, plan: &Plan) -> u64 {
-    draws.range(1_000.min(plan.duration_ms), plan.duration_ms)
-}
-
-pub(super) fn client<'plan>(draws: &mut Rng, plan: &'plan mut Plan) -> &'plan mut ClientPlan {
-    let place = draws.range(0, plan.clients.len() as u64 - 1) as usize;
-    &mut plan.clients[place]
-}
-
 fn executor(draws: &mut Rng, plan: &Plan) -> u8 {
     draws.range(0, plan.executors.clocks.len() as u64 - 1) as u8
-}
-
-pub(super) fn planned(at_ms: u64, operation: Operation) -> PlannedOperation {
-    PlannedOperation { at_ms, operation }
 }
 
 /// A job of one task with this run time.
@@ -269,12 +256,6 @@ fn concurrent_large_writes(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
         client.operations.push(planned(at_ms, Operation::PutLarge { key, kib }));
     }
     Vec::new()
-}
-
-/// A fast network and fast disks.
-pub(super) fn quick(plan: &mut Plan) {
-    (plan.network.latency_min_us, plan.network.latency_max_us) = (100, 500);
-    plan.disk = DiskPlan { sync_min_us: 50, sync_max_us: 400, load_us: 0 };
 }
 
 /// Many changes in a row, and a master that has to apply all of them again.

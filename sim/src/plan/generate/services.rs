@@ -6,11 +6,11 @@ use super::{
     leader_changes::{add, some_place},
     members::add_spares,
     percent, pick,
-    scenes::planned,
+    staging::planned,
     states::more_clients,
 };
 use crate::{
-    network::PLACES,
+    endpoint::PLACES,
     plan::{
         EtcdStep, Fault, FaultKind, JobStep, MigrationStep, Operation, Plan, ServiceStep as Step, UserStep,
     },

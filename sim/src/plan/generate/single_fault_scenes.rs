@@ -5,7 +5,7 @@ use super::{
     PART_SINGLE_FAULT,
     leader_changes::{USUAL, add, some_place},
     percent, pick,
-    scenes::quick,
+    staging::quick,
     states::{more_clients, rounds},
 };
 use crate::plan::{

@@ -2,7 +2,7 @@
 
 use super::{
     PART_SOURCES, percent, pick,
-    scenes::{planned, sometime},
+    staging::{planned, sometime},
     states::more_clients,
 };
 use crate::plan::{Fault, FaultKind, MigrationStep as Step, Operation, Plan};
@@ -24,7 +24,7 @@ const MIXES: [&[Step]; 4] = [
 pub(super) fn add_to(plan: &mut Plan) {
     let (draws, operator) = (&mut Rng::new(plan.seed, PART_SOURCES), plan.clients.len());
     let reaches_level = plan.masters.programs.iter().any(|level| *level >= SOURCES_LEVEL);
-    if !percent(draws, CASES) || !reaches_level || operator + 1 + WORKERS > crate::network::PLACES {
+    if !percent(draws, CASES) || !reaches_level || operator + 1 + WORKERS > crate::endpoint::PLACES {
         return;
     }
     let workers = draws.range(2, WORKERS as u64) as usize;

@@ -5,10 +5,10 @@ use super::{
     PART_STATES,
     leader_changes::{USUAL, add, some_place},
     percent, pick,
-    scenes::quick,
+    staging::quick,
 };
 use crate::{
-    network::PLACES,
+    endpoint::PLACES,
     plan::{
         ClientPlan, Expectation, Fault, FaultKind, JobPlan, MemberAction, MemberStep, Operation, Plan, Way,
     },

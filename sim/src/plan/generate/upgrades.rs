@@ -2,7 +2,7 @@
 
 use super::{
     percent, pick,
-    scenes::{client, planned, sometime},
+    staging::{client, planned, sometime},
 };
 use crate::plan::{Fault, FaultKind, Operation, Plan};
 use quorate_core::{

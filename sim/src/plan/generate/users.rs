@@ -2,8 +2,8 @@
 
 use super::{leader_changes::add, percent, pick, states::more_clients, upgrades};
 use crate::{
+    agreed::GUESTS,
     plan::{EtcdStep, Expectation, Fault, JobPlan, Operation, Plan, UserStep as Step},
-    users::GUESTS,
 };
 use quorate_core::{level::KEYS_LEVEL, random::Rng};
 

@@ -8,7 +8,7 @@ use super::{
     ActionKind, ClockPlan, Fault, FaultKind, FullPlan, Plan, Settings,
     places::{Moves, first_missing},
 };
-use crate::{draw::MILLION, master::Master, network::PLACES};
+use crate::{draw::MILLION, endpoint::PLACES};
 use checks::{Checked, places, range, range_signed, session, wrong};
 use core::fmt::{self, Display};
 use operations::operation;
@@ -220,8 +220,7 @@ impl Plan {
             return Err(wrong(format!("faults[{number}]"), "suspend", right));
         }
         // Settings that the core refuses are refused here with the core's own message.
-        let config = Master::new(0, &self.masters).config(self);
-        config
+        self.config_of(0)
             .validate()
             .map_err(|error| wrong("masters or executors", error, "a configuration that is safe"))
     }

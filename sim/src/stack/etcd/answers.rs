@@ -5,8 +5,8 @@
 
 use super::connection::{Server, is_uncertain};
 use crate::{
-    oracle::{Ledger, Rule, keys::short},
-    stack::shared::World,
+    oracle::{Ledger, Rule, reading::short},
+    stack::World,
 };
 use prost::Message as _;
 use quorate_core::{

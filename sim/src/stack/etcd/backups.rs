@@ -1,7 +1,7 @@
 //! Backups over etcd's API, in both formats, and the rule for what they hold.
 
 use super::connection::Connections;
-use crate::{oracle::Rule, stack::shared::Simulation};
+use crate::{oracle::Rule, stack::Simulation};
 use futures::TryStreamExt as _;
 use quorate_core::state::State;
 use quorate_net::{

@@ -1,6 +1,6 @@
 //! The connections of one client of etcd's API. Like etcd's own client, it sends each call once, to one master.
 
-use crate::stack::{masters::address, shared::Simulation};
+use crate::stack::{Simulation, addresses::address};
 use quorate_client::Channels;
 use quorate_core::key_error::KeyError;
 use quorate_net::{

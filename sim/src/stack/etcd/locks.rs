@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     oracle::Rule,
-    stack::{clients::SimulatedClient, shared::Simulation},
+    stack::{SimulatedClient, Simulation},
 };
 use bytes::Bytes;
 use quorate_core::random::Rng;

@@ -4,7 +4,7 @@
 use super::passwords::USER;
 use crate::{
     plan::{Plan, UserStep},
-    stack::{clients::SimulatedClient, shared::SECOND},
+    stack::{SECOND, SimulatedClient},
     users,
 };
 use pb::change_users_request::Change;

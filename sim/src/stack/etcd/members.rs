@@ -4,11 +4,7 @@
 use crate::{
     oracle::Rule,
     plan::ServiceStep,
-    stack::{
-        clients::SimulatedClient,
-        masters::address,
-        shared::{Simulation, World},
-    },
+    stack::{SimulatedClient, Simulation, World, addresses::address},
 };
 use quorate_core::{random::Rng, types::NodeId};
 use quorate_net::{

@@ -4,8 +4,8 @@ use super::{job_type, output::Writer};
 use crate::{
     clock::Clock,
     draw::{Purpose, within},
-    oracle::{Rule, answers::brief},
-    stack::shared::Simulation,
+    oracle::{Rule, reading::brief},
+    stack::Simulation,
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use quorate_core::{

@@ -5,10 +5,7 @@ use super::RESOURCES;
 use crate::{
     draw::Purpose,
     oracle::Rule,
-    stack::{
-        clients::SimulatedClient,
-        shared::{MILLISECOND, Simulation, World},
-    },
+    stack::{MILLISECOND, SimulatedClient, Simulation, World},
 };
 use quorate_core::{random::Rng, types::JobId};
 use quorate_net::{

@@ -9,17 +9,13 @@ pub(super) mod job_type;
 pub(super) mod output;
 pub(super) mod processes;
 
-use super::{
-    etcd::logins::usual_login,
-    shared::{Simulation, World},
-};
+use super::{Simulation, World, etcd::logins::usual_login};
 use crate::{
     clock::Clock,
     declared,
     draw::{Purpose, draw},
-    master::CLUSTER,
     oracle::Rule,
-    plan::{ExecutorsPlan, Plan},
+    plan::{ExecutorsPlan, Plan, founders::CLUSTER},
 };
 use files::MemoryFiles;
 use host::{Host, WatchedLink};

@@ -3,7 +3,7 @@
 use crate::{
     draw::{again, within},
     oracle::Rule,
-    stack::{clients::SimulatedClient, shared::Simulation},
+    stack::{SimulatedClient, Simulation},
 };
 use quorate_core::{random::Rng, types::AttemptId};
 use quorate_net::{

@@ -4,10 +4,10 @@
 use crate::{
     draw::{Purpose, again, within},
     executor::Process,
-    oracle::{Rule, jobs::Claim, processes::ProcessReport},
+    hosted::Hosted,
+    oracle::{Rule, processes::ProcessReport, results::Claim},
     plan::Behaviour,
-    stack::shared::{MILLISECOND, Simulation, World},
-    world::Hosted,
+    stack::{MILLISECOND, Simulation, World},
 };
 use quorate_core::{
     agent::ProcessEvent,

@@ -2,7 +2,7 @@
 
 use crate::{
     oracle::Rule,
-    stack::shared::{Simulation, World},
+    stack::{Simulation, World},
 };
 use quorate_core::random::Rng;
 use quorate_net::{

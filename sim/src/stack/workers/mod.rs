@@ -2,11 +2,7 @@
 
 pub(super) mod files;
 
-use super::{
-    etcd::logins::usual_login,
-    programs,
-    shared::{Simulation, World},
-};
+use super::{Simulation, World, etcd::logins::usual_login, programs};
 use crate::oracle::Rule;
 use files::{Owner, SharedFiles, source_text};
 use quorate_core::random::Rng;

@@ -3,16 +3,11 @@
 //! Each master has the [`Watches`] that its driver would have. They only read its state, so they have no effect on the run.
 
 use super::{
-    Bounds, Keys,
-    model::{revision_of, within},
-    short,
+    Ledger, Reference, Rule,
+    keys::{Bounds, Keys, revision_of, within},
+    reading::short,
 };
-use crate::{
-    etcd_client::span,
-    master::Master,
-    oracle::{Ledger, Reference, Rule},
-    users::{GUESTS, caller},
-};
+use crate::{agreed::GUESTS, etcd_client::span, master::Master, users::caller};
 use quorate_core::{
     random::Rng,
     state::ROOT,

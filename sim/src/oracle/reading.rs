@@ -1,0 +1,92 @@
+//! Reads requests, replies and records, for all oracles.
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::state::{RecordKey, State};
+use quorate_proto::v1::{
+    self as pb, JobState, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
+};
+use std::fmt::Debug;
+
+/// Values may be large.
+pub(crate) fn short(value: &impl Debug) -> String {
+    format!("{value:?}").replace("........", "").chars().take(1_500).collect()
+}
+
+/// A value and its revision.
+pub type Item = (Bytes, u64);
+
+/// The refusal in a reply, if it is one.
+#[must_use]
+pub const fn refusal(reply: &pb::ClientReply) -> Option<&pb::Refusal> {
+    if let Some(Body::Refusal(refusal)) = &reply.body { Some(refusal) } else { None }
+}
+
+/// A record as it is stored, and not as a table has it.
+pub(super) fn record<M: Message + Default>(state: &State, key: &RecordKey) -> Option<M> {
+    let get = pb::GetRequest { key: key.public_key(), stale: true };
+    let Body::Get(got) = state.query(&pb::ClientRequest { body: Some(get.into()) }).body? else {
+        return None;
+    };
+    M::decode(got.item?.value).ok()
+}
+
+/// Whether a caller was refused for who it is.
+#[must_use]
+pub fn is_denial(reply: &pb::ClientReply) -> bool {
+    refusal(reply)
+        .is_some_and(|it| matches!(it.code(), pb::RefusalCode::Denied | pb::RefusalCode::Unauthenticated))
+}
+
+/// Whether a job in this state has ended.
+#[must_use]
+pub const fn job_ended(state: JobState) -> bool {
+    matches!(state, JobState::Finished | JobState::Failed | JobState::Canceled)
+}
+
+/// The request id, if the request is a change.
+#[must_use]
+pub fn request_id(request: &pb::ClientRequest) -> Option<&pb::RequestId> {
+    request.body.as_ref()?.request_id()
+}
+
+/// A value, or its beginning.
+fn short_value(value: &Bytes) -> String {
+    const SHOWN: usize = 40;
+    if value.len() <= SHOWN {
+        return format!("{value:?}");
+    }
+    format!("{:?}... of {} bytes", value.slice(..SHOWN), value.len())
+}
+
+/// A short description of a request.
+#[must_use]
+pub fn brief(request: &pb::ClientRequest) -> String {
+    let id = request_id(request).map_or_else(String::new, |id| format!(" {}/{}", id.session, id.sequence));
+    let what = match &request.body {
+        Some(Ask::Put(ask)) => format!("put {:?}={}", ask.key, short_value(&ask.value)),
+        Some(Ask::Get(ask)) => format!("get {:?}{}", ask.key, if ask.stale { " stale" } else { "" }),
+        Some(Ask::Delete(ask)) => format!("delete {:?}", ask.key),
+        Some(Ask::CompareAndSet(ask)) => format!("cas {:?} {:?}->{:?}", ask.key, ask.expected, ask.new_value),
+        Some(Ask::List(_)) => "list".to_owned(),
+        Some(Ask::SubmitJob(ask)) => format!("submit {:?}", ask.id),
+        Some(Ask::CancelJob(ask)) => format!("cancel {:?}", ask.id),
+        Some(Ask::GetJob(ask)) => format!("job {:?}", ask.id),
+        Some(Ask::ListJobs(_)) => "jobs".to_owned(),
+        Some(Ask::DeleteJob(ask)) => format!("delete job {:?}", ask.id),
+        Some(Ask::Heartbeat(ask)) => format!("heartbeat {}.{}", ask.executor, ask.sequence),
+        Some(Ask::RegisterExecutor(ask)) => format!("register {}", ask.name),
+        Some(Ask::OpenSession(_)) => "open session".to_owned(),
+        Some(call @ (Ask::Keys(_) | Ask::ChangeKeys(_))) => short(call),
+        // Tapes of real masters are shown with this as well.
+        Some(Ask::ChangeUsers(ask)) => match &ask.change {
+            Some(Change::Enable(_)) => "enable authentication".to_owned(),
+            Some(Change::AddUser(it)) => format!("add user {:?}", it.user),
+            Some(Change::SetPassword(it)) => format!("set the password of {:?}", it.user),
+            without_secrets => format!("{without_secrets:?}"),
+        },
+        Some(other) => format!("{other:?}"),
+        None => "nothing".to_owned(),
+    };
+    format!("{what}{id}")
+}

@@ -1,6 +1,8 @@
 //! The seeds that code makes: real encodings, and runs in which much happens. They are the same bytes each time.
 
-use crate::{catalog_history, command, keys_history, snapshot, stories, tape, wal};
+mod stories;
+
+use crate::{catalog_history, command, keys_history, snapshot, tape, wal};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{

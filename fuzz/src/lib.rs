@@ -23,6 +23,9 @@ mod mutate;
 mod peer_message;
 mod requests;
 mod tape;
+
+const CLUSTER: ClusterId = ClusterId(77);
+
 #[cfg(test)]
 mod tests;
 
@@ -39,8 +42,6 @@ mod snapshot;
 #[cfg(feature = "full")]
 mod sources_history;
 #[cfg(feature = "full")]
-mod stories;
-#[cfg(feature = "full")]
 mod users_history;
 #[cfg(feature = "full")]
 mod wal;
@@ -50,6 +51,8 @@ pub use parsers::{
     authority::run as authority, binlog::run as binlog, etcd_files::run as etcd_files, grpc::run as grpc,
     job_file::run as job_file, json_route::run as json_route, settings::run as settings, value::run as value,
 };
+
+use quorate_core::types::ClusterId;
 
 /// A target, which panics when something is wrong.
 pub type Target = fn(&[u8]);

@@ -17,7 +17,7 @@ fn number(value: &mut u64, choices: &mut Choices<'_>) {
 
 /// Addresses it from one member to another, so that it passes the first checks.
 pub(crate) fn address(envelope: &mut pb::Envelope, from: u64, to: u64) {
-    envelope.cluster = crate::cluster::CLUSTER.0;
+    envelope.cluster = crate::CLUSTER.0;
     envelope.from = from;
     envelope.to = to;
     envelope.storage = from * 11;

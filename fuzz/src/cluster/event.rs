@@ -1,6 +1,6 @@
 //! What is in flight, and what becomes of it.
 
-use super::{World, executor::address_of, master::id_of, request::Asker};
+use super::{World, address_of, id_of};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
@@ -167,5 +167,18 @@ impl World {
             let Some(event) = self.events.pop_front() else { return };
             self.lose(event);
         }
+    }
+}
+
+/// The receiver of an answer.
+#[derive(Clone, Debug)]
+pub(crate) enum Asker {
+    Executor { executor: usize, run: u64, key: RequestKey },
+    Client { id: Option<(u64, u64)>, fresh: bool, least: u64 },
+}
+
+impl Asker {
+    pub(crate) const fn is_client(&self) -> bool {
+        matches!(self, Self::Client { .. })
     }
 }

@@ -1,7 +1,7 @@
 //! One executor: its agent, and the processes that really run.
 
-use super::{Event, World, master};
-use crate::choices::Choices;
+use super::{Event, SERIAL, World, address_of, master};
+use crate::{CLUSTER, choices::Choices};
 use prost::Message as _;
 use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, AgentOutput, ProcessEvent},
@@ -13,9 +13,6 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
-
-/// A variable whose value is unique for each submission of a job.
-pub(crate) const SERIAL: &str = "SERIAL";
 
 /// A group of processes and its guard.
 #[derive(Clone, Debug)]
@@ -57,18 +54,13 @@ pub(crate) struct Executor {
     started: BTreeSet<(Incarnation, AttemptId)>,
 }
 
-/// The address at which an executor is called.
-pub(crate) fn address_of(index: usize) -> String {
-    format!("e{index}:1")
-}
-
 fn agent_of(index: usize, run: u64, now: Now) -> Agent {
     let mut labels = offer::labels(&[pb::Amount { name: offer::CPU.to_owned(), amount: 2_000 }]);
     labels.push(pb::Pair { name: "zone".to_owned(), value: ["a", "b"][index].to_owned() });
     labels.sort_by(|one, other| one.name.cmp(&other.name));
 
     let config = AgentConfig {
-        cluster: master::CLUSTER,
+        cluster: CLUSTER,
         name: format!("e{index}"),
         address: address_of(index),
         slots: 2,

@@ -1,16 +1,19 @@
 //! One master, and what its driver does.
 
-use super::{Disk, Event, MASTERS, World, event::DiskWork, request::Asker};
+use super::{
+    Disk, Event, MASTERS, World,
+    event::{Asker, DiskWork},
+    id_of,
+};
+use crate::CLUSTER;
 use prost::Message as _;
 use quorate_core::{
     Config, Input, Node, Output,
     contract::{FlowControl, LeaseTimes, MemberAddress, Timing},
     raft::Role,
-    types::{ClusterId, NodeId, StorageId},
+    types::{NodeId, StorageId},
 };
 use std::time::Duration;
-
-pub(crate) const CLUSTER: ClusterId = ClusterId(77);
 
 /// One master: its process may be down, but its disk stays.
 #[derive(Clone, Debug)]
@@ -24,11 +27,6 @@ pub(crate) struct Master {
     id: NodeId,
     /// How often the disk was replaced.
     replaced: u64,
-}
-
-/// The id of the master with this index.
-pub(crate) const fn id_of(index: usize) -> NodeId {
-    NodeId(index as u64 + 1)
 }
 
 /// The shortest leases that are safe.

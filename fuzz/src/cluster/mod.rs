@@ -13,9 +13,8 @@ mod time;
 
 use crate::{choices::Choices, machine::is_applied, mutate};
 use disk::Disk;
-use event::Event;
+use event::{Asker, Event};
 use executor::Executor;
-pub(crate) use master::CLUSTER;
 use master::Master;
 use oracle::Oracle;
 use prost::Message as _;
@@ -28,7 +27,7 @@ use quorate_core::{
     types::{Index, NodeId, Now, RequestKey, Time},
 };
 use quorate_proto::v1::{self as pb, client_request::Body as Request};
-use request::{Asker, Clients};
+use request::Clients;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::OnceLock,
@@ -261,7 +260,7 @@ impl World {
 
     fn connection(&mut self, choices: &mut Choices<'_>) {
         let (master, kind) = (choices.pick(MASTERS), choices.pick(2 * MASTERS));
-        let peer = master::id_of(kind % MASTERS);
+        let peer = id_of(kind % MASTERS);
         let lost = kind < MASTERS;
         self.step_master(master, if lost { Input::PeerLost(peer) } else { Input::PeerConnected(peer) });
     }
@@ -378,4 +377,17 @@ impl Numbered for Node {
     fn identity_number(&self) -> NodeId {
         NodeId(self.status().node)
     }
+}
+
+/// The id of the master with this index.
+const fn id_of(index: usize) -> NodeId {
+    NodeId(index as u64 + 1)
+}
+
+/// A variable whose value is unique for each submission of a job.
+const SERIAL: &str = "SERIAL";
+
+/// The address at which an executor is called.
+fn address_of(index: usize) -> String {
+    format!("e{index}:1")
 }

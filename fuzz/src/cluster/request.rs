@@ -1,6 +1,6 @@
 //! What clients ask, and what they are answered.
 
-use super::{Event, MASTERS, World, executor::SERIAL};
+use super::{Event, MASTERS, SERIAL, World, event::Asker};
 use crate::{choices::Choices, requests};
 use prost::Message as _;
 use quorate_core::{Input, types::RequestKey};
@@ -13,19 +13,6 @@ const KEYS: [&str; 3] = ["a", "b", "c/d"];
 const JOBS: [&str; 3] = ["j", "k", ""];
 /// Whether a job's id is used again after the job was deleted.
 const REUSE_JOB_IDS: bool = true;
-
-/// The receiver of an answer.
-#[derive(Clone, Debug)]
-pub(crate) enum Asker {
-    Executor { executor: usize, run: u64, key: RequestKey },
-    Client { id: Option<(u64, u64)>, fresh: bool, least: u64 },
-}
-
-impl Asker {
-    pub(crate) const fn is_client(&self) -> bool {
-        matches!(self, Self::Client { .. })
-    }
-}
 
 #[derive(Clone, Debug)]
 struct Session {

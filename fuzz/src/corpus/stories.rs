@@ -3,9 +3,9 @@
 //! Each word of a story names a request of [`requests`], or a command of masters, and after a colon its variant. A request with
 //! `@` is asked by the user `root`, and nobody waits for one with `&`. The words that begin with `+` are what happens around a cluster.
 
+use super::{Seed, choice};
 use crate::{
     command::CHOSEN,
-    corpus::{Seed, choice},
     machine::{OF_MASTERS, step},
     requests,
 };

@@ -1,4 +1,4 @@
-//! Which file imports which: each name leads to the file that defines it, through any `use` on the way.
+//! Which file or module imports which: each name leads to where it is defined, through any `use` on the way.
 //!
 //! Only paths are followed. A call of a method is no import, wherever its `impl` is.
 
@@ -9,10 +9,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// For each file, the files of its crate that it imports, with the names that it takes from each.
+/// For each of the [`Nodes`], those of its crate that it imports, with the names that it takes from each.
 ///
 /// Test code is left out, and so are the imports between a module and its own ancestors or descendants.
 pub(crate) type Graph = BTreeMap<PathBuf, BTreeMap<PathBuf, BTreeSet<String>>>;
+
+/// What the nodes of a graph are.
+#[derive(Clone, Copy)]
+pub(crate) enum Nodes {
+    /// Files. An import leads to the file that defines the name.
+    Files,
+    /// Modules, each with all below it. An import counts for the two modules side by side that hold its ends, and it also leads to each
+    /// module whose re-export it takes. Its name is given with the importing file.
+    Modules,
+}
 
 /// Gives the text of a file, if there is one.
 type Files<'a> = &'a dyn Fn(&Path) -> Option<String>;
@@ -21,22 +31,23 @@ type Files<'a> = &'a dyn Fn(&Path) -> Option<String>;
 const HOPS: usize = 8;
 
 /// The graph of all crates in a folder of the workspace and below it. Its paths are relative to `root`.
-pub(crate) fn read(root: &Path, folder: impl AsRef<Path>) -> Graph {
+pub(crate) fn read(root: &Path, folder: impl AsRef<Path>, nodes: Nodes) -> Graph {
     let folder = folder.as_ref();
     let mut graph = Graph::new();
 
     if root.join(folder).join("Cargo.toml").is_file() {
         let files = |path: &Path| fs::read_to_string(root.join(path)).ok();
         let tops = ["src/lib.rs", "src/main.rs"].map(|top| folder.join(top));
-        graph
-            .extend(tops.iter().filter(|top| root.join(top).is_file()).flat_map(|top| of_crate(top, &files)));
+        graph.extend(
+            tops.iter().filter(|top| root.join(top).is_file()).flat_map(|top| of_crate(top, &files, nodes)),
+        );
     }
 
     for item in fs::read_dir(root.join(folder)).expect("a folder can be listed") {
         let item = item.expect("a folder can be read");
         let name = item.file_name().to_string_lossy().into_owned();
         if item.path().is_dir() && !name.starts_with("target") && !name.starts_with('.') {
-            graph.extend(read(root, folder.join(name)));
+            graph.extend(read(root, folder.join(name), nodes));
         }
     }
 
@@ -44,25 +55,40 @@ pub(crate) fn read(root: &Path, folder: impl AsRef<Path>) -> Graph {
 }
 
 /// The graph of the crate whose root is the file `top`.
-pub(super) fn of_crate(top: &Path, files: Files<'_>) -> Graph {
+pub(super) fn of_crate(top: &Path, files: Files<'_>, nodes: Nodes) -> Graph {
+    let folder = top.parent().expect("a file is in a folder");
     let source = Source::of(&files(top).expect("the root of a crate can be read"));
     let mut modules = Modules::default();
-    modules.add(
-        Vec::new(),
-        Module { file: top.to_owned(), source },
-        top.parent().expect("a file is in a folder"),
-        files,
-    );
+    modules.add(Vec::new(), Module { file: top.to_owned(), source }, folder, files);
 
     let mut graph = Graph::new();
-    for (place, module) in &modules.0 {
-        let imports = graph.entry(module.file.clone()).or_default();
+    let mut add = |from: PathBuf, to: PathBuf, name: String| {
+        graph.entry(to.clone()).or_default();
+        graph.entry(from).or_default().entry(to).or_default().insert(name);
+    };
 
+    for (place, module) in &modules.0 {
         for found in module.source.used.iter().flat_map(|path| modules.resolve(place, path, HOPS)) {
-            let Found::Item { owner, name } = found else { continue };
+            let (owner, name) = match (found, nodes) {
+                (Found::Item { owner, name }, _) | (Found::Passed { owner, name }, Nodes::Modules) => {
+                    (owner, name)
+                }
+                _ => continue,
+            };
+
             let file = &modules.0[&owner].file;
-            if !owner.starts_with(place) && !place.starts_with(&owner) && *file != module.file {
-                imports.entry(file.clone()).or_default().insert(name);
+            // A module and its children are one unit, and so are the inline modules of one file.
+            if owner.starts_with(place) || place.starts_with(&owner) || *file == module.file {
+                continue;
+            }
+
+            match nodes {
+                Nodes::Files => add(module.file.clone(), file.clone(), name),
+                Nodes::Modules => {
+                    let common = place.iter().zip(&owner).take_while(|(own, other)| own == other).count();
+                    let [from, to] = [place, &owner].map(|end| folder.join(end[..=common].join("/")));
+                    add(from, to, format!("{name} in {}", module.file.display()));
+                }
             }
         }
     }
@@ -70,7 +96,7 @@ pub(super) fn of_crate(top: &Path, files: Files<'_>) -> Graph {
     graph
 }
 
-/// Each largest set of files that all reach each other, with the imports among them.
+/// Each largest set of nodes that all reach each other, with the imports among them.
 pub(crate) fn circles(graph: &Graph) -> Vec<Graph> {
     let reached: BTreeMap<_, _> = graph.keys().map(|file| (file, reached_from(graph, file))).collect();
     let sets: BTreeSet<Vec<&PathBuf>> = reached
@@ -103,7 +129,7 @@ pub(crate) fn describe(graph: &Graph) -> String {
     text
 }
 
-/// The files that `start` imports, directly or through others.
+/// The nodes that `start` imports, directly or through others.
 fn reached_from<'a>(graph: &'a Graph, start: &'a PathBuf) -> BTreeSet<&'a PathBuf> {
     let mut reached = BTreeSet::new();
     let mut open = vec![start];
@@ -123,7 +149,15 @@ struct Module {
 /// What a path leads to.
 enum Found {
     Module(Segments),
-    Item { owner: Segments, name: String },
+    Item {
+        owner: Segments,
+        name: String,
+    },
+    /// On its way, the path has taken a `use` of this module.
+    Passed {
+        owner: Segments,
+        name: String,
+    },
 }
 
 /// The modules of one crate, by their paths from its root.
@@ -160,7 +194,7 @@ impl Modules {
                 let mut meanings = self.look_up(&owner, name, hops);
                 // A module and a function may share a name, and only the module has anything after it.
                 if at + 1 < path.len() && meanings.iter().any(|it| matches!(it, Found::Module(_))) {
-                    meanings.retain(|it| matches!(it, Found::Module(_)));
+                    meanings.retain(|it| !matches!(it, Found::Item { .. }));
                 }
 
                 let is_imported = self.0[&owner].source.bindings.iter().any(|(bound, _)| bound == name);
@@ -194,14 +228,27 @@ impl Modules {
         if source.defined.contains(name) {
             found.push(Found::Item { owner: place.to_vec(), name: name.to_owned() });
         }
+        let is_own = !found.is_empty();
         let Some(hops) = hops.checked_sub(1) else { return found };
 
         for (_, path) in source.bindings.iter().filter(|(bound, _)| bound == name) {
             found.extend(self.resolve(place, path, hops));
         }
-        if !found.is_empty() {
-            return found;
+        if found.is_empty() {
+            found = self.look_up_in_globs(place, name, hops);
         }
+
+        // The name is not the module's own, so whoever takes it from here depends on this module too.
+        if !found.is_empty() && !is_own {
+            found.push(Found::Passed { owner: place.to_vec(), name: name.to_owned() });
+        }
+        found
+    }
+
+    /// What a name means among those that the globs of the module at `place` bring in.
+    fn look_up_in_globs(&self, place: &[String], name: &str, hops: usize) -> Vec<Found> {
+        let source = &self.0[place].source;
+        let mut found = Vec::new();
 
         // A glob does not bring in the name with which its own path begins.
         let globs = source.bindings.iter().filter(|(bound, path)| bound == "*" && path[0] != name);

@@ -73,16 +73,14 @@ impl Copier {
         let name = relay_name(&unit.work.source);
         let folder = self.own.join(&name);
         let bytes = self.relay_bytes;
-        let known = self.relay_log(&unit.work.source);
-        let opened = async {
-            blocking(move || RelayLog::open(folder, bytes)).await.map(|log| Arc::new(Mutex::new(log)))
-        };
-        let log = match known {
-            Some(log) => log,
-            None => match unless_stopped(unit, opened).await? {
-                Some(log) => log,
-                None => return Ok(()),
-            },
+
+        // Subtasks may be reading a log that is open, so it is not opened a second time.
+        let log = if let Some(log) = self.relay_log(&unit.work.source) {
+            log
+        } else {
+            let opened = blocking(move || RelayLog::open(folder, bytes));
+            let Some(log) = unless_stopped(unit, opened).await? else { return Ok(()) };
+            Arc::new(Mutex::new(log))
         };
         *lock(&self.relay) = Some((name, Arc::clone(&log)));
 
@@ -114,6 +112,8 @@ impl Copier {
     }
 
     /// Runs a subtask: claims its target, obeys an order to skip, loads the dump if there is one, and then follows the source.
+    ///
+    /// Told to stop, it returns `Ok` from its next wait. The target has its position, so a later run goes on from there.
     async fn subtask(&self, unit: &Unit, upstream: &Upstream, subtask: &pb::Subtask) -> Outcome {
         if matches!(upstream, Upstream::Mysql(server) if server.enable_gtid) {
             return Err(WorkerError::Lasting(GTID_NEEDS_DATABASE.to_owned()));
@@ -162,6 +162,8 @@ impl Copier {
         let mut state = ReadState { skip: skip.map(|order| order.at), ..ReadState::default() };
         loop {
             unit.progress(target.position().to_string(), true).await;
+
+            // A full copy ends with its dump.
             if subtask.mode() == pb::TaskMode::Full {
                 return Ok(());
             }
@@ -195,6 +197,8 @@ impl Copier {
                     if !records.is_empty() {
                         return Ok(records);
                     }
+
+                    // The relay is about to bring more, which spares the source a second reader.
                     tokio::time::sleep(POLL).await;
                     continue;
                 }
@@ -212,6 +216,7 @@ impl Copier {
 /// Whether the relay log and the subtask have read the same file. If it was replaced after either read from it, their offsets do
 /// not mean the same.
 async fn has_same_file(upstream: &Upstream, log: &Mutex<RelayLog>, after: &Position) -> bool {
+    // An empty log has read nothing that could have been replaced.
     let end = lock(log).end().cloned().unwrap_or_default();
     !upstream.was_replaced(end).await && !upstream.was_replaced(after.clone()).await
 }
@@ -252,10 +257,14 @@ impl Migration for Copier {
             .collect();
 
         tokio::task::spawn_blocking(move || {
-            for left in
-                stale.iter().filter(|path| fs::remove_file(path).is_err()).flat_map(|path| remove_tree(path))
-            {
-                tracing::warn!("not removed: {left}");
+            for path in stale {
+                // A dump is a file, and a relay log a folder.
+                if fs::remove_file(&path).is_ok() {
+                    continue;
+                }
+                for left in remove_tree(&path) {
+                    tracing::warn!("not removed: {left}");
+                }
             }
         });
     }

@@ -208,6 +208,7 @@ impl Server {
     pub(super) async fn log(&self, from: &Position) -> Outcome<(Log, Position)> {
         let (log, start) = self.request_log(from, None).await?;
 
+        debug_assert!(start.fingerprint.is_some(), "a log is read up to its description when it is opened");
         let found = start.fingerprint.unwrap_or_default();
         if let Some(known) = from.fingerprint.as_ref().filter(|known| **known != found) {
             return Err(WorkerError::Lasting(format!(

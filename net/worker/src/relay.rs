@@ -81,6 +81,8 @@ impl RelayLog {
         fs::create_dir_all(&self.folder)?;
         for item in fs::read_dir(&self.folder)? {
             let path = item?.path();
+
+            // Only files with a number for a name are of the log.
             let Some(number) = path.file_name().and_then(|name| name.to_str()?.parse().ok()) else {
                 continue;
             };
@@ -88,6 +90,7 @@ impl RelayLog {
             let size = fs::metadata(&path)?.len();
             match decode(&file, 0, size) {
                 Some((first, _)) => _ = self.files.insert(number, (first.end, size)),
+                // A crash has torn its first record, so it holds nothing.
                 None => fs::remove_file(&path)?,
             }
         }
@@ -100,6 +103,7 @@ impl RelayLog {
             whole = next;
         }
 
+        debug_assert!(whole <= size, "no record is read beyond its file");
         self.files.entry(number).and_modify(|(_, size)| *size = whole);
         file.set_len(whole)
     }
@@ -130,7 +134,9 @@ impl RelayLog {
     /// Syncs the last file, begins the next one at `start`, and removes the oldest if there are too many.
     fn begin_file(&mut self, start: Position) -> io::Result<()> {
         let last = self.files.last_key_value().map(|(number, _)| *number);
-        last.map_or(Ok(()), |last| File::open(self.path(last))?.sync_data())?;
+        if let Some(last) = last {
+            File::open(self.path(last))?.sync_data()?;
+        }
 
         let number = last.map_or(1, |last| last + 1);
         let first = encode(&Record { end: start.clone(), bytes: Vec::new() })?;
@@ -138,12 +144,18 @@ impl RelayLog {
         self.files.insert(number, (start.clone(), first.len() as u64));
         self.end = Some(start);
 
-        let oldest = if self.files.len() as u64 > FILES { self.files.pop_first() } else { None };
-        oldest.map_or(Ok(()), |(number, _)| fs::remove_file(self.path(number)))
+        if self.files.len() as u64 > FILES
+            && let Some((oldest, _)) = self.files.pop_first()
+        {
+            fs::remove_file(self.path(oldest))?;
+        }
+        Ok(())
     }
 
     fn write(&mut self, record: &Record) -> io::Result<()> {
+        debug_assert!(!self.files.is_empty(), "`append` begins a file before the first record");
         let Some((&number, &(_, size))) = self.files.last_key_value() else { return Ok(()) };
+
         let bytes = encode(record)?;
         OpenOptions::new().write(true).open(self.path(number))?.write_all_at(&bytes, size)?;
 
@@ -178,6 +190,8 @@ impl RelayLog {
                 ))
             };
             let (record, next) = decode(&file, at, size).ok_or_else(damaged)?;
+
+            // The relay has read another log of this name. Only the source can say which is right.
             if record.end.contradicts(after) {
                 return Ok(None);
             }

@@ -129,6 +129,8 @@ impl Upstream {
                 "this worker loads no tables: use task-mode incremental".to_owned(),
             ));
         };
+
+        // A dump gets its name only when it is whole.
         if to.exists() {
             return Ok(());
         }

@@ -26,7 +26,9 @@ fn check_digits(bytes: &[u8], whole: usize, scale: usize) -> Parsed<()> {
     // The first bit is set in a number that is not negative, and a negative number has all bits inverted.
     let mask = if bytes.first().is_some_and(|first| *first < 0x80) { 0xff } else { 0 };
     let mut plain = Vec::from_iter(bytes.iter().map(|byte| byte ^ mask));
-    plain.iter_mut().take(1).for_each(|first| *first ^= 0x80);
+    if let Some(first) = plain.first_mut() {
+        *first ^= 0x80;
+    }
 
     let full = repeat_n(GROUP_DIGITS, whole / GROUP_DIGITS + scale / GROUP_DIGITS);
     let mut input = Input(&plain);

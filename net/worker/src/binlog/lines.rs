@@ -125,6 +125,7 @@ async fn decoded(
     let mut values = Map::new();
     for (column, cell) in columns.iter().zip(cells) {
         let value = match cell {
+            // The row's image leaves this column out.
             None => continue,
             Some(Cell::Ready(value)) => value,
             // By way of its shortest digits, so that 1.1 stays 1.1.

@@ -171,6 +171,8 @@ impl<O: Output> Reader<O> {
     /// Moves the offset to the end of an event, if the event has a position.
     fn advance(&mut self, event: &Event) -> Outcome {
         let end = u64::from(event.header().log_pos());
+
+        // An event that the server has made up, or that was inside a compressed one, has no place of its own in the log.
         if end == 0 || self.transaction.is_unpacked {
             return Ok(());
         }

@@ -207,7 +207,9 @@ impl Table {
             DEFAULT_CHARSET => {
                 let mut texts = Vec::from_iter(texts);
                 let default = field.packed()?;
-                texts.iter_mut().for_each(|column| column.collation = Some(default));
+                for column in &mut texts {
+                    column.collation = Some(default);
+                }
 
                 while !field.is_empty() {
                     let column = texts.get_mut(field.packed()?).ok_or("a character set is of no column")?;
@@ -225,6 +227,8 @@ impl Table {
                     column.name = utf8(field.packed_string()?)?;
                 }
             }
+
+            // The other kinds, such as keys, are not needed to read a row.
             _ => return Ok(()),
         }
 

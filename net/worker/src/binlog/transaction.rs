@@ -91,6 +91,8 @@ impl Transaction {
         if rows.images.is_empty() || !self.has_content() {
             return Ok(());
         }
+
+        // The output does not take this table, so its columns were not read.
         let Some(table) = self.tables.get(&rows.table_id).ok_or_else(|| INSIDE.to_owned())? else {
             return Ok(());
         };

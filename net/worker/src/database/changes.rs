@@ -155,7 +155,9 @@ impl<'a> Renderer<'a> {
 
         statement.sql.push(b'(');
         for (place, shared) in self.columns.iter().enumerate() {
-            statement.sql.extend((place > 0).then_some(b','));
+            if place > 0 {
+                statement.sql.push(b',');
+            }
             self.push_value(&mut statement, shared, row)?;
         }
         statement.sql.push(b')');

@@ -186,7 +186,10 @@ impl Check<'_> {
                 tables.extend(source.table(status).await?);
             }
         }
-        tables.iter().for_each(|described| self.source_table(described, &source.settings));
+
+        for described in &tables {
+            self.source_table(described, &source.settings);
+        }
         Ok((source, tables))
     }
 
@@ -253,10 +256,12 @@ impl Check<'_> {
         let mut lacks = BTreeSet::new();
         for (name, rights) in needs {
             let lacking = Vec::from_iter(rights.iter().copied().filter(|right| !grants.has(right, name)));
-            lacks.extend(
-                (!lacking.is_empty()).then(|| (TableName::of_schema(&name.schema), lacking.join(", "))),
-            );
+            if !lacking.is_empty() {
+                lacks.insert((TableName::of_schema(&name.schema), lacking.join(", ")));
+            }
         }
+
+        // Without these rights, the checks below would only be refused.
         if !lacks.is_empty() {
             for (schema, rights) in lacks {
                 self.fail(format!("{} lacks the rights {rights} on {schema}", self.target.endpoint.name));
@@ -270,6 +275,7 @@ impl Check<'_> {
             self.warn("the target has a checkpoint of this task, at which it goes on".to_owned());
         }
 
+        // All further checks compare the target with the source.
         let Some(source) = &mut source else { return Ok(()) };
         let all = Vec::from_iter(tables.iter().map(|described| described.table.clone()));
         fit::require_no_loop(source, &mut session, self.target, &all).await?;
@@ -341,6 +347,8 @@ impl Check<'_> {
         is_resumed: bool,
     ) -> Outcome {
         self.findings.extend(fit::refusal(session, table, layout).map(Finding::Failure));
+
+        // A table that is not there has nothing to compare: what counts is whether it can be created.
         if session.definition(name).await?.is_none() {
             if self.mode == Mode::Incremental {
                 self.warn(format!("{name} is not in the target, and the mode incremental does not load it"));

@@ -151,7 +151,14 @@ impl Connection {
     }
 
     fn push(&mut self, sql: &[u8], values_at: Option<usize>, must_find: Option<u64>) {
-        self.packet.extend((!self.queued.is_empty()).then_some(b';'));
+        debug_assert!(
+            !self.queued.is_empty() || self.packet.is_empty(),
+            "each byte of the packet is of a queued statement"
+        );
+
+        if !self.queued.is_empty() {
+            self.packet.push(b';');
+        }
         self.queued.push(Queued { start: self.packet.len(), values_at, must_find });
         self.packet.extend_from_slice(sql);
     }
@@ -167,6 +174,8 @@ impl Connection {
     pub(super) async fn flush(&mut self) -> Outcome {
         let packet = std::mem::take(&mut self.packet);
         let queued = std::mem::take(&mut self.queued);
+
+        // A server refuses an empty query.
         if queued.is_empty() {
             return Ok(());
         }

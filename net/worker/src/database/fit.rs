@@ -22,6 +22,8 @@ pub(super) async fn require_no_loop(
 ) -> Outcome {
     let rules = &target.rules;
     let mut targets = tables.iter().filter_map(|table| rules.route(&table.name).ok());
+
+    // The task reads no table that it writes, so even one server makes no loop.
     let Some(read_back) = targets.find(|name| rules.selects(name)) else { return Ok(()) };
 
     // Addresses and ids prove nothing, but a lock is seen only on its own server.
@@ -43,6 +45,8 @@ pub(super) async fn mismatches(
     name: &TableName,
 ) -> Outcome<Vec<String>> {
     let has_names = source.settings.get("binlog_row_metadata") == Some("FULL");
+
+    // A table that is gone has no definition, and `describe` says so.
     let definition = session.text_of_definition(name).await?.unwrap_or_default();
     let copy = match session.describe(name).await {
         Err(Error::Rejected(why)) => return Ok(vec![why]),

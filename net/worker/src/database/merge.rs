@@ -69,6 +69,9 @@ fn common_part(statement: &Statement) -> Vec<u8> {
 fn merged(alike: &[Statement]) -> Statement {
     let rows =
         Vec::from_iter(alike.iter().filter_map(|statement| Some((&statement.sql, statement.row.as_ref()?))));
+    debug_assert_eq!(rows.len(), alike.len(), "only statements for single rows are merged");
+    debug_assert!(rows.len() <= MERGED_ROWS);
+
     let RowParts { table, key_column, change, .. } = rows[0].1;
     let mut sql = Vec::new();
 

@@ -187,7 +187,9 @@ impl Servers for Databases {
         let mut source = Source::connect(&self.server).await?;
         let clock =
             self.server.endpoint.in_time(source.connection.query_first("SELECT UNIX_TIMESTAMP()")).await?;
-        self.meter.set_clock(clock.unwrap_or_default());
+        if let Some(seconds) = clock {
+            self.meter.set_clock(seconds);
+        }
 
         Log::open(source, self.target.rules.clone(), after, Arc::clone(&self.meter)).await
     }

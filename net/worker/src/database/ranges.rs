@@ -30,16 +30,18 @@ pub(super) fn select(
     for (bound, sign, last_sign) in [(range.after, ">", ">"), (range.up_to, "<", "<=")] {
         let Some(values) = bound else { continue };
         // A key may come from the target's records.
+        let no_key = || Error::Permanent(format!("{values:?} is no key of {table}"));
         if values.len() != key.len() || !values.iter().all(|value| is_plain_literal(value)) {
-            return Err(Error::Permanent(format!("{values:?} is no key of {table}")));
+            return Err(no_key());
         }
 
         // Servers use an index for this form, but not always for a comparison of rows.
         let mut parts = key.iter().map(|column| quote(&column.name)).zip(values).rev();
-        let innermost = parts.next().map(|(name, value)| format!("{name} {last_sign} {value}"));
-        let condition = parts.fold(innermost.unwrap_or_default(), |inner, (name, value)| {
-            format!("{name} {sign} {value} OR {name} = {value} AND ({inner})")
-        });
+        let (name, value) = parts.next().ok_or_else(no_key)?;
+        let mut condition = format!("{name} {last_sign} {value}");
+        for (name, value) in parts {
+            condition = format!("{name} {sign} {value} OR {name} = {value} AND ({condition})");
+        }
         query += &format!(" AND ({condition})");
     }
 

@@ -54,6 +54,8 @@ impl Session {
     /// Creates the table of the records, unless it is there.
     pub(super) async fn create_records(&mut self) -> Outcome {
         let table = self.records_table();
+
+        // Even `IF NOT EXISTS` needs the right to create, so it is not tried in vain.
         if servers::Session::definition(self, &table).await?.is_some() {
             return Ok(());
         }

@@ -88,6 +88,8 @@ pub(super) async fn end_earlier(server: &Server, target: &Target) -> Outcome {
     let end = async {
         let holder =
             connection.query_first::<Option<u64>, _>(format!("SELECT IS_USED_LOCK({})", lock_name(target)));
+
+        // Each snapshot holds this lock, so without a holder none is left.
         let Some(id) = holder.await?.flatten() else { return Ok(()) };
         connection.query_drop(format!("KILL {id}")).await
     };
@@ -230,7 +232,9 @@ fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row) -> Outcom
     chunk.count += 1;
 
     for (place, column) in columns.iter().enumerate() {
-        sql.extend((place > 0).then_some(b','));
+        if place > 0 {
+            sql.push(b',');
+        }
         match (ranges::bytes_at(row, place), column.charset()) {
             (None, _) => sql.extend_from_slice(b"NULL"),
             (Some(text), _) if column.kind == Kind::Json => json::push(sql, text),

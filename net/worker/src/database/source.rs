@@ -97,6 +97,8 @@ impl Source {
         }
         for status in statuses.into_iter().filter(|status| !status.is_view) {
             catalog.rows += status.rows;
+
+            // The table was dropped after it was listed.
             let Some(Described { table, with_counter, .. }) = self.table(status).await? else { continue };
 
             if with_counter != table.definition {
@@ -136,6 +138,7 @@ impl Source {
             obstacle.get_or_insert_with(|| why.to_owned());
         }
 
+        // Keys that cannot be read are an obstacle already.
         let mut cascades = keys.unwrap_or_default();
         cascades.retain(|it| (it.cascades_deletes || it.cascades_updates) && !self.settings.logs_cascades());
         let key = Vec::from_iter(layout.key().iter().map(|column| column.name.clone()));
@@ -163,6 +166,8 @@ impl Source {
     /// Fails if the server changes these schemas without logging that.
     pub(super) async fn require_logged(&mut self, schemas: &[TableName]) -> Outcome {
         let status = self.first_row(self.settings.status_query()).await?;
+
+        // A server shows no status while its log is off, for which `Server::connect` has refused it.
         let [only, ignored] = ["Binlog_Do_DB", "Binlog_Ignore_DB"]
             .map(|name| status.as_ref().map(|row| layout::field(row, name)).unwrap_or_default());
         let has = |list: &str, name: &TableName| list.split(',').any(|it| it == name.schema);
@@ -184,6 +189,7 @@ impl Source {
 
     /// Whether the server applies another server's changes, and does not log them.
     async fn replicates_unlogged(&mut self) -> Outcome<bool> {
+        // The variable has two names. Unless it is off, even a replica logs everything.
         if ["log_replica_updates", "log_slave_updates"]
             .iter()
             .all(|name| self.settings.get(name) != Some("OFF"))

@@ -92,6 +92,7 @@ pub async fn verify(subtasks: &[(Server, Arc<Target>)]) -> Outcome<Vec<TableRepo
     for (server, target) in subtasks {
         let mut source = Source::connect(server).await?;
         for status in source.statuses(&target.rules).await?.1.into_iter().filter(|status| !status.is_view) {
+            // The table was dropped after it was listed.
             let Some(Described { table, layout, .. }) = source.table(status).await? else { continue };
             let routed = target.rules.route(&table.name)?;
             tables.entry(routed).or_default().push(Side { server: sources.len(), name: table.name, layout });
@@ -220,9 +221,9 @@ impl Verifier {
             };
             report.differing += missing.max(extra);
             report.was_behind |= self.is_behind;
-            report
-                .differences
-                .extend((report.differences.len() < NAMED_ROWS).then(|| format!("{name} {what}")));
+            if report.differences.len() < NAMED_ROWS {
+                report.differences.push(format!("{name} {what}"));
+            }
         }
         Ok(())
     }
@@ -237,6 +238,8 @@ impl Verifier {
             let query = ranges::select(expressions, &side.name, &comparison.key, part.range)?;
             let count = |row: Row| {
                 let hash = comparison.hash(&row);
+
+                // The row is of another part, which is read by itself.
                 if hash as u64 % part.divisor != part.remainder {
                     return;
                 }
@@ -332,7 +335,9 @@ impl<'a> Comparison<'a> {
 
     fn hash(&self, row: &Row) -> u128 {
         let mut hasher = SipHasher13::new();
-        (0..self.columns.len()).for_each(|place| ranges::bytes_at(row, place).hash(&mut hasher));
+        for place in 0..self.columns.len() {
+            ranges::bytes_at(row, place).hash(&mut hasher);
+        }
         hasher.finish128().as_u128()
     }
 

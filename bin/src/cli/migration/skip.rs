@@ -86,7 +86,9 @@ fn check_replacement(statements: &[String]) -> Result<(), String> {
 
         match statement.effect {
             _ if !statement.is_single() => {
-                return Err(format!("{text:?} has several statements: give each by itself"));
+                return Err(format!(
+                    "{text:?} has several statements, or an open quote: give each by itself"
+                ));
             }
             _ if changes_rows => has_rows = true,
             Effect::Unknown | Effect::NoTable(_) => {

@@ -92,6 +92,7 @@ pub struct Statement<'a> {
     /// What it does.
     pub effect: Effect,
     text: &'a str,
+    dialect: Dialect,
     /// The place of the `OR REPLACE` of a table, which MySQL does not know. Otherwise empty.
     or_replace: Range<usize>,
     /// Each table or schema that it names, in their order, with the place of the name.
@@ -104,13 +105,15 @@ impl<'a> Statement<'a> {
     pub fn parse(text: &'a str, schema: &str, dialect: Dialect) -> Self {
         let parsed =
             tokens::tokens(text, dialect).and_then(|tokens| parser::parse(&tokens, text, schema, dialect));
-        parsed.unwrap_or(Self { effect: Effect::Unknown, text, or_replace: 0..0, names: Vec::new() })
+        parsed.unwrap_or(Self { effect: Effect::Unknown, text, dialect, or_replace: 0..0, names: Vec::new() })
     }
 
-    /// Whether the text has no second statement after a `;`.
+    /// Whether the text has no second statement after a `;`. False as well if a quote is not closed.
     #[must_use]
     pub fn is_single(&self) -> bool {
-        let tokens = tokens::tokens(self.text, Dialect::default()).unwrap_or_default();
+        // A server runs each statement before the one with the open quote.
+        let Some(tokens) = tokens::tokens(self.text, self.dialect) else { return false };
+
         tokens.iter().all(|token| {
             token.kind != tokens::Kind::Sign(';') || token.span.end == self.text.trim_end().len()
         })

@@ -54,7 +54,13 @@ pub(super) fn parse<'a>(
         _ => text,
     };
     let is_whole = parser.names.last().is_none_or(|(span, _)| span.end <= text.len());
-    is_whole.then_some(Statement { effect, text, or_replace: parser.or_replace, names: parser.names })
+    is_whole.then_some(Statement {
+        effect,
+        text,
+        dialect,
+        or_replace: parser.or_replace,
+        names: parser.names,
+    })
 }
 
 pub(super) fn foreign_keys(tokens: &[Token], schema: &str) -> Option<Vec<ForeignKey>> {

@@ -163,3 +163,17 @@ fn a_new_column_may_get_values_that_the_log_does_not_have() {
         );
     }
 }
+
+#[test]
+fn a_text_is_single_only_if_it_can_be_read_to_its_end() {
+    let is_single = |text, dialect| Statement::parse(text, "s", dialect).is_single();
+    let usual = Dialect::default();
+    let plain_backslashes = Dialect { has_plain_backslashes: true, ..usual };
+
+    assert!(is_single("DELETE FROM t WHERE a = ';'; ", usual));
+    assert!(!is_single("DELETE FROM t; DROP TABLE t", usual));
+    assert!(!is_single("DELETE FROM t; DROP TABLE t; SELECT '", usual));
+
+    assert!(!is_single(r"DELETE FROM t WHERE a = '\'", usual));
+    assert!(is_single(r"DELETE FROM t WHERE a = '\'", plain_backslashes));
+}

@@ -1,4 +1,5 @@
-//! Checks the layers of the state machine, and that no modules import each other in a circle, but for a module and its children.
+//! Checks the layers of the state machine and of the runtime, and that no modules import each other in a circle, but for a module
+//! and its children.
 
 pub(crate) mod graph;
 mod source;
@@ -88,6 +89,21 @@ fn a_module_of_jobs_uses_only_lower_ones() {
     for (from, to, text) in imports_within(&graph::read(root(), "core", Nodes::Files), "core/src/state/jobs")
     {
         assert!(height(&to) <= height(&from), "{text}: see the layers in core/src/state/jobs/mod.rs");
+    }
+}
+
+#[test]
+fn the_programs_of_the_runtime_use_only_storage_and_what_they_share() {
+    let height = |module: &str| match module {
+        "shared" => 0,
+        "storage" => 1,
+        "master" | "executor" | "worker" | "tools" => 2,
+        "released_paths" | "fuzzing" => 3,
+        _ => panic!("{module} belongs into one of the folders of net/src"),
+    };
+
+    for (from, to, text) in imports_within(&graph::read(root(), "net", Nodes::Files), "net/src") {
+        assert!(height(&to) < height(&from), "{text}: see the layers in net/src/lib.rs");
     }
 }
 

@@ -27,7 +27,7 @@ const MOVED: [(&str, &str); 17] = [
 pub(super) fn with_present_paths(filter: &str) -> String {
     let mut directives = Vec::from_iter(filter.split(',').map(target_and_rest));
     // Two targets may lead to the same path. Then the last directive counts, which must be the more specific one.
-    directives.sort_by_key(|(target, _)| target.len());
+    directives.sort_by_key(|(target, _)| target.strip_prefix(CRATE).map(str::len));
 
     let mut all = Vec::new();
     for (target, rest) in directives {
@@ -75,6 +75,7 @@ mod tests {
             ("info,quorate_net::serv=debug", "master::services::peer", "master::driver"),
             ("debug,quorate_net::peers=warn", "master::driver", "master::peers::outbox"),
             ("info,quorate_net::master=debug", "master::peers", "storage"),
+            ("debug,info,quorate_net::tape=debug", "master::tape", "storage"),
             (
                 "quorate_net::server::http=off,quorate_net::server=debug",
                 "shared::serving::limit",

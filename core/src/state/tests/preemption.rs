@@ -1,6 +1,7 @@
 //! Preemption. The simulator tries it under faults; here are the cases with a name.
 
 use super::{declared::service, extended::extended, system::system, *};
+use crate::state::{StopCause, TaskFacts};
 use crate::{level::SAFEGUARDS_LEVEL, limits::PREEMPTION_DELAY_MS, offer::SLOTS};
 use pb::change_registry_request::Change;
 
@@ -55,11 +56,18 @@ fn the_room_of_victims_is_kept_until_the_last_has_ended() {
     world.rounds();
     assert_eq!(world.stops(executor), [0, 1]);
     assert_eq!(world.reasons("high"), "tasks of lower priority are stopping for it on executor 1");
+    let stopping = TaskFacts { stop: Some(StopCause::Preempted), ..Default::default() };
+    assert_eq!(world.state.task_facts(&key("low", 0)), stopping);
 
     world.stopped("low", 0);
     assert_eq!(["low", "submitted", "high"].map(|job| world.task(job, 0).executor), [0, 0, 0]);
     world.stopped("low", 1);
     assert_eq!(world.executors_of("high"), [executor.0]);
+
+    // The simulator's oracles rely on these facts.
+    let facts = ["low", "high", "submitted"].map(|job| world.state.task_facts(&key(job, 0)));
+    let flags = facts.map(|it| (it.stop, it.was_preempted, it.has_preempted));
+    assert_eq!(flags, [(None, true, false), (None, false, true), (None, false, false)]);
 
     assert_eq!(world.task("low", 0).failures_total, 0);
     assert!(world.reasons("low").starts_with("it was preempted on executor 1; no executor fits"));

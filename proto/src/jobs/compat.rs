@@ -95,24 +95,34 @@ impl pb::Reservation {
     }
 }
 
-/// A stored pattern as a crontab writes it. The cluster puts a `+` before the weekday where a crontab means that day and weekday
-/// must both hold; a `+` that says more than that is the user's own.
+/// A stored pattern as a crontab writes it, with the same times.
+///
+/// In a crontab, day and weekday must both hold if one begins with `*`, and otherwise either is enough. A stored pattern says
+/// "both" with a `+` before the weekday.
 pub(super) fn crontab_of(stored: &str) -> String {
-    let mut fields = Vec::from_iter(stored.split_whitespace());
-    // The cluster joins the fields anew when it marks them, so other spaces show that it has not.
-    if fields.join(" ") != stored {
-        return stored.to_owned();
-    }
-
+    let mut fields = Vec::from_iter(stored.split_whitespace().map(str::to_owned));
+    let is_spaced_plainly = fields.join(" ") == stored;
     let [.., _, _, day, _, marked] = &mut fields[..] else { return stored.to_owned() };
-    let Some(weekday) = marked.strip_prefix('+') else { return stored.to_owned() };
+    let weekday = marked.trim_start_matches('+');
 
     let has_star = day.starts_with('*') || weekday.starts_with('*');
-    let has_any = [*day, weekday].iter().any(|field| ["*", "?"].contains(field));
+    let has_any = [day.as_str(), weekday].iter().any(|field| ["*", "?"].contains(field));
     if !has_star || has_any {
         return stored.to_owned();
     }
 
-    *marked = weekday;
+    if !marked.starts_with('+') {
+        // Version 0.2.0 has stored this, and meant "either". A range in the place of the star goes on meaning that.
+        for (field, range) in [(day, "1-31"), (marked, "0-6")] {
+            if field.starts_with('*') {
+                field.replace_range(..1, range);
+            }
+        }
+    } else if is_spaced_plainly {
+        // The cluster joins the fields anew when it adds the sign. So with other spaces, the sign is the user's own.
+        marked.remove(0);
+    } else {
+        return stored.to_owned();
+    }
     fields.join(" ")
 }

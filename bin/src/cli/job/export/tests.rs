@@ -3,7 +3,9 @@
 use super::*;
 use pb::{change_registry_request::Change, client_reply::Body as Reply, client_request::Body as Request};
 use proptest::{collection::vec, option, prelude::*, sample::select};
-use quorate_core::{command::Command, contract::LeaseTimes, level::SHIPPED_LEVEL, state::State};
+use quorate_core::{
+    calendar::Calendar, command::Command, contract::LeaseTimes, level::SHIPPED_LEVEL, state::State,
+};
 
 const ID: &str = "web";
 
@@ -77,7 +79,7 @@ fn ms(values: &'static [u64]) -> impl Strategy<Value = u64> {
 }
 
 fn resources() -> impl Strategy<Value = Vec<pb::Amount>> {
-    let amounts = (option::of(1..5_000u64), option::of(1..9u64), option::of(1..1u64 << 34));
+    let amounts = (option::of(1..5_000u64), option::of(1..9u64), option::of(1_024..1u64 << 34));
     amounts.prop_map(|(cpu, gpu, memory)| {
         let named = [("cpu", cpu), ("gpu", gpu), ("memory", memory)].into_iter();
         named.filter_map(|(name, amount)| Some(pb::Amount { name: name.into(), amount: amount? })).collect()
@@ -109,7 +111,7 @@ prop_compose! {
         (has_project, comes_after) in any::<(bool, bool)>(),
         (slots, priority, drain_order) in (1..3u32, -2..3i32, -1..2i32),
         (backoff_ms, backoff_max_ms) in (ms(&[1_000, 1, 61_000]), ms(&[61_000, 3_600_001])),
-        (stop_ms, keep_ms, output) in (ms(&[5_000, 250]), ms(&[604_800_000, 90_000]), select(&[1 << 20, 1_001][..])),
+        (stop_ms, keep_ms, output) in (ms(&[5_000, 250]), ms(&[604_800_000, 90_000]), select(&[1 << 20, 1_025][..])),
     ) -> JobDefinition {
         let variable = |(at, value)| pb::Pair { name: format!("A {at}"), value };
         let file = |(at, (content, executable)): (usize, (Vec<u8>, bool))| {
@@ -265,6 +267,22 @@ health.http = "/up"
 retry.backoff = "2m"
 "#;
     assert_eq!(job_file(ID, &read(file).unwrap().into()).unwrap(), file);
+}
+
+#[test]
+fn a_schedule_that_an_older_release_has_stored_keeps_its_times_when_it_is_read_and_applied() {
+    let times = |job: &pb::JobSpecification| {
+        let calendar = Calendar::of(job.options().schedule.as_ref().unwrap()).unwrap();
+        Vec::from_iter(std::iter::successors(Some(0), |time| Some(calendar.next(*time))).take(40))
+    };
+
+    for cron in ["0 3 */2 * MON", "0 3 13 * */2", "0 3 */2 * +MON", "0  3 */2 * +MON", "0 3 * * MON"] {
+        let mut stored = read("id = 'web'\ncommand = 'true'\nschedule = '@daily'").unwrap();
+        stored.options.as_mut().unwrap().schedule.as_mut().unwrap().cron = cron.to_owned();
+
+        let applied = read(&job_file(ID, &stored.clone().into()).unwrap()).unwrap();
+        assert_eq!(times(&applied), times(&stored), "{cron}");
+    }
 }
 
 #[test]

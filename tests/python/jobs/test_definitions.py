@@ -60,6 +60,19 @@ def test_the_older_api_drops_no_option_that_its_user_cannot_see():
         assert "container" not in call(fleet, "/v2/jobs/get", id="web")["definition"]
 
 
+def test_a_program_of_the_older_api_that_knows_the_extension_may_remove_an_option():
+    with started() as fleet:
+        ports = [{"name": "http"}]
+        plain = {"type": "JOB_TYPE_SERVICE", "argv": ["true"], "ports": ports, "stop_delay_ms": 1000}
+        call(fleet, "/v2/jobs/apply", id="web", definition=plain)
+        read = {"id": "web", "specification": call(fleet, "/v1/jobs/get", id="web")["job"]["specification"]}
+
+        blind = {"publish": [{"key": "web/{task}"}]}
+        has(refusal(fleet, "/v1/job-operations/apply", **read, extension=blind), "extension lacks ports, stop_delay_ms")
+        call(fleet, "/v1/job-operations/apply", **read, extension={"ports": ports})
+        assert call(fleet, "/v2/jobs/get", id="web")["definition"]["stop_delay_ms"] == "0"
+
+
 def test_an_exported_job_applies_without_a_change():
     with started() as fleet:
         binary = {"path": "logo", "content": "/wD+"}

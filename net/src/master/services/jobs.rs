@@ -70,8 +70,9 @@ impl JobOperations for Api {
     }
 }
 
-/// Refuses an extension that lacks an option of the one that its specification carries. A program that has read the job sees
-/// that one only as a file of bytes, and so cannot mean to remove anything of it.
+/// Refuses an extension that was probably written without a look at the one that its specification carries, which a program that
+/// has read the job sees only as a file of bytes. A program that has decoded that file may remove options, as it always could;
+/// but not the container, without which the job would run on the host.
 fn require_nothing_dropped(carried: &pb::JobExtension, given: &pb::JobExtension) -> Result<(), Status> {
     let options = |it: &pb::JobExtension| {
         [
@@ -87,9 +88,14 @@ fn require_nothing_dropped(carried: &pb::JobExtension, given: &pb::JobExtension)
         ]
     };
 
-    let pairs = options(carried).into_iter().zip(options(given));
-    let dropped = Vec::from_iter(pairs.filter_map(|((name, had), (_, has))| (had && !has).then_some(name)));
-    if dropped.is_empty() {
+    let pairs = Vec::from_iter(options(carried).into_iter().zip(options(given)));
+    let names =
+        |had, has| pairs.iter().filter(move |(old, new)| (old.1, new.1) == (had, has)).map(|(old, _)| old.0);
+    let dropped = Vec::from_iter(names(true, false));
+
+    let only_adds = names(true, true).next().is_none() && names(false, true).next().is_some();
+    let loses_container = carried.container.is_some() && given.container.is_none();
+    if dropped.is_empty() || !(only_adds || loses_container) {
         return Ok(());
     }
 

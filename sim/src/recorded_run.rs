@@ -40,7 +40,7 @@ fn pin(recording: &mut Recording, violation: &Violation) {
         time: recording.end,
         actor: Actor::Cluster,
         kind: "violation",
-        text: format!("{}: {}", violation.name(), violation.message),
+        text: format!("{}: {}", violation.rule.name(), violation.message),
         cause: last.and_then(|last| u32::try_from(last).ok()),
         raft: None,
     });

@@ -146,15 +146,11 @@ impl Summary {
     /// The failures by signature, in the order of the rules.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'_>> {
-        let mut groups: BTreeMap<(Rule, &str), Group<'_>> = BTreeMap::new();
+        let mut groups: BTreeMap<Rule, Group<'_>> = BTreeMap::new();
         for (&seed, failure) in &self.failures {
             let rule = failure.violation.rule;
-            let group = groups.entry((rule, failure.violation.name())).or_insert(Group {
-                rule,
-                seeds: Vec::new(),
-                fastest: seed,
-                failure,
-            });
+            let group =
+                groups.entry(rule).or_insert(Group { rule, seeds: Vec::new(), fastest: seed, failure });
             group.seeds.push(seed);
             if failure.events < group.failure.events {
                 (group.fastest, group.failure) = (seed, failure);

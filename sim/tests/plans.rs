@@ -68,7 +68,7 @@ fn clean(known: &Known, plan: &FullPlan) -> Outcome {
 }
 
 fn breaks_its_rule(known: &Known, outcome: &Outcome) -> bool {
-    outcome.violation.as_ref().is_some_and(|violation| violation.name() == known.rule)
+    outcome.violation.as_ref().is_some_and(|violation| violation.rule.name() == known.rule)
 }
 
 /// Whether a run of a real bug's plan gets to where the bug showed. That of a fixed one must be clean.
@@ -89,8 +89,8 @@ fn every_plan_is_in_the_index_once_and_holds_a_rule_of_the_simulator() {
     let files = fs::read_dir(folder()).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     assert_eq!(named, files.filter(|file| file != "index.json").collect());
     for known in &index {
-        let mut rules = quorate_sim::oracle::rule_names();
-        assert!(rules.any(|rule| rule == known.rule), "{}: there is no such rule", known.rule);
+        let rules = quorate_sim::oracle::Rule::ALL;
+        assert!(rules.iter().any(|rule| rule.name() == known.rule), "{}: there is no such rule", known.rule);
         assert!(
             known.bug.is_some() != known.about.is_some(),
             "{}: it has a bug, or a text about it",

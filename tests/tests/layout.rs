@@ -329,27 +329,17 @@ fn every_test_that_the_page_of_regressions_names_exists() {
     }
 }
 
-/// The code and name of each rule of the simulator: the released ones, and then the added ones.
+/// The code and name of each rule of the simulator, in the order of their list.
 fn rules() -> Vec<(String, String)> {
-    let mut rules = rules_in("sim/src/oracle/mod.rs", "\nrules! {");
-    rules.extend(rules_in("sim/src/oracle/added.rs", "\nadded_rules! {"));
-    rules
-}
-
-/// The rules of the list that begins with `head`, in its order, without those that only tests have.
-fn rules_in(file: &str, head: &str) -> Vec<(String, String)> {
-    let source = fs::read_to_string(root().join(file)).expect("the rules are there");
-    let list = source.split_once(head).and_then(|(_, rest)| rest.split_once("\n}"));
-    let list = list.expect("there is a list of rules").0.replace("#[cfg(test)]\n", "#[cfg(test)]");
-
+    let source = fs::read_to_string(root().join("sim/src/oracle/mod.rs")).expect("the rules are there");
+    let list = source.split_once("\nrules! {").and_then(|(_, rest)| rest.split_once("\n}"));
     let rule = |line: &str| {
         let (name, text) = line.trim().split_once(" = \"")?;
-        let name = name.split('(').next()?;
         let (code, _) = text.split_once(' ')?;
         let coded = code.chars().all(|letter| letter.is_ascii_uppercase() || letter.is_ascii_digit());
         Some((if coded { code } else { "–" }.to_owned(), name.to_owned()))
     };
-    list.lines().filter(|line| !line.contains("#[cfg(test)]")).filter_map(rule).collect()
+    list.expect("there is a list of rules").0.lines().filter_map(rule).collect()
 }
 
 #[test]

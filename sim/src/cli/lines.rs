@@ -23,8 +23,8 @@ fn with(mut line: Value, more: Value) -> Value {
 /// A line about a violation: what was violated, and when.
 pub(super) fn failing(line: Value, violation: &Violation) -> Value {
     let what = json!({
-        "signature": violation.signature(),
-        "rule": violation.name(),
+        "signature": violation.rule.signature(),
+        "rule": violation.rule.name(),
         "message": violation.message,
         "at_seconds": violation.time as f64 / 1e9,
         "step": violation.step,

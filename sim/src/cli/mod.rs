@@ -232,7 +232,7 @@ pub(crate) fn print_failure(seed: u64, outcome: &Outcome) {
         "  seed {seed} at {:.6} s, step {}: {}",
         violation.time as f64 / 1e9,
         violation.step,
-        violation.name()
+        violation.rule.name()
     );
     eprintln!("  {}", violation.message);
     for machine in &outcome.machines {

@@ -3,7 +3,7 @@
 use super::{LimitArgs, lines::failing};
 use crate::{
     bugs::planted::current_key,
-    oracle::rule_names,
+    oracle::Rule,
     run::Level,
     summary::{CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, Group, Summary, TAPES_DIFFER},
 };
@@ -76,7 +76,7 @@ pub(super) fn json(summary: &Summary) -> anyhow::Result<()> {
     }
     let group = |group: &Group<'_>| {
         serde_json::json!({
-            "signature": group.failure.violation.signature(),
+            "signature": group.rule.signature(),
             "seeds": group.seeds,
             "fastest": group.fastest,
         })
@@ -115,7 +115,7 @@ pub(super) fn failures(summary: &Summary, level: Level, limits: &LimitArgs) {
     for group in summary.groups() {
         let named: Vec<String> = group.seeds.iter().take(SEEDS_NAMED).map(u64::to_string).collect();
         let more = if group.seeds.len() > SEEDS_NAMED { " ..." } else { "" };
-        eprintln!("\nFAILED  {}", group.failure.violation.name());
+        eprintln!("\nFAILED  {}", group.rule.name());
         eprintln!("  {} seeds: {}{more}", group.seeds.len(), named.join(" "));
         let violation = &group.failure.violation;
         eprintln!(
@@ -180,15 +180,15 @@ pub(super) fn junit(summary: &Summary, level: Level, path: &Path) -> anyhow::Res
     report.set_time(summary.wall);
     let mut suite = TestSuite::new(format!("{} level, {} seeds", level.name(), summary.seeds));
     let groups = summary.groups();
-    for rule in rule_names() {
+    for &rule in Rule::ALL {
         let mut status = TestCaseStatus::success();
-        if let Some(group) = groups.iter().find(|group| group.failure.violation.name() == rule) {
+        if let Some(group) = groups.iter().find(|group| group.rule == rule) {
             status = TestCaseStatus::non_success(NonSuccessKind::Failure);
             let violation = &group.failure.violation;
             status.set_message(format!("seed {}: {}", group.fastest, violation.message));
             status.set_description(format!("{} seeds: {:?}", group.seeds.len(), group.seeds));
         }
-        suite.add_test_case(TestCase::new(rule, status));
+        suite.add_test_case(TestCase::new(rule.name(), status));
     }
     if !summary.diverged.is_empty() {
         let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);

@@ -229,10 +229,10 @@ fn shrink_failures(summary: &Summary, level: Level, args: &RunArgs) -> BTreeMap<
             Ok(Some(made)) => {
                 eprintln!(
                     "\nSHRUNK  {}, from seed {}\n{made}",
-                    group.failure.violation.name(),
+                    group.failure.violation.rule.name(),
                     group.fastest
                 );
-                plans.insert(group.failure.violation.name(), made.directory.join(repro::PLAN));
+                plans.insert(group.failure.violation.rule.name(), made.directory.join(repro::PLAN));
             }
             // The failure needs the oracles to be off, or did not occur again.
             Ok(None) => eprintln!("\nseed {} does not fail again: nothing was shrunk", group.fastest),

@@ -158,6 +158,6 @@ fn line(row: &Row) -> String {
         shrunk.wall.as_secs_f64(),
         if shrunk.finished { " " } else { "+" },
         shrunk.runs,
-        shrunk.violation.name()
+        shrunk.violation.rule.name()
     )
 }

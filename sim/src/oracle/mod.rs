@@ -1,9 +1,8 @@
 //! Rules that must hold after every step. An oracle checks what is really on disks, in messages, in the committed log, and
 //! what really runs, not what a master believes. `docs/invariants.md` describes each rule.
 //!
-//! A new rule needs a line in `added.rs` and a call of `Ledger::hold_added`.
+//! A new rule needs a line in [`Rule`] and a call of [`Ledger::hold`].
 
-pub(crate) mod added;
 mod admission;
 pub mod agent_rules;
 pub mod answers;
@@ -42,7 +41,6 @@ mod stamps;
 pub mod timestamps;
 pub(crate) mod watches;
 
-pub use added::rule_names;
 pub use agent_rules::AgentRules;
 pub use answers::Answers;
 pub use contact::Contact;
@@ -385,8 +383,6 @@ pub struct Ledger {
     /// How many steps there were.
     pub step: u64,
     counts: Checks,
-    /// How often each added rule was checked, by name.
-    added_counts: BTreeMap<&'static str, u64>,
     situations: BTreeMap<Situation, u64>,
 }
 
@@ -438,12 +434,7 @@ impl Ledger {
     /// How often each rule was checked, by name.
     #[must_use]
     pub fn looked(&self) -> BTreeMap<&'static str, u64> {
-        let mut looked: BTreeMap<_, _> =
-            Rule::ALL.iter().map(|rule| rule.name()).zip(self.counts.0).collect();
-        for rule in added::AddedRule::ALL {
-            looked.insert(rule.name(), self.added_counts.get(rule.name()).copied().unwrap_or(0));
-        }
-        looked
+        Rule::ALL.iter().map(|rule| rule.name()).zip(self.counts.0).collect()
     }
 }
 

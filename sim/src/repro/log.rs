@@ -14,7 +14,7 @@ fn beginning(head: &Head<'_>) -> String {
     let mut text = String::new();
     if let Some(violation) = head.violation {
         let (time, step) = (violation.time as f64 / 1e9, violation.step);
-        let _ = writeln!(text, "# {}\n# {}", violation.name(), flat(&violation.message));
+        let _ = writeln!(text, "# {}\n# {}", violation.rule.name(), flat(&violation.message));
         let _ = writeln!(text, "# at {time:.6} s, step {step}, hash {:016x}", head.hash);
     }
     let _ = writeln!(text, "# {}\n#", head.command);

@@ -130,9 +130,9 @@ fn write_full(shrunk: Shrunk, small: &FullPlan, level: Level, root: &Path) -> an
 /// The name of the directory. It differs between levels, because their plans are not comparable.
 fn name(violation: &Violation, level: Level) -> String {
     match level {
-        Level::Core => violation.signature(),
+        Level::Core => violation.rule.signature(),
         #[cfg(madsim)]
-        Level::Stack => format!("{}-on-{}", violation.signature(), level.name()),
+        Level::Stack => format!("{}-on-{}", violation.rule.signature(), level.name()),
     }
 }
 
@@ -140,7 +140,8 @@ fn name(violation: &Violation, level: Level) -> String {
 fn older(path: &Path, level: Level, shrunk: &Shrunk) -> Option<FullPlan> {
     let plan = FullPlan::read(&fs::read_to_string(path).ok()?).ok()?;
     let outcome = level.run_full_within(&plan, events_bound(shrunk.events))?;
-    let same = outcome.violation.is_some_and(|violation| violation.name() == shrunk.violation.name());
+    let same =
+        outcome.violation.is_some_and(|violation| violation.rule.name() == shrunk.violation.rule.name());
     let size = (plan.spans().count(), operations(&plan.base), outcome.events);
     (same && size < (shrunk.faults, shrunk.operations, shrunk.events)).then_some(plan)
 }

@@ -81,8 +81,8 @@ impl FinishedSearch<'_> {
     fn groups(&self) -> impl Iterator<Item = Failing> {
         self.summary.groups().into_iter().map(|group| Failing {
             origin: self.origin(),
-            signature: group.failure.violation.signature(),
-            rule: group.failure.violation.name().to_owned(),
+            signature: group.rule.signature(),
+            rule: group.rule.name().to_owned(),
             seed: group.fastest,
             events: group.failure.events,
             seconds: rounded(group.failure.violation.time as f64 / 1e9),

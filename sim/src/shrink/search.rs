@@ -165,7 +165,7 @@ impl<'a> Search<'a> {
 
     /// Whether this is a violation of the same rule.
     fn same(&self, violation: Option<&Violation>) -> bool {
-        violation.is_some_and(|violation| violation.name() == self.violation.name())
+        violation.is_some_and(|violation| violation.rule.name() == self.violation.rule.name())
     }
 
     fn tell(&mut self) {

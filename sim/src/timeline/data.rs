@@ -39,7 +39,7 @@ pub(super) fn columns(plan: &Plan, outcome: &Outcome, recording: &Recording, com
     let bands = bands(recording, &lane);
     json!({
         "violation": outcome.violation.as_ref().map(|violation| json!({
-            "rule": violation.name(),
+            "rule": violation.rule.name(),
             "message": violation.message,
             "step": violation.step,
         })),

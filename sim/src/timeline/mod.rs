@@ -22,7 +22,7 @@ const SCRIPTS: [&str; 6] = [
 /// The data cannot be written as JSON.
 pub fn page(plan: &Plan, outcome: &Outcome, recording: &Recording, command: &str) -> anyhow::Result<String> {
     let data = serde_json::to_string(&data::columns(plan, outcome, recording, command))?;
-    let title = outcome.violation.as_ref().map_or("A clean run", |violation| violation.name());
+    let title = outcome.violation.as_ref().map_or("A clean run", |violation| violation.rule.name());
     // Replaced in the order of the template. Inserted text is not searched for further placeholders.
     let parts = [
         ("{{title}}", escape(title)),

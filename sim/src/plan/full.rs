@@ -1,22 +1,37 @@
 //! A plan with everything that came after [`Plan`] was released. That type can get no field, so plans grow here.
 
 use super::{Action, Plan, Settings};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 /// A [`Plan`] with its further settings and actions. This is what both levels run, what is shrunk, and what a file holds. Its
 /// JSON is that of the `Plan`, with more fields.
 // It does not deref to its base, because a function that takes a `Plan` would then silently run without the rest.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FullPlan {
-    #[serde(flatten)]
     pub(crate) base: Plan,
     /// `None`: the plan does not name them, and they follow its seed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) settings: Option<Settings>,
     /// They are numbered behind the faults of the base.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) actions: Vec<Action>,
+}
+
+impl Serialize for FullPlan {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Json<'a> {
+            #[serde(flatten)]
+            base: &'a Plan,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            settings: Option<Settings>,
+            #[serde(skip_serializing_if = "<[_]>::is_empty")]
+            actions: &'a [Action],
+        }
+
+        // Programs that know only `Plan` refuse further fields, so a plan has none that it can do without.
+        let settings = self.settings.filter(|named| *named != Settings::implied_by(&self.base));
+        Json { base: &self.base, settings, actions: &self.actions }.serialize(serializer)
+    }
 }
 
 impl From<Plan> for FullPlan {
@@ -133,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generated_plan_names_the_settings_of_its_seed_and_survives_json() {
+    fn a_generated_plan_has_the_settings_of_its_seed_and_the_json_of_a_released_plan() {
         for seed in 0..50 {
             let base = generate(seed, &Limits::default());
             let plan = FullPlan::generate(seed, &Limits::default(), false);
@@ -141,8 +156,8 @@ mod tests {
             assert_eq!(plan.has_value_files(), base.has_value_files());
 
             let text = serde_json::to_string(&plan).unwrap();
-            assert_eq!(FullPlan::read(&text).unwrap(), plan);
-            assert_eq!(Plan::read(&text).unwrap(), base);
+            assert_eq!(FullPlan::read(&text).unwrap().with_named_settings(), plan);
+            assert_eq!(serde_json::from_str::<Plan>(&text).unwrap(), base);
         }
     }
 
@@ -160,6 +175,7 @@ mod tests {
     fn an_edited_setting_reaches_the_run_and_leaves_the_others_alone() {
         let plan = FullPlan::read(&with("settings", json!({ "piece_items": 3 }))).unwrap();
         assert_eq!(plan.settings(), Settings { piece_items: 3, ..Settings::implied_by(&short(1)) });
+        assert_eq!(FullPlan::read(&serde_json::to_string(&plan).unwrap()).unwrap(), plan);
 
         let _world = crate::world::World::of(plan, false, None);
         assert_eq!(quorate_core::limits::piece(100), 3);

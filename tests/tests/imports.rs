@@ -29,7 +29,9 @@ fn no_modules_import_each_other_in_a_circle() {
 const STATE_LAYERS: [&str; 8] = ["hash", "store", "records", "page", "rights", "shared", "txn", "feature"];
 
 /// The modules of the feature `jobs`, the lowest first. All others are its interface, and stand above them.
-const JOB_LAYERS: [&str; 12] = [
+const JOB_LAYERS: [&str; 14] = [
+    "facts",
+    "compat",
     "states",
     "slots",
     "legacy",

@@ -50,7 +50,9 @@ def test_the_older_api_drops_no_option_that_its_user_cannot_see():
         call(fleet, "/v2/jobs/apply", id="web", definition=WEB)
         read = call(fleet, "/v1/jobs/get", id="web")["job"]["specification"]
 
-        said = refusal(fleet, "/v1/job-operations/apply", id="web", specification=read, extension={"stop_delay_ms": 1000})
+        said = refusal(
+            fleet, "/v1/job-operations/apply", id="web", specification=read, extension={"stop_delay_ms": 1000}
+        )
         has(said, "extension lacks container, ports")
         call(fleet, "/v1/job-control/apply", id="web", specification={**read, "tasks": 2})
         has(fleet("job export web"), 'image = "localhost/web:1"', "tasks = 2")

@@ -69,11 +69,10 @@ pub(super) fn of_crate(top: &Path, files: Files<'_>, nodes: Nodes) -> Graph {
 
     for (place, module) in &modules.0 {
         for found in module.source.used.iter().flat_map(|path| modules.resolve(place, path, HOPS)) {
-            let (owner, name) = match (found, nodes) {
-                (Found::Item { owner, name }, _) | (Found::Passed { owner, name }, Nodes::Modules) => {
-                    (owner, name)
-                }
-                _ => continue,
+            let ((Found::Item { owner, name }, _) | (Found::Passed { owner, name }, Nodes::Modules)) =
+                (found, nodes)
+            else {
+                continue;
             };
 
             let file = &modules.0[&owner].file;

@@ -134,7 +134,7 @@ fn warn<'a>(given: &Given, addresses: impl Iterator<Item = &'a Address>) {
                 tracing::warn!("initial-advertise-peer-urls has several URLs: other members use only {used}");
             }
             Err(why) => {
-                tracing::warn!("initial-advertise-peer-urls has several URLs, and the first is wrong: {why}")
+                tracing::warn!("initial-advertise-peer-urls has several URLs, and the first is wrong: {why}");
             }
         }
     }

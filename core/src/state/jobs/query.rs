@@ -165,7 +165,7 @@ impl Tables {
 
         for (at, step) in wanted.options().steps.iter().enumerate() {
             let own = family::derived(wanted.borrowed(), |options| {
-                family::take_resources(options, &step.resources)
+                family::take_resources(options, &step.resources);
             });
             let own = Demand::new(own.borrowed(), 0);
             let found = step

@@ -21,7 +21,7 @@ def test_a_job_goes_on_from_its_checkpoints_when_its_executor_dies() -> None:
         first = fleet.agent("one")
         fleet(f"job-type register counter -- {EXAMPLES}/counter")
         has(fleet.apply(code=1, id="bad", type="counter", config="many"), "config must be the number")
-        fleet.apply("", id="count", type="counter", config="40")
+        fleet.apply("", id="count", type="counter", config_base64=b64("40"))
         fleet.until("kv list /_jobs/count/ --keys-only", "/a\n")
         first.kill()
         fleet.agent("two")

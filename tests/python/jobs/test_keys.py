@@ -68,6 +68,7 @@ def test_each_key_has_a_test() -> None:
         "pull",
         "inherit_environment",
         "config",
+        "config_base64",
         "schedule.history",
         *(key for key in keys if key.startswith("secrets.")),
     }
@@ -91,18 +92,19 @@ def test_what_a_task_starts_with(fleet: Fleet) -> None:
     assert output.endswith(f"a 9001 v {here('')}\n") and len(output) <= 4096
 
 
-@shows("files.path files.content files.source files.executable")
+@shows("files.path files.content files.base64 files.source files.executable")
 def test_files(fleet: Fleet) -> None:
     here("beside").write_text("copied")
     fleet.apply(
         id="a",
         command=["bin/run"],
         files=[
-            {"path": "bin/run", "content": "#!/bin/sh\ncat data", "executable": True},
+            {"path": "bin/run", "content": "#!/bin/sh\ncat data; od -An -tx1 bytes", "executable": True},
+            {"path": "bytes", "base64": "/wD+"},
             {"path": "data", "source": "beside"},
         ],
     )
-    assert fleet("job logs a") == "copied"
+    assert fleet("job logs a") == "copied ff 00 fe\n"
 
 
 @shows("keep")

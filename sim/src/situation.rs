@@ -13,6 +13,8 @@ pub(crate) enum Situation {
     RemovedCannotBeTold,
     PreferredRoomFreedLater,
     CopyGoesBesideNamesake,
+    RemovedTellsRemoved,
+    SnapshotSkipped,
 }
 
 impl Situation {
@@ -28,6 +30,8 @@ impl Situation {
             Self::RemovedCannotBeTold => "a removed master knows no master that could tell it",
             Self::PreferredRoomFreedLater => "a preferred executor is freed in the entry that passes it over",
             Self::CopyGoesBesideNamesake => "the copy of a job is deleted while a new job has that job's id",
+            Self::RemovedTellsRemoved => "a removed master tells another one that both were removed",
+            Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }
 }

@@ -193,6 +193,13 @@ impl Progress {
         }
     }
 
+    /// Ends a snapshot that the follower no longer needs, because it holds everything up to `start`, where the leader's log begins.
+    pub(crate) fn skip_snapshot(&mut self, start: Index) {
+        if matches!(self.mode, Mode::Snapshot { .. }) && self.matched >= start {
+            self.replicate();
+        }
+    }
+
     /// An append was refused, because earlier ones were lost or overtaken. The window is halved: if as many were sent again,
     /// each of them could be refused and cause as many more.
     pub fn refused(&mut self, next: Index) {

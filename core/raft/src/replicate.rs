@@ -187,6 +187,7 @@ impl Raft {
 
     pub(crate) fn append_answered(&mut self, from: NodeId, index: Index) {
         let now = self.now;
+        let start = self.log.start().index;
         let last = self.log.last().index;
         let Some(progress) = self.active(from) else { return };
         // A follower cannot hold what the leader does not.
@@ -195,6 +196,7 @@ impl Raft {
         }
 
         progress.acknowledged(now, index);
+        progress.skip_snapshot(start);
         self.replicate_to(from);
         self.advance_commit();
         self.hand_over();
@@ -225,6 +227,7 @@ impl Raft {
 
     pub(crate) fn heartbeat_answered(&mut self, from: NodeId, position: u64, verified: Index) {
         let now = self.now;
+        let start = self.log.start().index;
         let last = self.log.last().index;
         let Some(progress) = self.active(from) else { return };
         progress.position = progress.position.max(position);
@@ -232,6 +235,7 @@ impl Raft {
         if verified <= last && verified > progress.matched {
             mark::hit(CoverageMark::HeartbeatAcknowledges);
             progress.acknowledged(now, verified);
+            progress.skip_snapshot(start);
             self.advance_commit();
         } else if verified < progress.matched && progress.is_idle(last) {
             mark::hit(CoverageMark::FollowerForgot);

@@ -177,15 +177,13 @@ impl Raft {
     pub(crate) fn chunk_answered(&mut self, from: NodeId, index: Index, next: u64, installed: bool) {
         let now = self.now;
         let last = self.log.last().index;
-        let first = self.log.start().index;
+        let start = self.log.start().index;
         let Some(progress) = self.active(from) else { return };
 
         if installed && index <= last {
             // This holds for any snapshot of any leader: what it covers is committed, and equal everywhere.
             progress.acknowledged(now, index);
-            if matches!(progress.mode, Mode::Snapshot { .. }) && index >= first {
-                progress.replicate();
-            }
+            progress.skip_snapshot(start);
             self.advance_commit();
             self.replicate();
             return;
@@ -222,6 +220,12 @@ impl Raft {
         let now = self.now;
         let newest = self.snapshot == Some(at);
         let Some(leading) = &mut self.leading else { return false };
+
+        // The throttle counted a full chunk: a shorter one takes less time, also if nobody wants it any more.
+        let bytes = chunk.as_ref().map_or(0, |(data, _)| data.len());
+        let less = self.flow.snapshot_chunk_bytes.saturating_sub(bytes);
+        leading.chunks.sooner(time_of(less, self.snapshot_rate));
+
         let Some(progress) = leading.progress.get_mut(&peer) else { return false };
         match &mut progress.mode {
             Mode::Snapshot { at: wanted, number: chunk_number, since, .. }
@@ -234,11 +238,6 @@ impl Raft {
                 return false;
             }
         }
-
-        // The throttle counted a full chunk: a shorter one takes less time.
-        let bytes = chunk.as_ref().map_or(0, |(data, _)| data.len());
-        let less = self.flow.snapshot_chunk_bytes.saturating_sub(bytes);
-        leading.chunks.sooner(time_of(less, self.snapshot_rate));
 
         match chunk {
             Some((data, last)) => self.send(peer, Message::SnapshotChunk { at, number, data, last }),

@@ -1,6 +1,7 @@
 //! A leader whose followers need snapshots.
 
 use super::*;
+use crate::progress::Mode;
 use core::time::Duration;
 
 const AT: (u64, u64) = (2, 4);
@@ -137,4 +138,29 @@ fn an_unanswered_chunk_is_sent_again_from_the_same_snapshot() {
     wants(&mut bench, 3, 0);
     let newest = Effect::ReadSnapshotChunk { peer: id(3), at: place(2, 5), number: 0 };
     assert_eq!(std::mem::take(&mut bench.effects), [newest]);
+}
+
+#[test]
+fn a_late_acknowledgement_that_reaches_the_log_ends_the_snapshot() {
+    let mut bench = leader_of_followers_that_need_a_snapshot(250_000);
+    bench.raft.snapshot_saved(place(2, 5));
+    needs(&mut bench, 3);
+    assert_eq!(reads(&mut bench), [(3, 0)]);
+
+    bench.hear(3, 2, Message::Appended { index: Index(AT.1 - 1) });
+    assert!(matches!(bench.raft.progress(id(3)).unwrap().mode, Mode::Snapshot { .. }), "one entry is gone");
+
+    bench.hear(3, 2, Message::Appended { index: Index(AT.1) });
+    assert!(bench.raft.progress(id(3)).unwrap().is_close(Index(5)), "it is sent the last entry");
+}
+
+#[test]
+fn a_short_chunk_that_nobody_wants_any_more_costs_only_its_own_time() {
+    let mut bench = leader_of_followers_that_need_a_snapshot(250_000);
+    needs(&mut bench, 3);
+    wants(&mut bench, 3, 2);
+    assert_eq!(bench.raft.next_deadline(), bench.now + GAP);
+
+    bench.raft.chunk_read(id(3), place(AT.0, AT.1), 0, Some((Bytes::from(vec![0; 250]), false)));
+    assert_eq!(bench.raft.next_deadline(), bench.now + GAP / 4);
 }

@@ -11,6 +11,8 @@ pub(super) struct Follower {
     pub(super) fed: Option<(Time, bool)>,
     /// Since when it has answered heartbeats without being sent entries.
     pub(super) beats_since: Option<Time>,
+    /// The end of the snapshot that it was to get, as of the last check.
+    pub(super) snapshot: Option<Index>,
 }
 
 /// The peers of a leader. They are few and every step goes through them, for which a list is faster than a map.

@@ -5,9 +5,9 @@ use super::{
     super::{flow::REPEAT_HEARTBEATS, quorum::reached},
     Contact, Followers, Ledger, NodeView, Rule, Stepped,
 };
-use crate::master::Master;
+use crate::{master::Master, situation::Situation};
 use quorate_core::{
-    raft::membership::Membership,
+    raft::{membership::Membership, progress::Mode},
     types::{Index, NodeId, Time},
 };
 use std::time::Duration;
@@ -48,6 +48,7 @@ impl NodeView {
             let Some(counted) = raft.matched(peer) else { continue };
             self.feeds(ledger, step, peer, counted);
             self.counts(ledger, step, peer, counted);
+            self.skips_snapshot(ledger, step, peer, counted);
         }
         self.is_heard(ledger, step, since.max(self.awake_since));
         self.writes_in_time(ledger, step);
@@ -74,6 +75,19 @@ impl NodeView {
                 raft.last_index()
             )
         });
+    }
+
+    fn skips_snapshot(&mut self, ledger: &mut Ledger, step: Stepped<'_>, peer: NodeId, counted: Index) {
+        let follower = self.followers.of(peer);
+        let before = follower.snapshot.take();
+
+        match step.raft.progress(peer).map(|it| &it.mode) {
+            Some(Mode::Snapshot { at, .. }) => follower.snapshot = Some(at.index),
+            Some(Mode::Replicate) if before.is_some_and(|end| counted < end) => {
+                ledger.reach(Situation::SnapshotSkipped);
+            }
+            Some(Mode::Replicate | Mode::Probe { .. }) | None => {}
+        }
     }
 
     fn counts(&mut self, ledger: &mut Ledger, step: Stepped<'_>, peer: NodeId, counted: Index) {

@@ -366,13 +366,17 @@ impl Identity {
 
     /// This node's handshake for a peer. `ask`: the peer is to answer with its own.
     fn hello(&self, to: NodeId, ask: bool) -> Body {
+        Body::Hello(self.handshake(to, ask))
+    }
+
+    fn handshake(&self, to: NodeId, ask: bool) -> pb::Hello {
         let voters = self
             .voters
             .iter()
             .map(|(node, storage)| pb::VoterStorage { node: node.0, storage: storage.0 })
             .collect();
         let (term, index) = self.seen.get(&to).copied().unwrap_or_default();
-        Body::Hello(pb::Hello {
+        pb::Hello {
             empty: self.voters.is_empty(),
             feature_level: self.feature_level,
             ask,
@@ -382,7 +386,7 @@ impl Identity {
             membership: self.record.as_ref().map(|record| record.0.clone()),
             joins: self.joins,
             no_entries: !self.holds_entries,
-        })
+        }
     }
 
     /// Notes that the log holds an entry, or did.

@@ -41,10 +41,23 @@ impl Identity {
     /// The answer to a peer whose directory was given up, if it asks for votes or greetings: it does not know that yet.
     #[must_use]
     pub fn farewell(&self, from: NodeId, storage: StorageId, body: &Body) -> Option<Body> {
+        self.farewell_by(self.newest_members()?, (from, storage), body)
+    }
+
+    /// The same by these members. A master that was removed itself has applied newer ones than those that include it, and may be the
+    /// only one that a peer which left with it still knows.
+    pub(crate) fn farewell_by(
+        &self,
+        members: &pb::Membership,
+        (from, storage): (NodeId, StorageId),
+        body: &Body,
+    ) -> Option<Body> {
         let asks = matches!(body, Body::PreVote(_) | Body::Hello(pb::Hello { ask: true, .. }));
-        let members = self.newest_members().filter(|_| asks)?;
-        let told = gives_up(members, from, storage);
-        mark::hit_if(told, CoverageMark::IdentityFarewell);
-        told.then(|| self.hello(from, false))
+        if !asks || !gives_up(members, from, storage) {
+            return None;
+        }
+
+        mark::hit(CoverageMark::IdentityFarewell);
+        Some(Body::Hello(pb::Hello { membership: Some(members.clone()), ..self.handshake(from, false) }))
     }
 }

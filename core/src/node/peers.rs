@@ -31,7 +31,7 @@ impl Node {
             self.tell_newer_members(newest);
             self.raise_removal_alarm();
         }
-        if let Some(farewell) = self.identity.farewell(from, storage, &body) {
+        if let Some(farewell) = self.farewell(from, storage, &body) {
             self.send(from, Lane::Control, farewell);
         }
 
@@ -107,6 +107,16 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// The answer to a peer that does not know yet that its data directory was given up.
+    fn farewell(&self, from: NodeId, storage: StorageId, body: &Body) -> Option<Body> {
+        let farewell = self.identity.farewell(from, storage, body);
+        if farewell.is_some() || !self.identity.is_removed() {
+            return farewell;
+        }
+
+        self.identity.farewell_by(&self.state.members()?.record(), (from, storage), body)
     }
 
     /// Remembers what a peer has promised, in case its data directory comes back without it.

@@ -8,7 +8,7 @@ mod sending;
 mod waits;
 
 use super::{Ledger, Rule, flow::Flow};
-use crate::master::Master;
+use crate::{master::Master, situation::Situation};
 use core::time::Duration;
 use followers::Followers;
 use quorate_core::{
@@ -258,6 +258,11 @@ impl Contact {
                 view.waits.stands(ledger, said);
             }
             Body::Vote(_) => view.waits.stood(),
+            Body::Hello(pb::Hello { membership: Some(members), .. })
+                if members.members.iter().all(|it| it.id != envelope.from) =>
+            {
+                ledger.reach(Situation::RemovedTellsRemoved);
+            }
             Body::PreVoteReply(reply) if reply.granted => view.grants_pre_vote(ledger, said, raft),
             Body::VoteReply(reply) if !reply.granted => view.refuses_vote(ledger, said, raft),
             _ => {}

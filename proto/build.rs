@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 39] = [
+const FILES: [&str; 42] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -42,6 +42,9 @@ const FILES: [&str; 39] = [
     "proto/quorate/v1/values.proto",
     "proto/quorate/v2/job_definition.proto",
     "proto/quorate/v2/jobs.proto",
+    "proto/quorate/v2/sources.proto",
+    "proto/quorate/v2/calls.proto",
+    "proto/quorate/v2/peer.proto",
 ];
 
 /// The package whose types may get further fields and variants, because no program can name all of them.

@@ -1,12 +1,15 @@
-//! Converts between a [`JobDefinition`] and the specification of `quorate.v1` that says the same.
+//! Converts between a [`JobDefinition`] and the two parts in which a cluster keeps it: a specification of `quorate.v1`, and a
+//! *tail*. The tail is the definition without all that the specification says.
 //!
-//! Each message is taken apart without `..`, so that the compiler asks what becomes of a new field.
+//! So a new field of the definition needs no line here: it stays in the tail. The messages inside the definition are taken apart
+//! without `..`, so that the compiler asks what becomes of a new field of theirs.
 
-use super::compat::{ANY_VALUE, crontab_of};
+use super::{compat::crontab_of, selectors};
 use crate::{
     v1,
     v2::{self, JobDefinition},
 };
+use core::mem::take;
 
 fn invalid(message: String) -> v1::Refusal {
     v1::Refusal { code: v1::RefusalCode::Invalid.into(), message, leader: 0 }
@@ -48,15 +51,17 @@ impl From<v1::JobChange> for v2::JobChange {
     }
 }
 
-impl From<v1::JobStatus> for v2::Job {
-    fn from(mut status: v1::JobStatus) -> Self {
+impl v2::Job {
+    /// The job with this status, whose tail is in that of its reply.
+    #[must_use]
+    pub fn new(mut status: v1::JobStatus, tail: &v2::ReplyTail) -> Self {
         let record = status.job.get_or_insert_default();
         let specification = record.specification.take().unwrap_or_default();
 
         Self {
             id: record.id.clone(),
             submitted: specification.options.is_none(),
-            definition: Some(specification.into()),
+            definition: Some(JobDefinition::joined(specification, tail.of_job(&record.id))),
             rollout: record.progress().rollout_kind().into(),
             missed_run: record.missed_run().unwrap_or_default().to_owned(),
             status: Some(status),
@@ -64,10 +69,29 @@ impl From<v1::JobStatus> for v2::Job {
     }
 }
 
-/// The definition that gives this specification when it is applied. What the cluster has filled in, and refuses from a user, is
-/// left out.
-impl From<v1::JobSpecification> for JobDefinition {
-    fn from(specification: v1::JobSpecification) -> Self {
+impl v2::PlanJobReply {
+    /// The plan with the tail of its reply.
+    #[must_use]
+    pub fn new(plan: v1::PlanJobReply, tail: &v2::ReplyTail) -> Self {
+        let v1::PlanJobReply { change, current, wanted, warnings, notes } = plan;
+        let current_tail = change.as_ref().and_then(|change| tail.of_job(&change.id));
+
+        Self {
+            current: current.map(|it| JobDefinition::joined(*it, current_tail)),
+            wanted: wanted.map(|it| JobDefinition::joined(*it, tail.wanted.as_ref())),
+            change: change.map(Into::into),
+            warnings,
+            notes,
+        }
+    }
+}
+
+/// From the parts to the definition.
+impl JobDefinition {
+    /// The definition that gives this specification and this tail when it is applied. What the cluster has filled in, and refuses
+    /// from a user, is left out. The specification is one that a cluster has checked, in which 0 tasks are none.
+    #[must_use]
+    pub fn joined(specification: v1::JobSpecification, tail: Option<&Self>) -> Self {
         let v1::JobSpecification {
             r#type,
             argv,
@@ -88,13 +112,13 @@ impl From<v1::JobSpecification> for JobDefinition {
             working_directory,
             // The tasks of a submitted job, which has no options, always inherit.
             inherit_environment: true,
-            tasks: Some(tasks).filter(|tasks| *tasks != 0),
+            tasks: Some(tasks),
             slots_per_task,
             retry: retry.map(Into::into),
             stop_timeout_ms,
             output_limit_bytes,
             keep_ms,
-            ..Default::default()
+            ..tail.cloned().unwrap_or_default()
         };
 
         if let Some(mut options) = options {
@@ -113,9 +137,7 @@ impl From<v1::JobSpecification> for JobDefinition {
         }
         definition
     }
-}
 
-impl JobDefinition {
     /// Why the number of tasks is not the job's to say, if it is not.
     fn without_own_tasks(&self) -> Option<&'static str> {
         if self.r#type() == v2::JobType::System {
@@ -177,8 +199,9 @@ impl JobDefinition {
         self.project = project;
         self.priority = priority;
 
-        let required = converted(required);
-        let preferred = converted(preferred);
+        let tail = self.placement.take().unwrap_or_default();
+        let required = v2::Selector::joined(converted(required), &tail.required);
+        let preferred = v2::Selector::joined(converted(preferred), &tail.preferred);
         let placement = v2::Placement { required, preferred, spread, apart, drain_order };
         self.placement = Some(placement).filter(|placement| *placement != v2::Placement::default());
     }
@@ -222,8 +245,19 @@ impl JobDefinition {
             self.ports.push(v2::Port { name, number, container });
         }
     }
+}
 
-    /// Refuses what a specification cannot say, or would take for something else. The cluster checks all the rest.
+/// From the definition to its parts.
+impl JobDefinition {
+    /// The definition of a request.
+    ///
+    /// # Errors
+    /// The request has none.
+    pub fn required(given: Option<Self>) -> Result<Self, v1::Refusal> {
+        given.ok_or_else(|| invalid("definition is missing: there is nothing to run".to_owned()))
+    }
+
+    /// Refuses what the parts would take for something else. The cluster checks all the rest.
     fn check(&self) -> Result<(), String> {
         if self.r#type() == v2::JobType::Unspecified {
             return Err(format!("type is {}: it must be 1 (batch), 2 (service) or 3 (system)", self.r#type));
@@ -231,8 +265,10 @@ impl JobDefinition {
 
         match (self.tasks, self.without_own_tasks()) {
             (Some(tasks), Some(why)) => return Err(format!("tasks is {tasks} for the job: {why}")),
-            (Some(0), None) => {
-                return Err("tasks is 0: a job has at least one task; a pause stops them all".to_owned());
+            (Some(0), None) if self.r#type() == v2::JobType::Batch => {
+                return Err(
+                    "tasks is 0: a batch job has at least one; only a service can have none".to_owned()
+                );
             }
             _ => {}
         }
@@ -248,139 +284,111 @@ impl JobDefinition {
             return Err(format!("files[{at}].path is \"{:.80}\": it must be relative", file.path));
         }
 
-        let placement = self.placement.iter();
-        for (field, selectors) in
-            placement.flat_map(|it| [("required", &it.required), ("preferred", &it.preferred)])
-        {
-            let is_wrong =
-                |it: &v2::Selector| it.comparison() == v2::Comparison::Exists && !it.values.is_empty();
-            if let Some(at) = selectors.iter().position(is_wrong) {
-                return Err(format!(
-                    "placement.{field}[{at}] has values: it asks only that the label exists"
-                ));
-            }
+        if let Some(placement) = &self.placement {
+            selectors::check("placement.required", &placement.required)?;
+            selectors::check("placement.preferred", &placement.preferred)?;
         }
         Ok(())
     }
-}
 
-/// The specification that `JobControl.Apply` takes for this definition.
-impl TryFrom<JobDefinition> for v1::JobSpecification {
+    /// The specification and the tail; `None` if the specification says everything. It has 0 tasks only if the service is to have
+    /// none.
+    ///
+    /// # Errors
     /// It names the field that is wrong.
-    type Error = v1::Refusal;
+    pub fn split(mut self) -> Result<(v1::JobSpecification, Option<Self>), v1::Refusal> {
+        self.check().map_err(invalid)?;
 
-    fn try_from(definition: JobDefinition) -> Result<Self, v1::Refusal> {
-        definition.check().map_err(invalid)?;
-        let is_system = definition.r#type() == v2::JobType::System;
-
-        let JobDefinition {
+        let options = self.take_options();
+        let r#type = match (self.r#type(), take(&mut self.r#type)) {
+            (v2::JobType::System, _) => v1::JobType::Service.into(),
+            (_, number) => number,
+        };
+        let specification = v1::JobSpecification {
             r#type,
-            argv,
-            container,
-            tasks,
-            environment,
-            inherit_environment,
-            working_directory,
-            files,
-            secrets,
-            slots_per_task,
-            resources,
-            project,
-            priority,
-            placement,
-            ports,
-            first_port,
-            publish,
-            health,
-            retry,
-            update,
-            stop_delay_ms,
-            stop_timeout_ms,
-            time_limit_ms,
-            task_time_limit_ms,
-            after,
-            schedule,
-            steps,
-            engine,
-            output_limit_bytes,
-            keep_ms,
-        } = definition;
+            argv: take(&mut self.argv),
+            environment: take(&mut self.environment),
+            working_directory: take(&mut self.working_directory),
+            tasks: self.tasks.take().unwrap_or(1),
+            slots_per_task: take(&mut self.slots_per_task),
+            retry: self.retry.take().map(Into::into),
+            stop_timeout_ms: take(&mut self.stop_timeout_ms),
+            output_limit_bytes: take(&mut self.output_limit_bytes),
+            keep_ms: take(&mut self.keep_ms),
+            options: Some(Box::new(options)),
+        };
 
-        let (ports, container) = ports_and_container(ports, container);
-        let (secrets, restart_on) = secrets_and_restarts(secrets);
-        let (health, health_port) = health.map(health_and_port).unzip();
+        Ok((specification, Some(self).filter(|tail| *tail != Self::default())))
+    }
+
+    /// The specification that `JobControl.Apply` takes for this definition. `None`: it needs feature level 10.
+    ///
+    /// # Errors
+    /// It names the field that is wrong.
+    pub fn into_released(self) -> Result<Option<v1::JobSpecification>, v1::Refusal> {
+        let (specification, tail) = self.split()?;
+
+        // In a request of `quorate.v1`, 0 tasks mean 1.
+        Ok((tail.is_none() && specification.tasks != 0).then_some(specification))
+    }
+
+    fn take_options(&mut self) -> v1::JobOptions {
+        let (ports, container) = ports_and_container(take(&mut self.ports), self.container.take());
+        let (secrets, restart_on) = secrets_and_restarts(take(&mut self.secrets));
+        let (health, health_port) = self.health.take().map(health_and_port).unzip();
         let extension = v1::JobExtension {
             ports,
             health_port: health_port.unwrap_or_default(),
-            publish: converted(publish),
-            stop_delay_ms,
+            publish: converted(take(&mut self.publish)),
+            stop_delay_ms: take(&mut self.stop_delay_ms),
             restart_on,
-            time_limit_ms,
-            task_time_limit_ms,
+            time_limit_ms: take(&mut self.time_limit_ms),
+            task_time_limit_ms: take(&mut self.task_time_limit_ms),
             container,
-            system: is_system,
+            system: self.r#type() == v2::JobType::System,
         };
 
         let mut options = v1::JobOptions {
-            placement: Some(v1::PlacementRules { resources, project, priority, ..rules_of(placement) }),
-            inherit_environment,
-            files: converted(files),
+            placement: Some(self.take_rules()),
+            inherit_environment: take(&mut self.inherit_environment),
+            files: converted(take(&mut self.files)),
             secrets,
-            first_port,
+            first_port: take(&mut self.first_port),
             health,
-            update: update.map(Into::into),
-            schedule: schedule.map(Into::into),
-            after,
-            steps: converted(steps),
-            engine: engine.map(|v2::Engine { r#type, config }| v1::EngineJob {
+            update: self.update.take().map(Into::into),
+            schedule: self.schedule.take().map(Into::into),
+            after: take(&mut self.after),
+            steps: converted(take(&mut self.steps)),
+            engine: self.engine.take().map(|v2::Engine { r#type, config }| v1::EngineJob {
                 r#type,
                 config,
                 ..Default::default()
             }),
         };
         options.set_extension(&extension);
-
-        Ok(Self {
-            r#type: if is_system { v1::JobType::Service.into() } else { r#type },
-            argv,
-            environment,
-            working_directory,
-            tasks: tasks.unwrap_or(1),
-            slots_per_task,
-            retry: retry.map(Into::into),
-            stop_timeout_ms,
-            output_limit_bytes,
-            keep_ms,
-            options: Some(Box::new(options)),
-        })
+        options
     }
-}
 
-impl From<v1::Selector> for v2::Selector {
-    fn from(v1::Selector { label, comparison, values }: v1::Selector) -> Self {
-        if comparison == v1::Comparison::Matches as i32 && values == [ANY_VALUE] {
-            return Self { label, comparison: v2::Comparison::Exists.into(), values: Vec::new() };
+    fn take_rules(&mut self) -> v1::PlacementRules {
+        let v2::Placement { required, preferred, spread, apart, drain_order } =
+            self.placement.take().unwrap_or_default();
+        let (required, required_tail) = selectors::split(required);
+        let (preferred, preferred_tail) = selectors::split(preferred);
+
+        let tail = v2::Placement { required: required_tail, preferred: preferred_tail, ..Default::default() };
+        self.placement = Some(tail).filter(|tail| *tail != v2::Placement::default());
+
+        v1::PlacementRules {
+            resources: take(&mut self.resources),
+            project: take(&mut self.project),
+            priority: take(&mut self.priority),
+            required,
+            preferred,
+            spread,
+            apart,
+            drain_order,
         }
-        Self { label, comparison, values }
     }
-}
-
-fn released_selector(v2::Selector { label, comparison, values }: v2::Selector) -> v1::Selector {
-    if comparison == v2::Comparison::Exists as i32 {
-        return v1::Selector {
-            label,
-            comparison: v1::Comparison::Matches.into(),
-            values: vec![ANY_VALUE.to_owned()],
-        };
-    }
-    v1::Selector { label, comparison, values }
-}
-
-fn rules_of(placement: Option<v2::Placement>) -> v1::PlacementRules {
-    let v2::Placement { required, preferred, spread, apart, drain_order } = placement.unwrap_or_default();
-    let required = required.into_iter().map(released_selector).collect();
-    let preferred = preferred.into_iter().map(released_selector).collect();
-    v1::PlacementRules { required, preferred, spread, apart, drain_order, ..Default::default() }
 }
 
 fn health_of(check: v1::HealthCheck) -> v2::HealthCheck {

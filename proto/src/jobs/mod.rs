@@ -2,9 +2,9 @@
 
 mod compat;
 mod definition;
+mod selectors;
 
 use crate::v1 as pb;
-use core::fmt;
 use std::sync::LazyLock;
 
 macro_rules! or_default {
@@ -130,20 +130,5 @@ impl pb::Executor {
     #[must_use]
     pub fn label(&self, name: &str) -> Option<&str> {
         self.labels.iter().find(|label| label.name == name).map(|label| label.value.as_str())
-    }
-}
-
-/// Writes the selector as a job's file has it.
-impl fmt::Display for pb::Selector {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let label = &self.label;
-        let values = self.values.join(", ");
-        match (self.comparison(), self.values.len()) {
-            (pb::Comparison::Matches, _) => write!(formatter, "{label} matches {values}"),
-            (pb::Comparison::NotIn, 1) => write!(formatter, "{label} != {values}"),
-            (pb::Comparison::NotIn, _) => write!(formatter, "{label} not in ({values})"),
-            (_, 1) => write!(formatter, "{label} = {values}"),
-            _ => write!(formatter, "{label} in ({values})"),
-        }
     }
 }

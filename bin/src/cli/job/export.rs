@@ -30,7 +30,7 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
         return Err(Failure::refused(format!("job {id} is a part of job {parent}: export that")));
     }
 
-    let definition = v2::Job::from(status).definition.unwrap_or_default();
+    let definition = v2::Job::new(status, &v2::ReplyTail::default()).definition.unwrap_or_default();
     let text = job_file(id, &definition).map_err(|why| {
         Failure::refused(format!("job {id} cannot be written as a file: {why}"))
             .with_next("read it with /v2/jobs/get, and apply it with /v2/jobs/apply")
@@ -47,7 +47,7 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
 
 /// The shortest file that gives a job this definition. The file is read again, so it can neither lose nor change an option.
 fn job_file(id: &str, definition: &JobDefinition) -> Result<String, String> {
-    let specification = pb::JobSpecification::try_from(definition.clone());
+    let specification = definition.clone().split().map(|(specification, _)| specification);
     let wanted =
         specification.and_then(|it| applied_specification(id, Some(&it))).map_err(|it| it.message)?;
 

@@ -12,16 +12,19 @@ use tonic::{Request, Response, Status};
 fn specification_of(definition: Option<v2::JobDefinition>) -> Result<Option<pb::JobSpecification>, Status> {
     let definition = definition
         .ok_or_else(|| refuse(pb::RefusalCode::Invalid, "definition is missing: there is nothing to run"))?;
-    definition.try_into().map(Some).map_err(|refusal| status_of(&refusal))
+    let specification = definition.into_released().map_err(|refusal| status_of(&refusal))?;
+    specification
+        .map(Some)
+        .ok_or_else(|| refuse(pb::RefusalCode::Invalid, "definition needs feature level 10"))
 }
 
 #[tonic::async_trait]
 impl Jobs for Api {
     async fn get(&self, request: Request<v2::GetJobRequest>) -> Result<Response<v2::Job>, Status> {
-        let request = request.map(|v2::GetJobRequest { id, tasks, from_task, limit, .. }| {
-            pb::GetJobRequest { id, tasks, from_task, limit, stale: false }
+        let request = request.map(|v2::GetJobRequest { id, tasks, from_task, limit, stale, .. }| {
+            pb::GetJobRequest { id, tasks, from_task, limit, stale }
         });
-        Ok(self.answer(request).await?.map(Into::into))
+        Ok(self.answer(request).await?.map(|status| v2::Job::new(status, &v2::ReplyTail::default())))
     }
 
     async fn list(
@@ -37,7 +40,8 @@ impl Jobs for Api {
 
         Ok(self.answer(request).await?.map(|page| {
             let mut reply = v2::ListJobsReply::default();
-            reply.jobs = page.jobs.into_iter().map(Into::into).collect();
+            reply.jobs =
+                page.jobs.into_iter().map(|status| v2::Job::new(status, &v2::ReplyTail::default())).collect();
             reply.more = page.more;
             reply.next = page.next;
             reply
@@ -59,15 +63,7 @@ impl Jobs for Api {
             return Err(refuse(pb::RefusalCode::AlreadyExists, why));
         }
 
-        Ok(planned.map(|plan| {
-            let mut reply = v2::PlanJobReply::default();
-            reply.change = plan.change.map(Into::into);
-            reply.current = plan.current.map(|specification| (*specification).into());
-            reply.wanted = plan.wanted.map(|specification| (*specification).into());
-            reply.warnings = plan.warnings;
-            reply.notes = plan.notes;
-            reply
-        }))
+        Ok(planned.map(|plan| v2::PlanJobReply::new(plan, &v2::ReplyTail::default())))
     }
 
     async fn apply(

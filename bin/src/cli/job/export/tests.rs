@@ -51,7 +51,7 @@ impl Cluster {
         else {
             panic!("there is no job");
         };
-        v2::Job::from(status).definition.unwrap()
+        v2::Job::new(status, &v2::ReplyTail::default()).definition.unwrap()
     }
 }
 
@@ -242,7 +242,7 @@ proptest! {
 
         let definition = cluster.definition();
         prop_assert_eq!(&definition, &written);
-        cluster.apply(ID, definition.clone().try_into().unwrap()).unwrap();
+        cluster.apply(ID, definition.clone().split().unwrap().0).unwrap();
         prop_assert_eq!(&cluster.record(), &record);
 
         let file = job_file(ID, &definition).unwrap();
@@ -287,7 +287,7 @@ fn a_schedule_that_an_older_release_has_stored_keeps_its_times_when_it_is_read_a
 
 #[test]
 fn what_no_file_can_say_is_named_and_not_changed() {
-    let mut job = JobDefinition::from(read("id = 'web'\ncommand = 'true'").unwrap());
+    let mut job = JobDefinition::joined(read("id = 'web'\ncommand = 'true'").unwrap(), None);
     job.resources = vec![pb::Amount { name: "GPU".into(), amount: 1 }];
     assert_eq!(job_file(ID, &job).unwrap_err(), "a file cannot say what resources has");
 }
@@ -314,7 +314,8 @@ fn a_definition_is_refused_for_what_a_specification_would_take_otherwise() {
     ];
 
     for (mistake, words) in mistakes {
-        let mut job = JobDefinition::from(read("id = 'web'\ntype = 'service'\ncommand = 'true'").unwrap());
+        let mut job =
+            JobDefinition::joined(read("id = 'web'\ntype = 'service'\ncommand = 'true'").unwrap(), None);
         mistake(&mut job);
         let refused = job.try_into().and_then(|job| Cluster::new().apply(ID, job)).unwrap_err();
         assert!(refused.message.starts_with(words), "{refused:?}");

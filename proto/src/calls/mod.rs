@@ -1,7 +1,9 @@
 //! The list of all requests: the variant of `ClientRequest` that carries each, and its reply.
 //!
-//! The services, the client library, the simulator and the fuzz targets use it. A new request needs one line here, and the
-//! compiler asks for it.
+//! The services, the client library, the simulator and the fuzz targets use it. The list is closed: a new request is an
+//! [`AddedRequest`](crate::v2::AddedRequest).
+
+mod added;
 
 use crate::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request};
 

@@ -1,5 +1,7 @@
 //! Reads the nested messages of sources and subtasks. An absent message reads as its default.
 
+mod compat;
+
 use crate::v1::{self as pb, Stage};
 
 impl pb::Source {
@@ -41,22 +43,6 @@ impl pb::source_config::Upstream {
             Self::Mysql(_) | Self::MysqlTls(_) => "mysql",
         }
     }
-
-    /// The server, unless this is a file.
-    #[must_use]
-    pub const fn server(&self) -> Option<&pb::MysqlUpstream> {
-        match self {
-            Self::File(_) => None,
-            Self::Mysql(server) => Some(server),
-            Self::MysqlTls(it) => it.server.as_ref(),
-        }
-    }
-
-    /// The files for TLS, if the server is behind it.
-    #[must_use]
-    pub fn tls(&self) -> Option<&pb::TlsUpstream> {
-        if let Self::MysqlTls(it) = self { Some(it) } else { None }
-    }
 }
 
 impl pb::Subtask {
@@ -72,12 +58,6 @@ impl pb::Subtask {
         let is_server = source.server().is_some();
         let follows = self.mode() <= pb::TaskMode::Incremental && self.expected() == Stage::Running;
         is_server && follows && self.from.is_empty() && !self.begun
-    }
-
-    /// Whether the subtask's target is a database. Its load then needs no dump on a worker.
-    #[must_use]
-    pub fn has_database(&self) -> bool {
-        self.target.is_empty() && self.config.starts_with(r#"{"migration":"#)
     }
 
     /// Whether the subtask's load is still to be done.

@@ -1,10 +1,12 @@
 //! The bytes of an entry: version byte, command tag (16 bits), length (32 bits), bincode payload.
 //!
 //! All numbers are little-endian. Tags and the fields of payloads are append-only. Messages of the API are stored as protobuf
-//! bytes inside the payload, so that they can grow. No other file uses bincode.
+//! bytes inside the payload, so that they can grow. No other module uses bincode.
+
+mod added;
 
 use crate::{
-    command::{Command, Expected, Proposal, RequestId, keys},
+    command::{Command, Expected, FullCommand, FullProposal, Proposal, RequestId, keys},
     level::{self, FEATURE_LEVEL, FIRST_LEVEL, VERSION},
     limits::ENTRY_BYTES,
     types::{AttemptId, ClusterTime, Epoch, ExecutorId, Incarnation, JobId, LeaseId, SessionId, TaskKey},
@@ -26,7 +28,7 @@ pub struct CodecError(pub String);
 
 const HEADER_BYTES: usize = 7;
 
-/// Names commands in entries; each feature begins at a multiple of 16. A number is never reused.
+/// Names the released commands in entries; each feature begins at a multiple of 16. A number is never reused.
 mod tag {
     pub(super) const OPEN_SESSION: u16 = 1;
     pub(super) const CLOSE_SESSION: u16 = 2;
@@ -76,6 +78,12 @@ struct Header {
     wall_ms: u64,
     /// The request's session, sequence and lowest open sequence.
     request: Option<(SessionId, u64, u64)>,
+}
+
+impl Header {
+    fn new(time: ClusterTime, wall_ms: u64, request: Option<RequestId>) -> Self {
+        Self { time, wall_ms, request: request.map(|it| (it.session, it.sequence, it.lowest_open)) }
+    }
 }
 
 /// Bytes that are copied at once, not one by one.
@@ -172,13 +180,22 @@ pub fn encode(proposal: &Proposal) -> Bytes {
 /// them.
 #[must_use]
 pub fn encode_at(proposal: &Proposal, level: u32) -> Bytes {
-    let header = Header {
-        time: proposal.time,
-        wall_ms: proposal.wall_ms,
-        request: proposal.request.map(|it| (it.session, it.sequence, it.lowest_open)),
-    };
-    let (tag, payload) = encode_command(&header, &proposal.command);
+    let header = Header::new(proposal.time, proposal.wall_ms, proposal.request);
+    entry(level, encode_command(&header, &proposal.command))
+}
 
+/// Like [`encode_at`], for any command.
+#[must_use]
+pub fn encode_full(proposal: &FullProposal, level: u32) -> Bytes {
+    let header = Header::new(proposal.time, proposal.wall_ms, proposal.request);
+    let command = match &proposal.command {
+        FullCommand::Released(command) => encode_command(&header, command),
+        FullCommand::Added(command, caller) => added::encode(&header, caller.as_deref(), command),
+    };
+    entry(level, command)
+}
+
+fn entry(level: u32, (tag, payload): (u16, Vec<u8>)) -> Bytes {
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + payload.len());
     bytes.put_u8(level::version(level));
     bytes.put_u16_le(tag);
@@ -277,7 +294,7 @@ fn encode_command(header: &Header, command: &Command) -> (u16, Vec<u8>) {
 /// The proposal in these bytes, if this program supports it.
 ///
 /// # Errors
-/// An unknown version or tag, a wrong length, a payload that does not decode.
+/// An unknown version or tag, a wrong length, a payload that does not decode; or an added command, which needs [`decode_full`].
 pub fn decode(bytes: &Bytes) -> Result<Proposal, CodecError> {
     decode_known(bytes, FEATURE_LEVEL)
 }
@@ -287,6 +304,19 @@ pub fn decode(bytes: &Bytes) -> Result<Proposal, CodecError> {
 /// # Errors
 /// As [`decode`].
 pub fn decode_known(bytes: &Bytes, known: u32) -> Result<Proposal, CodecError> {
+    let proposal = decode_full(bytes, known)?;
+    let level = proposal.command.level();
+
+    proposal
+        .into_released()
+        .ok_or_else(|| CodecError(format!("a command of feature level {level}: `decode_full` reads it")))
+}
+
+/// Like [`decode_known`], for any command.
+///
+/// # Errors
+/// An unknown version or tag, a wrong length, a payload that does not decode.
+pub fn decode_full(bytes: &Bytes, known: u32) -> Result<FullProposal, CodecError> {
     let Some((&[version, tag_low, tag_high, ref length @ ..], payload)) =
         bytes.split_first_chunk::<HEADER_BYTES>()
     else {
@@ -311,14 +341,18 @@ pub fn decode_known(bytes: &Bytes, known: u32) -> Result<Proposal, CodecError> {
     }
 
     let tag = u16::from_le_bytes([tag_low, tag_high]);
-    let (header, command) = decode_command(tag, &bytes.slice_ref(payload))?;
+    let (header, command) = if tag < added::FIRST_TAG {
+        decode_command(tag, &bytes.slice_ref(payload)).map(|(header, command)| (header, command.into()))?
+    } else {
+        added::decode(tag, payload)?
+    };
     if command.level() > known {
         return Err(unknown(tag));
     }
 
     let request =
         header.request.map(|(session, sequence, lowest_open)| RequestId { session, sequence, lowest_open });
-    Ok(Proposal { time: header.time, wall_ms: header.wall_ms, request, command })
+    Ok(FullProposal { time: header.time, wall_ms: header.wall_ms, request, command })
 }
 
 fn decode_command(tag: u16, payload: &Bytes) -> Result<(Header, Command), CodecError> {

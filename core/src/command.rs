@@ -24,10 +24,12 @@ use prost::Message as _;
 use quorate_proto::v1 as pb;
 use std::sync::Arc;
 
+mod added;
 mod alarms;
 mod catalog;
 pub mod configuration;
 mod container;
+mod definition;
 mod engine;
 mod extension;
 mod field;
@@ -41,7 +43,9 @@ mod specification;
 mod users;
 mod validate;
 
+pub use added::{AddedCommand, FullCommand, FullProposal};
 pub(crate) use catalog::row_bytes;
+pub use definition::applied_definition;
 pub(crate) use options::pattern;
 pub use options::{applied_specification, dependency_order, is_relative_path};
 pub use sources::{check_source, check_task};
@@ -82,7 +86,7 @@ pub enum Expected {
     ModRevision(u64),
 }
 
-/// Every command that changes the replicated state. Each variant has its tag in [`codec`](crate::codec).
+/// The commands up to feature level 9; a newer one is an [`AddedCommand`]. Each variant has its tag in [`codec`](crate::codec).
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
 pub enum Command {

@@ -1,5 +1,9 @@
 //! The inputs and outputs of a [`Node`](crate::Node).
 
+mod full;
+
+pub use full::{FullInput, FullOutput};
+
 pub use crate::{
     config::{
         Config, ConfigError, FlowControl, FlowControl as Flow, LeaseTimes, LogBytes, MemberAddress, Timing,

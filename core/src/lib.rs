@@ -102,7 +102,7 @@ pub use quorate_election_core as election;
 #[doc(inline)]
 pub use quorate_raft as raft;
 
-pub use contract::{Config, Input, Output};
+pub use contract::{Config, FullInput, FullOutput, Input, Output};
 pub use node::Node;
 
 #[cfg(test)]

@@ -7,6 +7,9 @@
 //! level as well: a program that does not know the field drops it, and its state would diverge. So do the texts of refusals,
 //! because answers are kept in the state; `core/src/state/tests/golden.rs` notices a change.
 //!
+//! From level 10 on, a new field of a released record is in its *tail*: a message of `quorate.v2` with field numbers from 1000 up,
+//! whose bytes follow those of the record. A downgrade is refused while a record has one.
+//!
 //! At a lower level, records are written without the fields of higher ones: `Record::written_in` in `core/src/state/records`
 //! clears them. When the level is lowered, fields that influence decisions are removed from the state at once; a field that is
 //! only shown stays until its record is written again.
@@ -74,8 +77,12 @@ pub const EXTENDED_LEVEL: u32 = 9;
 /// From this level on, a project can be preemptible.
 pub const PREEMPTION_LEVEL: u32 = 9;
 
+/// From this level on, there are the requests, commands and records of `quorate.v2`, and tails: a service can have no tasks, a
+/// selector can ask that a label is absent, and a skip is one command. The tasks of DM's OpenAPI count as databases.
+pub const V2_LEVEL: u32 = 10;
+
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = VALUE_FILES_LEVEL;
+pub const SHIPPED_LEVEL: u32 = V2_LEVEL;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

@@ -179,6 +179,14 @@ impl TraceEvent {
     }
 }
 
+/// An event that was added since [`TraceEvent`] was closed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AddedEvent {
+    /// An operator has ordered a subtask of a migration to leave something out.
+    OrderGiven(Box<quorate_proto::v2::Order>),
+}
+
 /// Why a leader stopped leading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepDown {

@@ -172,7 +172,7 @@ pub(crate) fn pattern(text: &str) -> Result<Regex, regex_lite::Error> {
     RegexBuilder::new(text).size_limit(PATTERN_BYTES).build()
 }
 
-fn is_variable(name: &str) -> bool {
+pub(super) fn is_variable(name: &str) -> bool {
     (1..=NAME_BYTES).contains(&name.len()) && !name.contains(['=', '\0'])
 }
 

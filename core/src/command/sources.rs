@@ -9,14 +9,14 @@ use super::{
 use crate::{
     level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
     limits::{
-        NAMED_SOURCES, REBALANCED, SOURCE_AUTHORITY_BYTES, SOURCE_NAME_BYTES, SOURCE_RELAYS, SOURCE_SUBTASKS,
-        SOURCE_TEXT_BYTES, TASK_BYTES, WORKER_TTL_MS,
+        NAMED_SOURCES, ORDER_STATEMENTS, REBALANCED, SOURCE_AUTHORITY_BYTES, SOURCE_NAME_BYTES,
+        SOURCE_RELAYS, SOURCE_SUBTASKS, SOURCE_TEXT_BYTES, TASK_BYTES, WORKER_TTL_MS,
     },
     refuse::invalid,
     types::JobId,
 };
 use pb::{Stage, StageAction, change_sources_request::Change, client_request::Body, source_config::Upstream};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeSet;
 
 const MYSQL_PORT: u32 = 3306;
@@ -210,6 +210,41 @@ pub(super) fn heartbeat(request: &pb::WorkerHeartbeatRequest) -> Checked<()> {
         text("reports: source", &report.source).and(text("reports: task", &report.task))?;
         text("reports: error", &observed.error).and(text("reports: position", &observed.position))
     })
+}
+
+/// Like [`heartbeat`], for a worker that says how far its units are.
+pub(super) fn heartbeat_with_progress(request: &v2::WorkerHeartbeatRequest) -> Checked<()> {
+    let Some(released) = &request.released else {
+        return Err(invalid("released is missing: it names the worker".to_owned()));
+    };
+    heartbeat(released)?;
+
+    at_most("progress", &request.progress, SOURCE_SUBTASKS + 1)?;
+    for unit in &request.progress {
+        text("progress: source", &unit.source).and(text("progress: task", &unit.task))?;
+        text("progress: position", &unit.position).and(text("progress: gtids", &unit.gtids))?;
+    }
+    Ok(())
+}
+
+/// Checks an operator's order, and returns it as it goes into the log.
+pub(super) fn skip(request: &v2::SkipRequest) -> Checked<v2::SkipRequest> {
+    name("task", &request.task).and(source_name("source", &request.source))?;
+    require(!request.at.is_empty(), "at is empty: it must be the position at which the subtask has paused")?;
+    text("at", &request.at).and(text("to", &request.to))?;
+
+    at_most("replace", &request.replace, ORDER_STATEMENTS)?;
+    require(
+        request.replace.is_empty() || request.to.is_empty(),
+        "replace and to are both set: statements replace only the transaction at which the subtask has paused",
+    )?;
+    if let Some(at) = request.replace.iter().position(|statement| statement.trim().is_empty()) {
+        return Err(invalid(format!("replace[{at}] is empty: it must be a statement")));
+    }
+
+    let mut checked = request.clone();
+    checked.request_id = None;
+    Ok(checked)
 }
 
 fn source_name(field: &str, name: &str) -> Checked<()> {

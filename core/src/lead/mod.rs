@@ -31,7 +31,7 @@ use core::time::Duration;
 use dispatch::{Dispatch, OutgoingCall};
 use keys::Keys;
 use lease::Leases;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
 use timestamps::Timestamps;
 
@@ -61,6 +61,8 @@ pub struct LeaderState {
     pub wall_ms: u64,
     /// The reports in the last heartbeat of each migration worker, by its lease.
     pub(crate) worker_reports: BTreeMap<LeaseId, Vec<pb::UnitReport>>,
+    /// How far the units in those reports are. Workers before feature level 10 do not say.
+    pub(crate) worker_progress: BTreeMap<LeaseId, Vec<v2::Progress>>,
 }
 
 /// The former name of [`LeaderState`].
@@ -85,6 +87,7 @@ impl LeaderState {
             timestamps: Timestamps::default(),
             wall_ms: 0,
             worker_reports: BTreeMap::new(),
+            worker_progress: BTreeMap::new(),
         }
     }
 
@@ -118,7 +121,12 @@ impl LeaderState {
         if self.active && !self.leases.are(state.leases().map(|lease| LeaseId(lease.id))) {
             return Err(format!("{:?} are not the leases of the state", self.leases));
         }
-        match self.worker_reports.keys().find(|id| state.lease(**id).is_none()) {
+        match self
+            .worker_reports
+            .keys()
+            .chain(self.worker_progress.keys())
+            .find(|id| state.lease(**id).is_none())
+        {
             Some(id) => Err(format!("reports are kept for lease {id}, which has ended")),
             None => Ok(()),
         }
@@ -161,6 +169,7 @@ impl LeaderState {
                     None => {
                         self.leases.forget(*id);
                         self.worker_reports.remove(id);
+                        self.worker_progress.remove(id);
                     }
                 },
                 RecordKey::Task(key) => self.dispatch.task_changed(state, key),
@@ -306,6 +315,11 @@ impl LeaderState {
         // A client that vanished is not worth an event.
         let missed = leases.iter().filter(|&&lease| !self.leases.is_session(lease));
         missed.map(|&lease| TraceEvent::LeaseMissed { lease }).collect()
+    }
+
+    /// Like [`proposed`](Self::proposed), for an added command.
+    pub(crate) fn proposed_added(&mut self, kind: ProposalKind, index: Index) {
+        self.proposed.insert(kind, index);
     }
 
     /// A proposal was refused, because too much is uncommitted. The next try is when another entry is applied, or a heartbeat

@@ -4,12 +4,12 @@ use super::{Divergence, Node, ticks};
 use crate::{
     codec,
     command::Command,
-    contract::{Entry, Output, StopReason},
+    contract::{Entry, FullOutput, Output, StopReason},
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
     raft::log::entry_bytes,
-    state::{ApplyContext, RecordKey, StateHash, missing_value},
+    state::{ApplyContext, FullApplied, RecordKey, StateHash, missing_value},
     types::{Index, JobId, NodeId},
 };
 use std::collections::BTreeSet;
@@ -65,27 +65,29 @@ impl Node {
             return;
         }
 
-        let proposal = match codec::decode_known(&entry.data, self.config.level) {
+        let proposal = match codec::decode_full(&entry.data, self.config.level) {
             Ok(proposal) => proposal,
             Err(error) => {
                 self.stop(StopReason::UnknownEntry { index, message: error.to_string() });
                 return;
             }
         };
-        if self.is_too_old(proposal.command.bare()) || self.fetches_for(&proposal.command) {
+        let released = proposal.command.released();
+        if released.is_some_and(|command| self.is_too_old(command.bare()) || self.fetches_for(command)) {
             return;
         }
 
         // Applying consumes the proposal and may change the alarms, so what is needed afterwards is noted first.
         let session = proposal.request.map(|request| request.session);
-        let ticked = ticks::sender(proposal.command.bare());
-        if matches!(proposal.command.bare(), Command::Keys { .. } | Command::ExpireKeyLeases) {
+        let ticked = released.and_then(|command| ticks::sender(command.bare()));
+        if matches!(released.map(Command::bare), Some(Command::Keys { .. } | Command::ExpireKeyLeases)) {
             self.keys_changed();
         }
         let diverged = self.diverged_members();
         let added_before = self.state.values().added_bytes();
 
-        let mut applied = self.state.apply(&ApplyContext { index }, proposal);
+        let FullApplied { released: mut applied, events, .. } =
+            self.state.apply_full(&ApplyContext { index }, proposal);
         self.state.values_mut().return_lent();
         if let Some(why) = missing_value(&applied.reply) {
             return self.stop_unread(why);
@@ -97,6 +99,9 @@ impl Node {
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());
         for event in applied.trace {
             self.trace(event);
+        }
+        for event in events.into_iter().filter(|_| self.news.is_new(index)) {
+            self.outputs.push_back(FullOutput::Event(event));
         }
 
         for key in &applied.touched {

@@ -3,7 +3,7 @@
 
 use super::{Node, question::Question, refuse::refused};
 use crate::{
-    command::{Command, RequestId},
+    command::{Command, FullCommand, RequestId},
     lead::LeaderState,
     level::USERS_LEVEL,
     state::NOBODY,
@@ -34,6 +34,7 @@ impl Node {
     pub(super) fn denial_of_question(&self, caller: &Caller, question: &Question) -> Option<pb::ClientReply> {
         let verdict = match question {
             Question::Request(request) => return self.denial(caller, request),
+            Question::Added(request) => self.state.may_ask_added(caller, request),
             Question::Index => Ok(()),
             Question::Space(request) => self.state.may_use(caller, (*request)?.session),
             Question::Right(request, command) => self.may_propose(caller, *request, command),
@@ -51,7 +52,7 @@ impl Node {
         &self,
         caller: &Caller,
         request: Option<RequestId>,
-        command: &Command,
+        command: &FullCommand,
     ) -> Result<(), pb::Refusal> {
         request.map_or(Ok(()), |request| self.state.may_use(caller, request.session))?;
         match self.state.may_change(caller, command) {
@@ -82,19 +83,21 @@ impl Node {
     }
 
     /// The command as it goes into the log: with its caller, if rights, limits or the audit log may depend on that.
-    pub(super) fn with_caller(&self, caller: Caller, command: Command) -> Result<Command, pb::Refusal> {
-        let matters = match &command {
+    pub(super) fn with_caller(
+        &self,
+        caller: Caller,
+        command: FullCommand,
+    ) -> Result<FullCommand, pb::Refusal> {
+        let matters = match command.released() {
             _ if caller.master => !command.is_of_masters(),
-            Command::OpenSession { .. } | Command::RegisterExecutor { .. } | Command::Users { .. } => true,
+            Some(Command::OpenSession { .. } | Command::RegisterExecutor { .. } | Command::Users { .. }) => {
+                true
+            }
             _ => !caller.user.is_empty(),
         };
         let Some(caller) = caller.0.filter(|_| matters) else { return Ok(command) };
 
         self.knows_all_rights()?;
-        Ok(if self.write_level() >= USERS_LEVEL {
-            Command::As { caller, command: Box::new(command) }
-        } else {
-            command
-        })
+        Ok(if self.write_level() >= USERS_LEVEL { command.asked_by(caller) } else { command })
     }
 }

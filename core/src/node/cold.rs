@@ -6,13 +6,16 @@
 
 use super::callers::Caller;
 use crate::{
-    command::{Command, RequestId},
+    command::{FullCommand, RequestId},
     limits::{REPLY_KEYS, piece},
     state::{KeyVersion, Reach, State, ValueError, missing_value},
     types::{ClusterTime, ExecutorId},
 };
 use bytes::Bytes;
-use quorate_proto::v1::{self as pb, client_reply::Body};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body},
+    v2,
+};
 
 /// What is to be done with values from files.
 #[derive(Clone, Debug)]
@@ -22,7 +25,12 @@ pub(super) enum Task {
     /// Complete the answer to the change that was applied last.
     Change { request: Box<pb::KeysRequest>, cut: pb::KeysReply },
     /// Add the attempts with their secrets to the answer to a heartbeat.
-    Heartbeat { executor: ExecutorId, reports: Vec<pb::AttemptReport>, reply: pb::HeartbeatReply },
+    Heartbeat {
+        executor: ExecutorId,
+        reports: Vec<pb::AttemptReport>,
+        reads_tails: bool,
+        reply: pb::HeartbeatReply,
+    },
     /// Read the values that the next entry needs.
     Fetch(Vec<KeyVersion>),
     /// Find out whether the values that a change needs can be read, before it is proposed.
@@ -34,7 +42,7 @@ pub(super) enum Task {
 pub(super) struct Unproposed {
     pub(super) caller: Caller,
     pub(super) request: Option<RequestId>,
-    pub(super) command: Command,
+    pub(super) command: FullCommand,
 }
 
 /// Work from [`Node::poll_cold_work`](super::Node::poll_cold_work). The driver tries it, on any thread, and hands one result to
@@ -55,7 +63,7 @@ pub struct ColdResult {
 
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
-    Reply(Box<pb::ClientReply>),
+    Reply(Box<(pb::ClientReply, v2::ReplyTail)>),
     /// Values by their serials.
     Fetched(Result<Vec<(u64, Bytes)>, ValueError>),
     Probed(Result<Box<Unproposed>, ValueError>),
@@ -88,8 +96,11 @@ impl ColdWork {
     pub fn attempt(&mut self, reach: Reach) -> Result<ColdResult, ColdResult> {
         self.state.values_mut().reach = reach;
         let state = &self.state;
-        let reply_of =
-            |body| Outcome::Reply(Box::new(pb::ClientReply { index: state.index().0, body: Some(body) }));
+        let with_tail = |reply| {
+            let tail = state.tail_of(&reply);
+            Outcome::Reply(Box::new((reply, tail)))
+        };
+        let reply_of = |body| with_tail(pb::ClientReply { index: state.index().0, body: Some(body) });
 
         let (outcome, is_complete) = match &self.task {
             Task::Query { caller, request, time } => {
@@ -99,15 +110,15 @@ impl ColdWork {
                 if let (Some(Body::Refusal(refusal)), false) = (&mut reply.body, is_complete) {
                     refusal.set_code(pb::RefusalCode::Precondition);
                 }
-                (Outcome::Reply(Box::new(reply)), is_complete)
+                (with_tail(reply), is_complete)
             }
             Task::Change { request, cut } => match state.answer_again(request, cut) {
                 Ok(reply) => (reply_of(Body::Keys(reply)), true),
                 Err(_) => (reply_of(Body::Keys(cut.clone())), false),
             },
-            Task::Heartbeat { executor, reports, reply } => {
+            Task::Heartbeat { executor, reports, reads_tails, reply } => {
                 let mut failure = None;
-                let desired = state.desired_noting(*executor, reports, &mut failure);
+                let desired = state.desired_noting(*executor, reports, *reads_tails, &mut failure);
                 (reply_of(Body::Heartbeat(pb::HeartbeatReply { desired, ..*reply })), failure.is_none())
             }
             Task::Fetch(versions) => {

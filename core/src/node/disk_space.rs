@@ -3,7 +3,7 @@
 
 use super::{Node, question::Question};
 use crate::{
-    command::{Command, RequestId},
+    command::{FullCommand, RequestId},
     mark::{self, CoverageMark},
 };
 use quorate_proto::v1 as pb;
@@ -11,7 +11,7 @@ use quorate_proto::v1 as pb;
 impl Node {
     /// The question to answer instead of proposing this command, if the cluster lacks disk space as far as this node knows. It
     /// is answered after this node has confirmed that it leads: another leader may know that there is enough space again.
-    pub(super) fn lacks_space(&self, request: Option<RequestId>, command: &Command) -> Option<Question> {
+    pub(super) fn lacks_space(&self, request: Option<RequestId>, command: &FullCommand) -> Option<Question> {
         let short = command.takes_room() && self.state.out_of_space().is_some();
         short.then_some(Question::Space(request))
     }

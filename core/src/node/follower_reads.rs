@@ -6,6 +6,7 @@
 use super::{
     Node, Refused,
     callers::Caller,
+    compat,
     question::Question,
     waiting::{Forwarded, Read, Requester, WaitsFor},
 };
@@ -68,7 +69,7 @@ impl Node {
         self.waiting.sharing.insert(id, reads);
         self.wait(WaitsFor::Forwarded(id), Requester::Peer { node: self.config.node, id });
 
-        let body = envelope::Body::Forward(pb::ForwardRequest { id, request: None, caller: None });
+        let body = envelope::Body::Forward(compat::read_index_request(id));
         self.send(leader, Lane::Data, body);
     }
 

@@ -3,7 +3,7 @@
 
 use super::Node;
 use crate::{
-    command::Command,
+    command::{Command, FullCommand},
     contract::StopReason,
     level::{FIRST_LEVEL, LARGE_REQUESTS_LEVEL},
     limits::REQUEST_BYTES,
@@ -43,9 +43,8 @@ impl Node {
     }
 
     /// The refusal of a command that needs a higher level than the cluster's.
-    pub(super) fn is_too_new(&self, command: &Command) -> Option<pb::Refusal> {
-        let is_large =
-            matches!(command, Command::Keys { request, .. } if request.encoded_len() > REQUEST_BYTES);
+    pub(super) fn is_too_new(&self, command: &FullCommand) -> Option<pb::Refusal> {
+        let is_large = matches!(command.released(), Some(Command::Keys { request, .. }) if request.encoded_len() > REQUEST_BYTES);
         self.lacks_level(if is_large { LARGE_REQUESTS_LEVEL } else { command.level() })
     }
 

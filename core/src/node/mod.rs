@@ -5,12 +5,14 @@
 //! [`members`] follows changes of the membership. [`disk_space`] refuses requests for which the cluster lacks disk space.
 //! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
 //! [`values`] and [`cold`] keep the node from waiting for values that are in files. [`follower_reads`] lets a follower answer
-//! linearizable reads of keys.
+//! linearizable reads of keys. [`added`] takes the requests and messages of `quorate.v2`.
 
+mod added;
 mod apply;
 mod books;
 mod callers;
 mod cold;
+mod compat;
 mod disk_space;
 mod diverged;
 mod follower_reads;
@@ -20,6 +22,7 @@ mod local;
 mod members;
 mod missing;
 mod news;
+mod outputs;
 mod peers;
 mod question;
 mod refuse;
@@ -37,10 +40,11 @@ mod waiting;
 mod workers;
 
 use crate::{
-    contract::{Config, Input, LogPosition, Output, Reason, Recovered, StopReason},
+    contract::{Config, FullInput, FullOutput, Input, LogPosition, Output, Reason, Recovered, StopReason},
     fingerprint::Fingerprint,
     identity::{DirectoryStatus, Identity, Verdict},
-    lead::LeaderState,
+    lead::{LeaderState, dispatch::OutgoingCall},
+    level::V2_LEVEL,
     point::Failpoint,
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
@@ -50,9 +54,10 @@ use crate::{
 pub use cold::{ColdResult, ColdWork};
 use core::time::Duration;
 pub use news::News;
-use quorate_proto::v1 as pb;
+use outputs::Outputs;
+use quorate_proto::{v1 as pb, v2};
 pub use refuse::{Refused, was_not_proposed};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use waiting::Waiting;
 
 /// A node stopped serving, because a comparison of the replicas has found different states.
@@ -114,19 +119,29 @@ pub struct Node {
     commit_news: Option<keys::CommitNews>,
     /// Tells new events from those that a restart repeats.
     news: News,
-    outputs: VecDeque<Output>,
+    outputs: Outputs,
     /// The reasons of the refusals among the outputs of the last step.
     refusal_reasons: BTreeMap<RequestKey, pb::RefusalReason>,
     stopped: bool,
     now: Now,
 }
 
+/// The configuration of a node whose driver knows only [`Input`] and [`Output`]. It announces no level above 9, unless its state
+/// has one already.
+pub(crate) fn released_config(config: Config, recovered: &Recovered) -> Config {
+    let reached = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.state.feature_level());
+    Config { level: config.level.min(reached.max(V2_LEVEL - 1)), ..config }
+}
+
 impl Node {
     /// A node that starts. `config` must be [valid](Config::validate). The same arguments and the same steps give the
     /// same outputs. Drain [`poll_output`](Self::poll_output) before the first step.
+    ///
+    /// Such a node keeps its cluster at feature level 9, because its driver may not carry what higher levels need: see
+    /// [`full`](Self::full).
     #[must_use]
     pub fn new(config: Config, recovered: Recovered, seed: u64, now: Now) -> Self {
-        Self::start(config, recovered, seed, now, None)
+        Self::full(released_config(config, &recovered), recovered, seed, now, None)
     }
 
     /// Like [`new`](Self::new), for a driver that keeps values in files. From
@@ -141,10 +156,14 @@ impl Node {
         now: Now,
         checkpoint_bytes: u64,
     ) -> Self {
-        Self::start(config, recovered, seed, now, Some(checkpoint_bytes.max(1)))
+        Self::full(released_config(config, &recovered), recovered, seed, now, Some(checkpoint_bytes))
     }
 
-    fn start(
+    /// A node that supports every feature level up to that of its configuration. Its driver uses [`step_full`](Self::step_full),
+    /// [`feed_full`](Self::feed_full) and [`poll_full`](Self::poll_full). With `checkpoint_bytes`, it is like one from
+    /// [`with_value_files`](Self::with_value_files).
+    #[must_use]
+    pub fn full(
         config: Config,
         recovered: Recovered,
         seed: u64,
@@ -202,13 +221,13 @@ impl Node {
             hands_over: false,
             commit_news: None,
             news: News::new(held),
-            outputs: VecDeque::new(),
+            outputs: Outputs::default(),
             refusal_reasons: BTreeMap::new(),
             stopped: false,
             now,
             config,
         };
-        node.values.checkpoint_bytes = checkpoint_bytes;
+        node.values.checkpoint_bytes = checkpoint_bytes.map(|bytes| bytes.max(1));
         node.saved_bytes = node.snapshot_bytes();
         node.plan_collection();
         node.keep_off_disk();
@@ -229,12 +248,17 @@ impl Node {
     /// Takes one input, and does everything that follows from it: the one mutation. Drain [`poll_output`](Self::poll_output)
     /// before the next step.
     pub fn step(&mut self, now: Now, input: Input) {
+        self.step_full(now, input.into());
+    }
+
+    /// Like [`step`](Self::step), with any input.
+    pub fn step_full(&mut self, now: Now, input: FullInput) {
         if self.stopped {
             return;
         }
 
         self.begin(now);
-        self.take(input);
+        self.take_full(input);
         self.finish();
         self.end_step();
     }
@@ -244,6 +268,11 @@ impl Node {
     /// to each peer, and in one write.
     pub fn feed(&mut self, now: Now, input: Input) {
         self.feed_with(now, |node| node.take(input));
+    }
+
+    /// Like [`feed`](Self::feed), with any input.
+    pub fn feed_full(&mut self, now: Now, input: FullInput) {
+        self.feed_with(now, |node| node.take_full(input));
     }
 
     fn feed_with(&mut self, now: Now, take: impl FnOnce(&mut Self)) {
@@ -287,6 +316,16 @@ impl Node {
 
         // A pause counts only once, although the driver feeds all inputs that waited during it.
         now.since(self.next_deadline().map_or(Time::FAR, |(at, _)| at.max(self.now.time)))
+    }
+
+    fn take_full(&mut self, input: FullInput) {
+        match input {
+            FullInput::Released(input) => self.take(input),
+            FullInput::Peer(envelope) => self.added_peer(*envelope),
+            FullInput::Request(key, caller, request) => {
+                self.added_asked(waiting::Requester::Client(key), callers::Caller(caller), *request);
+            }
+        }
     }
 
     /// Hands an input to the part of the node that it concerns.
@@ -426,11 +465,22 @@ impl Node {
                 self.call_done(call.key, None);
                 continue;
             }
-            let key = call.key;
-            let address = call.address;
-            let call = Box::new(call.call);
-            self.outputs.push_back(Output::Call { key, address, call });
+            let output = self.call_output(call);
+            self.outputs.push_back(output);
         }
+    }
+
+    /// The output for a call. An attempt with a tail is handed over in `quorate.v2`.
+    fn call_output(&self, OutgoingCall { key, address, call }: OutgoingCall) -> FullOutput {
+        if let Some(pb::executor_call::Body::PreDispatch(released)) = &call.body
+            && let Some(tail) = released.attempt.as_ref().and_then(|attempt| self.state.attempt_tail(attempt))
+        {
+            let mut request = Box::<v2::PreDispatchRequest>::default();
+            request.released = Some(released.clone());
+            request.tail = Some(tail.clone());
+            return FullOutput::PreDispatch { key, address, request };
+        }
+        Output::Call { key, address, call: Box::new(call) }.into()
     }
 
     fn call_done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) {
@@ -484,6 +534,11 @@ impl Node {
 
     /// The next output, until there is none. Never fails, never blocks.
     pub fn poll_output(&mut self) -> Option<Output> {
+        core::iter::from_fn(|| self.poll_full()).find_map(FullOutput::into_released)
+    }
+
+    /// Like [`poll_output`](Self::poll_output), with all outputs.
+    pub fn poll_full(&mut self) -> Option<FullOutput> {
         self.outputs.pop_front()
     }
 

@@ -16,11 +16,7 @@ impl Node {
         let from = NodeId(envelope.from);
         let term = Term(envelope.term);
         let storage = StorageId(envelope.storage);
-        // No master has the id 0, which means "nobody" in messages and on the disk: a vote for it would be forgotten in a restart.
-        let mine = envelope.to == self.config.node.0
-            && envelope.cluster == self.config.cluster.0
-            && from != self.config.node
-            && from != NodeId(0);
+        let mine = self.is_addressed(&envelope);
         let level = envelope.level;
         let Some(body) = envelope.body.filter(|_| mine) else { return };
 
@@ -73,16 +69,8 @@ impl Node {
             other => other,
         };
 
-        // Until a majority has confirmed that this node has lost nothing, any answer of it could break an earlier promise.
-        if *self.identity.standing() != DirectoryStatus::Member {
-            mark::hit(CoverageMark::IdentityDeaf);
+        if !self.listens_to(from, storage, level) {
             return;
-        }
-
-        self.identity.heard(from);
-        // Only a member's current data directory counts: the machine that replaces another one may run another program.
-        if self.identity.carried().get(&from) == Some(&storage) {
-            self.peer_levels.insert(from, level);
         }
 
         match body {
@@ -107,6 +95,43 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Whether a message is for this node, and from another one of its cluster.
+    fn is_addressed(&self, envelope: &pb::Envelope) -> bool {
+        let from = NodeId(envelope.from);
+
+        // No master has the id 0, which means "nobody" in messages and on the disk: a vote for it would be forgotten in a restart.
+        envelope.to == self.config.node.0
+            && envelope.cluster == self.config.cluster.0
+            && from != self.config.node
+            && from != NodeId(0)
+    }
+
+    /// Whether this node takes messages other than handshakes. If so, it notes that the peer is there, and its level.
+    fn listens_to(&mut self, from: NodeId, storage: StorageId, level: u32) -> bool {
+        // Until a majority has confirmed that this node has lost nothing, any answer of it could break an earlier promise.
+        if *self.identity.standing() != DirectoryStatus::Member {
+            mark::hit(CoverageMark::IdentityDeaf);
+            return false;
+        }
+
+        self.identity.heard(from);
+        // Only a member's current data directory counts: the machine that replaces another one may run another program.
+        if self.identity.carried().get(&from) == Some(&storage) {
+            self.peer_levels.insert(from, level);
+        }
+        true
+    }
+
+    /// Whether a message of `quorate.v2` with this head is taken. A sender that is rejected learns why from its other messages.
+    pub(super) fn admits_added(&mut self, head: &pb::Envelope) -> bool {
+        let from = NodeId(head.from);
+        let storage = StorageId(head.storage);
+
+        self.is_addressed(head)
+            && self.identity.admit(from, storage, false).is_ok()
+            && self.listens_to(from, storage, head.level)
     }
 
     /// The answer to a peer that does not know yet that its data directory was given up.
@@ -161,16 +186,21 @@ impl Node {
     }
 
     pub(super) fn send(&mut self, to: NodeId, lane: Lane, body: Body) {
-        let envelope = Box::new(pb::Envelope {
+        let envelope = Box::new(pb::Envelope { body: Some(body), ..self.envelope_for(to) });
+        self.outputs.push_back(Output::Send { to, lane, envelope });
+    }
+
+    /// An envelope without a body.
+    pub(super) const fn envelope_for(&self, to: NodeId) -> pb::Envelope {
+        pb::Envelope {
             cluster: self.config.cluster.0,
             from: self.config.node.0,
             to: to.0,
             storage: self.config.storage.0,
             term: self.raft.term().0,
             level: self.config.level,
-            body: Some(body),
-        });
-        self.outputs.push_back(Output::Send { to, lane, envelope });
+            body: None,
+        }
     }
 
     /// Sends the handshakes that are due, to members that may know what this node waits for.

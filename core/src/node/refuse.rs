@@ -1,6 +1,6 @@
 //! The refusals of a node that cannot do what it is asked, and their reasons.
 
-use super::Node;
+use super::{Node, compat::reason_in_text};
 use crate::{
     key_error::KeyError,
     level::SAFEGUARDS_LEVEL,
@@ -53,24 +53,6 @@ pub(super) fn refused(refusal: pb::Refusal) -> pb::ClientReply {
 #[must_use]
 pub fn was_not_proposed(refusal: &pb::Refusal) -> bool {
     reason_in_text(refusal) == RefusalReason::NotProposed
-}
-
-/// THE FALLBACK FOR OLDER PEERS: programs below [`SAFEGUARDS_LEVEL`] send no reason, so it is read from their texts.
-///
-/// Those programs read this program's texts in the same way, so the texts must keep the words that are matched here.
-pub(super) fn reason_in_text(refusal: &pb::Refusal) -> RefusalReason {
-    const NOT_PROPOSED: [&str; 3] =
-        ["this node does not lead", "this node has just been elected", "leadership is being handed"];
-
-    let text = &refusal.message;
-    match refusal.code() {
-        RefusalCode::Unavailable if NOT_PROPOSED.iter().any(|start| text.starts_with(start)) => {
-            RefusalReason::NotProposed
-        }
-        RefusalCode::Exhausted if text.contains("no more room") => RefusalReason::NoSpace,
-        RefusalCode::Exhausted if text.ends_with("later") => RefusalReason::Busy,
-        _ => RefusalReason::Unspecified,
-    }
 }
 
 impl Node {

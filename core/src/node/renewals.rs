@@ -2,17 +2,22 @@
 
 use super::{Node, cold::Task, refuse::refusal, waiting::Requester};
 use crate::{
+    command::AddedCommand,
+    lead::ProposalKind,
+    level::V2_LEVEL,
     mark::{self, CoverageMark},
     types::{ExecutorId, Incarnation, LeaseId, SessionId, Time},
 };
 use quorate_proto::v1::{self as pb, client_reply};
 
 impl Node {
-    /// Answers an executor's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived.
+    /// Answers an executor's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived. Only one of
+    /// `quorate.v2` has a `level`.
     pub(super) fn heartbeat(
         &mut self,
         requester: Requester,
         request: pb::HeartbeatRequest,
+        level: Option<u32>,
         heard: Time,
     ) -> Result<(), pb::Refusal> {
         let id = ExecutorId(request.executor);
@@ -46,21 +51,42 @@ impl Node {
         if let Some((kind, command)) = lead.report(&self.state, &request) {
             self.propose_tracked(kind, command);
         }
+        if let Some(level) = level {
+            self.record_level(id, incarnation, level);
+        }
 
         let index = self.state.index().0;
         let mut failure = None;
-        let desired = self.state.desired_noting(id, &request.reports, &mut failure);
+        let reads_tails = level.is_some();
+        let desired = self.state.desired_noting(id, &request.reports, reads_tails, &mut failure);
         let reply = pb::HeartbeatReply { sequence: request.sequence, index, desired, ttl_ms };
 
         // If too many answers wait for the disk, a later heartbeat brings the specifications that lack a secret.
-        let again = || Task::Heartbeat { executor: id, reports: request.reports, reply: reply.clone() };
+        let again =
+            || Task::Heartbeat { executor: id, reports: request.reports, reads_tails, reply: reply.clone() };
         if failure.is_none() || !self.defer(requester, again()) {
-            self.answer(
+            self.answer_from_state(
                 requester,
                 pb::ClientReply { index, body: Some(client_reply::Body::Heartbeat(reply)) },
             );
         }
         Ok(())
+    }
+
+    /// Proposes to record an executor's level, if the state lacks it. If another proposal about the executor is in flight, a later
+    /// heartbeat does.
+    fn record_level(&mut self, executor: ExecutorId, incarnation: Incarnation, level: u32) {
+        let kind = ProposalKind::Report(executor);
+        let is_news = self.write_level() >= V2_LEVEL && self.state.executor_level(executor) != Some(level);
+        if !is_news || !self.lead.as_ref().is_some_and(|lead| lead.is_free(kind)) {
+            return;
+        }
+
+        if let Ok(index) = self.propose(None, AddedCommand::know_executor(executor, incarnation, level))
+            && let Some(lead) = &mut self.lead
+        {
+            lead.proposed_added(kind, index);
+        }
     }
 
     /// Renews the lease of a session as of `heard`, the moment when the request arrived.

@@ -4,13 +4,14 @@ use super::{
     Node, Refused,
     callers::Caller,
     cold::Unproposed,
+    compat::{Forward, reason_in_text},
     question::Question,
-    refuse::{reason_in_text, refusal, refused},
+    refuse::{refusal, refused},
     waiting::{Forwarded, Read, Requester, WaitsFor},
 };
 use crate::{
     codec,
-    command::{Command, Proposal, RequestId, request_limit},
+    command::{Command, FullCommand, FullProposal, RequestId, request_limit},
     contract::{Entry, Lane, Output},
     lead::{LeaderState, ProposalKind},
     level::LARGE_REQUESTS_LEVEL,
@@ -21,7 +22,10 @@ use crate::{
     types::{Index, NodeId, RequestKey},
 };
 use prost::Message as _;
-use quorate_proto::v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope};
+use quorate_proto::{
+    v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope},
+    v2,
+};
 
 /// Whether a call without a request id may do harm if it is applied twice.
 fn is_unrepeatable(call: &pb::KeysRequest) -> bool {
@@ -35,9 +39,11 @@ impl Node {
 
     pub(super) fn forward_asked(&mut self, from: NodeId, forward: pb::ForwardRequest) {
         let requester = Requester::Peer { node: from, id: forward.id };
-        match forward.request {
-            Some(request) => self.asked(requester, Caller(forward.caller.map(Into::into)), request),
-            None => self.index_asked(requester),
+        match Forward::of(forward.request) {
+            Forward::Request(request) => {
+                self.asked(requester, Caller(forward.caller.map(Into::into)), request)
+            }
+            Forward::ReadIndex => self.index_asked(requester),
         }
     }
 
@@ -59,7 +65,7 @@ impl Node {
     }
 
     /// Answers a request here, forwards it to the leader, or takes it on as the leader.
-    fn route(
+    pub(super) fn route(
         &mut self,
         requester: Requester,
         caller: Caller,
@@ -90,27 +96,13 @@ impl Node {
             *timeout_ms = self.state().cancel_timeout_ms(id);
         }
 
-        if self.raft.points.fires(Failpoint::RequestRefused) {
-            return Err(self.unavailable("this node takes no request at the moment").into());
-        }
-        // Keep-alives have spare room, so that leases survive an overload.
-        let renews = matches!(&request.body, Some(Body::Keys(call)) if call.is_keep_alive());
-        if self.waiting.count()
-            >= limits::PENDING_REQUESTS + usize::from(renews) * limits::PENDING_KEEP_ALIVES
-        {
-            let message = format!("{} requests wait here already; try again later", limits::PENDING_REQUESTS);
-            return Err(Refused::busy(message));
-        }
-
+        self.check_room(matches!(&request.body, Some(Body::Keys(call)) if call.is_keep_alive()))?;
         if self.raft.role() != Role::Leader {
             return self.read_or_forward(requester, caller, request);
         }
         match (command, request.body) {
-            (Some((request_id, command)), _) if self.may_propose(&caller, request_id, &command).is_err() => {
-                self.read_for(requester, caller, Question::Right(request_id, Box::new(command)))
-            }
             (Some((request, command)), _) => {
-                self.probe_and_change(requester, Unproposed { caller, request, command })
+                self.change_if_allowed(requester, Unproposed { caller, request, command: command.into() })
             }
             (None, Some(Body::TransferLeader(ask))) => {
                 self.may_transfer(&caller, ask)?;
@@ -123,13 +115,37 @@ impl Node {
         }
     }
 
-    /// Sends a client's request on to the leader.
-    pub(super) fn forward(
+    /// Refuses a request that would have to wait, if too many do. Keep-alives have spare room (`renews`), so that leases survive an
+    /// overload.
+    pub(super) fn check_room(&mut self, renews: bool) -> Result<(), Refused> {
+        if self.raft.points.fires(Failpoint::RequestRefused) {
+            return Err(self.unavailable("this node takes no request at the moment").into());
+        }
+
+        if self.waiting.count()
+            >= limits::PENDING_REQUESTS + usize::from(renews) * limits::PENDING_KEEP_ALIVES
+        {
+            let message = format!("{} requests wait here already; try again later", limits::PENDING_REQUESTS);
+            return Err(Refused::busy(message));
+        }
+        Ok(())
+    }
+
+    /// Takes on a change as the leader. One that the caller seems to lack the right to waits until that is certain.
+    pub(super) fn change_if_allowed(
         &mut self,
         requester: Requester,
-        caller: &Caller,
-        request: pb::ClientRequest,
+        change: Unproposed,
     ) -> Result<(), Refused> {
+        if self.may_propose(&change.caller, change.request, &change.command).is_err() {
+            let question = Question::Right(change.request, Box::new(change.command));
+            return self.read_for(requester, change.caller, question);
+        }
+        self.probe_and_change(requester, change)
+    }
+
+    /// The client whose request is forwarded, and the leader that gets it.
+    pub(super) fn forwarding_target(&self, requester: Requester) -> Result<(RequestKey, NodeId), Refused> {
         let leader = self.raft.leader();
         let (Requester::Client(key), Some(leader)) = (requester, leader) else {
             mark::hit_if(matches!(requester, Requester::Peer { .. }), CoverageMark::ForwardedTwice);
@@ -139,6 +155,30 @@ impl Node {
                 .unavailable("this node does not lead, and knows no leader that it could ask")
                 .into());
         };
+        Ok((key, leader))
+    }
+
+    /// Notes that a client's request goes to the leader, and returns its id. `released`: its body, if it is of `quorate.v1`.
+    pub(super) fn note_forwarded(&mut self, key: RequestKey, leader: NodeId, released: Option<&Body>) -> u64 {
+        let id = self.waiting.token();
+        let opens_session = matches!(released, Some(Body::OpenSession(_)));
+        let is_unrepeatable = matches!(released, Some(Body::Keys(call)) if is_unrepeatable(call));
+
+        self.waiting
+            .forwarded
+            .insert(id, Forwarded { leader, key: Some(key), opens_session, is_unrepeatable });
+        self.wait(WaitsFor::Forwarded(id), Requester::Client(key));
+        id
+    }
+
+    /// Sends a client's request on to the leader.
+    pub(super) fn forward(
+        &mut self,
+        requester: Requester,
+        caller: &Caller,
+        request: pb::ClientRequest,
+    ) -> Result<(), Refused> {
+        let (key, leader) = self.forwarding_target(requester)?;
         // A change over etcd's API has no id and cannot be retried, so it is not sent where it would probably be lost.
         if matches!(request.body, Some(Body::Keys(_))) && self.raft.has_lost_leader() {
             return Err(self
@@ -146,14 +186,7 @@ impl Node {
                 .into());
         }
 
-        let id = self.waiting.token();
-        let opens_session = matches!(request.body, Some(Body::OpenSession(_)));
-        let is_unrepeatable = matches!(&request.body, Some(Body::Keys(call)) if is_unrepeatable(call));
-        self.waiting
-            .forwarded
-            .insert(id, Forwarded { leader, key: Some(key), opens_session, is_unrepeatable });
-        self.wait(WaitsFor::Forwarded(id), requester);
-
+        let id = self.note_forwarded(key, leader, request.body.as_ref());
         let body = envelope::Body::Forward(pb::ForwardRequest {
             id,
             request: Some(request),
@@ -183,6 +216,17 @@ impl Node {
         reply: pb::ClientReply,
         reason: RefusalReason,
     ) {
+        self.forward_answered_with(from, id, (reply, v2::ReplyTail::default()), reason);
+    }
+
+    /// The same for an answer that may have a tail.
+    pub(super) fn forward_answered_with(
+        &mut self,
+        from: NodeId,
+        id: u64,
+        (reply, tail): (pb::ClientReply, v2::ReplyTail),
+        reason: RefusalReason,
+    ) {
         let Some(&Forwarded { leader, key, .. }) = self.waiting.forwarded.get(&id) else {
             mark::hit(CoverageMark::ForwardAnswerLate);
             return;
@@ -192,6 +236,7 @@ impl Node {
             mark::hit_if(self.raft.leader() != Some(leader), CoverageMark::ForwardAnswerOfFallen);
             self.waiting.forwarded.remove(&id);
             match key {
+                Some(key) if !tail.is_empty() => self.answer_with_tail(Requester::Client(key), reply, tail),
                 Some(key) => self.answer_with(Requester::Client(key), reply, reason),
                 None => match self.waiting.sharing.remove(&id) {
                     Some(reads) => self.index_answered(reads, &reply, reason),
@@ -244,7 +289,7 @@ impl Node {
         requester: Requester,
         caller: Caller,
         request: Option<RequestId>,
-        command: Command,
+        command: FullCommand,
     ) -> Result<(), Refused> {
         if let Some(question) = self.lacks_space(request, &command) {
             return self.read_for(requester, caller, question);
@@ -255,17 +300,12 @@ impl Node {
 
         self.check_unstored(&command)?;
 
-        let mut command = self.command_to_propose(request, command)?;
-        match &mut command {
-            Command::OpenSession { .. } => self.close_idle_session(),
-            Command::Catalog { at, .. } => {
-                *at = self.lead.as_mut().map_or(*at, |lead| lead.timestamps.now(self.now.wall_ms));
-            }
-            _ => {}
-        }
+        let command = match command {
+            FullCommand::Released(command) => self.prepare(request, command)?.into(),
+            added @ FullCommand::Added(..) => added,
+        };
 
-        let is_unrepeatable =
-            matches!(&command, Command::Keys { request, once: false } if is_unrepeatable(request));
+        let is_unrepeatable = matches!(command.released(), Some(Command::Keys { request, once: false }) if is_unrepeatable(request));
         let command = self.with_caller(caller, command)?;
         let index = self.propose(request, command).map_err(|error| self.not_taken(error))?;
         self.waiting.proposals.insert(index, (self.raft.term(), requester));
@@ -274,16 +314,30 @@ impl Node {
         Ok(())
     }
 
+    /// Adds to a client's command what only the leader knows, and makes room for a session.
+    fn prepare(&mut self, request: Option<RequestId>, command: Command) -> Result<Command, pb::Refusal> {
+        let mut command = self.command_to_propose(request, command)?;
+        match &mut command {
+            Command::OpenSession { .. } => self.close_idle_session(),
+            Command::Catalog { at, .. } => {
+                *at = self.lead.as_mut().map_or(*at, |lead| lead.timestamps.now(self.now.wall_ms));
+            }
+            _ => {}
+        }
+        Ok(command)
+    }
+
     /// Stamps a command with the time, encodes it, and appends it to the log.
     pub(super) fn propose(
         &mut self,
         request: Option<RequestId>,
-        command: Command,
+        command: impl Into<FullCommand>,
     ) -> Result<Index, ProposeError> {
+        let command = command.into();
         let time = self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
-        let changes = command.changes_membership();
-        let data = codec::encode_at(
-            &Proposal { time, wall_ms: self.now.wall_ms, request, command },
+        let changes = command.released().is_some_and(Command::changes_membership);
+        let data = codec::encode_full(
+            &FullProposal { time, wall_ms: self.now.wall_ms, request, command },
             self.write_level(),
         );
         if changes { self.raft.propose_change(data) } else { self.raft.propose(data) }
@@ -364,15 +418,21 @@ impl Node {
                     }
                     continue;
                 }
+                Question::Added(request) => match self.serve_added(read.requester, &request, read.heard) {
+                    Ok(()) => continue,
+                    Err(refusal) => Err(refusal),
+                },
                 Question::Index => Ok(self.read_index_for(read.requester, index)),
                 Question::Space(request) => self.answer_on_space(request.as_ref()),
                 Question::Request(Body::Heartbeat(request)) => {
-                    match self.heartbeat(read.requester, request, read.heard) {
+                    match self.heartbeat(read.requester, request, None, read.heard) {
                         Ok(()) => continue,
                         Err(refusal) => Err(refusal),
                     }
                 }
-                Question::Request(Body::WorkerHeartbeat(beat)) => self.worker_heartbeat(beat, read.heard),
+                Question::Request(Body::WorkerHeartbeat(beat)) => {
+                    self.worker_heartbeat(beat, Vec::new(), read.heard)
+                }
                 Question::Request(Body::KeepSession(request)) => self.keep_session(&request, read.heard),
                 Question::Request(Body::ListMembers(_)) => {
                     let body = Some(client_reply::Body::ListMembers(self.list_members()));

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     codec,
-    command::Command,
+    command::{Command, FullCommand},
     contract::{Entry, LogBytes, LogPosition, Output, StopReason},
     level::VALUE_FILES_LEVEL,
     limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS, UNSTORED_BYTES},
@@ -104,7 +104,7 @@ impl Node {
 
     /// Refuses a change that takes room while the disk is far behind with a checkpoint, because its values would stay in memory.
     /// The first checkpoint is exempt: it writes all values.
-    pub(super) fn check_unstored(&self, command: &Command) -> Result<(), Refused> {
+    pub(super) fn check_unstored(&self, command: &FullCommand) -> Result<(), Refused> {
         let is_behind = self.unsaved_bytes > UNSTORED_BYTES && self.saving.is_some();
         if is_behind && self.saves_checkpoints() && self.state.value_files().is_some() && command.takes_room()
         {
@@ -139,7 +139,7 @@ impl Node {
         (caller, request, time): (Caller, pb::ClientRequest, ClusterTime),
     ) {
         if self.values.checkpoint_bytes.is_none() || missing_value(&reply).is_none() {
-            return self.answer(requester, reply);
+            return self.answer_from_state(requester, reply);
         }
 
         if !self.defer(requester, Task::Query { caller, request, time }) {
@@ -173,7 +173,8 @@ impl Node {
         let is_retry = || change.request.is_some_and(|request| self.state.has_answered(&request));
         let probes = is_alone && self.values.checkpoint_bytes.is_some() && !is_retry();
 
-        let cold = if probes { self.state.cold_versions(&change.command) } else { Vec::new() };
+        let probed = change.command.released().filter(|_| probes);
+        let cold = probed.map(|command| self.state.cold_versions(command)).unwrap_or_default();
         if cold.is_empty() {
             return self.change_for(requester, change.caller, change.request, change.command);
         }
@@ -227,7 +228,8 @@ impl Node {
             Outcome::Reply(reply) => {
                 self.values.answers -= 1;
                 if let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) {
-                    self.answer(requester, *reply);
+                    let (reply, tail) = *reply;
+                    self.answer_with_tail(requester, reply, tail);
                 }
             }
             Outcome::Probed(result) => {

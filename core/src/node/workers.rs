@@ -3,18 +3,22 @@
 
 use super::Node;
 use crate::{
-    command::sources,
+    command::{AddedCommand, sources},
     lead::ProposalKind,
     state::worker_offline,
     types::{LeaseId, Time},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body},
+    v2,
+};
 
 impl Node {
     /// Answers a migration worker's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived.
     pub(super) fn worker_heartbeat(
         &mut self,
         beat: pb::WorkerHeartbeatRequest,
+        progress: Vec<v2::Progress>,
         heard: Time,
     ) -> Result<pb::ClientReply, pb::Refusal> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
@@ -27,6 +31,7 @@ impl Node {
         }
 
         lead.worker_reports.insert(lease, beat.reports.clone());
+        lead.worker_progress.insert(lease, progress);
         if has_news && lead.is_free(ProposalKind::Worker(lease)) {
             self.propose_tracked(ProposalKind::Worker(lease), sources::command(beat));
         }
@@ -37,6 +42,51 @@ impl Node {
     /// What migration workers have last reported of their relays and subtasks. Only a leader knows it.
     pub fn worker_reports(&self) -> impl Iterator<Item = &pb::UnitReport> {
         self.lead.iter().flat_map(|lead| lead.worker_reports.values().flatten())
+    }
+
+    /// Each of those reports with how far its unit is, if its worker has said that.
+    pub fn worker_progress(&self) -> impl Iterator<Item = (&pb::UnitReport, Option<&v2::Progress>)> {
+        let by_lease = self.lead.iter().flat_map(|lead| &lead.worker_reports);
+        by_lease.flat_map(|(lease, reports)| {
+            reports.iter().map(|report| (report, self.progress_of(*lease, &report.source, &report.task)))
+        })
+    }
+
+    fn progress_of(&self, lease: LeaseId, source: &str, task: &str) -> Option<&v2::Progress> {
+        self.lead
+            .as_ref()?
+            .worker_progress
+            .get(&lease)?
+            .iter()
+            .find(|it| it.source == source && it.task == task)
+    }
+
+    /// How far the subtasks in a list of sources are. Other replies have none.
+    pub(super) fn progress_in(&self, reply: &pb::ClientReply) -> Vec<v2::Progress> {
+        let Some(Body::ListSources(list)) = &reply.body else { return Vec::new() };
+
+        let subtasks = list.sources.iter().flat_map(|status| &status.subtasks);
+        let known = subtasks
+            .filter_map(|it| self.progress_of(self.state.lease_of_source(&it.source)?, &it.source, &it.task));
+        known.cloned().collect()
+    }
+
+    /// Adds to a skip what the worker of its subtask has last said. `apply` decides by it, so that a retry gets the same answer.
+    ///
+    /// # Errors
+    /// This leader is so new that it has not heard from that worker.
+    pub(super) fn add_worker_report(&self, command: &mut AddedCommand) -> Result<(), pb::Refusal> {
+        let AddedCommand::Skip { request, .. } = command else { return Ok(()) };
+        let Some(lease) = self.state.lease_of_source(&request.source) else { return Ok(()) };
+        let Some(reports) = self.lead.as_ref().and_then(|lead| lead.worker_reports.get(&lease)) else {
+            return Err(self.unavailable("this node has not heard from the source's worker yet"));
+        };
+
+        let report =
+            reports.iter().find(|it| it.source == request.source && it.task == request.task).cloned();
+        let progress = self.progress_of(lease, &request.source, &request.task).cloned();
+        command.set_report(report, progress);
+        Ok(())
     }
 
     /// Fills the newest reported positions into a list of sources. Other replies are returned unchanged.

@@ -7,22 +7,25 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::{Command, ProposalKind},
+    command::{AddedCommand, Command, ProposalKind},
     types::{ClusterTime, LeaseId},
 };
-use quorate_proto::v1::{self as pb, client_request::Body as Request};
+use quorate_proto::{
+    v1::{self as pb, client_request::Body as Request},
+    v2::{self, added_request::Body as AddedRequest},
+};
 
 /// How a request ended: the body of its reply, or why it was refused.
 pub(crate) type Outcome = Result<pb::client_reply::Body, pb::Refusal>;
 
 /// What a feature has done with a command.
-pub(crate) enum Handled {
+pub(crate) enum Handled<C = Command> {
     /// It has applied or refused a client's command.
     Answered(Outcome),
     /// It has applied a command of the leader, which gets no answer.
     Done,
     /// The command is that of another feature.
-    Passed(Command),
+    Passed(C),
 }
 
 /// A part of the state machine, implemented on the feature's tables. Every method but `apply` does nothing by default.
@@ -65,6 +68,55 @@ pub(crate) trait Feature {
     /// A user's command as a line of the audit log: names, but never values, commands of jobs, or hashes. What programs send all
     /// the time is left out, and so are changes of keys unless `with_keys` is set. It is asked only if the caller has a name.
     fn audit(&self, command: &Command, with_keys: bool) -> Option<String> {
+        None
+    }
+
+    // The same for the commands and requests that were added since feature level 9.
+
+    /// See [`apply`](Self::apply).
+    fn apply_added(
+        &mut self,
+        txn: &mut ApplyTxn<'_>,
+        command: Box<AddedCommand>,
+    ) -> Handled<Box<AddedCommand>> {
+        Handled::Passed(command)
+    }
+
+    /// See [`query`](Self::query). What the answer has no field for goes into `tail`.
+    fn query_added(
+        &self,
+        view: &View<'_>,
+        request: &AddedRequest,
+        tail: &mut v2::ReplyTail,
+    ) -> Option<Outcome> {
+        None
+    }
+
+    /// Adds to the tail of an answer that was just read from this state what the answer has no field for.
+    fn add_tail(&self, reply: &pb::client_reply::Body, tail: &mut v2::ReplyTail) {}
+
+    /// See [`authorize_command`](Self::authorize_command).
+    fn authorize_added_command(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        command: &AddedCommand,
+    ) -> Option<Verdict> {
+        None
+    }
+
+    /// See [`authorize_request`](Self::authorize_request).
+    fn authorize_added_request(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        request: &AddedRequest,
+    ) -> Option<Verdict> {
+        None
+    }
+
+    /// See [`audit`](Self::audit).
+    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
         None
     }
 

@@ -39,8 +39,10 @@ pub use jobs::{JobFacts, StopCause, TaskFacts};
 pub use keys::{KeyStatus, PUTS_STOPPED};
 pub(crate) use machine::missing_value;
 pub use machine::{
-    Applied, ApplyContext, Checkpoint, Decoder, InheritError, RecoveryBlocker, RestoreParams, State, Stats,
+    Applied, ApplyContext, Checkpoint, Decoder, FullApplied, InheritError, RecoveryBlocker, RestoreParams,
+    State, Stats,
 };
+pub use migration::TargetKind;
 pub(crate) use migration::worker_offline;
 pub use rights::{Mode, Rights};
 pub use shared::members::Members;
@@ -61,7 +63,7 @@ use crate::types::{
     TaskKey,
 };
 use migration::SubtaskKey;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 // Records get their revisions in the order in which features act, so old logs depend on it: add to the end.
 feature::features! { jobs, migration, access, keys, catalog, cluster }
@@ -162,6 +164,12 @@ records::kinds! {
         SourceFence = "source-fence": pb::SourceFence;
         /// `preemption`
         Preemption = "preemption": pb::PreemptionRound;
+    }
+    added {
+        /// `executor-levels/<executor>`
+        ExecutorLevel(ExecutorId) = "executor-levels": v2::ExecutorLevel;
+        /// `orders/<source>/<task>`
+        Order(SubtaskKey) = "orders": v2::Order;
     }
 }
 

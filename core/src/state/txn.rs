@@ -1,14 +1,14 @@
 //! What a rule may change while one entry is applied. Records are written only here.
 
 use super::{
-    RecordKey,
-    records::{Record, Stamp},
+    AddedKey, RecordKey,
+    records::{FullKey, Record, Stamp},
     shared::{Contents, SharedTables, View, alarms::WHOLE_CLUSTER},
     store::{Store, Version},
 };
 use crate::{
     key_error::KeyError,
-    trace::TraceEvent,
+    trace::{AddedEvent, TraceEvent},
     types::{ClusterTime, ExecutorId, Index, LeaseId, Revision},
 };
 use pb::lease::Holder;
@@ -20,8 +20,12 @@ use std::collections::BTreeSet;
 pub(crate) struct Effects {
     /// The records that were put or deleted.
     pub(crate) touched: BTreeSet<RecordKey>,
+    /// The same of the kinds that were added.
+    pub(crate) touched_added: BTreeSet<AddedKey>,
     /// Events for the log that operators read.
     pub(crate) trace: Vec<TraceEvent>,
+    /// The same of the kinds that were added.
+    pub(crate) events: Vec<AddedEvent>,
     /// Records that their feature must look at again before the entry ends.
     dirty: BTreeSet<RecordKey>,
 }
@@ -172,6 +176,11 @@ impl<T> ApplyTxn<'_, T> {
         self.effects.trace.push(event);
     }
 
+    /// Like [`trace`](Self::trace).
+    pub(crate) fn event(&mut self, event: AddedEvent) {
+        self.effects.events.push(event);
+    }
+
     /// Assigns an id to an executor. The counter is in the header of snapshots, and not in a record.
     pub(crate) const fn next_executor_id(&mut self) -> ExecutorId {
         let counters = &mut self.contents.counters;
@@ -237,12 +246,16 @@ impl<T> ApplyTxn<'_, T> {
     }
 
     /// Writes a record's bytes to the system store, or deletes them.
-    fn store(&mut self, key: RecordKey, value: Option<&[u8]>) {
+    fn store(&mut self, key: FullKey, value: Option<&[u8]>) {
         match value {
             Some(value) => self.contents.records.put(&key.bytes(), value),
             None => _ = self.contents.records.delete(&key.bytes()),
         }
-        self.effects.touched.insert(key);
+
+        match key {
+            FullKey::Released(key) => self.effects.touched.insert(key),
+            FullKey::Added(key) => self.effects.touched_added.insert(key),
+        };
     }
 
     /// The same transaction, on other tables.

@@ -1,7 +1,7 @@
 //! The chain of hashes over inputs and outputs.
 
 use super::output;
-use crate::contract::Output;
+use crate::contract::{FullOutput, Output};
 use core::hash::Hasher;
 use siphasher::sip::SipHasher13;
 
@@ -35,13 +35,23 @@ impl Chain {
 
     /// Adds an output of the step. Outputs after a stop do not count, because not all drivers carry them out.
     pub(super) fn output(&mut self, output: &Output) {
+        self.add(matches!(output, Output::Stop(_)), |bytes| output::push(bytes, output));
+    }
+
+    /// Like [`output`](Self::output), with any output.
+    pub(super) fn full_output(&mut self, output: &FullOutput) {
+        let stops = matches!(output, FullOutput::Released(Output::Stop(_)));
+        self.add(stops, |bytes| output::push_full(bytes, output));
+    }
+
+    fn add(&mut self, stops: bool, push: impl FnOnce(&mut Vec<u8>)) {
         if self.stopped {
             return;
         }
 
-        self.stopped = matches!(output, Output::Stop(_));
+        self.stopped = stops;
         self.scratch.clear();
-        output::push(&mut self.scratch, output);
+        push(&mut self.scratch);
         self.hasher.write(&(self.scratch.len() as u64).to_le_bytes());
         self.hasher.write(&self.scratch);
     }

@@ -3,7 +3,7 @@
 use super::output::pair;
 use crate::{
     codec::{CodecError, pack, unpack_front},
-    contract::{Input, LogPosition},
+    contract::{FullInput, Input, LogPosition},
     limits::SNAPSHOT_CHUNK_BYTES,
     state::State,
     types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time, WriteId},
@@ -32,6 +32,8 @@ mod tag {
     pub(super) const SNAPSHOT_TOO_NEW: u8 = 17;
     pub(super) const CHUNK_REFUSED: u8 = 18;
     pub(super) const REQUEST_AS: u8 = 19;
+    pub(super) const ADDED_PEER: u8 = 20;
+    pub(super) const ADDED_REQUEST: u8 = 21;
 }
 
 /// The size of what every step begins with: time, wall clock, and the input's number.
@@ -44,8 +46,7 @@ pub(super) const fn place((term, index): (u64, u64)) -> LogPosition {
 
 /// Adds a step's bytes. They do not include the state of a loaded snapshot, only the number of its `chunks`.
 pub(super) fn push(into: &mut Vec<u8>, now: Now, input: &Input, chunks: u64) {
-    into.put_u64_le(now.time.0);
-    into.put_u64_le(now.wall_ms);
+    push_time(into, now);
 
     match input {
         Input::Deadline => into.put_u8(tag::DEADLINE),
@@ -99,6 +100,28 @@ pub(super) fn push(into: &mut Vec<u8>, now: Now, input: &Input, chunks: u64) {
     }
 }
 
+/// Like [`push`], with any input.
+pub(super) fn push_full(into: &mut Vec<u8>, now: Now, input: &FullInput, chunks: u64) {
+    match input {
+        FullInput::Released(input) => push(into, now, input, chunks),
+        FullInput::Peer(envelope) => {
+            push_time(into, now);
+            into.put_u8(tag::ADDED_PEER);
+            push_message(into, &**envelope);
+        }
+        FullInput::Request(key, caller, request) => {
+            push_time(into, now);
+            push_head(into, tag::ADDED_REQUEST, &(key, caller.as_ref().map(|it| it.encode_to_vec())));
+            push_message(into, &**request);
+        }
+    }
+}
+
+fn push_time(into: &mut Vec<u8>, now: Now) {
+    into.put_u64_le(now.time.0);
+    into.put_u64_le(now.wall_ms);
+}
+
 fn push_head(into: &mut Vec<u8>, tag: u8, head: &impl serde::Serialize) {
     into.put_u8(tag);
     into.put_slice(&pack(head));
@@ -109,7 +132,7 @@ fn push_message(into: &mut Vec<u8>, message: &impl Message) {
 }
 
 /// Decodes a step's time and input. `chunks`: the snapshot chunks recorded before the step, which must use up all of them.
-pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, Input), CodecError> {
+pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, FullInput), CodecError> {
     let Some(([fixed @ .., tag], _)) = bytes.split_first_chunk::<FIXED_BYTES>() else {
         return Err(CodecError(format!("a step of {} bytes: it is too short", bytes.len())));
     };
@@ -123,8 +146,15 @@ pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, Inpu
         | tag::SNAPSHOT_LOADED
         | tag::SNAPSHOT_SAVED
         | tag::CHUNK_STORED
-        | tag::CHUNK_REFUSED => parse_snapshot(*tag, rest, chunks)?,
-        tag => parse_other(tag, rest)?,
+        | tag::CHUNK_REFUSED => parse_snapshot(*tag, rest, chunks)?.into(),
+        tag::ADDED_PEER => FullInput::Peer(message(rest)?),
+        tag::ADDED_REQUEST => {
+            let ((key, caller), tail): ((RequestKey, Option<Vec<u8>>), _) = front(&rest)?;
+            let caller =
+                caller.map(|bytes| message::<quorate_proto::v1::Caller>(bytes.into())).transpose()?;
+            FullInput::Request(key, caller.map(Into::into), message(tail)?)
+        }
+        tag => parse_other(tag, rest)?.into(),
     };
 
     if !chunks.is_empty() {

@@ -39,7 +39,7 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use read::{Step, Tape};
+pub use read::{FullStep, Step, Tape};
 pub use replay::{Difference, Replay};
 pub use start::{Start, StartRef};
 pub use write::TapeWriter;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     codec::{CodecError, unpack, unpack_front},
-    contract::{Entry, Input, Snapshot},
+    contract::{Entry, FullInput, Input, Snapshot},
     limits::ENTRY_BYTES,
     state::State,
     types::{Index, Now, Term},
@@ -34,6 +34,25 @@ pub struct Step {
     pub chain: Option<u64>,
     /// The bytes that are hashed into the chain.
     pub(super) bytes: Bytes,
+}
+
+/// A [`Step`] with any input.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are those of `Step`")]
+pub struct FullStep {
+    pub number: u64,
+    pub offset: u64,
+    pub now: Now,
+    pub input: FullInput,
+    pub fed: bool,
+    pub chain: Option<u64>,
+    pub(super) bytes: Bytes,
+}
+
+impl From<Step> for FullStep {
+    fn from(Step { number, offset, now, input, fed, chain, bytes }: Step) -> Self {
+        Self { number, offset, now, input: input.into(), fed, chain, bytes }
+    }
 }
 
 /// A tape whose start is complete; its steps are read one by one.
@@ -113,8 +132,24 @@ impl Tape {
     /// The next step. `None`: the tape is over.
     ///
     /// # Errors
-    /// The next record is damaged.
+    /// The next record is damaged, or has an added input, which needs [`next_full_step`](Self::next_full_step).
     pub fn next_step(&mut self) -> Result<Option<Step>, TapeError> {
+        let Some(FullStep { number, offset, now, input, fed, chain, bytes }) = self.next_full_step()? else {
+            return Ok(None);
+        };
+
+        let FullInput::Released(input) = input else {
+            let what = "an input of feature level 10 or higher, which `next_full_step` reads".to_owned();
+            return Err(TapeError::Damaged { offset, what });
+        };
+        Ok(Some(Step { number, offset, now, input, fed, chain, bytes }))
+    }
+
+    /// Like [`next_step`](Self::next_step), with any input.
+    ///
+    /// # Errors
+    /// The next record is damaged.
+    pub fn next_full_step(&mut self) -> Result<Option<FullStep>, TapeError> {
         let mut chunks = Vec::new();
         loop {
             let before = self.records.clone();
@@ -136,7 +171,7 @@ impl Tape {
         }
     }
 
-    fn step(&mut self, record: &Record, chunks: &mut Vec<Bytes>) -> Result<Step, TapeError> {
+    fn step(&mut self, record: &Record, chunks: &mut Vec<Bytes>) -> Result<FullStep, TapeError> {
         let Some((chain, _)) = record.body.split_first_chunk::<CHAIN_BYTES>() else {
             return Err(damaged(record, "a step without its chain"));
         };
@@ -148,7 +183,7 @@ impl Tape {
 
         self.steps += 1;
         self.ended = chain.is_none();
-        Ok(Step { number: self.steps, offset: record.offset, now, input, fed, chain, bytes })
+        Ok(FullStep { number: self.steps, offset: record.offset, now, input, fed, chain, bytes })
     }
 }
 

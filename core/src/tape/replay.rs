@@ -1,9 +1,9 @@
 //! Replays a tape on this program's node, and compares the outputs.
 
-use super::{Step, Tape, chain::Chain};
+use super::{FullStep, Step, Tape, chain::Chain};
 use crate::{
     Node,
-    contract::{Input, Output},
+    contract::{FullInput, FullOutput, Input, Output},
     types::Now,
 };
 
@@ -16,13 +16,13 @@ pub struct Difference {
     pub offset: u64,
     /// The clocks.
     pub now: Now,
-    /// The input; `None` for the start.
+    /// The input; `None` for the start, and for an added input, which only its [`FullStep`] has.
     pub input: Option<Input>,
     /// The recorded chain.
     pub expected: u64,
     /// The chain of the replay.
     pub found: u64,
-    /// The outputs of the replay.
+    /// The outputs of the replay, as far as they are released ones.
     pub outputs: Vec<Output>,
 }
 
@@ -44,7 +44,7 @@ impl Replay {
         let (head, expected) = tape.begun();
         let start = tape.start();
         let now = start.now;
-        let node = Node::new(start.config.clone(), start.recovered.clone(), start.seed, now);
+        let node = Node::full(start.config.clone(), start.recovered.clone(), start.seed, now, None);
         let mut replay = Self { node, chain: Chain::new(head), value: 0 };
 
         let outputs = replay.drain();
@@ -60,11 +60,19 @@ impl Replay {
     /// # Errors
     /// The outputs differ.
     pub fn take(&mut self, step: &Step) -> Result<(), Box<Difference>> {
+        self.take_full(&step.clone().into())
+    }
+
+    /// Like [`take`](Self::take), with any input.
+    ///
+    /// # Errors
+    /// The outputs differ.
+    pub fn take_full(&mut self, step: &FullStep) -> Result<(), Box<Difference>> {
         self.chain.begin(&step.bytes);
         if step.fed {
-            self.node.feed(step.now, step.input.clone());
+            self.node.feed_full(step.now, step.input.clone());
         } else {
-            self.node.step(step.now, step.input.clone());
+            self.node.step_full(step.now, step.input.clone());
         }
 
         let outputs = self.drain();
@@ -73,7 +81,7 @@ impl Replay {
                 step: step.number,
                 offset: step.offset,
                 now: step.now,
-                input: Some(step.input.clone()),
+                input: if let FullInput::Released(input) = &step.input { Some(input.clone()) } else { None },
                 expected,
                 found: self.value,
                 outputs,
@@ -85,9 +93,9 @@ impl Replay {
     /// Takes the node's outputs, and finishes the step in the chain.
     fn drain(&mut self) -> Vec<Output> {
         let mut outputs = Vec::new();
-        while let Some(output) = self.node.poll_output() {
-            self.chain.output(&output);
-            outputs.push(output);
+        while let Some(output) = self.node.poll_full() {
+            self.chain.full_output(&output);
+            outputs.extend(FullOutput::into_released(output));
         }
         self.value = self.chain.end();
         outputs

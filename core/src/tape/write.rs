@@ -9,7 +9,8 @@ use super::{
 };
 use crate::{
     codec::pack,
-    contract::{Input, Output},
+    contract::{FullInput, FullOutput, Input, Output},
+    node::released_config,
     state::State,
     types::Now,
 };
@@ -45,6 +46,12 @@ const CHAIN_BYTES: usize = 8;
 impl<S: FnMut(&[u8])> TapeWriter<S> {
     /// Begins a tape: call it just before [`Node::new`](crate::Node::new).
     pub fn begin(sink: S, start: &StartRef<'_>) -> Self {
+        let config = &released_config(start.config.clone(), start.recovered);
+        Self::begin_full(sink, &StartRef { config, ..*start })
+    }
+
+    /// Like [`begin`](Self::begin), for [`Node::full`](crate::Node::full).
+    pub fn begin_full(sink: S, start: &StartRef<'_>) -> Self {
         let head = start::encode(start);
         let mut tape = Self {
             sink,
@@ -72,27 +79,34 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
 
     /// Begins a step: call it just before [`Node::step`](crate::Node::step).
     pub fn input(&mut self, now: Now, input: &Input) {
-        self.begin_step(now, input, false);
+        self.begin_step(Some(input), false, |body, chunks| input::push(body, now, input, chunks));
     }
 
     /// Like [`input`](Self::input), for an input that goes to [`Node::feed`](crate::Node::feed).
     pub fn fed(&mut self, now: Now, input: &Input) {
-        self.begin_step(now, input, true);
+        self.begin_step(Some(input), true, |body, chunks| input::push(body, now, input, chunks));
     }
 
-    fn begin_step(&mut self, now: Now, input: &Input, fed: bool) {
+    /// Like [`input`](Self::input) or, with `fed`, like [`fed`](Self::fed), with any input.
+    pub fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+        let released = if let FullInput::Released(input) = input { Some(input) } else { None };
+        self.begin_step(released, fed, |body, chunks| input::push_full(body, now, input, chunks));
+    }
+
+    /// `push` adds the step's bytes, given the number of chunks that its snapshot has.
+    fn begin_step(&mut self, released: Option<&Input>, fed: bool, push: impl FnOnce(&mut Vec<u8>, u64)) {
         if self.phase != Phase::Idle {
             return;
         }
 
-        let chunks = match input {
-            Input::SnapshotLoaded { state: Some(state), .. } => self.put_state(state),
+        let chunks = match released {
+            Some(Input::SnapshotLoaded { state: Some(state), .. }) => self.put_state(state),
             _ => 0,
         };
 
         self.body.clear();
         self.body.put_u64_le(0);
-        input::push(&mut self.body, now, input, chunks);
+        push(&mut self.body, chunks);
         self.chain.begin(&self.body[CHAIN_BYTES..]);
 
         if self.phase != Phase::Over {
@@ -103,6 +117,11 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     /// Adds an output of the step, or of the start, to the chain.
     pub fn output(&mut self, output: &Output) {
         self.chain.output(output);
+    }
+
+    /// Like [`output`](Self::output), with any output.
+    pub fn full_output(&mut self, output: &FullOutput) {
+        self.chain.full_output(output);
     }
 
     /// Finishes the step, or the start, once all its outputs are drained.

@@ -36,3 +36,5 @@ pub const WORKER_HEARTBEAT_MS: u64 = 250;
 pub const UNIT_STOP_MS: u64 = 30_000;
 /// The pause before a unit that has failed begins again: the first, and the longest, in milliseconds.
 pub const UNIT_BACKOFF_MS: (u64, u64) = (1_000, 300_000);
+/// Statements that run in the place of one transaction.
+pub const ORDER_STATEMENTS: usize = 256;

@@ -38,6 +38,9 @@ pub(crate) fn all(tables: &Tables, view: &View<'_>) -> Result<(), String> {
         }
     }
 
+    if let Some(executor) = tables.scheduler.hosts.levels.keys().find(|id| tables.fleet.get(**id).is_none()) {
+        return Err(format!("executor {executor} has a level, and is not registered"));
+    }
     match tables.jobs.slots.holders().find(|id| tables.fleet.get(*id).is_none()) {
         Some(executor) => Err(format!("executor {executor} holds tasks, and is not registered")),
         None => Ok(()),
@@ -105,7 +108,9 @@ fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
     }
 
     let is_idle = open == 0 && tables.relations.open_children(id).next().is_none();
-    let may_idle = job.options().schedule.is_some() || tables.jobs.is_system(id);
+    let may_idle = job.options().schedule.is_some()
+        || tables.jobs.is_system(id)
+        || job.specification().is_scaled_to_zero();
     let contradicts_state = if is_terminal(job.state()) { !is_idle } else { is_idle && !may_idle };
     if contradicts_state {
         return Err(format!("job {id} is {:?}, and {open} tasks of it are open", job.state()));

@@ -3,7 +3,7 @@
 use super::{
     controller::{self, apply, runs},
     engine::{self, job_store},
-    fleet::{self, attempts, drain, report},
+    fleet::{self, attempts, drain, levels, report},
     job_types,
     lifecycle::job,
     placement::projects,
@@ -11,7 +11,7 @@ use super::{
     tables::Txn,
 };
 use crate::{
-    command::{self, Command},
+    command::{self, AddedCommand, Command},
     level::OPERATED_LEVEL,
     limits::DRAIN_DEADLINE_MS,
     refuse::invalid,
@@ -44,6 +44,26 @@ pub(crate) fn apply(txn: &mut Txn<'_>, command: Command) -> Handled {
         Command::Jobs { request } => change(txn, *request),
         other => return apply_internal(txn, other),
     })
+}
+
+/// Like [`apply`].
+pub(crate) fn apply_added(txn: &mut Txn<'_>, command: Box<AddedCommand>) -> Handled<Box<AddedCommand>> {
+    match *command {
+        AddedCommand::ApplyJob { request, tail } => {
+            let outcome = apply::apply_definition(txn, request, tail).map(Reply::JobChange);
+            if outcome.is_ok() {
+                reconcile::run(txn);
+            }
+            Handled::Answered(outcome)
+        }
+        AddedCommand::KnowExecutor { executor, incarnation, level } => {
+            if levels::record(txn, executor, incarnation, level) {
+                reconcile::run(txn);
+            }
+            Handled::Done
+        }
+        _ => Handled::Passed(command),
+    }
 }
 
 /// Applies a command that the leader has proposed by itself.

@@ -13,7 +13,7 @@ use crate::{
     types::{ClusterTime, Epoch},
 };
 use core::time::Duration;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// It does not name the other job: not everybody who may read this one may know its id.
@@ -51,6 +51,8 @@ impl StopCause {
 }
 
 impl Facts<pb::Task> for TaskFacts {
+    type Tail = ();
+
     fn read(task: &pb::Task) -> Self {
         let newest = task.attempts.last();
         Self {
@@ -99,32 +101,71 @@ impl Start {
     }
 }
 
-impl Facts<pb::JobSpecification> for Extension {
-    fn read(specification: &pb::JobSpecification) -> Self {
+impl Extension {
+    fn of(specification: &pb::JobSpecification) -> Self {
         let options = specification.options();
-        Self(options.extension_file().map(|_| Arc::new(options.extension())))
+        Self { released: options.extension_file().map(|_| Arc::new(options.extension())), tail: None }
+    }
+
+    fn record_tail(&self) -> v2::JobRecordTail {
+        let mut record = v2::JobRecordTail::default();
+        record.tail = self.tail.as_deref().cloned();
+        record
+    }
+
+    fn with_record_tail(self, record: v2::JobRecordTail) -> Self {
+        Self { tail: record.tail.map(Arc::new), ..self }
+    }
+}
+
+impl Facts<pb::JobSpecification> for Extension {
+    // A specification is stored only inside a job or a version.
+    type Tail = ();
+
+    fn read(specification: &pb::JobSpecification) -> Self {
+        Self::of(specification)
     }
 }
 
 impl Facts<pb::JobVersion> for Extension {
+    type Tail = v2::JobRecordTail;
+
     fn read(version: &pb::JobVersion) -> Self {
-        version.specification.as_ref().map(Self::read).unwrap_or_default()
+        version.specification.as_ref().map(Self::of).unwrap_or_default()
+    }
+
+    fn tail(&self) -> v2::JobRecordTail {
+        self.record_tail()
+    }
+
+    fn with_tail(self, tail: v2::JobRecordTail) -> Self {
+        self.with_record_tail(tail)
     }
 }
 
 impl Facts<pb::Job> for JobFacts {
+    type Tail = v2::JobRecordTail;
+
     fn read(job: &pb::Job) -> Self {
         Self {
             has_timed_out: is_about_time_limit(&job.message),
-            extension: Extension::read(job.specification()),
+            extension: Extension::of(job.specification()),
         }
+    }
+
+    fn tail(&self) -> v2::JobRecordTail {
+        self.extension.record_tail()
+    }
+
+    fn with_tail(self, tail: v2::JobRecordTail) -> Self {
+        Self { extension: self.extension.with_record_tail(tail), ..self }
     }
 }
 
 impl Specification {
     pub(crate) fn set_extension(&mut self, extension: &pb::JobExtension) {
         self.options.get_or_insert_default().set_extension(extension);
-        self.facts = Extension::read(&self.released);
+        self.facts.released = Extension::of(&self.released).released;
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{
     types::{ClusterTime, Epoch},
 };
 use core::ops::Deref;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::{Arc, LazyLock};
 
 pub(crate) type Task = Stored<pb::Task, TaskFacts>;
@@ -54,16 +54,21 @@ pub struct JobFacts {
     pub(crate) extension: Extension,
 }
 
-/// The ports, time limits, container and other newer options of a specification. Most jobs have none, and then take no memory.
+/// The options of a job that its specification has no field for. Most jobs have none, and then take no memory.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Extension(pub(super) Option<Arc<pb::JobExtension>>);
+pub(crate) struct Extension {
+    /// Those of feature level 9: ports, time limits, the container and others.
+    pub(super) released: Option<Arc<pb::JobExtension>>,
+    /// All newer ones: the job's definition without what the specification says.
+    pub(super) tail: Option<Arc<v2::JobDefinition>>,
+}
 
 impl Deref for Extension {
     type Target = pb::JobExtension;
 
     fn deref(&self) -> &pb::JobExtension {
         static ABSENT: LazyLock<pb::JobExtension> = LazyLock::new(Default::default);
-        self.0.as_deref().unwrap_or(&ABSENT)
+        self.released.as_deref().unwrap_or(&ABSENT)
     }
 }
 
@@ -93,7 +98,27 @@ impl<'a> SpecificationRef<'a> {
 
     /// Whether the specification needs the feature level of extensions.
     pub(crate) const fn is_extended(self) -> bool {
-        self.extension.0.is_some()
+        self.extension.released.is_some()
+    }
+
+    /// The options from feature level 10 on, if the job has any.
+    pub(crate) fn tail(self) -> Option<&'a v2::JobDefinition> {
+        self.extension.tail.as_deref()
+    }
+
+    /// Whether this is a service that is scaled to no tasks.
+    pub(crate) const fn is_scaled_to_zero(self) -> bool {
+        self.released.tasks == 0
+    }
+
+    /// The selectors that must hold, and those that are preferred.
+    pub(crate) fn selectors(self) -> [Vec<v2::Selector>; 2] {
+        let rules = self.options().placement();
+        let tail = self.tail().and_then(|tail| tail.placement.clone()).unwrap_or_default();
+
+        [(&rules.required, tail.required), (&rules.preferred, tail.preferred)].map(|(released, tail)| {
+            v2::Selector::joined(released.iter().cloned().map(v2::Selector::verbatim).collect(), &tail)
+        })
     }
 
     /// Whether this is a service with a task on each executor that matches.
@@ -117,6 +142,12 @@ impl<'a> SpecificationRef<'a> {
 }
 
 impl Specification {
+    pub(crate) fn new(released: pb::JobSpecification, tail: Option<v2::JobDefinition>) -> Self {
+        let mut specification = Self::from(released);
+        specification.facts.tail = tail.map(Arc::new);
+        specification
+    }
+
     pub(crate) const fn borrowed(&self) -> SpecificationRef<'_> {
         SpecificationRef { released: &self.released, extension: &self.facts }
     }

@@ -15,7 +15,7 @@
 //! | `controller` | applied jobs: versions, rollouts, restarts, dependencies, runs, time limits, system jobs |
 //! | `fleet`, `engine` | what executors report and are to run; the calls of JobMasters |
 //! | `reconcile`, `discovery` | what follows from an entry: for tasks, and for the keys that say where they listen |
-//! | the others | the feature's interface: commands, queries, timers, rights, restore and invariants |
+//! | the others | the feature's interface: commands, queries with their tails, timers, rights, restore and invariants |
 
 mod check;
 mod commands;
@@ -37,6 +37,7 @@ mod restore;
 mod slots;
 mod states;
 mod tables;
+mod tails;
 mod timers;
 mod waiting;
 
@@ -52,15 +53,18 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::{Command, ProposalKind},
-    level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL},
+    command::{AddedCommand, Command, ProposalKind},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL, V2_LEVEL},
     types::{ClusterTime, ExecutorId, LeaseId},
 };
 use controller::{restart, trial};
-use fleet::{desired, drain, report};
+use fleet::{desired, drain, levels, report};
 use lifecycle::{ports, reservations};
 use pb::{client_reply::Body as Reply, client_request::Body as Request, lease::Holder};
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body as AddedRequest},
+};
 
 impl Feature for Tables {
     fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
@@ -113,6 +117,52 @@ impl Feature for Tables {
         permissions::audit(command)
     }
 
+    fn apply_added(
+        &mut self,
+        txn: &mut ApplyTxn<'_>,
+        command: Box<AddedCommand>,
+    ) -> Handled<Box<AddedCommand>> {
+        commands::apply_added(&mut txn.with(self), command)
+    }
+
+    fn query_added(
+        &self,
+        view: &View<'_>,
+        request: &AddedRequest,
+        tail: &mut v2::ReplyTail,
+    ) -> Option<Outcome> {
+        let AddedRequest::PlanJob(request) = request else { return None };
+        Some(self.plan_definition(view, request, tail))
+    }
+
+    fn add_tail(&self, reply: &Reply, tail: &mut v2::ReplyTail) {
+        self.add_tails(reply, tail);
+    }
+
+    fn authorize_added_command(
+        &self,
+        _: &View<'_>,
+        rights: &Rights<'_>,
+        command: &AddedCommand,
+    ) -> Option<Verdict> {
+        let AddedCommand::ApplyJob { request, .. } = command else { return None };
+        Some(permissions::may_apply_given(rights, &request.id, request.specification.as_ref()))
+    }
+
+    fn authorize_added_request(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        request: &AddedRequest,
+    ) -> Option<Verdict> {
+        permissions::authorize_added_request(self, view, rights, request)
+    }
+
+    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
+        let AddedCommand::ApplyJob { request, .. } = command else { return None };
+        Some(format!("apply job {}", request.id))
+    }
+
     fn poll_timers(&self, view: &View<'_>, timers: &mut Timers<'_>) {
         timers::poll(self, view, timers);
     }
@@ -143,6 +193,7 @@ impl Feature for Tables {
     fn downgrade_blocker(&self, _: &View<'_>, level: u32) -> Option<pb::Refusal> {
         controller::downgrade_blocker(self, level)
             .or_else(|| controller::extension_blocker(self, level))
+            .or_else(|| controller::tail_blocker(self, level))
             .or_else(|| fleet::downgrade_blocker(self, level))
             .or_else(|| preemption::downgrade_blocker(self, level))
     }
@@ -156,6 +207,9 @@ impl Feature for Tables {
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
         let txn = &mut txn.with(self);
 
+        if level == V2_LEVEL {
+            levels::forget_all(txn);
+        }
         if level == PREEMPTION_LEVEL {
             preemption::leave_level(txn);
         }

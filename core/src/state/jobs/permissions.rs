@@ -21,7 +21,7 @@ use crate::{
     types::{ExecutorId, LeaseId},
 };
 use pb::client_request::Body as Request;
-use quorate_proto::{etcd::prefix_end, v1 as pb};
+use quorate_proto::{etcd::prefix_end, v1 as pb, v2::added_request::Body as AddedRequest};
 
 /// Checks the rights for a command; `None` if it is not this feature's.
 pub(crate) fn authorize_command(
@@ -80,6 +80,27 @@ pub(crate) fn authorize_request(
     })
 }
 
+/// Like [`authorize_request`], for a request of `quorate.v2` that changes nothing.
+pub(crate) fn authorize_added_request(
+    tables: &Tables,
+    view: &View<'_>,
+    rights: &Rights<'_>,
+    request: &AddedRequest,
+) -> Option<Verdict> {
+    Some(match request {
+        AddedRequest::Heartbeat(it) => {
+            may_execute(tables, view, rights, it.released.as_ref().map_or(0, |beat| beat.executor))
+        }
+        AddedRequest::PlanJob(it) => {
+            // A definition that cannot be divided is refused for that.
+            let parts = it.definition.clone().and_then(|definition| definition.split().ok());
+            let specification = parts.as_ref().map(|(specification, _)| specification);
+            rights.job(Read, &it.id).and(may_apply_given(rights, &it.id, specification))
+        }
+        _ => return None,
+    })
+}
+
 /// Checks the rights to apply a job, and to all that it names: a job gets nothing that whoever applies it may not have.
 fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<SpecificationRef<'_>>) -> Verdict {
     rights.job(Write, id)?;
@@ -107,7 +128,11 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<SpecificationR
 }
 
 /// [`may_apply`] for the specification of a request.
-fn may_apply_given(rights: &Rights<'_>, id: &str, given: Option<&pb::JobSpecification>) -> Verdict {
+pub(crate) fn may_apply_given(
+    rights: &Rights<'_>,
+    id: &str,
+    given: Option<&pb::JobSpecification>,
+) -> Verdict {
     let given = given.cloned().map(Specification::from);
     may_apply(rights, id, given.as_ref().map(Specification::borrowed))
 }

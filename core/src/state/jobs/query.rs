@@ -13,8 +13,8 @@ use super::{
     waiting,
 };
 use crate::{
-    command::applied_specification,
-    level::{EXTENDED_LEVEL, JOBS_LEVEL},
+    command::{applied_definition, applied_specification},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, V2_LEVEL},
     limits::{JOBS_SCANNED, PAIR_VALUE_BYTES, piece},
     refuse::{invalid, not_found, precondition},
     state::{
@@ -28,7 +28,7 @@ use crate::{
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
 use pb::{JobState, JobType, client_reply::Body};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 /// Which jobs a list includes.
 struct Filter {
@@ -146,17 +146,46 @@ impl Tables {
         Ok(Body::ListJobs(reply))
     }
 
-    /// Says what applying a specification would do, with warnings about what the cluster cannot offer it.
     pub(crate) fn plan_job(&self, view: &View<'_>, request: &pb::PlanJobRequest) -> Outcome {
         controller::require_level(view, JOBS_LEVEL)?;
 
-        let mut wanted =
-            Specification::from(applied_specification(&request.id, request.specification.as_ref())?);
+        let wanted = applied_specification(&request.id, request.specification.as_ref())?;
+        apply::require_nothing_dropped(self, &request.id, &wanted)?;
+        self.plan(view, &request.id, wanted.into(), &request.with)
+    }
+
+    /// Like [`plan_job`](Self::plan_job), for a definition. The tail that the job would get goes into that of the answer.
+    pub(crate) fn plan_definition(
+        &self,
+        view: &View<'_>,
+        request: &v2::PlanJobRequest,
+        tail: &mut v2::ReplyTail,
+    ) -> Outcome {
+        controller::require_level(view, JOBS_LEVEL)?;
+
+        let (specification, own_tail) = applied_definition(&request.id, request.definition.clone())?;
+        let wanted = Specification::new(specification, own_tail.clone());
+        if own_tail.is_some() || wanted.borrowed().is_scaled_to_zero() {
+            controller::require_level(view, V2_LEVEL)?;
+        }
+        if request.only_new
+            && let Ok((id, _)) = find(self, &request.id)
+        {
+            return Err(job::taken(&id));
+        }
+
+        let plan = self.plan(view, &request.id, wanted, &request.with)?;
+        tail.wanted = own_tail;
+        Ok(plan)
+    }
+
+    /// Says what applying a specification would do, with warnings about what the cluster cannot offer it.
+    fn plan(&self, view: &View<'_>, id: &str, mut wanted: Specification, with: &[String]) -> Outcome {
         if wanted.borrowed().is_extended() {
             controller::require_level(view, EXTENDED_LEVEL)?;
         }
-        let id = JobId::parse(&request.id).ok_or_else(|| missing(&request.id))?;
-        let change = Some(apply::decide(self, &id, &mut wanted, &request.with)?);
+        let id = JobId::parse(id).ok_or_else(|| missing(id))?;
+        let change = Some(apply::decide(self, &id, &mut wanted, with)?);
 
         let demand = Demand::new(wanted.borrowed(), 0);
         let mut warnings = explain::warnings(self, &demand);

@@ -2,18 +2,18 @@
 
 use super::{Features, State, level};
 use crate::{
-    command::{Command, Proposal},
+    command::{AddedCommand, Command, FullCommand, FullProposal, Proposal},
     limits::{EXPIRIES, piece},
     mark::{self, CoverageMark},
     refuse::{invalid, precondition},
     state::{
-        RecordKey,
+        AddedKey, RecordKey,
         access::{NOBODY, audit, owners},
         feature::{Handled, Outcome},
         shared::sessions::Admission,
         txn::{ApplyTxn, Effects},
     },
-    trace::TraceEvent,
+    trace::{AddedEvent, TraceEvent},
     types::{Index, LeaseId, SessionId},
 };
 use quorate_proto::v1 as pb;
@@ -37,14 +37,38 @@ pub struct Applied {
     pub trace: Vec<TraceEvent>,
 }
 
+/// What an entry did, with the effects that were added since [`Applied`] was closed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FullApplied {
+    /// The answer, and the released kinds of records and events.
+    pub released: Applied,
+    /// Further events for the log that operators read.
+    pub events: Vec<AddedEvent>,
+    pub(super) touched_added: Vec<AddedKey>,
+}
+
+impl FullApplied {
+    /// An entry that has changed nothing.
+    const fn only(reply: pb::ClientReply) -> Self {
+        let released = Applied { reply, touched: Vec::new(), trace: Vec::new() };
+        Self { released, events: Vec::new(), touched_added: Vec::new() }
+    }
+}
+
 impl State {
     /// Applies one entry. A command whose conditions no longer hold is refused, or does nothing; it is never an error.
     pub fn apply(&mut self, context: &ApplyContext, proposal: Proposal) -> Applied {
+        self.apply_full(context, proposal.into()).released
+    }
+
+    /// Like [`apply`](Self::apply), for any command.
+    pub fn apply_full(&mut self, context: &ApplyContext, proposal: FullProposal) -> FullApplied {
         debug_assert!(context.index > self.contents.index, "entries are applied once, and in order");
         self.contents.index = context.index;
         self.contents.time = self.contents.time.max(proposal.time);
 
-        let Proposal { wall_ms, request, command, .. } = proposal;
+        let FullProposal { wall_ms, request, command, .. } = proposal;
         let request = request.filter(|_| command.needs_request());
         let (caller, command) = command.split();
         let session = request.map(|request| request.session);
@@ -62,19 +86,17 @@ impl State {
             None => Admission::Fresh,
         };
 
-        let mut applied =
-            Applied { reply: pb::ClientReply::default(), touched: Vec::new(), trace: Vec::new() };
         match admission {
-            Admission::Answered(reply) => applied.reply = *reply,
-            Admission::Refused(refusal) => applied.reply = self.reply(Err(refusal)),
+            Admission::Answered(reply) => FullApplied::only(*reply),
+            Admission::Refused(refusal) => FullApplied::only(self.reply(Err(refusal))),
             Admission::Fresh => {
-                applied = self.carry_out(wall_ms, caller, session, command);
+                let applied = self.carry_out(wall_ms, caller, session, command);
                 if let Some(request) = &request {
-                    self.contents.sessions.answered(request, &applied.reply);
+                    self.contents.sessions.answered(request, &applied.released.reply);
                 }
+                applied
             }
         }
-        applied
     }
 
     /// Moves the applied index over an entry that holds no command.
@@ -88,8 +110,8 @@ impl State {
         wall_ms: u64,
         named: Option<Arc<pb::Caller>>,
         session: Option<SessionId>,
-        command: Command,
-    ) -> Applied {
+        command: FullCommand,
+    ) -> FullApplied {
         let caller = named.as_deref().unwrap_or(&NOBODY);
         let allowed = if named.is_none() && command.is_of_masters() {
             Ok(())
@@ -132,40 +154,58 @@ impl State {
             None => pb::ClientReply { index: index.0, body: None },
         };
 
-        let Effects { touched, mut trace, .. } = effects;
+        let Effects { touched, touched_added, mut trace, events, .. } = effects;
         if let Some(action) = action.map(|action| audit::completed(action, &reply)) {
             trace.push(TraceEvent::Audit { index, caller: named.unwrap_or_default(), action, refused });
         }
-        Applied { reply, touched: touched.into_iter().collect(), trace }
+
+        let released = Applied { reply, touched: touched.into_iter().collect(), trace };
+        FullApplied { released, events, touched_added: touched_added.into_iter().collect() }
     }
 
     /// Checks the lease that a command is going to grant against the caller's limits. Returns the owner to record for it.
-    fn admit_lease(&self, caller: &pb::Caller, command: &Command) -> Result<Option<pb::Owner>, pb::Refusal> {
-        match self.tables.features().iter().find_map(|feature| feature.lease_claim(command)) {
+    fn admit_lease(
+        &self,
+        caller: &pb::Caller,
+        command: &FullCommand,
+    ) -> Result<Option<pb::Owner>, pb::Refusal> {
+        match self.tables.features().iter().find_map(|feature| feature.lease_claim(command.released()?)) {
             Some(claim) => owners::admit(self.access(), &self.view(), caller, claim),
             None => Ok(None),
         }
     }
 
     /// The line of the audit log for a command, if it gets one.
-    fn audit(&self, caller: &pb::Caller, command: &Command) -> Option<String> {
+    fn audit(&self, caller: &pb::Caller, command: &FullCommand) -> Option<String> {
         if !audit::is_audited(caller, command) {
             return None;
         }
 
         let with_keys = self.access().settings().audits_keys;
-        self.tables.features().iter().find_map(|feature| feature.audit(command, with_keys))
+        self.tables.features().iter().find_map(|feature| match command {
+            FullCommand::Released(command) => feature.audit(command, with_keys),
+            FullCommand::Added(command, _) => feature.audit_added(command),
+        })
     }
 }
 
 /// Applies a command. `None`: no client asked for it, so there is no answer.
-fn dispatch(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, command: Command) -> Option<Outcome> {
+fn dispatch(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, command: FullCommand) -> Option<Outcome> {
     // The leader may have proposed the command before there was an alarm.
     if command.takes_room()
         && let Some(refusal) = txn.view().out_of_space()
     {
         return Some(Err(refusal));
     }
+
+    let command = match command {
+        FullCommand::Released(command) => command,
+        // An operator's bound may have been applied since the leader checked the level.
+        FullCommand::Added(..) if let Err(refusal) = txn.view().require_level(command.level()) => {
+            return Some(Err(refusal));
+        }
+        FullCommand::Added(command, _) => return offer_added(txn, features, command),
+    };
 
     // These commands concern all features.
     match command {
@@ -182,6 +222,22 @@ fn dispatch(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, command: Comman
 fn offer(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, mut command: Command) -> Option<Outcome> {
     for feature in features {
         match feature.apply(txn, command) {
+            Handled::Answered(outcome) => return Some(outcome),
+            Handled::Done => return None,
+            Handled::Passed(passed) => command = passed,
+        }
+    }
+    unreachable!("no feature in the list of state/mod.rs applies this command")
+}
+
+/// Like [`offer`].
+fn offer_added(
+    txn: &mut ApplyTxn<'_>,
+    features: &mut Features<'_>,
+    mut command: Box<AddedCommand>,
+) -> Option<Outcome> {
+    for feature in features {
+        match feature.apply_added(txn, command) {
             Handled::Answered(outcome) => return Some(outcome),
             Handled::Done => return None,
             Handled::Passed(passed) => command = passed,

@@ -1,7 +1,7 @@
 //! Checks the invariants of a state, for oracles.
 
-use super::{State, load_record};
-use crate::state::{AllTables, RecordKey, shared::Contents, store::Version};
+use super::{FullApplied, State, load_record};
+use crate::state::{AllTables, RecordKey, records::FullKey, shared::Contents, store::Version};
 
 impl State {
     /// Checks these records against their tables, and against the invariants of their features. For oracles.
@@ -10,11 +10,27 @@ impl State {
     /// The first difference.
     pub fn check_touched(&self, touched: &[RecordKey]) -> Result<(), String> {
         for key in touched {
-            let stored = self.contents.records.get(&key.bytes()).map_or(&[][..], Version::record);
-            if !self.tables.agree(key, stored).map_err(|why| format!("record {key:?}: {why}"))? {
-                return Err(format!("{key:?}: the table holds another record than the store"));
-            }
+            self.check_stored(&FullKey::Released(key.clone()))?;
             self.check_record(key)?;
+        }
+        Ok(())
+    }
+
+    /// Like [`check_touched`](Self::check_touched), for all records that the last entry has put or deleted.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn check_applied(&self, applied: &FullApplied) -> Result<(), String> {
+        for key in &applied.touched_added {
+            self.check_stored(&FullKey::Added(key.clone()))?;
+        }
+        self.check_touched(&applied.released.touched)
+    }
+
+    fn check_stored(&self, key: &FullKey) -> Result<(), String> {
+        let stored = self.contents.records.get(&key.bytes()).map_or(&[][..], Version::record);
+        if !self.tables.agree(key, stored).map_err(|why| format!("record {key:?}: {why}"))? {
+            return Err(format!("{key:?}: the table holds another record than the store"));
         }
         Ok(())
     }
@@ -53,7 +69,7 @@ impl State {
             return Err(format!("the hash is {:x}, counted again {:x}", self.hash().0, self.hash_of(sums).0));
         }
 
-        // The rebuild has parsed every key.
+        // The rebuild has parsed every key. The features check their records of added kinds as a whole.
         records
             .iter()
             .filter_map(|item| RecordKey::parse(item.key()))

@@ -16,7 +16,7 @@ use crate::{
         Timestamp,
     },
 };
-use quorate_proto::{etcd::RangeRequest, v1 as pb};
+use quorate_proto::{etcd::RangeRequest, v1 as pb, v2};
 
 /// The log, the feature level, and sizes.
 impl State {
@@ -241,6 +241,17 @@ impl State {
         self.tables.jobs.jobs.job(id).map(|job| &job.facts)
     }
 
+    /// What the specification of a job's version cannot say; `None` if it says everything, or if there is no such version.
+    #[must_use]
+    pub fn job_tail(&self, id: &JobId, version: u32) -> Option<&v2::JobDefinition> {
+        self.tables.jobs.version_tail(id, version)
+    }
+
+    /// The tail of the version that a task's current attempt runs.
+    pub(crate) fn attempt_tail(&self, attempt: &pb::AttemptKey) -> Option<&v2::JobDefinition> {
+        self.tables.jobs.attempt_tail(attempt)
+    }
+
     /// All jobs, in order of their ids.
     pub fn jobs(&self) -> impl Iterator<Item = (&JobId, &pb::Job)> {
         self.tables.jobs.jobs.jobs().map(|(id, job)| (id, &job.released))
@@ -269,6 +280,12 @@ impl State {
         self.tables.jobs.fleet.get(id)
     }
 
+    /// The newest feature level whose options of jobs an executor knows, if it has said so.
+    #[must_use]
+    pub fn executor_level(&self, id: ExecutorId) -> Option<u32> {
+        self.tables.jobs.executor_level(id)
+    }
+
     /// All executors, in order of their ids.
     pub fn executors(&self) -> impl Iterator<Item = &pb::Executor> {
         self.tables.jobs.fleet.iter()
@@ -285,20 +302,33 @@ impl State {
     }
 
     /// All attempts that an executor is to run. Job specifications are included for attempts that `reports` does not show as
-    /// known, up to a limit.
+    /// known, up to a limit. A specification with a tail is left out.
     #[must_use]
     pub fn desired(&self, executor: ExecutorId, reports: &[pb::AttemptReport]) -> Vec<pb::DesiredAttempt> {
-        self.desired_noting(executor, reports, &mut None)
+        self.desired_noting(executor, reports, false, &mut None)
     }
 
     /// Like [`desired`](Self::desired). If a specification is left out because a secret cannot be read, `failure` says why.
+    /// `reads_tails`: the answer gets to the executor with its tail.
     pub(crate) fn desired_noting(
         &self,
         executor: ExecutorId,
         reports: &[pb::AttemptReport],
+        reads_tails: bool,
         failure: &mut Option<ValueError>,
     ) -> Vec<pb::DesiredAttempt> {
-        self.tables.jobs.desired(&self.view(), executor, reports, failure)
+        let mut desired = self.tables.jobs.desired(&self.view(), executor, reports, failure);
+        if reads_tails {
+            return desired;
+        }
+
+        // The executor would start the attempt without the options in its tail.
+        for one in desired.iter_mut().filter(|it| it.specification.is_some()) {
+            if one.attempt.as_ref().is_some_and(|attempt| self.attempt_tail(attempt).is_some()) {
+                one.specification = None;
+            }
+        }
+        desired
     }
 
     /// Those of an executor's reports that would change the state, and so are worth an entry.
@@ -406,6 +436,11 @@ impl State {
         beat: &pb::WorkerHeartbeatRequest,
     ) -> Result<(LeaseId, pb::WorkerAssignment, bool), pb::Refusal> {
         self.tables.migration.hear_worker(&self.view(), beat)
+    }
+
+    /// The lease of the migration worker that a source is bound to.
+    pub(crate) fn lease_of_source(&self, source: &str) -> Option<LeaseId> {
+        self.tables.migration.lease_of_source(source)
     }
 
     /// The lease of a migration worker that is online.

@@ -12,7 +12,7 @@ mod restore;
 mod snapshot;
 mod stats;
 
-pub use apply::{Applied, ApplyContext};
+pub use apply::{Applied, ApplyContext, FullApplied};
 pub use checkpoint::Checkpoint;
 pub(crate) use checkpoint::missing_value;
 pub use decoder::Decoder;
@@ -20,9 +20,10 @@ pub use restore::{InheritError, RecoveryBlocker, RestoreParams};
 pub use stats::Stats;
 
 use super::{
-    AllTables, FEATURES, RecordKey,
+    AllTables, FEATURES,
     feature::{Feature, Outcome},
     hash::{Kind, Sum, digest},
+    records::FullKey,
     shared::{Contents, View},
     store::{ValueError, Version},
     txn::{ApplyTxn, Effects},
@@ -151,7 +152,7 @@ impl State {
 /// Adds one stored record to the tables.
 fn load_record(tables: &mut AllTables, item: &Version) -> Result<(), CodecError> {
     let bad = |why: String| CodecError(format!("record {}: {why}", String::from_utf8_lossy(item.key())));
-    let key = RecordKey::parse(item.key()).ok_or_else(|| bad("no such kind of key".to_owned()))?;
+    let key = FullKey::parse(item.key()).ok_or_else(|| bad("no such kind of key".to_owned()))?;
     tables.load(&key, item.record()).map_err(bad)
 }
 

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::{
-    command::{Command, ProposalKind},
+    command::{FullCommand, ProposalKind},
     refuse::invalid,
     state::{
         feature::{Feature, Timers},
@@ -12,7 +12,7 @@ use crate::{
     types::{ClusterTime, SessionId},
 };
 use pb::client_request::Body as Request;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 impl State {
     /// Answers a request that only reads. `index` of the reply is the applied index.
@@ -57,9 +57,50 @@ impl State {
         )
     }
 
+    /// Answers a request of `quorate.v2` that only reads, with the tail of the answer.
+    #[must_use]
+    pub fn query_added(&self, request: &v2::AddedRequest) -> (pb::ClientReply, v2::ReplyTail) {
+        let view = self.view();
+        let mut tail = v2::ReplyTail::default();
+
+        let features = self.tables.features();
+        let outcome = features.iter().find_map(|it| it.query_added(&view, request.body.as_ref()?, &mut tail));
+        let reply = self.reply(
+            outcome.unwrap_or_else(|| Err(invalid("body is of no request that only reads".to_owned()))),
+        );
+
+        self.add_tail(&reply, &mut tail);
+        (reply, tail)
+    }
+
+    /// What an answer that was just read from this state has no field for.
+    #[must_use]
+    pub fn tail_of(&self, reply: &pb::ClientReply) -> v2::ReplyTail {
+        let mut tail = v2::ReplyTail::default();
+        self.add_tail(reply, &mut tail);
+        tail
+    }
+
+    fn add_tail(&self, reply: &pb::ClientReply, tail: &mut v2::ReplyTail) {
+        let Some(body) = &reply.body else { return };
+        for feature in self.tables.features() {
+            feature.add_tail(body, tail);
+        }
+    }
+
     /// Whether a caller may make a change to this state.
-    pub(crate) fn may_change(&self, caller: &pb::Caller, command: &Command) -> Verdict {
-        self.authorize(caller, |feature, view, rights| feature.authorize_command(view, rights, command))
+    pub(crate) fn may_change(&self, caller: &pb::Caller, command: &FullCommand) -> Verdict {
+        self.authorize(caller, |feature, view, rights| match command {
+            FullCommand::Released(command) => feature.authorize_command(view, rights, command),
+            FullCommand::Added(command, _) => feature.authorize_added_command(view, rights, command),
+        })
+    }
+
+    /// Like [`may_ask`](Self::may_ask), for a request of `quorate.v2`.
+    pub(crate) fn may_ask_added(&self, caller: &pb::Caller, request: &v2::AddedRequest) -> Verdict {
+        self.authorize(caller, |feature, view, rights| {
+            feature.authorize_added_request(view, rights, request.body.as_ref()?)
+        })
     }
 
     /// Whether a caller may make a request that does not become an entry of the log, or that goes into the log unchanged.

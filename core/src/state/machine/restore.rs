@@ -118,8 +118,9 @@ impl State {
                 continue;
             }
 
-            let proposal = codec::decode(&entry.data).map_err(|error| (entry.index, error))?;
-            if let Command::SetLevel { level } = proposal.command
+            let proposal =
+                codec::decode_full(&entry.data, FEATURE_LEVEL).map_err(|error| (entry.index, error))?;
+            if let Some(&Command::SetLevel { level }) = proposal.command.released()
                 && level > FEATURE_LEVEL
                 && self.takes_level(level)
             {
@@ -127,7 +128,7 @@ impl State {
                 return Err((entry.index, codec::CodecError(why)));
             }
 
-            let applied = self.apply(&ApplyContext { index: entry.index }, proposal);
+            let applied = self.apply_full(&ApplyContext { index: entry.index }, proposal).released;
             if let Some(why) = missing_value(&applied.reply) {
                 return Err((entry.index, codec::CodecError(why.to_owned())));
             }

@@ -4,8 +4,10 @@
 //! worker in three ways only: the worker says that it has stopped, it leaves, or its lease ends.
 
 mod bounds;
+mod compat;
 mod configure;
 mod leases;
+mod orders;
 mod permissions;
 mod query;
 mod relays;
@@ -13,6 +15,7 @@ mod subtasks;
 mod tables;
 mod workers;
 
+pub use compat::TargetKind;
 pub(crate) use tables::{SubtaskKey, Tables};
 pub(crate) use workers::offline as worker_offline;
 
@@ -24,8 +27,8 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::Command,
-    level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
+    command::{AddedCommand, Command},
+    level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL, V2_LEVEL},
     limits::SOURCE_NOTES,
     refuse::{invalid, precondition},
     types::{ClusterTime, LeaseId},
@@ -34,7 +37,10 @@ use pb::{
     change_sources_request::Change, client_reply::Body as Reply, client_request::Body as Request,
     lease::Holder,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body as AddedRequest},
+};
 use tables::Txn;
 
 /// What a change has done, and what not, in sentences.
@@ -70,6 +76,52 @@ impl Feature for Tables {
         permissions::audit_request(request.body.as_ref()?)
     }
 
+    fn apply_added(
+        &mut self,
+        txn: &mut ApplyTxn<'_>,
+        command: Box<AddedCommand>,
+    ) -> Handled<Box<AddedCommand>> {
+        let AddedCommand::Skip { request, report, progress } = &*command else {
+            return Handled::Passed(command);
+        };
+        let txn = &mut txn.with(self);
+
+        let heard = orders::Heard { report: report.as_ref(), progress: progress.as_ref() };
+        let notes = orders::give(txn, request, heard);
+        settle(txn);
+        Handled::Answered(
+            notes.map(|notes| Reply::ChangeSources(pb::ChangeSourcesReply { changed: true, notes })),
+        )
+    }
+
+    fn add_tail(&self, reply: &Reply, tail: &mut v2::ReplyTail) {
+        if let Reply::WorkerAssignment(assignment) = reply {
+            tail.orders = self.orders_for(assignment);
+        }
+    }
+
+    fn authorize_added_command(
+        &self,
+        _: &View<'_>,
+        rights: &Rights<'_>,
+        command: &AddedCommand,
+    ) -> Option<Verdict> {
+        permissions::authorize_added_command(rights, command)
+    }
+
+    fn authorize_added_request(
+        &self,
+        _: &View<'_>,
+        rights: &Rights<'_>,
+        request: &AddedRequest,
+    ) -> Option<Verdict> {
+        permissions::authorize_added_request(rights, request)
+    }
+
+    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
+        permissions::audit_added(command)
+    }
+
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {
         if let Some(Holder::Worker(_)) = lease.holder {
             workers::expired(&mut txn.with(self), LeaseId(lease.id));
@@ -82,6 +134,20 @@ impl Feature for Tables {
 
     fn downgrade_blocker(&self, _: &View<'_>, level: u32) -> Option<pb::Refusal> {
         downgrade_blocker(self, level)
+    }
+
+    fn enter_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
+        if level == V2_LEVEL {
+            let txn = &mut txn.with(self);
+            subtasks::unpin_databases(txn);
+            settle(txn);
+        }
+    }
+
+    fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
+        if level == V2_LEVEL {
+            orders::withdraw_all(&mut txn.with(self));
+        }
     }
 
     fn on_restore(&mut self, txn: &mut ApplyTxn<'_>, step: RestoreStep, _: &Restore<'_>) {
@@ -99,6 +165,13 @@ impl Feature for Tables {
             return Err(format!("lease {id}: no worker holds it, and no restored cluster waits for its end"));
         }
         Ok(())
+    }
+
+    fn check(&self, _: &View<'_>) -> Result<(), String> {
+        match self.orders.keys().find(|key| !self.subtasks.contains_key(*key)) {
+            Some((source, task)) => Err(format!("task {task} on {source} is gone, and has an order")),
+            None => Ok(()),
+        }
     }
 }
 

@@ -1,14 +1,17 @@
 //! The right that each request about sources or migration workers needs, and its line in the audit log.
 
-use crate::state::{
-    Area,
-    rights::{
-        Mode::{Read, Write},
-        Rights, Verdict,
+use crate::{
+    command::AddedCommand,
+    state::{
+        Area,
+        rights::{
+            Mode::{Read, Write},
+            Rights, Verdict,
+        },
     },
 };
 use pb::client_request::Body as Request;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2::added_request::Body as AddedRequest};
 
 pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
     Some(match request {
@@ -21,6 +24,25 @@ pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Optio
         }
         _ => return None,
     })
+}
+
+pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &AddedRequest) -> Option<Verdict> {
+    let AddedRequest::WorkerHeartbeat(beat) = request else { return None };
+
+    let name = beat.released.as_ref().map_or("", |beat| &beat.name);
+    Some(rights.key(Write, &Area::Workers.key(name)))
+}
+
+pub(crate) fn authorize_added_command(rights: &Rights<'_>, command: &AddedCommand) -> Option<Verdict> {
+    matches!(command, AddedCommand::Skip { .. }).then(|| rights.area(Write, Area::Sources))
+}
+
+/// The audit line for an order. Its statements may hold data, and are left out.
+pub(crate) fn audit_added(command: &AddedCommand) -> Option<String> {
+    let AddedCommand::Skip { request, .. } = command else { return None };
+
+    let verb = if request.replace.is_empty() { "skip" } else { "replace" };
+    Some(format!("{verb} at {:?} in task {} on {}", request.at, request.task, request.source))
 }
 
 /// The audit line for a request, if it gets one.

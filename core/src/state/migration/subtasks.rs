@@ -5,10 +5,11 @@
 
 use super::{
     Notes,
+    compat::TargetKind,
     tables::{SubtaskKey, Tables, Txn},
 };
 use crate::{
-    level::{DATABASES_LEVEL, SAFEGUARDS_LEVEL},
+    level::SAFEGUARDS_LEVEL,
     limits::{SOURCE_SUBTASK_BYTES, SOURCE_SUBTASKS, SUBTASKS},
     refuse::{already_exists, exhausted, not_found, precondition},
     state::RecordKey,
@@ -26,7 +27,7 @@ pub(crate) fn password_of((source, task): &SubtaskKey) -> String {
     format!("{source}/{task}")
 }
 
-fn note(subtask: &pb::Subtask, what: &str) -> String {
+pub(crate) fn note(subtask: &pb::Subtask, what: &str) -> String {
     format!("task {} on {} {what}", subtask.task, subtask.source)
 }
 
@@ -106,7 +107,7 @@ impl Tables {
         Ok(())
     }
 
-    fn is_enabled(&self, source: &str) -> Result<(), pb::Refusal> {
+    pub(crate) fn is_enabled(&self, source: &str) -> Result<(), pb::Refusal> {
         if self.source(source)?.disabled {
             return Err(precondition(format!("source {source} is disabled: enable it first")));
         }
@@ -141,6 +142,7 @@ fn create(txn: &mut Txn<'_>, task: &pb::PutTask, source: &pb::TaskSource, expect
 }
 
 pub(crate) fn delete(txn: &mut Txn<'_>, key: &SubtaskKey) {
+    txn.withdraw_order(key);
     txn.delete::<pb::Subtask>(key);
     txn.set_password(&password_of(key), String::new());
 }
@@ -208,6 +210,8 @@ pub(crate) fn update(txn: &mut Txn<'_>, task: &pb::PutTask) -> Notes {
             continue;
         }
 
+        // An older command line gives its order in the config, and this one must not hide it.
+        txn.withdraw_order(&key);
         txn.set_password(&password_of(&key), task.password.clone());
         txn.edit(&key, |it: &mut pb::Subtask| {
             it.config.clone_from(&task.config);
@@ -308,7 +312,7 @@ pub(crate) fn pin_loads(txn: &mut Txn<'_>) {
 
     let mut pins = Vec::new();
     for bound in BTreeSet::from_iter(touched).into_iter().filter_map(|it| tables.bounds.get(it)) {
-        let dumps = |it: &pb::Subtask| !(it.has_database() && txn.level() >= DATABASES_LEVEL);
+        let dumps = |it: &pb::Subtask| TargetKind::at_level(it, txn.level()) != TargetKind::Database;
         let begins = |it: &&pb::Subtask| {
             it.is_loading() && dumps(it) && it.expected() == Stage::Running && !bound.releasing
         };
@@ -319,5 +323,16 @@ pub(crate) fn pin_loads(txn: &mut Txn<'_>) {
 
     for (key, worker) in pins {
         txn.edit(&key, |it: &mut pb::Subtask| it.load_worker = worker);
+    }
+}
+
+/// Frees the loads into databases that a lower feature level has pinned.
+pub(crate) fn unpin_databases(txn: &mut Txn<'_>) {
+    let subtasks = txn.tables().subtasks.iter();
+    let pinned =
+        subtasks.filter(|(_, it)| !it.load_worker.is_empty() && TargetKind::of(it) == TargetKind::Database);
+
+    for key in Vec::from_iter(pinned.map(|(key, _)| key.clone())) {
+        txn.edit(&key, |it: &mut pb::Subtask| it.load_worker.clear());
     }
 }

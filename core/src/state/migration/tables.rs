@@ -10,7 +10,7 @@ use crate::{
 };
 use core::ops::Bound::{Included, Unbounded};
 use imbl::{OrdMap, OrdSet};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// The names of a source and of a migration task.
@@ -51,6 +51,7 @@ pub(crate) struct Tables {
     /// The bounds by worker.
     pub(super) by_worker: OrdMap<String, pb::WorkerBound>,
     pub(super) subtasks: OrdMap<SubtaskKey, Arc<pb::Subtask>>,
+    pub(super) orders: OrdMap<SubtaskKey, Arc<v2::Order>>,
     pub(super) passwords: OrdMap<String, pb::UpstreamPassword>,
     /// After a restore: the lease that must end before any source is bound.
     pub(super) fence: pb::SourceFence,
@@ -138,6 +139,13 @@ impl Tables {
 pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
 
 impl Txn<'_> {
+    /// Deletes the order for a subtask, if it has one.
+    pub(crate) fn withdraw_order(&mut self, key: &SubtaskKey) {
+        if self.tables().orders.contains_key(key) {
+            self.delete::<v2::Order>(key);
+        }
+    }
+
     /// Stores the password of a source or a subtask. An empty password deletes the record.
     pub(crate) fn set_password(&mut self, of: &String, password: String) {
         if password == self.tables().password(of) {
@@ -250,6 +258,22 @@ impl Record for pb::Subtask {
 
     fn stored(tables: &Tables, key: &SubtaskKey) -> Option<Self> {
         tables.subtasks.get(key).map(|it| it.as_ref().clone())
+    }
+
+    fn validate(&self, _: &Tables, (source, task): &SubtaskKey) -> Result<(), String> {
+        require_own_id(self.source == *source && self.task == *task)
+    }
+}
+
+impl Record for v2::Order {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, key: &SubtaskKey, new: Option<Self>) {
+        set(&mut tables.orders, key, new.map(Arc::new));
+    }
+
+    fn stored(tables: &Tables, key: &SubtaskKey) -> Option<Self> {
+        tables.orders.get(key).map(|it| it.as_ref().clone())
     }
 
     fn validate(&self, _: &Tables, (source, task): &SubtaskKey) -> Result<(), String> {

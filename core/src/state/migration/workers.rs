@@ -155,6 +155,11 @@ impl Tables {
         self.workers.get(name).filter(|it| it.lease != 0).map(|it| LeaseId(it.lease))
     }
 
+    /// The lease of the worker that a source is bound to.
+    pub(crate) fn lease_of_source(&self, source: &str) -> Option<LeaseId> {
+        self.worker_lease(&self.bounds.get(source)?.worker)
+    }
+
     /// The record of a worker, if this process of it is online.
     fn online(&self, name: &str, incarnation: u64) -> Result<&pb::Worker, pb::Refusal> {
         let found = self.workers.get(name).filter(|it| it.lease != 0 && it.incarnation == incarnation);

@@ -1,7 +1,7 @@
 //! The keys of records: a kind's name, a slash, and the record's id as text.
 
 use crate::{
-    state::RecordKey,
+    state::{AddedKey, RecordKey},
     types::{
         CollectionId, ExecutorId, Index, JobId, LeaseId, NodeId, ParticipantId, PartitionId, Position,
         SegmentId, TaskKey,
@@ -156,14 +156,38 @@ pub(crate) trait Keyed {
     type Id;
 
     /// The key of the record with this id.
-    fn key(id: &Self::Id) -> RecordKey;
+    fn key(id: &Self::Id) -> FullKey;
 }
 
-/// Declares the kinds of records: those of which there are many, by their ids, and those of which there is one.
+/// Names any record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FullKey {
+    Released(RecordKey),
+    Added(AddedKey),
+}
+
+impl FullKey {
+    /// The key in the system store.
+    pub(crate) fn bytes(&self) -> Bytes {
+        match self {
+            Self::Released(key) => key.bytes(),
+            Self::Added(key) => key.bytes(),
+        }
+    }
+
+    /// The record that a key of the system store names.
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
+        RecordKey::parse(bytes).map(Self::Released).or_else(|| AddedKey::parse(bytes).map(Self::Added))
+    }
+}
+
+/// Declares the kinds of records: the released ones of which there are many, by their ids, and of which there is one; and those
+/// that were added since `RecordKey` was closed.
 macro_rules! kinds {
     (
         many { $($(#[$doc:meta])* $kind:ident($id:ty) = $folder:literal: $record:ty;)* }
         one { $($(#[$one_doc:meta])* $one:ident = $file:literal: $one_record:ty;)* }
+        added { $($(#[$added_doc:meta])* $added:ident($added_id:ty) = $added_folder:literal: $added_record:ty;)* }
     ) => {
         /// Names one record.
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,19 +196,49 @@ macro_rules! kinds {
             $($(#[$one_doc])* $one,)*
         }
 
+        /// Names one record of feature level 10 or higher.
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum AddedKey {
+            $($(#[$added_doc])* $added($added_id),)*
+        }
+
+        $(impl records::Keyed for $added_record {
+            type Id = $added_id;
+
+            fn key(id: &$added_id) -> records::FullKey {
+                records::FullKey::Added(AddedKey::$added(id.clone()))
+            }
+        })*
+
+        impl AddedKey {
+            fn bytes(&self) -> bytes::Bytes {
+                match self {
+                    $(Self::$added(id) => records::key_of($added_folder, id),)*
+                }
+            }
+
+            fn parse(bytes: &[u8]) -> Option<Self> {
+                let key = match core::str::from_utf8(bytes).ok()?.split_once('/')? {
+                    $(($added_folder, id) => Self::$added(records::Name::parse(id)?),)*
+                    _ => return None,
+                };
+                (key.bytes() == bytes).then_some(key)
+            }
+        }
+
         $(impl records::Keyed for $record {
             type Id = $id;
 
-            fn key(id: &$id) -> RecordKey {
-                RecordKey::$kind(id.clone())
+            fn key(id: &$id) -> records::FullKey {
+                records::FullKey::Released(RecordKey::$kind(id.clone()))
             }
         })*
 
         $(impl records::Keyed for $one_record {
             type Id = ();
 
-            fn key(_: &()) -> RecordKey {
-                RecordKey::$one
+            fn key(_: &()) -> records::FullKey {
+                records::FullKey::Released(RecordKey::$one)
             }
         })*
 
@@ -211,18 +265,22 @@ macro_rules! kinds {
 
         impl AllTables {
             /// See [`records::load`].
-            fn load(&mut self, key: &RecordKey, value: &[u8]) -> Result<(), String> {
+            fn load(&mut self, key: &records::FullKey, value: &[u8]) -> Result<(), String> {
+                use records::FullKey::{Added, Released};
                 match key {
-                    $(RecordKey::$kind(id) => records::load::<$record>(self.as_mut(), id, value),)*
-                    $(RecordKey::$one => records::load::<$one_record>(self.as_mut(), &(), value),)*
+                    $(Released(RecordKey::$kind(id)) => records::load::<$record>(self.as_mut(), id, value),)*
+                    $(Released(RecordKey::$one) => records::load::<$one_record>(self.as_mut(), &(), value),)*
+                    $(Added(AddedKey::$added(id)) => records::load::<$added_record>(self.as_mut(), id, value),)*
                 }
             }
 
             /// See [`records::agrees`].
-            fn agree(&self, key: &RecordKey, value: &[u8]) -> Result<bool, String> {
+            fn agree(&self, key: &records::FullKey, value: &[u8]) -> Result<bool, String> {
+                use records::FullKey::{Added, Released};
                 match key {
-                    $(RecordKey::$kind(id) => records::agrees::<$record>(self.as_ref(), id, value),)*
-                    $(RecordKey::$one => records::agrees::<$one_record>(self.as_ref(), &(), value),)*
+                    $(Released(RecordKey::$kind(id)) => records::agrees::<$record>(self.as_ref(), id, value),)*
+                    $(Released(RecordKey::$one) => records::agrees::<$one_record>(self.as_ref(), &(), value),)*
+                    $(Added(AddedKey::$added(id)) => records::agrees::<$added_record>(self.as_ref(), id, value),)*
                 }
             }
         }

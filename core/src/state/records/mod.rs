@@ -3,12 +3,12 @@
 //!
 //! A record with facts that its released message has no field for is a [`Stored`].
 //!
-//! A new kind of record is a line in `kinds!` (`state/mod.rs`), and an implementation of [`Record`] in its feature's folder.
+//! A new kind of record is a line under `added` in `kinds!` (`state/mod.rs`), and an implementation of [`Record`] in its feature's folder.
 
 mod key;
 mod stored;
 
-pub(crate) use key::{Keyed, Name, key_of, kinds};
+pub(crate) use key::{FullKey, Keyed, Name, key_of, kinds};
 pub(crate) use stored::{Coded, Facts, Stored};
 
 use super::RecordKey;

@@ -21,15 +21,29 @@ impl<M: Message + Default> Coded for M {
 
 /// The typed facts about a released message. The `compat.rs` of their feature implements this, and no other code knows how the
 /// message says them.
-pub(crate) trait Facts<Released> {
+pub(crate) trait Facts<Released>: Sized {
+    /// The facts that the message cannot say: a message with field numbers from 1000 up, or `()`. Its bytes follow those of the
+    /// released message, whose readers skip them. An empty tail has none.
+    type Tail: Message + Default;
+
     /// Reads the facts from the fields in which earlier releases have encoded them.
     fn read(released: &Released) -> Self;
+
+    /// The tail to store.
+    fn tail(&self) -> Self::Tail {
+        Self::Tail::default()
+    }
+
+    /// Adds what a stored tail says.
+    fn with_tail(self, _: Self::Tail) -> Self {
+        self
+    }
 }
 
 /// A released message with its facts. It derefs to the message, which getters lend to other crates and clients read.
 ///
 /// Only this type is a [`Record`](super::Record), not the message: so no put can lose the facts. `State::check` notices facts
-/// that their message does not have.
+/// that neither message nor tail has.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Stored<Released, F> {
     pub(crate) released: Released,
@@ -58,10 +72,14 @@ impl<Released, F> DerefMut for Stored<Released, F> {
 
 impl<Released: Message + Default, F: Facts<Released>> Coded for Stored<Released, F> {
     fn encoded(&self) -> Vec<u8> {
-        self.released.encoded()
+        let mut bytes = self.released.encoded();
+        bytes.extend(self.facts.tail().encoded());
+        bytes
     }
 
     fn decoded(bytes: &[u8]) -> Result<Self, String> {
-        Released::decoded(bytes).map(Self::from)
+        let released = Released::decoded(bytes)?;
+        let facts = F::read(&released).with_tail(F::Tail::decoded(bytes)?);
+        Ok(Self { released, facts })
     }
 }

@@ -20,19 +20,54 @@ use crate::{
     types::JobId,
 };
 use pb::{JobAction, JobEffect, JobState, JobType};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 /// What a request does to a job, or why it is refused.
 type Changed = Result<pb::JobChange, pb::Refusal>;
 
-/// Creates an applied job, or gives it another specification.
+/// Creates an applied job, or gives it another specification, for a request of `quorate.v1`.
 pub(crate) fn apply(txn: &mut Txn<'_>, request: pb::ApplyJobRequest) -> Changed {
+    if let Some(wanted) = request.specification.as_ref().filter(|_| !request.only_new) {
+        require_nothing_dropped(txn.tables(), &request.id, wanted)?;
+    }
+    apply_definition(txn, request, None)
+}
+
+/// Refuses a specification from a request of `quorate.v1` if the job has what such a request cannot say, and so would lose it.
+pub(crate) fn require_nothing_dropped(
+    tables: &Tables,
+    id: &str,
+    wanted: &pb::JobSpecification,
+) -> Result<(), pb::Refusal> {
+    let Ok((id, job)) = find(tables, id) else { return Ok(()) };
+    let current = job.specification();
+
+    let why = if current.tail().is_some() {
+        "has options that this request cannot express"
+    } else if current.is_scaled_to_zero() && wanted.tasks == 1 {
+        // Whoever reads the job and applies it again sends 0, which the check of the request has made 1.
+        "has no tasks, and in this request 0 tasks mean 1"
+    } else {
+        return Ok(());
+    };
+    Err(precondition(format!(
+        "job {id} {why}: apply it with quorate.v2.Jobs, or with version 0.4.0 or later"
+    )))
+}
+
+/// Creates an applied job, or gives it another specification with another tail.
+pub(crate) fn apply_definition(
+    txn: &mut Txn<'_>,
+    request: pb::ApplyJobRequest,
+    tail: Option<v2::JobDefinition>,
+) -> Changed {
     let id = JobId::parse(&request.id).ok_or_else(|| missing(&request.id))?;
     if request.only_new && txn.tables().jobs.job(&id).is_some() {
         return Err(job::taken(&id));
     }
 
-    apply_specification(txn, &id, request.specification.unwrap_or_default().into(), "applied")
+    let wanted = Specification::new(request.specification.unwrap_or_default(), tail);
+    apply_specification(txn, &id, wanted, "applied")
 }
 
 /// Pauses, resumes, rolls back, restarts or runs a job.

@@ -16,13 +16,15 @@ pub(crate) mod trial;
 
 use super::{
     compat,
+    facts::SpecificationRef,
     lifecycle::progress::edit,
     tables::{Tables, Txn},
 };
 use crate::{
-    level::{EXTENDED_LEVEL, JOBS_LEVEL},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, V2_LEVEL},
     refuse::precondition,
     state::shared::View,
+    types::JobId,
 };
 use quorate_proto::v1 as pb;
 
@@ -54,13 +56,35 @@ pub(crate) fn downgrade_blocker(tables: &Tables, level: u32) -> Option<pb::Refus
 
 /// The refusal of a downgrade to `level`, if a job has an extension in any version that it keeps.
 pub(crate) fn extension_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
-    let current = tables.jobs.jobs().map(|(id, job)| (id, job.specification()));
-    let kept = tables.relations.versions.iter().filter_map(|((id, _), it)| Some((id, it.specification()?)));
-
-    let (id, _) = current.chain(kept).find(|(_, it)| level < EXTENDED_LEVEL && it.is_extended())?;
+    let (id, _) = specifications(tables).find(|(_, it)| level < EXTENDED_LEVEL && it.is_extended())?;
     Some(precondition(format!(
         "job {id} has ports, time limits or other options of feature level {EXTENDED_LEVEL}: it must be deleted first"
     )))
+}
+
+/// The refusal of a downgrade to `level`, if a job has no tasks, or a tail in any version that it keeps.
+pub(crate) fn tail_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
+    if level >= V2_LEVEL {
+        return None;
+    }
+
+    if let Some((id, _)) = specifications(tables).find(|(_, it)| it.tail().is_some()) {
+        return Some(precondition(format!(
+            "job {id} has a selector `!label` or another option of feature level {V2_LEVEL}: it must be deleted first"
+        )));
+    }
+
+    let (id, _) = specifications(tables).find(|(_, it)| it.is_scaled_to_zero())?;
+    Some(precondition(format!(
+        "job {id} has 0 tasks, which needs feature level {V2_LEVEL}: give it a task, or delete it first"
+    )))
+}
+
+/// The specifications of all jobs, and of the versions that they keep.
+fn specifications(tables: &Tables) -> impl Iterator<Item = (&JobId, SpecificationRef<'_>)> {
+    let current = tables.jobs.jobs().map(|(id, job)| (id, job.specification()));
+    let kept = tables.relations.versions.iter().filter_map(|((id, _), it)| Some((id, it.specification()?)));
+    current.chain(kept)
 }
 
 /// Ends all restarts, and forgets the runs that schedules have missed, because the feature level is lowered to one without these.

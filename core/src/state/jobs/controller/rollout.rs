@@ -99,7 +99,10 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     rollout.available = rollout.available.max(available).min(tasks);
 
     // A restart lasts until its last task is available, so that the next change knows how many may be missing.
-    let needed = if is_change {
+    let needed = if txn.tables().jobs.job(id)?.specification().is_scaled_to_zero() {
+        // No task could show that the version works.
+        None
+    } else if is_change {
         Some(rollout.available.max(1))
     } else {
         txn.tables().relations.restarts.contains_key(id).then_some(rollout.available)

@@ -5,6 +5,7 @@ pub(crate) mod attempts;
 pub(crate) mod backoff;
 pub(crate) mod desired;
 pub(crate) mod drain;
+pub(crate) mod levels;
 pub(crate) mod moving;
 pub(crate) mod report;
 
@@ -122,6 +123,7 @@ pub(crate) fn gone(txn: &mut Txn<'_>, id: ExecutorId, lost: bool) {
 
     reservations::release_on(txn, id);
     drain::remember_drain(txn, id);
+    levels::forget(txn, id);
     txn.delete::<pb::Executor>(&id);
     txn.trace(TraceEvent::ExecutorGone { executor: id, lost });
 }

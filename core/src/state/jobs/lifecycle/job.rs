@@ -268,6 +268,8 @@ pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
         JobState::Created | JobState::Running if job.options().schedule.is_some() => {}
         // A system job waits for an executor that matches.
         JobState::Created | JobState::Running if job.specification().is_system() => {}
+        // A service without tasks waits to be scaled.
+        JobState::Created | JobState::Running if job.specification().is_scaled_to_zero() => {}
         // A step has failed or was canceled: `notify_relatives` has left the message.
         JobState::Created | JobState::Running if !job.message.is_empty() => {
             end(txn, id, JobState::Failed, job.message.clone());

@@ -46,6 +46,8 @@ pub(crate) fn switch(txn: &mut Txn<'_>, id: &JobId, version: u32, specification:
         return;
     }
 
+    // A way back keeps the scale that the service has then. So no kept version needs the feature level of 0 tasks.
+    let released = pb::JobSpecification { tasks: released.tasks.max(1), ..released };
     let released = pb::JobVersion {
         job: id.to_string(),
         version: old,

@@ -115,6 +115,9 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
             "project is {given}: the executors that would fit take only the jobs of certain projects"
         ));
     }
+    if demand.tail.is_some() && allowed().next().is_some() && allowed().all(|host| host.level.is_none()) {
+        all.push("placement holds only for executors before version 0.4.0, which do not know all options of this job".to_owned());
+    }
     if demand.has_image && allowed().all(|host| !host.offer.runs_containers) {
         all.push("image is set: no executor that would fit runs containers (`--containers`)".to_owned());
     }

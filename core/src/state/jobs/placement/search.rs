@@ -4,6 +4,7 @@
 //! in turns, until enough executors fit or one index ends. So the shortest index bounds the cost, not the size of the fleet.
 
 use crate::{
+    level::V2_LEVEL,
     limits::{PLACEMENT_CHOICES, PLACEMENT_TIES, PREFERENCE_SCAN},
     offer,
     state::jobs::tables::{
@@ -13,8 +14,7 @@ use crate::{
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
-use pb::Comparison;
-use quorate_proto::v1 as pb;
+use quorate_proto::v2::{self, Comparison};
 
 /// The executors of one index. An item `None` is a step that found no executor, but counts towards the search's limit.
 type Source<'a> = Box<dyn Iterator<Item = Option<ExecutorId>> + 'a>;
@@ -26,7 +26,7 @@ pub(crate) enum Obstacle<'a> {
     /// The executor is only for other projects.
     Dedicated,
     /// The executor does not meet this required selector.
-    Label(&'a pb::Selector),
+    Label(&'a v2::Selector),
     /// The executor takes no new tasks.
     Closed,
     /// The executor has less than this amount of this resource free.
@@ -152,11 +152,10 @@ impl<'a> Search<'a> {
         emptier.sort_unstable();
 
         let found = emptier.into_iter().find_map(|(_, value)| {
-            let selector = pb::Selector {
-                label: label.clone(),
-                comparison: Comparison::In.into(),
-                values: vec![value.to_owned()],
-            };
+            let mut selector = v2::Selector::default();
+            selector.label.clone_from(label);
+            selector.set_comparison(Comparison::In);
+            selector.values.push(value.to_owned());
             self.best(&[followed, &[&Condition::new(selector)]].concat(), PREFERENCE_SCAN)
         });
         found.unwrap_or(best)
@@ -225,6 +224,10 @@ pub(crate) fn mismatch<'a>(demand: &'a Demand, host: &Host) -> Option<Obstacle<'
     if demand.delays_stop && !host.offer.delays_stops {
         return Some(Obstacle::TooOld);
     }
+    // An older executor would start the task without the options in its tail.
+    if demand.tail.is_some() && host.level.is_none_or(|level| level < V2_LEVEL) {
+        return Some(Obstacle::TooOld);
+    }
     (demand.has_image && !host.offer.runs_containers).then_some(Obstacle::NoContainers)
 }
 
@@ -247,10 +250,11 @@ fn source<'a>(hosts: &'a Hosts, condition: &'a Condition) -> Option<Source<'a>> 
     let with = move |value: &str| hosts.tagged(&format!("{label}={value}")).map(Some);
     match condition.selector.comparison() {
         _ if label.starts_with(offer::PREFIX) => None,
-        Comparison::NotIn | Comparison::Unspecified => None,
         Comparison::In => Some(Box::new(condition.selector.values.iter().flat_map(move |value| with(value)))),
         Comparison::Matches => Some(Box::new(hosts.values(label).flat_map(move |value| {
             condition.takes(Some(value)).then(|| with(value)).into_iter().flatten().chain([None])
         }))),
+        // No index lists the executors that lack a label or a value.
+        _ => None,
     }
 }

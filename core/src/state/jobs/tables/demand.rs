@@ -10,21 +10,23 @@ use crate::{
     types::{ExecutorId, JobId, TaskKey},
 };
 use core::cmp::Ordering;
-use pb::Comparison;
 use prost::Message;
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, Comparison},
+};
 use regex_lite::Regex;
 use std::sync::Arc;
 
 /// A selector with its regular expression compiled.
 #[derive(Clone, Debug)]
 pub(crate) struct Condition {
-    pub(crate) selector: pb::Selector,
+    pub(crate) selector: v2::Selector,
     pattern: Option<Regex>,
 }
 
 impl Condition {
-    pub(crate) fn new(selector: pb::Selector) -> Self {
+    pub(crate) fn new(selector: v2::Selector) -> Self {
         let text = selector.values.first().filter(|_| selector.comparison() == Comparison::Matches);
         Self { pattern: text.and_then(|text| pattern(text).ok()), selector }
     }
@@ -34,10 +36,13 @@ impl Condition {
         let is_listed = || self.selector.values.iter().any(|listed| Some(listed.as_str()) == value);
         match self.selector.comparison() {
             Comparison::In | Comparison::Unspecified => is_listed(),
+            Comparison::Exists => value.is_some(),
+            Comparison::Absent => value.is_none(),
             Comparison::NotIn => !is_listed(),
             Comparison::Matches => {
                 self.pattern.as_ref().zip(value).is_some_and(|(pattern, value)| pattern.is_match(value))
             }
+            other => unreachable!("no rule says what {other:?} holds for"),
         }
     }
 
@@ -66,7 +71,9 @@ pub(crate) struct Demand {
     pub(crate) has_image: bool,
     /// Whether each task belongs to one executor.
     pub(crate) is_system: bool,
-    /// The encoded rules and ports, by which demands are compared.
+    /// The job's tail. With one, the executor must read tails.
+    pub(crate) tail: Option<v2::JobDefinition>,
+    /// The encoded rules, ports and tail, by which demands are compared.
     encoded: Vec<u8>,
 }
 
@@ -78,16 +85,20 @@ impl Demand {
 
         let mut encoded = rules.encode_to_vec();
         encoded.extend(extension.ports.iter().flat_map(Message::encode_length_delimited_to_vec));
+        encoded.extend(specification.tail().into_iter().flat_map(Message::encode_length_delimited_to_vec));
+
+        let [required, preferred] = specification.selectors();
         Arc::new(Self {
             slots: specification.slots_per_task.max(1),
             pinned: (pinned != 0).then_some(ExecutorId(pinned)),
-            required: rules.required.iter().cloned().map(Condition::new).collect(),
-            preferred: rules.preferred.iter().cloned().map(Condition::new).collect(),
+            required: required.into_iter().map(Condition::new).collect(),
+            preferred: preferred.into_iter().map(Condition::new).collect(),
             apart: rules.apart.iter().filter_map(|id| JobId::parse(id)).collect(),
             ports: extension.ports.clone(),
             delays_stop: extension.stop_delay_ms != 0,
             has_image: extension.container.is_some(),
             is_system: extension.system,
+            tail: specification.tail().cloned(),
             encoded,
             rules,
         })
@@ -103,6 +114,7 @@ impl Demand {
             && self.is_system == extension.system
             && self.pinned.map_or(0, |id| id.0) == job.progress().executor
             && self.rules == *job.options().placement()
+            && self.tail.as_ref() == job.specification().tail()
     }
 
     /// The only executor on which a task may run, if there is just one.
@@ -141,8 +153,17 @@ impl Demand {
 
 impl Ord for Demand {
     fn cmp(&self, other: &Self) -> Ordering {
-        let plain =
-            |it: &Self| (it.slots, it.pinned, it.ports.len(), it.delays_stop, it.has_image, it.is_system);
+        let plain = |it: &Self| {
+            (
+                it.slots,
+                it.pinned,
+                it.ports.len(),
+                it.delays_stop,
+                it.has_image,
+                it.is_system,
+                it.tail.is_some(),
+            )
+        };
         (plain(self), &self.encoded).cmp(&(plain(other), &other.encoded))
     }
 }

@@ -8,7 +8,7 @@ use crate::{
 };
 use imbl::{OrdMap, OrdSet};
 use pb::ExecutorDrain;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// Executors by id.
@@ -146,6 +146,25 @@ impl Record for pb::DrainedExecutor {
 
     fn stored(tables: &Tables, id: &ExecutorId) -> Option<Self> {
         tables.fleet.drained(*id).cloned()
+    }
+
+    fn validate(&self, _: &Tables, id: &ExecutorId) -> Result<(), String> {
+        require_own_id(self.executor == id.0)
+    }
+}
+
+impl Record for v2::ExecutorLevel {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, id: &ExecutorId, new: Option<Self>) {
+        tables.scheduler.hosts.level_changed(*id, new.map(|it| it.level));
+    }
+
+    fn stored(tables: &Tables, id: &ExecutorId) -> Option<Self> {
+        let mut record = Self::default();
+        record.executor = id.0;
+        record.level = *tables.scheduler.hosts.levels.get(id)?;
+        Some(record)
     }
 
     fn validate(&self, _: &Tables, id: &ExecutorId) -> Result<(), String> {

@@ -4,7 +4,7 @@ use crate::{
     offer::{self, Offer, SLOTS},
     state::{
         jobs::states::is_closed,
-        records::{Delta, index},
+        records::{Delta, index, set},
     },
     types::ExecutorId,
 };
@@ -28,6 +28,8 @@ struct Stock {
 pub(crate) struct Host {
     pub(crate) record: Arc<pb::Executor>,
     pub(crate) offer: Arc<Offer>,
+    /// The newest feature level whose options the executor knows, if it has said so.
+    pub(crate) level: Option<u32>,
     /// The executor's own labels as `name=value`; the labels of its projects, or the empty tag if it takes all jobs; and the
     /// name of the label for containers, if it has that.
     tags: Arc<[Arc<str>]>,
@@ -77,6 +79,8 @@ pub(crate) struct Hosts {
     by_tag: Listing,
     /// For each resource, the host with the most free first: the number is the bitwise complement of the free amount.
     by_free: Listing,
+    /// The level of each executor that has named one, be it a host or not.
+    pub(crate) levels: OrdMap<ExecutorId, u32>,
 }
 
 impl Hosts {
@@ -99,7 +103,16 @@ impl Hosts {
 
         let amounts = offer::amounts(&record).chain([(SLOTS, record.slots.into())]);
         let stocks = amounts.map(|(name, total)| Stock { name: name.into(), total, used: 0 }).collect();
-        self.add(Host { record, offer: Arc::new(offer), tags: tags.into(), stocks });
+        let level = self.levels.get(&id).copied();
+        self.add(Host { record, offer: Arc::new(offer), level, tags: tags.into(), stocks });
+    }
+
+    /// Follows the record of an executor's level, which was put or deleted. A snapshot has it before the executor's own.
+    pub(crate) fn level_changed(&mut self, id: ExecutorId, level: Option<u32>) {
+        set(&mut self.levels, &id, level);
+        if let Some(host) = self.all.get_mut(&id) {
+            host.level = level;
+        }
     }
 
     /// Adds amounts to what an executor uses, or subtracts them.

@@ -1,0 +1,64 @@
+//! The payloads of the commands from feature level 10 on: the header, the caller if there is one, and the command's fields.
+
+use super::{Blob, CodecError, Header, message, pack, parse_message, unpack, unpack_front};
+use crate::command::{AddedCommand, FullCommand};
+use prost::Message;
+use quorate_proto::v1 as pb;
+
+/// The tags below this one are those of released commands.
+pub(super) const FIRST_TAG: u16 = 256;
+
+/// A number is never reused.
+mod tag {
+    pub(super) const APPLY_JOB: u16 = 256;
+    pub(super) const KNOW_EXECUTOR: u16 = 257;
+    pub(super) const SKIP: u16 = 272;
+}
+
+/// Returns the tag and the payload of a command.
+pub(super) fn encode(header: &Header, caller: Option<&pb::Caller>, command: &AddedCommand) -> (u16, Vec<u8>) {
+    let front = (header, caller.map(message));
+
+    match command {
+        AddedCommand::ApplyJob { request, tail } => {
+            (tag::APPLY_JOB, pack(&(front, message(request), tail.as_ref().map(message))))
+        }
+        AddedCommand::KnowExecutor { executor, incarnation, level } => {
+            (tag::KNOW_EXECUTOR, pack(&(front, executor, incarnation, level)))
+        }
+        AddedCommand::Skip { request, report, progress } => {
+            let heard = (report.as_ref().map(message), progress.as_ref().map(message));
+            (tag::SKIP, pack(&(front, message(request), heard)))
+        }
+    }
+}
+
+pub(super) fn decode(tag: u16, payload: &[u8]) -> Result<(Header, FullCommand), CodecError> {
+    type Decode = fn(&[u8]) -> Result<AddedCommand, CodecError>;
+
+    // An unknown tag is named as such, whatever its payload is.
+    let decode_fields: Decode = match tag {
+        tag::APPLY_JOB => |fields| {
+            let (request, tail) = unpack(fields)?;
+            Ok(AddedCommand::ApplyJob { request: parse_message(request)?, tail: optional(tail)? })
+        },
+        tag::KNOW_EXECUTOR => |fields| {
+            let (executor, incarnation, level) = unpack(fields)?;
+            Ok(AddedCommand::KnowExecutor { executor, incarnation, level })
+        },
+        tag::SKIP => |fields| {
+            let (request, (report, progress)) = unpack(fields)?;
+            let request = parse_message(request)?;
+            Ok(AddedCommand::Skip { request, report: optional(report)?, progress: optional(progress)? })
+        },
+        _ => return Err(super::unknown(tag)),
+    };
+
+    let ((header, caller), used) = unpack_front(payload)?;
+    let caller = optional::<pb::Caller>(caller)?.map(Into::into);
+    Ok((header, FullCommand::Added(Box::new(decode_fields(&payload[used..])?), caller)))
+}
+
+fn optional<M: Message + Default>(blob: Option<Blob>) -> Result<Option<M>, CodecError> {
+    blob.map(parse_message).transpose()
+}

@@ -1,0 +1,241 @@
+//! The commands that were added since [`Command`] was closed, and [`FullCommand`], which is either kind.
+//!
+//! A new command is a variant of [`AddedCommand`]. The compiler then asks for its profile here and for its bytes in the codec.
+
+use super::{Command, Profile, Proposal, RequestId, Sender, definition, field::Checked, sources, validate};
+use crate::{
+    level::V2_LEVEL,
+    limits::REQUEST_BYTES,
+    refuse::invalid,
+    types::{ClusterTime, ExecutorId, Incarnation},
+};
+use prost::Message as _;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body},
+};
+use std::sync::Arc;
+
+/// A command of feature level 10 or higher.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum AddedCommand {
+    /// Gives a job a whole definition: unlike a request of `quorate.v1`, it removes a tail that it does not have.
+    #[non_exhaustive]
+    ApplyJob {
+        /// With the checked specification, in which 0 tasks are none.
+        request: pb::ApplyJobRequest,
+        /// What the specification cannot say.
+        tail: Option<v2::JobDefinition>,
+    },
+    /// An operator's order for a subtask that an error has paused.
+    #[non_exhaustive]
+    Skip {
+        /// As it was asked.
+        request: v2::SkipRequest,
+        /// What the subtask's worker has last told the leader.
+        report: Option<pb::UnitReport>,
+        /// What a worker that takes orders has added to that.
+        progress: Option<v2::Progress>,
+    },
+    /// An executor has said in a heartbeat which options of jobs it knows.
+    #[non_exhaustive]
+    KnowExecutor {
+        /// The executor.
+        executor: ExecutorId,
+        /// Its process.
+        incarnation: Incarnation,
+        /// The newest feature level whose options it knows.
+        level: u32,
+    },
+}
+
+impl AddedCommand {
+    /// Makes a command of a request that changes something, after checking every field against its limits. `None` for the other
+    /// requests.
+    ///
+    /// # Errors
+    /// A refusal that names the field, its value, and what would be right.
+    pub fn from_request(
+        request: &v2::AddedRequest,
+    ) -> Result<Option<(Option<RequestId>, Self)>, pb::Refusal> {
+        let size = request.encoded_len();
+        if size > REQUEST_BYTES {
+            return Err(invalid(format!("request has {size} bytes: {REQUEST_BYTES} is the limit")));
+        }
+
+        let command = match &request.body {
+            Some(Body::ApplyJob(it)) => apply_job(it)?,
+            Some(Body::Skip(it)) => Self::Skip { request: sources::skip(it)?, report: None, progress: None },
+            Some(Body::WorkerHeartbeat(it)) => return sources::heartbeat_with_progress(it).map(|()| None),
+            Some(Body::PlanJob(_) | Body::Heartbeat(_)) => return Ok(None),
+            Some(_) | None => {
+                return Err(invalid("body is missing, or newer than this master's program".to_owned()));
+            }
+        };
+
+        let id = request.id_field().map(|id| validate::request_id(id.as_ref())).transpose()?;
+        Ok(Some((id, command)))
+    }
+
+    /// The command by which a leader records the level of an executor.
+    #[must_use]
+    pub fn know_executor(executor: ExecutorId, incarnation: Incarnation, level: u32) -> Self {
+        Self::KnowExecutor { executor, incarnation, level }
+    }
+
+    /// Adds to a skip what the leader has heard from the subtask's worker. Other commands stay as they are.
+    pub fn set_report(&mut self, heard: Option<pb::UnitReport>, heard_progress: Option<v2::Progress>) {
+        if let Self::Skip { report, progress, .. } = self {
+            *report = heard;
+            *progress = heard_progress;
+        }
+    }
+
+    fn profile(&self) -> Profile {
+        match self {
+            Self::ApplyJob { .. } | Self::Skip { .. } => {
+                Profile { level: V2_LEVEL, sender: Sender::Session, grows: true }
+            }
+            Self::KnowExecutor { .. } => Profile { level: V2_LEVEL, sender: Sender::Masters, grows: false },
+        }
+    }
+}
+
+fn apply_job(request: &v2::ApplyJobRequest) -> Checked<AddedCommand> {
+    let (specification, tail) = definition::applied_definition(&request.id, request.definition.clone())?;
+
+    let request = pb::ApplyJobRequest {
+        request_id: None,
+        id: request.id.clone(),
+        specification: Some(specification),
+        only_new: request.only_new,
+    };
+    Ok(AddedCommand::ApplyJob { request, tail })
+}
+
+/// Any command.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum FullCommand {
+    /// One of feature level 9 or lower.
+    Released(Command),
+    /// A newer one, and who has asked for it; see [`Command::As`].
+    Added(Box<AddedCommand>, Option<Arc<pb::Caller>>),
+}
+
+impl From<Command> for FullCommand {
+    fn from(command: Command) -> Self {
+        Self::Released(command)
+    }
+}
+
+impl From<AddedCommand> for FullCommand {
+    fn from(command: AddedCommand) -> Self {
+        Self::Added(Box::new(command), None)
+    }
+}
+
+impl FullCommand {
+    /// The command, if it is a released one.
+    #[must_use]
+    pub fn released(&self) -> Option<&Command> {
+        match self {
+            Self::Released(command) => Some(command),
+            Self::Added(..) => None,
+        }
+    }
+
+    /// The same command, as this caller has asked for it.
+    #[must_use]
+    pub fn asked_by(self, caller: Arc<pb::Caller>) -> Self {
+        match self {
+            Self::Released(command) => Command::As { caller, command: Box::new(command) }.into(),
+            Self::Added(command, _) => Self::Added(command, Some(caller)),
+        }
+    }
+
+    /// See [`Command::split`].
+    #[must_use]
+    pub fn split(self) -> (Option<Arc<pb::Caller>>, Self) {
+        match self {
+            Self::Released(command) => {
+                let (caller, command) = command.split();
+                (caller, command.into())
+            }
+            Self::Added(command, caller) => (caller, Self::Added(command, None)),
+        }
+    }
+
+    /// See [`Command::needs_request`].
+    #[must_use]
+    pub fn needs_request(&self) -> bool {
+        match self {
+            Self::Released(command) => command.needs_request(),
+            Self::Added(command, _) => command.profile().sender == Sender::Session,
+        }
+    }
+
+    /// See [`Command::level`].
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self {
+            Self::Released(command) => command.level(),
+            Self::Added(command, _) => command.profile().level,
+        }
+    }
+
+    /// See [`Command::takes_room`].
+    #[must_use]
+    pub fn takes_room(&self) -> bool {
+        match self {
+            Self::Released(command) => command.takes_room(),
+            Self::Added(command, _) => command.profile().grows,
+        }
+    }
+
+    /// See [`Command::is_of_masters`].
+    pub(crate) fn is_of_masters(&self) -> bool {
+        match self {
+            Self::Released(command) => command.is_of_masters(),
+            Self::Added(command, _) => command.profile().sender == Sender::Masters,
+        }
+    }
+}
+
+/// A [`Proposal`] of any command.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct FullProposal {
+    /// See [`Proposal::time`].
+    pub time: ClusterTime,
+    /// See [`Proposal::wall_ms`].
+    pub wall_ms: u64,
+    /// Set if a client asked for the command.
+    pub request: Option<RequestId>,
+    /// What to do.
+    pub command: FullCommand,
+}
+
+impl FullProposal {
+    /// A proposal with these fields.
+    #[must_use]
+    pub fn new(time: ClusterTime, wall_ms: u64, request: Option<RequestId>, command: FullCommand) -> Self {
+        Self { time, wall_ms, request, command }
+    }
+
+    /// The proposal, if its command is a released one.
+    #[must_use]
+    pub fn into_released(self) -> Option<Proposal> {
+        let Self { time, wall_ms, request, command: FullCommand::Released(command) } = self else {
+            return None;
+        };
+        Some(Proposal { time, wall_ms, request, command })
+    }
+}
+
+impl From<Proposal> for FullProposal {
+    fn from(Proposal { time, wall_ms, request, command }: Proposal) -> Self {
+        Self { time, wall_ms, request, command: command.into() }
+    }
+}

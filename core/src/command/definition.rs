@@ -1,0 +1,68 @@
+//! Checks a job's definition of `quorate.v2`. The check of an option that only a tail can hold belongs here.
+
+use super::{
+    applied_specification,
+    field::{Checked, require},
+    options::{is_variable, selectors},
+};
+use crate::limits::{NAME_BYTES, SPECIFICATION_BYTES};
+use prost::Message as _;
+use quorate_proto::{v1 as pb, v2};
+
+/// The specification and the tail as the cluster keeps them for a definition.
+///
+/// # Errors
+/// The first field that is wrong, with its value and what would be right.
+pub fn applied_definition(
+    id: &str,
+    given: Option<v2::JobDefinition>,
+) -> Result<(pb::JobSpecification, Option<v2::JobDefinition>), pb::Refusal> {
+    let given = v2::JobDefinition::required(given)?;
+    if let Some(placement) = &given.placement {
+        check_placement(placement, given.r#type())?;
+    }
+
+    let (specification, tail) = given.split()?;
+    let bytes = specification.encoded_len() + tail.as_ref().map_or(0, v2::JobDefinition::encoded_len);
+    require(
+        bytes <= SPECIFICATION_BYTES,
+        &format!("specification has {bytes} bytes with its files: {SPECIFICATION_BYTES} is the limit"),
+    )?;
+
+    // The check of a specification would take 0 tasks for the default.
+    let applied = applied_specification(id, Some(&specification))?;
+    Ok((pb::JobSpecification { tasks: specification.tasks, ..applied }, tail))
+}
+
+/// Checks the selectors before they are divided, so that a refusal names the place that one has in its list.
+fn check_placement(placement: &v2::Placement, kind: v2::JobType) -> Checked<()> {
+    require(
+        kind != v2::JobType::System || placement.preferred.is_empty(),
+        "placement.preferred is set for a system job: it has one task on each executor that `placement.required` allows",
+    )?;
+
+    check_selectors("placement.required", &placement.required)?;
+    check_selectors("placement.preferred", &placement.preferred)
+}
+
+fn check_selectors(field: &str, given: &[v2::Selector]) -> Checked<()> {
+    let mut released = Vec::new();
+
+    for (at, selector) in given.iter().enumerate() {
+        require(
+            is_variable(&selector.label),
+            &format!(
+                "{field}[{at}] is \"{:.80}\": its label must have 1 to {NAME_BYTES} bytes, without =",
+                selector.to_string()
+            ),
+        )?;
+
+        // A selector of an absent label has nothing else to check, and a valid one keeps its place.
+        released.push(selector.to_released().unwrap_or_else(|| pb::Selector {
+            label: selector.label.clone(),
+            comparison: pb::Comparison::NotIn.into(),
+            values: vec![String::new()],
+        }));
+    }
+    selectors(field, &released)
+}

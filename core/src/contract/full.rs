@@ -1,0 +1,87 @@
+//! All inputs and outputs of a node, with those that were added since [`Input`] and [`Output`] were closed. Only a node from
+//! [`Node::full`](crate::Node::full) has the added ones.
+
+use super::{Input, Lane, Output};
+use crate::{
+    trace::AddedEvent,
+    types::{CallKey, NodeId, RequestKey},
+};
+use quorate_proto::{v1 as pb, v2};
+use std::sync::Arc;
+
+/// What a driver hands to [`Node::step_full`](crate::Node::step_full).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum FullInput {
+    /// An input that every driver knows.
+    Released(Input),
+    /// Like [`Input::Peer`].
+    Peer(Box<v2::Envelope>),
+    /// Like [`Input::RequestAs`]: the key that comes back with the reply, who asks if that is known, and what.
+    Request(RequestKey, Option<Arc<pb::Caller>>, Box<v2::AddedRequest>),
+}
+
+impl From<Input> for FullInput {
+    fn from(input: Input) -> Self {
+        Self::Released(input)
+    }
+}
+
+/// What a driver takes from [`Node::poll_full`](crate::Node::poll_full), in this order.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum FullOutput {
+    /// An output that every driver knows. A request of either package is answered so, unless its reply has a tail.
+    Released(Output),
+    /// Like [`Output::Send`].
+    #[non_exhaustive]
+    Send {
+        /// The peer.
+        to: NodeId,
+        /// Its queue.
+        lane: Lane,
+        /// The message.
+        envelope: Box<v2::Envelope>,
+    },
+    /// Like [`Output::Reply`], with a tail.
+    #[non_exhaustive]
+    Reply {
+        /// The request.
+        key: RequestKey,
+        /// Its answer.
+        reply: Box<pb::ClientReply>,
+        /// What the answer has no field for. A client of `quorate.v1` does not get it.
+        tail: Box<v2::ReplyTail>,
+    },
+    /// Like an [`Output::Call`] that hands an attempt over, for a job with a tail.
+    #[non_exhaustive]
+    PreDispatch {
+        /// Comes back with the answer.
+        key: CallKey,
+        /// `host:port`.
+        address: String,
+        /// What to ask.
+        request: Box<v2::PreDispatchRequest>,
+    },
+    /// Like [`Output::Trace`]. It is not repeated when a restart applies the log again.
+    Event(AddedEvent),
+}
+
+impl From<Output> for FullOutput {
+    fn from(output: Output) -> Self {
+        Self::Released(output)
+    }
+}
+
+impl FullOutput {
+    /// What a driver that knows only [`Output`] gets of this.
+    #[must_use]
+    pub fn into_released(self) -> Option<Output> {
+        match self {
+            Self::Released(output) => Some(output),
+            Self::Reply { key, reply, .. } => Some(Output::Reply { key, reply }),
+            // Messages and calls may be lost.
+            Self::Send { .. } | Self::PreDispatch { .. } | Self::Event(_) => None,
+        }
+    }
+}

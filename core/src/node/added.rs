@@ -1,0 +1,201 @@
+//! The requests and the peer messages of `quorate.v2`. They take the same ways as those of `quorate.v1` (see
+//! [`requests`](super::requests)), or become such where a master or the cluster is below feature level 10.
+
+use super::{Node, Refused, callers::Caller, cold::Unproposed, question::Question, waiting::Requester};
+use crate::{
+    command::{AddedCommand, FullCommand},
+    contract::{FullOutput, Lane},
+    level::V2_LEVEL,
+    raft::Role,
+    refuse::lacks_level,
+    types::{NodeId, Time},
+};
+use quorate_proto::{
+    v1::{self as pb, RefusalReason},
+    v2::{self, added_request::Body, envelope},
+};
+
+impl Node {
+    pub(super) fn added_asked(&mut self, requester: Requester, caller: Caller, request: v2::AddedRequest) {
+        if let Err(why) = self.route_added(requester, caller, request) {
+            self.refuse_unproposed(requester, why);
+        }
+    }
+
+    fn route_added(
+        &mut self,
+        requester: Requester,
+        caller: Caller,
+        request: v2::AddedRequest,
+    ) -> Result<(), Refused> {
+        let command = AddedCommand::from_request(&request)?;
+        if !self.takes_added(command.is_some()) {
+            let released = request.to_released()?.ok_or_else(|| self.lacks_added_level())?;
+            return self.route(requester, caller, released);
+        }
+
+        self.check_room(false)?;
+        if self.raft.role() != Role::Leader {
+            return self.forward_added(requester, &caller, request);
+        }
+
+        let Some((request_id, mut command)) = command else {
+            return self.read_for(requester, caller, Question::Added(Box::new(request)));
+        };
+        self.add_worker_report(&mut command)?;
+        self.change_if_allowed(
+            requester,
+            Unproposed { caller, request: request_id, command: FullCommand::from(command) },
+        )
+    }
+
+    /// Whether a request stays one of `quorate.v2` here. A follower leaves that to a leader that can tell, because its own state
+    /// may be behind.
+    fn takes_added(&self, is_change: bool) -> bool {
+        if self.config.level < V2_LEVEL {
+            return false;
+        }
+
+        match self.raft.leader() {
+            Some(leader) if leader != self.config.node => self.shares_v2_with(leader),
+            Some(_) if is_change && self.lead.as_ref().is_some_and(|lead| lead.is_active()) => {
+                self.write_level() >= V2_LEVEL
+            }
+            // A new leader, like a node that knows none, asks its client to try again.
+            Some(_) | None => true,
+        }
+    }
+
+    /// The refusal of a request that no request of `quorate.v1` can stand for.
+    fn lacks_added_level(&self) -> pb::Refusal {
+        let level = self.state.write_level();
+        if level >= V2_LEVEL {
+            // The leader's level is not known, because the connection to it is new or lost.
+            return self.unavailable("this node does not lead, and has not heard from the leader");
+        }
+        lacks_level(level, V2_LEVEL)
+    }
+
+    /// Whether both this program and a peer's know the messages of `quorate.v2`.
+    pub(super) fn shares_v2_with(&self, peer: NodeId) -> bool {
+        self.peer_levels.get(&peer).is_some_and(|level| self.config.level.min(*level) >= V2_LEVEL)
+    }
+
+    fn forward_added(
+        &mut self,
+        requester: Requester,
+        caller: &Caller,
+        request: v2::AddedRequest,
+    ) -> Result<(), Refused> {
+        let (key, leader) = self.forwarding_target(requester)?;
+
+        let mut forward = v2::ForwardRequest::default();
+        forward.id = self.note_forwarded(key, leader, None);
+        forward.request = Some(request);
+        forward.caller = caller.0.as_deref().cloned();
+        self.send_added(leader, envelope::Body::Forward(forward));
+        Ok(())
+    }
+
+    /// Handles a message of `quorate.v2` from the network. Nothing about it is trusted.
+    pub(super) fn added_peer(&mut self, envelope: v2::Envelope) {
+        let (Some(head), Some(body)) = (envelope.head, envelope.body) else { return };
+        // A program of a lower level would not read the message at all.
+        if self.config.level < V2_LEVEL || !self.admits_added(&head) {
+            return;
+        }
+
+        let from = NodeId(head.from);
+        match body {
+            envelope::Body::Forward(forward) => {
+                let caller = Caller(forward.caller.map(Into::into));
+                self.added_asked(
+                    Requester::Peer { node: from, id: forward.id },
+                    caller,
+                    forward.request.unwrap_or_default(),
+                );
+            }
+            envelope::Body::ForwardReply(answer) => {
+                let (reply, tail) = answer.reply.unwrap_or_default().into_parts();
+                self.forward_answered_with(from, answer.id, (reply, tail), RefusalReason::Unspecified);
+            }
+            other => unreachable!("the node does not handle {other:?}"),
+        }
+    }
+
+    /// Answers a request that a majority has confirmed this leader for.
+    pub(super) fn serve_added(
+        &mut self,
+        requester: Requester,
+        request: &v2::AddedRequest,
+        heard: Time,
+    ) -> Result<(), pb::Refusal> {
+        match &request.body {
+            Some(Body::Heartbeat(beat)) => {
+                let released = beat.released.clone().unwrap_or_default();
+                self.heartbeat(requester, released, Some(beat.level), heard)
+            }
+            Some(Body::WorkerHeartbeat(beat)) => {
+                let released = beat.released.clone().unwrap_or_default();
+                let reply = self.worker_heartbeat(released, beat.progress.clone(), heard)?;
+                self.answer_from_state(requester, reply);
+                Ok(())
+            }
+            _ => {
+                let (reply, tail) = self.state.query_added(request);
+                self.answer_with_tail(requester, reply, tail);
+                Ok(())
+            }
+        }
+    }
+
+    /// Sends an answer that was just read from the state, with what the state and the leader know beyond its fields.
+    pub(super) fn answer_from_state(&mut self, requester: Requester, reply: pb::ClientReply) {
+        let mut tail = self.state.tail_of(&reply);
+        tail.progress = self.progress_in(&reply);
+        self.answer_with_tail(requester, reply, tail);
+    }
+
+    pub(super) fn answer_with_tail(
+        &mut self,
+        requester: Requester,
+        reply: pb::ClientReply,
+        tail: v2::ReplyTail,
+    ) {
+        match requester {
+            _ if tail.is_empty() => self.answer(requester, reply),
+            Requester::Client(key) => {
+                self.waiting.clients.remove(&key);
+                self.outputs.push_back(FullOutput::Reply {
+                    key,
+                    reply: Box::new(reply),
+                    tail: Box::new(tail),
+                });
+            }
+            Requester::Peer { node, id } if self.shares_v2_with(node) => {
+                let mut answer = v2::ForwardReply::default();
+                answer.id = id;
+                answer.reply = Some(v2::FullReply::new(reply, tail));
+                self.send_added(node, envelope::Body::ForwardReply(answer));
+            }
+            // Such a master has no client that could read a tail.
+            Requester::Peer { node, .. } if self.peer_levels.contains_key(&node) => {
+                self.answer(requester, reply)
+            }
+            Requester::Peer { .. } => {
+                // Its client may rely on the tail, and would take its absence for a fact.
+                let refusal = self.unavailable("the connection to the master that asked was lost");
+                self.refuse_unproposed(requester, refusal.into());
+            }
+        }
+    }
+
+    fn send_added(&mut self, to: NodeId, body: envelope::Body) {
+        debug_assert!(self.shares_v2_with(to), "node {to} reads messages of quorate.v2");
+
+        let mut envelope = Box::<v2::Envelope>::default();
+        envelope.head = Some(self.envelope_for(to));
+        envelope.body = Some(body);
+        self.outputs.push_back(FullOutput::Send { to, lane: Lane::Data, envelope });
+    }
+}

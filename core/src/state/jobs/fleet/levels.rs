@@ -1,0 +1,45 @@
+//! Which options of jobs each executor knows. It says so in its heartbeats, so one that registered before the masters were upgraded
+//! need not register again.
+
+use crate::{
+    state::jobs::tables::{Tables, Txn},
+    types::{ExecutorId, Incarnation},
+};
+use quorate_proto::v2;
+
+/// Records the level of an executor. Returns whether that is news.
+pub(crate) fn record(txn: &mut Txn<'_>, id: ExecutorId, incarnation: Incarnation, level: u32) -> bool {
+    let is_news = txn.tables().executor_level(id) != Some(level);
+    let executor = txn.tables().fleet.get(id).filter(|it| is_news && it.incarnation == incarnation.0);
+    let Some(executor) = executor.cloned() else { return false };
+
+    let mut record = v2::ExecutorLevel::default();
+    record.executor = id.0;
+    record.level = level;
+    txn.put(&id, record);
+
+    // Placement and system jobs look at the executors whose own records an entry has written.
+    txn.put(&id, executor);
+    true
+}
+
+/// Deletes the level of an executor that is gone.
+pub(crate) fn forget(txn: &mut Txn<'_>, id: ExecutorId) {
+    if txn.tables().executor_level(id).is_some() {
+        txn.delete::<v2::ExecutorLevel>(&id);
+    }
+}
+
+/// Deletes all levels, because the cluster goes below the feature level that has them.
+pub(crate) fn forget_all(txn: &mut Txn<'_>) {
+    for id in Vec::from_iter(txn.tables().scheduler.hosts.levels.keys().copied()) {
+        forget(txn, id);
+    }
+}
+
+impl Tables {
+    /// The newest feature level whose options an executor knows, if it has said so.
+    pub(crate) fn executor_level(&self, id: ExecutorId) -> Option<u32> {
+        self.scheduler.hosts.levels.get(&id).copied()
+    }
+}

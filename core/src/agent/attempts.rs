@@ -1,16 +1,38 @@
 //! The attempts that an agent holds, and the state of each.
 
-use super::{AgentOutput, ProcessEvent, health::Health};
+use super::{AgentOutput, FullAgentOutput, ProcessEvent, health::Health};
 use crate::{
     limits,
     mark::{self, CoverageMark},
     types::{AttemptId, Epoch, Index, TaskKey, Time},
 };
 use core::time::Duration;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::{BTreeMap, VecDeque};
 
 const SIGTERM: i32 = 15;
+
+/// What an attempt is started with.
+#[derive(Clone, Debug)]
+pub(super) struct Launch {
+    specification: Box<pb::JobSpecification>,
+    /// The options of its job that the specification has no field for.
+    tail: Option<Box<v2::JobDefinition>>,
+}
+
+impl Launch {
+    pub(super) fn new(specification: pb::JobSpecification, tail: Option<v2::JobDefinition>) -> Self {
+        Self { specification: Box::new(specification), tail: tail.map(Box::new) }
+    }
+
+    fn start(self, attempt: AttemptId, deadline: Time) -> FullAgentOutput {
+        let Self { specification, tail } = self;
+        match tail {
+            Some(tail) => FullAgentOutput::Start { attempt, specification, tail, deadline },
+            None => AgentOutput::Start { attempt, specification, deadline }.into(),
+        }
+    }
+}
 
 /// One attempt to run a task on this executor.
 #[derive(Clone, Debug)]
@@ -21,7 +43,7 @@ pub(super) struct Attempt {
     /// How long a healthy attempt goes on after it was asked to end.
     stop_delay: Duration,
     /// Kept until the attempt starts.
-    specification: Option<Box<pb::JobSpecification>>,
+    launch: Option<Launch>,
     /// The newest log index at which the attempt is known to be desired. An older set that does not name it is ignored.
     pub(super) index: Index,
     /// Whether the newest set of that index or later names the attempt. If not, it is forgotten once its processes have ended.
@@ -112,7 +134,7 @@ impl Attempt {
     /// Sends SIGTERM, and begins the stop timeout.
     fn terminate(&mut self, id: &AttemptId, now: Time, outputs: &mut Outputs) {
         self.state = AttemptState::Terminating { kill_at: now + self.stop_timeout };
-        outputs.push_back(AgentOutput::Terminate { attempt: id.clone() });
+        outputs.push_back(AgentOutput::Terminate { attempt: id.clone() }.into());
     }
 
     /// Records the end of the attempt, with the message cut to its limit.
@@ -138,7 +160,7 @@ fn stop_delay_of(specification: &pb::JobSpecification) -> Duration {
     Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(delay_ms))
 }
 
-type Outputs = VecDeque<AgentOutput>;
+type Outputs = VecDeque<FullAgentOutput>;
 
 /// All attempts that an agent holds: at most [`limits::HEARTBEAT_REPORTS`].
 #[derive(Clone, Debug, Default)]
@@ -205,7 +227,7 @@ impl Attempts {
     pub(super) fn park(
         &mut self,
         id: AttemptId,
-        specification: Box<pb::JobSpecification>,
+        launch: Launch,
         index: Index,
         until: Time,
         outputs: &mut Outputs,
@@ -222,18 +244,19 @@ impl Attempts {
             }
         }
 
+        let specification = &launch.specification;
         let stop_ms = match specification.stop_timeout_ms {
             0 => limits::STOP_TIMEOUT_MS.1,
             stated => stated.min(limits::STOP_TIMEOUT_MS.0),
         };
         let attempt = Attempt {
             state: AttemptState::Parked { until, confirmed: false },
-            slots: slots_of(&specification),
+            slots: slots_of(specification),
             stop_timeout: Duration::from_millis(stop_ms),
-            stop_delay: stop_delay_of(&specification),
+            stop_delay: stop_delay_of(specification),
             health: specification.options().health.as_ref().map(Health::new),
             health_failure: None,
-            specification: Some(specification),
+            launch: Some(launch),
             index,
             named: true,
             started: false,
@@ -251,7 +274,7 @@ impl Attempts {
             stop_delay: Duration::ZERO,
             health: None,
             health_failure: None,
-            specification: None,
+            launch: None,
             index,
             named: true,
             started: false,
@@ -299,10 +322,10 @@ impl Attempts {
             }
 
             let Some(attempt) = self.all.get_mut(&id) else { continue };
-            let Some(specification) = attempt.specification.take() else { continue };
+            let Some(launch) = attempt.launch.take() else { continue };
             attempt.state = AttemptState::Starting;
             attempt.started = true;
-            outputs.push_back(AgentOutput::Start { attempt: id, specification, deadline });
+            outputs.push_back(launch.start(id, deadline));
         }
     }
 
@@ -348,7 +371,7 @@ impl Attempts {
         {
             attempt.stopped = true;
             attempt.state = AttemptState::Killed;
-            outputs.push_back(AgentOutput::Kill { attempt: id.clone() });
+            outputs.push_back(AgentOutput::Kill { attempt: id.clone() }.into());
         }
     }
 
@@ -374,7 +397,7 @@ impl Attempts {
 
     fn forget(&mut self, id: &AttemptId, outputs: &mut Outputs) {
         if self.all.remove(id).is_some_and(|attempt| attempt.started) {
-            outputs.push_back(AgentOutput::Forget { attempt: id.clone() });
+            outputs.push_back(AgentOutput::Forget { attempt: id.clone() }.into());
         }
     }
 
@@ -382,7 +405,7 @@ impl Attempts {
     pub(super) fn clear(&mut self, outputs: &mut Outputs) {
         for (id, attempt) in core::mem::take(&mut self.all) {
             if attempt.started {
-                outputs.push_back(AgentOutput::Forget { attempt: id });
+                outputs.push_back(AgentOutput::Forget { attempt: id }.into());
             }
         }
     }
@@ -395,7 +418,7 @@ impl Attempts {
 
         for (id, attempt) in self.all.iter_mut().filter(|(_, it)| matches!(it.state, AttemptState::Running)) {
             if attempt.health.as_mut().and_then(|it| it.next.take_if(|next| *next <= now)).is_some() {
-                outputs.push_back(AgentOutput::Check { attempt: id.clone() });
+                outputs.push_back(AgentOutput::Check { attempt: id.clone() }.into());
             }
         }
 

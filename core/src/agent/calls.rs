@@ -5,14 +5,17 @@
 //! the attempt; or if this very process has ended all work of the incarnation that is called. In any other case (another
 //! process's incarnation, an older term, no lease), the refusal is PRECONDITION, which decides nothing.
 
-use super::{Agent, Stage, desired::attempt_id};
+use super::{Agent, AgentOutput, Stage, attempts::Launch, desired::attempt_id};
 use crate::{
     limits,
     mark::{self, CoverageMark},
-    types::{AttemptId, ClusterId, ExecutorId, Incarnation, Index, Term, Time},
+    types::{AttemptId, CallKey, ClusterId, ExecutorId, Incarnation, Index, Term, Time},
 };
 use core::time::Duration;
-use quorate_proto::v1::{self as pb, RefusalCode, executor_call, executor_call_reply};
+use quorate_proto::{
+    v1::{self as pb, RefusalCode, executor_call, executor_call_reply},
+    v2,
+};
 
 fn refusal(code: RefusalCode, message: String) -> pb::Refusal {
     pb::Refusal { code: code.into(), message, leader: 0 }
@@ -21,11 +24,9 @@ fn refusal(code: RefusalCode, message: String) -> pb::Refusal {
 type Outcome = Result<executor_call_reply::Body, pb::Refusal>;
 
 impl Agent {
-    pub(super) fn on_call(&mut self, now: Time, call: pb::ExecutorCall) -> pb::ExecutorCallReply {
+    pub(super) fn on_call(&mut self, now: Time, key: CallKey, call: pb::ExecutorCall) {
         let outcome = match call.body {
-            Some(executor_call::Body::PreDispatch(request)) => self
-                .admit(now, request.header.as_ref(), request.attempt.as_ref())
-                .and_then(|(id, index)| self.pre_dispatch(now, id, index, request.specification)),
+            Some(executor_call::Body::PreDispatch(request)) => self.pre_dispatch(now, request, None),
             Some(executor_call::Body::Confirm(request)) => self
                 .admit(now, request.header.as_ref(), request.attempt.as_ref())
                 .and_then(|(id, index)| self.confirm(&id, index)),
@@ -35,8 +36,22 @@ impl Agent {
             None => Err(refusal(RefusalCode::Invalid, "body is missing: it must be one of the calls".into())),
         };
 
+        self.answer(key, outcome);
+    }
+
+    pub(super) fn on_pre_dispatch(&mut self, now: Time, key: CallKey, request: v2::PreDispatchRequest) {
+        let outcome = match request.released {
+            Some(released) => self.pre_dispatch(now, released, request.tail),
+            None => Err(refusal(RefusalCode::Invalid, "released is missing: it names the attempt".into())),
+        };
+
+        self.answer(key, outcome);
+    }
+
+    fn answer(&mut self, key: CallKey, outcome: Outcome) {
         let body = outcome.unwrap_or_else(executor_call_reply::Body::Refusal);
-        pb::ExecutorCallReply { body: Some(body) }
+        let reply = Box::new(pb::ExecutorCallReply { body: Some(body) });
+        self.outputs.push_back(AgentOutput::CallReply { key, reply }.into());
     }
 
     /// Checks whether a call is meant for this agent, and is not outdated.
@@ -149,10 +164,11 @@ impl Agent {
     fn pre_dispatch(
         &mut self,
         now: Time,
-        id: AttemptId,
-        index: Index,
-        specification: Option<pb::JobSpecification>,
+        request: pb::PreDispatchRequest,
+        tail: Option<v2::JobDefinition>,
     ) -> Outcome {
+        let (id, index) = self.admit(now, request.header.as_ref(), request.attempt.as_ref())?;
+
         let done = Ok(executor_call_reply::Body::PreDispatch(pb::PreDispatchReply {}));
         if self.attempts.knows(&id) {
             mark::hit(CoverageMark::CallKnown);
@@ -164,7 +180,11 @@ impl Agent {
             mark::hit(CoverageMark::CallWhileLeaving);
             return Err(refusal(RefusalCode::Precondition, "this executor is leaving".into()));
         }
-        let Some(specification) = specification else {
+        if tail.is_some() && !self.takes_tails {
+            let message = "tail is set: this executor would start the attempt without those options";
+            return Err(refusal(RefusalCode::Precondition, message.into()));
+        }
+        let Some(specification) = request.specification else {
             return Err(refusal(RefusalCode::Invalid, "specification is missing".into()));
         };
         if let Some(message) = self.no_room(&specification) {
@@ -173,7 +193,7 @@ impl Agent {
         }
 
         let until = now + Duration::from_millis(limits::PARKED_MS);
-        self.attempts.park(id, Box::new(specification), index, until, &mut self.outputs);
+        self.attempts.park(id, Launch::new(specification, tail), index, until, &mut self.outputs);
         done
     }
 

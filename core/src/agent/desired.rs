@@ -1,12 +1,15 @@
 //! Carries out the desired set, which comes whole with each acknowledgement.
 
-use super::{Agent, AgentTrace, Stage, attempts};
+use super::{
+    Agent, AgentTrace, Stage,
+    attempts::{self, Launch},
+};
 use crate::{
     limits,
     mark::{self, CoverageMark},
     types::{AttemptId, Epoch, Index, JobId, TaskKey, Time},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
 
 /// Parses the id of an attempt from a message. `None` if it is missing or invalid.
@@ -18,7 +21,13 @@ pub(super) fn attempt_id(key: Option<&pb::AttemptKey>) -> Option<AttemptId> {
 
 impl Agent {
     /// Makes the attempts here match the desired set. A set that is older than one seen before is ignored.
-    pub(super) fn reconcile(&mut self, now: Time, index: Index, desired: Vec<pb::DesiredAttempt>) {
+    pub(super) fn reconcile(
+        &mut self,
+        now: Time,
+        index: Index,
+        desired: Vec<pb::DesiredAttempt>,
+        tails: &v2::ReplyTail,
+    ) {
         let Stage::Serving(serving) = &mut self.stage else { return };
         if index < serving.seen {
             mark::hit(CoverageMark::SetOld);
@@ -37,7 +46,7 @@ impl Agent {
 
         self.drop_unnamed(index, &wanted);
         for (id, one) in wanted {
-            self.reconcile_attempt(now, id, index, one);
+            self.reconcile_attempt(now, id, index, one, tails);
         }
     }
 
@@ -61,7 +70,14 @@ impl Agent {
         }
     }
 
-    fn reconcile_attempt(&mut self, now: Time, id: AttemptId, index: Index, one: pb::DesiredAttempt) {
+    fn reconcile_attempt(
+        &mut self,
+        now: Time,
+        id: AttemptId,
+        index: Index,
+        one: pb::DesiredAttempt,
+        tails: &v2::ReplyTail,
+    ) {
         self.attempts.desired_at(&id, index);
         if one.stop {
             return self.stop_attempt(now, id, index);
@@ -80,7 +96,14 @@ impl Agent {
             return;
         }
 
-        self.attempts.park(id.clone(), Box::new(specification), index, Time::FAR, &mut self.outputs);
+        let tail = one.attempt.as_ref().and_then(|attempt| tails.of_attempt(attempt));
+        if tail.is_some() && !self.takes_tails {
+            let message = format!("{id} has options that this executor has not said that it knows");
+            return self.trace(AgentTrace::BadSet { message });
+        }
+
+        let launch = Launch::new(specification, tail.cloned());
+        self.attempts.park(id.clone(), launch, index, Time::FAR, &mut self.outputs);
         self.attempts.confirm(&id);
     }
 

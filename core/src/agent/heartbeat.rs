@@ -2,13 +2,17 @@
 
 use super::{Agent, AgentConfig, AgentOutput, AgentTrace, Stage};
 use crate::{
+    level::SHIPPED_LEVEL,
     limits,
     mark::{self, CoverageMark},
     types::{AttemptId, ExecutorId, Incarnation, Index, RequestKey, Time},
 };
 use core::time::Duration;
 use quorate_base::lease::LeaseDeadline;
-use quorate_proto::v1::{self as pb, client_reply, client_request};
+use quorate_proto::{
+    v1::{self as pb, client_reply, client_request},
+    v2,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// No heartbeat waits longer than this fraction of the lease, so that an agent can reach other masters when some of them hang.
@@ -141,20 +145,33 @@ impl Agent {
 
         let sent = Sent { sequence: serving.sequence, at: now };
         let timeout = serving.ttl / HEARTBEAT_TRIES;
-        let body = client_request::Body::Heartbeat(pb::HeartbeatRequest {
+        let released = pb::HeartbeatRequest {
             executor: serving.executor.0,
             incarnation: serving.incarnation.0,
             sequence: sent.sequence,
             reports: self.attempts.reports(),
-        });
+        };
 
-        let key = self.ask(body, timeout);
+        let key = if self.takes_tails {
+            let mut request = v2::HeartbeatRequest::default();
+            request.released = Some(released);
+            request.level = SHIPPED_LEVEL;
+            self.ask_added(request.into(), timeout)
+        } else {
+            self.ask(client_request::Body::Heartbeat(released), timeout)
+        };
         if let Stage::Serving(serving) = &mut self.stage {
             serving.inflight.insert(key, sent);
         }
     }
 
-    pub(super) fn on_heartbeat_reply(&mut self, now: Time, key: RequestKey, reply: Option<pb::ClientReply>) {
+    pub(super) fn on_heartbeat_reply(
+        &mut self,
+        now: Time,
+        key: RequestKey,
+        reply: Option<pb::ClientReply>,
+        tail: &v2::ReplyTail,
+    ) {
         let Stage::Serving(serving) = &mut self.stage else { return };
         let Some(sent) = serving.inflight.remove(&key) else { return };
 
@@ -162,10 +179,10 @@ impl Agent {
             Some(client_reply::Body::Heartbeat(reply)) if reply.sequence == sent.sequence => {
                 let from = sent.at;
                 if let Some(deadline) = serving.acknowledged(from) {
-                    self.outputs.push_back(AgentOutput::Extend { deadline });
+                    self.outputs.push_back(AgentOutput::Extend { deadline }.into());
                 }
                 self.check_lease(now);
-                self.reconcile(now, Index(reply.index), reply.desired);
+                self.reconcile(now, Index(reply.index), reply.desired, tail);
             }
             Some(client_reply::Body::Refusal(refusal))
                 if matches!(refusal.code(), pb::RefusalCode::NotFound | pb::RefusalCode::Stale) =>

@@ -12,12 +12,15 @@
 mod attempts;
 mod calls;
 mod desired;
+mod full;
 mod health;
 mod heartbeat;
 mod session;
 #[cfg(test)]
 mod tests;
 pub mod worker;
+
+pub use full::{FullAgentInput, FullAgentOutput};
 
 use crate::{
     config::LeaseTimes,
@@ -29,7 +32,10 @@ use crate::{
 use attempts::Attempts;
 use core::time::Duration;
 use heartbeat::Serving;
-use quorate_proto::v1::{self as pb, client_request};
+use quorate_proto::{
+    v1::{self as pb, client_request},
+    v2,
+};
 use session::{Joining, Leaving};
 use std::collections::VecDeque;
 
@@ -240,7 +246,9 @@ pub struct Agent {
     config: AgentConfig,
     incarnations: Rng,
     jitter: Rng,
-    outputs: VecDeque<AgentOutput>,
+    outputs: VecDeque<FullAgentOutput>,
+    /// The driver starts attempts with the tails of their jobs. See [`full`](Self::full).
+    takes_tails: bool,
     last_key: RequestKey,
     stage: Stage,
     attempts: Attempts,
@@ -281,6 +289,7 @@ impl Agent {
             incarnations,
             jitter: Rng::new(seed, PURPOSE_JITTER),
             outputs: VecDeque::new(),
+            takes_tails: false,
             last_key: RequestKey(0),
             stage: Stage::Joining(joining),
             attempts: Attempts::default(),
@@ -293,21 +302,31 @@ impl Agent {
         agent
     }
 
+    /// Like [`new`](Self::new), for a driver that uses [`step_full`](Self::step_full) and [`poll_full`](Self::poll_full). Only
+    /// such an agent names its feature level in its heartbeats, and so gets the tasks of jobs with a tail.
+    #[must_use]
+    pub fn full(config: AgentConfig, seed: u64, now: Now) -> Self {
+        Self { takes_tails: true, ..Self::new(config, seed, now) }
+    }
+
     /// Takes one input. Drain `poll_output` before the next.
     pub fn step(&mut self, now: Now, input: AgentInput) {
+        self.step_full(now, input.into());
+    }
+
+    /// Like [`step`](Self::step), for any input.
+    pub fn step_full(&mut self, now: Now, input: FullAgentInput) {
         let now = now.time;
         // The lease is checked first: an input that arrives after the deadline must not start or renew anything.
         self.check_lease(now);
 
         match input {
-            AgentInput::Deadline => {}
-            AgentInput::Reply { key, reply } => self.on_reply(now, key, reply.map(|reply| *reply)),
-            AgentInput::Call { key, call } => {
-                let reply = Box::new(self.on_call(now, *call));
-                self.outputs.push_back(AgentOutput::CallReply { key, reply });
+            FullAgentInput::Released(input) => self.on_released(now, input),
+            FullAgentInput::Reply { key, reply } => {
+                let (reply, tail) = reply.map(|reply| reply.into_parts()).unzip();
+                self.on_reply(now, key, reply, &tail.unwrap_or_default());
             }
-            AgentInput::Process { attempt, event } => self.on_process(now, &attempt, event),
-            AgentInput::Shutdown => self.on_shutdown(now),
+            FullAgentInput::PreDispatch { key, request } => self.on_pre_dispatch(now, key, *request),
         }
 
         self.check_lease(now);
@@ -315,7 +334,18 @@ impl Agent {
     }
 
     /// The next output, until there is none.
+    ///
+    /// # Panics
+    /// The agent is from [`full`](Self::full), and its next output is one that only [`poll_full`](Self::poll_full) can return.
     pub fn poll_output(&mut self) -> Option<AgentOutput> {
+        let FullAgentOutput::Released(output) = self.poll_full()? else {
+            panic!("an agent from `Agent::full` must be polled with `poll_full`");
+        };
+        Some(output)
+    }
+
+    /// Like [`poll_output`](Self::poll_output), for any output.
+    pub fn poll_full(&mut self) -> Option<FullAgentOutput> {
         self.outputs.pop_front()
     }
 
@@ -376,10 +406,22 @@ impl Agent {
         self.attempts.iter().map(|(id, attempt)| (id.clone(), attempt.phase()))
     }
 
-    fn on_reply(&mut self, now: Time, key: RequestKey, reply: Option<pb::ClientReply>) {
+    fn on_released(&mut self, now: Time, input: AgentInput) {
+        match input {
+            AgentInput::Deadline => {}
+            AgentInput::Reply { key, reply } => {
+                self.on_reply(now, key, reply.map(|reply| *reply), &v2::ReplyTail::default());
+            }
+            AgentInput::Call { key, call } => self.on_call(now, key, *call),
+            AgentInput::Process { attempt, event } => self.on_process(now, &attempt, event),
+            AgentInput::Shutdown => self.on_shutdown(now),
+        }
+    }
+
+    fn on_reply(&mut self, now: Time, key: RequestKey, reply: Option<pb::ClientReply>, tail: &v2::ReplyTail) {
         match self.stage {
             Stage::Joining(_) => self.on_join_reply(now, key, reply),
-            Stage::Serving(_) => self.on_heartbeat_reply(now, key, reply),
+            Stage::Serving(_) => self.on_heartbeat_reply(now, key, reply, tail),
             Stage::Leaving(_) => self.on_leave_reply(now, key, reply),
             Stage::Fenced { .. } | Stage::Stopped => {}
         }
@@ -450,18 +492,26 @@ impl Agent {
     fn stop(&mut self) {
         self.attempts.clear(&mut self.outputs);
         self.stage = Stage::Stopped;
-        self.outputs.push_back(AgentOutput::Stop);
+        self.outputs.push_back(AgentOutput::Stop.into());
     }
 
     /// Queues a request to a master, and returns the key that its reply will carry.
     fn ask(&mut self, body: client_request::Body, timeout: Duration) -> RequestKey {
         self.last_key = self.last_key.next();
         let request = Box::new(pb::ClientRequest { body: Some(body) });
-        self.outputs.push_back(AgentOutput::Request { key: self.last_key, request, timeout });
+        self.outputs.push_back(AgentOutput::Request { key: self.last_key, request, timeout }.into());
+        self.last_key
+    }
+
+    /// Like [`ask`](Self::ask), for a request of `quorate.v2`.
+    fn ask_added(&mut self, request: v2::AddedRequest, timeout: Duration) -> RequestKey {
+        self.last_key = self.last_key.next();
+        let request = Box::new(request);
+        self.outputs.push_back(FullAgentOutput::Request { key: self.last_key, request, timeout });
         self.last_key
     }
 
     fn trace(&mut self, event: AgentTrace) {
-        self.outputs.push_back(AgentOutput::Trace(event));
+        self.outputs.push_back(AgentOutput::Trace(event).into());
     }
 }

@@ -3,6 +3,7 @@
 mod calls;
 mod lease;
 mod model;
+mod tails;
 mod work;
 
 use super::*;
@@ -14,6 +15,8 @@ struct World {
     agent: Agent,
     now: Time,
     outputs: Vec<AgentOutput>,
+    /// Those that only an agent from [`Agent::full`] has.
+    added: Vec<FullAgentOutput>,
     calls: u64,
 }
 
@@ -64,10 +67,14 @@ impl World {
     }
 
     fn with_slots(slots: u32) -> Self {
+        Self::of(Agent::new, slots)
+    }
+
+    fn of(constructor: fn(AgentConfig, u64, Now) -> Agent, slots: u32) -> Self {
         let config = AgentConfig { name: "a".into(), address: "h:1".into(), slots, ..AgentConfig::default() };
         let start = Time(1_000_000_000);
-        let agent = Agent::new(config, 7, Now { time: start, wall_ms: 0 });
-        let mut world = Self { agent, now: start, outputs: Vec::new(), calls: 0 };
+        let agent = constructor(config, 7, Now { time: start, wall_ms: 0 });
+        let mut world = Self { agent, now: start, outputs: Vec::new(), added: Vec::new(), calls: 0 };
         world.drain();
         world
     }
@@ -101,8 +108,14 @@ impl World {
     }
 
     fn drain(&mut self) {
-        while let Some(output) = self.agent.poll_output() {
-            self.outputs.push(output);
+        while let Some(output) = self.agent.poll_full() {
+            match output {
+                FullAgentOutput::Released(output) => self.outputs.push(output),
+                added => {
+                    assert!(self.agent.takes_tails, "{added:?}");
+                    self.added.push(added);
+                }
+            }
         }
     }
 

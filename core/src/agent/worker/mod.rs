@@ -4,10 +4,13 @@
 //! One request is open at a time, and only its answer counts, so assignments never go back. The right to run them ends `ttl`
 //! after the heartbeat was *sent*. A unit that does not stop soon after that ends with the process: see [`WorkerOutput::Abort`].
 
+mod event;
+mod full;
 #[cfg(test)]
 mod tests;
 mod units;
 
+pub use full::{FullWorkerInput, FullWorkerOutput};
 pub use units::{UnitEnd, UnitId, Work};
 
 use crate::{
@@ -16,9 +19,10 @@ use crate::{
     types::Time,
 };
 use core::time::Duration;
+use event::Event;
 use pb::{RefusalCode, client_reply::Body as Reply, client_request::Body as Request};
 use quorate_base::lease::LeaseDeadline;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::VecDeque;
 use units::Units;
 
@@ -76,13 +80,17 @@ pub struct Worker {
     sent: Option<Time>,
     next_request: Time,
     assignment: pb::WorkerAssignment,
+    /// The orders that came with the assignment.
+    orders: Vec<v2::Order>,
+    /// The driver's units obey orders. See [`full`](Self::full).
+    takes_orders: bool,
     /// `None`: the worker has no right to run anything.
     leased_until: Option<LeaseDeadline>,
     units: Units,
     phase: Phase,
     /// A refusal that asking again would not change: the worker ends with it.
     refusal: Option<pb::Refusal>,
-    outputs: VecDeque<WorkerOutput>,
+    outputs: VecDeque<FullWorkerOutput>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +114,8 @@ impl Worker {
             sent: None,
             next_request: now,
             assignment: pb::WorkerAssignment::default(),
+            orders: Vec::new(),
+            takes_orders: false,
             leased_until: None,
             units: Units::default(),
             phase: Phase::Serving,
@@ -114,22 +124,34 @@ impl Worker {
         }
     }
 
+    /// Like [`new`](Self::new), for a driver that uses [`step_full`](Self::step_full) and [`poll_full`](Self::poll_full), and
+    /// whose subtasks obey the orders that they are started with. Only such a worker sends its progress in fields.
+    #[must_use]
+    pub fn full(registration: pb::RegisterWorkerRequest, now: Time) -> Self {
+        Self { takes_orders: true, ..Self::new(registration, now) }
+    }
+
     /// The one mutation. All outputs must be taken before the next.
     pub fn step(&mut self, now: Time, input: WorkerInput) {
-        match input {
+        self.step_full(now, input.into());
+    }
+
+    /// Like [`step`](Self::step), for any input.
+    pub fn step_full(&mut self, now: Time, input: FullWorkerInput) {
+        match Event::from(input) {
             _ if self.phase == Phase::Done => return,
-            WorkerInput::Answer(number, reply) if number == self.asked => {
+            Event::Answer { number, reply, orders } if number == self.asked => {
                 if let Some(sent) = self.sent.take() {
-                    self.answered(sent, reply.map(|reply| *reply));
+                    self.answered(sent, reply.map(|reply| *reply), orders);
                 }
             }
-            WorkerInput::Progress { unit, position, loaded } => self.units.progressed(unit, position, loaded),
-            WorkerInput::Ended(unit, end) => {
-                self.units.ended(now, unit, end);
+            Event::Progress { unit, reached, loaded } => self.units.progressed(unit, reached, loaded),
+            Event::Ended { unit, end, can_be_skipped } => {
+                self.units.ended(now, unit, end, can_be_skipped);
                 self.next_request = now;
             }
-            WorkerInput::Leave if self.phase == Phase::Serving => self.phase = Phase::Stopping,
-            WorkerInput::Deadline | WorkerInput::Answer(..) | WorkerInput::Leave => {}
+            Event::Leave if self.phase == Phase::Serving => self.phase = Phase::Stopping,
+            Event::Deadline | Event::Answer { .. } | Event::Leave => {}
         }
 
         self.leased_until.take_if(|deadline| !deadline.holds(now));
@@ -141,14 +163,27 @@ impl Worker {
         if self.phase == Phase::Stopping && self.units.is_idle() {
             self.leave(now);
         } else if self.phase != Phase::Done && self.sent.is_none() && self.next_request <= now {
-            let request =
-                if self.is_registered { self.heartbeat().into() } else { self.registration.clone().into() };
-            self.ask(now, request);
+            if self.is_registered {
+                self.send_heartbeat(now);
+            } else {
+                self.ask(now, self.registration.clone().into());
+            }
         }
     }
 
     /// The next thing to do.
+    ///
+    /// # Panics
+    /// The worker is from [`full`](Self::full), and its next output is one that only [`poll_full`](Self::poll_full) can return.
     pub fn poll_output(&mut self) -> Option<WorkerOutput> {
+        let FullWorkerOutput::Released(output) = self.poll_full()? else {
+            panic!("a worker from `Worker::full` must be polled with `poll_full`");
+        };
+        Some(output)
+    }
+
+    /// Like [`poll_output`](Self::poll_output), for any output.
+    pub fn poll_full(&mut self) -> Option<FullWorkerOutput> {
         self.outputs.pop_front()
     }
 
@@ -169,7 +204,7 @@ impl Worker {
         }
     }
 
-    fn answered(&mut self, sent: Time, reply: Option<Reply>) {
+    fn answered(&mut self, sent: Time, reply: Option<Reply>, orders: Vec<v2::Order>) {
         match reply {
             _ if self.phase == Phase::Leaving => self.end(WorkerOutput::Done(None)),
             Some(Reply::Worker(_)) => {
@@ -179,6 +214,9 @@ impl Worker {
             Some(Reply::WorkerAssignment(assignment)) => {
                 self.leased_until = Some(LeaseDeadline::new(sent, Duration::from_millis(assignment.ttl_ms)));
                 self.assignment = assignment;
+                if self.takes_orders {
+                    self.orders = orders;
+                }
             }
             Some(Reply::Refusal(refusal)) => match refusal.code() {
                 RefusalCode::NotFound => {
@@ -206,11 +244,24 @@ impl Worker {
         let is_leased = self.leased_until.is_some();
         let within = if is_leased { Duration::from_millis(UNIT_STOP_MS) } else { FENCE };
         let may_run = is_leased && self.phase == Phase::Serving;
-        self.units.follow(now, &self.assignment, may_run, within, &mut self.outputs);
+        self.units.follow(now, &self.assignment, &self.orders, may_run, within, &mut self.outputs);
 
         if let Some(unit) = self.units.overdue(now) {
             self.end(WorkerOutput::Abort(format!("{unit} has not stopped in time")));
         }
+    }
+
+    fn send_heartbeat(&mut self, now: Time) {
+        if !self.takes_orders {
+            return self.ask(now, self.heartbeat().into());
+        }
+
+        let mut request = v2::WorkerHeartbeatRequest::default();
+        request.released = Some(self.heartbeat());
+        request.progress = self.units.progress();
+
+        let number = self.open_request(now);
+        self.outputs.push_back(FullWorkerOutput::Ask(number, Box::new(request.into())));
     }
 
     fn heartbeat(&self) -> pb::WorkerHeartbeatRequest {
@@ -237,15 +288,21 @@ impl Worker {
     }
 
     fn ask(&mut self, now: Time, request: Request) {
+        let number = self.open_request(now);
+        self.outputs.push_back(WorkerOutput::Ask(number, Box::new(request)).into());
+    }
+
+    /// Gives up the request that is open, and returns the number of the next.
+    fn open_request(&mut self, now: Time) -> u64 {
         self.asked += 1;
         self.sent = Some(now);
         self.next_request = now + HEARTBEAT;
-        self.outputs.push_back(WorkerOutput::Ask(self.asked, Box::new(request)));
+        self.asked
     }
 
     fn end(&mut self, last: WorkerOutput) {
         self.phase = Phase::Done;
         self.leased_until = None;
-        self.outputs.push_back(last);
+        self.outputs.push_back(last.into());
     }
 }

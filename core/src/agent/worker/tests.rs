@@ -1,5 +1,7 @@
 //! What the simulator seldom reaches.
 
+mod orders;
+
 use super::*;
 
 const fn at(ms: u64) -> Time {

@@ -1,0 +1,71 @@
+//! All inputs and outputs of an agent, with those that were added since [`AgentInput`] and [`AgentOutput`] were closed. Only an
+//! agent from [`Agent::full`](super::Agent::full) has the added outputs.
+
+use super::{AgentInput, AgentOutput};
+use crate::types::{AttemptId, CallKey, RequestKey, Time};
+use core::time::Duration;
+use quorate_proto::{v1 as pb, v2};
+
+/// What a driver hands to [`Agent::step_full`](super::Agent::step_full).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum FullAgentInput {
+    /// An input that every driver knows.
+    Released(AgentInput),
+    /// Like [`AgentInput::Reply`], with the answer's tail. It may answer a request of either package.
+    Reply {
+        /// The key of the request.
+        key: RequestKey,
+        /// The answer.
+        reply: Option<Box<v2::FullReply>>,
+    },
+    /// Like an [`AgentInput::Call`] that hands an attempt over, with the tail of its job.
+    PreDispatch {
+        /// Comes back with the [`AgentOutput::CallReply`].
+        key: CallKey,
+        /// What the master asks.
+        request: Box<v2::PreDispatchRequest>,
+    },
+}
+
+impl From<AgentInput> for FullAgentInput {
+    fn from(input: AgentInput) -> Self {
+        Self::Released(input)
+    }
+}
+
+/// What a driver takes from [`Agent::poll_full`](super::Agent::poll_full).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum FullAgentOutput {
+    /// An output that every driver knows. An attempt is started so, unless its job has a tail.
+    Released(AgentOutput),
+    /// Like [`AgentOutput::Request`]. An answer that has a tail must come back with it, in [`FullAgentInput::Reply`].
+    #[non_exhaustive]
+    Request {
+        /// Comes back with the reply.
+        key: RequestKey,
+        /// What to ask.
+        request: Box<v2::AddedRequest>,
+        /// How long to wait.
+        timeout: Duration,
+    },
+    /// Like [`AgentOutput::Start`], for a job with a tail.
+    #[non_exhaustive]
+    Start {
+        /// The attempt.
+        attempt: AttemptId,
+        /// What to run, as far as `quorate.v1` can say it.
+        specification: Box<pb::JobSpecification>,
+        /// The rest. [`JobDefinition::joined`](v2::JobDefinition::joined) makes one definition of both.
+        tail: Box<v2::JobDefinition>,
+        /// By the agent's clock.
+        deadline: Time,
+    },
+}
+
+impl From<AgentOutput> for FullAgentOutput {
+    fn from(output: AgentOutput) -> Self {
+        Self::Released(output)
+    }
+}

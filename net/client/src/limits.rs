@@ -41,6 +41,11 @@ pub const STREAM_BATCH: usize = 256;
 pub const STREAM_BATCH_BYTES: usize = 256 * 1024;
 /// Heartbeats that wait for a client's stream.
 pub const HEARTBEAT_QUEUE: usize = 64;
+/// The pause of a heartbeat after a stream could not be opened.
+pub(crate) const HEARTBEAT_REOPEN: Duration = Duration::from_millis(50);
+/// How long a client relies on a master's lack of `quorate.v2` while its stream stays open. Behind a proxy, that stream may lead to
+/// another master than the one that was asked.
+pub(crate) const CALLS_RECHECK: Duration = Duration::from_secs(30);
 /// How often certificate files are read again. New contents are used once two reads in a row have found the same.
 pub const TLS_RELOAD: Duration = Duration::from_millis(500);
 /// How long a connection may go on after its authority was removed from the certificate files, to finish its calls.

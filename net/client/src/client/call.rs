@@ -2,6 +2,7 @@
 
 use super::{
     ClientError, Inner,
+    request_stream::{Answer, Outgoing, RequestStream, RequestStreams},
     retry::{Failure, Retry, Verdict},
     session::Session,
 };
@@ -14,15 +15,54 @@ use crate::{
 };
 use prost::Message;
 use quorate_base::limits::REQUEST_BYTES;
-use quorate_proto::v1::{
-    self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
-    sessions_client::SessionsClient,
+use quorate_proto::{
+    v1::{
+        self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
+        sessions_client::SessionsClient,
+    },
+    v2::{self, full_request::Request},
 };
 use std::sync::{Arc, Weak};
 use tonic::Status;
 
 /// How many sessions one change may try.
 const SESSIONS_PER_CHANGE: u32 = 3;
+
+/// What a caller asks.
+#[derive(Clone, Debug)]
+pub(super) enum Question {
+    /// It wants only the reply of `quorate.v1`.
+    Plain(pb::ClientRequest),
+    /// It wants the tail too.
+    Full(Box<v2::FullRequest>),
+}
+
+impl From<Ask> for Question {
+    fn from(body: Ask) -> Self {
+        Self::Plain(pb::ClientRequest { body: Some(body) })
+    }
+}
+
+impl Question {
+    /// The field for the request id, if this is a change.
+    fn id_field_mut(&mut self) -> Option<&mut Option<pb::RequestId>> {
+        match self {
+            Self::Plain(request) => request.body.as_mut()?.id_field_mut(),
+            Self::Full(request) => match request.request.as_mut()? {
+                Request::Released(request) => request.body.as_mut()?.id_field_mut(),
+                Request::Added(request) => request.id_field_mut(),
+                other => unreachable!("the client does not send {other:?}"),
+            },
+        }
+    }
+
+    fn encoded_len(&self) -> usize {
+        match self {
+            Self::Plain(request) => request.encoded_len(),
+            Self::Full(request) => request.encoded_len(),
+        }
+    }
+}
 
 /// Why a request failed after all its tries.
 #[derive(Debug)]
@@ -65,13 +105,18 @@ impl Inner {
         Instant::now() + self.options.deadline
     }
 
-    /// Sends a request without a request id: repeating it does no harm.
-    pub(super) async fn read(&self, body: Ask) -> Result<pb::ClientReply, ClientError> {
-        Ok(self.run(self.deadline(), self.retry(), || body.clone()).await?)
+    /// Sends a request, and tries again until its deadline.
+    pub(super) async fn call(self: &Arc<Self>, mut question: Question) -> Result<Answer, ClientError> {
+        if question.id_field_mut().is_some() {
+            return self.change(question).await;
+        }
+
+        // Repeating a request without an id does no harm.
+        Ok(self.run(self.deadline(), self.retry(), || question.clone()).await?)
     }
 
     /// Sends a request that has a field for a request id, so that it is applied at most once.
-    pub(super) async fn change(self: &Arc<Self>, body: Ask) -> Result<pb::ClientReply, ClientError> {
+    async fn change(self: &Arc<Self>, question: Question) -> Result<Answer, ClientError> {
         let deadline = self.deadline();
         for _ in 0..SESSIONS_PER_CHANGE {
             let session = self.session(deadline).await?;
@@ -79,11 +124,11 @@ impl Inner {
             let sent = Instant::now();
 
             let numbered = || {
-                let mut body = body.clone();
-                if let Some(id) = body.id_field_mut() {
+                let mut question = question.clone();
+                if let Some(id) = question.id_field_mut() {
                     *id = Some(ticket.request_id());
                 }
-                body
+                question
             };
 
             match self.run(deadline, self.retry().of_a_change(), numbered).await {
@@ -109,9 +154,8 @@ impl Inner {
         &self,
         deadline: Instant,
         retry: Retry,
-        make: impl Fn() -> Ask + Send + Sync,
-    ) -> Result<pb::ClientReply, Failed> {
-        let request = || pb::ClientRequest { body: Some(make()) };
+        request: impl Fn() -> Question + Send + Sync,
+    ) -> Result<Answer, Failed> {
         let size = request().encoded_len();
         if size > REQUEST_BYTES {
             let message = format!("the request has {size} bytes: REQUEST_BYTES allows {REQUEST_BYTES}");
@@ -120,10 +164,10 @@ impl Inner {
 
         let request = &request;
         let attempt = |endpoint: String| async move {
-            let reply = self.send(&endpoint, request()).await?;
-            match &reply.body {
+            let answer = self.send(&endpoint, request()).await?;
+            match &answer.reply.body {
                 Some(Reply::Refusal(refused)) => Err(Failure::Refused(refused.clone())),
-                _ => Ok(reply),
+                _ => Ok(answer),
             }
         };
         self.with_retries_at(deadline, retry, attempt).await
@@ -134,26 +178,50 @@ impl Inner {
     }
 
     /// Sends one request to one master.
-    pub(super) async fn send(
+    pub(super) async fn send(&self, endpoint: &str, question: Question) -> Result<Answer, Failure> {
+        match question {
+            Question::Plain(request) => {
+                self.send_on(&self.request_streams, endpoint, Outgoing::Released(request), false).await
+            }
+            // The box keeps the future of every put and read small.
+            Question::Full(request) => Box::pin(self.send_full(endpoint, *request)).await,
+        }
+    }
+
+    /// The stream of this kind to a master.
+    pub(super) fn stream(
         &self,
+        streams: &RequestStreams,
         endpoint: &str,
-        request: pb::ClientRequest,
-    ) -> Result<pb::ClientReply, Failure> {
+    ) -> Result<Arc<RequestStream>, Failure> {
         let bad = |why| Failure::NotSent(status_of(&refusal(pb::RefusalCode::Invalid, why)));
-        let stream = self.request_streams.get(endpoint, &self.channels, &self.me).map_err(bad)?;
-        let reply = stream.send(request).await?;
+        streams.get(endpoint, &self.channels, &self.me).map_err(bad)
+    }
+
+    /// Sends one request on a stream of this kind. See [`RequestStream::send`].
+    pub(super) async fn send_on(
+        &self,
+        streams: &RequestStreams,
+        endpoint: &str,
+        request: Outgoing,
+        is_patient: bool,
+    ) -> Result<Answer, Failure> {
+        let stream = self.stream(streams, endpoint)?;
+        let answer = stream.send(request, is_patient).await?;
 
         // A stream keeps the login with which it began, so the next try needs a new stream.
-        if matches!(&reply.body, Some(Reply::Refusal(it)) if it.code() == pb::RefusalCode::Unauthenticated) {
-            self.request_streams.forget(endpoint);
+        if matches!(&answer.reply.body, Some(Reply::Refusal(it)) if it.code() == pb::RefusalCode::Unauthenticated)
+        {
+            streams.forget(endpoint);
         }
-        Ok(reply)
+        Ok(answer)
     }
 
     /// Drops the connection to this master, so that the next request opens a new one.
     pub(super) fn forget_endpoint(&self, endpoint: &str) {
         self.channels.forget(endpoint);
         self.request_streams.forget(endpoint);
+        self.full_streams.forget(endpoint);
     }
 
     /// Like [`run`](Self::run), for any operation on a connection.
@@ -257,7 +325,7 @@ impl Inner {
         let sent = Instant::now();
         let ttl_ms = u64::try_from(self.options.session_ttl.as_millis()).unwrap_or(u64::MAX);
         let ask = Ask::OpenSession(pb::OpenSessionRequest { ttl_ms });
-        let reply = self.run(deadline, self.retry(), || ask.clone()).await?;
+        let reply = self.run(deadline, self.retry(), || ask.clone().into()).await?.reply;
         let Some(Reply::OpenSession(opened)) = reply.body else {
             let message = "a master answered something else than a session".to_owned();
             return Err(ClientError::Refused { code: pb::RefusalCode::Unspecified, message });
@@ -296,7 +364,7 @@ async fn keep(client: Weak<Inner>, session: Arc<Session>) {
 
         let Some(inner) = client.upgrade() else { return };
         let ask = Ask::KeepSession(pb::KeepSessionRequest { session: session.id });
-        match inner.run(now + period, inner.retry(), || ask.clone()).await {
+        match inner.run(now + period, inner.retry(), || ask.clone().into()).await {
             Ok(_) => session.renewed(now),
             // The next change opens a new session.
             Err(Failed::NewSession | Failed::Error(ClientError::SessionExpired)) => {

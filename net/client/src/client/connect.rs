@@ -2,6 +2,9 @@
 
 use super::{
     Client, ClientError, ClientOptions, Endpoints, Heartbeats, Inner, RequestStreams, TimestampCallers,
+    call::Question,
+    request_stream::{Answer, Service},
+    retry::Failure,
 };
 use crate::{
     channels::Channels,
@@ -84,7 +87,8 @@ impl Client {
             session: AsyncMutex::default(),
             keeper: Mutex::default(),
             heartbeats: Heartbeats::default(),
-            request_streams: RequestStreams::default(),
+            request_streams: RequestStreams::new(Service::Requests),
+            full_streams: RequestStreams::new(Service::Calls),
             timestamp_callers: TimestampCallers::default(),
         });
         Ok(Self { inner })
@@ -131,27 +135,33 @@ impl Client {
             return timeout(limit, self.inner.heartbeats.send(&self.inner, heartbeat)).await.flatten();
         }
 
-        let endpoint = self.inner.pick();
-        let Some(answer) = timeout(limit, self.inner.send(&endpoint, request)).await else {
-            self.inner.forget_endpoint(&endpoint);
-            self.inner.move_on(&endpoint, 0).await;
-            return None;
+        let answer = self.inner.try_once(Question::Plain(request), limit).await.ok()?;
+        Some(answer.reply)
+    }
+}
+
+impl Inner {
+    /// Asks one master. If that cannot answer, the next request goes to another one.
+    pub(super) async fn try_once(&self, question: Question, limit: Duration) -> Result<Answer, Failure> {
+        let endpoint = self.pick();
+        let Some(answered) = timeout(limit, self.send(&endpoint, question)).await else {
+            self.forget_endpoint(&endpoint);
+            self.move_on(&endpoint, 0).await;
+            return Err(Failure::NoAnswer);
         };
 
-        match answer {
-            Ok(reply) => {
-                if let Some(Reply::Refusal(refused)) = &reply.body
+        match answered {
+            Ok(answer) => {
+                if let Some(Reply::Refusal(refused)) = &answer.reply.body
                     && refused.code() == pb::RefusalCode::Unavailable
                 {
-                    self.inner.move_on(&endpoint, refused.leader).await;
+                    self.move_on(&endpoint, refused.leader).await;
                 }
-                Some(reply)
+                Ok(answer)
             }
             Err(failure) => {
-                self.inner.move_on(&endpoint, 0).await;
-                failure
-                    .refused_login()
-                    .map(|refused| pb::ClientReply { index: 0, body: Some(Reply::Refusal(refused)) })
+                self.move_on(&endpoint, 0).await;
+                failure.refused_login().map(Answer::from).ok_or(failure)
             }
         }
     }

@@ -4,8 +4,8 @@
 use super::Inner;
 use crate::{
     errors::refusal_of,
-    limits::{CLIENT_CONNECT, HEARTBEAT_QUEUE, REPLY_BYTES},
-    rt::{self, Duration, mpsc, oneshot, select, timeout},
+    limits::{CLIENT_CONNECT, HEARTBEAT_QUEUE, HEARTBEAT_REOPEN, REPLY_BYTES},
+    rt::{self, mpsc, oneshot, select, timeout},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply, fleet_client::FleetClient};
 use std::{
@@ -13,9 +13,6 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 use tonic::{Request, Status, Streaming};
-
-/// The pause after a stream could not be opened.
-const REOPEN: Duration = Duration::from_millis(50);
 
 /// The sending side of the stream. The task behind it starts with the first heartbeat and ends with this value.
 #[derive(Debug, Default)]
@@ -71,7 +68,7 @@ async fn run(client: Weak<Inner>, mut beats: mpsc::Receiver<Beat>) {
         let ended = match opened {
             Ok(answers) => carry(&mut held, &mut beats, &requests, answers, &mut waiting).await,
             Err(status) => {
-                rt::sleep(REOPEN).await;
+                rt::sleep(HEARTBEAT_REOPEN).await;
                 Some(status)
             }
         };

@@ -70,11 +70,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn call_any(&self, request: Ask) -> Result<Reply, ClientError> {
-        let reply = match request.id_field() {
-            Some(_) => self.inner.change(request).await?,
-            None => self.inner.read(request).await?,
-        };
-        reply.body.ok_or_else(unexpected_reply)
+        self.inner.call(request.into()).await?.reply.body.ok_or_else(unexpected_reply)
     }
 
     /// Sets a key.

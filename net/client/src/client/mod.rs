@@ -4,10 +4,12 @@
 //! [`ClientError::SessionExpired`] and [`ClientError::Deadline`].
 
 mod call;
+mod compat;
 mod connect;
 mod endpoints;
 mod error;
 mod feeds;
+mod full;
 mod heartbeats;
 mod keys;
 mod locks;
@@ -87,7 +89,10 @@ struct Inner {
     /// The task that renews the newest session.
     keeper: Mutex<Option<JoinHandle<()>>>,
     heartbeats: Heartbeats,
+    /// To `quorate.v1.Requests`, which every master has.
     request_streams: RequestStreams,
+    /// To `quorate.v2.Calls`.
+    full_streams: RequestStreams,
     timestamp_callers: TimestampCallers,
 }
 

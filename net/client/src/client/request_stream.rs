@@ -1,26 +1,78 @@
 //! Sends requests to one master over one stream: waiting requests are sent as one batch, and answers arrive in any order.
 
-use super::{Inner, retry::Failure};
+use super::{Inner, compat, retry::Failure};
 use crate::{
     channels::Channels,
     dial::Connection,
-    limits::{CLIENT_CONNECT, REPLY_BYTES, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_SILENCE},
+    limits::{CALLS_RECHECK, CLIENT_CONNECT, REPLY_BYTES, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_SILENCE},
     rt::{self, Instant, JoinHandle, Notify, lock, oneshot, select, timeout},
 };
-use futures::stream;
+use bytes::Bytes;
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use prost::Message;
-use quorate_proto::v1::{
-    self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_client::RequestsClient,
+use quorate_proto::{
+    v1::{
+        self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_client::RequestsClient,
+    },
+    v2::{self, calls_client::CallsClient},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, Weak},
 };
-use tonic::{Request, Status, Streaming};
+use tonic::Status;
 
-/// The streams that are open, by the address of their master.
-#[derive(Debug, Default)]
-pub(super) struct RequestStreams(Mutex<BTreeMap<String, Open>>);
+/// The service at which a stream ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Service {
+    /// `quorate.v1.Requests`: it takes no added requests, and sends no tails.
+    Requests,
+    /// `quorate.v2.Calls`.
+    Calls,
+}
+
+/// A request as a stream carries it.
+#[derive(Debug)]
+pub(super) enum Outgoing {
+    Released(pb::ClientRequest),
+    /// An encoded [`v2::AddedRequest`].
+    Added(Bytes),
+}
+
+/// A reply with its tail, which is large and rare.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) reply: pb::ClientReply,
+    tail: Option<Box<v2::ReplyTail>>,
+}
+
+impl From<pb::Refusal> for Answer {
+    fn from(refusal: pb::Refusal) -> Self {
+        Self { reply: pb::ClientReply { index: 0, body: Some(Reply::Refusal(refusal)) }, tail: None }
+    }
+}
+
+impl From<Answer> for v2::FullReply {
+    fn from(Answer { reply, tail }: Answer) -> Self {
+        match tail {
+            Some(tail) => Self::new(reply, *tail),
+            None => reply.into(),
+        }
+    }
+}
+
+type Replies = BoxStream<'static, Result<v2::ReplyBatch, Status>>;
+
+/// The streams that are open to one service.
+#[derive(Debug)]
+pub(super) struct RequestStreams {
+    service: Service,
+    /// By the address of their master.
+    open: Mutex<BTreeMap<String, Open>>,
+}
 
 #[derive(Debug)]
 struct Open {
@@ -30,7 +82,7 @@ struct Open {
 
 impl Drop for RequestStreams {
     fn drop(&mut self) {
-        for open in lock(&self.0).values() {
+        for open in lock(&self.open).values() {
             open.task.abort();
             // The transport waits for the next batch in a task of its own, which would keep the connection open for ever.
             open.stream.end(&Status::unavailable("the client was closed"));
@@ -39,6 +91,18 @@ impl Drop for RequestStreams {
 }
 
 impl RequestStreams {
+    pub(super) fn new(service: Service) -> Self {
+        Self { service, open: Mutex::default() }
+    }
+
+    /// Whether this master is known to lack `quorate.v2.Calls`. An upgrade ends its streams, and with them that knowledge.
+    pub(super) fn lacks_calls(&self, endpoint: &str) -> bool {
+        lock(&self.open).get(endpoint).is_some_and(|open| {
+            let state = lock(&open.stream.state);
+            state.ended.is_none() && state.lacked_calls.is_some_and(|at| at.elapsed() < CALLS_RECHECK)
+        })
+    }
+
     /// The stream to a master, opened if there is none. Fails if the address is not valid.
     pub(super) fn get(
         &self,
@@ -46,7 +110,7 @@ impl RequestStreams {
         channels: &Channels,
         client: &Weak<Inner>,
     ) -> Result<Arc<RequestStream>, String> {
-        let mut open = lock(&self.0);
+        let mut open = lock(&self.open);
         if let Some(open) = open.get(endpoint)
             && !open.stream.has_ended()
         {
@@ -55,7 +119,13 @@ impl RequestStreams {
 
         let channel = channels.get(endpoint)?;
         let stream = Arc::new(RequestStream::default());
-        let task = rt::spawn(carry(Arc::clone(&stream), endpoint.to_owned(), channel, Weak::clone(client)));
+        let task = rt::spawn(carry(
+            Arc::clone(&stream),
+            self.service,
+            endpoint.to_owned(),
+            channel,
+            Weak::clone(client),
+        ));
         open.insert(endpoint.to_owned(), Open { stream: Arc::clone(&stream), task });
         Ok(stream)
     }
@@ -63,7 +133,7 @@ impl RequestStreams {
     /// Stops using a stream that does not answer, so that the next request opens another. Requests that wait on it may still be
     /// answered.
     pub(super) fn forget(&self, endpoint: &str) {
-        if let Some(open) = lock(&self.0).remove(endpoint) {
+        if let Some(open) = lock(&self.open).remove(endpoint) {
             lock(&open.stream.state).retired = true;
             open.stream.idle.notify_one();
         }
@@ -84,15 +154,24 @@ pub(super) struct RequestStream {
 struct StreamState {
     /// The number of the latest request.
     next: u64,
-    to_send: VecDeque<pb::NumberedRequest>,
+    to_send: VecDeque<(u64, Outgoing)>,
     /// The callers that wait for an answer, by the numbers of their requests.
-    open: BTreeMap<u64, oneshot::Sender<Result<pb::ClientReply, Failure>>>,
+    open: BTreeMap<u64, Caller>,
     /// The stream gets no new requests, and ends when no caller waits any more.
     retired: bool,
     /// Whether to send a batch even if it is empty: the master answers it, which shows that it is alive.
     asks: bool,
     /// Why the stream has ended.
     ended: Option<Status>,
+    /// When its master was last found to lack `quorate.v2.Calls`.
+    lacked_calls: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Caller {
+    reply: oneshot::Sender<Result<Answer, Failure>>,
+    /// See [`RequestStream::send`].
+    is_patient: bool,
 }
 
 /// Removes a request when its caller stops waiting.
@@ -119,16 +198,24 @@ impl RequestStream {
         lock(&self.state).ended.is_some()
     }
 
+    /// See [`RequestStreams::lacks_calls`].
+    pub(super) fn note_lack_of_calls(&self) {
+        lock(&self.state).lacked_calls = Some(Instant::now());
+    }
+
     /// Sends a request and waits for its answer. The error is that of the stream: a request that was already sent may have been
     /// applied.
-    pub(super) async fn send(&self, request: pb::ClientRequest) -> Result<pb::ClientReply, Failure> {
+    ///
+    /// `is_patient`: only the caller's own time limit ends the wait. The answer to an executor's heartbeat may be so large that
+    /// nothing else arrives for longer than [`STREAM_SILENCE`].
+    pub(super) async fn send(&self, request: Outgoing, is_patient: bool) -> Result<Answer, Failure> {
         let (reply, answer) = oneshot::channel();
         let number = {
             let mut state = lock(&self.state);
             if let Some(status) = &state.ended {
                 return Err(Failure::NotSent(status.clone()));
             }
-            state.ask(request, reply)
+            state.ask(request, Caller { reply, is_patient })
         };
         self.filled.notify_one();
 
@@ -139,7 +226,7 @@ impl RequestStream {
     }
 
     /// Waits for requests, and takes as many as fit into a batch. `None`: the stream has ended.
-    async fn next_batch(&self) -> Option<pb::RequestBatch> {
+    async fn next_batch(&self) -> Option<v2::RequestBatch> {
         loop {
             {
                 let mut state = lock(&self.state);
@@ -147,7 +234,7 @@ impl RequestStream {
                     return None;
                 }
                 let batch = state.take_batch();
-                if std::mem::take(&mut state.asks) || !batch.requests.is_empty() {
+                if std::mem::take(&mut state.asks) || !batch.requests.is_empty() || !batch.added.is_empty() {
                     return Some(batch);
                 }
             }
@@ -156,19 +243,24 @@ impl RequestStream {
     }
 
     /// Hands replies to their callers.
-    fn answer(&self, replies: Vec<pb::NumberedReply>) {
+    fn answer(&self, replies: Vec<pb::NumberedReply>, tails: Vec<v2::NumberedTail>) {
+        let mut tails: BTreeMap<_, _> =
+            tails.into_iter().filter_map(|it| Some((it.number, Box::new(it.tail?)))).collect();
+
         let mut state = lock(&self.state);
         for answer in replies {
-            let reply = answer.reply.unwrap_or_default();
+            let reply =
+                Answer { reply: answer.reply.unwrap_or_default(), tail: tails.remove(&answer.number) };
             let unclaimed = match state.open.remove(&answer.number) {
-                Some(waiting) => waiting.send(Ok(reply)).err().and_then(Result::ok),
+                Some(waiting) => waiting.reply.send(Ok(reply)).err().and_then(Result::ok),
                 None => Some(reply),
             };
 
             // The caller that asked for this session is gone and will open another, so the session is closed.
-            if let Some(Reply::OpenSession(opened)) = unclaimed.and_then(|reply| reply.body) {
+            if let Some(Reply::OpenSession(opened)) = unclaimed.and_then(|answer| answer.reply.body) {
                 let close = Ask::CloseSession(pb::CloseSessionRequest { session: opened.session });
-                state.ask(pb::ClientRequest { body: Some(close) }, oneshot::channel().0);
+                let nobody = Caller { reply: oneshot::channel().0, is_patient: false };
+                state.ask(Outgoing::Released(pb::ClientRequest { body: Some(close) }), nobody);
                 self.filled.notify_one();
             }
         }
@@ -184,16 +276,16 @@ impl RequestStream {
         self.filled.notify_one();
 
         // Requests are sent in the order of their numbers, so those from the first waiting one on were not sent.
-        let first_waited = waited.front().map_or(u64::MAX, |request| request.number);
+        let first_waited = waited.front().map_or(u64::MAX, |(number, _)| *number);
         for (number, waiting) in open {
             let failure = if number < first_waited { Failure::Status } else { Failure::NotSent };
-            let _ = waiting.send(Err(failure(status.clone())));
+            let _ = waiting.reply.send(Err(failure(status.clone())));
         }
     }
 
-    /// Whether a caller waits for an answer.
+    /// Whether a caller waits who wants to know if the master is silent.
     fn waits(&self) -> bool {
-        !lock(&self.state).open.is_empty()
+        lock(&self.state).open.values().any(|caller| !caller.is_patient)
     }
 
     /// Sends a batch even if it is empty, to learn whether the master is alive.
@@ -210,28 +302,38 @@ impl RequestStream {
 
 impl StreamState {
     /// Queues a request, and returns its number.
-    fn ask(
-        &mut self,
-        request: pb::ClientRequest,
-        reply: oneshot::Sender<Result<pb::ClientReply, Failure>>,
-    ) -> u64 {
+    fn ask(&mut self, request: Outgoing, caller: Caller) -> u64 {
         self.next += 1;
-        self.to_send.push_back(pb::NumberedRequest { number: self.next, request: Some(request) });
-        self.open.insert(self.next, reply);
+        self.to_send.push_back((self.next, request));
+        self.open.insert(self.next, caller);
         self.next
     }
 
-    fn take_batch(&mut self) -> pb::RequestBatch {
-        let mut batch = pb::RequestBatch::default();
+    fn take_batch(&mut self) -> v2::RequestBatch {
+        let mut batch = v2::RequestBatch::default();
         let mut bytes = 0;
-        while batch.requests.len() < STREAM_BATCH
+        while batch.requests.len() + batch.added.len() < STREAM_BATCH
             && bytes < STREAM_BATCH_BYTES
-            && let Some(request) = self.to_send.pop_front()
+            && let Some((number, request)) = self.to_send.pop_front()
         {
             // Skips requests whose callers are gone.
-            if self.open.contains_key(&request.number) {
-                bytes += request.encoded_len();
-                batch.requests.push(request);
+            if !self.open.contains_key(&number) {
+                continue;
+            }
+
+            match request {
+                Outgoing::Released(request) => {
+                    let numbered = pb::NumberedRequest { number, request: Some(request) };
+                    bytes += numbered.encoded_len();
+                    batch.requests.push(numbered);
+                }
+                Outgoing::Added(request) => {
+                    let mut numbered = v2::NumberedAddedRequest::default();
+                    numbered.number = number;
+                    numbered.request = request;
+                    bytes += numbered.encoded_len();
+                    batch.added.push(numbered);
+                }
             }
         }
         batch
@@ -239,37 +341,67 @@ impl StreamState {
 }
 
 /// Runs until the stream breaks, or is out of use and nobody waits on it.
-async fn carry(stream: Arc<RequestStream>, endpoint: String, channel: Connection, client: Weak<Inner>) {
-    let status = match open(&stream, channel).await {
+async fn carry(
+    stream: Arc<RequestStream>,
+    service: Service,
+    endpoint: String,
+    channel: Connection,
+    client: Weak<Inner>,
+) {
+    let status = match open(&stream, service, channel).await {
         Ok(answers) => listen(&stream, answers, &client).await,
         Err(status) => status,
     };
 
     // A broken connection is reopened by the transport. A silent one is not recognized as broken, so it is dropped here.
-    if let Some(client) = client.upgrade() {
+    // That to an older master is sound, and its requests go on in `quorate.v1` without another handshake.
+    if let Some(client) = client.upgrade()
+        && !compat::lacks_calls(&status)
+    {
         client.channels.forget(&endpoint);
     }
     stream.end(&status);
 }
 
-async fn open(stream: &Arc<RequestStream>, channel: Connection) -> Result<Streaming<pb::ReplyBatch>, Status> {
+async fn open(stream: &Arc<RequestStream>, service: Service, channel: Connection) -> Result<Replies, Status> {
     let batches = stream::unfold(Arc::clone(stream), |stream| async move {
         let batch = stream.next_batch().await?;
         Some((batch, stream))
     });
 
-    let mut client = RequestsClient::new(channel).max_decoding_message_size(REPLY_BYTES + STREAM_BATCH_BYTES);
-    let opened = timeout(CLIENT_CONNECT, client.exchange(Request::new(batches))).await;
-    let opened = opened.unwrap_or_else(|| Err(Status::unavailable("connecting took too long")));
-    opened.map(tonic::Response::into_inner)
+    let limit = REPLY_BYTES + STREAM_BATCH_BYTES;
+    let opening = async {
+        match service {
+            Service::Calls => {
+                let mut client = CallsClient::new(channel).max_decoding_message_size(limit);
+                Ok(client.exchange(batches).await?.into_inner().boxed())
+            }
+            Service::Requests => {
+                let mut client = RequestsClient::new(channel).max_decoding_message_size(limit);
+                let replies = client.exchange(batches.map(released_batch)).await?.into_inner();
+                Ok(replies.map_ok(without_tails).boxed())
+            }
+        }
+    };
+    timeout(CLIENT_CONNECT, opening)
+        .await
+        .unwrap_or_else(|| Err(Status::unavailable("connecting took too long")))
+}
+
+fn released_batch(batch: v2::RequestBatch) -> pb::RequestBatch {
+    assert!(batch.added.is_empty(), "an added request is sent only to `quorate.v2.Calls`");
+    pb::RequestBatch { requests: batch.requests }
+}
+
+fn without_tails(pb::ReplyBatch { replies, leader }: pb::ReplyBatch) -> v2::ReplyBatch {
+    let mut batch = v2::ReplyBatch::default();
+    batch.replies = replies;
+    batch.leader = leader;
+    batch
 }
 
 /// Hands answers to their callers, and watches for silence. Returns why the stream ends.
-async fn listen(
-    stream: &RequestStream,
-    mut answers: Streaming<pb::ReplyBatch>,
-    client: &Weak<Inner>,
-) -> Status {
+async fn listen(stream: &RequestStream, mut answers: Replies, client: &Weak<Inner>) -> Status {
     let mut silence = Silence::default();
     // Checks periodically, which costs less than resetting a timer with each answer.
     let look = rt::sleep(STREAM_SILENCE / 2);
@@ -282,7 +414,7 @@ async fn listen(
 
         let batch = select! {
             biased;
-            batch = answers.message() => batch,
+            batch = answers.try_next() => batch,
             () = stream.idle.notified() => continue,
             () = look.as_mut() => {
                 look.as_mut().reset(Instant::now() + STREAM_SILENCE / 2);
@@ -303,7 +435,7 @@ async fn listen(
                 {
                     lock(&client.endpoints).leads(&batch.leader);
                 }
-                stream.answer(batch.replies);
+                stream.answer(batch.replies, batch.tails);
             }
             Ok(None) => return Status::unavailable("the master ended the stream"),
             Err(status) => return status,
@@ -358,9 +490,9 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    fn put(bytes: usize) -> pb::ClientRequest {
+    fn put(bytes: usize) -> Outgoing {
         let put = pb::PutRequest { value: vec![7; bytes].into(), ..Default::default() };
-        pb::ClientRequest { body: Some(pb::client_request::Body::Put(put)) }
+        Outgoing::Released(pb::ClientRequest { body: Some(pb::client_request::Body::Put(put)) })
     }
 
     fn numbers(stream: &RequestStream) -> Vec<u64> {
@@ -371,24 +503,53 @@ mod tests {
     #[test]
     fn waiting_requests_share_a_batch_and_get_their_own_answers() {
         let stream = RequestStream::default();
-        let mut first = Box::pin(stream.send(put(1)));
-        let mut second = Box::pin(stream.send(put(1)));
+        let mut first = Box::pin(stream.send(put(1), false));
+        let mut second = Box::pin(stream.send(put(1), false));
         assert!(first.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
         assert_eq!(numbers(&stream), [1, 2]);
         let answer = |number| pb::NumberedReply {
             number,
             reply: Some(pb::ClientReply { index: number * 10, body: None }),
         };
-        stream.answer(vec![answer(2), answer(9), answer(1)]);
-        let index = |reply: Option<Result<pb::ClientReply, Failure>>| reply.map(|it| it.unwrap().index);
+        stream.answer(vec![answer(2), answer(9), answer(1)], Vec::new());
+        let index = |reply: Option<Result<Answer, Failure>>| reply.map(|it| it.unwrap().reply.index);
         assert_eq!(index(first.now_or_never()), Some(10));
         assert_eq!(index(second.now_or_never()), Some(20));
     }
 
     #[test]
+    fn a_tail_reaches_the_caller_of_its_reply() {
+        let stream = RequestStream::default();
+        let mut released = Box::pin(stream.send(put(1), false));
+        let mut added = Box::pin(stream.send(Outgoing::Added(Bytes::new()), false));
+        assert!(released.as_mut().now_or_never().is_none() && added.as_mut().now_or_never().is_none());
+        let batch = stream.next_batch().now_or_never().flatten().unwrap();
+        assert_eq!((batch.requests[0].number, batch.added[0].number), (1, 2));
+
+        let mut tail = v2::NumberedTail::default();
+        tail.number = 2;
+        tail.tail = Some(v2::ReplyTail::default());
+        stream.answer([1, 2].map(|number| pb::NumberedReply { number, reply: None }).into(), vec![tail]);
+
+        assert!(released.now_or_never().unwrap().unwrap().tail.is_none());
+        assert!(added.now_or_never().unwrap().unwrap().tail.is_some());
+    }
+
+    #[test]
+    fn silence_is_not_watched_for_a_patient_caller() {
+        let stream = RequestStream::default();
+        let mut patient = Box::pin(stream.send(Outgoing::Added(Bytes::new()), true));
+        assert!(patient.as_mut().now_or_never().is_none() && !stream.waits());
+
+        let mut other = Box::pin(stream.send(put(1), false));
+        assert!(other.as_mut().now_or_never().is_none() && stream.waits());
+    }
+
+    #[test]
     fn a_batch_ends_with_the_request_that_fills_it() {
         let stream = RequestStream::default();
-        let mut waiting: Vec<_> = (0..3).map(|_| Box::pin(stream.send(put(STREAM_BATCH_BYTES)))).collect();
+        let mut waiting: Vec<_> =
+            (0..3).map(|_| Box::pin(stream.send(put(STREAM_BATCH_BYTES), false))).collect();
         waiting.iter_mut().for_each(|it| assert!(it.as_mut().now_or_never().is_none()));
         assert_eq!((numbers(&stream), numbers(&stream)), (vec![1], vec![2]));
     }
@@ -396,28 +557,28 @@ mod tests {
     #[test]
     fn a_request_dropped_before_it_was_sent_is_never_sent() {
         let stream = RequestStream::default();
-        assert!(stream.send(put(1)).now_or_never().is_none());
+        assert!(stream.send(put(1), false).now_or_never().is_none());
         assert!(numbers(&stream).is_empty() && lock(&stream.state).open.is_empty());
     }
 
     #[test]
     fn an_ended_stream_fails_all_that_wait_and_all_that_come() {
         let stream = RequestStream::default();
-        let mut waits = Box::pin(stream.send(put(1)));
+        let mut waits = Box::pin(stream.send(put(1), false));
         assert!(waits.as_mut().now_or_never().is_none());
         stream.end(&Status::unavailable("broken"));
         assert!(matches!(waits.now_or_never().unwrap(), Err(Failure::NotSent(_))));
-        assert!(matches!(stream.send(put(1)).now_or_never().unwrap(), Err(Failure::NotSent(_))));
+        assert!(matches!(stream.send(put(1), false).now_or_never().unwrap(), Err(Failure::NotSent(_))));
         assert!(stream.next_batch().now_or_never().unwrap().is_none());
     }
 
     #[test]
     fn a_request_that_was_sent_on_an_ended_stream_may_have_been_applied() {
         let stream = RequestStream::default();
-        let mut sent = Box::pin(stream.send(put(1)));
+        let mut sent = Box::pin(stream.send(put(1), false));
         assert!(sent.as_mut().now_or_never().is_none());
         assert_eq!(numbers(&stream), [1]);
-        let mut waits = Box::pin(stream.send(put(1)));
+        let mut waits = Box::pin(stream.send(put(1), false));
         assert!(waits.as_mut().now_or_never().is_none());
         assert_eq!(numbers(&stream), [2]);
         stream.end(&Status::unavailable("broken"));
@@ -429,15 +590,18 @@ mod tests {
     fn a_session_whose_requester_has_gone_is_closed() {
         let stream = RequestStream::default();
         let open = pb::ClientRequest { body: Some(Ask::OpenSession(pb::OpenSessionRequest::default())) };
-        let mut asked = Box::pin(stream.send(open));
+        let mut asked = Box::pin(stream.send(Outgoing::Released(open), false));
         assert!(asked.as_mut().now_or_never().is_none());
         assert_eq!(numbers(&stream), [1]);
         drop(asked);
         let opened = Reply::OpenSession(pb::OpenSessionReply { session: 7, ttl_ms: 60_000 });
-        stream.answer(vec![pb::NumberedReply {
-            number: 1,
-            reply: Some(pb::ClientReply { index: 3, body: Some(opened) }),
-        }]);
+        stream.answer(
+            vec![pb::NumberedReply {
+                number: 1,
+                reply: Some(pb::ClientReply { index: 3, body: Some(opened) }),
+            }],
+            Vec::new(),
+        );
         let batch = stream.next_batch().now_or_never().flatten().unwrap_or_default();
         let closed = batch.requests.into_iter().filter_map(|it| it.request?.body).collect::<Vec<_>>();
         assert_eq!(closed, [Ask::CloseSession(pb::CloseSessionRequest { session: 7 })]);
@@ -446,10 +610,10 @@ mod tests {
     #[test]
     fn a_broken_stream_leaves_only_sent_requests_in_doubt() {
         let stream = RequestStream::default();
-        let mut left = Box::pin(stream.send(put(1)));
+        let mut left = Box::pin(stream.send(put(1), false));
         assert!(left.as_mut().now_or_never().is_none());
         assert_eq!(numbers(&stream), [1]);
-        let mut waits = Box::pin(stream.send(put(1)));
+        let mut waits = Box::pin(stream.send(put(1), false));
         assert!(waits.as_mut().now_or_never().is_none());
         stream.end(&Status::unavailable("broken"));
         assert!(matches!(left.now_or_never().unwrap(), Err(Failure::Status(_))));
@@ -483,7 +647,7 @@ mod tests {
     #[test]
     fn a_retired_stream_is_done_after_its_last_request() {
         let stream = RequestStream::default();
-        let mut waits = Box::pin(stream.send(put(1)));
+        let mut waits = Box::pin(stream.send(put(1), false));
         assert!(waits.as_mut().now_or_never().is_none());
         lock(&stream.state).retired = true;
         assert!(!stream.is_done());

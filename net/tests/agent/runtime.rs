@@ -1,11 +1,24 @@
 //! The whole executor against masters that the test plays.
 
 use crate::guard::{directory, eventually, lives};
-use quorate_core::{agent::AgentConfig, contract::LeaseTimes, limits};
-use quorate_net::agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, run_agent};
-use quorate_proto::v1::{
-    self as pb, client_reply::Body as Reply, client_request::Body as Ask,
-    executor_service_client::ExecutorServiceClient,
+use quorate_core::{
+    agent::AgentConfig,
+    contract::LeaseTimes,
+    level::SHIPPED_LEVEL,
+    limits,
+    types::{AttemptId, Epoch, ExecutorId, JobId, TaskKey},
+};
+use quorate_net::agent::{
+    AgentError, AgentRuntimeConfig, GuardCommand, MasterLink,
+    machine::{Attempt, FullAttempt},
+    run_agent,
+};
+use quorate_proto::{
+    v1::{
+        self as pb, client_reply::Body as Reply, client_request::Body as Ask,
+        executor_service_client::ExecutorServiceClient,
+    },
+    v2::{self, executor_client::ExecutorClient},
 };
 use std::{
     collections::BTreeMap,
@@ -22,6 +35,8 @@ pub(crate) const TESTS: &[(&str, fn())] = &[
     ("agent_keeps_the_newest_output", newest_output),
     ("agent_reports_what_could_not_be_started", not_started),
     ("agent_obeys_calls", calls),
+    ("agent_names_its_level_and_starts_attempts_with_tails", tails),
+    ("agent_gives_its_machine_one_definition", one_definition),
     ("agent_without_masters_kills_its_work_and_registers_again", without_masters),
     ("agent_survives_the_death_of_a_guard", guard_killed),
     ("agent_kills_a_task_that_its_dead_guard_never_reported", guard_killed_before_its_report),
@@ -44,6 +59,8 @@ struct Known {
     left: bool,
     /// The executor that sent the last heartbeat.
     heard: u64,
+    /// The feature level in the last heartbeat of `quorate.v2`.
+    level: Option<u32>,
 }
 
 #[derive(Clone, Default)]
@@ -144,6 +161,42 @@ impl MasterLink for Masters {
     }
 }
 
+/// The same masters, over a link that carries `quorate.v2`. All their attempts have a tail.
+struct WithTails(Masters);
+
+impl MasterLink for WithTails {
+    async fn request(&self, request: pb::ClientRequest, timeout: Duration) -> Option<pb::ClientReply> {
+        self.0.request(request, timeout).await
+    }
+
+    async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
+        let Some(v2::added_request::Body::Heartbeat(beat)) = &request.body else { panic!("{request:?}") };
+        self.0.with(|known| known.level = Some(beat.level));
+
+        let reply = self.0.request(request.to_released().unwrap().unwrap(), timeout).await?;
+        let Some(Reply::Heartbeat(answer)) = &reply.body else { panic!("{reply:?}") };
+
+        let mut tails = v2::ReplyTail::default();
+        for desired in &answer.desired {
+            let mut own = v2::AttemptTail::default();
+            own.attempt.clone_from(&desired.attempt);
+            own.tail = Some(tail());
+            tails.attempts.push(own);
+        }
+        Some(v2::FullReply::new(reply, tails))
+    }
+}
+
+fn tail() -> v2::JobDefinition {
+    let mut selector = v2::Selector::default();
+    selector.label = "gpu".to_owned();
+    selector.set_comparison(v2::Comparison::Absent);
+
+    let mut tail = v2::JobDefinition::default();
+    tail.placement.get_or_insert_default().required.push(selector);
+    tail
+}
+
 fn key(number: u32, epoch: u64) -> pb::AttemptKey {
     pb::AttemptKey { job: "job".into(), number, epoch }
 }
@@ -183,12 +236,16 @@ impl Running {
     }
 
     fn with_config(config: AgentRuntimeConfig) -> Self {
+        Self::with_link(config, |masters| masters)
+    }
+
+    fn with_link<M: MasterLink>(config: AgentRuntimeConfig, link: fn(Masters) -> M) -> Self {
         let masters = Masters::default();
         let (end, ended) = oneshot::channel::<()>();
         let shutdown = async move {
             let _ = ended.await;
         };
-        let agent = tokio::spawn(run_agent(config, masters.clone(), shutdown));
+        let agent = tokio::spawn(run_agent(config, link(masters.clone()), shutdown));
         Self { masters, agent, end }
     }
 
@@ -339,6 +396,51 @@ fn calls() {
         assert_eq!((report.end(), report.code), (pb::AttemptEnd::Stopped, 15));
         running.finish().await;
     });
+}
+
+fn tails() {
+    run(async {
+        let running = Running::with_link(config(&directory("tails")), WithTails);
+        running.masters.want(0, 1, shell("exit 3"));
+        assert_eq!(running.masters.ended(0, 1).await.code, 3);
+        assert_eq!(running.masters.with(|known| known.level), Some(SHIPPED_LEVEL));
+
+        let address = running.masters.with(|known| known.address.clone());
+        let mut client = ExecutorClient::connect(format!("http://{address}")).await.unwrap();
+        let attempt = Some(key(1, 1));
+        let request = |header| {
+            let specification = Some(shell("exit 4"));
+            let mut request = v2::PreDispatchRequest::default();
+            request.released =
+                Some(pb::PreDispatchRequest { header, attempt: attempt.clone(), specification });
+            request.tail = Some(tail());
+            request
+        };
+
+        let other = running.header().map(|header| pb::CallHeader { incarnation: 1, ..header });
+        let refused = client.pre_dispatch(request(other)).await.unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
+
+        let header = running.header();
+        client.pre_dispatch(request(header)).await.unwrap();
+        running.client().await.confirm(pb::ConfirmRequest { header, attempt }).await.unwrap();
+        assert_eq!(running.masters.ended(1, 1).await.code, 4);
+        running.finish().await;
+    });
+}
+
+fn one_definition() {
+    let mut options = pb::JobOptions { engine: Some(pb::EngineJob::default()), ..Default::default() };
+    options.set_extension(&pb::JobExtension { stop_delay_ms: 7, ..Default::default() });
+    let specification = pb::JobSpecification { options: Some(Box::new(options)), ..shell("true") };
+    let id = AttemptId { task: TaskKey { job: JobId::parse("job").unwrap(), number: 0 }, epoch: Epoch(1) };
+
+    let released = Attempt { id, specification, executor: ExecutorId(1), broker: None };
+    let job = FullAttempt::new(released, Some(tail())).definition;
+
+    assert_eq!(job.argv, ["sh", "-c", "true"], "a job of a registered type has that type's command");
+    assert_eq!((job.stop_delay_ms, job.files.len()), (7, 0));
+    assert_eq!(job.placement, tail().placement);
 }
 
 /// A task that writes its process id and does not end by itself.

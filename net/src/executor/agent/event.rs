@@ -1,11 +1,23 @@
 //! What the service and the supervisors of an executor send to the loop that owns its agent.
 
-use quorate_core::agent::AgentInput;
-use quorate_proto::v1 as pb;
+use quorate_core::agent::FullAgentInput;
+use quorate_proto::{v1 as pb, v2};
 use tokio::sync::oneshot;
 
 /// What the loop receives.
 pub(super) enum Event {
-    Input(AgentInput),
-    Call { call: Box<pb::ExecutorCall>, reply: oneshot::Sender<pb::ExecutorCallReply> },
+    Input(FullAgentInput),
+    Call { call: Call, reply: oneshot::Sender<pb::ExecutorCallReply> },
+}
+
+/// What a master asks, in either package.
+pub(super) enum Call {
+    Released(Box<pb::ExecutorCall>),
+    PreDispatch(Box<v2::PreDispatchRequest>),
+}
+
+impl From<pb::executor_call::Body> for Call {
+    fn from(body: pb::executor_call::Body) -> Self {
+        Self::Released(Box::new(pb::ExecutorCall { body: Some(body) }))
+    }
 }

@@ -6,8 +6,8 @@ use quorate_core::{
     agent::ProcessEvent,
     types::{AttemptId, ExecutorId, Now, Time},
 };
-use quorate_proto::v1 as pb;
-use std::{fmt::Debug, io, path::Path};
+use quorate_proto::{v1 as pb, v2};
+use std::{fmt::Debug, io, ops::Deref, path::Path};
 
 /// An attempt, with all that its processes are told.
 #[derive(Clone, Debug)]
@@ -20,6 +20,46 @@ pub struct Attempt {
     pub executor: ExecutorId,
     /// How it calls the broker, if it is a JobMaster or a job worker.
     pub broker: Option<BrokerAccess>,
+}
+
+/// An attempt with all options of its job, also those that `quorate.v1` has no field for. It derefs to the [`Attempt`].
+#[derive(Clone, Debug)]
+pub struct FullAttempt {
+    /// The job as this attempt is to run it. The leader has put the attempt's ports into the environment and the health check, and
+    /// `argv` is the command to run, also for a job of a registered type. The values of secrets are only in the specification.
+    pub definition: v2::JobDefinition,
+    released: Attempt,
+    tail: Option<v2::JobDefinition>,
+}
+
+impl FullAttempt {
+    /// The attempt with the tail of its job, if that has one.
+    #[must_use]
+    pub fn new(released: Attempt, tail: Option<v2::JobDefinition>) -> Self {
+        let mut definition = v2::JobDefinition::joined(released.specification.clone(), tail.as_ref());
+        // A definition leaves out the command of a registered type, because no user may say it.
+        definition.argv.clone_from(&released.specification.argv);
+
+        Self { definition, released, tail }
+    }
+
+    /// What the definition has beyond the specification.
+    #[must_use]
+    pub fn tail(&self) -> Option<&v2::JobDefinition> {
+        self.tail.as_ref()
+    }
+
+    pub(super) fn set_broker(&mut self, broker: Option<BrokerAccess>) {
+        self.released.broker = broker;
+    }
+}
+
+impl Deref for FullAttempt {
+    type Target = Attempt;
+
+    fn deref(&self) -> &Attempt {
+        &self.released
+    }
 }
 
 /// The broker's address, and the token of one attempt.
@@ -66,6 +106,28 @@ pub trait Machine: Send + Sync + 'static {
         &self,
         attempt: &Attempt,
     ) -> impl Future<Output = Result<Self::Workplace, ProcessEvent>> + Send;
+
+    /// Whether the machine follows the whole definition that [`prepare_full`](Self::prepare_full) gets. Only then does its executor
+    /// name its feature level, and get the tasks of jobs with a tail.
+    fn takes_tails(&self) -> bool {
+        false
+    }
+
+    /// Like [`prepare`](Self::prepare), in whose place the executor calls this. The workplace keeps what the later calls need of the
+    /// definition. The default starts no attempt that has a tail.
+    fn prepare_full(
+        &self,
+        attempt: &FullAttempt,
+    ) -> impl Future<Output = Result<Self::Workplace, ProcessEvent>> + Send {
+        async move {
+            if attempt.tail().is_some() {
+                let message =
+                    "its job has options that the machine of this executor does not know".to_owned();
+                return Err(ProcessEvent::Unable { message });
+            }
+            self.prepare(attempt).await
+        }
+    }
 
     /// Fetches what an attempt needs from elsewhere, such as an image. The future is dropped if the attempt is told to end.
     fn fetch(&self, _workplace: &Self::Workplace) -> impl Future<Output = Result<(), ProcessEvent>> + Send {

@@ -4,10 +4,10 @@ use super::{
     broker::Broker,
     contact::{Contact, News},
     error::AgentError,
-    event::Event,
+    event::{Call, Event},
     link::MasterLink,
     logs::LogStore,
-    machine::{Attempt, Bucket, Files, Machine, Order},
+    machine::{Attempt, Bucket, Files, FullAttempt, Machine, Order},
     resources::Storage,
     service::{Names, Service},
     supervisor::{Shared, Supervisor},
@@ -17,15 +17,21 @@ use crate::shared::{
     serving::{grpc_port::serve_grpc, http::PortLimits, released::Readable},
 };
 use quorate_core::{
-    agent::{Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, ProcessEvent},
+    agent::{
+        Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, FullAgentInput, FullAgentOutput,
+        ProcessEvent,
+    },
     limits,
     types::{AttemptId, CallKey, ExecutorId, RequestKey, Time},
 };
-use quorate_proto::v1::{
-    self as pb, client_reply, executor_output_server::ExecutorOutputServer,
-    executor_service_server::ExecutorServiceServer,
+use quorate_proto::{
+    v1::{
+        self as pb, client_reply, executor_output_server::ExecutorOutputServer,
+        executor_service_server::ExecutorServiceServer,
+    },
+    v2::{self, executor_server::ExecutorServer},
 };
-use std::{collections::BTreeMap, io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, ops::ControlFlow, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 /// Capacity for every order that one attempt can get: an agent gives each kind once.
 const ORDERS: usize = 4;
@@ -73,15 +79,22 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
     let (events, inbox) = mpsc::channel(limits::AGENT_INPUTS);
     let names = Names::default();
     let service = Service { events: events.clone(), logs: logs.clone(), names: names.clone() };
-    let services = tonic::service::Routes::new(ExecutorOutputServer::new(service.clone())).add_service(
-        Readable(ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES)),
-    );
+    let services = tonic::service::Routes::new(ExecutorOutputServer::new(service.clone()))
+        .add_service(ExecutorServer::new(service.clone()).max_decoding_message_size(limits::REQUEST_BYTES))
+        .add_service(Readable(
+            ExecutorServiceServer::new(service).max_decoding_message_size(limits::REQUEST_BYTES),
+        ));
     let server = serve_grpc(services, listener, PortLimits::MASTERS, Box::pin(std::future::pending()));
 
     let check = config.lease.check;
     let starts = Arc::new(Semaphore::new(STARTS));
+    let agent = if machine.takes_tails() {
+        Agent::full(config, seed, machine.now())
+    } else {
+        Agent::new(config, seed, machine.now())
+    };
     let runtime = Runtime {
-        agent: Agent::new(config, seed, machine.now()),
+        agent,
         shared: Arc::new(Shared { machine, broker: Arc::clone(&broker), logs, events, starts }),
         masters,
         contact: Contact::default(),
@@ -152,76 +165,111 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 biased;
                 () = &mut shutdown, if !is_shutting_down => {
                     is_shutting_down = true;
-                    AgentInput::Shutdown
+                    AgentInput::Shutdown.into()
                 }
                 Some(event) = inbox.recv() => self.input(event),
-                () = rt::sleep(wait) => AgentInput::Deadline,
+                () = rt::sleep(wait) => AgentInput::Deadline.into(),
             };
-            self.agent.step(self.shared.machine.now(), input);
+            self.agent.step_full(self.shared.machine.now(), input);
         }
     }
 
     /// Notes what an event means for the runtime, and turns it into the agent's input.
-    fn input(&mut self, event: Event) -> AgentInput {
+    fn input(&mut self, event: Event) -> FullAgentInput {
         match event {
             Event::Input(input) => {
-                if let AgentInput::Process { attempt, event } = &input
+                if let FullAgentInput::Released(AgentInput::Process { attempt, event }) = &input
                     && !matches!(event, ProcessEvent::Started | ProcessEvent::Checked { .. })
                 {
                     self.running.remove(attempt);
                 }
-                if let AgentInput::Reply { reply, .. } = &input {
-                    self.heard(reply.as_deref());
+                if let FullAgentInput::Reply { reply, .. } = &input {
+                    self.heard(reply.as_ref().and_then(|reply| reply.released.as_ref()));
                 }
                 input
             }
             Event::Call { call, reply } => {
                 self.last_call = self.last_call.next();
                 self.calls.insert(self.last_call, reply);
-                AgentInput::Call { key: self.last_call, call }
+
+                let key = self.last_call;
+                match call {
+                    Call::Released(call) => AgentInput::Call { key, call }.into(),
+                    Call::PreDispatch(request) => FullAgentInput::PreDispatch { key, request },
+                }
             }
         }
     }
 
     /// Carries out what the agent asks for. Returns true when the agent has stopped.
     fn drain(&mut self) -> bool {
-        while let Some(output) = self.agent.poll_output() {
+        while let Some(output) = self.agent.poll_full() {
             match output {
-                AgentOutput::Request { key, request, timeout } => self.request(key, *request, timeout),
-                AgentOutput::CallReply { key, reply } => {
-                    if let Some(waiting) = self.calls.remove(&key) {
-                        // The caller may be gone.
-                        let _ = waiting.send(*reply);
+                FullAgentOutput::Released(output) => {
+                    if self.carry_out(output).is_break() {
+                        return true;
                     }
                 }
-                AgentOutput::Start { attempt, specification, deadline } => {
-                    self.deadline.send_replace(deadline);
-                    self.start(attempt, *specification);
+                FullAgentOutput::Request { key, request, timeout, .. } => {
+                    let masters = Arc::clone(&self.masters);
+                    self.request(key, timeout, async move { masters.request_added(*request, timeout).await });
                 }
-                AgentOutput::Check { attempt } => {
-                    _ = self.running.get(&attempt).inspect(|running| running.check.notify_one());
+                FullAgentOutput::Start { attempt, specification, tail, deadline, .. } => {
+                    self.start(attempt, *specification, Some(*tail), deadline);
                 }
-                AgentOutput::Terminate { attempt } => self.order(&attempt, Order::Terminate),
-                AgentOutput::Kill { attempt } => self.order(&attempt, Order::Kill),
-                AgentOutput::Extend { deadline } => {
-                    self.deadline.send_replace(deadline);
-                }
-                AgentOutput::Forget { attempt } => self.shared.machine.discard(&attempt),
-                AgentOutput::Trace(event) => self.trace(event),
-                AgentOutput::Stop => return true,
+                // Not the output itself: it may have the values of secrets.
+                _ => unreachable!("the agent has an output that the executor does not carry out"),
             }
         }
         false
     }
 
-    /// Sends a request in the background. The reply, or its absence, comes back as an event.
-    fn request(&self, key: RequestKey, request: pb::ClientRequest, timeout: Duration) {
-        let masters = self.masters.clone();
+    /// Breaks when the agent has stopped.
+    fn carry_out(&mut self, output: AgentOutput) -> ControlFlow<()> {
+        match output {
+            AgentOutput::Request { key, request, timeout } => {
+                let masters = Arc::clone(&self.masters);
+                self.request(key, timeout, async move {
+                    masters.request(*request, timeout).await.map(Into::into)
+                });
+            }
+            AgentOutput::CallReply { key, reply } => {
+                if let Some(waiting) = self.calls.remove(&key) {
+                    // The caller may be gone.
+                    let _ = waiting.send(*reply);
+                }
+            }
+            AgentOutput::Start { attempt, specification, deadline } => {
+                self.start(attempt, *specification, None, deadline);
+            }
+            AgentOutput::Check { attempt } => {
+                if let Some(running) = self.running.get(&attempt) {
+                    running.check.notify_one();
+                }
+            }
+            AgentOutput::Terminate { attempt } => self.order(&attempt, Order::Terminate),
+            AgentOutput::Kill { attempt } => self.order(&attempt, Order::Kill),
+            AgentOutput::Extend { deadline } => {
+                self.deadline.send_replace(deadline);
+            }
+            AgentOutput::Forget { attempt } => self.shared.machine.discard(&attempt),
+            AgentOutput::Trace(event) => self.trace(event),
+            AgentOutput::Stop => return ControlFlow::Break(()),
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Waits for the answer to a request in the background. The reply, or its absence, comes back as an event.
+    fn request(
+        &self,
+        key: RequestKey,
+        timeout: Duration,
+        answer: impl Future<Output = Option<v2::FullReply>> + Send + 'static,
+    ) {
         let events = self.shared.events.clone();
         rt::spawn(async move {
-            let answer = rt::timeout(timeout, masters.request(request, timeout)).await;
-            let reply = answer.flatten().map(Box::new);
-            let _ = events.send(Event::Input(AgentInput::Reply { key, reply })).await;
+            let reply = rt::timeout(timeout, answer).await.flatten().map(Box::new);
+            let _ = events.send(Event::Input(FullAgentInput::Reply { key, reply })).await;
         });
     }
 
@@ -253,15 +301,26 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         }
     }
 
-    fn start(&mut self, id: AttemptId, specification: pb::JobSpecification) {
+    fn start(
+        &mut self,
+        id: AttemptId,
+        specification: pb::JobSpecification,
+        tail: Option<v2::JobDefinition>,
+        deadline: Time,
+    ) {
         tracing::info!(attempt = %id, "starting");
+        self.deadline.send_replace(deadline);
+
         let (orders, inbox) = mpsc::channel(ORDERS);
         let check = Arc::new(Notify::new());
 
         let executor = self.agent.executor().unwrap_or(ExecutorId(0));
         let supervisor = Supervisor {
             shared: Arc::clone(&self.shared),
-            attempt: Attempt { id: id.clone(), specification, executor, broker: None },
+            attempt: FullAttempt::new(
+                Attempt { id: id.clone(), specification, executor, broker: None },
+                tail,
+            ),
             deadline: self.deadline.subscribe(),
             orders: inbox,
             check: Arc::clone(&check),

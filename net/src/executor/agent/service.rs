@@ -1,14 +1,20 @@
 //! The service that masters call: calls are forwarded to the loop that owns the agent, output is read from the store.
 
-use super::{event::Event, logs::LogStore};
+use super::{
+    event::{Call, Event},
+    logs::LogStore,
+};
 use crate::errors::{refusal, status_of};
 use quorate_core::{
     limits,
     types::{AttemptId, Epoch, ExecutorId, JobId, TaskKey},
 };
-use quorate_proto::v1::{
-    self as pb, RefusalCode, executor_call::Body as Call, executor_call_reply::Body as Answer,
-    executor_output_server::ExecutorOutput, executor_service_server::ExecutorService,
+use quorate_proto::{
+    v1::{
+        self as pb, RefusalCode, executor_call::Body as Ask, executor_call_reply::Body as Answer,
+        executor_output_server::ExecutorOutput, executor_service_server::ExecutorService,
+    },
+    v2::{self, executor_server::Executor},
 };
 use std::{
     collections::VecDeque,
@@ -35,7 +41,7 @@ impl Names {
     }
 }
 
-/// `ExecutorService` and `ExecutorOutput`.
+/// `ExecutorService` and `ExecutorOutput` of `quorate.v1`, and `Executor` of `quorate.v2`.
 #[derive(Clone)]
 pub(super) struct Service {
     pub(super) events: mpsc::Sender<Event>,
@@ -71,9 +77,8 @@ impl Service {
     }
 
     /// Passes a call to the agent's loop, and waits for its answer.
-    async fn call(&self, body: Call) -> Result<Answer, Status> {
+    async fn call(&self, call: Call) -> Result<Answer, Status> {
         let (reply, answer) = oneshot::channel();
-        let call = Box::new(pb::ExecutorCall { body: Some(body) });
 
         // A full queue means that the loop is behind. A refused call is not lost: the next heartbeat's desired set says the same.
         let full = |_| refuse(RefusalCode::Exhausted, "this executor has too many calls waiting");
@@ -95,7 +100,7 @@ impl ExecutorService for Service {
         &self,
         request: Request<pb::PreDispatchRequest>,
     ) -> Result<Response<pb::PreDispatchReply>, Status> {
-        self.call(Call::PreDispatch(request.into_inner())).await?;
+        self.call(Ask::PreDispatch(request.into_inner()).into()).await?;
         Ok(Response::new(pb::PreDispatchReply {}))
     }
 
@@ -103,12 +108,12 @@ impl ExecutorService for Service {
         &self,
         request: Request<pb::ConfirmRequest>,
     ) -> Result<Response<pb::ConfirmReply>, Status> {
-        self.call(Call::Confirm(request.into_inner())).await?;
+        self.call(Ask::Confirm(request.into_inner()).into()).await?;
         Ok(Response::new(pb::ConfirmReply {}))
     }
 
     async fn stop(&self, request: Request<pb::StopRequest>) -> Result<Response<pb::StopReply>, Status> {
-        self.call(Call::Stop(request.into_inner())).await?;
+        self.call(Ask::Stop(request.into_inner()).into()).await?;
         Ok(Response::new(pb::StopReply {}))
     }
 
@@ -134,6 +139,17 @@ impl ExecutorService for Service {
             first.dropped_bytes = dropped;
         }
         Ok(Response::new(futures::stream::iter(answers)))
+    }
+}
+
+#[tonic::async_trait]
+impl Executor for Service {
+    async fn pre_dispatch(
+        &self,
+        request: Request<v2::PreDispatchRequest>,
+    ) -> Result<Response<pb::PreDispatchReply>, Status> {
+        self.call(Call::PreDispatch(Box::new(request.into_inner()))).await?;
+        Ok(Response::new(pb::PreDispatchReply {}))
     }
 }
 

@@ -4,7 +4,7 @@ use super::{
     broker::{Broker, Pass},
     event::Event,
     logs::LogStore,
-    machine::{Attempt, Guard as _, Machine, Order, Output},
+    machine::{FullAttempt, Guard as _, Machine, Order, Output},
 };
 use crate::shared::{
     limits::{LAST_OUTPUT, START_ALONE},
@@ -30,7 +30,7 @@ pub(super) struct Shared<H> {
 /// The supervisor of one attempt.
 pub(super) struct Supervisor<H> {
     pub(super) shared: Arc<Shared<H>>,
-    pub(super) attempt: Attempt,
+    pub(super) attempt: FullAttempt,
     /// The end of the executor's lease.
     pub(super) deadline: watch::Receiver<Time>,
     pub(super) orders: mpsc::Receiver<Order>,
@@ -42,7 +42,7 @@ impl<H: Machine> Supervisor<H> {
     /// Runs the attempt to its end. Dropping the future closes the guard's pipe, which kills the attempt.
     pub(super) async fn supervise(mut self) {
         let logs = self.shared.logs.clone();
-        let limit = self.attempt.specification.output_limit_bytes;
+        let limit = self.attempt.definition.output_limit_bytes;
         logs.run_blocking(&self.attempt.id, move |logs, it| logs.open(it, limit)).await;
 
         let event = self.run().await.unwrap_or_else(|event| event);
@@ -55,17 +55,17 @@ impl<H: Machine> Supervisor<H> {
     async fn say(&self, event: ProcessEvent) {
         let input = AgentInput::Process { attempt: self.attempt.id.clone(), event };
         // If the receiving loop has ended, the agent has ended, too.
-        let _ = self.shared.events.send(Event::Input(input)).await;
+        let _ = self.shared.events.send(Event::Input(input.into())).await;
     }
 
     /// Starts the attempt, and returns how it ended. The error says why it could not start.
     async fn run(&mut self) -> Result<ProcessEvent, ProcessEvent> {
         let machine = Arc::clone(&self.shared.machine);
         let pass = self.admit().await?;
-        self.attempt.broker = pass.as_ref().map(Pass::access);
+        self.attempt.set_broker(pass.as_ref().map(Pass::access));
 
         // Done before taking a permit: the directory may be on a disk that hangs, and must not delay other starts.
-        let workplace = machine.prepare(&self.attempt).await?;
+        let workplace = machine.prepare_full(&self.attempt).await?;
         let ends = || ProcessEvent::Unable { message: "it was told to end before it began".to_owned() };
         select! {
             biased;

@@ -2,7 +2,7 @@
 
 use super::guard::Report;
 use futures::future::BoxFuture;
-use quorate_proto::v1 as pb;
+use quorate_proto::v2;
 use std::{net::Ipv4Addr, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, copy, sink},
@@ -17,7 +17,7 @@ const QUOTED_BYTES: u64 = 200;
 pub(super) type Verdict = BoxFuture<'static, Result<(), String>>;
 
 /// Runs one check, and returns why it has failed; `None` if it has passed. `command` is that of the check, if it has one.
-pub(super) async fn check(check: pb::HealthCheck, own_port: u32, command: Option<Verdict>) -> Option<String> {
+pub(super) async fn check(check: v2::HealthCheck, own_port: u32, command: Option<Verdict>) -> Option<String> {
     let port = if check.port == 0 { own_port } else { check.port } as u16;
     let limit = Duration::from_millis(check.timeout_ms);
 

@@ -1,8 +1,9 @@
 //! The files and secrets that an attempt starts with.
 
 use super::fault::{is_of_the_machine, not_started};
+use crate::executor::agent::machine::FullAttempt;
 use quorate_core::{agent::ProcessEvent, command::is_relative_path, limits::PAIR_VALUE_BYTES};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     ffi::OsString,
     fs::{self, File},
@@ -13,7 +14,7 @@ use std::{
 
 /// Writes the files into a new working directory, and returns the variables of secrets. No error shows a value.
 pub(super) fn provide(
-    options: &pb::JobOptions,
+    attempt: &FullAttempt,
     directory: &Path,
     secrets: Option<&Path>,
 ) -> Result<Vec<(String, OsString)>, ProcessEvent> {
@@ -21,13 +22,13 @@ pub(super) fn provide(
         write(directory, path, content, mode)
             .map_err(|error| not_started(is_of_the_machine(&error), format!("file {path}: {error}")))
     };
-    options
-        .own_files()
-        .iter()
-        .try_for_each(|file| put(&file.path, &file.content, if file.executable { 0o755 } else { 0o644 }))?;
+    for file in &attempt.definition.files {
+        put(&file.path, &file.content, if file.executable { 0o755 } else { 0o644 })?;
+    }
 
     let mut variables = Vec::new();
-    for secret in &options.secrets {
+    // A definition never has the value of a secret.
+    for secret in &attempt.specification.options().secrets {
         let failed = |why| not_started(false, format!("secret {}{}: {why}", secret.variable, secret.path));
         let value = value(secret, secrets).map_err(failed)?;
         if secret.variable.is_empty() {
@@ -44,10 +45,10 @@ pub(super) fn provide(
 }
 
 /// Refuses the files of secrets in another project's folder. Files outside of any folder are for all jobs.
-pub(super) fn require_own_secrets(options: &pb::JobOptions) -> Result<(), ProcessEvent> {
-    for pb::Secret { file, .. } in &options.secrets {
+pub(super) fn require_own_secrets(job: &v2::JobDefinition) -> Result<(), ProcessEvent> {
+    for v2::Secret { file, .. } in &job.secrets {
         if let Some((folder, _)) = file.split_once('/')
-            && folder != options.placement().project
+            && folder != job.project
         {
             return Err(not_started(false, format!("secret {file}: it is only for the project {folder}")));
         }

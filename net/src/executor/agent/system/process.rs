@@ -13,7 +13,7 @@ use super::{
 use crate::{
     executor::agent::{
         clock,
-        machine::{Attempt, Guard, Machine, Order, Output},
+        machine::{Attempt, FullAttempt, Guard, Machine, Order, Output},
     },
     shared::{
         limits::{LAST_OUTPUT, START_ALONE},
@@ -29,7 +29,7 @@ use quorate_core::{
     limits,
     types::{AttemptId, Now, Time},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::{
     ffi::OsString,
@@ -64,16 +64,31 @@ pub(super) struct Processes {
 }
 
 /// What is prepared for an attempt before it starts.
-#[derive(Default)]
 pub(super) struct Workplace {
+    /// The options of its job are in `attempt.definition`.
+    attempt: Arc<FullAttempt>,
     directory: PathBuf,
     secrets: Vec<(String, OsString)>,
     /// Its control group, if it has limits that are enforced.
     group: Option<Group>,
     /// The user that it runs as, unless that is the executor's.
     user: Option<TaskUser>,
-    /// Its container, if the job has an image. It then has none of the above.
+    /// Its container, if the job has an image. It then has no directory, secrets, group or user here.
     container: Option<Arc<Container>>,
+}
+
+impl Workplace {
+    /// One in which nothing is prepared yet.
+    fn new(attempt: Arc<FullAttempt>) -> Self {
+        Self {
+            attempt,
+            directory: PathBuf::new(),
+            secrets: Vec::new(),
+            group: None,
+            user: None,
+            container: None,
+        }
+    }
 }
 
 /// A running guard. Dropping it closes the guard's stdin, which kills the attempt.
@@ -101,34 +116,43 @@ impl Machine for Processes {
     }
 
     async fn prepare(&self, attempt: &Attempt) -> Result<Workplace, ProcessEvent> {
-        if attempt.specification.options().extension().container.is_some() {
-            let container = self.prepare_container(attempt).await?;
-            return Ok(Workplace { container: Some(Arc::new(container)), ..Workplace::default() });
+        self.prepare_full(&FullAttempt::new(attempt.clone(), None)).await
+    }
+
+    fn takes_tails(&self) -> bool {
+        true
+    }
+
+    async fn prepare_full(&self, attempt: &FullAttempt) -> Result<Workplace, ProcessEvent> {
+        let attempt = Arc::new(attempt.clone());
+        if attempt.definition.container.is_some() {
+            let container = self.prepare_container(&attempt).await?;
+            return Ok(Workplace { container: Some(Arc::new(container)), ..Workplace::new(attempt) });
         }
 
-        let directory = self.prepare_directory(attempt).await?;
-        let options = attempt.specification.options().clone();
-        let user = self.user(&options)?;
-        if attempt.specification.options.is_none() && user.is_none() {
-            return Ok(Workplace { directory, ..Workplace::default() });
+        let directory = self.prepare_directory(&attempt).await?;
+        let user = self.user(&attempt.definition)?;
+        // A submitted job has no files, secrets or resources.
+        let is_submitted = attempt.specification.options.is_none();
+        if is_submitted && user.is_none() {
+            return Ok(Workplace { directory, ..Workplace::new(attempt) });
         }
 
         let secrets = self.secrets.clone();
         let cgroup = self.cgroup.clone();
-        let id = attempt.id.clone();
-        let is_own_directory = attempt.specification.working_directory.is_empty();
+        let is_own_directory = attempt.definition.working_directory.is_empty();
         let prepared = tokio::task::spawn_blocking(move || {
             let owner = user.as_ref().map(|it| it.account).filter(|_| is_own_directory);
             let failed = |error| not_started(true, format!("{}: {error}", directory.display()));
 
             owner.map_or(Ok(()), |_| make_private(&directory)).map_err(failed)?;
-            let secrets = inputs::provide(&options, &directory, secrets.as_deref())?;
+            let secrets = inputs::provide(&attempt, &directory, secrets.as_deref())?;
             owner.map_or(Ok(()), |owner| owner.take_over(&directory)).map_err(failed)?;
 
-            let group =
-                cgroup.map_or(Ok(None), |below| Group::create(&below, &id, &options.placement().resources));
+            let group = cgroup
+                .map_or(Ok(None), |below| Group::create(&below, &attempt.id, &attempt.definition.resources));
             let group = group.map_err(|error| not_started(true, format!("its control group: {error}")))?;
-            Ok(Workplace { directory, secrets, group, user, container: None })
+            Ok(Workplace { attempt, directory, secrets, group, user, container: None })
         });
         prepared.await.map_err(|error| not_started(true, error.to_string()))?
     }
@@ -142,15 +166,16 @@ impl Machine for Processes {
 
     fn start(
         &self,
-        attempt: &Attempt,
+        _: &Attempt,
         workplace: &Workplace,
         deadline: Time,
         output: Output,
     ) -> Result<RunningGuard, ProcessEvent> {
+        let attempt = &workplace.attempt;
         let mut command = self.guard(deadline);
         match &workplace.container {
             Some(container) => container.attach(&mut command),
-            None => self.execute(&mut command, attempt, workplace, &attempt.specification.argv),
+            None => self.execute(&mut command, workplace, &attempt.definition.argv),
         }
         command.envs(workplace.group.iter().map(|group| (cgroups::VARIABLE, &group.path)));
         let mut child = command.spawn().map_err(|error| no_guard(attempt, &error))?;
@@ -174,9 +199,10 @@ impl Machine for Processes {
         })
     }
 
-    fn check(&self, attempt: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
-        let check = attempt.specification.options().health.clone().unwrap_or_default();
-        let command = (!check.argv.is_empty()).then(|| self.check_command(attempt, workplace, &check));
+    fn check(&self, _: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
+        let attempt = &workplace.attempt;
+        let check = attempt.definition.health.clone().unwrap_or_default();
+        let command = (!check.argv.is_empty()).then(|| self.check_command(workplace, &check));
 
         let connected = workplace.container.as_ref().filter(|_| command.is_none());
         if let Some(why) = connected.and_then(|it| it.closed_port(check.port)) {
@@ -245,31 +271,31 @@ impl Processes {
     }
 
     /// The user of a new attempt, if tasks run as others. The job may then have only its own project's files of secrets.
-    fn user(&self, options: &pb::JobOptions) -> Result<Option<TaskUser>, ProcessEvent> {
+    fn user(&self, job: &v2::JobDefinition) -> Result<Option<TaskUser>, ProcessEvent> {
         let Some(users) = &self.users else { return Ok(None) };
-        inputs::require_own_secrets(options)?;
+        inputs::require_own_secrets(job)?;
 
-        let user = users.take(&options.placement().project);
+        let user = users.take(&job.project);
         user.map(Some).ok_or_else(|| not_started(true, "all ids of its task_users are in use".to_owned()))
     }
 
-    async fn prepare_container(&self, attempt: &Attempt) -> Result<Container, ProcessEvent> {
+    async fn prepare_container(&self, attempt: &Arc<FullAttempt>) -> Result<Container, ProcessEvent> {
         let no_engine =
             || not_started(true, "it has an image, and its executor has no --containers".to_owned());
         let containers = self.containers.clone().ok_or_else(no_engine)?;
         if self.users.is_some() {
-            inputs::require_own_secrets(attempt.specification.options())?;
+            inputs::require_own_secrets(&attempt.definition)?;
         }
 
-        let attempt = attempt.clone();
+        let attempt = Arc::clone(attempt);
         let secrets = self.secrets.clone();
         let prepared =
             tokio::task::spawn_blocking(move || Container::prepare(containers, &attempt, secrets.as_deref()));
         prepared.await.map_err(|error| not_started(true, error.to_string()))?
     }
 
-    async fn prepare_directory(&self, attempt: &Attempt) -> Result<PathBuf, ProcessEvent> {
-        let stated = &attempt.specification.working_directory;
+    async fn prepare_directory(&self, attempt: &FullAttempt) -> Result<PathBuf, ProcessEvent> {
+        let stated = &attempt.definition.working_directory;
         if stated.is_empty() {
             let directory = self.work.of(&attempt.id);
             let place = directory.clone();
@@ -291,20 +317,15 @@ impl Processes {
         }
     }
 
-    fn check_command(
-        &self,
-        attempt: &Attempt,
-        workplace: &Workplace,
-        check: &pb::HealthCheck,
-    ) -> health::Verdict {
-        let has_secrets = !attempt.specification.options().secrets.is_empty();
+    fn check_command(&self, workplace: &Workplace, check: &v2::HealthCheck) -> health::Verdict {
+        let has_secrets = !workplace.attempt.definition.secrets.is_empty();
         if let Some(container) = &workplace.container {
             // The command ends with its container, so its guard needs no deadline.
             return container.check(self.guard(Time(u64::MAX)), &check.argv, has_secrets);
         }
 
         let mut guard = self.guard(clock::time() + Duration::from_millis(check.timeout_ms) + START_ALONE);
-        self.execute(&mut guard, attempt, workplace, &check.argv);
+        self.execute(&mut guard, workplace, &check.argv);
         health::run(guard, has_secrets).boxed()
     }
 
@@ -320,7 +341,8 @@ impl Processes {
     }
 
     /// Makes a guard run `argv` as a plain process, in the attempt's directory and environment.
-    fn execute(&self, command: &mut Command, attempt: &Attempt, workplace: &Workplace, argv: &[String]) {
+    fn execute(&self, command: &mut Command, workplace: &Workplace, argv: &[String]) {
+        let attempt = &workplace.attempt;
         let mut environment = Environment::inherited(attempt, self.withheld);
         environment.set_home(attempt, &workplace.directory, workplace.user.is_some());
         environment.add_own(attempt, &workplace.secrets);
@@ -334,7 +356,7 @@ impl Processes {
 
         command.envs(environment.0.iter().map(|(name, value)| (user::wrapped(name), value)));
         command.env(user::ACCOUNT, format!("{}:{}", account.user, account.group));
-        if attempt.specification.working_directory.is_empty() {
+        if attempt.definition.working_directory.is_empty() {
             command.current_dir(&workplace.directory);
         } else {
             command.env(user::DIRECTORY, &workplace.directory);
@@ -404,10 +426,10 @@ impl RunningGuard {
 
 /// Assigns the blame for a guard that could not be spawned. The guard is started with the job's arguments and directory: an
 /// error about these is the job's fault, any other this executor's.
-fn no_guard(attempt: &Attempt, error: &io::Error) -> ProcessEvent {
+fn no_guard(attempt: &FullAttempt, error: &io::Error) -> ProcessEvent {
     let bad_arguments =
         error.kind() == io::ErrorKind::InvalidInput || error.kind() == io::ErrorKind::ArgumentListTooLong;
-    let bad_directory = !attempt.specification.working_directory.is_empty() && !is_of_the_machine(error);
+    let bad_directory = !attempt.definition.working_directory.is_empty() && !is_of_the_machine(error);
     not_started(!bad_arguments && !bad_directory, format!("its guard: {error}"))
 }
 

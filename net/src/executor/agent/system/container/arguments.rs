@@ -2,7 +2,7 @@
 
 use super::engine::{ContainerEngine, Enforcement};
 use quorate_core::offer::{CPU, MEMORY};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::path::Path;
 
 /// Where a container has its job's files and secrets.
@@ -56,22 +56,19 @@ pub(super) fn limits(resources: &[pb::Amount], enforcement: Enforcement) -> Vec<
 }
 
 /// The number of each port on the host, and inside the container.
-pub(super) fn port_numbers(extension: &pb::JobExtension) -> impl Iterator<Item = (u32, u32)> {
-    extension.ports.iter().map(|port| {
-        let mut inside = extension.container.iter().flat_map(|it| &it.ports);
-        (port.number, inside.find(|it| it.name == port.name).unwrap_or(port).number)
-    })
+pub(super) fn port_numbers(ports: &[v2::Port]) -> impl Iterator<Item = (u32, u32)> {
+    ports.iter().map(|port| (port.number, if port.container == 0 { port.number } else { port.container }))
 }
 
 /// A job does not name the protocol of a port, so both are published.
-pub(super) fn ports(extension: &pb::JobExtension) -> impl Iterator<Item = String> {
-    port_numbers(extension).flat_map(|(host, inside)| {
+pub(super) fn ports(ports: &[v2::Port]) -> impl Iterator<Item = String> {
+    port_numbers(ports).flat_map(|(host, inside)| {
         ["tcp", "udp"].map(|protocol| format!("--publish={host}:{inside}/{protocol}"))
     })
 }
 
 /// The last arguments: the entrypoint, the image and the command.
-pub(super) fn program(engine: ContainerEngine, container: &pb::Container, argv: &[String]) -> Vec<String> {
+pub(super) fn program(engine: ContainerEngine, container: &v2::Container, argv: &[String]) -> Vec<String> {
     let entrypoint = container.entrypoint.first().map(|first| match engine {
         // Podman reads the value as a list if it can.
         ContainerEngine::Podman => format!("--entrypoint={}", serde_json::json!([first])),
@@ -88,8 +85,9 @@ mod tests {
 
     #[test]
     fn no_word_of_a_job_is_a_flag() {
-        let entrypoint = vec!["--rm".to_owned(), "-t".to_owned()];
-        let container = pb::Container { image: "web:1".to_owned(), entrypoint, ..Default::default() };
+        let mut container = v2::Container::default();
+        container.image = "web:1".to_owned();
+        container.entrypoint = vec!["--rm".to_owned(), "-t".to_owned()];
 
         let words = program(ContainerEngine::Docker, &container, &["--privileged".to_owned()]);
         assert_eq!(words, ["--entrypoint=--rm", "--", "web:1", "-t", "--privileged"]);

@@ -9,7 +9,7 @@ use crate::shared::{
     rt::lock,
 };
 use quorate_core::agent::ProcessEvent;
-use quorate_proto::v1 as pb;
+use quorate_proto::v2;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -26,18 +26,18 @@ impl Images {
     pub(super) async fn provide(
         &self,
         engine: ContainerEngine,
-        wanted: &pb::Container,
+        wanted: &v2::Container,
     ) -> Result<(), ProcessEvent> {
         let image = wanted.image.as_str();
         let inspection = ["image", "inspect", "--format={{.Id}}", "--", image];
-        let may_reuse = wanted.pull() != pb::PullPolicy::Always;
+        let may_reuse = wanted.pull() != v2::PullPolicy::Always;
 
         if may_reuse {
             let Err(error) = engine.call(&inspection, ENGINE_CALL).await else { return Ok(()) };
             if !error.has_answered {
                 return Err(refused(engine, error).await);
             }
-            if wanted.pull() == pb::PullPolicy::Never {
+            if wanted.pull() == v2::PullPolicy::Never {
                 let message = format!("image {image} was not found, and pull is never: {}", error.message);
                 return Err(refused(engine, EngineError { message, ..error }).await);
             }

@@ -19,14 +19,14 @@ use super::{
     variables::Variables,
 };
 use crate::{
-    executor::agent::machine::Attempt,
+    executor::agent::machine::FullAttempt,
     shared::{
         limits::{CONTAINER_LOOK, CONTAINER_REMOVALS, ENGINE_BRIEF_CALL, ENGINE_CALL, START_ALONE},
         rt,
     },
 };
 use quorate_core::{agent::ProcessEvent, offer::MEMORY};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
 use std::{
@@ -60,7 +60,8 @@ const KILLED: u8 = 137;
 pub(in crate::executor::agent) struct Container {
     shared: Arc<Containers>,
     enclosure: Enclosure,
-    extension: pb::JobExtension,
+    wanted: v2::Container,
+    ports: Vec<v2::Port>,
     /// The arguments that create it.
     creation: Vec<String>,
     /// Its limit of memory, if that is enforced.
@@ -83,17 +84,19 @@ impl Container {
     /// Writes the attempt's files and variables. This blocks, and does not call the engine.
     pub(in crate::executor::agent) fn prepare(
         shared: Arc<Containers>,
-        attempt: &Attempt,
+        attempt: &FullAttempt,
         secrets: Option<&Path>,
     ) -> Result<Self, ProcessEvent> {
-        let options = attempt.specification.options();
+        let job = &attempt.definition;
+        let wanted = job.container.clone().expect("only a job with an image gets a container");
         let task = &attempt.id.task;
         let name = format!("{}{}-{}-{:08x}", shared.prefix, task.job, task.number, rt::random() as u32);
-        let memory = options.placement().resources.iter().find(|it| it.name == MEMORY);
+        let memory = job.resources.iter().find(|it| it.name == MEMORY);
 
         let mut container = Self {
             enclosure: Enclosure::new(shared.directory.join(name)),
-            extension: options.extension(),
+            wanted,
+            ports: job.ports.clone(),
             creation: Vec::new(),
             memory: memory.map(|it| it.amount).filter(|_| shared.enforcement.memory),
             may_exist: AtomicBool::new(false),
@@ -106,13 +109,13 @@ impl Container {
         Ok(container)
     }
 
-    fn write_inputs(&self, attempt: &Attempt, secrets: Option<&Path>) -> Result<Variables, ProcessEvent> {
+    fn write_inputs(&self, attempt: &FullAttempt, secrets: Option<&Path>) -> Result<Variables, ProcessEvent> {
         let directory = &self.enclosure.directory;
         let files = self.enclosure.mounted();
         let failed = |error| not_started(true, format!("{}: {error}", directory.display()));
 
         fs::create_dir_all(&files).map_err(failed)?;
-        let secrets = inputs::provide(attempt.specification.options(), &files, secrets)?;
+        let secrets = inputs::provide(attempt, &files, secrets)?;
         open_to_all(&files).map_err(failed)?;
 
         let mut environment = Environment::default();
@@ -122,8 +125,8 @@ impl Container {
         Ok(variables)
     }
 
-    fn arguments(&self, attempt: &Attempt, variables: Variables) -> Vec<String> {
-        let job = &attempt.specification;
+    fn arguments(&self, attempt: &FullAttempt, variables: Variables) -> Vec<String> {
+        let job = &attempt.definition;
         let mut words = vec![
             "create".to_owned(),
             format!("--name={}", self.enclosure.name()),
@@ -133,9 +136,9 @@ impl Container {
 
         words.extend(variables.arguments);
         words.extend(arguments::fixed(self.engine(), &self.enclosure.mounted()));
-        words.extend(arguments::limits(&job.options().placement().resources, self.shared.enforcement));
-        words.extend(arguments::ports(&self.extension));
-        words.extend(arguments::program(self.engine(), &self.wanted(), &job.argv));
+        words.extend(arguments::limits(&job.resources, self.shared.enforcement));
+        words.extend(arguments::ports(&job.ports));
+        words.extend(arguments::program(self.engine(), &self.wanted, &job.argv));
         words
     }
 
@@ -143,13 +146,9 @@ impl Container {
         self.shared.engine
     }
 
-    fn wanted(&self) -> pb::Container {
-        self.extension.container.clone().unwrap_or_default()
-    }
-
     /// Fetches the image, and creates the container without starting it. The future may be dropped.
     pub(in crate::executor::agent) async fn create(self: &Arc<Self>) -> Result<(), ProcessEvent> {
-        self.shared.images.provide(self.engine(), &self.wanted()).await?;
+        self.shared.images.provide(self.engine(), &self.wanted).await?;
         let _permit = self.shared.creations.acquire().await;
         self.may_exist.store(true, Relaxed);
 
@@ -227,7 +226,7 @@ impl Container {
 
     /// Why a connection to this port of the host does not reach the task, if that is so.
     pub(in crate::executor::agent) fn closed_port(&self, host: u32) -> Option<String> {
-        let (_, inside) = arguments::port_numbers(&self.extension).find(|(number, _)| *number == host)?;
+        let (_, inside) = arguments::port_numbers(&self.ports).find(|(number, _)| *number == host)?;
         let is_open = listens(self.running.get()?.first, inside);
         (!is_open)
             .then(|| format!("port {inside}: nothing in the container listens there on 0.0.0.0 or [::]"))

@@ -5,7 +5,9 @@ use core::fmt;
 /// The result of a step of a migration.
 pub type Outcome<T = ()> = Result<T, Error>;
 
-/// The end of the error for a transaction that can be skipped. `quorate task skip` recognizes such an error by this text.
+/// The end of the error for a transaction that can be skipped. The command line of version 0.3.0 recognizes such an error by this
+/// text, and later ones do so for its workers. The fact itself is
+/// [`Servers::pauses_at_transaction`](crate::servers::Servers::pauses_at_transaction).
 pub const CAN_BE_SKIPPED: &str = "`quorate task skip` leaves it out";
 
 /// An error, sorted by what mends it.

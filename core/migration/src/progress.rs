@@ -1,4 +1,4 @@
-//! How far a subtask is, as its worker tells the masters: in the text of its position, which people read too.
+//! How far a subtask is. Its worker sends the masters these fields, and beside them their text, for people and for older programs.
 
 use core::fmt;
 
@@ -35,7 +35,8 @@ impl Load {
 }
 
 impl Progress {
-    /// Reads the position of any subtask. That of another worker than Quorate's is all `position`.
+    /// Reads the position of a subtask whose worker sends only the text, as those of version 0.3.0 do. That of another worker than
+    /// Quorate's is all `position`.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut progress = Self::default();

@@ -182,6 +182,10 @@ pub trait Servers: Sized + Sync {
 
     /// Takes note of progress.
     fn report(&self, report: Report);
+
+    /// Takes note that the run is about to fail at the transaction after the position that it has last reported. An operator's
+    /// order can leave that transaction out.
+    fn pauses_at_transaction(&self) {}
 }
 
 /// A consistent read of the source.

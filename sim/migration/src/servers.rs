@@ -19,7 +19,7 @@ use quorate_migration::{
     },
     statement::Dialect,
 };
-use std::{future::poll_fn, task::Poll};
+use std::{future::poll_fn, sync::Mutex, task::Poll};
 
 /// How many polls a call waits for a lock.
 const LOCK_POLLS: u32 = 400;
@@ -46,9 +46,17 @@ async fn call<T>(shared: &Shared, mut step: impl FnMut(&mut World) -> Option<Out
     .await
 }
 
+/// What a run has told its worker, and so the operator.
+#[derive(Default)]
+pub(crate) struct Told {
+    pub(crate) position: Option<Position>,
+    pub(crate) is_at_transaction: bool,
+}
+
 pub(crate) struct Models {
     pub(crate) world: Shared,
     pub(crate) rules: Rules,
+    pub(crate) told: Mutex<Told>,
 }
 
 fn describe(name: &TableName, table: &ModelTable) -> Table {
@@ -131,7 +139,15 @@ impl Servers for Models {
         .await
     }
 
-    fn report(&self, _: Report) {}
+    fn report(&self, report: Report) {
+        if let Report::Reached(position) = report {
+            self.told.lock().expect("one thread has it").position = Some(position);
+        }
+    }
+
+    fn pauses_at_transaction(&self) {
+        self.told.lock().expect("one thread has it").is_at_transaction = true;
+    }
 }
 
 pub(crate) struct Snapshot {

@@ -3,14 +3,14 @@
 use crate::{
     database::foreign_table,
     oracle::{self, Oracle},
-    servers::Models,
+    servers::{Models, Told},
     source::{Source, chance, pick},
     target::{Connection, Request, Target},
     world::{Shared, World},
 };
 use quorate_base::random::Rng;
 use quorate_migration::{
-    error::{Error, Outcome},
+    error::{CAN_BE_SKIPPED, Error, Outcome},
     name::TableName,
     rules::Rules,
     statement::{Dialect, Statement},
@@ -20,6 +20,7 @@ use quorate_migration::{
 use std::{
     collections::BTreeMap,
     pin::Pin,
+    sync::Mutex,
     task::{Context, Poll, Waker},
 };
 
@@ -36,7 +37,7 @@ pub type Marks = BTreeMap<&'static str, u64>;
 
 struct Run {
     epoch: u64,
-    future: Pin<Box<dyn Future<Output = Outcome>>>,
+    future: Pin<Box<dyn Future<Output = (Outcome, Told)>>>,
     /// The step until which its worker is frozen.
     wakes_at: u64,
 }
@@ -191,8 +192,12 @@ impl Simulation {
 
         if !self.is_finished && self.runs.iter().all(|run| run.epoch != self.subtask.epoch) {
             let subtask = self.next_subtask();
-            let models = Models { world: self.world.clone(), rules: subtask.rules.clone() };
-            let future = Box::pin(async move { quorate_migration::run(&models, &subtask).await });
+            let models =
+                Models { world: self.world.clone(), rules: subtask.rules.clone(), told: Mutex::default() };
+            let future = Box::pin(async move {
+                let outcome = quorate_migration::run(&models, &subtask).await;
+                (outcome, models.told.into_inner().expect("one thread has it"))
+            });
             self.runs.push(Run { epoch: self.subtask.epoch, future, wakes_at: 0 });
         }
 
@@ -206,7 +211,12 @@ impl Simulation {
             };
             poll.map(|result| ended.push((run.epoch, result))).is_pending()
         });
-        ended.into_iter().try_for_each(|(epoch, result)| self.ended(epoch, result))
+
+        for (epoch, (result, told)) in ended {
+            self.check_told(epoch, &result, &told)?;
+            self.ended(epoch, result)?;
+        }
+        Ok(())
     }
 
     /// The subtask of the next run. Now and then, an operator has let a task that has begun take all tables, and then undoes that.
@@ -238,6 +248,30 @@ impl Simulation {
             }
         }
         target.close_idle();
+        Ok(())
+    }
+
+    /// Checks that the next run would obey an order that an operator gives by what a run has told.
+    fn check_told(&self, epoch: u64, result: &Outcome, told: &Told) -> Result<(), String> {
+        let stored = oracle::checkpoint(&self.world.lock().target.stored).and_then(|it| it.position);
+        let reported = told.position.as_ref().map(Source::count);
+        let saved = stored.as_ref().map(Source::count);
+
+        // The checkpoint may be ahead: the answer to a commit can be lost, and a later run may have written.
+        let is_exact = told.is_at_transaction && epoch == self.subtask.epoch;
+        if reported > saved || (is_exact && reported != saved) {
+            return Err(format!(
+                "MG7: the checkpoint is at {stored:?}, and the run has ended at {:?}",
+                told.position
+            ));
+        }
+
+        let is_rejected = matches!(result, Err(Error::Permanent(why)) if why.ends_with(CAN_BE_SKIPPED));
+        if told.is_at_transaction != is_rejected {
+            return Err(format!(
+                "MG7: only one of a run and its error says that it can be skipped: {result:?}"
+            ));
+        }
         Ok(())
     }
 

@@ -40,6 +40,20 @@ pub(crate) async fn follow<S: Servers>(
     writer: &mut Writer<S>,
     until: Option<&Position>,
 ) -> Outcome {
+    let outcome = obey_and_apply(servers, subtask, writer, until).await;
+
+    // An operator gives an order for the last position that was reported, and the next run compares it with the checkpoint. The
+    // applier may have been ahead of that, by transactions that had nothing to write.
+    servers.report(Report::Reached(writer.checkpoint.position.clone().expect("the subtask has begun")));
+    outcome
+}
+
+async fn obey_and_apply<S: Servers>(
+    servers: &S,
+    subtask: &Subtask,
+    writer: &mut Writer<S>,
+    until: Option<&Position>,
+) -> Outcome {
     let position = writer.checkpoint.position.clone().expect("the subtask has begun");
     let is_due =
         |order: &&Order| order.at == position.to_string() && writer.checkpoint.obeyed != Some(order.id);
@@ -124,6 +138,7 @@ impl<S: Servers> Applier<'_, S> {
 
         self.save_position().await?;
         let why = why[..why.floor_char_boundary(CAUSE_BYTES)].replace(['\n', '\r', '\t'], " ");
+        self.servers.pauses_at_transaction();
         Err(Error::Permanent(format!(
             "the transaction at {} cannot be copied: {why}; `quorate task replace` runs other statements, and {CAN_BE_SKIPPED}",
             self.position

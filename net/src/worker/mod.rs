@@ -1,11 +1,14 @@
 //! Migration workers. Implement [`Migration`]; [`run`] then registers the worker, sends its heartbeats, and starts and stops the
-//! relay and the subtasks as the masters decide. `examples/line_counter.rs` is a whole worker.
+//! relay and the subtasks as the masters decide. `examples/line_counter.rs` is a whole worker. One that obeys `quorate task skip`
+//! implements [`FullMigration`] in its place, for [`run_full`].
 
 mod files;
+mod full;
 mod record;
 mod target;
 
 pub use crate::shared::table_rules::rule_for_tables;
+pub use full::{FullMigration, FullWorkerError};
 
 // For the worker of the program `quorate`, and for the simulator. They may change in any release.
 #[doc(hidden)]
@@ -26,12 +29,12 @@ use crate::{
 use futures::FutureExt as _;
 use pb::client_reply::Body as Reply;
 use quorate_client::clock::time;
-pub use quorate_core::agent::worker::Work;
+pub use quorate_core::{agent::worker::Work, state::TargetKind};
 use quorate_core::{
-    agent::worker::{UnitEnd, UnitId, Worker, WorkerInput, WorkerOutput},
+    agent::worker::{FullWorkerInput, FullWorkerOutput, UnitEnd, UnitId, Worker, WorkerInput, WorkerOutput},
     types::Time,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{collections::BTreeMap, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 
 /// `EX_SOFTWARE` of `sysexits.h`.
@@ -73,10 +76,11 @@ impl<E: std::error::Error> From<E> for WorkerError {
 pub struct Unit {
     /// What the unit is to do.
     pub work: Arc<Work>,
+    order: Option<Arc<v2::Order>>,
     id: UnitId,
     stop: watch::Receiver<bool>,
     leased_until: watch::Receiver<Option<Time>>,
-    events: mpsc::Sender<WorkerInput>,
+    events: mpsc::Sender<FullWorkerInput>,
 }
 
 impl Unit {
@@ -97,7 +101,24 @@ impl Unit {
     /// is done, so that the source may move to other workers.
     pub async fn progress(&self, position: impl Into<String>, loaded: bool) {
         let progress = WorkerInput::Progress { unit: self.id, position: position.into(), loaded };
+        let _gone = self.events.send(progress.into()).await;
+    }
+
+    /// Like [`progress`](Self::progress), for a [`FullMigration`]. Of `measured`, the masters get `position`, `gtids`, `lag_seconds`
+    /// and `load`. `text` says the same to people and to older programs.
+    pub async fn report(&self, measured: v2::Progress, text: String, loaded: bool) {
+        let progress =
+            FullWorkerInput::Progress { unit: self.id, measured: Box::new(measured), text, loaded };
         let _gone = self.events.send(progress).await;
+    }
+
+    /// An operator's last order for this subtask. Only the units of a [`FullMigration`] get one.
+    ///
+    /// It counts only if its `at` is the target's position, as the unit reports that. Later runs get it again, on any worker: so the
+    /// target must note its `id` in the same write that carries it out.
+    #[must_use]
+    pub fn order(&self) -> Option<&v2::Order> {
+        self.order.as_deref()
     }
 }
 
@@ -108,16 +129,42 @@ impl Unit {
 /// The masters refuse the registration for good: a field is wrong, or a right is missing.
 pub async fn run<M: Migration>(
     client: &Client,
-    mut registration: pb::RegisterWorkerRequest,
+    registration: pb::RegisterWorkerRequest,
     migration: M,
     leave: impl Future<Output = ()>,
 ) -> Result<(), ClientError> {
+    let worker = Worker::new(with_incarnation(registration), time());
+    drive(client, worker, full::Released(migration), leave).await
+}
+
+/// Like [`run`], for a worker that obeys orders.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_full<M: FullMigration>(
+    client: &Client,
+    registration: pb::RegisterWorkerRequest,
+    migration: M,
+    leave: impl Future<Output = ()>,
+) -> Result<(), ClientError> {
+    let worker = Worker::full(with_incarnation(registration), time());
+    drive(client, worker, migration, leave).await
+}
+
+fn with_incarnation(mut registration: pb::RegisterWorkerRequest) -> pb::RegisterWorkerRequest {
     if registration.incarnation == 0 {
         registration.incarnation = rt::random().max(1);
     }
+    registration
+}
 
+async fn drive<M: FullMigration>(
+    client: &Client,
+    mut worker: Worker,
+    migration: M,
+    leave: impl Future<Output = ()>,
+) -> Result<(), ClientError> {
     let (events, mut inputs) = mpsc::channel(WORKER_EVENTS);
-    let mut worker = Worker::new(registration, time());
     let mut driver = Driver {
         client: client.clone(),
         migration: Arc::new(migration),
@@ -135,19 +182,19 @@ pub async fn run<M: Migration>(
         let input = rt::select! {
             Some(input) = inputs.recv() => input,
             never = &mut members => match never {},
-            () = &mut leave => WorkerInput::Leave,
-            () = rt::sleep(deadline.since(time()).min(WORKER_LOOK)) => WorkerInput::Deadline,
+            () = &mut leave => WorkerInput::Leave.into(),
+            () = rt::sleep(deadline.since(time()).min(WORKER_LOOK)) => WorkerInput::Deadline.into(),
         };
 
         driver.note(&input);
-        worker.step(time(), input);
+        worker.step_full(time(), input);
         if driver.leased_until.send_replace(worker.leased_until()).is_some()
             && worker.leased_until().is_none()
         {
             tracing::info!("the lease has ended: nothing runs until the masters say so");
         }
 
-        while let Some(output) = worker.poll_output() {
+        while let Some(output) = worker.poll_full() {
             driver.carry_out(output)?;
         }
     }
@@ -158,7 +205,7 @@ pub async fn run<M: Migration>(
 struct Driver<M> {
     client: Client,
     migration: Arc<M>,
-    events: mpsc::Sender<WorkerInput>,
+    events: mpsc::Sender<FullWorkerInput>,
     leased_until: watch::Sender<Option<Time>>,
     /// The running units, each with its stop signal and its task.
     units: BTreeMap<UnitId, (watch::Sender<bool>, Tasks)>,
@@ -168,38 +215,50 @@ struct Driver<M> {
     last_reply: Option<Reply>,
 }
 
-impl<M: Migration> Driver<M> {
+impl<M: FullMigration> Driver<M> {
     /// Sees an input before the worker does: forgets ended units, and logs or passes on a reply that is new.
-    fn note(&mut self, input: &WorkerInput) {
-        match input {
-            WorkerInput::Ended(unit, _) => _ = self.units.remove(unit),
-            WorkerInput::Answer(_, Some(reply)) if self.last_reply.as_ref() != Some(reply) => {
-                match self.last_reply.insert(reply.as_ref().clone()) {
-                    Reply::Worker(worker) => tracing::info!(name = worker.name, "registered"),
-                    Reply::WorkerAssignment(assignment) => self.migration.assigned(assignment),
-                    Reply::Refusal(refusal) => tracing::warn!("{}", refusal.message),
-                    _ => {}
-                }
+    fn note(&mut self, input: &FullWorkerInput) {
+        if let FullWorkerInput::Released(WorkerInput::Ended(unit, _))
+        | FullWorkerInput::FailedAtTransaction(unit, _) = input
+        {
+            self.units.remove(unit);
+        }
+
+        if let FullWorkerInput::Answer(_, Some(answer)) = input
+            && let Some(reply) = answer.released.as_ref().and_then(|it| it.body.as_ref())
+            && self.last_reply.as_ref() != Some(reply)
+        {
+            match self.last_reply.insert(reply.clone()) {
+                Reply::Worker(worker) => tracing::info!(name = worker.name, "registered"),
+                Reply::WorkerAssignment(assignment) => self.migration.assigned(assignment),
+                Reply::Refusal(refusal) => tracing::warn!("{}", refusal.message),
+                _ => {}
             }
-            _ => {}
         }
     }
 
-    fn carry_out(&mut self, output: WorkerOutput) -> Result<(), ClientError> {
+    fn carry_out(&mut self, output: FullWorkerOutput) -> Result<(), ClientError> {
+        match output {
+            FullWorkerOutput::Released(output) => return self.carry_out_released(output),
+            FullWorkerOutput::Ask(number, request) => {
+                let client = self.client.clone();
+                self.ask(number, async move { client.call_full(*request).await });
+            }
+            FullWorkerOutput::Start { unit, work, order, .. } => {
+                self.start(unit, work.into(), Some(order.into()))
+            }
+            other => unreachable!("the worker's driver does not carry out {other:?}"),
+        }
+        Ok(())
+    }
+
+    fn carry_out_released(&mut self, output: WorkerOutput) -> Result<(), ClientError> {
         match output {
             WorkerOutput::Ask(number, request) => {
                 let client = self.client.clone();
-                let events = self.events.clone();
-                self.request = Tasks::default();
-                self.request.spawn(async move {
-                    let reply = client.call_any(*request).await.unwrap_or_else(|error| match error {
-                        ClientError::Refused { code, message } => Reply::Refusal(refusal(code, message)),
-                        other => Reply::Refusal(refusal(pb::RefusalCode::Unavailable, other.to_string())),
-                    });
-                    let _gone = events.send(WorkerInput::Answer(number, Some(Box::new(reply)))).await;
-                });
+                self.ask(number, async move { client.call_any(*request).await.map(without_tail) });
             }
-            WorkerOutput::Start(id, work) => self.start(id, work.into()),
+            WorkerOutput::Start(id, work) => self.start(id, work.into(), None),
             WorkerOutput::Stop(id) => {
                 if let Some((stop, _)) = self.units.get(&id) {
                     stop.send_replace(true);
@@ -217,28 +276,61 @@ impl<M: Migration> Driver<M> {
         Ok(())
     }
 
-    fn start(&mut self, id: UnitId, work: Arc<Work>) {
+    /// Waits for the answer to a request in the background, and gives up the request before it.
+    fn ask(
+        &mut self,
+        number: u64,
+        answer: impl Future<Output = Result<v2::FullReply, ClientError>> + Send + 'static,
+    ) {
+        let events = self.events.clone();
+        self.request = Tasks::default();
+
+        self.request.spawn(async move {
+            let reply = match answer.await {
+                Ok(reply) => reply,
+                Err(ClientError::Refused { code, message }) => {
+                    without_tail(Reply::Refusal(refusal(code, message)))
+                }
+                Err(other) => {
+                    without_tail(Reply::Refusal(refusal(pb::RefusalCode::Unavailable, other.to_string())))
+                }
+            };
+            let _gone = events.send(FullWorkerInput::Answer(number, Some(Box::new(reply)))).await;
+        });
+    }
+
+    fn start(&mut self, id: UnitId, work: Arc<Work>, order: Option<Arc<v2::Order>>) {
         let (stop, stopping) = watch::channel(false);
         let mut task = Tasks::default();
         let migration = Arc::clone(&self.migration);
         let events = self.events.clone();
         let leased_until = self.leased_until.subscribe();
-        let unit = Unit { work, id, stop: stopping, leased_until, events };
+        let unit = Unit { work, order, id, stop: stopping, leased_until, events };
 
         task.spawn(async move {
             tracing::info!(epoch = unit.work.epoch, "{} begins", unit.work);
-            let end = match AssertUnwindSafe(migration.run(unit.clone())).catch_unwind().await {
+            let outcome = AssertUnwindSafe(migration.run(unit.clone())).catch_unwind().await;
+            let end = match outcome {
                 Ok(Ok(())) if *unit.stop.borrow() => UnitEnd::Stopped,
                 Ok(Ok(())) => UnitEnd::Finished,
-                Ok(Err(WorkerError::Passing(why))) => UnitEnd::Interrupted(why),
-                Ok(Err(WorkerError::Lasting(why))) => UnitEnd::Failed(why),
+                Ok(Err(FullWorkerError::Released(WorkerError::Passing(why)))) => UnitEnd::Interrupted(why),
+                Ok(Err(FullWorkerError::Released(WorkerError::Lasting(why)))) => UnitEnd::Failed(why),
+                Ok(Err(FullWorkerError::AtTransaction(why))) => {
+                    tracing::info!("{} ends: failed at a transaction: {why}", unit.work);
+                    let _gone = unit.events.send(FullWorkerInput::FailedAtTransaction(id, why)).await;
+                    return;
+                }
                 Err(_) => UnitEnd::Failed("it has panicked".to_owned()),
             };
 
             tracing::info!("{} ends: {end:?}", unit.work);
-            let _gone = unit.events.send(WorkerInput::Ended(id, end)).await;
+            let _gone = unit.events.send(WorkerInput::Ended(id, end).into()).await;
         });
 
         self.units.insert(id, (stop, task));
     }
+}
+
+fn without_tail(reply: Reply) -> v2::FullReply {
+    pb::ClientReply { index: 0, body: Some(reply) }.into()
 }

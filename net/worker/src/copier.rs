@@ -1,9 +1,9 @@
 //! Runs the relays and the subtasks of a worker. Those into a directory are here; `database` has those into a database.
 
 use crate::{
-    OpenError, Outcome, POLL, about, binlog, blocking,
+    FullOutcome, OpenError, Outcome, POLL, about, binlog, blocking,
     config::{self, GTID_NEEDS_DATABASE},
-    database,
+    database, order,
     relay::{self, RelayLog},
     shared_directory::SharedDirectory,
     upstream::{self, Reader, Upstream},
@@ -12,9 +12,9 @@ use quorate_migration::task::Order;
 use quorate_net::{
     agent::remove_tree,
     rt::lock,
-    worker::{Migration, Position, Record, Target, Unit, WorkerError},
+    worker::{FullMigration, FullWorkerError, Position, Record, Target, TargetKind, Unit, WorkerError},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     fs::{self, DirBuilder, File},
     os::unix::fs::DirBuilderExt as _,
@@ -37,12 +37,19 @@ pub(crate) struct Copier {
 }
 
 /// Runs `work`, or returns `None` if the unit is told to stop first. Only for work that writes nothing, since it is dropped.
-async fn unless_stopped<T>(unit: &Unit, work: impl Future<Output = Outcome<T>>) -> Outcome<Option<T>> {
+async fn unless_stopped<T, E>(unit: &Unit, work: impl Future<Output = Result<T, E>>) -> Result<Option<T>, E> {
     tokio::select! {
         biased;
         () = unit.stopped() => Ok(None),
         done = work => done.map(Some),
     }
+}
+
+/// Reports the position of a unit, in the form with which the `at` of an order is compared. `text` is for people.
+async fn report(unit: &Unit, position: &Position, text: String, loaded: bool) {
+    let mut measured = v2::Progress::default();
+    measured.position = position.to_string();
+    unit.report(measured, text, loaded).await;
 }
 
 fn relay_name(source: &pb::Source) -> String {
@@ -95,8 +102,9 @@ impl Copier {
             loop {
                 let log = Arc::clone(&log);
                 at = blocking(move || lock(&log).append(records)).await?.unwrap_or(at);
-                unit.progress(at.to_string(), false).await;
-                records = reader.next().await?;
+                report(unit, &at, at.to_string(), false).await;
+                // Orders are for subtasks, each of which meets the same transaction in the source.
+                records = reader.next().await.map_err(FullWorkerError::into_released)?;
             }
         };
 
@@ -114,11 +122,12 @@ impl Copier {
     /// Runs a subtask: claims its target, obeys an order to skip, loads the dump if there is one, and then follows the source.
     ///
     /// Told to stop, it returns `Ok` from its next wait. The target has its position, so a later run goes on from there.
-    async fn subtask(&self, unit: &Unit, upstream: &Upstream, subtask: &pb::Subtask) -> Outcome {
+    async fn subtask(&self, unit: &Unit, upstream: &Upstream, subtask: &pb::Subtask) -> FullOutcome {
         if matches!(upstream, Upstream::Mysql(server) if server.enable_gtid) {
-            return Err(WorkerError::Lasting(GTID_NEEDS_DATABASE.to_owned()));
+            return Err(WorkerError::Lasting(GTID_NEEDS_DATABASE.to_owned()).into());
         }
-        let skip = config::order_for_directory(subtask)?;
+        config::check_for_directory(subtask)?;
+        let order = order::last(unit.order(), subtask)?;
 
         let dump = self.own.join(dump_name(subtask));
         if subtask.is_loading() && unless_stopped(unit, upstream.dump(dump.clone())).await?.is_none() {
@@ -136,9 +145,11 @@ impl Copier {
         let Some(beginning) = unless_stopped(unit, beginning).await? else { return Ok(()) };
         target.claim(beginning).await?;
 
-        let skip =
-            skip.filter(|order| order.at == target.position().to_string() && !target.has_obeyed(order.id));
-        if let Some(order @ Order { at, to: Some(to), .. }) = &skip {
+        let order =
+            order.filter(|order| order.at == target.position().to_string() && !target.has_obeyed(order.id));
+        if let Some(order @ Order { at, to: Some(to), .. }) = &order {
+            // If `to` is wrong, the operator needs the position for a better order, also from a worker that has just begun.
+            report(unit, &target.position(), at.clone(), false).await;
             let Some(end) = unless_stopped(unit, upstream.beginning(to)).await? else { return Ok(()) };
             tracing::warn!(from = at, to, "{} goes on elsewhere, as an operator has said", unit.work);
             let bytes = if end.log.is_empty() {
@@ -153,15 +164,17 @@ impl Copier {
             let size = fs::metadata(&dump).map_err(about(&dump))?.len();
             let mut reader = Reader::of_dump(dump, target.position());
             while target.position().offset < size {
-                unit.progress(format!("{} of {size}", target.position()), false).await;
+                report(unit, &target.position(), format!("{} of {size}", target.position()), false).await;
                 let Some(records) = unless_stopped(unit, reader.next()).await? else { return Ok(()) };
                 target.append(records).await?;
             }
         }
 
-        let mut state = ReadState { skip: skip.map(|order| order.at), ..ReadState::default() };
+        // An order that has moved the position is done, even if the place in another log has the same name.
+        let skip = order.filter(|order| order.to.is_none()).map(|order| order.at);
+        let mut state = ReadState { skip, ..ReadState::default() };
         loop {
-            unit.progress(target.position().to_string(), true).await;
+            report(unit, &target.position(), target.position().to_string(), true).await;
 
             // A full copy ends with its dump.
             if subtask.mode() == pb::TaskMode::Full {
@@ -183,7 +196,7 @@ impl Copier {
         upstream: &Upstream,
         after: &Position,
         state: &mut ReadState,
-    ) -> Outcome<Vec<Record>> {
+    ) -> FullOutcome<Vec<Record>> {
         loop {
             if let Some(log) = self.relay_log(&unit.work.source)
                 && (state.cursor.is_some() || has_same_file(upstream, &log, after).await)
@@ -230,13 +243,18 @@ struct ReadState {
     cursor: Option<relay::Cursor>,
 }
 
-impl Migration for Copier {
-    async fn run(&self, unit: Unit) -> Outcome {
+impl FullMigration for Copier {
+    async fn run(&self, unit: Unit) -> FullOutcome {
         let upstream = Upstream::of(&unit.work, &self.shared)?;
-        match &unit.work.subtask {
-            Some(subtask) if subtask.target.is_empty() => database::run(&unit, upstream, subtask).await,
-            Some(subtask) => self.subtask(&unit, &upstream, subtask).await,
-            None => self.relay(&unit, &upstream).await,
+        let Some(subtask) = &unit.work.subtask else { return Ok(self.relay(&unit, &upstream).await?) };
+
+        match TargetKind::of(subtask) {
+            TargetKind::Directory => self.subtask(&unit, &upstream, subtask).await,
+            TargetKind::Database => database::run(&unit, upstream, subtask).await,
+            _ => {
+                let why = "its target is no directory and no database: that needs a worker of your own";
+                Err(WorkerError::Lasting(why.to_owned()).into())
+            }
         }
     }
 

@@ -10,12 +10,14 @@ pub mod fuzzing;
 pub mod operator;
 
 mod binlog;
+mod compat;
 mod config;
 mod copier;
 mod database;
 mod endpoint;
 mod file;
 mod mysql;
+mod order;
 mod relay;
 mod shared_directory;
 mod upstream;
@@ -23,7 +25,7 @@ mod upstream;
 use copier::Copier;
 use quorate_net::{
     Client, ClientError,
-    worker::{Position, Record, WorkerError},
+    worker::{FullWorkerError, Position, Record, WorkerError},
 };
 use quorate_proto::v1 as pb;
 use std::{io, path::Path, time::Duration};
@@ -32,8 +34,10 @@ use std::{io, path::Path, time::Duration};
 const POLL: Duration = Duration::from_millis(50);
 
 type Outcome<T = ()> = Result<T, WorkerError>;
+/// For work that may end at a transaction which an operator can skip.
+type FullOutcome<T = ()> = Result<T, FullWorkerError>;
 /// Where the reader of a source sends its records.
-type Sender = tokio::sync::mpsc::Sender<Outcome<Record>>;
+type Sender = tokio::sync::mpsc::Sender<FullOutcome<Record>>;
 
 /// A migration worker with its directories.
 pub struct Worker(Copier);
@@ -59,7 +63,7 @@ impl Worker {
         registration: pb::RegisterWorkerRequest,
         stop: impl Future<Output = ()>,
     ) -> Result<(), ClientError> {
-        quorate_net::worker::run(cluster, registration, self.0, stop).await
+        quorate_net::worker::run_full(cluster, registration, self.0, stop).await
     }
 }
 

@@ -3,7 +3,8 @@
 //! These calls connect to the servers themselves, so they need the passwords that otherwise only workers get.
 
 pub use crate::{
-    config::{GTID_NEEDS_DATABASE, with_order},
+    compat::with_order,
+    config::GTID_NEEDS_DATABASE,
     database::{Finding, TableReport, Target, check, is_own_variable, is_word, verify},
     mysql::Server,
 };

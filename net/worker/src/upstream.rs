@@ -1,9 +1,9 @@
 //! Reads a source of any kind: a file, or the binary log of a server.
 
-use super::{Outcome, Position, Record, Sender, about, binlog, blocking, file, mysql::Server};
+use super::{FullOutcome, Outcome, Position, Record, Sender, about, binlog, blocking, file, mysql::Server};
 use quorate_net::{
     rt::Tasks,
-    worker::{Work, WorkerError},
+    worker::{FullWorkerError, Work, WorkerError},
 };
 use quorate_proto::v1::source_config;
 use std::{
@@ -18,20 +18,25 @@ const RECORDS: usize = 64;
 
 /// Reads ahead until it is dropped.
 pub(super) struct Reader {
-    records: mpsc::Receiver<Outcome<Record>>,
+    records: mpsc::Receiver<FullOutcome<Record>>,
     /// The error that ended reading. It is returned after the records that were read before it.
-    error: Option<WorkerError>,
+    error: Option<FullWorkerError>,
     _task: Tasks,
 }
 
 impl Reader {
-    fn new<F: Future<Output = Outcome> + Send + 'static>(read: impl FnOnce(Sender) -> F) -> Self {
+    fn new<E, F>(read: impl FnOnce(Sender) -> F) -> Self
+    where
+        E: Into<FullWorkerError>,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+    {
         let (sender, records) = mpsc::channel(RECORDS);
         let mut task = Tasks::default();
         let reading = read(sender.clone());
 
         task.spawn(async move {
-            if let Err(error) = reading.await {
+            let outcome: FullOutcome = reading.await.map_err(Into::into);
+            if let Err(error) = outcome {
                 let _gone = sender.send(Err(error)).await;
             }
         });
@@ -43,7 +48,7 @@ impl Reader {
     }
 
     /// Waits for records, and returns at least one.
-    pub(super) async fn next(&mut self) -> Outcome<Vec<Record>> {
+    pub(super) async fn next(&mut self) -> FullOutcome<Vec<Record>> {
         let mut read = Vec::new();
         let mut records = Vec::new();
         self.records.recv_many(&mut read, RECORDS).await;
@@ -54,7 +59,7 @@ impl Reader {
             }
         }
 
-        let ended = || WorkerError::Passing("the source has closed the connection".to_owned());
+        let ended = || WorkerError::Passing("the source has closed the connection".to_owned()).into();
         if records.is_empty() { Err(self.error.take().unwrap_or_else(ended)) } else { Ok(records) }
     }
 }

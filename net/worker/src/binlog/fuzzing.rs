@@ -7,7 +7,7 @@ use mysql_async::binlog::{
     BinlogVersion,
     events::{Event, FormatDescriptionEvent},
 };
-use quorate_net::worker::{Position, Record, WorkerError};
+use quorate_net::worker::{FullWorkerError, Position, Record, WorkerError};
 use quorate_proto::v1 as pb;
 
 /// The collations of the character sets that the reader decodes without asking the server.
@@ -46,11 +46,12 @@ pub fn binlog_records(
     let description = FormatDescriptionEvent::new(BinlogVersion::Version4);
     let read = async {
         for event in events {
-            reader.take(&Event::read(&description, &event[..])?).await?;
+            reader.take(&Event::read(&description, &event[..]).map_err(WorkerError::from)?).await?;
         }
         Ok(())
     };
 
-    let error = read.now_or_never().expect("the reader waits for nothing").err();
+    let error =
+        read.now_or_never().expect("the reader waits for nothing").err().map(FullWorkerError::into_released);
     (std::iter::from_fn(|| receiver.try_recv().ok()?.ok()).collect(), error)
 }

@@ -10,10 +10,10 @@ use super::{
     value::{Cell, binary, hex},
     variables::Variables,
 };
-use crate::{Outcome, Position, Record, Sender};
+use crate::{FullOutcome, Outcome, Position, Record, Sender};
 use mysql_async::binlog::events::QueryEvent;
 use quorate_migration::error::CAN_BE_SKIPPED;
-use quorate_net::worker::WorkerError;
+use quorate_net::worker::{FullWorkerError, WorkerError};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
@@ -44,6 +44,8 @@ impl Lines {
 }
 
 impl Output for Lines {
+    type Error = FullWorkerError;
+
     async fn rows(
         &mut self,
         table: &Arc<Table>,
@@ -90,13 +92,13 @@ impl Output for Lines {
     }
 
     /// Fails if the transaction cannot be copied, unless an operator has said to skip it.
-    async fn finish(&mut self, begun: &Position, end: Position, problem: Option<String>) -> Outcome {
+    async fn finish(&mut self, begun: &Position, end: Position, problem: Option<String>) -> FullOutcome {
         let mut bytes = std::mem::take(&mut self.bytes);
 
         if let Some(why) = problem {
             let begun = begun.to_string();
             if self.skip.as_ref() != Some(&begun) {
-                return Err(WorkerError::Lasting(format!(
+                return Err(FullWorkerError::AtTransaction(format!(
                     "the transaction at {begun} cannot be copied: {why}; {CAN_BE_SKIPPED}"
                 )));
             }
@@ -104,7 +106,7 @@ impl Output for Lines {
             bytes = skipped(&begun, &end.to_string(), &why);
         }
 
-        Ok(self.sender.send(Ok(Record { end, bytes })).await?)
+        Ok(self.sender.send(Ok(Record { end, bytes })).await.map_err(WorkerError::from)?)
     }
 
     async fn rotated(&mut self, start: Position) -> Outcome {

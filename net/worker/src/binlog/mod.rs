@@ -20,7 +20,7 @@ pub(super) mod variables;
 pub(super) use lines::skipped;
 
 use super::{
-    Outcome, Position, Sender,
+    FullOutcome, Outcome, Position, Sender,
     mysql::{FIRST_OFFSET, Flavor, Log, Server},
 };
 use charsets::Charsets;
@@ -84,13 +84,23 @@ struct Reader<O> {
 }
 
 /// Sends a record of JSON lines for each transaction after `from`, until the server closes the connection.
-pub(super) async fn follow(server: Server, from: Position, skip: Option<String>, sender: Sender) -> Outcome {
+pub(super) async fn follow(
+    server: Server,
+    from: Position,
+    skip: Option<String>,
+    sender: Sender,
+) -> FullOutcome {
     let (log, begun) = server.log(&from).await?;
     read(server, log, begun, Lines::new(sender, skip)).await
 }
 
 /// Hands each transaction of a log that was opened at `begun` to `output`, until the server closes the connection.
-pub(super) async fn read(server: Server, mut log: Log, begun: Position, output: impl Output) -> Outcome {
+pub(super) async fn read<O: Output>(
+    server: Server,
+    mut log: Log,
+    begun: Position,
+    output: O,
+) -> Result<(), O::Error> {
     let charsets = Charsets::of(&server).await?;
 
     let mut reader = Reader::new(server, log.flavor, charsets, begun, output);
@@ -116,10 +126,10 @@ impl<O: Output> Reader<O> {
     }
 
     /// Handles one event, and sends the transaction if the event ends it.
-    async fn take(&mut self, event: &Event) -> Outcome {
+    async fn take(&mut self, event: &Event) -> Result<(), O::Error> {
         let kind = event.header().event_type_raw();
         if event::HEARTBEATS.contains(&kind) {
-            return self.idle().await;
+            return Ok(self.idle().await?);
         }
         self.heartbeats = 0;
 
@@ -142,7 +152,7 @@ impl<O: Output> Reader<O> {
 
         let is_end = match read {
             Ok(is_end) => is_end,
-            Err(Unread::Server(error)) => return Err(error),
+            Err(Unread::Server(error)) => return Err(error.into()),
             Err(Unread::Event(why)) => {
                 self.transaction.fail(why);
                 self.output.truncate(0);
@@ -235,7 +245,7 @@ impl<O: Output> Reader<O> {
     }
 
     /// Handles a rotation, which names the next log, or the format description that follows it and begins that log.
-    async fn change_log(&mut self, event: &Event) -> Outcome {
+    async fn change_log(&mut self, event: &Event) -> Result<(), O::Error> {
         // A transaction that is open at the end of a log was cut off by a crash, and rolled back. A compressed payload is
         // written whole, so its transaction was not rolled back.
         if self.transaction.is_unpacked {
@@ -250,7 +260,8 @@ impl<O: Output> Reader<O> {
             if event.header().log_pos() == 0 && self.next_log.is_none() {
                 self.server.log(&self.begun).await?;
             }
-            self.next_log = Some(event.read_event::<RotateEvent<'_>>()?.name().into_owned());
+            let rotation = event.read_event::<RotateEvent<'_>>().map_err(WorkerError::from)?;
+            self.next_log = Some(rotation.name().into_owned());
         } else if let Some(log) = self.next_log.take() {
             self.offset = FIRST_OFFSET;
             self.begun = Position { log, offset: FIRST_OFFSET, fingerprint: Some(Log::fingerprint(event)) };
@@ -259,7 +270,7 @@ impl<O: Output> Reader<O> {
         Ok(())
     }
 
-    async fn finish(&mut self) -> Outcome {
+    async fn finish(&mut self) -> Result<(), O::Error> {
         let end = Position { offset: self.offset, ..self.begun.clone() };
         let begun = std::mem::replace(&mut self.begun, end.clone());
 

@@ -32,6 +32,9 @@ impl From<WorkerError> for Unread {
 
 /// Collects the content of one transaction after the other.
 pub(crate) trait Output {
+    /// Why reading ends. Only [`finish`](Self::finish) has more to say than a [`WorkerError`].
+    type Error: From<WorkerError>;
+
     /// Sees each event of a transaction before it is read.
     fn event(&mut self, _: &Event) -> Result<(), Unread> {
         Ok(())
@@ -70,7 +73,12 @@ pub(crate) trait Output {
     fn truncate(&mut self, length: usize);
 
     /// Ends the transaction, which lies between two positions. With a `problem`, it has no content.
-    async fn finish(&mut self, begun: &Position, end: Position, problem: Option<String>) -> Outcome;
+    async fn finish(
+        &mut self,
+        begun: &Position,
+        end: Position,
+        problem: Option<String>,
+    ) -> Result<(), Self::Error>;
 
     /// The server has begun another file.
     async fn rotated(&mut self, start: Position) -> Outcome;

@@ -32,7 +32,7 @@ use quorate_migration::{
     servers::{self, Change, Definition, Transaction},
     statement::changed_table,
 };
-use quorate_net::rt::Tasks;
+use quorate_net::{rt::Tasks, worker::WorkerError};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -213,6 +213,8 @@ impl Collector {
 }
 
 impl Output for Collector {
+    type Error = WorkerError;
+
     fn event(&mut self, event: &Event) -> Result<(), Unread> {
         let header = event.header();
         // The events that a server makes up have no time.
@@ -235,7 +237,7 @@ impl Output for Collector {
             }
             event::ANONYMOUS_GTID | event::TAGGED_GTID => {
                 let why = "the log has a transaction without an id, or with a tag: set enable-gtid to false";
-                return Err(quorate_net::worker::WorkerError::Lasting(why.to_owned()).into());
+                return Err(WorkerError::Lasting(why.to_owned()).into());
             }
             _ => {}
         }

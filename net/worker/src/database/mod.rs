@@ -24,9 +24,10 @@ pub use sql::is_word;
 pub use verify::{TableReport, verify};
 
 use super::{
-    config,
+    FullOutcome, config,
     endpoint::{Endpoint, to_worker},
     mysql::Server,
+    order,
     upstream::Upstream,
 };
 use log::{Log, RowsEvent};
@@ -40,7 +41,7 @@ use quorate_migration::{
     subtask::{Mode, Subtask},
     task::{Instance, Precondition, Task},
 };
-use quorate_net::worker::{Unit, WorkerError};
+use quorate_net::worker::{FullWorkerError, Unit, WorkerError};
 use quorate_proto::v1 as pb;
 use session::Session;
 use siphasher::sip::SipHasher13;
@@ -202,13 +203,17 @@ impl Servers for Databases {
     fn report(&self, report: Report) {
         self.meter.take(report);
     }
+
+    fn pauses_at_transaction(&self) {
+        self.meter.pause_at_transaction();
+    }
 }
 
 /// Runs a subtask whose target is a database, until it is told to stop.
-pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask) -> super::Outcome {
+pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask) -> FullOutcome {
     let task = config::task(assigned)?;
     let Upstream::Mysql(server) = upstream else {
-        return Err(WorkerError::Lasting("its source is a file, and its target a database".to_owned()));
+        return Err(WorkerError::Lasting("its source is a file, and its target a database".to_owned()).into());
     };
     let target =
         Target::new(&assigned.task, &assigned.source, task, &unit.work.target_password).map_err(to_worker)?;
@@ -220,14 +225,14 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
         instance: target.instance.clone(),
         rules: target.rules.clone(),
         allows_rows_in_target: target.task.ignores(Precondition::TargetEmpty),
-        order: config::order(assigned)?,
+        order: order::last(unit.order(), assigned)?,
     };
     let meter = Arc::<Meter>::default();
     let databases = Databases { server, target, from: assigned.from.clone(), meter: Arc::clone(&meter) };
     let mut migration = JoinSet::new();
     migration.spawn_on(
         async move { quorate_migration::run(&databases, &subtask).await },
-        RUNTIME.as_ref()?.handle(),
+        RUNTIME.as_ref().map_err(WorkerError::from)?.handle(),
     );
 
     let mut ticks = tokio::time::interval(REPORT_PERIOD);
@@ -241,10 +246,17 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
 
         // The load has no dump on this worker, so the source may move at any time.
         if let Some(progress) = meter.progress() {
-            unit.progress(progress.to_string(), true).await;
+            let text = progress.to_string();
+            unit.report(progress::to_message(progress), text, true).await;
         }
-        if let Some(result) = ended {
-            return result.map_err(to_worker);
+
+        match ended {
+            None => {}
+            Some(Ok(())) => return Ok(()),
+            Some(Err(Error::Permanent(why))) if meter.is_at_transaction() => {
+                return Err(FullWorkerError::AtTransaction(why));
+            }
+            Some(Err(error)) => return Err(to_worker(error).into()),
         }
     }
 }

@@ -5,6 +5,7 @@ use quorate_migration::{
     servers::Report,
 };
 use quorate_net::rt::lock;
+use quorate_proto::v2;
 use std::{sync::Mutex, time::Instant};
 
 /// What a subtask has reported, with its times.
@@ -23,6 +24,8 @@ struct Readings {
     applying: Option<(u32, u32)>,
     /// The lag at the last commit; 0 while the source is idle.
     lag: Option<u64>,
+    /// The run fails at the transaction after its position.
+    is_at_transaction: bool,
 }
 
 impl Readings {
@@ -55,6 +58,15 @@ impl Meter {
         }
     }
 
+    pub(super) fn pause_at_transaction(&self) {
+        lock(&self.0).is_at_transaction = true;
+    }
+
+    /// Whether the error of the run is about a transaction that an operator can skip.
+    pub(super) fn is_at_transaction(&self) -> bool {
+        lock(&self.0).is_at_transaction
+    }
+
     pub(super) fn set_clock(&self, seconds: u64) {
         lock(&self.0).clock = Some((seconds, Instant::now()));
     }
@@ -82,4 +94,22 @@ impl Meter {
         let lag = readings.applying.map_or(readings.lag, |(first, _)| readings.age(first));
         Some(Progress { lag: lag.filter(|_| progress.load.is_none()), ..progress })
     }
+}
+
+/// A progress as the masters get it.
+pub(super) fn to_message(progress: Progress) -> v2::Progress {
+    let Progress { position, load, lag, gtids } = progress;
+
+    let mut message = v2::Progress::default();
+    message.position = position;
+    message.gtids = gtids;
+    message.lag_seconds = lag;
+
+    if let Some(Load { rows, total, rate }) = load {
+        let load = message.load.get_or_insert_default();
+        load.rows = rows;
+        load.total = total;
+        load.rate = rate;
+    }
+    message
 }

@@ -43,6 +43,7 @@ mod specification;
 mod users;
 mod validate;
 
+pub(crate) use added::FullKind;
 pub use added::{AddedCommand, FullCommand, FullProposal};
 pub(crate) use catalog::row_bytes;
 pub use definition::applied_definition;
@@ -533,7 +534,7 @@ enum Sender {
     Masters,
 }
 
-/// The kinds of commands that a leader proposes by itself. At most one proposal of each kind is in flight.
+/// The kinds of released commands that a leader proposes by itself. At most one proposal of each kind is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProposalKind {
     /// Ends the leases that have expired.

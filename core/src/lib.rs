@@ -3,16 +3,16 @@
 //! # The contract
 //!
 //! A [`Node`] is one master. It reads no clock, starts no thread, does no IO and has no randomness of its own: its driver
-//! passes in the time, events and a seed, and carries out the [`Output`]s. The same seed and the same inputs at the same times
+//! passes in the time, events and a seed, and carries out the outputs. The same seed and the same inputs at the same times
 //! give the same outputs, so production runs exactly the code that the simulator has tested. An [`agent::Agent`] is the
 //! executor's side, under the same contract.
 //!
-//! **The single-mutation rule.** [`Node::step`] is the only mutation. After each step, drain [`Node::poll_output`] until it
+//! **The single-mutation rule.** [`Node::step_full`] is the only mutation. After each step, drain [`Node::poll_full`] until it
 //! returns `None`. Then [`Node::next_deadline`] says when the node must be stepped even if no event arrives. A driver with
-//! several inputs at hand may pass all but the last to [`Node::feed`], the first half of a step: their outputs are then
+//! several inputs at hand may pass all but the last to [`Node::feed_full`], the first half of a step: their outputs are then
 //! batched.
 //!
-//! **Nothing fails.** `step` and `poll_output` never fail, block or panic, whatever comes in. A client's request over a limit
+//! **Nothing fails.** `step_full` and `poll_full` never fail, block or panic, whatever comes in. A client's request over a limit
 //! is answered `RESOURCE_EXHAUSTED`. Messages between peers may be lost at any time; the driver must deliver every finished
 //! write and every deadline.
 //!
@@ -27,26 +27,33 @@
 //!
 //! # A driver
 //!
+//! [`Input`] and [`Output`] are closed; [`FullInput`] and [`FullOutput`] hold them, and can grow. A driver that knows only the first
+//! two uses [`Node::new`], [`Node::step`] and [`Node::poll_output`], and keeps its cluster at feature level 9. A new driver sets
+//! [`Config::level`] to the newest level whose outputs it carries out, and goes this way:
+//!
 //! ```
-//! use quorate_core::{Config, Input, Node, Output, types::{Now, Time, WriteId}};
+//! use quorate_core::{Config, FullOutput, Input, Node, Output, types::{Now, Time, WriteId}};
 //! # use quorate_core::{contract::{FlowControl, LeaseTimes, LogBytes, MemberAddress, Recovered, Timing}, types::{ClusterId, NodeId, StorageId}};
 //! # let config = Config {
 //! #     cluster: ClusterId(7), node: NodeId(1), storage: StorageId(3),
 //! #     members: [(NodeId(1), MemberAddress { peer: "a:1".into(), client: "a:2".into() })].into(),
 //! #     timing: Timing::default(), executor_lease: LeaseTimes::default(), snapshot_entries: 100, trailing_entries: 10,
-//! #     log_bytes: LogBytes::default(), flow: FlowControl::default(), snapshot_rate: 0, joins: false, level: quorate_core::level::FEATURE_LEVEL,
+//! #     log_bytes: LogBytes::default(), flow: FlowControl::default(), snapshot_rate: 0, joins: false, level: quorate_core::level::V2_LEVEL,
 //! # };
 //! config.validate()?;
 //! let mut now = Now { time: Time(0), wall_ms: 0 };
-//! let mut node = Node::new(config, Recovered::default(), 42, now);
+//! let mut node = Node::full(config, Recovered::default(), 42, now, None);
 //! let mut written: Option<WriteId> = None;
 //! for _ in 0..20 {
 //!     // 1. Carry out everything that the last step asked for.
-//!     while let Some(output) = node.poll_output() {
+//!     while let Some(output) = node.poll_full() {
 //!         match output {
-//!             Output::Write(write) => written = Some(write.io), // append, sync
-//!             Output::Stop(reason) => return Err(reason.into()),
-//!             _ => {} // send it, reply it, call it
+//!             FullOutput::Released(Output::Write(write)) => written = Some(write.io), // append, sync
+//!             FullOutput::Released(Output::Stop(reason)) => return Err(reason.into()),
+//!             FullOutput::Released(_) => {} // send it, reply it, call it
+//!             FullOutput::Send { .. } | FullOutput::Reply { .. } | FullOutput::PreDispatch { .. } => {} // the same
+//!             FullOutput::Event(_) => {} // log it
+//!             unknown => return Err(format!("this driver cannot carry out {unknown:?}").into()),
 //!         }
 //!     }
 //!     // 2. Take the next event: a finished write, a message, a request; or let the deadline come.
@@ -59,9 +66,10 @@
 //!         }
 //!     };
 //!     // 3. The one mutation.
-//!     node.step(now, input);
+//!     node.step_full(now, input.into());
 //! }
 //! assert_eq!(node.raft().leader(), Some(NodeId(1)));
+//! assert_eq!(node.state().feature_level(), quorate_core::level::V2_LEVEL);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!

@@ -1,8 +1,12 @@
 //! The commands that were added since [`Command`] was closed, and [`FullCommand`], which is either kind.
 //!
-//! A new command is a variant of [`AddedCommand`]. The compiler then asks for its profile here and for its bytes in the codec.
+//! A new command is a variant of [`AddedCommand`]. The compiler then asks for its profile here and for its bytes in the codec. One
+//! that a leader proposes by itself also needs a variant of [`FullKind`].
 
-use super::{Command, Profile, Proposal, RequestId, Sender, definition, field::Checked, sources, validate};
+use super::{
+    Command, Profile, Proposal, ProposalKind, RequestId, Sender, definition, field::Checked, sources,
+    validate,
+};
 use crate::{
     level::V2_LEVEL,
     limits::REQUEST_BYTES,
@@ -200,6 +204,27 @@ impl FullCommand {
             Self::Released(command) => command.is_of_masters(),
             Self::Added(command, _) => command.profile().sender == Sender::Masters,
         }
+    }
+}
+
+/// The kind of any command that a leader proposes by itself. At most one proposal of each kind is in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum FullKind {
+    Released(ProposalKind),
+    /// Records which options of jobs one executor knows.
+    ExecutorLevel(ExecutorId),
+}
+
+impl From<ProposalKind> for FullKind {
+    fn from(kind: ProposalKind) -> Self {
+        Self::Released(kind)
+    }
+}
+
+impl FullKind {
+    /// See [`ProposalKind::rank`]. An added kind comes just before `Place`.
+    pub(crate) const fn rank(self) -> u8 {
+        if let Self::Released(kind) = self { kind.rank() } else { ProposalKind::Place.rank() - 1 }
     }
 }
 

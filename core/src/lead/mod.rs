@@ -16,15 +16,15 @@ pub mod timestamps;
 pub use crate::command::{ProposalKind, ProposalKind as Errand};
 
 use crate::{
-    command::Command,
+    command::{AddedCommand, Command, FullCommand, FullKind},
     config::Config,
     fingerprint::Fingerprint,
-    level::{KEYS_LEVEL, TIMESTAMPS_LEVEL},
+    level::{KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     limits,
     mark::{self, CoverageMark},
     state::{RecordKey, State, Timers},
     trace::TraceEvent,
-    types::{CallKey, ClusterTime, ExecutorId, Index, LeaseId, Term, Time},
+    types::{CallKey, ClusterTime, ExecutorId, Incarnation, Index, LeaseId, Term, Time},
 };
 use clock::ClusterClock;
 use core::time::Duration;
@@ -47,7 +47,7 @@ pub struct LeaderState {
     keys: Keys,
     dispatch: Dispatch,
     /// Proposals of this leader that are not applied yet, by their purpose. One for each purpose at a time.
-    proposed: BTreeMap<ProposalKind, Index>,
+    proposed: BTreeMap<FullKind, Index>,
     /// Nothing is proposed before this time, because too much was uncommitted.
     resume_at: Time,
     heartbeat: Duration,
@@ -198,50 +198,52 @@ impl LeaderState {
         self.leases.end_proposed(&[lease]);
     }
 
-    /// The commands that are due, each with its purpose. The caller reports with [`proposed`](Self::proposed) which ones were
-    /// accepted.
+    /// The released commands that are due, each with its purpose. The caller reports with [`proposed`](Self::proposed) which ones
+    /// were accepted.
     #[must_use]
     pub fn due(&mut self, now: Time, state: &State) -> Vec<(ProposalKind, Command)> {
+        let mut released = Vec::new();
+        for due in self.due_full(now, state) {
+            if let (FullKind::Released(kind), FullCommand::Released(command)) = due {
+                released.push((kind, command));
+            }
+        }
+        released
+    }
+
+    /// Like [`due`](Self::due), with all commands.
+    pub(crate) fn due_full(&mut self, now: Time, state: &State) -> Vec<(FullKind, FullCommand)> {
         let mut due = Vec::new();
         if !self.is_ready(now) {
             return due;
         }
 
         let time = self.time(now);
+        let is_free = |kind| !self.proposed.contains_key(&kind);
+        let mut timers = Timers { time, wall_ms: self.wall_ms, is_free: &is_free, due: &mut due };
+
         mark::hit_when(
-            || {
-                self.proposed.contains_key(&ProposalKind::Expire)
-                    && self.leases.next_end().is_some_and(|end| end <= now)
-            },
+            || !self.is_free(ProposalKind::Expire) && self.leases.next_end().is_some_and(|end| end <= now),
             CoverageMark::ExpiryWaits,
         );
-
-        let free = |lead: &Self, kind| !lead.proposed.contains_key(&kind);
-        if free(self, ProposalKind::Expire) {
+        timers.poll(ProposalKind::Expire, || {
             let leases = self.leases.expired(now);
             mark::hit_if(leases.len() > 1, CoverageMark::ExpirySeveral);
-            if !leases.is_empty() {
-                due.push((ProposalKind::Expire, Command::ExpireLeases { leases }));
-            }
-        }
-
-        let is_free = |kind| self.is_free(kind);
-        state.poll_timers(&mut Timers { time, wall_ms: self.wall_ms, is_free: &is_free, due: &mut due });
+            (!leases.is_empty()).then_some(Command::ExpireLeases { leases })
+        });
+        state.poll_timers(&mut timers);
 
         // The proposals below need no deadline of their own: a heartbeat later is soon enough.
         if state.write_level() >= KEYS_LEVEL {
-            if free(self, ProposalKind::ExpireKeys) && self.keys.is_expiry_due(time, state) {
-                due.push((ProposalKind::ExpireKeys, Command::ExpireKeyLeases));
-            }
-            if free(self, ProposalKind::CompactKeys)
-                && let Some(revision) = self.keys.compaction_due(time, state)
-            {
-                due.push((ProposalKind::CompactKeys, Command::CompactKeys { revision }));
-            }
+            timers.poll(ProposalKind::ExpireKeys, || {
+                self.keys.is_expiry_due(time, state).then_some(Command::ExpireKeyLeases)
+            });
+            timers.poll(ProposalKind::CompactKeys, || {
+                self.keys.compaction_due(time, state).map(|revision| Command::CompactKeys { revision })
+            });
         }
-        due.extend(self.timestamps_due(state));
-        due.extend(self.members_due(state));
-        due.extend(self.level_due(state));
+        let others = [self.timestamps_due(state), self.members_due(state), self.level_due(state)];
+        due.extend(others.into_iter().flatten().map(|(kind, command)| (kind.into(), command.into())));
 
         due.sort_by_key(|(kind, _)| kind.rank());
         due
@@ -300,26 +302,31 @@ impl LeaderState {
     /// Whether no proposal of this kind is in flight.
     #[must_use]
     pub fn is_free(&self, kind: ProposalKind) -> bool {
-        !self.proposed.contains_key(&kind)
+        !self.proposed.contains_key(&kind.into())
     }
 
     /// Notes that Raft has accepted a proposal of this leader. Returns an event for each missed lease that the proposal ends.
     pub fn proposed(&mut self, kind: ProposalKind, command: &Command, index: Index) -> Vec<TraceEvent> {
+        self.proposed_full(kind.into(), Some(command), index)
+    }
+
+    /// Like [`proposed`](Self::proposed), for any proposal. `released`: its command, unless that is an added one.
+    pub(crate) fn proposed_full(
+        &mut self,
+        kind: FullKind,
+        released: Option<&Command>,
+        index: Index,
+    ) -> Vec<TraceEvent> {
         self.proposed.insert(kind, index);
-        if kind == ProposalKind::Timestamps {
+        if kind == ProposalKind::Timestamps.into() {
             self.timestamps.proposed();
         }
 
-        let Command::ExpireLeases { leases } = command else { return Vec::new() };
+        let Some(Command::ExpireLeases { leases }) = released else { return Vec::new() };
         self.leases.end_proposed(leases);
         // A client that vanished is not worth an event.
         let missed = leases.iter().filter(|&&lease| !self.leases.is_session(lease));
         missed.map(|&lease| TraceEvent::LeaseMissed { lease }).collect()
-    }
-
-    /// Like [`proposed`](Self::proposed), for an added command.
-    pub(crate) fn proposed_added(&mut self, kind: ProposalKind, index: Index) {
-        self.proposed.insert(kind, index);
     }
 
     /// A proposal was refused, because too much is uncommitted. The next try is when another entry is applied, or a heartbeat
@@ -333,14 +340,28 @@ impl LeaderState {
     pub fn report(&self, state: &State, request: &pb::HeartbeatRequest) -> Option<(ProposalKind, Command)> {
         let executor = ExecutorId(request.executor);
         let kind = ProposalKind::Report(executor);
-        if self.proposed.contains_key(&kind) {
+        if !self.is_free(kind) {
             mark::hit(CoverageMark::ReportWaits);
             return None;
         }
 
         let reports = state.news(executor, &request.reports);
-        let incarnation = crate::types::Incarnation(request.incarnation);
+        let incarnation = Incarnation(request.incarnation);
         (!reports.is_empty()).then_some((kind, Command::ReportAttempts { executor, incarnation, reports }))
+    }
+
+    /// The command that records the level which an executor has named, unless the state has it or such a command is in flight.
+    pub(crate) fn executor_level(
+        &self,
+        state: &State,
+        (executor, incarnation): (ExecutorId, Incarnation),
+        level: u32,
+    ) -> Option<(FullKind, AddedCommand)> {
+        let kind = FullKind::ExecutorLevel(executor);
+        let is_news = state.write_level() >= V2_LEVEL && state.executor_level(executor) != Some(level);
+
+        (is_news && !self.proposed.contains_key(&kind))
+            .then_some((kind, AddedCommand::KnowExecutor { executor, incarnation, level }))
     }
 
     /// When the leader must act even if no input arrives.
@@ -350,9 +371,9 @@ impl LeaderState {
             return Time::FAR;
         }
 
-        let lease =
-            if self.proposed.contains_key(&ProposalKind::Expire) { None } else { self.leases.next_end() };
-        let by_time = state.next_deadline(&|kind| self.is_free(kind)).map(|time| self.clock.when(time));
+        let lease = if self.is_free(ProposalKind::Expire) { self.leases.next_end() } else { None };
+        let by_time =
+            state.next_deadline(&|kind| !self.proposed.contains_key(&kind)).map(|time| self.clock.when(time));
         [lease, by_time].into_iter().flatten().min().map_or(Time::FAR, |at| at.max(self.resume_at))
     }
 

@@ -1,15 +1,21 @@
 //! The requests and the peer messages of `quorate.v2`. They take the same ways as those of `quorate.v1` (see
 //! [`requests`](super::requests)), or become such where a master or the cluster is below feature level 10.
 
-use super::{Node, Refused, callers::Caller, cold::Unproposed, question::Question, waiting::Requester};
+use super::{
+    Node, Refused, callers::Caller, cold::Unproposed, question::Question, requests::check_size,
+    waiting::Requester,
+};
 use crate::{
-    command::{AddedCommand, FullCommand},
+    command::AddedCommand,
     contract::{FullOutput, Lane},
+    lead::LeaderState,
     level::V2_LEVEL,
+    limits::REQUEST_BYTES,
     raft::Role,
     refuse::lacks_level,
     types::{NodeId, Time},
 };
+use prost::Message as _;
 use quorate_proto::{
     v1::{self as pb, RefusalReason},
     v2::{self, added_request::Body, envelope},
@@ -28,8 +34,9 @@ impl Node {
         caller: Caller,
         request: v2::AddedRequest,
     ) -> Result<(), Refused> {
+        check_size(request.encoded_len(), REQUEST_BYTES)?;
         let command = AddedCommand::from_request(&request)?;
-        if !self.takes_added(command.is_some()) {
+        if !self.takes_added(command.is_some())? {
             let released = request.to_released()?.ok_or_else(|| self.lacks_added_level())?;
             return self.route(requester, caller, released);
         }
@@ -39,30 +46,30 @@ impl Node {
             return self.forward_added(requester, &caller, request);
         }
 
-        let Some((request_id, mut command)) = command else {
+        let Some((request_id, command)) = command else {
             return self.read_for(requester, caller, Question::Added(Box::new(request)));
         };
-        self.add_worker_report(&mut command)?;
-        self.change_if_allowed(
-            requester,
-            Unproposed { caller, request: request_id, command: FullCommand::from(command) },
-        )
+        self.change_if_allowed(requester, Unproposed { caller, request: request_id, command: command.into() })
     }
 
     /// Whether a request stays one of `quorate.v2` here. A follower leaves that to a leader that can tell, because its own state
     /// may be behind.
-    fn takes_added(&self, is_change: bool) -> bool {
+    fn takes_added(&self, is_change: bool) -> Result<bool, pb::Refusal> {
         if self.config.level < V2_LEVEL {
-            return false;
+            return Ok(false);
         }
 
         match self.raft.leader() {
-            Some(leader) if leader != self.config.node => self.shares_v2_with(leader),
-            Some(_) if is_change && self.lead.as_ref().is_some_and(|lead| lead.is_active()) => {
-                self.write_level() >= V2_LEVEL
+            Some(leader) if leader == self.config.node => {
+                // A new leader does not know the level yet, and asks its client to try again.
+                let knows_level = self.lead.as_ref().is_some_and(LeaderState::is_active);
+                Ok(!is_change || !knows_level || self.write_level() >= V2_LEVEL)
             }
-            // A new leader, like a node that knows none, asks its client to try again.
-            Some(_) | None => true,
+            Some(leader) if self.peer_levels.contains_key(&leader) => Ok(self.shares_v2_with(leader)),
+            // A leader of level 10 would answer the request of `quorate.v1` without a worker's orders, or refuse to drop a tail.
+            Some(_) => Err(self.unavailable("this node does not lead, and has not heard from the leader")),
+            // Nobody takes the request, in either package.
+            None => Ok(true),
         }
     }
 
@@ -70,8 +77,8 @@ impl Node {
     fn lacks_added_level(&self) -> pb::Refusal {
         let level = self.state.write_level();
         if level >= V2_LEVEL {
-            // The leader's level is not known, because the connection to it is new or lost.
-            return self.unavailable("this node does not lead, and has not heard from the leader");
+            // The leader runs an older program, so this state lacks the entry that has lowered the level.
+            return self.unavailable("this node does not lead, and is behind the leader");
         }
         lacks_level(level, V2_LEVEL)
     }
@@ -79,22 +86,6 @@ impl Node {
     /// Whether both this program and a peer's know the messages of `quorate.v2`.
     pub(super) fn shares_v2_with(&self, peer: NodeId) -> bool {
         self.peer_levels.get(&peer).is_some_and(|level| self.config.level.min(*level) >= V2_LEVEL)
-    }
-
-    fn forward_added(
-        &mut self,
-        requester: Requester,
-        caller: &Caller,
-        request: v2::AddedRequest,
-    ) -> Result<(), Refused> {
-        let (key, leader) = self.forwarding_target(requester)?;
-
-        let mut forward = v2::ForwardRequest::default();
-        forward.id = self.note_forwarded(key, leader, None);
-        forward.request = Some(request);
-        forward.caller = caller.0.as_deref().cloned();
-        self.send_added(leader, envelope::Body::Forward(forward));
-        Ok(())
     }
 
     /// Handles a message of `quorate.v2` from the network. Nothing about it is trusted.
@@ -190,7 +181,7 @@ impl Node {
         }
     }
 
-    fn send_added(&mut self, to: NodeId, body: envelope::Body) {
+    pub(super) fn send_added(&mut self, to: NodeId, body: envelope::Body) {
         debug_assert!(self.shares_v2_with(to), "node {to} reads messages of quorate.v2");
 
         let mut envelope = Box::<v2::Envelope>::default();

@@ -5,7 +5,8 @@
 //! [`members`] follows changes of the membership. [`disk_space`] refuses requests for which the cluster lacks disk space.
 //! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
 //! [`values`] and [`cold`] keep the node from waiting for values that are in files. [`follower_reads`] lets a follower answer
-//! linearizable reads of keys. [`added`] takes the requests and messages of `quorate.v2`.
+//! linearizable reads of keys. [`added`] takes the requests and messages of `quorate.v2`. [`forwarding`] sends requests on to
+//! the leader, and [`leading`] has what a leader does without being asked.
 
 mod added;
 mod apply;
@@ -16,7 +17,9 @@ mod compat;
 mod disk_space;
 mod diverged;
 mod follower_reads;
+mod forwarding;
 mod keys;
+mod leading;
 mod level;
 mod local;
 mod members;
@@ -30,6 +33,7 @@ mod renewals;
 mod requests;
 mod sessions;
 mod snapshots;
+mod status;
 #[cfg(test)]
 mod tests;
 mod ticks;
@@ -43,9 +47,8 @@ use crate::{
     contract::{Config, FullInput, FullOutput, Input, LogPosition, Output, Reason, Recovered, StopReason},
     fingerprint::Fingerprint,
     identity::{DirectoryStatus, Identity, Verdict},
-    lead::{LeaderState, dispatch::OutgoingCall},
+    lead::LeaderState,
     level::V2_LEVEL,
-    point::Failpoint,
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
     trace::TraceEvent,
@@ -55,7 +58,7 @@ pub use cold::{ColdResult, ColdWork};
 use core::time::Duration;
 pub use news::News;
 use outputs::Outputs;
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::v1 as pb;
 pub use refuse::{Refused, was_not_proposed};
 use std::collections::BTreeMap;
 use waiting::Waiting;
@@ -446,49 +449,6 @@ impl Node {
         }
     }
 
-    /// Proposes what this leader has to propose now, and makes its calls to executors.
-    fn lead_due(&mut self) {
-        let known_level = self.lead.as_ref().and_then(|_| self.level_known_by_all());
-        let Some(lead) = &mut self.lead else { return };
-        lead.known_level = known_level;
-        lead.wall_ms = self.now.wall_ms;
-        let due = lead.due(self.now.time, &self.state);
-
-        // Alarms come first: they are rare, and must not wait behind commands that are always due.
-        self.raise_divergence_alarms();
-        for (kind, command) in due {
-            self.propose_tracked(kind, command);
-        }
-
-        while let Some(call) = self.lead.as_mut().and_then(|lead| lead.next_call(&self.state)) {
-            if self.raft.points.fires(Failpoint::CallUnmade) {
-                self.call_done(call.key, None);
-                continue;
-            }
-            let output = self.call_output(call);
-            self.outputs.push_back(output);
-        }
-    }
-
-    /// The output for a call. An attempt with a tail is handed over in `quorate.v2`.
-    fn call_output(&self, OutgoingCall { key, address, call }: OutgoingCall) -> FullOutput {
-        if let Some(pb::executor_call::Body::PreDispatch(released)) = &call.body
-            && let Some(tail) = released.attempt.as_ref().and_then(|attempt| self.state.attempt_tail(attempt))
-        {
-            let mut request = Box::<v2::PreDispatchRequest>::default();
-            request.released = Some(released.clone());
-            request.tail = Some(tail.clone());
-            return FullOutput::PreDispatch { key, address, request };
-        }
-        Output::Call { key, address, call: Box::new(call) }.into()
-    }
-
-    fn call_done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) {
-        if let Some(command) = self.lead.as_mut().and_then(|lead| lead.call_done(key, reply)) {
-            self.propose_internal(command);
-        }
-    }
-
     /// This node no longer leads: requests that wait for their entry or their confirmation fail.
     fn deposed(&mut self) {
         if let Some(lead) = self.lead.take() {
@@ -641,71 +601,6 @@ impl Node {
     #[must_use]
     pub const fn news(&self) -> &News {
         &self.news
-    }
-
-    /// The faults that an operator should know of; empty if the node is healthy.
-    #[must_use]
-    pub fn alarms(&self) -> Vec<String> {
-        let refusals =
-            self.refusals.iter().map(|(peer, said)| format!("node {peer} refuses this node: {said}"));
-        let denials = self
-            .identity
-            .denials()
-            .map(|(peer, said)| format!("node {peer} does not hear this directory: {said}"));
-        let space = self.state.alarms().filter(|alarm| alarm.kind() == pb::AlarmKind::Space);
-        let space = space.map(|alarm| format!("node {} has no more room: {}", alarm.node, alarm.message));
-
-        let alone = self.lacks_majority().filter(|_| self.alarm.is_none());
-        let identity = self.identity.waits_for().into_iter().chain(alone).chain(denials);
-
-        let raised =
-            |node: NodeId| self.state.alarms().any(|alarm| diverged::reports_divergence(alarm, node));
-        let diverged = self
-            .raft
-            .differing()
-            .filter(|(node, _)| !raised(*node))
-            .map(|(node, at)| diverged::divergence_message(node, at));
-        let known = self.state.alarms().filter(|alarm| alarm.kind() != pb::AlarmKind::Space);
-        let diverged = diverged.chain(known.map(|alarm| alarm.message.clone()));
-
-        self.alarm.iter().cloned().chain(diverged).chain(identity).chain(refusals).chain(space).collect()
-    }
-
-    /// What the node knows of itself.
-    #[must_use]
-    pub fn status(&self) -> pb::StatusReply {
-        let role = match self.raft.role() {
-            _ if !self.raft.has_vote() || self.identity.is_removed() => pb::Role::NoVote,
-            Role::Follower => pb::Role::Follower,
-            Role::PreCandidate => pb::Role::PreCandidate,
-            Role::Candidate => pb::Role::Candidate,
-            Role::Leader => pb::Role::Leader,
-        };
-
-        let (executors, jobs, keys) = self.state.sizes();
-        let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        pb::StatusReply {
-            cluster: self.config.cluster.0,
-            node: self.config.node.0,
-            storage: self.config.storage.0,
-            role: role.into(),
-            term: self.raft.term().0,
-            leader: self.raft.leader().map_or(0, |leader| leader.0),
-            commit_index: self.raft.commit().0,
-            applied_index: self.state.index().0,
-            durable_index: self.raft.durable_index().0,
-            first_index: self.raft.first_index().0,
-            feature_level: self.state.feature_level(),
-            program_level: self.config.level,
-            data_level: self.data_level(),
-            executors: count(executors),
-            jobs: count(jobs),
-            keys: keys as u64,
-            alarms: self.alarms(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            state_hash: self.state.hash().0.to_le_bytes().to_vec().into(),
-            work: None,
-        }
     }
 
     /// How many changes that this node has proposed wait for their answers.

@@ -2,8 +2,6 @@
 
 use super::{Node, cold::Task, refuse::refusal, waiting::Requester};
 use crate::{
-    command::AddedCommand,
-    lead::ProposalKind,
     level::V2_LEVEL,
     mark::{self, CoverageMark},
     types::{ExecutorId, Incarnation, LeaseId, SessionId, Time},
@@ -48,16 +46,17 @@ impl Node {
         }
 
         let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
+        let new_level = level.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
         if let Some((kind, command)) = lead.report(&self.state, &request) {
             self.propose_tracked(kind, command);
         }
-        if let Some(level) = level {
-            self.record_level(id, incarnation, level);
+        if let Some((kind, command)) = new_level {
+            self.propose_tracked(kind, command);
         }
 
         let index = self.state.index().0;
         let mut failure = None;
-        let reads_tails = level.is_some();
+        let reads_tails = level.is_some_and(|level| level >= V2_LEVEL);
         let desired = self.state.desired_noting(id, &request.reports, reads_tails, &mut failure);
         let reply = pb::HeartbeatReply { sequence: request.sequence, index, desired, ttl_ms };
 
@@ -71,22 +70,6 @@ impl Node {
             );
         }
         Ok(())
-    }
-
-    /// Proposes to record an executor's level, if the state lacks it. If another proposal about the executor is in flight, a later
-    /// heartbeat does.
-    fn record_level(&mut self, executor: ExecutorId, incarnation: Incarnation, level: u32) {
-        let kind = ProposalKind::Report(executor);
-        let is_news = self.write_level() >= V2_LEVEL && self.state.executor_level(executor) != Some(level);
-        if !is_news || !self.lead.as_ref().is_some_and(|lead| lead.is_free(kind)) {
-            return;
-        }
-
-        if let Ok(index) = self.propose(None, AddedCommand::know_executor(executor, incarnation, level))
-            && let Some(lead) = &mut self.lead
-        {
-            lead.proposed_added(kind, index);
-        }
     }
 
     /// Renews the lease of a session as of `heard`, the moment when the request arrived.

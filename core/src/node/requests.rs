@@ -4,32 +4,39 @@ use super::{
     Node, Refused,
     callers::Caller,
     cold::Unproposed,
-    compat::{Forward, reason_in_text},
     question::Question,
     refuse::{refusal, refused},
-    waiting::{Forwarded, Read, Requester, WaitsFor},
+    waiting::{Read, Requester, WaitsFor},
 };
 use crate::{
     codec,
     command::{Command, FullCommand, FullProposal, RequestId, request_limit},
     contract::{Entry, Lane, Output},
-    lead::{LeaderState, ProposalKind},
+    lead::LeaderState,
     level::LARGE_REQUESTS_LEVEL,
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
     raft::{ProposeError, Role},
-    types::{Index, NodeId, RequestKey},
+    types::{Index, RequestKey},
 };
 use prost::Message as _;
-use quorate_proto::{
-    v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope},
-    v2,
-};
+use quorate_proto::v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope};
 
 /// Whether a call without a request id may do harm if it is applied twice.
-fn is_unrepeatable(call: &pb::KeysRequest) -> bool {
+pub(super) fn is_unrepeatable(call: &pb::KeysRequest) -> bool {
     !call.only_reads() && !call.is_keep_alive()
+}
+
+/// Refuses a request that has more bytes than its limit.
+pub(super) fn check_size(bytes: usize, limit: usize) -> Result<(), pb::Refusal> {
+    if bytes <= limit {
+        return Ok(());
+    }
+
+    mark::hit(CoverageMark::RequestTooLarge);
+    let message = format!("the request has {bytes} bytes; at most {limit} are taken");
+    Err(refusal(pb::RefusalCode::Exhausted, message))
 }
 
 impl Node {
@@ -37,17 +44,7 @@ impl Node {
         self.asked(Requester::Client(key), caller, request);
     }
 
-    pub(super) fn forward_asked(&mut self, from: NodeId, forward: pb::ForwardRequest) {
-        let requester = Requester::Peer { node: from, id: forward.id };
-        match Forward::of(forward.request) {
-            Forward::Request(request) => {
-                self.asked(requester, Caller(forward.caller.map(Into::into)), request)
-            }
-            Forward::ReadIndex => self.index_asked(requester),
-        }
-    }
-
-    fn asked(&mut self, requester: Requester, caller: Caller, request: pb::ClientRequest) {
+    pub(super) fn asked(&mut self, requester: Requester, caller: Caller, request: pb::ClientRequest) {
         if let Err(why) = self.route(requester, caller, request) {
             self.refuse_unproposed(requester, why);
         }
@@ -71,15 +68,10 @@ impl Node {
         caller: Caller,
         request: pb::ClientRequest,
     ) -> Result<(), Refused> {
-        let bytes = request.encoded_len();
         // Masters of a lower level would not even read a large request that is forwarded to them.
         let takes_large = self.state.write_level() >= LARGE_REQUESTS_LEVEL;
         let limit = if takes_large { request_limit(&request) } else { limits::REQUEST_BYTES };
-        if bytes > limit {
-            mark::hit(CoverageMark::RequestTooLarge);
-            let message = format!("the request has {bytes} bytes; at most {limit} are taken");
-            return Err(refusal(pb::RefusalCode::Exhausted, message).into());
-        }
+        check_size(request.encoded_len(), limit)?;
 
         if let Some(reply) = self.answer_locally(&caller, &request)? {
             match request.body.as_ref().and_then(|body| self.denial(&caller, body)) {
@@ -144,145 +136,6 @@ impl Node {
         self.probe_and_change(requester, change)
     }
 
-    /// The client whose request is forwarded, and the leader that gets it.
-    pub(super) fn forwarding_target(&self, requester: Requester) -> Result<(RequestKey, NodeId), Refused> {
-        let leader = self.raft.leader();
-        let (Requester::Client(key), Some(leader)) = (requester, leader) else {
-            mark::hit_if(matches!(requester, Requester::Peer { .. }), CoverageMark::ForwardedTwice);
-            mark::hit_if(matches!(requester, Requester::Client(_)), CoverageMark::LeaderUnknown);
-            // A request is forwarded only once, and only to a known leader.
-            return Err(self
-                .unavailable("this node does not lead, and knows no leader that it could ask")
-                .into());
-        };
-        Ok((key, leader))
-    }
-
-    /// Notes that a client's request goes to the leader, and returns its id. `released`: its body, if it is of `quorate.v1`.
-    pub(super) fn note_forwarded(&mut self, key: RequestKey, leader: NodeId, released: Option<&Body>) -> u64 {
-        let id = self.waiting.token();
-        let opens_session = matches!(released, Some(Body::OpenSession(_)));
-        let is_unrepeatable = matches!(released, Some(Body::Keys(call)) if is_unrepeatable(call));
-
-        self.waiting
-            .forwarded
-            .insert(id, Forwarded { leader, key: Some(key), opens_session, is_unrepeatable });
-        self.wait(WaitsFor::Forwarded(id), Requester::Client(key));
-        id
-    }
-
-    /// Sends a client's request on to the leader.
-    pub(super) fn forward(
-        &mut self,
-        requester: Requester,
-        caller: &Caller,
-        request: pb::ClientRequest,
-    ) -> Result<(), Refused> {
-        let (key, leader) = self.forwarding_target(requester)?;
-        // A change over etcd's API has no id and cannot be retried, so it is not sent where it would probably be lost.
-        if matches!(request.body, Some(Body::Keys(_))) && self.raft.has_lost_leader() {
-            return Err(self
-                .unavailable("this node does not lead, and has lost its connection to the leader")
-                .into());
-        }
-
-        let id = self.note_forwarded(key, leader, request.body.as_ref());
-        let body = envelope::Body::Forward(pb::ForwardRequest {
-            id,
-            request: Some(request),
-            caller: caller.0.as_deref().cloned(),
-        });
-        self.send(leader, Lane::Data, body);
-        Ok(())
-    }
-
-    /// Handles a forwarded answer without a typed reason. An older peer's reason is read from the text of its refusal.
-    pub(super) fn forward_replied(&mut self, from: NodeId, answer: pb::ForwardReply) {
-        let reply = answer.reply.unwrap_or_default();
-        let reason = match &reply.body {
-            Some(client_reply::Body::Refusal(refusal)) if !self.shares_reasons_with(from) => {
-                reason_in_text(refusal)
-            }
-            _ => RefusalReason::Unspecified,
-        };
-        self.forward_answered(from, answer.id, reply, reason);
-    }
-
-    /// Passes the answer to a forwarded request on to the client, if it comes from the node that was asked.
-    pub(super) fn forward_answered(
-        &mut self,
-        from: NodeId,
-        id: u64,
-        reply: pb::ClientReply,
-        reason: RefusalReason,
-    ) {
-        self.forward_answered_with(from, id, (reply, v2::ReplyTail::default()), reason);
-    }
-
-    /// The same for an answer that may have a tail.
-    pub(super) fn forward_answered_with(
-        &mut self,
-        from: NodeId,
-        id: u64,
-        (reply, tail): (pb::ClientReply, v2::ReplyTail),
-        reason: RefusalReason,
-    ) {
-        let Some(&Forwarded { leader, key, .. }) = self.waiting.forwarded.get(&id) else {
-            mark::hit(CoverageMark::ForwardAnswerLate);
-            return;
-        };
-
-        if leader == from {
-            mark::hit_if(self.raft.leader() != Some(leader), CoverageMark::ForwardAnswerOfFallen);
-            self.waiting.forwarded.remove(&id);
-            match key {
-                Some(key) if !tail.is_empty() => self.answer_with_tail(Requester::Client(key), reply, tail),
-                Some(key) => self.answer_with(Requester::Client(key), reply, reason),
-                None => match self.waiting.sharing.remove(&id) {
-                    Some(reads) => self.index_answered(reads, &reply, reason),
-                    None => self.close_unclaimed(&reply),
-                },
-            }
-        }
-    }
-
-    /// The connection to the leader was lost, and with it the requests that were forwarded to it.
-    pub(super) fn forwarding_lost(&mut self, peer: NodeId) {
-        mark::hit_when(
-            || self.waiting.forwarded.values().any(|it| it.leader == peer),
-            CoverageMark::ForwardLost,
-        );
-        self.fail_forwarded(|it| it.leader == peer, "the connection to the leader was lost");
-    }
-
-    /// Another node leads, or none. Requests that were forwarded to the old leader fail now, so that clients retry without
-    /// waiting for a timeout. But an old leader that was just heard has handed over, and will still answer: changes that cannot
-    /// be retried wait for that.
-    pub(super) fn leader_changed(&mut self) {
-        let leads = self.raft.leader();
-        let has_handed_over = self.now.time < self.leader_heard_at + self.config.timing.election_min;
-        mark::hit_when(
-            || self.waiting.forwarded.values().any(|it| Some(it.leader) != leads),
-            CoverageMark::ForwardOutlived,
-        );
-        self.fail_forwarded(
-            |it| Some(it.leader) != leads && !(has_handed_over && it.is_unrepeatable),
-            "the leader changed; the request may have been applied",
-        );
-
-        if let Some(leader) = leads {
-            self.transferred(leader);
-        }
-    }
-
-    fn fail_forwarded(&mut self, lost: impl Fn(&Forwarded) -> bool, why: &str) {
-        let lost: Vec<u64> =
-            self.waiting.forwarded.iter().filter(|(_, it)| lost(it)).map(|(id, _)| *id).collect();
-        for id in lost {
-            self.fail(WaitsFor::Forwarded(id), why);
-        }
-    }
-
     /// Proposes a requester's change as the leader. The answer is sent when the entry is applied.
     pub(super) fn change_for(
         &mut self,
@@ -302,7 +155,10 @@ impl Node {
 
         let command = match command {
             FullCommand::Released(command) => self.prepare(request, command)?.into(),
-            added @ FullCommand::Added(..) => added,
+            FullCommand::Added(mut command, asked_by) => {
+                self.add_worker_report(&mut command)?;
+                FullCommand::Added(command, asked_by)
+            }
         };
 
         let is_unrepeatable = matches!(command.released(), Some(Command::Keys { request, once: false }) if is_unrepeatable(request));
@@ -341,28 +197,6 @@ impl Node {
             self.write_level(),
         );
         if changes { self.raft.propose_change(data) } else { self.raft.propose(data) }
-    }
-
-    /// Proposes a command of the leader itself. If Raft refuses it, it becomes due again.
-    pub(super) fn propose_internal(&mut self, command: Command) {
-        let _ = self.propose(None, command);
-    }
-
-    /// Proposes a command of the leader itself, and notes it under its kind, so that no second one is proposed meanwhile.
-    pub(super) fn propose_tracked(&mut self, kind: ProposalKind, command: Command) {
-        let proposed = self.propose(None, command.clone());
-        mark::hit_if(matches!(proposed, Err(ProposeError::Full)), CoverageMark::ErrandNotTaken);
-        let Ok(index) = proposed else {
-            if let Some(lead) = &mut self.lead {
-                lead.not_taken(self.now.time);
-            }
-            return;
-        };
-
-        let events = self.lead.as_mut().map(|lead| lead.proposed(kind, &command, index)).unwrap_or_default();
-        for event in events {
-            self.trace(event);
-        }
     }
 
     /// Queues a question until a majority has confirmed that this node still leads.

@@ -5,9 +5,11 @@ use super::Node;
 use crate::{
     command::{AddedCommand, sources},
     lead::ProposalKind,
+    limits::PAGE_BYTES,
     state::worker_offline,
     types::{LeaseId, Time},
 };
+use prost::Message;
 use quorate_proto::{
     v1::{self as pb, client_reply::Body},
     v2,
@@ -65,10 +67,14 @@ impl Node {
     pub(super) fn progress_in(&self, reply: &pb::ClientReply) -> Vec<v2::Progress> {
         let Some(Body::ListSources(list)) = &reply.body else { return Vec::new() };
 
-        let subtasks = list.sources.iter().flat_map(|status| &status.subtasks);
-        let known = subtasks
-            .filter_map(|it| self.progress_of(self.state.lease_of_source(&it.source)?, &it.source, &it.task));
-        known.cloned().collect()
+        list.sources.iter().flat_map(|status| self.progress_on(status)).cloned().collect()
+    }
+
+    /// How far the subtasks in the status of one source are.
+    fn progress_on(&self, status: &pb::SourceStatus) -> impl Iterator<Item = &v2::Progress> {
+        let subtasks = status.subtasks.iter();
+        subtasks
+            .filter_map(|it| self.progress_of(self.state.lease_of_source(&it.source)?, &it.source, &it.task))
     }
 
     /// Adds to a skip what the worker of its subtask has last said. `apply` decides by it, so that a retry gets the same answer.
@@ -108,6 +114,23 @@ impl Node {
                 status.subtasks.iter_mut().for_each(|it| fill(&mut it.observed, lease, &it.task));
             }
         }
+
+        self.fit_page(list);
         reply
+    }
+
+    /// Ends a page of sources early if positions and progress, which the state has not counted, make it too large.
+    fn fit_page(&self, list: &mut pb::ListSourcesReply) {
+        let mut bytes = 0;
+        let first_over = list.sources.iter().position(|status| {
+            bytes += status.encoded_len() + self.progress_on(status).map(Message::encoded_len).sum::<usize>();
+            bytes > PAGE_BYTES
+        });
+
+        // Every page has one source at least.
+        if let Some(kept) = first_over.map(|at| at.max(1)).filter(|kept| *kept < list.sources.len()) {
+            list.sources.truncate(kept);
+            list.more = true;
+        }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command, ProposalKind},
+    command::{AddedCommand, Command, FullCommand, FullKind},
     types::{ClusterTime, LeaseId},
 };
 use quorate_proto::{
@@ -127,7 +127,7 @@ pub(crate) trait Feature {
 
     /// When the next timer comes due, of the kinds that are not in flight. A poll at exactly that time must offer the command, or
     /// the leader would spin. Without a deadline, a timer is polled with the leader's next heartbeat.
-    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(ProposalKind) -> bool) -> Option<ClusterTime> {
+    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(FullKind) -> bool) -> Option<ClusterTime> {
         None
     }
 
@@ -187,17 +187,22 @@ pub(crate) struct Timers<'a> {
     /// The leader's wall clock, Unix milliseconds.
     pub(crate) wall_ms: u64,
     /// Whether no proposal of a kind is in flight.
-    pub(crate) is_free: &'a dyn Fn(ProposalKind) -> bool,
-    pub(crate) due: &'a mut Vec<(ProposalKind, Command)>,
+    pub(crate) is_free: &'a dyn Fn(FullKind) -> bool,
+    pub(crate) due: &'a mut Vec<(FullKind, FullCommand)>,
 }
 
 impl Timers<'_> {
     /// Asks `command` whether something is due, unless a proposal of this kind is in flight.
-    pub(crate) fn poll(&mut self, kind: ProposalKind, command: impl FnOnce() -> Option<Command>) {
+    pub(crate) fn poll<C: Into<FullCommand>>(
+        &mut self,
+        kind: impl Into<FullKind>,
+        command: impl FnOnce() -> Option<C>,
+    ) {
+        let kind = kind.into();
         if (self.is_free)(kind)
             && let Some(command) = command()
         {
-            self.due.push((kind, command));
+            self.due.push((kind, command.into()));
         }
     }
 }

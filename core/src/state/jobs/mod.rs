@@ -53,7 +53,7 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command, ProposalKind},
+    command::{AddedCommand, Command, FullKind},
     level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL, V2_LEVEL},
     types::{ClusterTime, ExecutorId, LeaseId},
 };
@@ -167,7 +167,7 @@ impl Feature for Tables {
         timers::poll(self, view, timers);
     }
 
-    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(ProposalKind) -> bool) -> Option<ClusterTime> {
+    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(FullKind) -> bool) -> Option<ClusterTime> {
         timers::next_deadline(self, view, is_free)
     }
 

@@ -3,7 +3,7 @@
 use super::{lifecycle::versions, tables::Tables};
 use crate::{
     calendar,
-    command::{Command, ProposalKind},
+    command::{Command, FullKind, ProposalKind},
     level::OPERATED_LEVEL,
     limits::{CANCEL_MARGIN_MS, CANCEL_TIMEOUT_MS, DUE_RUNS, piece},
     mark::{self, CoverageMark},
@@ -40,12 +40,12 @@ pub(crate) fn poll(tables: &Tables, view: &View<'_>, timers: &mut Timers<'_>) {
 pub(crate) fn next_deadline(
     tables: &Tables,
     view: &View<'_>,
-    is_free: &dyn Fn(ProposalKind) -> bool,
+    is_free: &dyn Fn(FullKind) -> bool,
 ) -> Option<ClusterTime> {
     let deadlines = [
-        is_free(ProposalKind::Place).then(|| tables.next_backoff(view)),
-        is_free(ProposalKind::ForceCancel).then(|| tables.next_cancel_deadline()),
-        is_free(ProposalKind::Forget).then(|| tables.next_forgettable(view)),
+        is_free(ProposalKind::Place.into()).then(|| tables.next_backoff(view)),
+        is_free(ProposalKind::ForceCancel.into()).then(|| tables.next_cancel_deadline()),
+        is_free(ProposalKind::Forget.into()).then(|| tables.next_forgettable(view)),
     ];
     deadlines.into_iter().flatten().flatten().min()
 }

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::{
-    command::{FullCommand, ProposalKind},
+    command::{FullCommand, FullKind},
     refuse::invalid,
     state::{
         feature::{Feature, Timers},
@@ -141,7 +141,7 @@ impl State {
     }
 
     /// When the next timer of a feature comes due, of the kinds that are not in flight.
-    pub(crate) fn next_deadline(&self, is_free: &dyn Fn(ProposalKind) -> bool) -> Option<ClusterTime> {
+    pub(crate) fn next_deadline(&self, is_free: &dyn Fn(FullKind) -> bool) -> Option<ClusterTime> {
         let view = self.view();
         self.tables.features().iter().filter_map(|feature| feature.next_deadline(&view, is_free)).min()
     }

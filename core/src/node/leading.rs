@@ -1,0 +1,81 @@
+//! What a leader does without being asked: it proposes the commands that are due, and calls executors.
+
+use super::Node;
+use crate::{
+    command::{Command, FullCommand, FullKind},
+    contract::{FullOutput, Output},
+    lead::dispatch::OutgoingCall,
+    mark::{self, CoverageMark},
+    point::Failpoint,
+    raft::ProposeError,
+    types::CallKey,
+};
+use quorate_proto::{v1 as pb, v2};
+
+impl Node {
+    /// Proposes what this leader has to propose now, and makes its calls to executors.
+    pub(super) fn lead_due(&mut self) {
+        let known_level = self.lead.as_ref().and_then(|_| self.level_known_by_all());
+        let Some(lead) = &mut self.lead else { return };
+        lead.known_level = known_level;
+        lead.wall_ms = self.now.wall_ms;
+        let due = lead.due_full(self.now.time, &self.state);
+
+        // Alarms come first: they are rare, and must not wait behind commands that are always due.
+        self.raise_divergence_alarms();
+        for (kind, command) in due {
+            self.propose_tracked(kind, command);
+        }
+
+        while let Some(call) = self.lead.as_mut().and_then(|lead| lead.next_call(&self.state)) {
+            if self.raft.points.fires(Failpoint::CallUnmade) {
+                self.call_done(call.key, None);
+                continue;
+            }
+            let output = self.call_output(call);
+            self.outputs.push_back(output);
+        }
+    }
+
+    /// Proposes a command of the leader itself. If Raft refuses it, it becomes due again.
+    pub(super) fn propose_internal(&mut self, command: Command) {
+        let _ = self.propose(None, command);
+    }
+
+    /// Proposes a command of the leader itself, and notes it under its kind, so that no second one is proposed meanwhile.
+    pub(super) fn propose_tracked(&mut self, kind: impl Into<FullKind>, command: impl Into<FullCommand>) {
+        let command = command.into();
+        let proposed = self.propose(None, command.clone());
+        mark::hit_if(matches!(proposed, Err(ProposeError::Full)), CoverageMark::ErrandNotTaken);
+        let Ok(index) = proposed else {
+            if let Some(lead) = &mut self.lead {
+                lead.not_taken(self.now.time);
+            }
+            return;
+        };
+
+        let Some(lead) = &mut self.lead else { return };
+        for event in lead.proposed_full(kind.into(), command.released(), index) {
+            self.trace(event);
+        }
+    }
+
+    /// The output for a call. An attempt with a tail is handed over in `quorate.v2`.
+    fn call_output(&self, OutgoingCall { key, address, call }: OutgoingCall) -> FullOutput {
+        if let Some(pb::executor_call::Body::PreDispatch(released)) = &call.body
+            && let Some(tail) = released.attempt.as_ref().and_then(|attempt| self.state.attempt_tail(attempt))
+        {
+            let mut request = Box::<v2::PreDispatchRequest>::default();
+            request.released = Some(released.clone());
+            request.tail = Some(tail.clone());
+            return FullOutput::PreDispatch { key, address, request };
+        }
+        Output::Call { key, address, call: Box::new(call) }.into()
+    }
+
+    pub(super) fn call_done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) {
+        if let Some(command) = self.lead.as_mut().and_then(|lead| lead.call_done(key, reply)) {
+            self.propose_internal(command);
+        }
+    }
+}

@@ -1,11 +1,10 @@
 //! Checks a job's definition of `quorate.v2`. The check of an option that only a tail can hold belongs here.
 
 use super::{
-    applied_specification,
     field::{Checked, require},
-    options::{is_variable, selectors},
+    options::{is_variable, selectors, with_tail},
 };
-use crate::limits::{NAME_BYTES, SPECIFICATION_BYTES};
+use crate::limits::NAME_BYTES;
 use prost::Message as _;
 use quorate_proto::{v1 as pb, v2};
 
@@ -23,14 +22,10 @@ pub fn applied_definition(
     }
 
     let (specification, tail) = given.split()?;
-    let bytes = specification.encoded_len() + tail.as_ref().map_or(0, v2::JobDefinition::encoded_len);
-    require(
-        bytes <= SPECIFICATION_BYTES,
-        &format!("specification has {bytes} bytes with its files: {SPECIFICATION_BYTES} is the limit"),
-    )?;
+    let tail_bytes = tail.as_ref().map_or(0, v2::JobDefinition::encoded_len);
+    let applied = with_tail(id, Some(&specification), tail_bytes)?;
 
-    // The check of a specification would take 0 tasks for the default.
-    let applied = applied_specification(id, Some(&specification))?;
+    // The check of a specification has taken 0 tasks for the default.
     Ok((pb::JobSpecification { tasks: specification.tasks, ..applied }, tail))
 }
 

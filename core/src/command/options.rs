@@ -30,9 +30,18 @@ pub fn applied_specification(
     id: &str,
     given: Option<&pb::JobSpecification>,
 ) -> Result<pb::JobSpecification, pb::Refusal> {
+    with_tail(id, given, 0)
+}
+
+/// Like [`applied_specification`], for one whose tail counts against the limits of its size too.
+pub(super) fn with_tail(
+    id: &str,
+    given: Option<&pb::JobSpecification>,
+    tail_bytes: usize,
+) -> Checked<pb::JobSpecification> {
     job_id(id)?;
     let given = given.ok_or_else(specification::missing)?;
-    let bytes = given.encoded_len();
+    let bytes = given.encoded_len() + tail_bytes;
     require(
         bytes <= SPECIFICATION_BYTES,
         &format!("specification has {bytes} bytes with its files: {SPECIFICATION_BYTES} is the limit"),

@@ -27,7 +27,11 @@ impl Page {
 
     /// Counts one more item, if it fits. The first one always does, whatever its size, so that every page makes progress.
     pub(crate) fn takes(&mut self, item: &impl Message) -> bool {
-        let size = item.encoded_len();
+        self.takes_bytes(item.encoded_len())
+    }
+
+    /// Like [`takes`](Self::takes), for an item of this size.
+    pub(crate) fn takes_bytes(&mut self, size: usize) -> bool {
         if self.items == 0 || (size > self.bytes && !self.empty) {
             mark::hit(CoverageMark::PageFull);
             return false;

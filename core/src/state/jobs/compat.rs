@@ -6,13 +6,13 @@
 #![allow(clippy::disallowed_methods, reason = "this is the one place that decodes an extension")]
 
 use super::facts::{
-    Extension, JobFacts, Kill, ReservationKind, Specification, Start, StopCause, Task, TaskFacts,
+    Extension, FailCause, Job, JobFacts, Kill, ReservationKind, Specification, Start, StopCause, Task,
+    TaskFacts,
 };
 use crate::{
     state::records::Facts,
     types::{ClusterTime, Epoch},
 };
-use core::time::Duration;
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
@@ -169,13 +169,20 @@ impl Specification {
     }
 }
 
-/// The `message` of a job that fails because it has reached its time limit.
-pub(crate) fn time_limit_message(limit: Duration) -> String {
-    format!("{OVERDUE} of {limit:?}")
+impl Job {
+    /// Notes why the job has failed; `None`: it has ended in another way.
+    pub(crate) fn set_failure(&mut self, cause: Option<FailCause>) {
+        self.facts.has_timed_out = matches!(cause, Some(FailCause::TimeLimit(_)));
+        self.message = match cause {
+            Some(FailCause::TimeLimit(limit)) => format!("{OVERDUE} of {limit:?}"),
+            Some(FailCause::Other(message)) => message,
+            None => String::new(),
+        };
+    }
 }
 
-/// Whether a job's `message` is a [`time_limit_message`].
-pub(crate) fn is_about_time_limit(message: &str) -> bool {
+/// Whether a job's `message` is that of [`FailCause::TimeLimit`].
+fn is_about_time_limit(message: &str) -> bool {
     message.starts_with(OVERDUE)
 }
 

@@ -4,7 +4,8 @@ use crate::{
     state::records::Stored,
     types::{ClusterTime, Epoch},
 };
-use core::ops::Deref;
+use core::{ops::Deref, time::Duration};
+use prost::Message as _;
 use quorate_proto::{v1 as pb, v2};
 use std::sync::{Arc, LazyLock};
 
@@ -31,6 +32,15 @@ pub enum StopCause {
     TimeLimit,
     /// The record has a cause that this program does not give.
     Other,
+}
+
+/// Why a job fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FailCause {
+    /// It has run for this long, which is its time limit.
+    TimeLimit(Duration),
+    /// A cause that no rule asks about, as a sentence for people.
+    Other(String),
 }
 
 /// What the cluster knows of a task beyond the fields of its record.
@@ -104,6 +114,11 @@ impl<'a> SpecificationRef<'a> {
     /// The options from feature level 10 on, if the job has any.
     pub(crate) fn tail(self) -> Option<&'a v2::JobDefinition> {
         self.extension.tail.as_deref()
+    }
+
+    /// The size of the specification with its tail.
+    pub(crate) fn bytes(self) -> usize {
+        self.released.encoded_len() + self.tail().map_or(0, v2::JobDefinition::encoded_len)
     }
 
     /// Whether this is a service that is scaled to no tasks.

@@ -28,6 +28,7 @@ use crate::{
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
 use pb::{JobState, JobType, client_reply::Body};
+use prost::Message;
 use quorate_proto::{v1 as pb, v2};
 
 /// Which jobs a list includes.
@@ -131,7 +132,8 @@ impl Tables {
             if wanted.takes(job)
                 && let Some(status) = job::status(self, &id, view.index)
             {
-                if !page.takes(&status) {
+                let tail_bytes = job.specification().tail().map_or(0, Message::encoded_len);
+                if !page.takes_bytes(status.encoded_len() + tail_bytes) {
                     reply.more = true;
                     break;
                 }

@@ -32,6 +32,9 @@ impl TargetKind {
         if !subtask.target.is_empty() {
             return Self::Directory;
         }
+        if subtask.has_database() {
+            return Self::Database;
+        }
 
         // Serde would also read a struct from a list. And the config for a user's own worker need not be JSON at all.
         let is_object = subtask.config.trim_start().starts_with('{');
@@ -43,12 +46,10 @@ impl TargetKind {
 
     /// The kind as the rules of a feature level see it: the lower ones do not know every database.
     pub(crate) fn at_level(subtask: &pb::Subtask, level: u32) -> Self {
-        if level >= DATABASES_LEVEL && subtask.has_database() {
-            return Self::Database;
-        }
+        let known_from = if subtask.has_database() { DATABASES_LEVEL } else { V2_LEVEL };
 
         match Self::of(subtask) {
-            Self::Database if level < V2_LEVEL => Self::Custom,
+            Self::Database if level < known_from => Self::Custom,
             kind => kind,
         }
     }

@@ -75,7 +75,7 @@ fn check_pause(
         return Err("is not paused by an error: see `quorate task status`".to_owned());
     }
 
-    let Some(progress) = heard.progress else {
+    let Some(progress) = heard.progress.filter(|it| it.takes_orders) else {
         return Err("has a worker that takes no orders: upgrade it".to_owned());
     };
     // Of two operators who have seen the same pause, the second must not replace the order of the first.

@@ -42,7 +42,8 @@ pub(crate) fn audit_added(command: &AddedCommand) -> Option<String> {
     let AddedCommand::Skip { request, .. } = command else { return None };
 
     let verb = if request.replace.is_empty() { "skip" } else { "replace" };
-    Some(format!("{verb} at {:?} in task {} on {}", request.at, request.task, request.source))
+    let to = if request.to.is_empty() { String::new() } else { format!(" to {:?}", request.to) };
+    Some(format!("{verb} at {:?}{to} in task {} on {}", request.at, request.task, request.source))
 }
 
 /// The audit line for a request, if it gets one.

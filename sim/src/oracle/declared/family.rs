@@ -27,7 +27,8 @@ fn is_reached(state: &State, sized: &State, name: &str) -> bool {
     let online = state.tasks(&id).filter(|(_, task)| task.state() == TaskState::Online).count() as u32;
     match job.specification().r#type() {
         JobType::Service => {
-            is_active(job) && online >= super::system::size(sized, &id, sized.job(&id).unwrap_or(job))
+            let size = super::system::size(sized, &id, sized.job(&id).unwrap_or(job));
+            is_active(job) && size > 0 && online >= size
         }
         _ => job.state() == JobState::Finished || (is_run && job_ended(job.state())),
     }

@@ -3,6 +3,7 @@
 use crate::{
     limits::{TENDED_RECORDS, several_pieces},
     state::jobs::{
+        facts::{FailCause, Job},
         lifecycle::{
             job,
             progress::{edit, find},
@@ -30,7 +31,7 @@ pub(crate) fn check_dependencies(txn: &mut Txn<'_>, id: &JobId) -> bool {
             _ if replaces(tables, job, name) => {}
             _ if txn.touched().len() >= several_pieces(TENDED_RECORDS) => return false,
             _ => {
-                job::fail(txn, id, format!("it comes after {name}, which will not finish"));
+                job::fail(txn, id, FailCause::Other(format!("it comes after {name}, which will not finish")));
                 return true;
             }
         }
@@ -50,11 +51,13 @@ pub(crate) fn release_dependents(txn: &mut Txn<'_>, id: &JobId) {
     }
 }
 
-/// Whether jobs that come after this one may begin.
-fn is_reached(tables: &Tables, id: &JobId, job: &pb::Job) -> bool {
-    let is_service = job.specification().r#type() == JobType::Service;
+/// Whether jobs that come after this one may begin. A service without tasks serves nobody, so they wait until it is scaled.
+fn is_reached(tables: &Tables, id: &JobId, job: &Job) -> bool {
+    let specification = job.specification();
+    let serves = specification.r#type() == JobType::Service && !specification.is_scaled_to_zero();
+
     job.state() == JobState::Finished
-        || (is_service && is_active(job) && tables.jobs.counts(id).online >= tables.jobs.full_size(id))
+        || (serves && is_active(job) && tables.jobs.counts(id).online >= tables.jobs.full_size(id))
 }
 
 /// Whether `other` is an earlier run of the schedule whose run or step `job` is. The job waits for that run, but does not care

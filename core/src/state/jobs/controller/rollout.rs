@@ -84,6 +84,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let version = job.progress().version;
     let fallback = compat::fallback(job.progress());
     let tasks = most_available(txn.tables(), id);
+    let is_scaled_to_zero = job.specification().is_scaled_to_zero();
 
     // A change that has failed replaces no more tasks.
     if !rollout.failure.is_empty() {
@@ -99,7 +100,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     rollout.available = rollout.available.max(available).min(tasks);
 
     // A restart lasts until its last task is available, so that the next change knows how many may be missing.
-    let needed = if txn.tables().jobs.job(id)?.specification().is_scaled_to_zero() {
+    let needed = if is_scaled_to_zero {
         // No task could show that the version works.
         None
     } else if is_change {
@@ -112,8 +113,9 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
         return None;
     }
 
-    // Each further task that becomes available renews the deadline.
-    if census.proven > rollout.proven {
+    // Each further task that becomes available renews the deadline. A change to no tasks never misses it, however long the old ones
+    // take to stop: the way back would start them again.
+    if census.proven > rollout.proven || is_scaled_to_zero {
         rollout.proven = census.proven;
         rollout.deadline_ms = txn.time.plus_ms(policy.deadline_ms).0;
     }

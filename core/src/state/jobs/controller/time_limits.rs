@@ -2,8 +2,7 @@
 
 use crate::{
     state::jobs::{
-        compat,
-        facts::{Specification, StopCause},
+        facts::{FailCause, Specification, StopCause},
         lifecycle::{job, task},
         states::is_active,
         tables::Txn,
@@ -31,7 +30,7 @@ pub(crate) fn fail_if_overdue(txn: &mut Txn<'_>, id: &JobId) {
     let limit = Duration::from_millis(job.extension().time_limit_ms);
     job::settle(txn, id);
     if txn.tables().jobs.job(id).is_some_and(|job| is_active(job)) {
-        job::fail(txn, id, compat::time_limit_message(limit));
+        job::fail(txn, id, FailCause::TimeLimit(limit));
     }
 }
 

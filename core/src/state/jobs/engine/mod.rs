@@ -8,7 +8,7 @@ pub(crate) mod resources;
 
 use super::{
     controller::family,
-    facts::{Job, Task},
+    facts::{FailCause, Job, Task},
     lifecycle::{
         job,
         progress::{edit, find},
@@ -24,7 +24,6 @@ use crate::{
     types::{ClusterTime, ExecutorId, Index, JobId, TaskKey},
 };
 use pb::{engine_change::Change, engine_query::Query, engine_request::Call};
-use prost::Message;
 use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
@@ -119,7 +118,8 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::EngineRequest) -> Result<pb
         },
         Change::Detail(detail) => edit(txn, &caller.task.job, None, |progress| progress.detail = detail),
         Change::Fail(why) => {
-            job::fail(txn, &caller.task.job, shortened(format!("it gave up: {why}"), MESSAGE_BYTES));
+            let message = shortened(format!("it gave up: {why}"), MESSAGE_BYTES);
+            job::fail(txn, &caller.task.job, FailCause::Other(message));
         }
         Change::OpenResource(id) => reply.resources.push(resources::open(txn, &caller, id)?),
         Change::PersistResource(id) => resources::persist(txn, &caller, &id)?,
@@ -176,7 +176,7 @@ fn start_worker(txn: &mut Txn<'_>, caller: &Caller, new: pb::NewWorker) -> Done 
     let task_time_limit_ms = master.extension().task_time_limit_ms;
     specification.set_extension(&pb::JobExtension { task_time_limit_ms, ..Default::default() });
 
-    let limit = WORKERS.min(FAMILY_BYTES / specification.encoded_len());
+    let limit = WORKERS.min(FAMILY_BYTES / specification.borrowed().bytes());
     if tables.relations.children(&root).take(limit).count() == limit {
         return Err(exhausted(format!(
             "job {root} has {limit} workers: that is the limit for their size; forget ended ones"
@@ -214,7 +214,7 @@ pub(crate) fn follow(txn: &mut Txn<'_>, id: &JobId) {
             let executor = given.or_else(|| tables.resources.persisted_at(id)).unwrap_or(0);
             edit(txn, id, None, |progress| progress.executor = executor);
         }
-        Err(lost) => job::fail(txn, id, lost.message),
+        Err(lost) => job::fail(txn, id, FailCause::Other(lost.message)),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     mark::{self, CoverageMark},
     state::jobs::{
         controller::{dependencies, trial},
-        facts::StopCause,
+        facts::{FailCause, StopCause},
         lifecycle::{
             job, reservations,
             task::{self, End},
@@ -115,7 +115,9 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
     }
 
     match failed {
-        Some(message) => job::fail(txn, &key.job, format!("task {} failed: {message}", key.number)),
+        Some(message) => {
+            job::fail(txn, &key.job, FailCause::Other(format!("task {} failed: {message}", key.number)))
+        }
         None => job::settle(txn, &key.job),
     }
 }

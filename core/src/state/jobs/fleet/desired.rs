@@ -45,6 +45,7 @@ pub(crate) fn set(
         if tell {
             specifications += 1;
             bytes += specification.as_ref().map_or(0, Message::encoded_len);
+            bytes += tables.version_tail(&key.job, task.version).map_or(0, Message::encoded_len);
         }
 
         desired.push(pb::DesiredAttempt {

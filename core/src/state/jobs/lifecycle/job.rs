@@ -12,8 +12,7 @@ use crate::{
     state::{
         feature::Outcome,
         jobs::{
-            compat,
-            facts::{Job, JobVersion, Specification, Task},
+            facts::{FailCause, Job, JobVersion, Specification, Task},
             states::{is_ended, is_held, is_terminal, missing},
             tables::{Tables, Txn},
         },
@@ -23,6 +22,13 @@ use crate::{
 };
 use pb::{JobState, client_reply::Body};
 use quorate_proto::v1 as pb;
+
+/// How a job ends.
+enum End {
+    Finished,
+    Canceled,
+    Failed(FailCause),
+}
 
 /// Creates a submitted job and its tasks. Returns the job's id.
 pub(crate) fn submit(
@@ -142,7 +148,7 @@ pub(crate) fn force(txn: &mut Txn<'_>, ids: &[JobId]) {
         mark::hit_if(job.state() != JobState::Canceling || !due, CoverageMark::ForceLate);
         if job.state() == JobState::Canceling && due {
             mark::hit_if(txn.tables().jobs.counts(id).finished > 0, CoverageMark::CancelWhole);
-            abort(txn, id, JobState::Canceled, String::new());
+            abort(txn, id, End::Canceled);
         }
     }
 }
@@ -227,26 +233,26 @@ pub(crate) fn running(txn: &mut Txn<'_>, id: &JobId) {
 }
 
 /// Fails a job with its children, and cancels the tasks that have not ended.
-pub(crate) fn fail(txn: &mut Txn<'_>, id: &JobId, message: String) {
+pub(crate) fn fail(txn: &mut Txn<'_>, id: &JobId, cause: FailCause) {
     mark::hit_when(
         || txn.tables().jobs.tasks(id, 0).any(|(_, task)| is_held(task.state())),
         CoverageMark::JobFailsWhole,
     );
-    abort(txn, id, JobState::Failed, message);
+    abort(txn, id, End::Failed(cause));
 }
 
 /// Ends a job and its children without waiting for what runs of them.
-fn abort(txn: &mut Txn<'_>, id: &JobId, state: JobState, message: String) {
+fn abort(txn: &mut Txn<'_>, id: &JobId, how: End) {
     for child in txn.tables().relations.open_children(id).cloned().collect::<Vec<_>>() {
-        abort(
-            txn,
-            &child,
-            state,
-            if message.is_empty() { String::new() } else { format!("job {id} failed") },
-        );
+        let follows = match how {
+            End::Failed(_) => End::Failed(FailCause::Other(format!("job {id} failed"))),
+            End::Finished | End::Canceled => End::Canceled,
+        };
+        abort(txn, &child, follows);
     }
+
     cancel_tasks(txn, id, |_| true);
-    end(txn, id, state, message);
+    end(txn, id, how);
 }
 
 /// Ends a job if none of its tasks and children is left to run.
@@ -262,7 +268,7 @@ pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
     match job.state() {
         JobState::Canceling => {
             mark::hit_if(counts.finished > 0, CoverageMark::CancelWhole);
-            end(txn, id, JobState::Canceled, String::new());
+            end(txn, id, End::Canceled);
         }
         // A schedule waits for its next run.
         JobState::Created | JobState::Running if job.options().schedule.is_some() => {}
@@ -272,10 +278,10 @@ pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
         JobState::Created | JobState::Running if job.specification().is_scaled_to_zero() => {}
         // A step has failed or was canceled: `notify_relatives` has left the message.
         JobState::Created | JobState::Running if !job.message.is_empty() => {
-            end(txn, id, JobState::Failed, job.message.clone());
+            end(txn, id, End::Failed(FailCause::Other(job.message.clone())));
         }
         JobState::Created | JobState::Running if counts.failed + counts.canceled == 0 => {
-            end(txn, id, JobState::Finished, String::new());
+            end(txn, id, End::Finished);
         }
         JobState::Unspecified
         | JobState::Created
@@ -287,16 +293,19 @@ pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
 }
 
 /// Puts a job into a terminal state, and tells its relatives.
-fn end(txn: &mut Txn<'_>, id: &JobId, state: JobState, message: String) {
-    debug_assert!(is_terminal(state), "job {id} cannot end as {state:?}");
+fn end(txn: &mut Txn<'_>, id: &JobId, how: End) {
     let Ok(mut job) = get(txn, id) else { return };
+    let (state, cause) = match how {
+        End::Finished => (JobState::Finished, None),
+        End::Canceled => (JobState::Canceled, None),
+        End::Failed(cause) => (JobState::Failed, Some(cause)),
+    };
 
     job.set_state(state);
     job.ended_wall_ms = txn.wall_ms;
     job.ended_ms = txn.time.0.max(1);
     job.cancel_deadline_ms = 0;
-    job.facts.has_timed_out = compat::is_about_time_limit(&message);
-    job.message = message;
+    job.set_failure(cause);
     job.progress.iter_mut().for_each(|progress| progress.rollout = None);
     txn.put(id, job);
 

@@ -13,7 +13,7 @@ use crate::{
     },
     types::{ExecutorId, JobId, TaskKey},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many values of a label a warning names.
@@ -97,6 +97,9 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
             let values: BTreeSet<_> =
                 hosts().filter_map(|host| host.record.label(label)).take(EXPLAINED_EXECUTORS).collect();
             let why = match values.into_iter().take(EXAMPLES).collect::<Vec<_>>() {
+                _ if unmet.selector.comparison() == v2::Comparison::Absent => {
+                    format!("no executor lacks the label {label}")
+                }
                 none if none.is_empty() => format!("no executor has the label {label}"),
                 values => format!("no executor has that; {label} is {}", values.join(", ")),
             };
@@ -115,7 +118,7 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
             "project is {given}: the executors that would fit take only the jobs of certain projects"
         ));
     }
-    if demand.tail.is_some() && allowed().next().is_some() && allowed().all(|host| host.level.is_none()) {
+    if demand.tail.is_some() && allowed().next().is_some() && !allowed().any(|host| host.reads_tails()) {
         all.push("placement holds only for executors before version 0.4.0, which do not know all options of this job".to_owned());
     }
     if demand.has_image && allowed().all(|host| !host.offer.runs_containers) {

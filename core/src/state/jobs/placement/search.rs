@@ -4,7 +4,6 @@
 //! in turns, until enough executors fit or one index ends. So the shortest index bounds the cost, not the size of the fleet.
 
 use crate::{
-    level::V2_LEVEL,
     limits::{PLACEMENT_CHOICES, PLACEMENT_TIES, PREFERENCE_SCAN},
     offer,
     state::jobs::tables::{
@@ -224,8 +223,7 @@ pub(crate) fn mismatch<'a>(demand: &'a Demand, host: &Host) -> Option<Obstacle<'
     if demand.delays_stop && !host.offer.delays_stops {
         return Some(Obstacle::TooOld);
     }
-    // An older executor would start the task without the options in its tail.
-    if demand.tail.is_some() && host.level.is_none_or(|level| level < V2_LEVEL) {
+    if demand.tail.is_some() && !host.reads_tails() {
         return Some(Obstacle::TooOld);
     }
     (demand.has_image && !host.offer.runs_containers).then_some(Obstacle::NoContainers)

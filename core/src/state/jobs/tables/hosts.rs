@@ -1,6 +1,7 @@
 //! The executors that can run applied jobs: what each has free, and indexes over those that take tasks.
 
 use crate::{
+    level::V2_LEVEL,
     offer::{self, Offer, SLOTS},
     state::{
         jobs::states::is_closed,
@@ -29,7 +30,7 @@ pub(crate) struct Host {
     pub(crate) record: Arc<pb::Executor>,
     pub(crate) offer: Arc<Offer>,
     /// The newest feature level whose options the executor knows, if it has said so.
-    pub(crate) level: Option<u32>,
+    level: Option<u32>,
     /// The executor's own labels as `name=value`; the labels of its projects, or the empty tag if it takes all jobs; and the
     /// name of the label for containers, if it has that.
     tags: Arc<[Arc<str>]>,
@@ -37,6 +38,11 @@ pub(crate) struct Host {
 }
 
 impl Host {
+    /// Whether the executor knows the options in a job's tail. An older one would start the task without them.
+    pub(crate) fn reads_tails(&self) -> bool {
+        self.level.is_some_and(|level| level >= V2_LEVEL)
+    }
+
     pub(crate) fn id(&self) -> ExecutorId {
         ExecutorId(self.record.id)
     }

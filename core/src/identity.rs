@@ -345,7 +345,7 @@ impl Identity {
         Verdict::Deny
     }
 
-    /// The handshakes of one round of questions, and their receivers. `lost`: this node is no voter, and hears no leader.
+    /// The handshakes of one round of questions, and their receivers. `lost`: this node hears no leader.
     pub fn questions(&mut self, lost: bool) -> Vec<(NodeId, Body)> {
         let EmptyPeers { this_round: newer, last_round: older } = &mut self.empty;
         *older = core::mem::take(newer);
@@ -355,7 +355,7 @@ impl Identity {
             // asks members that have greeted it: others that it waits for may have been removed meanwhile, or this node may
             // have been added again.
             DirectoryStatus::Fresh | DirectoryStatus::Greeting => true,
-            // A learner without a leader may have been removed. A voter learns that when it asks for votes.
+            // A member without a leader may have been removed.
             DirectoryStatus::Member => lost,
             DirectoryStatus::Denied(_) => false,
         };

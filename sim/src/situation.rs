@@ -15,6 +15,7 @@ pub(crate) enum Situation {
     CopyGoesBesideNamesake,
     RemovedTellsRemoved,
     SnapshotSkipped,
+    RemovedAsksLearner,
 }
 
 impl Situation {
@@ -31,6 +32,7 @@ impl Situation {
             Self::PreferredRoomFreedLater => "a preferred executor is freed in the entry that passes it over",
             Self::CopyGoesBesideNamesake => "the copy of a job is deleted while a new job has that job's id",
             Self::RemovedTellsRemoved => "a removed master tells another one that both were removed",
+            Self::RemovedAsksLearner => "a removed voter that no voter answers asks a learner",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

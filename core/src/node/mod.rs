@@ -440,7 +440,12 @@ impl Node {
                     }
                     if let TraceEvent::LeaderElected { .. } | TraceEvent::Following { .. } = event {
                         self.leader_changed();
-                        // By then, a node that is not a voter asks its peers whether it was removed.
+                    }
+                    if let TraceEvent::LeaderElected { .. }
+                    | TraceEvent::Following { .. }
+                    | TraceEvent::PreVoteStarted { .. } = event
+                    {
+                        // If there is no leader by then, the node asks its peers whether it was removed.
                         self.hello_at = self.hello_at.min(self.now.time + self.config.timing.election_max);
                     }
                     self.trace(event);

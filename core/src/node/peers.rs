@@ -209,8 +209,13 @@ impl Node {
             return;
         }
 
-        let listens = !self.raft.is_voter() && !self.identity.is_removed();
-        let questions = self.identity.questions(listens && self.raft.leader().is_none());
+        let is_lost = self.raft.leader().is_none() && !self.identity.is_removed();
+        let mut questions = self.identity.questions(is_lost);
+        if self.raft.is_voter() && *self.identity.standing() == DirectoryStatus::Member {
+            // Voters answer its requests for votes. But they may all be gone, and only a learner may know of its removal.
+            questions.retain(|(peer, _)| self.raft.membership().all_voters().all(|voter| voter != *peer));
+        }
+
         self.hello_at =
             if questions.is_empty() { Time::FAR } else { self.now.time + self.config.timing.heartbeat * 2 };
 

@@ -263,6 +263,12 @@ impl Contact {
             {
                 ledger.reach(Situation::RemovedTellsRemoved);
             }
+            Body::Hello(pb::Hello { ask: true, .. })
+                if raft.role() == Role::PreCandidate
+                    && past.last().is_some_and(|newest| newest.members().all(|it| it != master.id)) =>
+            {
+                ledger.reach(Situation::RemovedAsksLearner);
+            }
             Body::PreVoteReply(reply) if reply.granted => view.grants_pre_vote(ledger, said, raft),
             Body::VoteReply(reply) if !reply.granted => view.refuses_vote(ledger, said, raft),
             _ => {}

@@ -8,6 +8,15 @@ use crate::{
 };
 use futures::future::BoxFuture;
 use quorate_core::{agent::AgentConfig, key_error::KeyError};
+use quorate_net::{
+    Call, ClientOptions, Credentials, NodeHandle, RunningNode, ServerConfig, ServerError,
+    agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
+    client::LockError,
+    rt::Listener,
+    server::{Failures, ServerOptions},
+    storage::ValueMemory,
+    tape::TapeOptions,
+};
 pub(crate) use quorate_net::{
     Client, ClientError, SCRUB_PAUSE, SCRUB_RATE, ScrubOptions,
     client::{ClientStream, Expected},
@@ -19,16 +28,7 @@ pub(crate) use quorate_net::{
         values::VALUE_MEMORY_BYTES,
     },
 };
-use quorate_net::{
-    ClientOptions, Credentials, NodeHandle, RunningNode, ServerConfig, ServerError,
-    agent::{AgentError, AgentRuntimeConfig, GuardCommand, MasterLink, own_address},
-    client::LockError,
-    rt::Listener,
-    server::{Failures, ServerOptions},
-    storage::ValueMemory,
-    tape::TapeOptions,
-};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     net::{SocketAddr, ToSocketAddrs as _},
     pin::pin,
@@ -46,6 +46,31 @@ const LEADER_POLL_PERIOD: Duration = Duration::from_millis(50);
 /// Wrong use: an endpoint is not an address.
 pub(crate) fn client(endpoints: &[String], timeout: Duration) -> Result<Client, Failure> {
     client_with(endpoints, timeout, Credentials::default())
+}
+
+/// Like [`Client::call`], with the tail of the reply.
+pub(crate) async fn call_with_tail<C: Call>(
+    cluster: &Client,
+    request: C,
+) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
+    parts::<C>(cluster.call_full(pb::ClientRequest { body: Some(request.into()) }).await?)
+}
+
+/// Makes a request of `quorate.v2`, which is answered as its counterpart `C` of `quorate.v1` is, and with a tail.
+pub(crate) async fn call_added<C: Call>(
+    cluster: &Client,
+    request: v2::AddedRequest,
+) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
+    parts::<C>(cluster.call_full(request).await?)
+}
+
+fn parts<C: Call>(reply: v2::FullReply) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
+    let (released, tail) = reply.into_parts();
+    let Some(answer) = released.body.and_then(C::reply) else {
+        let message = "the master's answer is that of another kind of request".to_owned();
+        return Err(ClientError::Refused { code: pb::RefusalCode::Unspecified, message });
+    };
+    Ok((answer, tail))
 }
 
 /// Turns the refusal `NotFound` into `None`.
@@ -304,6 +329,10 @@ impl MasterLink for Masters {
             service_manager::ready();
         }
         reply
+    }
+
+    async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
+        self.client.request_full(request.into(), timeout).await
     }
 
     fn names(&self) -> String {

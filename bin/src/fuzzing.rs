@@ -22,7 +22,7 @@ use crate::{
     },
     failure::Failure,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{collections::BTreeMap, path::Path};
 
 /// The name of a file of settings in errors.
@@ -33,8 +33,8 @@ const READ_FROM_DISK: [&str; 2] = ["secrets_dir", "s3.url"];
 /// The result of a parser.
 pub type Parsed<T> = Result<T, String>;
 
-/// A job of a file: its id, its specification, and that as `quorate job plan` shows it.
-pub type Job = (String, pb::JobSpecification, BTreeMap<String, String>);
+/// A job of a file: its id, its definition, and that as `quorate job plan` shows it.
+pub type Job = (String, v2::JobDefinition, BTreeMap<String, String>);
 
 fn message(failure: Failure) -> String {
     failure.message
@@ -57,8 +57,8 @@ pub fn jobs(name: &Path, text: &str) -> Parsed<Vec<Job>> {
 
     let jobs = job::file::of_documents([(name, documents)]).map_err(message)?;
     let shown = |job: job::file::JobFile| {
-        let fields = Fields::of(&job.specification).0;
-        (job.id, job.specification, fields)
+        let fields = Fields::of(&job.kept).0;
+        (job.id, job.definition, fields)
     };
     Ok(jobs.into_iter().map(shown).collect())
 }
@@ -153,7 +153,7 @@ impl Role {
 }
 
 /// The conditions of a selector.
-pub fn selectors(text: &str) -> Parsed<Vec<pb::Selector>> {
+pub fn selectors(text: &str) -> Parsed<Vec<v2::Selector>> {
     selector::parse(text)
 }
 

@@ -14,6 +14,7 @@ mod failure;
 pub mod fuzzing;
 mod init;
 mod local;
+mod message;
 mod output;
 mod process;
 mod service_manager;

@@ -99,6 +99,11 @@ pub(crate) fn program(specification: &pb::JobSpecification) -> String {
     Vec::from_iter(image.iter().chain(&specification.argv).map(String::as_str)).join(" ")
 }
 
+/// Whether a job is a service that is to have no tasks. In a submitted job, 0 stands for the default.
+pub(crate) fn is_scaled_to_zero(job: &pb::Job) -> bool {
+    job.specification().options.is_some() && job.specification().tasks == 0
+}
+
 /// The state of a job for people, who also want to know what holds it up.
 pub(crate) fn phase(job: &pb::Job) -> &'static str {
     match job.progress() {
@@ -143,6 +148,7 @@ pub(crate) fn own_labels(executor: &pb::Executor) -> Vec<pb::Pair> {
 pub(crate) fn job(status: &pb::JobStatus) -> Value {
     let job = status.job.clone().unwrap_or_default();
     let specification = job.specification.clone().unwrap_or_default();
+    let may_have_none = specification.is_system() || is_scaled_to_zero(&job);
     let mut value = json!({
         "id": job.id,
         "type": type_of(&specification),
@@ -150,7 +156,7 @@ pub(crate) fn job(status: &pb::JobStatus) -> Value {
         "message": job.message,
         "argv": specification.argv,
         "environment": pairs(&specification.environment),
-        "tasks": if specification.is_system() { status.size() } else { specification.tasks.max(1) },
+        "tasks": if may_have_none { status.size() } else { specification.tasks.max(1) },
         "slots_per_task": specification.slots_per_task.max(1),
         "created_wall_ms": job.created_wall_ms,
         "ended_wall_ms": job.ended_wall_ms,

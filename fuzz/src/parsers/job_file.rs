@@ -3,10 +3,13 @@
 use super::{assert_located, first_line};
 use quorate::fuzzing::{self, Parsed};
 use quorate_core::{
-    command::{Command, configuration},
+    command::{AddedCommand, Command, configuration},
     contract::LeaseTimes,
 };
-use quorate_proto::v1::{self as pb, change_sources_request::Change, client_request::Body};
+use quorate_proto::{
+    v1::{self as pb, change_sources_request::Change, client_request::Body},
+    v2,
+};
 use std::{fmt::Debug, path::Path};
 
 /// The only error that is about a whole file.
@@ -27,9 +30,8 @@ pub fn run(bytes: &[u8]) {
 
     match kind {
         "job" => {
-            for (id, specification, _) in read(fuzzing::jobs, name, &text) {
-                let specification = Some(specification);
-                assert_accepted(pb::ApplyJobRequest { id, specification, ..Default::default() }.into());
+            for (id, definition, _) in read(fuzzing::jobs, name, &text) {
+                assert_applied(id, definition);
             }
         }
         "source" => {
@@ -77,6 +79,17 @@ fn read<T: Debug + PartialEq>(parse: fn(&Path, &str) -> Parsed<Vec<T>>, name: &s
 
 fn change(change: Change) -> Body {
     pb::ChangeSourcesRequest { request_id: None, change: Some(change) }.into()
+}
+
+fn assert_applied(id: String, definition: v2::JobDefinition) {
+    let mut request = v2::ApplyJobRequest::default();
+    request.request_id = Some(pb::RequestId { session: 1, sequence: 1, lowest_open: 1 });
+    request.id = id;
+    request.definition = Some(definition);
+
+    let request = request.into();
+    let checked = AddedCommand::from_request(&request);
+    assert!(checked.is_ok(), "a master refuses {request:?}: {checked:?}");
 }
 
 fn assert_accepted(mut body: Body) {

@@ -1,11 +1,13 @@
 //! Values of one line: selectors, schedules, tokens, and the durations, sizes and addresses of flags and settings.
 
 use super::first_line;
-use pb::Comparison;
 use quorate::fuzzing::{VALUES, selectors};
 use quorate_core::calendar::Calendar;
 use quorate_net::fuzzing::{token_of, user_of};
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{Comparison, Selector},
+};
 
 const KEY: &[u8] = b"the key of a cluster";
 
@@ -35,7 +37,10 @@ fn selector(text: &str) {
         Ok(found) => found,
         Err(why) => return assert!(why.contains(text), "{why:?} does not show the selector"),
     };
-    assert!(found.iter().all(|it| !it.label.is_empty() && !it.values.is_empty()), "{found:?}");
+    for condition in &found {
+        let is_bare = matches!(condition.comparison(), Comparison::Exists | Comparison::Absent);
+        assert!(!condition.label.is_empty() && condition.values.is_empty() == is_bare, "{found:?}");
+    }
 
     // A condition in front changes nothing behind it.
     assert_eq!(selectors(&format!("first != a, {text}")).as_ref().map(|all| &all[1..]), Ok(&found[..]));
@@ -47,7 +52,7 @@ fn selector(text: &str) {
 }
 
 /// A condition on a list, with each value in quotes. `None`: it is a pattern, or a value has both kinds of quotes.
-fn quoted(condition: &pb::Selector) -> Option<String> {
+fn quoted(condition: &Selector) -> Option<String> {
     let sign = match condition.comparison() {
         Comparison::In => "in",
         Comparison::NotIn => "not in",

@@ -75,6 +75,31 @@ def test_a_program_of_the_older_api_that_knows_the_extension_may_remove_an_optio
         assert call(fleet, "/v2/jobs/get", id="web")["definition"]["stop_delay_ms"] == "0"
 
 
+def assert_level_10_is_kept_until_no_job_needs_it(fleet):
+    file = 'id = "calm"\ntype = "service"\ncommand = ["true"]\ntasks = 0\nplacement.required = ["zone = a", "!spot"]\n'
+    has(fleet("job apply - --watch", file), "scaled to 0 tasks")
+    assert fleet("job export calm") == file
+    has(fleet("job apply -", file), "unchanged")
+    has(fleet("job plan -", file.replace("!spot", "!gpu")), '- placement.required = ["zone = a", "!spot"]', "!gpu")
+    assert fleet.json("job show calm")["placement"] == {"required": ["zone = a", "!spot"]}
+
+    read = call(fleet, "/v1/jobs/get", id="calm")["job"]["specification"]
+    has(refusal(fleet, "/v1/job-control/apply", id="calm", specification={**read, "tasks": 2}), "cannot express")
+
+    has(fleet("level hold 9", code=1), "job calm", "!label")
+    fleet("job cancel calm --watch")
+    fleet("job delete calm")
+    fleet("job scale web 0")
+    has(fleet("level hold 9", code=1), "job web has 0 tasks")
+    fleet("job scale web 2")
+    fleet("level hold 9")
+
+    has(fleet("job apply -", file, 1), "line 5: placement.required is", "feature level 9")
+    has(fleet("job apply -", file.replace("!spot", "spot"), 1), "line 4: tasks is 0", "feature level 9")
+    has(fleet("job scale web 0", code=1), "feature level 9")
+    has(fleet("job scale web 3"), "updated")
+
+
 def test_an_exported_job_applies_without_a_change():
     with started() as fleet:
         binary = {"path": "logo", "content": "/wD+"}
@@ -87,3 +112,6 @@ def test_an_exported_job_applies_without_a_change():
 
         fleet("job submit --id once -- true")
         has(fleet("job export once"), "inherit_environment = true")
+        has(fleet("job scale once 2", code=1), "not of the type service")
+
+        assert_level_10_is_kept_until_no_job_needs_it(fleet)

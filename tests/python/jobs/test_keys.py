@@ -134,7 +134,7 @@ def test_the_higher_priority_runs_first(fleet: Fleet) -> None:
 
 @shows("placement.required placement.preferred placement.spread placement.apart")
 def test_where_tasks_run(fleet: Fleet) -> None:
-    fleet.agent("two", "--labels", "zone=b,disk=ssd")
+    fleet.agent("two", "--labels", "zone=b,disk=ssd,spot=yes")
     fleet.agent("three", "--labels", "zone=a,disk=ssd")
 
     def executors(name: str, tasks: int, **placement: object) -> list[str]:
@@ -151,6 +151,7 @@ def test_where_tasks_run(fleet: Fleet) -> None:
     assert executors("required", 2, required="zone!=b,disk=ssd") == ["3", "3"]
     assert executors("preferred", 2, preferred="disk = hdd") == ["1", "1"]
     assert executors("apart", 1, apart=["required", "preferred"]) == ["2"]
+    assert executors("absent", 2, required="!spot, disk = ssd") == ["3", "3"]
 
 
 @shows("placement.drain_order")

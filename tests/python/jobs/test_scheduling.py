@@ -71,7 +71,7 @@ def test_a_preempted_task_ends_before_the_other_starts_and_comes_back():
 @pytest.mark.parametrize(
     ("key", "complaint"),
     [
-        ("tasks = 1", "tasks: a system job has one task on each executor"),
+        ("tasks = 1", "tasks is 1 for the job: a system job has one task on each executor"),
         ('placement.spread = "zone"', "placement.spread is set for a system job"),
         ("retry.max_failures = 3", "retry.max_failures is set for a system job"),
         ('directory = "/srv"', "directory is set for a job with an image"),

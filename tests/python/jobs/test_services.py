@@ -50,6 +50,11 @@ def test_keys_and_prometheus_name_the_tasks_that_answer():
             assert target["labels"]["__meta_quorate_job"] == "web"
             has(get(f"http://{address}/"), "Directory listing")
 
+        has(fleet("job scale web 0 --watch"), "scaled to 0 tasks")
+        assert targets() == [] and fleet.json("job show web")["tasks"] == 0
+        fleet("job scale web 2")
+        wait_until("both tasks are back", lambda: len(targets()) == 2)
+
         fleet("job pause web")
         assert targets() == [] and "/_services/" not in fleet("kv list")
 

@@ -3,20 +3,24 @@
 use super::{
     Named, checked_id,
     fields::Fields,
-    file::{self, JobFile},
-    show, watch,
+    file::{self, JobFile, Kept},
+    read, show, watch,
 };
 use crate::{
-    cluster::Client,
+    cluster::{self, Client},
     config::values::parse_pair,
     failure::Failure,
+    message::message,
     output::{self, Format, harmless, records, time},
 };
 use clap::{Args, Subcommand};
 use pb::{JobAction, JobEffect, RefusalCode};
-use quorate_core::calendar::Calendar;
+use quorate_core::{calendar::Calendar, limits::JOB_TASKS};
 use quorate_net::ClientError;
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, JobDefinition},
+};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
@@ -34,6 +38,9 @@ Examples:
     quorate job plan web.toml
   Start the job or change it, and wait for that:
     quorate job apply web.toml --watch
+  Stop all tasks of a service, and have three again:
+    quorate job scale web 0 --watch
+    quorate job scale web 3 --watch
   Go back to the version before:
     quorate job rollback web --watch
   Run a scheduled job now; let it rest for a while:
@@ -69,6 +76,15 @@ pub(crate) enum ApplyCommand {
         /// Replace running tasks although there are warnings
         #[arg(long)]
         force: bool,
+    },
+    /// Give a service another number of tasks; the next `apply` sets that of its file again
+    #[command(after_help = EXAMPLES)]
+    Scale {
+        #[command(flatten)]
+        job: Watched,
+        /// The number of tasks; 0 keeps the service without any
+        #[arg(value_name = "TASKS", value_parser = clap::value_parser!(u32).range(..=i64::from(JOB_TASKS)))]
+        tasks: u32,
     },
     /// Go back to an earlier version of a service or a schedule
     #[command(after_help = EXAMPLES)]
@@ -130,6 +146,7 @@ impl ApplyCommand {
             Self::Apply { files, watch, force } => {
                 return apply(cluster, file::read(&files.paths)?, watch, force, format).await;
             }
+            Self::Scale { job, tasks } => return scale(cluster, job, tasks, format).await,
             Self::Rollback { job, to } => (job, JobAction::RollBack, to.unwrap_or(0)),
             Self::Pause(Named { id }) => (Watched { id, watch: false }, JobAction::Pause, 0),
             Self::Resume(job) => (job, JobAction::Resume, 0),
@@ -157,6 +174,35 @@ impl ApplyCommand {
         }?;
         if watch { follow(cluster, change, seen, format).await } else { Ok(()) }
     }
+}
+
+async fn scale(cluster: &Client, job: Watched, tasks: u32, format: Format) -> Result<(), Failure> {
+    let id = checked_id(job.id)?;
+    let seen = if job.watch { Some(last_event(cluster, &id).await) } else { None };
+
+    let mut definition = read::own_definition(cluster, &id, "change").await?;
+    if definition.r#type() != v2::JobType::Service {
+        return Err(Failure::refused(format!(
+            "job {id} is not of the type service: only such a job is scaled"
+        )));
+    }
+
+    definition.tasks = Some(tasks);
+    let change = apply_definition(cluster, id, definition).await?;
+    print_change(&change, format)?;
+
+    let Some(seen) = seen else { return Ok(()) };
+    follow(cluster, change, seen, format).await
+}
+
+async fn apply_definition(
+    cluster: &Client,
+    id: String,
+    definition: JobDefinition,
+) -> Result<pb::JobChange, ClientError> {
+    let request = message!(v2::ApplyJobRequest { id: id, definition: Some(definition) });
+    let (change, _) = cluster::call_added::<pb::ApplyJobRequest>(cluster, request.into()).await?;
+    Ok(change)
 }
 
 async fn run_with(
@@ -224,35 +270,75 @@ async fn failure_since(cluster: &Client, id: &str, before: &pb::JobStatus) -> Fa
     }
 }
 
-/// Asks the cluster what applying each job would do. Warnings and notes get the file and line that they refer to.
-async fn plans(cluster: &Client, jobs: &[JobFile]) -> Result<Vec<pb::PlanJobReply>, Failure> {
+/// What applying a job would do.
+struct Plan {
+    change: pb::JobChange,
+    /// `None`: there is no such job yet.
+    current: Option<Kept>,
+    wanted: Kept,
+    /// These two have the file and the line that they refer to.
+    warnings: Vec<String>,
+    notes: Vec<String>,
+}
+
+/// Asks the cluster what applying each job would do.
+async fn plans(cluster: &Client, jobs: &[JobFile]) -> Result<Vec<Plan>, Failure> {
     let mut all = Vec::new();
     for job in jobs {
         // A dependency among these files need not exist yet, because it is applied first.
-        let is_coming = |id: &&String| {
-            jobs.iter().any(|other| other.id == **id && other.specification.options().schedule.is_none())
-        };
-        let with = job.specification.options().after.iter().filter(is_coming).cloned().collect();
-
-        let asked = cluster.call(pb::PlanJobRequest {
+        let is_coming =
+            |id: &&String| jobs.iter().any(|other| other.id == **id && other.definition.schedule.is_none());
+        let request = message!(v2::PlanJobRequest {
             id: job.id.clone(),
-            specification: Some(job.specification.clone()),
-            with,
+            definition: Some(job.definition.clone()),
+            with: job.definition.after.iter().filter(is_coming).cloned().collect(),
         });
-        let mut plan = asked.await.map_err(|error| match error {
-            ClientError::Refused { code: RefusalCode::NotFound | RefusalCode::Precondition, message } => {
-                Failure::refused(job.located(&message))
-            }
-            error => error.into(),
-        })?;
 
-        plan.warnings.iter_mut().chain(&mut plan.notes).for_each(|text| *text = job.located(text));
-        all.push(plan);
+        let asked = cluster::call_added::<pb::PlanJobRequest>(cluster, request.into()).await;
+        let (plan, tail) = asked.map_err(|error| located_failure(job, error))?;
+        let (Some(change), Some(wanted)) = (plan.change, plan.wanted) else {
+            return Err(Failure::refused(format!(
+                "the plan of job {} lacks its change or its specification",
+                job.id
+            )));
+        };
+
+        all.push(Plan {
+            change,
+            current: plan.current.map(|current| (*current, tail.of_job(&job.id).cloned())),
+            wanted: (*wanted, tail.wanted),
+            warnings: plan.warnings.iter().map(|text| job.located(text)).collect(),
+            notes: plan.notes.iter().map(|text| job.located(text)).collect(),
+        });
     }
     Ok(all)
 }
 
-fn warn(plan: &pb::PlanJobReply) {
+/// The failure of a plan, with the line of the file if that is what the cluster refuses.
+fn located_failure(job: &JobFile, error: ClientError) -> Failure {
+    match &error {
+        ClientError::Refused { code: RefusalCode::NotFound | RefusalCode::Precondition, message } => {
+            Failure::refused(job.located(message))
+        }
+        // The job has passed the check of this program, so it is invalid only for a cluster at a lower feature level.
+        ClientError::Refused { code: RefusalCode::Invalid, message }
+            if let Some((key, value)) = added_key(&job.kept) =>
+        {
+            Failure::refused(job.located(&format!("{key} is {value}: {message}")))
+        }
+        _ => error.into(),
+    }
+}
+
+/// The first key of a job, with its value, that no request of `quorate.v1` can say.
+fn added_key(job: &Kept) -> Option<(String, String)> {
+    let (specification, _) = job;
+    let released = pb::JobSpecification { tasks: specification.tasks.max(1), ..specification.clone() };
+
+    Fields::of(job).first_beyond(&Fields::of(&(released, None)))
+}
+
+fn warn(plan: &Plan) {
     plan.warnings.iter().for_each(|text| output::note(&format!("warning: {text}")));
     plan.notes.iter().for_each(|text| output::note(&format!("note: {text}")));
 }
@@ -272,7 +358,7 @@ async fn check(cluster: Option<&Client>, jobs: &[JobFile], format: Format) -> Re
 
     jobs.iter().try_for_each(|job| match format {
         Format::Table => output::line(&format!("{}: job {} is right", job.path.display(), job.id)),
-        Format::Json => output::json(&json!({ "id": job.id, "fields": Fields::of(&job.specification).0 })),
+        Format::Json => output::json(&json!({ "id": job.id, "fields": Fields::of(&job.kept).0 })),
     })
 }
 
@@ -300,11 +386,10 @@ fn print_change(
     }
 }
 
-fn print_plan(plan: &pb::PlanJobReply, format: Format) -> Result<(), Failure> {
-    let change = plan.change.clone().unwrap_or_default();
-    let wanted = plan.wanted.clone().unwrap_or_default();
-    let Fields(old) = plan.current.as_deref().map(Fields::of).unwrap_or_default();
-    let Fields(new) = Fields::of(&wanted);
+fn print_plan(plan: &Plan, format: Format) -> Result<(), Failure> {
+    let Plan { change, wanted: (wanted, _), .. } = plan;
+    let Fields(old) = plan.current.as_ref().map(Fields::of).unwrap_or_default();
+    let Fields(new) = Fields::of(&plan.wanted);
     let keys: BTreeSet<_> =
         old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).collect();
 
@@ -358,23 +443,19 @@ async fn apply(
 ) -> Result<(), Failure> {
     for plan in plans(cluster, &jobs).await? {
         warn(&plan);
-        if let Some(change) =
-            plan.change.filter(|it| it.effect() == JobEffect::Rolling && !plan.warnings.is_empty() && !force)
-        {
+        if plan.change.effect() == JobEffect::Rolling && !plan.warnings.is_empty() && !force {
             let why = format!(
                 "nothing is applied: tasks of job {} would be stopped for others that may not start",
-                change.id
+                plan.change.id
             );
             return Err(Failure::refused(why).with_next("correct the file, or give --force"));
         }
     }
 
     let mut watched = Vec::new();
-    for JobFile { id, specification, .. } in jobs {
+    for JobFile { id, definition, .. } in jobs {
         let seen = if watch { Some(last_event(cluster, &id).await) } else { None };
-        let change = cluster
-            .call(pb::ApplyJobRequest { id, specification: Some(specification), ..Default::default() })
-            .await?;
+        let change = apply_definition(cluster, id, definition).await?;
         print_change(&change, format)?;
         watched.extend(seen.map(|seen| (change, seen)));
     }
@@ -430,11 +511,17 @@ async fn follow(
 
         let counts = status.counts.unwrap_or_default();
         let trial = job.progress().trial();
+        let is_online = !records::is_scaled_to_zero(&job) && counts.online == status.size();
+        let is_emptied = records::is_scaled_to_zero(&job) && counts.total() == 0;
         let why = match (records::phase(&job), job.progress().version) {
+            // A service that has never had a task stays `created`.
+            ("created" | "running", now) if now == version && is_emptied => {
+                return super::report(&status, format);
+            }
             ("created" | "running", _) if let Some(failed) = trial.filter(|it| !it.failure.is_empty()) => {
                 harmless(&failed.failure)
             }
-            ("running", now) if now == version && trial.is_none() && counts.online == status.size() => {
+            ("running", now) if now == version && trial.is_none() && is_online => {
                 return super::report(&status, format);
             }
             ("created" | "running", now) if now != version && counts.assigned == 0 => {

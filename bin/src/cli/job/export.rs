@@ -2,35 +2,24 @@
 
 use super::{
     fields::Fields,
-    file::{self, OVERLAPS, PULLS},
-    selector,
+    file::{self, Kept},
+    lines::Lines,
+    read,
 };
 use crate::{
     cluster::Client,
-    config::{document, values::format_duration},
+    config::document,
     failure::Failure,
     output::{self, Format},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_core::{
-    command::applied_specification,
-    offer::{MEMORY, shown},
-};
-use quorate_proto::{
-    v1 as pb,
-    v2::{self, JobDefinition},
-};
-use std::{path::Path, time::Duration};
-use toml::{Table, Value};
+use quorate_core::command::applied_definition;
+use quorate_proto::v2::JobDefinition;
+use std::path::Path;
+use toml::Table;
 
 /// Prints a job as TOML, or as JSON.
 pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<(), Failure> {
-    let status = cluster.call(pb::GetJobRequest { id: id.to_owned(), ..Default::default() }).await?;
-    if let Some(parent) = status.job.as_ref().map(|job| &job.progress().parent).filter(|it| !it.is_empty()) {
-        return Err(Failure::refused(format!("job {id} is a part of job {parent}: export that")));
-    }
-
-    let definition = v2::Job::new(status, &v2::ReplyTail::default()).definition.unwrap_or_default();
+    let definition = read::own_definition(cluster, id, "export").await?;
     let text = job_file(id, &definition).map_err(|why| {
         Failure::refused(format!("job {id} cannot be written as a file: {why}"))
             .with_next("read it with /v2/jobs/get, and apply it with /v2/jobs/apply")
@@ -47,15 +36,12 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
 
 /// The shortest file that gives a job this definition. The file is read again, so it can neither lose nor change an option.
 fn job_file(id: &str, definition: &JobDefinition) -> Result<String, String> {
-    let specification = definition.clone().split().map(|(specification, _)| specification);
-    let wanted =
-        specification.and_then(|it| applied_specification(id, Some(&it))).map_err(|it| it.message)?;
+    let wanted = applied_definition(id, Some(definition.clone())).map_err(|it| it.message)?;
 
     let mut lines = Lines::of(id, definition);
-    let whole = read(&lines.text())?;
+    let whole = kept(&lines.text())?;
     if whole != wanted {
-        let read = Fields::of(&whole).0;
-        let key = Fields::of(&wanted).0.into_iter().find(|(key, value)| read.get(key) != Some(value));
+        let key = Fields::of(&wanted).first_beyond(&Fields::of(&whole));
         let key = key.map_or_else(|| "one of its options".to_owned(), |(key, _)| key);
         return Err(format!("a file cannot say what {key} has"));
     }
@@ -64,7 +50,7 @@ fn job_file(id: &str, definition: &JobDefinition) -> Result<String, String> {
     for at in (0..lines.0.len()).rev() {
         if lines.0[at].has_default {
             let line = lines.0.remove(at);
-            if !read(&lines.text()).is_ok_and(|shorter| shorter == wanted) {
+            if !kept(&lines.text()).is_ok_and(|shorter| shorter == wanted) {
                 lines.0.insert(at, line);
             }
         }
@@ -72,255 +58,11 @@ fn job_file(id: &str, definition: &JobDefinition) -> Result<String, String> {
     Ok(lines.text())
 }
 
-/// The specification of the one job in this TOML.
-fn read(text: &str) -> Result<pb::JobSpecification, String> {
+/// The one job in this TOML, as a cluster would keep it.
+fn kept(text: &str) -> Result<Kept, String> {
     let path = Path::new("job.toml");
     let jobs = file::of_documents([(path, document::parse(path, text))]).map_err(|it| it.to_string())?;
-    jobs.into_iter().next().map(|job| job.specification).ok_or_else(|| "it has no job".to_owned())
-}
-
-/// One key of a file with its value.
-struct Line {
-    text: String,
-    /// The value may be what the job gets without the key.
-    has_default: bool,
-}
-
-/// The lines of a file, in the order in which people write them. Tables are dotted keys, so each line stands by itself.
-struct Lines(Vec<Line>);
-
-/// Whether a value is what a field has that is not set.
-fn is_unset(value: &Value) -> bool {
-    match value {
-        Value::String(text) => text.is_empty(),
-        Value::Integer(number) => *number == 0,
-        Value::Boolean(flag) => !flag,
-        Value::Array(items) => items.is_empty(),
-        Value::Table(table) => table.is_empty(),
-        Value::Float(_) | Value::Datetime(_) => false,
-    }
-}
-
-/// A table of those fields that are set.
-fn table<const N: usize>(fields: [(&str, Value); N]) -> Value {
-    let set = fields.into_iter().filter(|(_, value)| !is_unset(value));
-    Value::Table(set.map(|(key, value)| (key.to_owned(), value)).collect())
-}
-
-fn list<T>(items: &[T], value: impl Fn(&T) -> Value) -> Value {
-    Value::Array(items.iter().map(value).collect())
-}
-
-fn text(text: &str) -> Value {
-    text.into()
-}
-
-fn texts(items: &[String]) -> Value {
-    list(items, |item| text(item))
-}
-
-fn time(ms: u64) -> Value {
-    if ms == 0 { text("") } else { format_duration(Duration::from_millis(ms)).into() }
-}
-
-fn amounts(amounts: &[pb::Amount]) -> Value {
-    Value::Table(amounts.iter().map(|it| (it.name.clone(), shown(&it.name, it.amount).into())).collect())
-}
-
-/// Bytes as the value of a key for text, or else as that of a key for base64.
-fn text_or_base64(bytes: &[u8]) -> (Value, Value) {
-    match str::from_utf8(bytes) {
-        Ok(content) => (text(content), text("")),
-        Err(_) => (text(""), STANDARD.encode(bytes).into()),
-    }
-}
-
-/// The word for the number of an enum's variant.
-fn word<T>(words: &[(&str, T)], number: i32) -> Value {
-    text(usize::try_from(number).ok().and_then(|at| words.get(at)).map_or("", |(word, _)| word))
-}
-
-impl Lines {
-    fn of(id: &str, job: &JobDefinition) -> Self {
-        let mut lines = Self(Vec::new());
-        lines.add("id", id);
-        lines.program(job);
-        lines.inputs(job);
-        lines.placement(job);
-        lines.network(job);
-        lines.changes(job);
-        lines.times(job);
-        lines
-    }
-
-    fn text(&self) -> String {
-        self.0.iter().map(|line| line.text.as_str()).collect()
-    }
-
-    fn add(&mut self, key: &str, value: impl Into<Value>) {
-        self.push(key, &value.into(), false);
-    }
-
-    /// Adds a key for which the cluster fills in a default.
-    fn add_unless_default(&mut self, key: &str, value: impl Into<Value>) {
-        self.push(key, &value.into(), true);
-    }
-
-    fn push(&mut self, key: &str, value: &Value, has_default: bool) {
-        let text = match value {
-            _ if is_unset(value) => return,
-            Value::Array(tables) if tables.iter().all(Value::is_table) => {
-                let rows = String::from_iter(tables.iter().map(|table| format!("    {table},\n")));
-                format!("{key} = [\n{rows}]\n")
-            }
-            _ => format!("{key} = {value}\n"),
-        };
-        self.0.push(Line { text, has_default });
-    }
-
-    fn program(&mut self, job: &JobDefinition) {
-        match (&job.engine, job.r#type()) {
-            (Some(engine), _) => {
-                let (config, base64) = text_or_base64(&engine.config);
-                self.add("type", text(&engine.r#type));
-                self.add("config", config);
-                self.add("config_base64", base64);
-            }
-            (None, v2::JobType::Service) => self.add("type", "service"),
-            (None, v2::JobType::System) => self.add("type", "system"),
-            (None, _) => self.add("type", "batch"),
-        }
-
-        if let Some(container) = &job.container {
-            self.add("image", text(&container.image));
-            self.add("entrypoint", texts(&container.entrypoint));
-            self.add_unless_default("pull", word(&PULLS, container.pull));
-        }
-        self.add("command", texts(&job.argv));
-        self.add_unless_default("tasks", job.tasks.unwrap_or(0));
-
-        let step = |step: &v2::Step| {
-            table([
-                ("name", text(&step.name)),
-                ("command", texts(&step.argv)),
-                ("tasks", if step.tasks == 1 { 0 } else { step.tasks }.into()),
-                ("after", texts(&step.after)),
-                ("resources", amounts(&step.resources)),
-            ])
-        };
-        self.add("steps", list(&job.steps, step));
-        self.add("after", texts(&job.after));
-    }
-
-    fn inputs(&mut self, job: &JobDefinition) {
-        let variables = job.environment.iter().map(|it| (it.name.clone(), text(&it.value)));
-        self.add("environment", Table::from_iter(variables));
-        self.add("inherit_environment", job.inherit_environment);
-        self.add("directory", text(&job.working_directory));
-
-        let file = |file: &v2::File| {
-            let (content, base64) = text_or_base64(&file.content);
-            let executable = file.executable.into();
-            table([
-                ("path", text(&file.path)),
-                ("content", content),
-                ("base64", base64),
-                ("executable", executable),
-            ])
-        };
-        self.add("files", list(&job.files, file));
-
-        let secret = |secret: &v2::Secret| {
-            table([
-                ("variable", text(&secret.variable)),
-                ("path", text(&secret.path)),
-                ("key", text(&secret.key)),
-                ("file", text(&secret.file)),
-                ("restart", secret.restart.into()),
-            ])
-        };
-        self.add("secrets", list(&job.secrets, secret));
-    }
-
-    fn placement(&mut self, job: &JobDefinition) {
-        self.add_unless_default("slots", job.slots_per_task);
-        self.add("resources", amounts(&job.resources));
-        self.add("project", text(&job.project));
-        self.add("priority", job.priority);
-
-        if let Some(placement) = &job.placement {
-            self.add("placement.required", list(&placement.required, |it| selector::written(it).into()));
-            self.add("placement.preferred", list(&placement.preferred, |it| selector::written(it).into()));
-            self.add("placement.spread", text(&placement.spread));
-            self.add("placement.apart", texts(&placement.apart));
-            self.add("placement.drain_order", placement.drain_order);
-        }
-    }
-
-    fn network(&mut self, job: &JobDefinition) {
-        let port = |port: &v2::Port| {
-            let host = if port.number == 0 { text("any") } else { port.number.into() };
-            if port.container == 0 {
-                host
-            } else {
-                table([("host", host), ("container", port.container.into())])
-            }
-        };
-        self.add("ports", Table::from_iter(job.ports.iter().map(|it| (it.name.clone(), port(it)))));
-        self.add("first_port", job.first_port);
-
-        let rule = |rule: &v2::PublishRule| {
-            table([("port", text(&rule.port)), ("key", text(&rule.key)), ("value", text(&rule.value))])
-        };
-        self.add("publish", list(&job.publish, rule));
-
-        if let Some(health) = &job.health {
-            self.add("health.http", text(&health.http));
-            self.add("health.command", texts(&health.argv));
-            self.add("health.port", health.port);
-            self.add("health.port", text(&health.port_name));
-            self.add_unless_default("health.interval", time(health.interval_ms));
-            self.add_unless_default("health.timeout", time(health.timeout_ms));
-            self.add_unless_default("health.start_within", time(health.start_within_ms));
-            self.add_unless_default("health.failures", health.failures);
-        }
-    }
-
-    fn changes(&mut self, job: &JobDefinition) {
-        if let Some(retry) = &job.retry {
-            self.add_unless_default("retry.max_failures", retry.max_failures);
-            self.add_unless_default("retry.backoff", time(retry.backoff_initial_ms));
-            self.add_unless_default("retry.backoff_max", time(retry.backoff_max_ms));
-            self.add_unless_default("retry.growth_percent", retry.backoff_growth_percent);
-            self.add_unless_default("retry.reset_after", time(retry.reset_after_ms));
-        }
-
-        if let Some(update) = &job.update {
-            self.add_unless_default("update.parallel", update.parallel);
-            self.add_unless_default("update.healthy_for", time(update.healthy_for_ms));
-            self.add_unless_default("update.deadline", time(update.deadline_ms));
-            self.add("update.on_failure", if update.halt_on_failure { "halt" } else { "" });
-        }
-    }
-
-    fn times(&mut self, job: &JobDefinition) {
-        if let Some(schedule) = &job.schedule {
-            self.add("schedule.cron", text(&schedule.cron));
-            self.add_unless_default("schedule.time_zone", text(&schedule.time_zone));
-            self.add("schedule.skip_after", time(schedule.skip_after_ms));
-            self.add_unless_default("schedule.overlap", word(&OVERLAPS, schedule.overlap));
-            self.add_unless_default("schedule.history", schedule.history);
-        }
-
-        self.add("time_limit", time(job.time_limit_ms));
-        self.add("task_time_limit", time(job.task_time_limit_ms));
-        self.add("stop_delay", time(job.stop_delay_ms));
-        self.add_unless_default("stop_timeout", time(job.stop_timeout_ms));
-        self.add_unless_default("keep", time(job.keep_ms));
-        if job.output_limit_bytes != 0 {
-            self.add_unless_default("output_limit", shown(MEMORY, job.output_limit_bytes));
-        }
-    }
+    jobs.into_iter().next().map(|job| job.kept).ok_or_else(|| "it has no job".to_owned())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Jobs in files. `docs/job-files.md` lists the keys.
+//! Reads jobs from files. `docs/job-files.md` lists the keys, and `lines.rs` writes them.
 
 use super::selector;
 use crate::{
@@ -9,17 +9,20 @@ use crate::{
         values::{one_of, parse_number, parse_size},
     },
     failure::Failure,
+    message::message,
     output::harmless,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use pb::{JobType, Overlap, PullPolicy};
 use quorate_core::{
-    command::{applied_specification, dependency_order},
+    command::{applied_definition, dependency_order},
     limits::{
         BACKOFF_GROWTH_PERCENT, EXECUTOR_SLOTS, JOB_TASKS, RETRY_FAILURES, RUN_HISTORY, SPECIFICATION_BYTES,
     },
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, JobDefinition, JobType, Overlap, PullPolicy},
+};
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -40,11 +43,17 @@ const RENAMED: [(&str, &str); 7] = [
 ];
 const PORTS: u32 = u16::MAX as u32;
 
+/// A job as a cluster keeps it: its specification with every default written out, and its tail.
+pub(crate) type Kept = (pb::JobSpecification, Option<JobDefinition>);
+
 /// One job of a file.
 pub(crate) struct JobFile {
     pub(super) path: PathBuf,
     pub(crate) id: String,
-    pub(crate) specification: pb::JobSpecification,
+    /// What the file says.
+    pub(crate) definition: JobDefinition,
+    /// What the check of a master makes of that.
+    pub(crate) kept: Kept,
     /// The line of each key, for messages.
     lines: BTreeMap<String, usize>,
 }
@@ -103,8 +112,7 @@ pub(crate) fn of_documents<'a>(
         return Err(Failure::usage(errors.join("\nerror: ")));
     }
 
-    let graph: Vec<_> =
-        jobs.iter().map(|job| (job.id.as_str(), &job.specification.options().after[..])).collect();
+    let graph: Vec<_> = jobs.iter().map(|job| (job.id.as_str(), &job.definition.after[..])).collect();
     let order = dependency_order(&graph)
         .map_err(|(at, cycle)| Failure::usage(jobs[at].located(&format!("after makes a cycle: {cycle}"))))?;
 
@@ -132,9 +140,9 @@ fn jobs_in(document: Node) -> Vec<Node> {
 fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
     let findings = RefCell::default();
     let read = Field::new(String::new(), Some(node), &findings)
-        .table(|keys| (keys.get("id").text(), specification(keys, path)));
+        .table(|keys| (keys.get("id").text(), definition(keys, path)));
     let Findings { mut errors, lines, .. } = findings.into_inner();
-    let (id, specification) = read.unwrap_or_default();
+    let (id, definition) = read.unwrap_or_default();
 
     if errors.is_empty() && id.is_empty() {
         errors.push((node.line, "id is missing: every job needs one".to_owned()));
@@ -147,113 +155,79 @@ fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
             .collect());
     }
 
-    let mut job = JobFile { path: path.to_owned(), id, specification, lines };
-    job.specification = applied_specification(&job.id, Some(&job.specification))
+    let mut job = JobFile { path: path.to_owned(), id, definition, kept: Kept::default(), lines };
+    job.kept = applied_definition(&job.id, Some(job.definition.clone()))
         .map_err(|refused| vec![job.located(&refused.message)])?;
     Ok(job)
 }
 
-fn specification(job: &Keys<'_>, path: &Path) -> pb::JobSpecification {
-    let kind = job.get("type").text();
-    let config = job.get("config");
-    let config_base64 = job.get("config_base64");
-    let argv = command(&job.get("command"));
-    let mut extension = extension(job);
-
-    // Without anything to run, `system` may be a type that was registered under this name.
-    let has_program = !argv.is_empty() || extension.container.is_some();
-    extension.system = has_program && kind.trim().eq_ignore_ascii_case("system");
-    let types = [("", JobType::Batch), ("batch", JobType::Batch), ("service", JobType::Service)];
-    let built_in = one_of(&kind, "type", &types).ok().or(extension.system.then_some(JobType::Service));
-
-    match built_in {
-        Some(_) => {
-            for field in [&config, &config_base64] {
-                field.parsed::<()>(|_| Err("only a registered type reads that".to_owned()));
-            }
-        }
-        None if has_program => {
-            job.get("type")
-                .fail(&format!("`{kind}` is wrong: with a command it must be batch, service or system"));
-        }
-        None => {}
-    }
-
-    let engine = built_in.is_none().then(|| pb::EngineJob {
-        r#type: kind,
-        config: bytes(&config, &config_base64).into(),
-        ..Default::default()
-    });
-
-    let mut options = pb::JobOptions { engine, ..options(job, path) };
-    options.secrets = secrets(&job.get("secrets"), &mut extension);
-    options.health = health(&job.get("health"), &mut extension);
-    options.set_extension(&extension);
-
-    pb::JobSpecification {
-        r#type: built_in.unwrap_or(JobType::Batch).into(),
-        argv,
-        tasks: tasks(&job.get("tasks"), extension.system),
-        slots_per_task: job.get("slots").count(EXECUTOR_SLOTS),
-        environment: job
-            .get("environment")
-            .entries(|name, value| pb::Pair { name: name.to_owned(), value: value.text() }),
-        working_directory: job.get("directory").text(),
-        retry: job.get("retry").table(|it| pb::RetryPolicy {
-            max_failures: it.get("max_failures").count(RETRY_FAILURES.0),
-            backoff_initial_ms: it.get("backoff").milliseconds(),
-            backoff_max_ms: it.get("backoff_max").milliseconds(),
-            backoff_growth_percent: it.get("growth_percent").count(BACKOFF_GROWTH_PERCENT.1),
-            reset_after_ms: it.get("reset_after").milliseconds(),
-        }),
-        stop_timeout_ms: job.get("stop_timeout").milliseconds(),
-        output_limit_bytes: job.get("output_limit").parsed(parse_size),
-        keep_ms: job.get("keep").milliseconds(),
-        options: Some(Box::new(options)),
-    }
-}
-
-fn options(job: &Keys<'_>, path: &Path) -> pb::JobOptions {
-    pb::JobOptions {
-        placement: Some(placement(job)),
+fn definition(job: &Keys<'_>, path: &Path) -> JobDefinition {
+    let mut definition = message!(JobDefinition {
+        argv: command(&job.get("command")),
+        container: container(job),
+        tasks: job.get("tasks").parsed(|text| Ok(Some(parse_number(text, 0, JOB_TASKS.into())? as u32))),
+        environment: job.get("environment").entries(variable),
         inherit_environment: job.get("inherit_environment").flag(),
-        files: tables(&job.get("files"), |it| file(it, path)),
+        working_directory: job.get("directory").text(),
+        files: tables(&job.get("files"), |keys| file(keys, path)),
+        secrets: tables(&job.get("secrets"), secret),
+        slots_per_task: job.get("slots").count(EXECUTOR_SLOTS),
+        resources: resources(job),
+        project: job.get("project").text(),
+        priority: job.get("priority").signed(),
+        placement: job.get("placement").table(placement),
+        ports: ports(&job.get("ports")),
         first_port: job.get("first_port").count(PORTS),
-        update: job.get("update").table(|it| pb::UpdatePolicy {
-            parallel: it.get("parallel").count(JOB_TASKS),
-            healthy_for_ms: it.get("healthy_for").milliseconds(),
-            deadline_ms: it.get("deadline").milliseconds(),
-            halt_on_failure: it
-                .get("on_failure")
-                .parsed(|text| one_of(text, "rule", &[("rollback", false), ("halt", true)])),
-        }),
-        schedule: schedule(&job.get("schedule")),
-        after: job.get("after").list(Field::text),
-        steps: tables(&job.get("steps"), |it| pb::Step {
-            name: it.get("name").text(),
-            argv: command(&it.get("command")),
-            tasks: it.get("tasks").count(JOB_TASKS),
-            after: it.get("after").list(Field::text),
-            resources: resources(it),
-        }),
-        ..Default::default()
-    }
-}
-
-fn extension(job: &Keys<'_>) -> pb::JobExtension {
-    let (ports, inner_ports) = ports(&job.get("ports")).into_iter().unzip();
-
-    pb::JobExtension {
-        ports,
-        container: container(job, inner_ports),
-        publish: tables(&job.get("publish"), |it| {
-            let [port, key, value] = ["port", "key", "value"].map(|key| it.get(key).text());
-            pb::PublishRule { port, key, value }
-        }),
+        publish: tables(&job.get("publish"), publish_rule),
+        health: job.get("health").table(health),
+        retry: job.get("retry").table(retry),
+        update: job.get("update").table(update),
         stop_delay_ms: job.get("stop_delay").milliseconds(),
+        stop_timeout_ms: job.get("stop_timeout").milliseconds(),
         time_limit_ms: job.get("time_limit").milliseconds(),
         task_time_limit_ms: job.get("task_time_limit").milliseconds(),
-        ..Default::default()
+        after: job.get("after").list(Field::text),
+        schedule: schedule(&job.get("schedule")),
+        steps: tables(&job.get("steps"), step),
+        output_limit_bytes: job.get("output_limit").parsed(parse_size),
+        keep_ms: job.get("keep").milliseconds(),
+    });
+    add_type(job, &mut definition);
+
+    // A job of steps or of a registered type has no number of tasks, but its file may spell out the default.
+    if definition.engine.is_some() || !definition.steps.is_empty() {
+        definition.tasks.take_if(|tasks| *tasks == 1);
+    }
+    definition
+}
+
+/// Reads the type of a job whose command and container are known, and the config of a registered type.
+fn add_type(job: &Keys<'_>, definition: &mut JobDefinition) {
+    let field = job.get("type");
+    let name = field.text();
+    let config = job.get("config");
+    let config_base64 = job.get("config_base64");
+
+    let types = [
+        ("", JobType::Batch),
+        ("batch", JobType::Batch),
+        ("service", JobType::Service),
+        ("system", JobType::System),
+    ];
+    // Without anything to run, `system` may be a type that was registered under this name.
+    let has_program = !definition.argv.is_empty() || definition.container.is_some();
+    let built_in = one_of(&name, "type", &types).ok().filter(|kind| has_program || *kind != JobType::System);
+    definition.set_type(built_in.unwrap_or(JobType::Batch));
+
+    if built_in.is_some() {
+        for field in [&config, &config_base64] {
+            field.parsed::<()>(|_| Err("only a registered type reads that".to_owned()));
+        }
+    } else if has_program {
+        field.fail(&format!("`{name}` is wrong: with a command it must be batch, service or system"));
+    } else {
+        let config = bytes(&config, &config_base64);
+        definition.engine = Some(message!(v2::Engine { r#type: name, config: config.into() }));
     }
 }
 
@@ -262,7 +236,7 @@ pub(super) const PULLS: [(&str, PullPolicy); 3] =
     [("missing", PullPolicy::Unspecified), ("always", PullPolicy::Always), ("never", PullPolicy::Never)];
 
 /// Reads the keys of a container, if the job has any.
-fn container(job: &Keys<'_>, ports: Vec<Option<pb::Port>>) -> Option<pb::Container> {
+fn container(job: &Keys<'_>) -> Option<v2::Container> {
     // An empty image, as from a template's variable that is not set, must not run the command on the host.
     let image = job.get("image");
     if image.is_blank() {
@@ -275,111 +249,135 @@ fn container(job: &Keys<'_>, ports: Vec<Option<pb::Port>>) -> Option<pb::Contain
         entrypoint.fail("it must be one program, or a list of a program and its arguments");
     }
 
-    let container = pb::Container {
+    let container = message!(v2::Container {
         image: image.text(),
         entrypoint: entrypoint.list(Field::text),
         pull: pull.parsed(|text| one_of(text, "rule", &PULLS)).into(),
-        ports: ports.into_iter().flatten().collect(),
-    };
-    (pull.is_set() || container != pb::Container::default()).then_some(container)
+    });
+    (pull.is_set() || container != v2::Container::default()).then_some(container)
 }
 
-/// Reads named ports: a table of numbers, or a list of names for which the cluster chooses them. Returns each as the host has it,
-/// and as a container does if that differs.
-fn ports(field: &Field<'_>) -> Vec<(pb::Port, Option<pb::Port>)> {
+fn variable(name: &str, value: &Field<'_>) -> pb::Pair {
+    pb::Pair { name: name.to_owned(), value: value.text() }
+}
+
+/// Reads named ports: a table of numbers, or a list of names for which the cluster chooses them.
+fn ports(field: &Field<'_>) -> Vec<v2::Port> {
     if field.is_list() || field.is_text() {
-        let name = |text: &str| match text.parse::<u16>() {
-            Ok(number) => {
-                Err(format!("a list has names; for a fixed port, write ports = {{ http = {number} }}"))
-            }
-            Err(_) if text.contains(':') => Err(
-                "a list has names; to map a port, write ports = { http = { host = 8080, container = 80 } }"
-                    .to_owned(),
-            ),
-            Err(_) => Ok(text.to_owned()),
-        };
-        return field.list(|item| (pb::Port { name: item.parsed(name), number: 0 }, None));
+        return field.list(|item| message!(v2::Port { name: item.parsed(port_name) }));
     }
 
-    let number = |text: &str| match parse_number(text, 1, PORTS.into()) {
+    field.entries(|name, value| {
+        let mut port = message!(v2::Port { name: name.to_owned() });
+        if value.is_text() {
+            port.number = value.parsed(host_port);
+        } else {
+            value.table(|both| {
+                port.number = both.get("host").parsed(host_port);
+                port.container = both.get("container").count(PORTS);
+            });
+        }
+        port
+    })
+}
+
+fn port_name(text: &str) -> Result<String, String> {
+    match text.parse::<u16>() {
+        Ok(number) => Err(format!("a list has names; for a fixed port, write ports = {{ http = {number} }}")),
+        Err(_) if text.contains(':') => {
+            Err("a list has names; to map a port, write ports = { http = { host = 8080, container = 80 } }"
+                .to_owned())
+        }
+        Err(_) => Ok(text.to_owned()),
+    }
+}
+
+fn host_port(text: &str) -> Result<u32, String> {
+    match parse_number(text, 1, PORTS.into()) {
         _ if text.eq_ignore_ascii_case("any") => Ok(0),
         _ if text.contains(':') => Err("to map a port, write { host = 8080, container = 80 }".to_owned()),
         parsed => parsed.map(|number| number as u32).map_err(|why| format!("{why}, or any")),
-    };
-    field.entries(|name, value| {
-        let port = |number| pb::Port { name: name.to_owned(), number };
-        if value.is_text() {
-            return (port(value.parsed(number)), None);
-        }
+    }
+}
 
-        let both = value.table(|it| (it.get("host").parsed(number), it.get("container").count(PORTS)));
-        let (outer, inner) = both.unwrap_or_default();
-        (port(outer), (inner != 0).then(|| port(inner)))
+fn publish_rule(keys: &Keys<'_>) -> v2::PublishRule {
+    message!(v2::PublishRule {
+        port: keys.get("port").text(),
+        key: keys.get("key").text(),
+        value: keys.get("value").text(),
     })
 }
 
-/// Reads the secrets, and notes in the extension which of them restart the job.
-fn secrets(field: &Field<'_>, extension: &mut pb::JobExtension) -> Vec<pb::Secret> {
-    let all = tables(field, |it| {
-        let [variable, path, key, file] = ["variable", "path", "key", "file"].map(|key| it.get(key).text());
-        let restarts = it.get("restart").flag();
-        if restarts && key.is_empty() {
-            it.get("restart").fail("only a secret from a key can restart its job: files are not watched");
-        }
-        (pb::Secret { variable, path, key, file, value: None }, restarts)
+fn secret(keys: &Keys<'_>) -> v2::Secret {
+    let secret = message!(v2::Secret {
+        variable: keys.get("variable").text(),
+        path: keys.get("path").text(),
+        key: keys.get("key").text(),
+        file: keys.get("file").text(),
+        restart: keys.get("restart").flag(),
     });
 
-    let watched = all.iter().filter(|(_, restarts)| *restarts);
-    extension.restart_on = watched.map(|(secret, _)| secret.key.clone()).collect();
-    all.into_iter().map(|(secret, _)| secret).collect()
+    if secret.restart && secret.key.is_empty() {
+        keys.get("restart").fail("only a secret from a key can restart its job: files are not watched");
+    }
+    secret
 }
 
-/// Reads the health check. If it names its port, that goes into the extension.
-fn health(field: &Field<'_>, extension: &mut pb::JobExtension) -> Option<pb::HealthCheck> {
-    field.table(|it| {
-        let port = it.get("port").parsed(|text| {
-            if text.starts_with(char::is_alphabetic) {
-                text.clone_into(&mut extension.health_port);
-                return Ok(0);
-            }
-            parse_number(text, 1, PORTS.into())
-        });
-
-        pb::HealthCheck {
-            http: it.get("http").text(),
-            argv: command(&it.get("command")),
-            port: port as u32,
-            interval_ms: it.get("interval").milliseconds(),
-            timeout_ms: it.get("timeout").milliseconds(),
-            start_within_ms: it.get("start_within").milliseconds(),
-            failures: it.get("failures").count(1_000),
+fn health(keys: &Keys<'_>) -> v2::HealthCheck {
+    let (port, port_name) = keys.get("port").parsed(|text| {
+        if text.starts_with(char::is_alphabetic) {
+            return Ok((0, text.to_owned()));
         }
+        Ok((parse_number(text, 1, PORTS.into())? as u32, String::new()))
+    });
+
+    message!(v2::HealthCheck {
+        http: keys.get("http").text(),
+        argv: command(&keys.get("command")),
+        port: port,
+        port_name: port_name,
+        interval_ms: keys.get("interval").milliseconds(),
+        timeout_ms: keys.get("timeout").milliseconds(),
+        start_within_ms: keys.get("start_within").milliseconds(),
+        failures: keys.get("failures").count(1_000),
     })
 }
 
-fn tasks(field: &Field<'_>, is_system: bool) -> u32 {
-    field.parsed(|text| match text.trim() {
-        _ if is_system => Err("a system job has one task on each executor that matches".to_owned()),
-        "0" => {
-            Err("a job has at least one task; `quorate job pause` stops them all, and keeps the job"
-                .to_owned())
-        }
-        _ => parse_number(text, 1, JOB_TASKS.into()),
-    }) as u32
+fn retry(keys: &Keys<'_>) -> v2::RetryPolicy {
+    message!(v2::RetryPolicy {
+        max_failures: keys.get("max_failures").count(RETRY_FAILURES.0),
+        backoff_initial_ms: keys.get("backoff").milliseconds(),
+        backoff_max_ms: keys.get("backoff_max").milliseconds(),
+        backoff_growth_percent: keys.get("growth_percent").count(BACKOFF_GROWTH_PERCENT.1),
+        reset_after_ms: keys.get("reset_after").milliseconds(),
+    })
+}
+
+fn update(keys: &Keys<'_>) -> v2::UpdatePolicy {
+    let rules = [("rollback", false), ("halt", true)];
+
+    message!(v2::UpdatePolicy {
+        parallel: keys.get("parallel").count(JOB_TASKS),
+        healthy_for_ms: keys.get("healthy_for").milliseconds(),
+        deadline_ms: keys.get("deadline").milliseconds(),
+        halt_on_failure: keys.get("on_failure").parsed(|text| one_of(text, "rule", &rules)),
+    })
 }
 
 /// Reads a schedule: a table, or a text that stands for its `cron`.
-fn schedule(field: &Field<'_>) -> Option<pb::Schedule> {
+fn schedule(field: &Field<'_>) -> Option<v2::Schedule> {
     if field.is_text() {
-        return Some(pb::Schedule { cron: field.text(), ..Default::default() });
+        return Some(message!(v2::Schedule { cron: field.text() }));
     }
 
-    field.table(|it| pb::Schedule {
-        cron: it.get("cron").text(),
-        time_zone: it.get("time_zone").text(),
-        skip_after_ms: it.get("skip_after").milliseconds(),
-        overlap: it.get("overlap").parsed(|text| one_of(text, "rule", &OVERLAPS)).into(),
-        history: it.get("history").count(RUN_HISTORY.0),
+    field.table(|keys| {
+        message!(v2::Schedule {
+            cron: keys.get("cron").text(),
+            time_zone: keys.get("time_zone").text(),
+            skip_after_ms: keys.get("skip_after").milliseconds(),
+            overlap: keys.get("overlap").parsed(|text| one_of(text, "rule", &OVERLAPS)).into(),
+            history: keys.get("history").count(RUN_HISTORY.0),
+        })
     })
 }
 
@@ -387,19 +385,24 @@ fn schedule(field: &Field<'_>) -> Option<pb::Schedule> {
 pub(super) const OVERLAPS: [(&str, Overlap); 3] =
     [("skip", Overlap::Unspecified), ("allow", Overlap::Allow), ("replace", Overlap::Replace)];
 
-fn placement(job: &Keys<'_>) -> pb::PlacementRules {
-    let rules = job.get("placement").table(|it| pb::PlacementRules {
-        required: it.get("required").list(|it| it.parsed(selector::parse)).concat(),
-        preferred: it.get("preferred").list(|it| it.parsed(selector::parse)).concat(),
-        spread: it.get("spread").text(),
-        apart: it.get("apart").list(Field::text),
-        drain_order: it.get("drain_order").signed(),
-        ..Default::default()
-    });
+fn step(keys: &Keys<'_>) -> v2::Step {
+    message!(v2::Step {
+        name: keys.get("name").text(),
+        argv: command(&keys.get("command")),
+        tasks: keys.get("tasks").count(JOB_TASKS),
+        after: keys.get("after").list(Field::text),
+        resources: resources(keys),
+    })
+}
 
-    let project = job.get("project").text();
-    let priority = job.get("priority").signed();
-    pb::PlacementRules { resources: resources(job), project, priority, ..rules.unwrap_or_default() }
+fn placement(keys: &Keys<'_>) -> v2::Placement {
+    message!(v2::Placement {
+        required: keys.get("required").list(|item| item.parsed(selector::parse)).concat(),
+        preferred: keys.get("preferred").list(|item| item.parsed(selector::parse)).concat(),
+        spread: keys.get("spread").text(),
+        apart: keys.get("apart").list(Field::text),
+        drain_order: keys.get("drain_order").signed(),
+    })
 }
 
 /// Reads a list of tables.
@@ -435,7 +438,7 @@ fn bytes(text: &Field<'_>, base64: &Field<'_>) -> Vec<u8> {
 }
 
 /// Reads a file that a job brings along. Its `source` is relative to the job file `beside`.
-fn file(keys: &Keys<'_>, beside: &Path) -> pb::JobFile {
+fn file(keys: &Keys<'_>, beside: &Path) -> v2::File {
     let content = bytes(&keys.get("content"), &keys.get("base64"));
     let copied = keys.get("source").parsed(|source| {
         if !content.is_empty() {
@@ -456,9 +459,9 @@ fn file(keys: &Keys<'_>, beside: &Path) -> pb::JobFile {
         }
     });
 
-    pb::JobFile {
+    message!(v2::File {
         path: keys.get("path").text(),
         content: copied.unwrap_or(content).into(),
         executable: keys.get("executable").flag(),
-    }
+    })
 }

@@ -1,7 +1,10 @@
 //! Conditions on labels, as job files write them: Kubernetes' selectors, and `matches`.
 
-use pb::Comparison::{self, In, Matches, NotIn};
-use quorate_proto::{v1 as pb, v2};
+use crate::message::message;
+use quorate_proto::v2::{
+    Comparison::{self, Absent, Exists, In, Matches, NotIn},
+    Selector,
+};
 
 /// The operators. The first match wins, so `==` and `=~` stand before `=`.
 const SIGNS: [(&str, Comparison); 8] = [
@@ -14,12 +17,12 @@ const SIGNS: [(&str, Comparison); 8] = [
     ("not in", NotIn),
     ("notin", NotIn),
 ];
-const FORMS: &str = "write `zone = a`, `zone != a`, `zone in (a, b)`, `zone not in (a, b)`, `zone matches ^eu-` or `zone`, \
-                     and commas between conditions";
+const FORMS: &str = "write `zone = a`, `zone != a`, `zone in (a, b)`, `zone not in (a, b)`, `zone matches ^eu-`, `zone` \
+                     or `!zone`, and commas between conditions";
 const QUOTES: [char; 2] = ['"', '\''];
 
 /// Parses conditions that are separated by commas.
-pub(crate) fn parse(text: &str) -> Result<Vec<pb::Selector>, String> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Selector>, String> {
     let mut selectors = Vec::new();
     let mut rest = Some(text);
     while let Some(part) = rest {
@@ -32,18 +35,10 @@ pub(crate) fn parse(text: &str) -> Result<Vec<pb::Selector>, String> {
 }
 
 /// A condition as [`parse`] reads it.
-pub(super) fn written(selector: &v2::Selector) -> String {
-    let label = &selector.label;
-    let values = Vec::from_iter(selector.values.iter().map(|value| quoted(value))).join(", ");
-
-    match (selector.comparison(), selector.values.len()) {
-        (v2::Comparison::Exists, _) => label.clone(),
-        (v2::Comparison::Matches, _) => format!("{label} matches {values}"),
-        (v2::Comparison::NotIn, 1) => format!("{label} != {values}"),
-        (v2::Comparison::NotIn, _) => format!("{label} not in ({values})"),
-        (_, 1) => format!("{label} = {values}"),
-        _ => format!("{label} in ({values})"),
-    }
+pub(super) fn written(selector: &Selector) -> String {
+    let mut written = selector.clone();
+    written.values = selector.values.iter().map(|value| quoted(value)).collect();
+    written.to_string()
 }
 
 /// A value in quotes, unless it is one plain word.
@@ -59,26 +54,25 @@ fn quoted(value: &str) -> String {
 }
 
 /// Parses the first condition of a text. Also returns what follows its comma.
-fn first(text: &str) -> Result<(pb::Selector, Option<&str>), String> {
-    if text.starts_with('!') {
-        return Err("the lack of a label cannot be asked for; `zone not in (a, b)` holds without the label"
-            .to_owned());
-    }
+fn first(text: &str) -> Result<(Selector, Option<&str>), String> {
+    let negated = text.strip_prefix('!').map(str::trim_start);
+    let text = negated.unwrap_or(text);
 
     let (label, rest) = text.split_at(text.find([' ', '=', '!', ',']).unwrap_or(text.len()));
     if label.is_empty() || label.contains(['<', '>', '(', ')', '&', '|', ';']) {
         return Err(FORMS.to_owned());
     }
-    let selector = |comparison: Comparison, values| pb::Selector {
-        label: label.to_owned(),
-        comparison: comparison.into(),
-        values,
+    let selector = |comparison: Comparison, values| {
+        message!(Selector { label: label.to_owned(), comparison: comparison.into(), values: values })
     };
 
     let rest = rest.trim_start();
     if rest.is_empty() || rest.starts_with(',') {
-        // A bare label asks only that the label exists: `^` matches any value.
-        return Ok((selector(Matches, vec!["^".to_owned()]), rest.strip_prefix(',')));
+        let comparison = if negated.is_some() { Absent } else { Exists };
+        return Ok((selector(comparison, Vec::new()), rest.strip_prefix(',')));
+    }
+    if negated.is_some() {
+        return Err(format!("`!` goes only with the name of a label; {FORMS}"));
     }
 
     let (sign, comparison) =
@@ -148,7 +142,8 @@ mod tests {
         for (text, read) in [
             ("zone!=a,disk=ssd", "zone != a; disk = ssd"),
             ("zone in (a, c), disk in (ssd)", "zone in (a, c); disk = ssd"),
-            ("zone notin (a,b),gpu", "zone not in (a, b); gpu matches ^"),
+            ("zone notin (a,b),gpu", "zone not in (a, b); gpu"),
+            ("!gpu, zone = a,! spot", "!gpu; zone = a; !spot"),
             ("rack == row 7, host matches ^db-[0-9]{1,2}$", "rack = row 7; host matches ^db-[0-9]{1,2}$"),
             ("team != 'a, b'", "team != a, b"),
         ] {
@@ -172,7 +167,10 @@ mod tests {
             "zone =",
             "cores > 4",
             "cores>4",
-            "!gpu",
+            "!gpu = 1",
+            "!!gpu",
+            "!",
+            "!= a",
         ] {
             parse(text).expect_err(text);
         }

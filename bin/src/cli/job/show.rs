@@ -1,6 +1,6 @@
 //! Reads a job whole, and shows it.
 
-use super::{PAGE, report};
+use super::{PAGE, report, selector};
 use crate::{
     cluster::{self, Client},
     failure::Failure,
@@ -8,7 +8,10 @@ use crate::{
 };
 use quorate_core::calendar::Calendar;
 use quorate_net::ClientError;
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, JobDefinition},
+};
 use serde_json::json;
 
 /// A job with all its tasks, fetched page by page.
@@ -16,16 +19,21 @@ use serde_json::json;
 /// # Errors
 /// An error of the cluster.
 pub(crate) async fn whole(cluster: &Client, id: &str) -> Result<pb::JobStatus, Failure> {
-    let request = |from_task| pb::GetJobRequest {
-        id: id.to_owned(),
-        tasks: true,
-        from_task,
-        limit: PAGE,
-        stale: false,
-    };
-    let mut status = cluster.get_job(request(0)).await?;
+    with_all_tasks(cluster, id, cluster.get_job(page_request(id, 0)).await?).await
+}
+
+fn page_request(id: &str, from_task: u32) -> pb::GetJobRequest {
+    pb::GetJobRequest { id: id.to_owned(), tasks: true, from_task, limit: PAGE, stale: false }
+}
+
+/// Adds the further pages of tasks to the first.
+async fn with_all_tasks(
+    cluster: &Client,
+    id: &str,
+    mut status: pb::JobStatus,
+) -> Result<pb::JobStatus, Failure> {
     while let (true, Some(last)) = (status.more_tasks, status.tasks.last()) {
-        let page = cluster.get_job(request(last.number + 1)).await?;
+        let page = cluster.get_job(page_request(id, last.number + 1)).await?;
         status.more_tasks = page.more_tasks && !page.tasks.is_empty();
         status.tasks.extend(page.tasks);
         status.waiting.extend(page.waiting);
@@ -81,8 +89,11 @@ pub(super) async fn family(cluster: &Client, id: &str) -> Result<Vec<pb::JobStat
 }
 
 pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<(), Failure> {
-    let status = whole(cluster, id).await?;
+    let (first_page, tail) = cluster::call_with_tail(cluster, page_request(id, 0)).await?;
+    let status = with_all_tasks(cluster, id, first_page).await?;
     let job = status.job.clone().unwrap_or_default();
+    let definition = JobDefinition::joined(job.specification().clone(), tail.of_job(id));
+
     let more =
         if job.progress.is_some() { describe(cluster, id).await? } else { pb::JobDescription::default() };
     let children = more.children.iter().map(|it| {
@@ -94,12 +105,15 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
         ]
     });
 
-    let endpoints = endpoints(cluster, &job).await?;
+    let endpoints = endpoints(cluster, id, &definition).await?;
 
     if format == Format::Json {
         let mut value = records::job(&status);
         if !endpoints.is_empty() {
             value["endpoints"] = endpoints.iter().map(records::endpoint).collect();
+        }
+        for (key, conditions) in conditions(&definition) {
+            value["placement"][key] = conditions.into();
         }
         if job.options().is_parent() {
             value["children"] = children.map(|[id, state, detail, message]| json!({ "id": id, "state": state, "detail": detail, "message": message })).collect();
@@ -108,7 +122,7 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
     }
 
     report(&status, format)?;
-    facts(&job, &more.versions).iter().try_for_each(|fact| output::line(&harmless(fact)))?;
+    facts(&job, &definition, &more.versions).iter().try_for_each(|fact| output::line(&harmless(fact)))?;
     if !status.tasks.is_empty() {
         tasks(&status.tasks)?;
     }
@@ -124,12 +138,12 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
 }
 
 /// Where the tasks of a job listen, fetched page by page.
-async fn endpoints(cluster: &Client, job: &pb::Job) -> Result<Vec<pb::Endpoint>, Failure> {
-    let has_named_ports = !job.options().extension().ports.is_empty();
-    let mut request = pb::ListEndpointsRequest { job: job.id.clone(), after: String::new(), limit: PAGE };
+async fn endpoints(cluster: &Client, id: &str, job: &JobDefinition) -> Result<Vec<pb::Endpoint>, Failure> {
+    let has_named_ports = !job.ports.is_empty();
+    let mut request = pb::ListEndpointsRequest { job: id.to_owned(), after: String::new(), limit: PAGE };
     let mut all = Vec::new();
 
-    while has_named_ports || job.options().first_port != 0 {
+    while has_named_ports || job.first_port != 0 {
         let page = match cluster.call(request.clone()).await {
             // Below feature level 9, a cluster does not know the ports that follow from `first_port`.
             Err(ClientError::Refused { code: pb::RefusalCode::Invalid, .. }) if !has_named_ports => break,
@@ -161,14 +175,23 @@ fn addresses(endpoints: &[pb::Endpoint]) -> Result<(), Failure> {
     table.print()
 }
 
-/// The lines about a job's image, command, versions, next run and detail, as far as it has any.
-fn facts(job: &pb::Job, versions: &[u32]) -> Vec<String> {
+/// The required and the preferred conditions on labels, as far as the job has any.
+fn conditions(job: &JobDefinition) -> Vec<(&'static str, Vec<String>)> {
+    let Some(v2::Placement { required, preferred, .. }) = &job.placement else { return Vec::new() };
+
+    let lists = [("required", required), ("preferred", preferred)].into_iter();
+    let given = lists.filter(|(_, list)| !list.is_empty());
+    given.map(|(key, list)| (key, list.iter().map(selector::written).collect())).collect()
+}
+
+/// The lines about a job's image, command, versions, next run, detail and conditions, as far as it has any.
+fn facts(job: &pb::Job, definition: &JobDefinition, versions: &[u32]) -> Vec<String> {
     let argv = &job.specification().argv;
     let progress = job.progress();
     let calendar = job.options().schedule.as_ref().and_then(|it| Calendar::of(it).ok());
 
     let all = [
-        job.options().extension().container.map(|container| format!("image: {}", container.image)),
+        definition.container.as_ref().map(|container| format!("image: {}", container.image)),
         (!argv.is_empty()).then(|| format!("command: {}", argv.join(" "))),
         (!versions.is_empty()).then(|| format!("version: {}; it also keeps {versions:?}", progress.version)),
         progress
@@ -182,7 +205,9 @@ fn facts(job: &pb::Job, versions: &[u32]) -> Vec<String> {
         (!progress.detail.is_empty())
             .then(|| format!("detail: {}", String::from_utf8_lossy(&progress.detail))),
     ];
-    all.into_iter().flatten().collect()
+    let placement =
+        conditions(definition).into_iter().map(|(key, list)| format!("{key}: {}", list.join("; ")));
+    all.into_iter().flatten().chain(placement).collect()
 }
 
 fn tasks(tasks: &[pb::Task]) -> Result<(), Failure> {

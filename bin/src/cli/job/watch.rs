@@ -66,8 +66,12 @@ pub(super) fn sentence(status: &pb::JobStatus) -> String {
         ("canceled", counts.canceled),
     ];
 
-    let parts: Vec<String> =
+    let mut parts: Vec<String> =
         parts.iter().filter(|(_, count)| *count > 0).map(|(name, count)| format!("{count} {name}")).collect();
+    if records::is_scaled_to_zero(&job) && !records::is_terminal(job.state) {
+        parts.push("scaled to 0 tasks".to_owned());
+    }
+
     let why = if job.message.is_empty() { String::new() } else { format!(" ({})", job.message) };
     let colon = if parts.is_empty() { "" } else { ": " };
     output::harmless(&format!("job {} is {}{colon}{}{why}", job.id, records::phase(&job), parts.join(", ")))

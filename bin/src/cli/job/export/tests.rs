@@ -1,67 +1,113 @@
 //! A job reads back as it was written, and applying what was read changes nothing: as a definition, and as a file.
 
 use super::*;
-use pb::{change_registry_request::Change, client_reply::Body as Reply, client_request::Body as Request};
+use crate::message::message;
+use pb::{change_registry_request::Change, client_reply::Body as Reply};
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use quorate_core::{
-    calendar::Calendar, command::Command, contract::LeaseTimes, level::SHIPPED_LEVEL, state::State,
+    calendar::Calendar,
+    command::{AddedCommand, Command, FullCommand, FullProposal, RequestId},
+    contract::LeaseTimes,
+    level::SHIPPED_LEVEL,
+    state::{ApplyContext, State},
+    types::ClusterTime,
 };
+use quorate_proto::{v1 as pb, v2};
 
 const ID: &str = "web";
 
-/// A state with all that the generated jobs name.
-struct Cluster(State);
+/// The answer to an entry, if it has one.
+type Outcome = Result<Option<Reply>, pb::Refusal>;
+
+/// The definition in a file, with every default written out.
+fn read(text: &str) -> JobDefinition {
+    let (specification, tail) = kept(text).unwrap();
+    JobDefinition::joined(specification, tail.as_ref())
+}
+
+/// A state with all that the generated jobs name, and the session of a client.
+struct Cluster {
+    state: State,
+    last_request: pb::RequestId,
+}
 
 impl Cluster {
     fn new() -> Self {
-        let mut state = State::default();
-        state.apply_offline(Command::SetLevel { level: SHIPPED_LEVEL }).unwrap();
-        let mut cluster = Self(state);
+        let mut cluster = Self { state: State::default(), last_request: pb::RequestId::default() };
+        cluster.commit(None, Command::SetLevel { level: SHIPPED_LEVEL }.into()).unwrap();
+
+        let Some(Reply::OpenSession(opened)) =
+            cluster.change(pb::OpenSessionRequest::default().into()).unwrap()
+        else {
+            panic!("there is no session");
+        };
+        cluster.last_request.session = opened.session;
 
         let project = pb::Project { name: "shop".into(), ..Default::default() };
         let kind = pb::RegisteredType { name: "count".into(), argv: vec!["counter".into()] };
         for change in [Change::SetProject(project), Change::SetType(kind)] {
-            cluster
-                .change(pb::ChangeRegistryRequest { request_id: None, change: Some(change) }.into())
-                .unwrap();
+            let request_id = cluster.next_request();
+            cluster.change(pb::ChangeRegistryRequest { request_id, change: Some(change) }.into()).unwrap();
         }
-        cluster.apply("first", read("id = 'first'\ncommand = 'true'").unwrap()).unwrap();
+
+        cluster.apply("first", read("id = 'first'\ncommand = 'true'")).unwrap();
         cluster
     }
 
-    fn change(&mut self, mut request: Request) -> Result<(), pb::Refusal> {
-        *request.id_field_mut().unwrap() = Some(pb::RequestId { session: 1, sequence: 1, lowest_open: 1 });
+    fn next_request(&mut self) -> Option<pb::RequestId> {
+        self.last_request.sequence += 1;
+        self.last_request.lowest_open = self.last_request.sequence;
+        Some(self.last_request)
+    }
+
+    fn commit(&mut self, request: Option<RequestId>, command: FullCommand) -> Outcome {
+        let context = ApplyContext { index: self.state.index().next() };
+        let applied = self.state.apply_full(&context, FullProposal::new(ClusterTime(0), 0, request, command));
+
+        match applied.released.reply.body {
+            Some(Reply::Refusal(refusal)) => Err(refusal),
+            body => Ok(body),
+        }
+    }
+
+    /// Makes a change of `quorate.v1`.
+    fn change(&mut self, request: pb::client_request::Body) -> Outcome {
         let request = pb::ClientRequest { body: Some(request) };
-        let (_, command) = Command::from_request(&request, &LeaseTimes::default())?.unwrap();
-        self.0.apply_offline(command).map(drop)
+        let (request, command) = Command::from_request(&request, &LeaseTimes::default())?.unwrap();
+        self.commit(request, command.into())
     }
 
-    fn apply(&mut self, id: &str, specification: pb::JobSpecification) -> Result<(), pb::Refusal> {
-        let specification = Some(specification);
-        self.change(pb::ApplyJobRequest { id: id.into(), specification, ..Default::default() }.into())
+    fn apply(&mut self, id: &str, definition: JobDefinition) -> Outcome {
+        let request = message!(v2::ApplyJobRequest {
+            request_id: self.next_request(),
+            id: id.into(),
+            definition: Some(definition)
+        });
+        let (request, command) = AddedCommand::from_request(&request.into())?.unwrap();
+        self.commit(request, command.into())
     }
 
-    fn record(&self) -> pb::Job {
-        self.0.job(&quorate_core::types::JobId::parse(ID).unwrap()).unwrap().clone()
+    /// Applies the specification that a program of `quorate.v1` reads.
+    fn apply_as_released(&mut self) -> Outcome {
+        let specification = self.job().0.job.unwrap().specification;
+        let request_id = self.next_request();
+        self.change(pb::ApplyJobRequest { request_id, id: ID.into(), specification, only_new: false }.into())
+    }
+
+    /// All that can be read of the job.
+    fn job(&self) -> (pb::JobStatus, v2::ReplyTail) {
+        let request = pb::GetJobRequest { id: ID.into(), ..Default::default() };
+        let reply = self.state.query(&pb::ClientRequest { body: Some(request.into()) });
+        let tail = self.state.tail_of(&reply);
+
+        let Some(Reply::Job(status)) = reply.body else { panic!("there is no job") };
+        (status, tail)
     }
 
     fn definition(&self) -> JobDefinition {
-        let request = pb::GetJobRequest { id: ID.into(), ..Default::default() };
-        let Some(Reply::Job(status)) = self.0.query(&pb::ClientRequest { body: Some(request.into()) }).body
-        else {
-            panic!("there is no job");
-        };
-        v2::Job::new(status, &v2::ReplyTail::default()).definition.unwrap()
+        let (status, tail) = self.job();
+        v2::Job::new(status, &tail).definition.unwrap()
     }
-}
-
-/// A message with these fields, which is the only way to make one that can grow.
-macro_rules! message {
-    ($kind:ident { $($field:ident: $value:expr),* $(,)? }) => {{
-        let mut message = v2::$kind::default();
-        $(message.$field = $value;)*
-        message
-    }};
 }
 
 /// Text with all that a file might take for something else.
@@ -87,17 +133,17 @@ fn resources() -> impl Strategy<Value = Vec<pb::Amount>> {
 }
 
 fn selector() -> impl Strategy<Value = v2::Selector> {
-    use v2::Comparison::{Exists, In, Matches, NotIn};
+    use v2::Comparison::{Absent, Exists, In, Matches, NotIn};
     let values = vec(prop_oneof!["[a-c ,=()!']{0,5}", "[a-c \"]{0,5}", "or"], 1..3);
     let pattern = select(&["^db-[0-9]{1,2}$", " a, b ", "x"][..]).prop_map(|it| vec![it.to_owned()]);
 
     let condition = prop_oneof![
         (select(&[In, NotIn][..]), values),
         (Just(Matches), pattern),
-        (Just(Exists), Just(Vec::new()))
+        (select(&[Exists, Absent][..]), Just(Vec::new()))
     ];
     condition.prop_map(|(comparison, values)| {
-        message!(Selector { label: "zone".into(), comparison: comparison.into(), values: values })
+        message!(v2::Selector { label: "zone".into(), comparison: comparison.into(), values: values })
     })
 }
 
@@ -115,21 +161,21 @@ prop_compose! {
     ) -> JobDefinition {
         let variable = |(at, value)| pb::Pair { name: format!("A {at}"), value };
         let file = |(at, (content, executable)): (usize, (Vec<u8>, bool))| {
-            message!(File { path: format!("in/{at}"), content: content.into(), executable: executable })
+            message!(v2::File { path: format!("in/{at}"), content: content.into(), executable: executable })
         };
-        let placement = message!(Placement { required: selectors.0, preferred: selectors.1, drain_order: drain_order });
+        let placement = message!(v2::Placement { required: selectors.0, preferred: selectors.1, drain_order: drain_order });
 
         message!(JobDefinition {
             environment: environment.into_iter().enumerate().map(variable).collect(),
             files: contents.into_iter().enumerate().map(file).collect(),
-            secrets: vec![message!(Secret { path: "token".into(), file: "shop/token".into() })],
+            secrets: vec![message!(v2::Secret { path: "token".into(), file: "shop/token".into() })],
             resources: resources,
             placement: Some(placement),
             project: if has_project { "shop".into() } else { String::new() },
             after: Vec::from_iter(comes_after.then(|| "first".into())),
             slots_per_task: slots,
             priority: priority,
-            retry: Some(message!(RetryPolicy {
+            retry: Some(message!(v2::RetryPolicy {
                 backoff_initial_ms: backoff_ms,
                 backoff_max_ms: backoff_max_ms,
                 backoff_growth_percent: 200,
@@ -146,7 +192,7 @@ prop_compose! {
     fn service()(
         mut job in any_job(),
         argv in command(),
-        tasks in option::of(1..4u32),
+        tasks in option::of(0..4u32),
         container in option::of((vec("[a-c]{1,3}", 0..3), 0..3i32)),
         (port, inner, is_published, restarts) in (select(&[0, 8080][..]), select(&[0, 80][..]), any::<bool>(), any::<bool>()),
         health in option::of((select(&["", "/up"][..]), select(&["", "admin"][..]), ms(&[2_000, 100]))),
@@ -162,19 +208,19 @@ prop_compose! {
 
         let inner = if container.is_some() { inner } else { 0 };
         job.ports = vec![
-            message!(Port { name: "admin".into() }),
-            message!(Port { name: "http".into(), number: port, container: inner }),
+            message!(v2::Port { name: "admin".into() }),
+            message!(v2::Port { name: "http".into(), number: port, container: inner }),
         ];
         job.container = container.map(|(entrypoint, pull)| {
-            message!(Container { image: "localhost/web:1".into(), entrypoint: entrypoint, pull: pull })
+            message!(v2::Container { image: "localhost/web:1".into(), entrypoint: entrypoint, pull: pull })
         });
         job.publish.extend(is_published.then(|| {
-            message!(PublishRule { port: "admin".into(), key: "web/{task}".into(), value: "{\"at\": {port}}".into() })
+            message!(v2::PublishRule { port: "admin".into(), key: "web/{task}".into(), value: "{\"at\": {port}}".into() })
         }));
 
-        job.secrets.push(message!(Secret { variable: "PASSWORD".into(), key: "web/password".into(), restart: restarts }));
+        job.secrets.push(message!(v2::Secret { variable: "PASSWORD".into(), key: "web/password".into(), restart: restarts }));
         job.health = health.map(|(http, port, interval_ms)| {
-            message!(HealthCheck {
+            message!(v2::HealthCheck {
                 http: http.into(),
                 port_name: port.into(),
                 interval_ms: interval_ms,
@@ -183,7 +229,7 @@ prop_compose! {
                 failures: 3,
             })
         });
-        job.update = Some(message!(UpdatePolicy {
+        job.update = Some(message!(v2::UpdatePolicy {
             parallel: parallel,
             healthy_for_ms: healthy_ms,
             deadline_ms: 600_000,
@@ -208,13 +254,13 @@ prop_compose! {
         job.task_time_limit_ms = task_limit_ms;
         job.inherit_environment = inherits;
         job.schedule = cron.map(|cron| {
-            message!(Schedule { cron: cron.into(), time_zone: zone.into(), overlap: overlap, history: history })
+            message!(v2::Schedule { cron: cron.into(), time_zone: zone.into(), overlap: overlap, history: history })
         });
 
         match work {
-            0 => job.engine = Some(message!(Engine { r#type: "count".into(), config: config.into() })),
+            0 => job.engine = Some(message!(v2::Engine { r#type: "count".into(), config: config.into() })),
             1 => {
-                let first = message!(Step { name: "one".into(), argv: argv, tasks: tasks, resources: step_resources });
+                let first = message!(v2::Step { name: "one".into(), argv: argv, tasks: tasks, resources: step_resources });
                 let mut second = first.clone();
                 second.name = "two".into();
                 second.after = vec!["one".into()];
@@ -237,17 +283,24 @@ proptest! {
     fn a_job_reads_back_as_it_was_written_and_applying_that_changes_nothing(mut written in prop_oneof![service(), batch()]) {
         written.placement.take_if(|placement| *placement == v2::Placement::default());
         let mut cluster = Cluster::new();
-        cluster.apply(ID, written.clone().try_into().unwrap()).unwrap();
-        let record = cluster.record();
+        cluster.apply(ID, written.clone()).unwrap();
+        let job = cluster.job();
 
         let definition = cluster.definition();
         prop_assert_eq!(&definition, &written);
-        cluster.apply(ID, definition.clone().split().unwrap().0).unwrap();
-        prop_assert_eq!(&cluster.record(), &record);
+        cluster.apply(ID, definition.clone()).unwrap();
+        prop_assert_eq!(&cluster.job(), &job);
 
         let file = job_file(ID, &definition).unwrap();
-        cluster.apply(ID, read(&file).unwrap()).unwrap();
-        prop_assert_eq!(&cluster.record(), &record, "{}", file);
+        cluster.apply(ID, read(&file)).unwrap();
+        prop_assert_eq!(&cluster.job(), &job, "{}", file);
+
+        // The older API refuses a job of which it cannot express all. It has never taken back what the cluster fills in for a type.
+        if written.engine.is_none() {
+            let can_be_expressed = written.into_released().unwrap().is_some();
+            prop_assert_eq!(cluster.apply_as_released().is_ok(), can_be_expressed);
+            prop_assert_eq!(&cluster.job(), &job);
+        }
     }
 }
 
@@ -256,17 +309,17 @@ fn a_file_has_only_the_keys_that_say_something() {
     let file = r#"id = "web"
 type = "service"
 image = "localhost/web:1"
-tasks = 3
+tasks = 0
 secrets = [
     { key = "web/password", restart = true, variable = "PASSWORD" },
 ]
 resources = { cpu = "0.5", memory = "256MiB" }
-placement.required = ["zone in (a, 'b c')", "gpu"]
+placement.required = ["zone in (a, 'b c')", "!spot", "gpu"]
 ports = { http = { container = 80, host = "any" } }
 health.http = "/up"
 retry.backoff = "2m"
 "#;
-    assert_eq!(job_file(ID, &read(file).unwrap().into()).unwrap(), file);
+    assert_eq!(job_file(ID, &read(file)).unwrap(), file);
 }
 
 #[test]
@@ -277,17 +330,18 @@ fn a_schedule_that_an_older_release_has_stored_keeps_its_times_when_it_is_read_a
     };
 
     for cron in ["0 3 */2 * MON", "0 3 13 * */2", "0 3 */2 * +MON", "0  3 */2 * +MON", "0 3 * * MON"] {
-        let mut stored = read("id = 'web'\ncommand = 'true'\nschedule = '@daily'").unwrap();
+        let (mut stored, _) = kept("id = 'web'\ncommand = 'true'\nschedule = '@daily'").unwrap();
         stored.options.as_mut().unwrap().schedule.as_mut().unwrap().cron = cron.to_owned();
 
-        let applied = read(&job_file(ID, &stored.clone().into()).unwrap()).unwrap();
+        let (applied, _) =
+            kept(&job_file(ID, &JobDefinition::joined(stored.clone(), None)).unwrap()).unwrap();
         assert_eq!(times(&applied), times(&stored), "{cron}");
     }
 }
 
 #[test]
 fn what_no_file_can_say_is_named_and_not_changed() {
-    let mut job = JobDefinition::joined(read("id = 'web'\ncommand = 'true'").unwrap(), None);
+    let mut job = read("id = 'web'\ncommand = 'true'");
     job.resources = vec![pb::Amount { name: "GPU".into(), amount: 1 }];
     assert_eq!(job_file(ID, &job).unwrap_err(), "a file cannot say what resources has");
 }
@@ -297,16 +351,25 @@ fn a_definition_is_refused_for_what_a_specification_would_take_otherwise() {
     type Mistake = fn(&mut JobDefinition);
     let mistakes: [(Mistake, &str); 7] = [
         (|job| job.r#type = 9, "type is 9"),
-        (|job| job.tasks = Some(0), "tasks is 0"),
+        (
+            |job| *job = message!(JobDefinition { r#type: v2::JobType::Batch.into(), tasks: Some(0) }),
+            "tasks is 0",
+        ),
         (|job| job.set_type(v2::JobType::System), "tasks is 1 for the job"),
-        (|job| job.files.push(message!(File { path: "/extension".into() })), "files[0].path"),
-        (|job| job.secrets.push(message!(Secret { file: "a".into(), restart: true })), "secrets[0].restart"),
-        (|job| job.ports.push(message!(Port { name: "http".into(), container: 80 })), "image is missing"),
+        (|job| job.files.push(message!(v2::File { path: "/extension".into() })), "files[0].path"),
+        (
+            |job| job.secrets.push(message!(v2::Secret { file: "a".into(), restart: true })),
+            "secrets[0].restart",
+        ),
+        (|job| job.ports.push(message!(v2::Port { name: "http".into(), container: 80 })), "image is missing"),
         (
             |job| {
                 let exists = v2::Comparison::Exists.into();
-                let selector =
-                    message!(Selector { label: "a".into(), comparison: exists, values: vec!["b".into()] });
+                let selector = message!(v2::Selector {
+                    label: "a".into(),
+                    comparison: exists,
+                    values: vec!["b".into()]
+                });
                 job.placement.get_or_insert_default().required.push(selector);
             },
             "placement.required[0] has values",
@@ -314,10 +377,52 @@ fn a_definition_is_refused_for_what_a_specification_would_take_otherwise() {
     ];
 
     for (mistake, words) in mistakes {
-        let mut job =
-            JobDefinition::joined(read("id = 'web'\ntype = 'service'\ncommand = 'true'").unwrap(), None);
+        let mut job = read("id = 'web'\ntype = 'service'\ncommand = 'true'");
         mistake(&mut job);
-        let refused = job.try_into().and_then(|job| Cluster::new().apply(ID, job)).unwrap_err();
+        let refused = Cluster::new().apply(ID, job).unwrap_err();
         assert!(refused.message.starts_with(words), "{refused:?}");
     }
+}
+
+#[test]
+fn a_plan_shows_each_key_of_a_file_in_its_released_form() {
+    let file = r#"id = "web"
+type = "service"
+command = ["serve", "a b"]
+tasks = 0
+environment = { A = "" }
+secrets = [{ key = "web/password", restart = true, variable = "PASSWORD" }]
+ports = ["http"]
+placement.required = ["gpu", "!spot"]
+stop_delay = "2s"
+"#;
+    let Fields(fields) = Fields::of(&kept(file).unwrap());
+
+    for (key, value) in [
+        ("command", r#"["serve", "a b"]"#),
+        ("tasks", "0"),
+        ("environment.A", r#""""#),
+        ("secrets.PASSWORD", "key web/password"),
+        ("secrets.restart", r#"["web/password"]"#),
+        ("ports.http", "any"),
+        ("placement.required", r#"["gpu matches ^", "!spot"]"#),
+        ("stop_delay", "2s"),
+        ("slots", "1"),
+        ("update.on_failure", "rollback"),
+    ] {
+        assert_eq!(fields.get(key).map(String::as_str), Some(value), "{key}");
+    }
+    assert!(
+        ["id", "environment", "ports", "secrets"].iter().all(|key| !fields.contains_key(*key)),
+        "{fields:?}"
+    );
+}
+
+#[test]
+fn a_job_of_steps_may_spell_out_one_task_and_no_other_number() {
+    let steps = "id = 'web'\nsteps = [{ name = 'a', command = 'true' }]";
+
+    assert_eq!(kept(&format!("{steps}\ntasks = 1")), Ok(kept(steps).unwrap()));
+    let refused = kept(&format!("{steps}\ntasks = 2")).unwrap_err();
+    assert_eq!(refused, "job.toml, line 3: tasks is 2 for the job: each step has its own");
 }

@@ -57,15 +57,25 @@ def test_an_error_pauses_at_its_transaction_until_it_is_mended_skipped_or_replac
     target("DELETE FROM s.t WHERE id = 2")
     source("DELETE FROM s.t WHERE id = 2")
     copy.error("lacks a row of DELETE FROM `s`.`t` WHERE `id`=2")
+    has(cluster("task skip s"), "skips the transaction")
+    copy.catch_up(("lacks a row",))
+
+    # Below feature level 10 the order changes the task, and so needs its password.
+    cluster("level hold 9")
+    target("DELETE FROM s.t WHERE id = 3")
+    source("DELETE FROM s.t WHERE id = 3")
+    copy.error("`id`=3")
     has(cluster("task skip s", code=1), "--file")
-    copy.error("lacks a row")
+    copy.error("`id`=3")
     has(cluster("task skip s --file s.json"), "skips the transaction")
     copy.catch_up(("lacks a row",))
+    cluster("level release")
+    wait_until("the newest level", lambda: cluster.json("level show")["level"] > 9)
 
     target("ALTER TABLE s.t ADD n INT")
     source("ALTER TABLE s.t ADD n INT DEFAULT 7, ADD m INT")
     has(copy.error("Duplicate column"), "ALTER TABLE `s`.`t` ADD n")
-    replace = (*cluster.words, "task", "replace", "s", "--file", "s.json")
+    replace = (*cluster.words, "task", "replace", "s")
     has(run(*replace, "ALTER TABLE t ADD m INT", check=False).stderr, "with its schema")
     run(*replace, "ALTER TABLE s.t ADD m INT", "UPDATE s.t SET n = 7")
     copy.assert_equal(("Duplicate column",))
@@ -268,7 +278,7 @@ def test_a_table_of_the_user_is_neither_dropped_nor_taken_over(copy):
 
     copy.source("DROP TABLE IF EXISTS s.notes; CREATE TABLE s.notes (id INT)")
     copy.error("that is not from this task: DROP TABLE")
-    copy.cluster("task skip s --file s.json")
+    copy.cluster("task skip s")
     copy.error("that is not from this task: CREATE TABLE")
     assert copy.target("SELECT id FROM s.notes") == [["1"]]
 
@@ -281,7 +291,7 @@ def test_a_merged_table_stays_merged_when_its_last_shard_goes(copy):
 
     copy.source("DROP TABLE s.t; TRUNCATE s.t2")
     copy.error("this is for one: DROP TABLE")
-    copy.cluster("task skip s --file s.json")
+    copy.cluster("task skip s")
     copy.error("this is for one: TRUNCATE")
     assert len(copy.target("SELECT id FROM m.all")) == 3
 

@@ -3,7 +3,23 @@
 from typing import Any
 
 from members import wait_until
-from migration import copied, grow, started
+from migration import Migration, copied, grow, started
+
+
+def assert_a_load_into_a_database_is_not_tied_to_its_worker(cluster: Migration) -> None:
+    """The worker only registers, so nothing connects to these servers."""
+    cluster.http("POST", "/v1/workers/register", {"name": "own", "incarnation": 1, "ttl_ms": 600_000})
+    server = {"host": "127.0.0.1", "port": 3306, "user": "u", "password": "p"}
+    source = {"source_name": "db", "enable": True, **server}
+    cluster.http("POST", "/api/v1/sources", {"source": source, "worker_name": "own"}, 201)
+
+    task = {"name": "load", "task_mode": "all", "on_duplicate": "error", "target_config": server}
+    cluster.http("POST", "/api/v1/tasks", {"task": {**task, "source_config": {"source_conf": [{"source_name": "db"}]}}}, 201)
+    cluster.http("POST", "/v1/sources/change", {"control_task": {"action": "STAGE_ACTION_RESUME", "task": "load"}})
+
+    cluster.row("task status load", unit="load", expected="Running", worker="own")
+    (status,) = cluster.http("POST", "/v2/sources/list", {"name": "db"})["sources"]
+    assert status["subtasks"][0]["load_worker"] == ""
 
 
 def test_sources_tasks_masters_and_workers() -> None:
@@ -65,3 +81,5 @@ def test_sources_tasks_masters_and_workers() -> None:
         assert api("GET cluster/masters")["data"] == [{"name": "1", "alive": True, "leader": True, "addr": cluster.address}]
         api("DELETE cluster/masters/1", code=400)
         assert api("GET cluster/info")["cluster_id"]
+
+        assert_a_load_into_a_database_is_not_tied_to_its_worker(cluster)

@@ -1,17 +1,11 @@
-//! `quorate task skip` and `replace`: put an order into the `config` of a migration task, for its migration worker to carry out.
+//! `quorate task skip` and `replace`: give the migration worker of a subtask an order for what has paused that.
 
-use super::{Change, Shared, files, say, sources};
-use crate::failure::Failure;
+use super::{Shared, Subtasks, compat, say};
+use crate::{cluster, failure::Failure, message::message};
 use clap::{Args, builder::NonEmptyStringValueParser};
-use pb::{Stage, StageAction};
-use quorate_migration::{
-    error::CAN_BE_SKIPPED,
-    progress::Progress,
-    statement::{Dialect, Effect, Statement},
-    task::Order,
-};
-use quorate_proto::v1 as pb;
-use quorate_worker::operator::with_order;
+use pb::source_config::Upstream;
+use quorate_migration::statement::{Dialect, Effect, Statement};
+use quorate_proto::{v1 as pb, v2};
 use std::path::PathBuf;
 
 pub(super) const SKIP_EXAMPLES: &str = "\
@@ -29,7 +23,7 @@ The target runs the statements as they are written, so they name its tables with
 
 Examples:
   Add a column in another way than the source has:
-    quorate task replace shop --file shop.yaml 'ALTER TABLE shop.orders ADD note TEXT'";
+    quorate task replace shop 'ALTER TABLE shop.orders ADD note TEXT'";
 
 /// The subtask that an order is for.
 #[derive(Debug, Args)]
@@ -39,7 +33,7 @@ struct Paused {
     /// Its source, if several have paused
     #[arg(short, long)]
     source: Option<String>,
-    /// The file of the task, if its target has a password
+    /// The file of the task, for the password of its target; needed only below feature level 10, or with a worker before 0.4.0
     #[arg(short, long)]
     file: Option<PathBuf>,
 }
@@ -105,109 +99,95 @@ fn check_replacement(statements: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-impl Paused {
-    /// The password of the task's target. The masters want it with each change of the config.
-    fn password(&self) -> Result<String, Failure> {
-        let Some(file) = &self.file else { return Ok(String::new()) };
+/// A subtask that an error has paused.
+struct Stuck<'a> {
+    status: &'a pb::SourceStatus,
+    subtask: &'a pb::Subtask,
+    progress: &'a v2::Progress,
+}
 
-        let task = files::tasks(file)?.into_iter().find(|task| task.name == self.task);
-        Ok(task
-            .ok_or_else(|| Failure::usage(format!("{} has no task {}", file.display(), self.task)))?
-            .password)
-    }
-
-    async fn order(&self, shared: &Shared, to: Option<String>, replace: Vec<String>) -> Result<(), Failure> {
-        let cluster = shared.cluster()?;
-        let statuses = sources(&cluster, "", &self.task).await?;
-        let subtasks = Vec::from_iter(statuses.iter().flat_map(|it| &it.subtasks));
-
-        let (stuck, position) = self.stuck(&subtasks)?;
-        let at = Progress::parse(position).position;
-        if !replace.is_empty() && !stuck.target.is_empty() {
-            return Err(Failure::usage(format!("the target of task {} is no database", self.task)));
+impl Stuck<'_> {
+    /// Refuses an order that makes no sense at this pause.
+    fn check(&self, order: &v2::SkipRequest) -> Result<(), Failure> {
+        let pb::Subtask { task, source, target, .. } = self.subtask;
+        if !order.replace.is_empty() && !target.is_empty() {
+            return Err(Failure::usage(format!("the target of task {task} is no database")));
         }
-        if to.is_none() && !at.contains(':') {
-            return Err(Failure::usage(format!(
-                "source {} is a file, which has no transactions",
-                stuck.source
-            ))
-            .with_next("say with --to at which byte the task goes on"));
+
+        // Any error can be left behind at a position that the operator names.
+        if !order.to.is_empty() {
+            return Ok(());
+        }
+
+        if matches!(self.status.source.as_ref().and_then(pb::Source::upstream), Some(Upstream::File(_))) {
+            return Err(Failure::usage(format!("source {source} is a file, which has no transactions"))
+                .with_next("say with --to at which byte the task goes on"));
         }
         // After any other error the order would stay unused, and later skip whatever comes to that position.
-        if to.is_none() && !stuck.observed.as_ref().is_some_and(|it| it.error.contains(CAN_BE_SKIPPED)) {
-            return Err(Failure::refused(format!("task {} has not paused at a transaction", self.task))
+        if !self.progress.can_be_skipped {
+            return Err(Failure::refused(format!("task {task} has not paused at a transaction"))
                 .with_next("`quorate task status` shows its error; --to names where it goes on"));
         }
+        Ok(())
+    }
+}
 
-        let what = match &to {
-            Some(to) => format!("skips from {at} to {to}"),
-            None => {
-                format!("{} the transaction at {at}", if replace.is_empty() { "skips" } else { "replaces" })
-            }
-        };
-        let order = Order { id: quorate_net::rt::random(), at, to, replace };
-        let foreign =
-            || Failure::refused(format!("the config of task {} is for a worker of your own", self.task));
-        let task = pb::PutTask {
-            name: self.task.clone(),
-            sources: subtasks
-                .iter()
-                .map(|it| pb::TaskSource { name: it.source.clone(), from: it.from.clone() })
-                .collect(),
-            mode: stuck.mode,
-            target: stuck.target.clone(),
-            config: with_order(&stuck.config, &stuck.source, &order).ok_or_else(foreign)?,
-            password: self.password()?,
-            paused: false,
-        };
+impl Paused {
+    async fn order(&self, shared: &Shared, to: Option<String>, replace: Vec<String>) -> Result<(), Failure> {
+        let cluster = shared.cluster()?;
+        let listed = Subtasks::of_task(&cluster, &self.task).await?;
+        let stuck = self.stuck(&listed)?;
 
-        // Only a paused migration task can be updated. It is resumed even if the update fails.
-        let running =
-            subtasks.iter().filter(|it| it.expected() == Stage::Running || it.source == stuck.source);
-        let running = Vec::from_iter(running.map(|it| it.source.clone()));
-        let control = |action: StageAction| {
-            let task = self.task.clone();
-            let sources = running.clone();
-            Change::ControlTask(pb::ControlTask { action: action.into(), task, sources, workers: Vec::new() })
-        };
-        let change =
-            |change| cluster.call(pb::ChangeSourcesRequest { request_id: None, change: Some(change) });
+        let order = message!(v2::SkipRequest {
+            task: self.task.clone(),
+            source: stuck.subtask.source.clone(),
+            at: stuck.progress.position.clone(),
+            to: to.unwrap_or_default(),
+            replace: replace,
+        });
+        stuck.check(&order)?;
 
-        change(control(StageAction::Pause)).await?;
-        let updated = change(Change::UpdateTask(task)).await;
-        change(control(StageAction::Resume)).await?;
-        if let Err(error) = updated {
-            let failure = Failure::from(error);
-            let needs_file = self.file.is_none() && stuck.target.is_empty();
-            return Err(if needs_file {
-                failure.with_next("--file gives the password of the task's file")
-            } else {
-                failure
-            });
+        if compat::is_needed(&cluster, stuck.progress).await? {
+            let note = compat::put_into_config(
+                &cluster,
+                &listed.statuses,
+                stuck.subtask,
+                order,
+                self.file.as_deref(),
+            )
+            .await?;
+            return say(shared, Some(true), &[note]);
         }
 
-        say(shared, Some(true), &[format!("task {} on {} {what}", self.task, stuck.source)])
+        let (reply, _) = cluster::call_added::<pb::ChangeSourcesRequest>(&cluster, order.into()).await?;
+        say(shared, Some(reply.changed), &reply.notes)
     }
 
-    /// The one subtask that an error has paused, within `--source` if that is given, and its position.
-    fn stuck<'a>(&self, subtasks: &[&'a pb::Subtask]) -> Result<(&'a pb::Subtask, &'a str), Failure> {
-        let named = subtasks.iter().filter(|it| self.source.as_ref().is_none_or(|name| *name == it.source));
-        let mut stuck = named.filter_map(|subtask| {
-            let observed =
-                subtask.observed.as_ref().filter(|it| !it.error.is_empty() && !it.position.is_empty())?;
-            Some((*subtask, observed.position.as_str()))
-        });
+    /// The one subtask that an error has paused at a position, within `--source` if that is given.
+    fn stuck<'a>(&self, listed: &'a Subtasks) -> Result<Stuck<'a>, Failure> {
+        let mut found = Vec::new();
+        for status in &listed.statuses {
+            for subtask in &status.subtasks {
+                let is_named = self.source.as_ref().is_none_or(|name| *name == subtask.source);
+                let has_error = subtask.observed.as_ref().is_some_and(|it| !it.error.is_empty());
 
-        match (stuck.next(), stuck.next()) {
-            (Some(one), None) => Ok(one),
-            (Some(_), Some(_)) => {
-                Err(Failure::usage(format!("several sources of task {} have paused", self.task))
-                    .with_next("name one with --source"))
-            }
-            (None, _) => {
-                Err(Failure::refused(format!("no error has paused task {} at a position", self.task))
-                    .with_next("see `quorate task status`"))
+                if let Some(progress) = listed.progress(subtask)
+                    && is_named
+                    && has_error
+                    && !progress.position.is_empty()
+                {
+                    found.push(Stuck { status, subtask, progress });
+                }
             }
         }
+
+        if found.len() > 1 {
+            return Err(Failure::usage(format!("several sources of task {} have paused", self.task))
+                .with_next("name one with --source"));
+        }
+        found.pop().ok_or_else(|| {
+            Failure::refused(format!("no error has paused task {} at a position", self.task))
+                .with_next("see `quorate task status`")
+        })
     }
 }

@@ -1,11 +1,10 @@
 //! `quorate task`: migration tasks. The tasks of jobs are under `quorate job`.
 
 use super::{
-    Change, Shared, change,
+    Change, Shared, Subtasks, change,
     databases::{self, TaskFiles},
     files, obeyed, or_dash,
     skip::{REPLACE_EXAMPLES, ReplaceArgs, SKIP_EXAMPLES, SkipArgs},
-    sources,
 };
 use crate::{
     failure::Failure,
@@ -13,8 +12,11 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use pb::{Stage, StageAction};
-use quorate_migration::{progress::Progress, task::Task};
-use quorate_proto::v1 as pb;
+use quorate_migration::{
+    progress::{Load, Progress},
+    task::Task,
+};
+use quorate_proto::{v1 as pb, v2};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -208,19 +210,34 @@ impl TaskCommand {
     }
 }
 
+/// A subtask's progress in the form that people read.
+fn printable(progress: &v2::Progress) -> Progress {
+    Progress {
+        position: progress.position.clone(),
+        load: progress.load.map(|load| Load { rows: load.rows, total: load.total, rate: load.rate }),
+        lag: progress.lag_seconds,
+        gtids: progress.gtids.clone(),
+    }
+}
+
 async fn status(shared: &Shared, choice: &Choice) -> Result<(), Failure> {
     let mut table = Table::new(["TASK", "SOURCE", "WORKER", "EXPECTED", "STAGE", "UNIT", "POSITION", "NOTE"]);
-    let statuses = sources(&shared.cluster()?, "", choice.task()).await?;
+    let listed = Subtasks::of_task(&shared.cluster()?, choice.task()).await?;
     let mut all = Vec::new();
 
     let mut rows: Vec<_> =
-        statuses.iter().flat_map(|status| choice.of(status).map(move |it| (it, status))).collect();
+        listed.statuses.iter().flat_map(|status| choice.of(status).map(move |it| (it, status))).collect();
     rows.sort_by_key(|(it, _)| &it.task);
 
     for (it, status) in rows {
         let observed = it.observed.clone().unwrap_or_default();
         let worker = status.bound.as_ref().map(|it| it.worker.as_str());
-        let progress = Progress::parse(&observed.position);
+        let mut progress = listed.progress(it).map(printable).unwrap_or_default();
+        if it.is_loading() && !it.target.is_empty() {
+            // Only the worker's text for people has the size of a dump.
+            progress.position.clone_from(&observed.position);
+        }
+
         let loads = it.is_loading() || progress.load.is_some() || it.mode() == pb::TaskMode::Full;
         let unit = if loads { "load" } else { "sync" };
         let load = progress.load.map(|it| {

@@ -11,7 +11,7 @@ use crate::{
     output::{self, Format, records::hex},
 };
 use clap::{Args, Subcommand};
-use quorate_core::{codec, types::Index};
+use quorate_core::{codec, command::FullCommand, level::FEATURE_LEVEL, types::Index};
 use serde_json::{Value, json};
 use std::{path::PathBuf, sync::Arc};
 
@@ -144,15 +144,18 @@ impl DumpArgs {
     }
 }
 
-/// The name of the command in an entry.
+/// The name of the command in an entry. Its fields are left out: they hold users' values and statements.
 fn command(line: &Line) -> Option<String> {
     let data = line.data.as_ref()?;
     if data.is_empty() {
         return Some("(first of a term)".to_owned());
     }
 
-    let Ok(proposal) = codec::decode(data) else { return Some("(not known)".to_owned()) };
-    let text = format!("{:?}", proposal.command.bare());
+    let text = match codec::decode_full(data, FEATURE_LEVEL).map(|proposal| proposal.command) {
+        Ok(FullCommand::Released(command)) => format!("{:?}", command.bare()),
+        Ok(FullCommand::Added(command, _)) => format!("{command:?}"),
+        Ok(_) | Err(_) => return Some("(not known)".to_owned()),
+    };
     Some(text.chars().take_while(char::is_ascii_alphanumeric).collect())
 }
 
@@ -282,5 +285,41 @@ impl RepairArgs {
             })
             .collect();
         output::line(&text.join("\n"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::message;
+    use quorate_core::{
+        command::{AddedCommand, FullProposal},
+        types::ClusterTime,
+    };
+    use quorate_proto::{v1 as pb, v2};
+
+    #[test]
+    fn an_order_is_named_without_its_statements() {
+        let order = message!(v2::SkipRequest {
+            request_id: Some(pb::RequestId { session: 1, sequence: 1, lowest_open: 1 }),
+            task: "shop".into(),
+            source: "orders".into(),
+            at: "log.1:4".into(),
+            replace: vec!["DELETE FROM shop.secrets".into()],
+        });
+        let (request, skip) = AddedCommand::from_request(&order.into()).unwrap().unwrap();
+        let proposal = FullProposal::new(ClusterTime(0), 0, request, skip.into());
+
+        let line = Line {
+            file: "wal".into(),
+            offset: 0,
+            size: 0,
+            kind: "entry",
+            index: None,
+            term: None,
+            text: String::new(),
+            data: Some(codec::encode_full(&proposal, FEATURE_LEVEL)),
+        };
+        assert_eq!(command(&line).as_deref(), Some("Skip"));
     }
 }

@@ -7,10 +7,9 @@ use crate::{
     output,
 };
 use pb::{RefusalCode, change_users_request::Change};
-use quorate_core::key_error::KeyError;
 use quorate_net::import::Import;
 use quorate_proto::v1 as pb;
-use std::{env, fs, io};
+use std::{collections::BTreeSet, env, fs, io};
 
 /// Adds the source's roles and users to the target. A user who is there already keeps the password. If either side refuses that, or
 /// the source's backup is not in etcd's format, it says so, and the import goes on.
@@ -33,20 +32,29 @@ pub(super) async fn copy(import: &Import, target: &Client) -> Result<(), Failure
     };
 
     let users = changes.iter().filter(|it| matches!(it, Change::AddUser(_))).count();
-    for change in changes {
-        match target.call(pb::ChangeUsersRequest { request_id: None, change: Some(change) }).await {
-            Ok(_) => {}
-            Err(error)
-                if matches!(
-                    KeyError::of(&error.to_string()),
-                    Some(KeyError::UserExists | KeyError::RoleExists)
-                ) => {}
-            Err(error) => return skip_if_refused(error),
-        }
+    if let Err(error) = add_missing(target, changes).await {
+        return skip_if_refused(error);
     }
+
     output::note(&format!(
         "{users} users and their roles are copied: `quorate auth enable` makes them count"
     ));
+    Ok(())
+}
+
+/// Makes the changes, but for those that add a user or a role that the target has.
+async fn add_missing(target: &Client, changes: Vec<Change>) -> Result<(), ClientError> {
+    let present = target.users().await?;
+    let users = BTreeSet::from_iter(present.users.into_iter().map(|user| user.name));
+    let roles = BTreeSet::from_iter(present.roles.into_iter().map(|role| role.name));
+
+    for change in changes {
+        let exists = matches!(&change, Change::AddUser(password) if users.contains(&password.user))
+            || matches!(&change, Change::AddRole(name) if roles.contains(name));
+        if !exists {
+            target.call(pb::ChangeUsersRequest { request_id: None, change: Some(change) }).await?;
+        }
+    }
     Ok(())
 }
 

@@ -1,8 +1,8 @@
 //! Copies the keys and leases of a running etcd, with their revisions. It only reads there.
 //!
-//! While an import is unfinished, its target has one lease, whose id follows from the source's cluster. By this mark a later import
-//! knows that it may go on.
+//! While an import is unfinished, its target has a mark, by which a later import knows that it may go on.
 
+mod compat;
 mod copy;
 mod source;
 
@@ -12,22 +12,20 @@ use crate::{
     Client, ClientError,
     shared::{limits::IMPORT_PASSES, rt::select},
 };
+use compat::{Mark, TargetState};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
-use quorate_core::{key_error::KeyError, limits::KEY_LEASE_TTL};
+use quorate_core::key_error::KeyError;
 use quorate_proto::{
     etcd::{
-        AuthRoleListRequest, AuthUserListRequest, KeyValue, LeaseGrantRequest, LeaseRevokeRequest,
-        LeaseTimeToLiveRequest, SnapshotRequest, auth_client::AuthClient,
-        maintenance_client::MaintenanceClient,
+        AuthRoleListRequest, AuthUserListRequest, KeyValue, LeaseGrantRequest, LeaseTimeToLiveRequest,
+        SnapshotRequest, auth_client::AuthClient, maintenance_client::MaintenanceClient,
     },
     v1 as pb,
 };
 use source::{Source, counting, range};
 use std::{collections::BTreeSet, io, pin::pin};
 
-/// Mixed into the id of the lease that marks an unfinished import.
-const MARK: u64 = u64::from_be_bytes(*b"import\0\0");
 /// Leases that are copied at the same time.
 const LEASES_AT_ONCE: usize = 64;
 
@@ -96,8 +94,7 @@ pub struct Imported {
 /// [`finish`](Self::finish).
 pub struct Import {
     source: Source,
-    /// The id of the lease that marks the target.
-    mark: i64,
+    mark: Mark,
     target: Client,
     batch: Batch,
     /// The revision of the source that is being copied.
@@ -140,12 +137,12 @@ impl Import {
     ) -> Result<(Self, i64), ImportError> {
         let (source, counted) = Source::open(connector).await.map_err(ImportError::Unreadable)?;
         let header = counted.header.unwrap_or_default();
-        let mark = (header.cluster_id ^ MARK).cast_signed() & i64::MAX;
+        let mark = Mark::of_source(header.cluster_id);
 
-        let written = match target.leases().await?[..] {
-            [] => 0,
-            [only] if only == mark => resumable_revision(&target, header.revision).await?,
-            ref leases => return Err(ImportError::HasLeases(leases.len())),
+        let written = match mark.look_at(&target).await? {
+            TargetState::Unmarked => 0,
+            TargetState::Unfinished => resumable_revision(&target, header.revision).await?,
+            TargetState::InUse { leases } => return Err(ImportError::HasLeases(leases)),
         };
         let mut import =
             Self { source, mark, target, batch, copied: header.revision, written, leases: BTreeSet::new() };
@@ -153,7 +150,7 @@ impl Import {
         // An empty first write makes a target that has keys refuse the import before anything is copied.
         if written == 0 {
             import.write(Vec::new()).await?;
-            import.grant(LeaseGrantRequest { id: mark, ttl: KEY_LEASE_TTL.1 }).await?;
+            mark.set(&import.target).await?;
         }
         Ok((import, counted.count))
     }
@@ -332,7 +329,7 @@ impl Import {
         let grants = stream::iter(self.leases.clone()).map(|id| self.grant_for(id));
         let grants: Vec<_> = grants.buffered(LEASES_AT_ONCE).try_collect().await?;
 
-        self.target.call(pb::KeysRequest::from(LeaseRevokeRequest { id: self.mark }).once()).await?;
+        self.mark.clear(&self.target).await?;
         let granted = stream::iter(grants).map(|grant| self.grant(grant));
         granted.buffered(LEASES_AT_ONCE).try_collect::<()>().await?;
         Ok(alive.len())

@@ -177,7 +177,7 @@ def test_ten_thousand_jobs(tab: Tab, cluster: Backend) -> None:
     cluster.call("/v1/jobs/cancel", id="job-05001")
     cluster.call("/v1/jobs/delete", id="job-05001")
     tab.shows("all 10,299", "canceled 1")
-    assert "/v1/jobs/list" not in tab.asked, "all jobs were read again"
+    assert "/v2/jobs/list" not in tab.asked, "all jobs were read again"
 
 
 def test_applied_jobs_show_their_true_state_and_can_be_operated(tab: Tab, cluster: Backend) -> None:

@@ -85,12 +85,12 @@ def test_a_restart_has_its_progress_and_all_events(tab: Tab, cluster: Backend) -
 
 def test_a_schedule_has_its_time_limit_and_may_have_no_next_run(tab: Tab, cluster: Backend) -> None:
     def without_next_run(route: Route) -> None:
-        status = cluster.call("/v1/jobs/get", id="report")
-        status["job"]["progress"]["cursor"]["next_wall_ms"] = str(2**64 - 1)
-        route.fulfill(json=status)
+        job = cluster.call("/v2/jobs/get", id="report")
+        job["status"]["job"]["progress"]["cursor"]["next_wall_ms"] = str(2**64 - 1)
+        route.fulfill(json=job)
 
     apply(cluster, "report", 'command = ["true"]', 'time_limit = "150m"', 'schedule = { cron = "@yearly" }')
-    tab.page.route("**/v1/jobs/get", without_next_run)
+    tab.page.route("**/v2/jobs/get", without_next_run)
 
     tab.go("jobs/report")
     tab.shows("150 min", "never")
@@ -112,14 +112,19 @@ def test_a_step_cannot_be_deleted_while_its_job_runs(tab: Tab, cluster: Backend)
     expect(delete).to_be_visible()
 
 
-def test_a_job_shows_its_image(tab: Tab, cluster: Backend) -> None:
+def test_a_job_shows_its_image_its_conditions_and_that_it_has_no_tasks(tab: Tab, cluster: Backend) -> None:
     image = "registry.example/team/web:1.4"
-    apply(cluster, "web", 'type = "service"', f'image = "{image}"')
+    required = json.dumps(["!spot", f"note != '{MARKUP}'"])
+    apply(cluster, "web", 'type = "service"', f'image = "{image}"', f"placement.required = {required}")
 
     tab.go("jobs?q=team/web")
     expect(tab.rows("Submitted")).to_contain_text(image)
+    quorate(cluster, "job scale web 0")
+    expect(tab.rows("Submitted")).to_contain_text("scaled to 0")
+
     tab.go("jobs/web")
-    expect(tab.main.locator(".facts")).to_contain_text(image)
+    for text in [image, f"!spot; note != {MARKUP}", "scaled to 0"]:
+        expect(tab.main.locator(".facts")).to_contain_text(text)
 
 
 def test_a_system_job_follows_its_executors(tab: Tab, cluster: Backend) -> None:

@@ -97,7 +97,7 @@ def test_a_source_that_is_gone_has_no_actions(tab: Tab, cluster: Backend) -> Non
     expect(tab.main.get_by_role("button")).to_have_count(0)
 
 
-def test_what_a_worker_says_stays_text(tab: Tab, cluster: Backend) -> None:
+def test_what_a_worker_says_stays_text_and_an_older_one_shows_its_progress(tab: Tab, cluster: Backend) -> None:
     source = {"config": {"name": "old", "mysql": {"host": "db", "user": MARKUP}}}
     worker = {"name": "own", "incarnation": 1}
     cluster.call(CHANGE, create={"sources": [source]})
@@ -106,9 +106,13 @@ def test_what_a_worker_says_stays_text(tab: Tab, cluster: Backend) -> None:
 
     assignment = cluster.call("/v1/workers/heartbeat", **worker)
     unit = {"source": "old", "task": "shop", "serial": assignment["subtasks"][0]["subtask"]["serial"]}
-    report = {**unit, "epoch": assignment["bound"]["epoch"], "observed": {"stage": "STAGE_PAUSED", "error": MARKUP}}
+    position = "log.1:4, loaded 1200 of 50000 rows, 400 rows/s, 122 s left, lag 3 s"
+    observed = {"stage": "STAGE_PAUSED", "error": MARKUP, "position": position}
+    report = {**unit, "epoch": assignment["bound"]["epoch"], "observed": observed}
     cluster.call("/v1/workers/heartbeat", **worker, reports=[report])
 
     tab.go("migration")
     for table in ["Subtasks", "Sources", "Workers"]:
         expect(tab.rows(table)).to_contain_text(MARKUP)
+    expect(tab.rows("Subtasks")).to_contain_text("1,200 of 50,000 rows, 400 rows/s")
+    expect(tab.rows("Subtasks").locator("[data-title=Lag]")).to_have_text("3 s")

@@ -59,7 +59,7 @@ def test_a_team_has_its_jobs_and_its_project(tab: Tab, cluster: Backend) -> None
     quorate(cluster, "job submit --id db-new -- true", "root")
     tab.set_hidden(False)
     tab.shows("db-new")
-    assert "/v1/jobs/list" not in tab.asked
+    assert "/v2/jobs/list" not in tab.asked
 
     for job, labels in [("db-main", []), ("web-front", ["Restart", "Pause", "Cancel"])]:
         tab.go(f"jobs/{job}")

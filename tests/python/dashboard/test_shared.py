@@ -113,7 +113,7 @@ def test_a_hidden_tab_asks_nothing_and_catches_up(tab: Tab, cluster: Backend) ->
     assert tab.page.evaluate("calls") == 0
     tab.set_hidden(False)
     tab.shows("unseen")
-    assert tab.asked.count("/v1/jobs/list") == 1
+    assert tab.asked.count("/v2/jobs/list") == 1
 
 
 def test_segments_are_shown_and_sealed(tab: Tab, cluster: Backend) -> None:
@@ -288,7 +288,7 @@ def test_warnings_and_refusals_from_altered_answers(tab: Tab, cluster: Backend) 
 
     tab.expected = ["429"]
     held: list[Route] = []
-    tab.page.route("**/v1/jobs/list", lambda route: held.append(route) if len(held) < 2 else route.continue_())
+    tab.page.route("**/v2/jobs/list", lambda route: held.append(route) if len(held) < 2 else route.continue_())
     tab.page.route("**/v3/watch", lambda route: route.fulfill(status=429, json={"code": 8, "message": "too many watches"}))
     tab.go("jobs")
     until("the request", lambda: re.search("Loading…|not answered yet", tab.main.inner_text()) and bool(held))

@@ -1,22 +1,18 @@
 // What an applied job has beyond its tasks: its true state, versions, events, children and ports, and the actions on these.
 
-import { amountsText } from "./amounts.js";
-import { Failure, PAGE_ITEMS, bytesOf, call } from "./api.js";
-import { action, badge, code, gauge, lines, notice, number, time, word } from "./dom.js";
-import { extensionOf } from "./extension.js";
+import { Failure, PAGE_ITEMS, call } from "./api.js";
+import { isService } from "./definition.js";
+import { action, badge, gauge, lines, notice, number, time, word } from "./dom.js";
 import { keyOf, single, under } from "./ranges.js";
 import { area, linkToJob, may, thing } from "./rights.js";
 import { Table } from "./table.js";
-/** @import { Amount } from "./amounts.js" */
 /** @import { Child, Tone } from "./dom.js" */
 /** @import { Job, Status, Task } from "./jobs.js" */
 
 /**
  * @typedef {{fallback: number, proven: number, failure: string}} Rollout
- * @typedef {{version: number, previous: number, paused: boolean, awaits: string[], parent: string, detail: string, rollout?: Rollout,
+ * @typedef {{version: number, previous: number, paused: boolean, awaits: string[], parent: string, rollout?: Rollout,
  *   cursor?: {next_wall_ms: string}}} Progress
- * @typedef {{schedule?: {cron: string, time_zone: string}, placement?: {project: string, resources: Amount[]}, first_port: number,
- *   files: {path: string, content: string}[], secrets: {key: string}[], after: string[], engine?: {type: string}}} Options
  * @typedef {{epoch: string, executor: string, version: number, placed_because: string, placed_wall_ms: string, online_wall_ms: string,
  *   ended_wall_ms: string, end: string}} Attempt
  * @typedef {{key: string, wall_ms: string, rank: number, task: string, text: string}} EventRow
@@ -41,8 +37,8 @@ export const TONES = {
 /** @param {string} state */
 export const stateBadge = (state) => badge(TONES[state] ?? "quiet", state);
 
-/** The change of versions, or the restart, that is under way. A first version's trial is none. @param {Progress} progress */
-const change = ({ rollout, version }) => (rollout?.fallback === version ? undefined : rollout);
+/** The change of versions, or the restart, that is under way. A first version's trial is none. @param {Job} job */
+const change = ({ progress, rollout }) => (rollout === "ROLLOUT_KIND_TRIAL" ? undefined : progress?.rollout);
 
 /** @param {Job} job */
 const isActive = (job) => ["created", "running"].includes(word(job.state));
@@ -52,21 +48,18 @@ export function phase(job) {
   const { progress } = job;
   if (!progress || !isActive(job)) return word(job.state);
   if (progress.paused) return "paused";
-  if (progress.cursor) return progress.detail ? "failing" : "scheduled";
+  if (progress.cursor) return job.missed_run ? "failing" : "scheduled";
 
-  const rollout = change(progress);
+  const rollout = change(job);
   if (rollout) return rollout.failure ? "halted" : "rolling";
   return progress.awaits.length > 0 ? "waiting" : word(job.state);
 }
-
-/** A job's type as its file names it. @param {Job} job */
-export const typeOf = (job) => job.specification.options?.engine?.type ?? (extensionOf(job).isSystem ? "system" : word(job.specification.type));
 
 /** Why a job has failed, or what is wrong with one that goes on. @param {Job} job */
 export function trouble(job) {
   const { progress } = job;
   if (job.message || !progress || !isActive(job)) return job.message;
-  if (progress.cursor) return new TextDecoder().decode(bytesOf(progress.detail));
+  if (progress.cursor) return job.missed_run;
   return progress.rollout?.failure ? `version ${progress.version} has failed: ${progress.rollout.failure}` : "";
 }
 
@@ -94,24 +87,24 @@ export function withChildrenBelow(jobs) {
 
 /** Whether the user has the rights to all that a job names. A rollback needs them, and so does a batch job that runs again. @param {Job} job */
 function mayApply(job) {
-  const { type, options } = job.specification;
-  const project = options?.placement?.project;
+  const { project, after, secrets, publish } = job.definition;
 
   const reads = [
     ...(project ? [thing("projects", project)] : []),
-    ...(options?.after ?? []).map((other) => thing("jobs", other)),
-    ...(options?.secrets ?? []).filter(({ key }) => key).map(({ key }) => single(keyOf(key))),
+    ...after.map((other) => thing("jobs", other)),
+    ...secrets.filter(({ key }) => key).map(({ key }) => single(keyOf(key))),
   ];
   const writes = [
-    ...(word(type) === "batch" ? [area("jobs", `${job.id}.`)] : []),
-    ...extensionOf(job).publishedKeys.map((key) => under(keyOf(key.split("{task}")[0]))),
+    ...(isService(job.definition) ? [] : [area("jobs", `${job.id}.`)]),
+    ...publish.map(({ key }) => under(keyOf(key.split("{task}")[0]))),
   ];
   return reads.every((range) => may("read", range)) && writes.every((range) => may("write", range));
 }
 
-/** @param {string} id @param {Progress} progress @param {number[]} versions those that the job keeps */
-function rollBack(id, progress, versions) {
-  const usual = change(progress)?.fallback || progress.previous;
+/** @param {Job} job @param {Progress} progress @param {number[]} versions those that the job keeps */
+function rollBack(job, progress, versions) {
+  const { id } = job;
+  const usual = change(job)?.fallback || progress.previous;
   const others = versions.filter((version) => version !== progress.version).sort((a, b) => Number(b === usual) - Number(a === usual) || b - a);
 
   return others.length > 0 && action({
@@ -140,17 +133,17 @@ export function controls(job, versions) {
   });
 
   const state = phase(job);
-  const isService = word(job.specification.type) === "service";
+  const isBatch = !isService(job.definition);
   const isHeld = ["paused", "halted"].includes(state);
-  const mayRun = progress.cursor ? isActive(job) : !isService && !progress.parent && !isActive(job) && state !== "canceling" && mayApply(job);
+  const mayRun = progress.cursor ? isActive(job) : isBatch && !progress.parent && !isActive(job) && state !== "canceling" && mayApply(job);
   const whilePaused = progress.cursor
     ? "No run begins until it is resumed. A run that has begun goes on."
     : "Its tasks are stopped, and nothing starts until it is resumed.";
 
   return [
     mayRun && control("Run", "RUN", "A run begins now, as a job of its own.", "is created"),
-    isActive(job) && isService && !isHeld && control("Restart", "RESTART", "Its tasks are replaced, a few at a time.", "is restarting"),
-    isActive(job) && mayApply(job) && rollBack(id, progress, versions),
+    isActive(job) && !isBatch && !isHeld && control("Restart", "RESTART", "Its tasks are replaced, a few at a time.", "is restarting"),
+    isActive(job) && mayApply(job) && rollBack(job, progress, versions),
     isActive(job) && !progress.paused && control("Pause", "PAUSE", whilePaused, "is paused"),
     isHeld && control("Resume", "RESUME", "It goes on where it was.", "goes on"),
   ];
@@ -172,23 +165,19 @@ function eventsOf(task) {
   });
 }
 
-/** A length of time in the largest unit that needs no rounding. @param {number} ms */
-function exactly(ms) {
-  const [unit, length] = Object.entries({ h: 3_600_000, min: 60_000, s: 1000 }).find(([, length]) => ms % length === 0) ?? ["ms", 1];
-  return `${number(ms / length)} ${unit}`;
-}
-
 /** How far a change or a restart is. @param {Status} status @param {Progress} progress @param {Task[]} tasks those that are read */
 function rolloutGauge({ job, counts }, progress, tasks) {
-  const rollout = change(progress);
+  const rollout = change(job);
   if (!rollout || !isActive(job)) return false;
 
   const all = Object.values(counts).reduce((sum, some) => sum + some, 0);
+  if (all === 0) return false;
+
   const tone = rollout.failure ? "bad" : "busy";
   const current = tasks.filter((task) => task.version === progress.version);
 
   // Versions tell nothing of a restart, or of tasks that are not read.
-  if (tasks.length < all || (!rollout.fallback && current.length === all)) {
+  if (tasks.length < all || (job.rollout === "ROLLOUT_KIND_REPLACEMENT" && current.length === all)) {
     return gauge(rollout.proven / all, `${number(rollout.proven)} of ${number(all)} replaced and proven healthy`, tone);
   }
 
@@ -240,15 +229,15 @@ export class Details {
     if (!job.progress) return;
     this.#description = await call("/v1/job-control/describe", { id: this.id });
 
-    const { options } = job.specification;
-    if (!options?.first_port && options?.files.at(-1)?.path !== "/extension") return this.#endpoints.clear();
+    const { ports, first_port } = job.definition;
+    if (!first_port && ports.length === 0) return this.#endpoints.clear();
     try {
       /** @type {{endpoints: Endpoint[]}} */
       const { endpoints } = await call("/v1/job-operations/list-endpoints", { job: this.id, limit: PAGE_ITEMS });
       this.#endpoints = new Map(endpoints.map((endpoint) => [endpoint.number, endpoint]));
     } catch (error) {
       // Below feature level 9, a cluster does not know the ports that follow from `first_port`.
-      if (!options.first_port || Failure.of(error).uncertain) throw error;
+      if (!first_port || Failure.of(error).uncertain) throw error;
     }
   }
 
@@ -265,23 +254,16 @@ export class Details {
   /** @param {Status} status @param {Task[]} tasks @returns {Record<string, Child>} */
   facts(status, tasks) {
     const { job } = status;
-    const { progress, specification: { options } } = job;
+    const { progress } = job;
     if (!progress) return {};
 
     const { versions } = this.#description;
-    const { image, timeLimitMs, taskTimeLimitMs } = extensionOf(job);
     return {
       Version: `${progress.version}${versions.length > 0 ? `; it also keeps ${versions.join(", ")}` : ""}`,
       Rollout: rolloutGauge(status, progress, tasks),
       "Part of": progress.parent && linkToJob(progress.parent),
       "Waits for": progress.awaits.join(", "),
-      Project: options?.placement?.project,
-      Resources: amountsText(options?.placement?.resources ?? []),
-      "Time limit": timeLimitMs > 0 && exactly(timeLimitMs),
-      "Time limit of a task": taskTimeLimitMs > 0 && exactly(taskTimeLimitMs),
-      Schedule: options?.schedule && code(`${options.schedule.cron} ${options.schedule.time_zone}`),
       "Next run": nextRun(job),
-      Image: image && code(image),
     };
   }
 

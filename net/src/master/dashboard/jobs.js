@@ -1,26 +1,28 @@
 // Jobs, their tasks, why these wait or failed, and what they wrote.
 
-import { BATCH_REQUESTS, Failure, PAGE_ITEMS, bytesOf, call, readMany, stream } from "./api.js";
-import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, typeOf, withChildrenBelow } from "./applied.js";
+import { BATCH_REQUESTS, Code, Failure, PAGE_ITEMS, bytesOf, call, readMany, stream } from "./api.js";
+import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
+import { isService, options, program, typeOf } from "./definition.js";
 import { action, badge, button, buttons, code, count, duration, empty, facts, gauge, h, heading, link, notice, number } from "./dom.js";
 import { panel, parameter, redraw, refresh, search, setParameter, shorten, size, time, word } from "./dom.js";
-import { extensionOf } from "./extension.js";
 import { toEtcd } from "./ranges.js";
 import { area, linkToExecutor, may, permitted, thing } from "./rights.js";
 import { Extent, Table } from "./table.js";
-/** @import { Attempt, Options, Progress } from "./applied.js" */
+/** @import { Attempt, Progress } from "./applied.js" */
+/** @import { Definition } from "./definition.js" */
 /** @import { View } from "./dom.js" */
 /** @import { Range } from "./ranges.js" */
 
 /**
- * @typedef {{type: string, argv: string[], working_directory: string, slots_per_task: number, options?: Options}} Specification
- * @typedef {{id: string, specification: Specification, state: string, created_wall_ms: string, ended_wall_ms: string, message: string,
- *   created_index: string, progress?: Progress}} Job
+ * @typedef {{id: string, state: string, created_wall_ms: string, ended_wall_ms: string, message: string, created_index: string,
+ *   progress?: Progress}} JobRecord
+ * @typedef {JobRecord & {definition: Definition, rollout: string, missed_run: string}} Job
  * @typedef {{number: number, state: string, epoch: string, executor: string, failures_total: number, last_end: string, last_code: number,
  *   last_message: string, last_executor: string, since_wall_ms: string, starts: number, version: number, stopping: string,
  *   attempts: Attempt[]}} Task
  * @typedef {{tasks: number[], reason: string, next_ms: string}} Waiting
  * @typedef {{job: Job, counts: Record<string, number>, tasks: Task[], more_tasks: boolean, waiting: Waiting[]}} Status
+ * @typedef {{definition: Definition, rollout: string, missed_run: string, status: Status}} Reply a Job of quorate.v2
  */
 
 const RECORDS = "/_frame/jobs/";
@@ -28,12 +30,23 @@ const RECORDS = "/_frame/jobs/";
 const RELIST_MS_PER_JOB = 6;
 /** A user whose jobs lie in more ranges of ids gets no watches. */
 const WATCHED_RANGES = 16;
+/** Jobs whose definitions are read at the same time. A browser has six connections to a master. */
+const READ_AT_ONCE = 4;
 const OUTPUT_SHOWN_BYTES = 256 * 1024;
 /** Output can only be read as a whole: the more there is, the less often. */
 const OUTPUT_BYTES_PER_MS = 100;
 const STATES = ["created", "running", "failed", "finished", "canceling", "canceled"];
 /** These get a button only while a job is in them. */
 const RARE_STATES = ["waiting", "scheduled", "rolling", "paused", "halted", "failing"];
+
+/** A job's status, with all else that is known of the job in its record. @param {Reply} reply @returns {Status} */
+const statusOf = ({ definition, rollout, missed_run, status }) => ({ ...status, job: { ...status.job, definition, rollout, missed_run } });
+
+/** @param {object} request a GetJobRequest */
+const readJob = async (request) => statusOf(await call("/v2/jobs/get", request));
+
+/** The part of a record that changes with a new version, a rollout or a missed run. @param {JobRecord} record */
+const standing = ({ created_index, progress }) => JSON.stringify([created_index, progress]);
 
 /** All jobs. They are listed once; after that a watch of their records says which to read again. */
 class Mirror {
@@ -96,9 +109,9 @@ class Mirror {
   }
 
   async #readPage() {
-    /** @type {{jobs: Status[], more: boolean, next: string}} */
-    const reply = await call("/v1/jobs/list", { after: this.after, limit: PAGE_ITEMS });
-    for (const status of reply.jobs) {
+    /** @type {{jobs: Reply[], more: boolean, next: string}} */
+    const reply = await call("/v2/jobs/list", { after: this.after, limit: PAGE_ITEMS });
+    for (const status of reply.jobs.map(statusOf)) {
       this.jobs.set(status.job.id, status);
       this.#unseen.delete(status.job.id);
     }
@@ -110,14 +123,45 @@ class Mirror {
   /** @param {string[]} first */
   async #readChanged(first) {
     const ids = [...new Set([...first.filter((id) => this.jobs.has(id)), ...this.#changed])].slice(0, BATCH_REQUESTS);
+    const changed = new Set(ids.filter((id) => this.#changed.has(id)));
     // Before the call, so that a change during it is read again.
     for (const id of ids) this.#changed.delete(id);
     try {
+      // One call tells which of them are gone, and how far the others are. A definition takes a call of its own.
       const replies = await readMany(ids.map((id) => ({ get_job: { id } })));
-      ids.forEach((id, place) => (replies[place] ? this.jobs.set(id, replies[place].job) : this.jobs.delete(id)));
+      const outdated = ids.filter((id, place) => !this.#refresh(id, replies[place]?.job, changed.has(id)));
+      while (outdated.length > 0) await Promise.all(outdated.splice(0, READ_AT_ONCE).map((id) => this.#readWhole(id)));
     } catch (error) {
       for (const id of ids) this.#changed.add(id);
       throw error;
+    }
+  }
+
+  /**
+   * Takes a job's status of quorate.v1, which has no definition. Returns false if the one that is known may no longer hold.
+   * @param {string} id @param {Status | undefined} status none if the job is gone @param {boolean} hasChanged its record was written
+   */
+  #refresh(id, status, hasChanged) {
+    if (!status) {
+      this.jobs.delete(id);
+      return true;
+    }
+
+    // An applied job can change without a new version. A submitted one, which has no progress, never does.
+    const known = this.jobs.get(id)?.job;
+    if (!known || standing(known) !== standing(status.job) || (hasChanged && known.progress)) return false;
+
+    this.jobs.set(id, statusOf({ ...known, status }));
+    return true;
+  }
+
+  /** @param {string} id */
+  async #readWhole(id) {
+    try {
+      this.jobs.set(id, await readJob({ id }));
+    } catch (error) {
+      if (Failure.of(error).code !== Code.NOT_FOUND) throw error;
+      this.jobs.delete(id);
     }
   }
 
@@ -163,21 +207,18 @@ const mirror = new Mirror();
 const hasEnded = ({ state }) => ["finished", "failed", "canceled"].includes(word(state));
 
 /** @param {Job} job */
-const project = (job) => job.specification.options?.placement?.project ?? "";
+const project = (job) => job.definition.project;
 
-/** As a shell would take it. @param {Job} job */
-const command = (job) =>
-  job.specification.argv.map((text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)).join(" ");
-
-/** The image of a job, if it has one, and its command. @param {Job} job */
-const program = (job) => [extensionOf(job).image, command(job)].filter(Boolean).join(" ");
+/** @param {Job} job */
+const isScaledToZero = (job) => job.definition.tasks === 0;
 
 /** @param {Status} status */
 function progress({ job, counts }) {
   const all = Object.values(counts).reduce((sum, tasks) => sum + tasks, 0);
-  if (all === 0 && extensionOf(job).isSystem) return "on no executor";
+  if (isScaledToZero(job)) return all === 0 ? "scaled to 0" : `scaled to 0, ${number(all)} stopping`;
+  if (all === 0 && job.definition.type === "JOB_TYPE_SYSTEM") return "on no executor";
   if (all === 0) return nextRun(job) ? `next run ${nextRun(job)}` : "in its runs or steps";
-  const goal = job.specification.type === "JOB_TYPE_SERVICE" ? "online" : "finished";
+  const goal = isService(job.definition) ? "online" : "finished";
   const isShort = goal === "online" && phase(job) === "running" && counts.online < all;
   return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, isShort ? "warn" : TONES[goal]);
 }
@@ -196,7 +237,7 @@ function cancelOrDelete(job, parent) {
     });
   }
   // A job needs its steps and workers until it has ended. A schedule does not need its past runs.
-  if (parent && !hasEnded(parent.job) && !parent.job.specification.options?.schedule) return false;
+  if (parent && !hasEnded(parent.job) && !parent.job.definition.schedule) return false;
   return action({
     label: "Delete",
     question: `Delete job ${id}?`,
@@ -228,17 +269,20 @@ export function jobsView() {
     title: "Submitted",
     none: "No jobs here. Submit one with “quorate job submit”.",
     key: ({ job }) => job.id,
-    text: ({ job }) => [job.id, phase(job), typeOf(job), project(job), trouble(job), extensionOf(job).image, ...job.specification.argv].join(" "),
+    text: ({ job, job: { definition } }) =>
+      [job.id, phase(job), typeOf(definition), project(job), trouble(job), definition.container?.image, ...definition.argv].join(" "),
     columns: [
       { title: "Job", kind: "text", cell: jobLink, order: ({ job }) => job.id },
       { title: "State", cell: ({ job }) => stateBadge(phase(job)), order: ({ job }) => phase(job) },
-      { title: "Type", cell: ({ job }) => typeOf(job), order: ({ job }) => typeOf(job) },
+      { title: "Type", cell: ({ job }) => typeOf(job.definition), order: ({ job }) => typeOf(job.definition) },
       { title: "Project", optional: true, cell: ({ job }) => project(job), order: ({ job }) => project(job) },
       { title: "Tasks", cell: progress },
       {
         title: "Command",
         kind: "text",
-        cell: ({ job }) => h("div", {}, program(job) && code(shorten(program(job))), trouble(job) && h("p", { class: "quiet" }, shorten(trouble(job)))),
+        cell: ({ job }) => h("div", {},
+          program(job.definition) && code(shorten(program(job.definition))),
+          trouble(job) && h("p", { class: "quiet" }, shorten(trouble(job)))),
       },
       { title: "Created", cell: ({ job }) => time(job.created_wall_ms), order: ({ job }) => Number(job.created_index) },
       { title: "Action", kind: "actions", cell: ({ job }) => cancelOrDelete(job, mirror.jobs.get(job.progress?.parent ?? "")) },
@@ -346,7 +390,13 @@ function lastEnd(task) {
     ATTEMPT_END_STOPPED: "stopped",
     ATTEMPT_END_LOST: "executor lost",
   }[task.last_end];
-  return task.last_message.includes(how ?? "") ? task.last_message : [how, task.last_message].filter(Boolean).join(": ");
+  return [...new Set([how, task.last_message])].filter(Boolean).join(": ");
+}
+
+/** @param {Status} status */
+function taskCounts({ job, counts }) {
+  const parts = Object.entries(counts).flatMap(([state, amount]) => (amount ? `${number(amount)} ${state}` : []));
+  return [...parts, ...(isScaledToZero(job) ? ["scaled to 0"] : [])].join(", ");
 }
 
 /** @param {string} id @returns {View} */
@@ -396,7 +446,7 @@ export function jobView(id) {
   });
 
   /** @param {number} from_task @param {number} limit @returns {Promise<Status>} */
-  const readPage = (from_task, limit) => call("/v1/jobs/get", { id, tasks: true, from_task, limit });
+  const readPage = (from_task, limit) => readJob({ id, tasks: true, from_task, limit });
 
   /** @param {number} from_task @param {number} limit */
   async function readTasks(from_task, limit) {
@@ -412,7 +462,7 @@ export function jobView(id) {
         [await readTasks(last ? last.number + 1 : 0, PAGE_ITEMS), status.more_tasks]);
       await details.load(status.job);
       const above = status.job.progress?.parent;
-      if (above && may("read", thing("jobs", above))) parent = await call("/v1/jobs/get", { id: above });
+      if (above && may("read", thing("jobs", above))) parent = await readJob({ id: above });
 
       // The tasks of a system job have the numbers of their executors, and come and go with these.
       const shown = tasks.find((task) => task.number === output?.task);
@@ -426,17 +476,16 @@ export function jobView(id) {
     head: () => heading(`Job ${id}`, search("Search tasks and events"),
       status && buttons([...controls(status.job, details.versions), cancelOrDelete(status.job, parent)])),
     body() {
-      const { job, counts } = status;
+      const { job } = status;
       return [
         trouble(job) && notice("bad", job.message ? "Why it failed:" : "What is wrong:", trouble(job)),
         ...status.waiting.filter((waiting) => waiting.tasks.length === 0).map(({ reason }) => notice("warn", "Why it waits:", reason)),
         facts({
           State: stateBadge(phase(job)),
-          Type: `${typeOf(job)}, ${count(job.specification.slots_per_task || 1, "slot")} for each task`,
-          Tasks: Object.entries(counts).flatMap(([state, amount]) => (amount ? `${number(amount)} ${state}` : [])).join(", "),
+          Type: `${typeOf(job.definition)}, ${count(job.definition.slots_per_task || 1, "slot")} for each task`,
+          Tasks: taskCounts(status),
           ...details.facts(status, tasks),
-          Command: command(job) && code(command(job)),
-          Directory: job.specification.working_directory,
+          ...options(job.definition),
           Created: time(job.created_wall_ms),
           Ended: time(job.ended_wall_ms),
         }),

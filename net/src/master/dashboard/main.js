@@ -135,6 +135,9 @@ function navigate() {
   draw();
 }
 
+/** The error by which etcd's API says that nobody has logged in, and the first letter of the explanation behind it. */
+const NO_USER = /^user name is empty: (.)/;
+
 function loginForm() {
   /** @param {SubmitEvent & {target: HTMLFormElement}} event */
   async function onsubmit(event) {
@@ -149,7 +152,7 @@ function loginForm() {
   }
   return h("form", { class: "panel login", onsubmit },
     h("h1", {}, "Log in"),
-    h("p", { class: "quiet" }, frame.failure?.message.replace("user name is empty: t", "T")),
+    h("p", { class: "quiet" }, frame.failure?.message.replace(NO_USER, (_, first) => first.toUpperCase())),
     h("label", {}, "User", h("input", { id: "user", name: "user", autocomplete: "username", autocapitalize: "none", required: true })),
     h("label", {}, "Password", h("input", { name: "password", type: "password", autocomplete: "current-password" })),
     loginRefusal && h("div", { role: "alert" }, notice("bad", "Not logged in.", loginRefusal)),

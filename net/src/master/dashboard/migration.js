@@ -1,7 +1,7 @@
 // The subtasks of data migrations, and how far they are.
 
 import { PAGE_ITEMS, call } from "./api.js";
-import { badge, buttons, duration, gauge, h, heading, lines, link, number, search, size, word } from "./dom.js";
+import { badge, buttons, duration, gauge, h, heading, lines, link, number, search, word } from "./dom.js";
 import { deleteSource, enableOrDisable, rebalance, relayActions, subtaskActions, transfer } from "./source-actions.js";
 import { relayTable, sourceFacts, sourceTable, unitState, workerTable } from "./sources.js";
 import { Extent, Table } from "./table.js";
@@ -11,23 +11,16 @@ import { Extent, Table } from "./table.js";
 
 /**
  * @typedef {{stage: string, error: string, position: string}} Observed
- * @typedef {{source: string, task: string, mode: string, target: string, expected: string, load_worker: string, observed?: Observed}} Subtask
+ * @typedef {{source: string, task: string, position: string, lag_seconds?: string,
+ *   load?: {rows: string, total: string, rate: string}}} Progress
+ * @typedef {{source: string, task: string, mode: string, target: string, expected: string, load_worker: string, observed?: Observed,
+ *   progress?: Progress}} Subtask
  * @typedef {{source: Source, bound?: Bound, waiting: string, relays: Worker[], subtasks: Subtask[]}} Status
  * @typedef {Subtask & {status: Status}} Row
  */
 
-// The parts of a position, as core/migration/src/progress.rs writes them.
-const LOAD = /loaded (\d+) of (\d+) rows/;
-const LEFT = /(\d+) s left/;
-const LAG = /lag (\d+) s/;
-/** The position in a file, and during a load the size of its dump. */
-const BYTES = /^(\d+)(?: of (\d+))?$/;
-
-/** @param {Row} row */
-const position = (row) => row.observed?.position ?? "";
-
 /** In seconds; -1 if the subtask has none. @param {Row} row */
-const lag = (row) => Number(LAG.exec(position(row))?.[1] ?? -1);
+const lag = (row) => Number(row.progress?.lag_seconds ?? -1);
 
 /** @param {Row} row */
 const stage = ({ expected, observed, status }) => unitState(expected, observed, Boolean(status.bound));
@@ -41,16 +34,27 @@ function note(row) {
 
 /** @param {Row} row @returns {Child} */
 function progress(row) {
-  const [, done, dump] = (row.status.source.config.file && BYTES.exec(position(row))) ?? [];
-  if (done) return dump ? gauge(Number(done) / Math.max(1, Number(dump)), `${size(done)} of ${size(dump)}`) : `at byte ${number(done)}`;
+  // Only the worker's text for people has the size of a dump.
+  if (row.load_worker && row.target) return row.observed?.position;
 
-  const load = LOAD.exec(position(row));
-  if (!load) return position(row).replace(/, lag .*/, "");
+  const { position = "", load } = row.progress ?? {};
+  // The position in a file is a number, unless a worker of the user's own has another idea of it.
+  if (!load) return row.status.source.config.file && /^\d+$/.test(position) ? `at byte ${number(position)}` : position;
 
-  const [, rows, total] = load;
-  const seconds = Number(LEFT.exec(position(row))?.[1] ?? 0);
-  const left = seconds ? `, ${duration(seconds * 1000)} left` : "";
-  return gauge(Number(rows) / Math.max(1, Number(total)), `${number(rows)} of ${number(total)} rows${left}`);
+  const [rows, total, rate] = [load.rows, load.total, load.rate].map(Number);
+  const seconds = rate > 0 ? Math.floor((total - rows) / rate) : 0;
+  const parts = [`${number(rows)} of ${number(total)} rows`, rate > 0 && `${number(rate)} rows/s`, seconds > 0 && `${duration(seconds * 1000)} left`];
+  return gauge(rows / Math.max(1, total), parts.filter(Boolean).join(", "));
+}
+
+/** A page of sources, with the progress of each subtask in that. @param {object} request @returns {Promise<[Status[], boolean]>} */
+async function readSources(request) {
+  /** @type {{sources: Status[], more: boolean, progress: Progress[]}} */
+  const reply = await call("/v2/sources/list", request);
+  const known = new Map(reply.progress.map((one) => [`${one.source}/${one.task}`, one]));
+
+  for (const subtask of reply.sources.flatMap((status) => status.subtasks)) subtask.progress = known.get(`${subtask.source}/${subtask.task}`);
+  return [reply.sources, reply.more];
 }
 
 /** @param {Status} status @returns {Row[]} */
@@ -105,10 +109,7 @@ export function migrationView() {
 
   return {
     async load() {
-      statuses = await extent.read(async (/** @type {Status | undefined} */ last) => {
-        const reply = await call("/v1/sources/list", { after: last?.source.config.name, limit: PAGE_ITEMS });
-        return [reply.sources, reply.more];
-      });
+      statuses = await extent.read((/** @type {Status | undefined} */ last) => readSources({ after: last?.source.config.name, limit: PAGE_ITEMS }));
       rows = statuses.flatMap(rowsOf).sort((a, b) => a.task.localeCompare(b.task));
       workers = await readWorkers(workerExtent);
     },
@@ -136,7 +137,7 @@ export function sourceView(name) {
 
   return {
     async load() {
-      [status] = (await call("/v1/sources/list", { name })).sources;
+      [[status]] = await readSources({ name });
       workers = await readWorkers(new Extent());
     },
     head: () => heading(`Source ${name}`, search("Search tasks"),

@@ -14,6 +14,6 @@ pub(super) const FILES: &[(&str, &str, &str)] = files! {
     "text/css; charset=utf-8": "style.css";
     "image/svg+xml": "icon.svg";
     "text/javascript; charset=utf-8": "main.js" "api.js" "dom.js" "table.js" "cluster.js" "executors.js" "jobs.js" "segments.js" "keys.js"
-        "migration.js" "applied.js" "extension.js" "routes.js" "rights.js" "ranges.js" "users.js" "sources.js" "source-actions.js"
+        "migration.js" "applied.js" "definition.js" "routes.js" "rights.js" "ranges.js" "users.js" "sources.js" "source-actions.js"
         "projects.js" "amounts.js" "configuration.js" "participants.js";
 };

@@ -1,0 +1,65 @@
+// What a job is to do: the JobDefinition of job_definition.proto, and how its options are shown.
+
+import { amountsText } from "./amounts.js";
+import { code, number, word } from "./dom.js";
+/** @import { Amount } from "./amounts.js" */
+/** @import { Child } from "./dom.js" */
+
+/**
+ * @typedef {{label: string, comparison: string, values: string[]}} Selector
+ * @typedef {{type: string, argv: string[], container?: {image: string}, tasks?: number, working_directory: string,
+ *   secrets: {key: string}[], slots_per_task: number, resources: Amount[], project: string,
+ *   placement?: {required: Selector[], preferred: Selector[]}, ports: {name: string}[], first_port: number, publish: {key: string}[],
+ *   time_limit_ms: string, task_time_limit_ms: string, after: string[], schedule?: {cron: string, time_zone: string},
+ *   engine?: {type: string}}} Definition
+ */
+
+/** The type as a job's file names it. @param {Definition} definition */
+export const typeOf = (definition) => definition.engine?.type ?? word(definition.type);
+
+/** Whether its tasks are started again whenever they end. @param {Definition} definition */
+export const isService = ({ type }) => type === "JOB_TYPE_SERVICE" || type === "JOB_TYPE_SYSTEM";
+
+/** As a shell would take it. @param {Definition} definition */
+const command = ({ argv }) => argv.map((text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)).join(" ");
+
+/** The image, if there is one, and the command. @param {Definition} definition */
+export const program = (definition) => [definition.container?.image, command(definition)].filter(Boolean).join(" ");
+
+/** A condition on a label, as a job's file has it. @param {Selector} selector */
+function condition({ label, comparison, values }) {
+  const list = values.join(", ");
+  /** @type {Record<string, string | undefined>} */
+  const forms = {
+    COMPARISON_IN: values.length === 1 ? `${label} = ${list}` : `${label} in (${list})`,
+    COMPARISON_NOT_IN: values.length === 1 ? `${label} != ${list}` : `${label} not in (${list})`,
+    COMPARISON_MATCHES: `${label} matches ${list}`,
+    COMPARISON_EXISTS: label,
+    COMPARISON_ABSENT: `!${label}`,
+  };
+  return forms[comparison] ?? `${label} ${comparison} ${list}`;
+}
+
+/** @param {Selector[]} selectors */
+const conditions = (selectors = []) => selectors.length > 0 && code(selectors.map(condition).join("; "));
+
+/** A length of time in the largest unit that needs no rounding; nothing for 0. @param {string} milliseconds */
+function exactly(milliseconds) {
+  const ms = Number(milliseconds);
+  const [unit, length] = Object.entries({ h: 3_600_000, min: 60_000, s: 1000 }).find(([, length]) => ms % length === 0) ?? ["ms", 1];
+  return ms > 0 && `${number(ms / length)} ${unit}`;
+}
+
+/** The options that the view of a job shows, each by its title. @param {Definition} definition @returns {Record<string, Child>} */
+export const options = (definition) => ({
+  Project: definition.project,
+  Resources: amountsText(definition.resources),
+  Requires: conditions(definition.placement?.required),
+  Prefers: conditions(definition.placement?.preferred),
+  "Time limit": exactly(definition.time_limit_ms),
+  "Time limit of a task": exactly(definition.task_time_limit_ms),
+  Schedule: definition.schedule && code(`${definition.schedule.cron} ${definition.schedule.time_zone}`),
+  Image: definition.container && code(definition.container.image),
+  Command: command(definition) && code(command(definition)),
+  Directory: definition.working_directory,
+});

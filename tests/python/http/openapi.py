@@ -33,6 +33,7 @@ NOT_RANDOM = {
 NEVER_DONE = {
     "jobs/logs": "it needs an agent; an example of docs/http.md calls it",
     "job-control/read-output": "it needs an agent; the stage jobs reads output",
+    "/v2/sources/skip": "it needs a worker that has paused; the stage sources skips",
 }
 
 
@@ -196,6 +197,7 @@ def sources(api: Api) -> None:
     api.call("sources/change", start_task={"name": "copy", "sources": [{"name": "orders"}], "target": "copy"})
     api.call("workers/heartbeat", **worker)
     api.call("sources/list")
+    api.call("/v2/sources/list")
     api.call("sources/list-workers")
     api.call("workers/leave", **worker)
 

@@ -1,5 +1,6 @@
 """Every method that the server lists by reflection, and every request of its stream, with and without the right to it."""
 
+import base64
 import collections
 import json
 import re
@@ -33,7 +34,7 @@ NEEDS = {
     "read configuration": "GetConfiguration",
     "write configuration": "Configure",
     "read sources": "ListSources ListWorkers",
-    "write sources": "ChangeSources",
+    "write sources": "ChangeSources Skip",
     "write workers": "RegisterWorker WorkerHeartbeat LeaveWorker",
 }
 NEED = collections.defaultdict(lambda: "root", {name: right for right, names in NEEDS.items() for name in names.split()})
@@ -63,6 +64,9 @@ VALID: dict[str, dict[str, Any]] = {
     "ApplyExtended": {"specification": {"type": 1, "argv": ["true"]}},
     "quorate.v2.ApplyJobRequest": {"definition": {"type": 1, "argv": ["true"]}},
     "quorate.v2.PlanJobRequest": {"definition": {"type": 1, "argv": ["true"]}},
+    "quorate.v2.HeartbeatRequest": {"released": {"executor": 9, "incarnation": 9}},
+    "quorate.v2.WorkerHeartbeatRequest": {"released": {"name": "x", "incarnation": 9}},
+    "Skip": {"task": "x", "source": "x", "at": "1"},
     "ControlJob": {"action": 1},
     "ChangeRegistry": {"delete_project": "x"},
     "ChangeSources": {"remove_worker": "none"},
@@ -159,6 +163,12 @@ def test_every_method_and_route_needs_its_right_and_no_other() -> None:
             for user, words in [("not-root", "by itself")] if short(field.message_type) in OF_MASTERS else cases(field.message_type):
                 batch = {"requests": [{"request": {field.name: trial.body(field.message_type, user)}}]}
                 said.append((field.name, user, words, trial.grpc(pool.FindMethodByName("quorate.v1.Requests.Exchange"), {**batch}, user)))
+        added = pool.FindMessageTypeByName("quorate.v2.AddedRequest")
+        for field in added.fields:
+            for user, words in cases(field.message_type):
+                request = json_format.ParseDict({field.name: trial.body(field.message_type, user)}, message_factory.GetMessageClass(added)())
+                carried = {"added": [{"request": base64.b64encode(request.SerializeToString()).decode()}]}
+                said.append((field.full_name, user, words, trial.grpc(pool.FindMethodByName("quorate.v2.Calls.Exchange"), {**carried}, user)))
         wrong = [it for it in said if "".join(re.findall("user name is empty|permission denied|by itself", it[3])[:1]) != it[2]]
         assert not wrong, "\n".join(f"{name} as {user!r}, not {words!r}: {answer[:200]}" for name, user, words, answer in wrong)
         assert set(paths) == {"/v1/data", "/v1/data/{key}"} and len(methods) > 100, paths

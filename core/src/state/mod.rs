@@ -36,7 +36,7 @@ pub use access::{Access, NOBODY, ROOT};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
 pub use jobs::{JobFacts, StopCause, TaskFacts};
-pub use keys::{KeyStatus, PUTS_STOPPED};
+pub use keys::KeyStatus;
 pub(crate) use machine::missing_value;
 pub use machine::{
     Applied, ApplyContext, Checkpoint, Decoder, FullApplied, InheritError, RecoveryBlocker, RestoreParams,
@@ -45,7 +45,10 @@ pub use machine::{
 pub use migration::TargetKind;
 pub(crate) use migration::worker_offline;
 pub use rights::{Mode, Rights};
-pub use shared::members::Members;
+pub use shared::{
+    compat::{AlarmOrigin, PUTS_STOPPED, operator_alarm},
+    members::Members,
+};
 pub(crate) use store::{Change, History, Space, Span, Values};
 pub use store::{
     Freed, KeyLoadError, KeyLoader, Pages, Reach, StoredValues, ValueError, ValueFiles, Version as KeyVersion,

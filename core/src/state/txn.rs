@@ -3,7 +3,7 @@
 use super::{
     AddedKey, RecordKey,
     records::{FullKey, Record, Stamp},
-    shared::{Contents, SharedTables, View, alarms::WHOLE_CLUSTER},
+    shared::{Contents, SharedTables, View, alarms::WHOLE_CLUSTER, compat::operator_alarm},
     store::{Store, Version},
 };
 use crate::{
@@ -231,9 +231,14 @@ impl<T> ApplyTxn<'_, T> {
         Err(KeyError::NoSpace.into())
     }
 
-    pub(crate) fn raise_quota_alarm(&mut self, message: String) {
+    fn raise_quota_alarm(&mut self, message: String) {
         let kind = pb::AlarmKind::Quota.into();
         let alarm = pb::Alarm { kind, message, raised_wall_ms: self.wall_ms, ..Default::default() };
+        self.reborrow(()).put(&WHOLE_CLUSTER, alarm);
+    }
+
+    pub(crate) fn raise_operator_alarm(&mut self) {
+        let alarm = pb::Alarm { raised_wall_ms: self.wall_ms, ..operator_alarm(None) };
         self.reborrow(()).put(&WHOLE_CLUSTER, alarm);
     }
 

@@ -25,9 +25,6 @@ use quorate_proto::{
     v1 as pb,
 };
 
-/// The message of a quota alarm that an operator has raised.
-pub const PUTS_STOPPED: &str = "an operator has stopped puts";
-
 /// Carries out one call.
 pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
     let is_large = request.encoded_len() > REQUEST_BYTES;
@@ -59,7 +56,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
         Some(Call::KeepAlive(keep)) => answer = Some(leases::keep_alive(txn, keep.id)),
         Some(Call::Renew(renew)) => answer = Some(leases::renew(txn, &renew.ids)),
         Some(Call::Limits(limits)) => txn.set_key_limits(limits),
-        Some(Call::QuotaAlarm(true)) => txn.raise_quota_alarm(PUTS_STOPPED.to_owned()),
+        Some(Call::QuotaAlarm(true)) => txn.raise_operator_alarm(),
         Some(Call::QuotaAlarm(false)) => txn.disarm_quota_alarm(),
         Some(Call::Name(name)) => names::put(txn, name)?,
         Some(Call::Imported(keys)) => import(txn, &keys)?,

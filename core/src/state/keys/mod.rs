@@ -7,7 +7,6 @@ mod permissions;
 mod plain;
 mod read;
 
-pub use calls::PUTS_STOPPED;
 pub use read::KeyStatus;
 
 use super::{

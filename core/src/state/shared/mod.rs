@@ -1,6 +1,7 @@
 //! What belongs to no single feature, and every feature may read.
 
 pub(crate) mod alarms;
+pub(crate) mod compat;
 pub(crate) mod leases;
 pub(crate) mod members;
 pub(crate) mod owners;

@@ -12,7 +12,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use pb::{AlarmKind, MemberPart, RefusalCode, keys_request::Call};
 use quorate_core::{
     level::MEMBER_QUOTA_ALARMS_LEVEL,
-    state::{Area, Mode, PUTS_STOPPED, State},
+    state::{AlarmOrigin, Area, Mode, State, operator_alarm},
+    types::NodeId,
 };
 use quorate_proto::{
     etcd::{
@@ -34,7 +35,11 @@ pub(super) fn alarm_type(alarm: &pb::Alarm) -> AlarmType {
 fn shown(state: &State, alarm: &pb::Alarm) -> AlarmMember {
     let first = state.members().and_then(|members| members.iter().next()).map_or(0, |(node, _)| node.0);
     AlarmMember {
-        member_id: if alarm.node == 0 && alarm.message != PUTS_STOPPED { first } else { alarm.node },
+        member_id: if alarm.node == 0 && AlarmOrigin::of(alarm) == AlarmOrigin::Masters {
+            first
+        } else {
+            alarm.node
+        },
         alarm: alarm_type(alarm).into(),
     }
 }
@@ -116,12 +121,11 @@ impl Etcd {
     /// Raises the alarm NOSPACE for a member. If that is none, or has another alarm, it is raised for the whole cluster.
     async fn stop_puts(&self, node: u64) -> Answer<()> {
         if node != 0 && self.standing().level >= MEMBER_QUOTA_ALARMS_LEVEL {
-            let kind = AlarmKind::Quota.into();
-            let alarm = pb::Alarm { kind, node, message: PUTS_STOPPED.to_owned(), ..Default::default() };
-            let request = pb::RaiseAlarmRequest { alarm: Some(alarm) };
+            let request = pb::RaiseAlarmRequest { alarm: Some(operator_alarm(Some(NodeId(node)))) };
             self.as_master().ask(&request, Repeat::Harmless).await.map_err(status)?;
 
-            if self.newest_state().await?.alarms().any(|it| it.node == node && it.kind == kind) {
+            if self.newest_state().await?.alarms().any(|it| it.node == node && it.kind() == AlarmKind::Quota)
+            {
                 return Ok(());
             }
         }

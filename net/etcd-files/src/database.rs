@@ -13,7 +13,7 @@ use bytes::Bytes;
 use pb::{key_limits::History, keys_request::Call};
 use quorate_core::{
     command::Command,
-    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, SHIPPED_LEVEL},
+    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, VALUE_FILES_LEVEL},
     limits::KEY_LEASE_TTL,
     state::{KeyLoader, State},
 };
@@ -116,13 +116,16 @@ fn new_state() -> Checked<State> {
 }
 
 /// Raises the feature level to one at which all members can check etcd's hashes of passwords, and hold its large values.
+///
+/// It is the level of version 0.3.0, not the newest. The id of a cluster follows from its first state, so members with different
+/// programs must make the same one. The cluster raises the level further by itself.
 fn raise_level(state: &mut State) -> Checked<()> {
-    if state.feature_level() >= SHIPPED_LEVEL {
+    if state.feature_level() >= VALUE_FILES_LEVEL {
         return Ok(());
     }
 
     require(state, Command::HoldLevel { most: 0 })?;
-    require(state, Command::SetLevel { level: SHIPPED_LEVEL })
+    require(state, Command::SetLevel { level: VALUE_FILES_LEVEL })
 }
 
 /// Makes the database's leases those of the state.

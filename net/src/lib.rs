@@ -41,6 +41,7 @@ pub mod fuzzing;
 mod released_paths;
 
 pub use released_paths::*;
+pub use shared::progress;
 
 use quorate_client::dial;
 #[cfg(madsim)]

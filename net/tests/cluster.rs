@@ -4,9 +4,11 @@
 
 use futures::StreamExt;
 use pb::member_change::Change;
+use prost::Message as _;
 use quorate_core::{
     Config,
     contract::{FlowControl, LeaseTimes, MemberAddress, Timing},
+    level::V2_LEVEL,
     types::{ClusterId, NodeId, StorageId},
 };
 use quorate_net::{
@@ -16,7 +18,7 @@ use quorate_net::{
     rt::{self, Duration, Instant, timeout},
     start_server,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -499,6 +501,98 @@ async fn a_watch_of_a_job_that_is_deleted_meanwhile_says_so_and_shows_nothing_of
         }
     });
     assert!(end.await.is_some(), "it waits for ever");
+}
+
+/// A service without tasks, for executors that lack the label `gpu`.
+fn apply_with_a_tail() -> v2::ApplyJobRequest {
+    let mut absent = v2::Selector::default();
+    absent.label = "gpu".into();
+    absent.set_comparison(v2::Comparison::Absent);
+
+    let mut request = v2::ApplyJobRequest::default();
+    request.id = "web".into();
+    let definition = request.definition.insert(v2::JobDefinition::default());
+    definition.set_type(v2::JobType::Service);
+    definition.argv = vec!["true".into()];
+    definition.tasks = Some(0);
+    definition.placement.get_or_insert_default().required.push(absent);
+    request
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_with_a_tail_is_applied_and_read_through_a_follower() {
+    let cluster = Cluster::start("tails").await;
+    let leader = cluster.leader(&cluster.client()).await;
+    let follower = *cluster.nodes.keys().find(|node| **node != leader).unwrap();
+    let client = cluster.client_of(follower);
+    let endpoint = &cluster.members[&follower].client;
+    until("the level rises", || async {
+        client.status(endpoint).await.is_ok_and(|it| it.feature_level >= V2_LEVEL)
+    })
+    .await;
+
+    let mut apply = apply_with_a_tail();
+    client.call_full(v2::AddedRequest::from(apply.clone())).await.unwrap();
+
+    let get = pb::GetJobRequest { id: "web".into(), ..Default::default() };
+    let read = client.call_full(pb::ClientRequest { body: Some(get.clone().into()) }).await;
+    let (reply, tail) = read.unwrap().into_parts();
+    let Some(pb::client_reply::Body::Job(status)) = reply.body else { panic!("{reply:?}") };
+    let definition = v2::Job::new(status, &tail).definition.unwrap();
+    assert_eq!(definition.tasks, Some(0));
+    assert_eq!(definition.placement, apply.definition.unwrap().placement);
+
+    // The service for other languages says the same, and applying that changes nothing.
+    let mut jobs = v2::jobs_client::JobsClient::connect(format!("http://{endpoint}")).await.unwrap();
+    let mut by_id = v2::GetJobRequest::default();
+    by_id.id = "web".into();
+    apply.definition = jobs.get(by_id).await.unwrap().into_inner().definition;
+    assert_eq!(apply.definition, Some(definition));
+    let again = client.call_full(v2::AddedRequest::from(apply)).await.unwrap().into_parts().0;
+    let Some(pb::client_reply::Body::JobChange(change)) = again.body else { panic!("{again:?}") };
+    assert_eq!(v2::JobChange::from(change).effect(), v2::JobEffect::Unspecified);
+
+    // A client of `quorate.v1` reads the job too, and cannot write it back without its tail.
+    let specification = client.get_job(get).await.unwrap().job.unwrap().specification;
+    let back = pb::ApplyJobRequest { id: "web".into(), specification, ..Default::default() };
+    assert!(matches!(client.call(back).await, Err(ClientError::Refused { .. })));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_stream_of_calls_refuses_single_requests_and_goes_on() {
+    let cluster = Cluster::start("calls").await;
+    let leader = cluster.leader(&cluster.client()).await;
+    let newer = |number, request: v2::AddedRequest| {
+        let mut bytes = request.encode_to_vec();
+        prost::encoding::bool::encode(99, &true, &mut bytes);
+
+        let mut numbered = v2::NumberedAddedRequest::default();
+        numbered.number = number;
+        numbered.request = bytes.into();
+        numbered
+    };
+
+    let alarm = pb::ClientRequest { body: Some(pb::RaiseAlarmRequest::default().into()) };
+    let mut batch = v2::RequestBatch::default();
+    batch.requests = vec![pb::NumberedRequest { number: 1, request: Some(alarm) }];
+    batch.added =
+        vec![newer(2, apply_with_a_tail().into()), newer(3, v2::HeartbeatRequest::default().into())];
+
+    let address = format!("http://{}", cluster.members[&leader].client);
+    let mut calls = v2::calls_client::CallsClient::connect(address).await.unwrap();
+    let mut answers = calls.exchange(futures::stream::iter([batch])).await.unwrap().into_inner();
+    let mut refusals = BTreeMap::new();
+    while let Some(batch) = answers.message().await.unwrap() {
+        for answer in batch.replies {
+            let reply = answer.reply.unwrap();
+            let Some(pb::client_reply::Body::Refusal(refusal)) = reply.body else { panic!("{reply:?}") };
+            refusals.insert(answer.number, refusal.message);
+        }
+    }
+
+    assert!(refusals[&1].contains("by itself"), "{refusals:?}");
+    assert!(refusals[&2].starts_with("field 99 of quorate.v2.AddedRequest"), "{refusals:?}");
+    assert!(!refusals[&3].contains("field 99"), "the node has looked at the heartbeat: {refusals:?}");
 }
 
 /// Its state is intact, but the hash that it reports is not: so it can be started again when an operator allows it.

@@ -2,7 +2,10 @@
 
 use crate::{
     errors::refusal,
-    master::quotas::Held,
+    master::{
+        messages::{Asked, PeerMessage, Tail},
+        quotas::Held,
+    },
     shared::{
         limits::{CALL_BYTES, CONTROL_QUEUE, KEEP_ALIVE_QUEUE, QUEUE_BYTES, REQUEST_QUEUE},
         rt::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, select},
@@ -18,7 +21,10 @@ use quorate_core::{
     state::StoredValues,
     types::RequestKey,
 };
-use quorate_proto::v1::{self as pb, client_reply, client_request, envelope};
+use quorate_proto::{
+    v1::{self as pb, client_reply, client_request, envelope},
+    v2,
+};
 use std::sync::Arc;
 
 /// The queue in which an input waits.
@@ -37,13 +43,10 @@ pub(crate) enum InputLane {
 pub(crate) enum Work {
     /// An input for the node.
     Input(Input),
+    /// A peer's message of `quorate.v2`.
+    AddedPeer(Box<v2::Envelope>),
     /// A client's request, and where its reply goes.
-    Request {
-        key: RequestKey,
-        caller: Option<Arc<pb::Caller>>,
-        request: Box<pb::ClientRequest>,
-        reply: ReplyTo,
-    },
+    Request { key: RequestKey, caller: Option<Arc<pb::Caller>>, request: Asked, reply: ReplyTo },
     /// The caller of this request has stopped waiting.
     Gone(RequestKey),
     /// The result of work that needed values from files.
@@ -58,7 +61,7 @@ pub(crate) enum Work {
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
     /// To one caller that waits for this reply.
-    Call(oneshot::Sender<(pb::ClientReply, pb::RefusalReason)>),
+    Call(oneshot::Sender<(pb::ClientReply, Tail, pb::RefusalReason)>),
     /// To a queue that takes the replies of one client's stream.
     Stream { number: u64, answers: mpsc::UnboundedSender<Answer>, memory: Option<Held> },
 }
@@ -67,7 +70,7 @@ pub(crate) enum ReplyTo {
 #[derive(Debug)]
 pub(crate) enum Answer {
     /// The reply to one request.
-    Reply { key: RequestKey, number: u64, reply: Box<pb::ClientReply>, _memory: Option<Held> },
+    Reply { key: RequestKey, number: u64, reply: Box<pb::ClientReply>, tail: Tail, _memory: Option<Held> },
     /// The answer to an empty batch, with which a client checks whether the master is alive.
     Here,
 }
@@ -82,19 +85,28 @@ impl ReplyTo {
     }
 
     /// Sends the reply, if the caller still waits.
-    pub(crate) fn send(self, key: RequestKey, mut reply: Box<pb::ClientReply>, reason: pb::RefusalReason) {
+    pub(crate) fn send(
+        self,
+        key: RequestKey,
+        mut reply: Box<pb::ClientReply>,
+        mut tail: Tail,
+        reason: pb::RefusalReason,
+    ) {
         match self {
-            Self::Call(waiting) => drop(waiting.send((*reply, reason))),
+            Self::Call(waiting) => drop(waiting.send((*reply, tail, reason))),
             Self::Stream { number, answers, memory } => {
                 // The reply counts against the caller's memory. Without room for it, a refusal takes its place.
                 if let Some(memory) = &memory {
-                    let bytes = reply.encoded_len();
+                    let bytes = reply.encoded_len() + tail.as_ref().map_or(0, Message::encoded_len);
                     match memory.guest.has_room(bytes, pb::RefusalCode::Unavailable) {
                         Ok(()) => memory.resize(CALL_BYTES.1 + bytes),
-                        Err(refused) => reply.body = Some(client_reply::Body::Refusal(refused.refusal)),
+                        Err(refused) => {
+                            reply.body = Some(client_reply::Body::Refusal(refused.refusal));
+                            tail = None;
+                        }
                     }
                 }
-                drop(answers.send(Answer::Reply { key, number, reply, _memory: memory }));
+                drop(answers.send(Answer::Reply { key, number, reply, tail, _memory: memory }));
             }
         }
     }
@@ -171,14 +183,19 @@ impl Lanes {
         &self,
         key: RequestKey,
         caller: Option<Arc<pb::Caller>>,
-        mut request: pb::ClientRequest,
+        mut request: Asked,
         reply: ReplyTo,
     ) -> Result<(), Refused> {
-        draw_token_key(&mut request)?;
+        if let Asked::Released(request) = &mut request {
+            draw_token_key(request)?;
+        }
 
         let size = request.encoded_len();
-        // Calls of etcd's API come one by one, and its services have checked this master's own limit.
-        let limit = if matches!(reply, ReplyTo::Call(_)) { request_limit(&request) } else { REQUEST_BYTES };
+        let limit = match (&request, &reply) {
+            // Calls of etcd's API come one by one, and its services have checked this master's own limit.
+            (Asked::Released(request), ReplyTo::Call(_)) => request_limit(request),
+            _ => REQUEST_BYTES,
+        };
         if size > limit {
             let message = format!("the request has {size} bytes: REQUEST_BYTES allows {REQUEST_BYTES}");
             return Err(refusal(pb::RefusalCode::Exhausted, message).into());
@@ -190,7 +207,7 @@ impl Lanes {
             InputLane::Control | InputLane::Request => (&self.requests, "REQUEST_QUEUE", REQUEST_QUEUE),
         };
 
-        let work = Work::Request { key, caller, request: Box::new(request), reply };
+        let work = Work::Request { key, caller, request, reply };
         queue.try_send(Queued { work, _room: Some(room) }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => exhausted(name, limit),
             mpsc::error::TrySendError::Closed(_) => stopped().into(),
@@ -199,12 +216,16 @@ impl Lanes {
 
     /// Takes in a peer's message. Control messages wait for a free slot; others are dropped if their queue is full.
     /// Returns false if the driver has ended.
-    pub(crate) async fn peer(&self, envelope: pb::Envelope) -> bool {
-        let lane = peer_lane(&envelope);
-        let size = envelope.encoded_len();
-        let input = Input::Peer(Box::new(envelope));
+    pub(crate) async fn peer(&self, message: PeerMessage) -> bool {
+        let size = message.encoded_len();
+        let (lane, work) = match message {
+            PeerMessage::Released(envelope) => {
+                (peer_lane(&envelope), Work::Input(Input::Peer(Box::new(envelope))))
+            }
+            PeerMessage::Added(envelope) => (added_peer_lane(&envelope), Work::AddedPeer(envelope)),
+        };
         let queue = match lane {
-            InputLane::Control => return self.control(input).await,
+            InputLane::Control => return self.urgent(work).await,
             InputLane::KeepAlive => &self.keep_alive,
             InputLane::Request => &self.requests,
         };
@@ -214,7 +235,7 @@ impl Lanes {
             return true;
         };
 
-        match queue.try_send(Queued { work: Work::Input(input), _room: Some(room) }) {
+        match queue.try_send(Queued { work, _room: Some(room) }) {
             Ok(()) => true,
             Err(mpsc::error::TrySendError::Full(_)) => {
                 tracing::debug!(?lane, "a peer's message is dropped: its queue is full");
@@ -285,7 +306,20 @@ fn exhausted(name: &str, limit: usize) -> Refused {
 }
 
 /// The queue for a request. Keep-alives have priority over other requests.
-pub(crate) fn request_lane(request: &pb::ClientRequest) -> InputLane {
+pub(crate) fn request_lane(request: &Asked) -> InputLane {
+    match request {
+        Asked::Released(request) => released_lane(request),
+        Asked::Added(request) => added_lane(request),
+    }
+}
+
+fn added_lane(request: &v2::AddedRequest) -> InputLane {
+    use v2::added_request::Body;
+    let renews = matches!(request.body, Some(Body::Heartbeat(_) | Body::WorkerHeartbeat(_)));
+    if renews { InputLane::KeepAlive } else { InputLane::Request }
+}
+
+fn released_lane(request: &pb::ClientRequest) -> InputLane {
     use client_request::Body;
     match &request.body {
         Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_) | Body::WorkerHeartbeat(_)) => {
@@ -301,15 +335,29 @@ fn peer_lane(envelope: &pb::Envelope) -> InputLane {
     use envelope::Body;
     match &envelope.body {
         Some(Body::Append(_) | Body::SnapshotChunk(_) | Body::ForwardRefusal(_)) => InputLane::Request,
-        Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, request_lane),
-        Some(Body::ForwardReply(forward)) => {
-            use client_reply::Body as Reply;
-            match forward.reply.as_ref().and_then(|reply| reply.body.as_ref()) {
-                Some(Reply::Heartbeat(_) | Reply::KeepSession(_) | Reply::Tick(_)) => InputLane::KeepAlive,
-                _ => InputLane::Request,
-            }
-        }
+        Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, released_lane),
+        Some(Body::ForwardReply(forward)) => reply_lane(forward.reply.as_ref()),
         _ => InputLane::Control,
+    }
+}
+
+/// Like [`peer_lane`]. No added message keeps the cluster together.
+fn added_peer_lane(envelope: &v2::Envelope) -> InputLane {
+    use v2::envelope::Body;
+    match &envelope.body {
+        Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, added_lane),
+        Some(Body::ForwardReply(forward)) => {
+            reply_lane(forward.reply.as_ref().and_then(|it| it.released.as_ref()))
+        }
+        _ => InputLane::Request,
+    }
+}
+
+fn reply_lane(reply: Option<&pb::ClientReply>) -> InputLane {
+    use client_reply::Body;
+    match reply.and_then(|reply| reply.body.as_ref()) {
+        Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_)) => InputLane::KeepAlive,
+        _ => InputLane::Request,
     }
 }
 
@@ -350,11 +398,11 @@ mod tests {
         futures_block(async {
             let (lanes, mut reader) = lanes();
             let (reply, _answer) = oneshot::channel();
-            lanes.request(RequestKey(1), None, put(10), ReplyTo::Call(reply)).unwrap();
-            assert!(lanes.peer(envelope(envelope::Body::Append(pb::AppendRequest::default()))).await);
+            lanes.request(RequestKey(1), None, put(10).into(), ReplyTo::Call(reply)).unwrap();
+            assert!(lanes.peer(envelope(envelope::Body::Append(pb::AppendRequest::default())).into()).await);
             let (reply, _answer) = oneshot::channel();
-            lanes.request(RequestKey(2), None, heartbeat(), ReplyTo::Call(reply)).unwrap();
-            assert!(lanes.peer(envelope(envelope::Body::Vote(pb::VoteRequest::default()))).await);
+            lanes.request(RequestKey(2), None, heartbeat().into(), ReplyTo::Call(reply)).unwrap();
+            assert!(lanes.peer(envelope(envelope::Body::Vote(pb::VoteRequest::default())).into()).await);
             assert!(lanes.control(Input::WriteDone { io: WriteId(1) }).await);
             assert_eq!(reader.urgent(), 3);
             let mut order = Vec::new();
@@ -370,13 +418,13 @@ mod tests {
         futures_block(async {
             let (lanes, mut reader) = lanes_of(8, 1, 1, 1_000);
             let (reply, _first) = oneshot::channel();
-            lanes.request(RequestKey(1), None, put(10), ReplyTo::Call(reply)).unwrap();
+            lanes.request(RequestKey(1), None, put(10).into(), ReplyTo::Call(reply)).unwrap();
             let (reply, _second) = oneshot::channel();
             let refused =
-                lanes.request(RequestKey(2), None, put(10), ReplyTo::Call(reply)).unwrap_err().refusal;
+                lanes.request(RequestKey(2), None, put(10).into(), ReplyTo::Call(reply)).unwrap_err().refusal;
             assert_eq!(refused.code(), pb::RefusalCode::Exhausted);
             assert!(refused.message.contains("REQUEST_QUEUE"), "{}", refused.message);
-            assert!(lanes.peer(envelope(envelope::Body::Append(pb::AppendRequest::default()))).await);
+            assert!(lanes.peer(envelope(envelope::Body::Append(pb::AppendRequest::default())).into()).await);
             assert!(lanes.control(Input::WriteDone { io: WriteId(1) }).await);
             let order: Vec<_> = std::iter::from_fn(|| reader.try_next()).map(|work| name(&work)).collect();
             assert_eq!(order, ["write done", "request"]);
@@ -387,13 +435,14 @@ mod tests {
     fn queued_bytes_are_limited_and_released_when_taken() {
         let (lanes, mut reader) = lanes_of(8, 8, 8, 1_000);
         let (reply, _first) = oneshot::channel();
-        lanes.request(RequestKey(1), None, put(900), ReplyTo::Call(reply)).unwrap();
+        lanes.request(RequestKey(1), None, put(900).into(), ReplyTo::Call(reply)).unwrap();
         let (reply, _second) = oneshot::channel();
-        let refused = lanes.request(RequestKey(2), None, put(900), ReplyTo::Call(reply)).unwrap_err().refusal;
+        let refused =
+            lanes.request(RequestKey(2), None, put(900).into(), ReplyTo::Call(reply)).unwrap_err().refusal;
         assert!(refused.message.contains("QUEUE_BYTES"), "{}", refused.message);
         drop(reader.try_next());
         let (reply, _third) = oneshot::channel();
-        lanes.request(RequestKey(3), None, put(900), ReplyTo::Call(reply)).unwrap();
+        lanes.request(RequestKey(3), None, put(900).into(), ReplyTo::Call(reply)).unwrap();
     }
 
     #[test]
@@ -401,7 +450,8 @@ mod tests {
         let (lanes, reader) = lanes();
         drop(reader);
         let (reply, _answer) = oneshot::channel();
-        let refused = lanes.request(RequestKey(1), None, put(1), ReplyTo::Call(reply)).unwrap_err().refusal;
+        let refused =
+            lanes.request(RequestKey(1), None, put(1).into(), ReplyTo::Call(reply)).unwrap_err().refusal;
         assert_eq!(refused.code(), pb::RefusalCode::Unavailable);
     }
 
@@ -411,6 +461,23 @@ mod tests {
         assert_eq!(peer_lane(&envelope(envelope::Body::Forward(forward))), InputLane::KeepAlive);
         let forward = pb::ForwardRequest { id: 1, caller: None, request: Some(put(1)) };
         assert_eq!(peer_lane(&envelope(envelope::Body::Forward(forward))), InputLane::Request);
+    }
+
+    #[test]
+    fn added_heartbeats_are_keep_alives_also_when_they_are_forwarded() {
+        for (request, lane) in [
+            (v2::AddedRequest::from(v2::HeartbeatRequest::default()), InputLane::KeepAlive),
+            (v2::WorkerHeartbeatRequest::default().into(), InputLane::KeepAlive),
+            (v2::SkipRequest::default().into(), InputLane::Request),
+        ] {
+            assert_eq!(request_lane(&Asked::added(request.clone())), lane);
+
+            let mut forward = v2::ForwardRequest::default();
+            forward.request = Some(request);
+            let mut envelope = v2::Envelope::default();
+            envelope.body = Some(v2::envelope::Body::Forward(forward));
+            assert_eq!(added_peer_lane(&envelope), lane);
+        }
     }
 
     /// These futures are ready at the first poll.

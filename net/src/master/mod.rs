@@ -23,6 +23,7 @@ pub mod tape;
 // What the loop has in common with the tasks around it.
 mod clock;
 mod lanes;
+mod messages;
 mod quotas;
 mod view;
 mod work;

@@ -2,6 +2,7 @@
 
 use crate::shared::{
     limits::MIGRATION_GAUGES_PERIOD,
+    progress,
     rt::{Instant, Notify, lock, watch},
 };
 use quorate_core::{
@@ -10,7 +11,6 @@ use quorate_core::{
     types::NodeId,
     watch::{StreamId, Watches},
 };
-use quorate_migration::progress::Progress;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -80,18 +80,19 @@ pub(crate) struct MigrationGauges {
 impl MigrationGauges {
     /// Reads the reports, unless that was just done: they may be many.
     fn follow(&mut self, node: &Node) {
-        let mut reports = node.worker_reports().filter_map(|report| report.observed.as_ref()).peekable();
+        let mut reports = node.worker_progress().peekable();
         if reports.peek().is_none() {
             *self = Self::default();
         } else if self.read_at.is_none_or(|at| at.elapsed() >= MIGRATION_GAUGES_PERIOD) {
             *self = Self { read_at: Some(Instant::now()), ..Self::default() };
 
-            for observed in reports {
-                let Progress { lag, load, .. } = Progress::parse(&observed.position);
-                let rows_left = load.map_or(0, |load| load.total.saturating_sub(load.rows));
-                self.lag_seconds = self.lag_seconds.max(lag.unwrap_or(0));
+            for (report, typed) in reports {
+                self.errors += u64::from(report.observed.as_ref().is_some_and(|it| !it.error.is_empty()));
+
+                let Some(progress) = progress::of_report(report, typed) else { continue };
+                let rows_left = progress.load.map_or(0, |load| load.total.saturating_sub(load.rows));
+                self.lag_seconds = self.lag_seconds.max(progress.lag_seconds.unwrap_or(0));
                 self.rows_left = self.rows_left.saturating_add(rows_left);
-                self.errors += u64::from(!observed.error.is_empty());
             }
         }
     }

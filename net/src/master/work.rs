@@ -2,7 +2,10 @@
 
 use crate::shared::rt::{self, Duration, Instant, lock};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use quorate_core::{trace::TraceEvent, types::NodeId};
+use quorate_core::{
+    trace::{AddedEvent, TraceEvent},
+    types::NodeId,
+};
 use quorate_proto::v1 as pb;
 use std::{
     collections::BTreeMap,
@@ -71,7 +74,7 @@ impl Default for WorkDone {
 
 impl WorkDone {
     /// The events that are counted.
-    pub(crate) const EVENTS: [&str; 8] = [
+    pub(crate) const EVENTS: [&str; 9] = [
         "election_started",
         "snapshot_installed",
         "executor_lost",
@@ -80,6 +83,7 @@ impl WorkDone {
         "job_submitted",
         "job_failed",
         "task_preempted",
+        "order_given",
     ];
 
     /// A histogram for times from a quarter of a millisecond to 8 s.
@@ -106,6 +110,13 @@ impl WorkDone {
             _ => return,
         };
         self.events[place].fetch_add(1, Relaxed);
+    }
+
+    /// Like [`happened`](Self::happened), for an added event.
+    pub(crate) fn added_happened(&self, event: &AddedEvent) {
+        if let AddedEvent::OrderGiven(_) = event {
+            self.events[8].fetch_add(1, Relaxed);
+        }
     }
 
     /// Updates the traffic of a peer, if it is a member.

@@ -3,6 +3,7 @@
 pub mod limits;
 pub(crate) mod listener;
 pub(crate) mod problem_log;
+pub mod progress;
 pub mod rt;
 pub(crate) mod serving;
 pub(crate) mod table_rules;

@@ -9,13 +9,14 @@ use crate::{
     tapes::Tapes,
 };
 use quorate_core::{
-    Input, Output,
+    FullInput, FullOutput, Input, Output,
+    contract::{FullInput, FullOutput},
     tape::{Replay, StartRef, Tape, TapeWriter},
     types::Now,
 };
 use quorate_net::{
     rt::lock,
-    tape::{Recorder, Recording, TapeSource, record},
+    tape::{Recorder, Recording, TapeSource, record_full},
 };
 use std::{
     io::{self, Write},
@@ -61,8 +62,8 @@ impl RecordedTape {
             Err(error) => return Err(error.to_string()),
         };
         let mut replay = Replay::begin(&tape).map_err(|_| "the outputs of its start differ")?;
-        while let Some(step) = tape.next_step().map_err(|error| error.to_string())? {
-            replay.take(&step).map_err(|it| format!("the outputs of step {} differ", it.step))?;
+        while let Some(step) = tape.next_full_step().map_err(|error| error.to_string())? {
+            replay.take_full(&step).map_err(|it| format!("the outputs of step {} differ", it.step))?;
         }
         Ok(replay.node().state().index().0)
     }
@@ -83,15 +84,23 @@ impl TapeSource for Sources {
 
         if let Some(tape) = self.planned {
             let limit = tape.limit;
-            let (recorder, written) = record(Box::new(tape), "tape".into(), limit, start)?;
+            let (recorder, written) = record_full(Box::new(tape), "tape".into(), limit, start)?;
             recorders.0.push(recorder);
             finished = written;
         }
         // Written directly: the shipped recorder's thread is a task here, which would change the run.
         if let Some((tapes, place, run)) = self.wanted {
-            recorders.0.push(Box::new(TapeWriter::begin(tapes.sink(place, run), start)));
+            recorders.0.push(Box::new(TapeWriter::begin_full(tapes.sink(place, run), start)));
         }
         Ok((Box::new(recorders), finished))
+    }
+
+    fn is_full(&self) -> bool {
+        true
+    }
+
+    fn is_full(&self) -> bool {
+        true
     }
 }
 
@@ -105,6 +114,26 @@ impl Recorder for Recorders {
 
     fn output(&mut self, output: &Output) {
         self.0.iter_mut().for_each(|recorder| recorder.output(output));
+    }
+
+    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+        self.0.iter_mut().for_each(|recorder| recorder.full_input(now, input, fed));
+    }
+
+    fn full_output(&mut self, output: &FullOutput) {
+        self.0.iter_mut().for_each(|recorder| recorder.full_output(output));
+    }
+
+    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+        for recorder in &mut self.0 {
+            recorder.full_input(now, input, fed);
+        }
+    }
+
+    fn full_output(&mut self, output: &FullOutput) {
+        for recorder in &mut self.0 {
+            recorder.full_output(output);
+        }
     }
 
     fn end(&mut self) {

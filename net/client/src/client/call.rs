@@ -30,6 +30,7 @@ const SESSIONS_PER_CHANGE: u32 = 3;
 
 /// What a caller asks.
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost each put and read an allocation")]
 pub(super) enum Question {
     /// It wants only the reply of `quorate.v1`.
     Plain(pb::ClientRequest),

@@ -13,7 +13,7 @@ use crate::{
 };
 use prost::Message as _;
 use quorate_proto::{
-    v1::client_request::Body as Ask,
+    v1::{self as pb, client_request::Body as Ask},
     v2::{self, added_request::Body, full_request::Request},
 };
 
@@ -31,15 +31,16 @@ impl Client {
 
     /// Like [`request`](Self::request), for a request of either package: one try, and a refusal is a reply.
     pub async fn request_full(&self, request: v2::FullRequest, timeout: Duration) -> Option<v2::FullReply> {
-        let deadline = Instant::now() + timeout;
+        let began = Instant::now();
+        let left = || timeout.saturating_sub(began.elapsed());
         let renews_lease = is_heartbeat(&request);
 
         loop {
             let question = Question::Full(Box::new(request.clone()));
-            match self.inner.try_once(question, deadline.saturating_duration_since(Instant::now())).await {
+            match self.inner.try_once(question, left()).await {
                 Ok(answer) => return Some(answer.into()),
                 // A master that is down must not cost an executor a whole heartbeat.
-                Err(Failure::NotSent(_)) if renews_lease && Instant::now() + HEARTBEAT_REOPEN < deadline => {
+                Err(Failure::NotSent(_)) if renews_lease && left() > HEARTBEAT_REOPEN => {
                     rt::sleep(HEARTBEAT_REOPEN).await;
                 }
                 Err(_) => return None,
@@ -62,7 +63,7 @@ impl Inner {
                 Some(Request::Added(added)) => Outgoing::Added(added.encode_to_vec().into()),
                 Some(Request::Released(released)) => Outgoing::Released(released.clone()),
                 // The master refuses an empty request, and says why.
-                None => Outgoing::Released(quorate_proto::v1::ClientRequest::default()),
+                None => Outgoing::Released(pb::ClientRequest::default()),
                 Some(other) => unreachable!("the client does not send {other:?}"),
             };
 

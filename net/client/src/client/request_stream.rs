@@ -36,6 +36,7 @@ pub(super) enum Service {
 
 /// A request as a stream carries it.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost each put and read an allocation")]
 pub(super) enum Outgoing {
     Released(pb::ClientRequest),
     /// An encoded [`v2::AddedRequest`].

@@ -9,11 +9,22 @@ use crate::{
     },
 };
 use quorate_client::Channels;
-use quorate_proto::v1::{
-    self as pb, executor_call::Body as Call, executor_call_reply::Body as Reply,
-    executor_service_client::ExecutorServiceClient,
+use quorate_proto::{
+    v1::{
+        self as pb, executor_call::Body as Call, executor_call_reply::Body as Reply,
+        executor_service_client::ExecutorServiceClient,
+    },
+    v2::{self, executor_client::ExecutorClient},
 };
 use tonic::Status;
+
+/// A call of either package.
+#[derive(Debug)]
+pub(super) enum Outgoing {
+    Released(Box<pb::ExecutorCall>),
+    /// It is never made in `quorate.v1` instead: the attempt would run without its tail.
+    PreDispatch(Box<v2::PreDispatchRequest>),
+}
 
 /// A client for the executor at the other end.
 pub(crate) fn executor(channel: Connection) -> ExecutorServiceClient<Connection> {
@@ -21,10 +32,10 @@ pub(crate) fn executor(channel: Connection) -> ExecutorServiceClient<Connection>
 }
 
 /// Makes one call. `None`: it is not known whether the executor carried it out.
-pub(crate) async fn call(
+pub(super) async fn call(
     channels: &Channels,
     address: &str,
-    call: pb::ExecutorCall,
+    call: Outgoing,
 ) -> Option<pb::ExecutorCallReply> {
     let channel =
         channels.get(address).inspect_err(|why| tracing::warn!(%why, "an executor's address")).ok()?;
@@ -46,7 +57,17 @@ pub(crate) async fn call(
     }
 }
 
-async fn send(channel: Connection, call: pb::ExecutorCall) -> Result<Reply, Status> {
+async fn send(channel: Connection, call: Outgoing) -> Result<Reply, Status> {
+    match call {
+        Outgoing::Released(call) => send_released(channel, *call).await,
+        Outgoing::PreDispatch(request) => {
+            let reply = ExecutorClient::new(channel).pre_dispatch(*request).await?;
+            Ok(Reply::PreDispatch(reply.into_inner()))
+        }
+    }
+}
+
+async fn send_released(channel: Connection, call: pb::ExecutorCall) -> Result<Reply, Status> {
     let mut client = executor(channel);
     match call.body {
         Some(Call::PreDispatch(request)) => {

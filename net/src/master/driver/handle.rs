@@ -3,6 +3,7 @@
 use crate::{
     master::{
         lanes::{Lanes, ReplyTo, stopped},
+        messages::{Asked, Tail},
         peers::Directory,
         view::View,
         work::WorkDone,
@@ -123,6 +124,15 @@ impl NodeHandle {
         caller: Option<Arc<pb::Caller>>,
         request: pb::ClientRequest,
     ) -> Result<pb::ClientReply, Refused> {
+        Ok(self.request_full(caller, request.into()).await?.0)
+    }
+
+    /// Like [`request_as`](Self::request_as), for a request of either package. The reply comes with its tail.
+    pub(crate) async fn request_full(
+        &self,
+        caller: Option<Arc<pb::Caller>>,
+        request: Asked,
+    ) -> Result<(pb::ClientReply, Tail), Refused> {
         let key = self.next_key();
         let (reply, answer) = oneshot::channel();
         self.0.lanes.request(key, caller, request, ReplyTo::Call(reply))?;
@@ -131,10 +141,10 @@ impl NodeHandle {
         let answer = answer.await;
         waiting.answered = true;
 
-        let (reply, reason) = answer.map_err(|_| stopped())?;
+        let (reply, tail, reason) = answer.map_err(|_| stopped())?;
         match reply.body {
             Some(client_reply::Body::Refusal(refusal)) => Err(Refused { refusal, reason }),
-            _ => Ok(reply),
+            _ => Ok((reply, tail)),
         }
     }
 

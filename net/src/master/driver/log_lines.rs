@@ -1,11 +1,11 @@
 //! Writes events to the log. Changes that a user sees are INFO, alarms are WARN.
 
 use quorate_core::{
-    trace::{StepDown, TraceEvent},
+    trace::{AddedEvent, StepDown, TraceEvent},
     types::NodeId,
 };
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask};
-use tracing::{debug, info, warn};
+use tracing::{debug, error, info, warn};
 
 /// The target of the lines of the audit log.
 pub const AUDIT: &str = "audit";
@@ -55,6 +55,17 @@ pub(crate) fn write(node: NodeId, event: &TraceEvent) {
             audit(caller, action, Some(index.0), *refused);
         }
         event => write_fleet(node, event),
+    }
+}
+
+/// Like [`write()`], for an added event.
+pub(super) fn write_added(node: NodeId, event: &AddedEvent) {
+    if let AddedEvent::OrderGiven(order) = event {
+        // Its statements may hold the data of rows, so they are only counted.
+        let statements = order.replace.len();
+        info!(%node, source = order.source, task = order.task, at = order.at, to = order.to, statements, "a subtask has an order to skip");
+    } else {
+        error!(%node, "an event has no line for the log: this is a bug");
     }
 }
 

@@ -19,6 +19,7 @@ use crate::{
     master::{
         clock::Clock,
         lanes::{LaneReader, Lanes, ReplyTo, Work},
+        messages::{Asked, PeerMessage, Tail},
         peers::Links,
         tape::Recorder,
         view::View,
@@ -26,10 +27,11 @@ use crate::{
     },
     shared::rt::{self, Duration, Instant, Semaphore, Sleep, broadcast, mpsc, oneshot, select},
 };
+use calls::Outgoing;
 use cold::ColdReaders;
 use quorate_core::{
     Input, Node, Output,
-    contract::{Snapshot, StopReason, Write},
+    contract::{FullInput, FullOutput, Snapshot, StopReason, Write},
     limits::{CALLS_INFLIGHT, TURN_INPUTS},
     state::State,
     trace::TraceEvent,
@@ -212,30 +214,32 @@ impl Driver {
         let due = |(time, _)| time <= self.clock.now().time;
         if self.fed || self.node.next_deadline().is_some_and(due) {
             self.outlets.work.turn(core::mem::take(&mut self.inputs));
-            self.step(Input::Deadline, false);
+            self.step(Input::Deadline.into(), false);
         }
     }
 
     /// Handles one item from the queues.
     fn take(&mut self, work: Work) {
         match work {
-            Work::Input(input) => self.feed(input),
+            Work::Input(input) => self.feed(input.into()),
+            Work::AddedPeer(envelope) => self.feed(FullInput::Peer(envelope)),
             Work::Request { key, caller, request, reply } => {
                 // The client may have gone while the request waited in its queue.
                 if !reply.is_closed() {
                     self.pending.insert(key, reply);
-                    self.feed(match caller {
-                        Some(caller) => {
+                    self.feed(match (request, caller) {
+                        (Asked::Released(request), Some(caller)) => {
                             log_lines::asked(&caller, &request);
-                            Input::RequestAs { key, caller, request }
+                            Input::RequestAs { key, caller, request }.into()
                         }
-                        None => Input::Request { key, request },
+                        (Asked::Released(request), None) => Input::Request { key, request }.into(),
+                        (Asked::Added(request), caller) => FullInput::Request(key, caller, request),
                     });
                 }
             }
             Work::Gone(key) => {
                 if self.pending.remove(&key).is_some() {
-                    self.feed(Input::RequestGone { key });
+                    self.feed(Input::RequestGone { key }.into());
                 }
             }
             Work::Cold(result) => self.feed_values(|node, now| node.feed_cold(now, result)),
@@ -245,7 +249,7 @@ impl Driver {
         }
     }
 
-    fn feed(&mut self, input: Input) {
+    fn feed(&mut self, input: FullInput) {
         self.inputs += 1;
         self.step(input, true);
     }
@@ -253,7 +257,7 @@ impl Driver {
     /// Feeds the node with news of its value files. No tape has those: a node that records one keeps its values in memory.
     fn feed_values(&mut self, feed: impl FnOnce(&mut Node, Now)) {
         if self.tenure.as_ref().is_some_and(|ended| ended().is_some()) {
-            return self.step(Input::Deadline, false);
+            return self.step(Input::Deadline.into(), false);
         }
 
         self.inputs += 1;
@@ -263,24 +267,24 @@ impl Driver {
     }
 
     /// One step of the node. All outputs are taken before the next input. `fed`: more inputs of the same batch follow.
-    fn step(&mut self, input: Input, fed: bool) {
+    fn step(&mut self, input: FullInput, fed: bool) {
         if self.stop.is_some() {
             return;
         }
 
         let (input, fed) = match self.tenure.as_ref().and_then(|ended| ended()) {
-            Some(why) => (Input::WriteFailed { message: why.to_owned() }, false),
+            Some(why) => (Input::WriteFailed { message: why.to_owned() }.into(), false),
             None => (input, fed),
         };
         let now = self.clock.now();
         if let Some(tape) = &mut self.tape {
-            tape.input(now, &input, fed);
+            tape.full_input(now, &input, fed);
         }
 
         if fed {
-            self.node.feed(now, input);
+            self.node.feed_full(now, input);
         } else {
-            self.node.step(now, input);
+            self.node.step_full(now, input);
         }
         self.fed = fed;
 
@@ -289,9 +293,9 @@ impl Driver {
 
     /// Carries out all outputs of the node, and publishes its leader and a decided divergence.
     fn drain(&mut self) {
-        while let Some(output) = self.node.poll_output() {
+        while let Some(output) = self.node.poll_full() {
             if let Some(tape) = &mut self.tape {
-                tape.output(&output);
+                tape.full_output(&output);
             }
             self.carry_out(output);
         }
@@ -311,10 +315,29 @@ impl Driver {
         }
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn carry_out(&mut self, output: FullOutput) {
+        match output {
+            FullOutput::Released(output) => self.carry_out_released(output),
+            FullOutput::Send { to, lane, envelope, .. } => {
+                self.outlets.peers.push(to, lane, PeerMessage::Added(envelope))
+            }
+            FullOutput::Reply { key, reply, tail, .. } => self.reply(key, reply, Some(tail)),
+            FullOutput::PreDispatch { key, address, request, .. } => {
+                self.call(key, address, Outgoing::PreDispatch(request))
+            }
+            FullOutput::Event(event) => {
+                self.outlets.work.added_happened(&event);
+                log_lines::write_added(self.id, &event);
+            }
+            // The output is not shown, because it may hold a secret.
+            _ => unreachable!("the driver carries out every output of its node"),
+        }
+    }
+
+    fn carry_out_released(&mut self, output: Output) {
         match output {
             Output::Send { to, lane, envelope } => {
-                self.outlets.peers.push(to, lane, *envelope);
+                self.outlets.peers.push(to, lane, PeerMessage::Released(*envelope));
             }
             // If the writer has ended, its error is already in the queue; no write may follow.
             Output::Write(write) => drop(self.outlets.writes.send(write)),
@@ -327,20 +350,22 @@ impl Driver {
             }
             Output::LoadSnapshot { at } => self.snapshot(SnapshotWork::Load { at }),
             Output::DropState(state) => self.given_up.push(state),
-            Output::Reply { key, reply } => {
-                if let Some(waiting) = self.pending.remove(&key) {
-                    self.outlets.work.answered(&reply);
-                    log_lines::answered(&reply);
-                    waiting.send(key, reply, self.node.refusal_reason(key));
-                }
-            }
-            Output::Call { key, address, call } => self.call(key, address, *call),
+            Output::Reply { key, reply } => self.reply(key, reply, None),
+            Output::Call { key, address, call } => self.call(key, address, Outgoing::Released(call)),
             Output::Changed { index, jobs } => {
                 let _ = self.outlets.changes.send(Change { index, jobs: jobs.into() });
             }
             Output::Members(members) => self.outlets.peers.follow(members),
             Output::Trace(event) => self.tell(&event),
             Output::Stop(reason) => self.stop = Some(reason),
+        }
+    }
+
+    fn reply(&mut self, key: RequestKey, reply: Box<pb::ClientReply>, tail: Tail) {
+        if let Some(waiting) = self.pending.remove(&key) {
+            self.outlets.work.answered(&reply);
+            log_lines::answered(&reply);
+            waiting.send(key, reply, tail, self.node.refusal_reason(key));
         }
     }
 
@@ -369,7 +394,7 @@ impl Driver {
     }
 
     /// Calls an executor in the background. With too many calls in flight, the call counts as unanswered at once.
-    fn call(&mut self, key: CallKey, address: String, call: pb::ExecutorCall) {
+    fn call(&mut self, key: CallKey, address: String, call: Outgoing) {
         let Ok(permit) = Arc::clone(&self.calls).try_acquire_owned() else {
             self.own.push_back(Work::Input(Input::CallDone { key, reply: None }));
             return;

@@ -3,7 +3,7 @@
 use super::{Link, Outbox};
 use crate::{
     dial::Credentials,
-    master::{lanes::Lanes, work::WorkDone},
+    master::{lanes::Lanes, messages::PeerMessage, work::WorkDone},
     shared::{
         limits::VISITORS,
         rt::{self, JoinHandle, lock},
@@ -13,7 +13,6 @@ use quorate_core::{
     contract::{Lane, MemberAddress},
     types::NodeId,
 };
-use quorate_proto::v1 as pb;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -135,14 +134,14 @@ impl Links {
 
     /// Queues a message for its receiver: on the stream to it if that is open, else on the one that the receiver opened,
     /// else for the next connection. Drops the message if the receiver is neither a member nor connected.
-    pub(crate) fn push(&self, to: NodeId, lane: Lane, envelope: pb::Envelope) {
+    pub(crate) fn push(&self, to: NodeId, lane: Lane, message: PeerMessage) {
         let own = self.open.get(&to).map(|open| &open.outbox);
         if let Some(outbox) = own.filter(|outbox| outbox.flows()) {
-            outbox.push(lane, envelope);
+            outbox.push(lane, message);
         } else if let Some(outbox) = self.directory.incoming_from(to) {
-            outbox.push(lane, envelope);
+            outbox.push(lane, message);
         } else if let Some(outbox) = own {
-            outbox.push(lane, envelope);
+            outbox.push(lane, message);
         }
     }
 

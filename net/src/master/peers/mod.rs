@@ -9,7 +9,7 @@ pub(crate) use outbox::Outbox;
 use crate::{
     dial::Credentials,
     errors::describe,
-    master::{lanes::Lanes, work::WorkDone},
+    master::{lanes::Lanes, messages::PeerMessage, work::WorkDone},
     shared::{
         limits::{BATCH_BYTES, PEER_BACKOFF_MAX, PEER_BACKOFF_MIN, PEER_CONNECT, PEER_SILENCE, PEER_STABLE},
         problem_log::ProblemLog,
@@ -23,9 +23,14 @@ use futures::{
     stream,
 };
 use quorate_core::{Input, types::NodeId};
-use quorate_proto::v1::{self as pb, peer_client::PeerClient};
+use quorate_proto::v2;
 use std::{pin::pin, sync::Arc};
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status, Streaming, client::Grpc, codegen::http::uri::PathAndQuery};
+use tonic_prost::ProstCodec;
+
+/// The route of the streams between masters, which every version serves. They carry [`v2::PeerBatch`], whose bytes are those of
+/// `quorate.v1` until both ends know more. The generated client and server take only the latter, so neither is used.
+pub(crate) const EXCHANGE: &str = "/quorate.v1.Peer/Exchange";
 
 /// The connection to one peer.
 #[derive(Debug)]
@@ -40,7 +45,7 @@ pub(crate) struct Link {
 
 /// An open stream to a peer.
 struct Exchange {
-    answers: Streaming<pb::PeerBatch>,
+    answers: Streaming<v2::PeerBatch>,
     /// Dropping it ends the messages to the peer, which then ends its answers.
     sending: oneshot::Sender<()>,
     /// Resolves when the certificates with which the stream was opened are replaced.
@@ -148,12 +153,19 @@ impl Link {
             let way = (Arc::clone(&self.outbox), Arc::clone(&self.work));
             let batches = stream::unfold(way, move |(outbox, work)| async move {
                 let batch = outbox.next_batch().await;
-                work.peer_batch(batch.envelopes.len());
+                work.peer_batch(outbox::count(&batch));
                 work.peer(peer, |it| it.sent_bytes += prost::Message::encoded_len(&batch) as u64);
                 Some((batch, (outbox, work)))
             });
-            let mut client = PeerClient::new(channel).max_decoding_message_size(BATCH_BYTES);
-            let answers = client.exchange(Request::new(batches.take_until(replaced))).await?.into_inner();
+
+            let mut client = Grpc::new(channel).max_decoding_message_size(BATCH_BYTES);
+            client
+                .ready()
+                .await
+                .map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
+            let request = Request::new(batches.take_until(replaced));
+            let route = PathAndQuery::from_static(EXCHANGE);
+            let answers = client.streaming(request, route, ProstCodec::default()).await?.into_inner();
             Ok(Exchange { answers, sending, renewal })
         };
 
@@ -164,7 +176,7 @@ impl Link {
 
     /// Passes on what the peer sends, until it ends the stream or is silent for too long. A peer that does not know this node
     /// sends its messages here.
-    async fn listen(&self, mut answers: Streaming<pb::PeerBatch>) -> Status {
+    async fn listen(&self, mut answers: Streaming<v2::PeerBatch>) -> Status {
         loop {
             let batch = match timeout(PEER_SILENCE, answers.message()).await {
                 Some(Ok(Some(batch))) => batch,
@@ -173,8 +185,9 @@ impl Link {
                 None => return Status::unavailable("the peer is silent"),
             };
 
-            for envelope in batch.envelopes.into_iter().filter(|it| it.from == self.peer.0) {
-                if !self.lanes.peer(envelope).await {
+            for message in PeerMessage::all_in(batch) {
+                let is_of_peer = message.head().is_some_and(|head| head.from == self.peer.0);
+                if is_of_peer && !self.lanes.peer(message).await {
                     return Status::unavailable("this node has stopped");
                 }
             }

@@ -1,12 +1,14 @@
 //! The queue for one peer: three lanes of bounded size that drop their oldest messages first.
 
-use crate::shared::{
-    limits::{BATCH_MESSAGES, JOINED_BATCH_BYTES, OUTBOX_BYTES, OUTBOX_MESSAGES},
-    rt::{Notify, lock},
+use crate::{
+    master::messages::PeerMessage,
+    shared::{
+        limits::{BATCH_MESSAGES, JOINED_BATCH_BYTES, OUTBOX_BYTES, OUTBOX_MESSAGES},
+        rt::{Notify, lock},
+    },
 };
-use prost::Message;
 use quorate_core::{contract::Lane, limits::PEER_MESSAGE_BYTES};
-use quorate_proto::v1 as pb;
+use quorate_proto::v2;
 use std::{
     collections::VecDeque,
     sync::{
@@ -35,7 +37,7 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 struct Queue {
     /// The messages with their encoded sizes, the oldest first.
-    waiting: VecDeque<(pb::Envelope, usize)>,
+    waiting: VecDeque<(PeerMessage, usize)>,
     bytes: usize,
 }
 
@@ -54,8 +56,8 @@ impl Outbox {
     }
 
     /// Queues a message. If its lane is full, the oldest messages are dropped.
-    pub(crate) fn push(&self, lane: Lane, envelope: pb::Envelope) {
-        let size = envelope.encoded_len();
+    pub(crate) fn push(&self, lane: Lane, message: PeerMessage) {
+        let size = message.encoded_len();
         if size > PEER_MESSAGE_BYTES {
             tracing::error!(
                 size,
@@ -73,40 +75,41 @@ impl Outbox {
                 queue.bytes -= dropped;
             }
             queue.bytes += size;
-            queue.waiting.push_back((envelope, size));
+            queue.waiting.push_back((message, size));
         }
 
         self.filled.notify_one();
     }
 
     /// Waits for messages and takes as many as fit into a batch: control before data before bulk.
-    pub(crate) async fn next_batch(&self) -> pb::PeerBatch {
+    pub(crate) async fn next_batch(&self) -> v2::PeerBatch {
         loop {
             let batch = self.take_batch();
-            if !batch.envelopes.is_empty() {
+            if count(&batch) > 0 {
                 return batch;
             }
             self.filled.notified().await;
         }
     }
 
-    fn take_batch(&self) -> pb::PeerBatch {
+    fn take_batch(&self) -> v2::PeerBatch {
         let mut lanes = lock(&self.lanes);
-        let mut batch = pb::PeerBatch::default();
+        let mut batch = v2::PeerBatch::default();
         let mut total = 0;
 
         for queue in lanes.iter_mut() {
             while let Some((_, size)) = queue.waiting.front() {
                 let size = *size;
-                let full =
-                    batch.envelopes.len() >= BATCH_MESSAGES || total + size + FRAME > JOINED_BATCH_BYTES;
-                if full && !batch.envelopes.is_empty() {
+                let full = count(&batch) >= BATCH_MESSAGES || total + size + FRAME > JOINED_BATCH_BYTES;
+                if full && count(&batch) > 0 {
                     return batch;
                 }
 
                 total += size + FRAME;
                 queue.bytes -= size;
-                batch.envelopes.extend(queue.waiting.pop_front().map(|(envelope, _)| envelope));
+                if let Some((message, _)) = queue.waiting.pop_front() {
+                    message.add_to(&mut batch);
+                }
             }
             debug_assert_eq!(queue.bytes, 0, "a lane counts only the bytes of the messages that wait in it");
         }
@@ -141,6 +144,11 @@ impl Outbox {
     }
 }
 
+/// How many messages a batch has.
+pub(super) fn count(batch: &v2::PeerBatch) -> usize {
+    batch.envelopes.len() + batch.added.len()
+}
+
 const fn index(lane: Lane) -> usize {
     match lane {
         Lane::Control => 0,
@@ -154,19 +162,20 @@ mod tests {
     use super::*;
     use crate::shared::limits::BATCH_BYTES;
     use bytes::Bytes;
-    use pb::envelope::Body;
+    use prost::Message as _;
+    use quorate_proto::v1::{self as pb, envelope::Body};
 
-    fn vote(term: u64) -> pb::Envelope {
-        pb::Envelope { term, body: Some(Body::Vote(pb::VoteRequest::default())), ..Default::default() }
+    fn vote(term: u64) -> PeerMessage {
+        pb::Envelope { term, body: Some(Body::Vote(pb::VoteRequest::default())), ..Default::default() }.into()
     }
 
-    fn append(term: u64, bytes: usize) -> pb::Envelope {
+    fn append(term: u64, bytes: usize) -> PeerMessage {
         let entry = pb::LogEntry { data: Bytes::from(vec![1; bytes]), ..Default::default() };
         let append = pb::AppendRequest { entries: vec![entry], ..Default::default() };
-        pb::Envelope { term, body: Some(Body::Append(append)), ..Default::default() }
+        pb::Envelope { term, body: Some(Body::Append(append)), ..Default::default() }.into()
     }
 
-    fn terms(batch: &pb::PeerBatch) -> Vec<u64> {
+    fn terms(batch: &v2::PeerBatch) -> Vec<u64> {
         batch.envelopes.iter().map(|envelope| envelope.term).collect()
     }
 
@@ -227,6 +236,28 @@ mod tests {
             seen.extend(terms(&batch));
         }
         assert_eq!(seen, [0, 1, 2, 0, 1, 2], "what is over the limit is not sent");
+    }
+
+    #[test]
+    fn added_messages_count_against_the_limits_of_a_lane_and_of_a_batch() {
+        let added = |term, bytes| {
+            let mut envelope = Box::<v2::Envelope>::default();
+            envelope.head = append(term, bytes).head().cloned();
+            PeerMessage::Added(envelope)
+        };
+
+        let outbox = Outbox::with_limits(100, 250);
+        outbox.push(Lane::Data, append(1, 100));
+        outbox.push(Lane::Data, added(2, 100));
+        outbox.push(Lane::Data, added(3, 100));
+        let batch = outbox.take_batch();
+        assert_eq!((batch.envelopes.len(), batch.added.len()), (0, 2));
+
+        let outbox = Outbox::with_limits(2 * BATCH_MESSAGES, OUTBOX_BYTES);
+        for term in 0..=BATCH_MESSAGES {
+            outbox.push(Lane::Data, added(term as u64, 1));
+        }
+        assert_eq!([(); 2].map(|()| outbox.take_batch().added.len()), [BATCH_MESSAGES, 1]);
     }
 
     #[test]

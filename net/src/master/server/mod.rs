@@ -62,7 +62,7 @@ use quorate_proto::{
         feeds_server::FeedsServer, fleet_server::FleetServer, job_control_server::JobControlServer,
         job_operations_server::JobOperationsServer, jobs_server::JobsServer,
         key_value_store_server::KeyValueStoreServer, overview_server::OverviewServer,
-        participants_server::ParticipantsServer, peer_server::PeerServer, requests_server::RequestsServer,
+        participants_server::ParticipantsServer, requests_server::RequestsServer,
         segments_server::SegmentsServer, sessions_server::SessionsServer, sources_server::SourcesServer,
         takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
         users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
@@ -277,12 +277,17 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
 
     let now = clock.now();
     let start = StartRef { config: &config, recovered: &recovered, seed, now };
+    let is_full = tape.as_ref().is_none_or(|tape| tape.is_full());
     let tape = tape.map(|tape| tape.begin(&start)).transpose().map_err(ServerError::Thread)?;
     let (recorder, tape) = tape.map_or((None, None), |(recorder, tape)| (Some(recorder), tape));
 
-    let node = match checkpoint_bytes {
-        Some(bytes) => Node::with_value_files(config, recovered, seed, now, bytes),
-        None => Node::new(config, recovered, seed, now),
+    let node = if is_full {
+        Node::full(config, recovered, seed, now, checkpoint_bytes)
+    } else {
+        tracing::warn!(
+            "the source of the tape is not full: this master keeps its cluster at feature level 9"
+        );
+        Node::new(config, recovered, seed, now)
     };
     let mut driver = Driver::new(identity.node, node, clock, timing.heartbeat, reader, outlets);
     driver.record(recorder);
@@ -408,7 +413,7 @@ impl Drop for RunningNode {
 fn peer_services(overview: &OverviewService, node: &NodeHandle, takeover: TakeoverService) -> Routes {
     let api = overview.api.as_master();
     Routes::default()
-        .add_service(PeerServer::new(PeerService::new(node.clone())).max_decoding_message_size(BATCH_BYTES))
+        .add_service(PeerService::new(node.clone()))
         .add_service(DiscoveryServer::new(api.clone()))
         .add_service(TakeoverServer::new(takeover))
         .add_service(ValuesServer::new(ValuesService(node.clone())).max_decoding_message_size(BATCH_BYTES))
@@ -441,6 +446,9 @@ fn open_port(
 fn services(api: Api) -> Routes {
     Routes::default()
         .add_service(RequestsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES))
+        .add_service(
+            v2::calls_server::CallsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES),
+        )
         .add_service(Readable(KeyValueStoreServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(SessionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
@@ -453,6 +461,9 @@ fn services(api: Api) -> Routes {
         .add_service(Readable(SegmentsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(ParticipantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(SourcesServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
+        .add_service(
+            v2::sources_server::SourcesServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES),
+        )
         .add_service(Readable(WorkersServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(FeedsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(TenantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))

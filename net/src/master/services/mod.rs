@@ -24,6 +24,7 @@ mod route;
 mod sessions;
 mod sources;
 mod timestamps;
+mod unknown_fields;
 mod users;
 mod values;
 mod watch;
@@ -40,13 +41,14 @@ use crate::{
     errors::{refusal_of, status_of},
     master::{
         driver::{Channels, NodeHandle},
+        messages::{Asked, Tail},
         quotas::CallerQuota,
     },
     shared::{limits::BACKUPS, rt::Semaphore},
 };
 use futures::Stream;
 use quorate_core::{node::Refused, state::NOBODY, throttle::Traffic};
-use quorate_proto::{calls::Call, v1 as pb};
+use quorate_proto::{calls::Call, v1 as pb, v2};
 use std::{pin::Pin, sync::Arc};
 use tonic::{Request, Response, Status};
 
@@ -113,17 +115,21 @@ impl Api {
 
     /// Sends a request to the node. Returns the reply and the log index at which it is valid.
     async fn ask<C: Call>(&self, request: C) -> Result<(u64, C::Reply), Status> {
-        let body: pb::client_request::Body = request.into();
-        let id = body.id_field().copied().flatten();
-        let request = pb::ClientRequest { body: Some(body) };
-        let reply = self
+        let (index, answer, _) = self.ask_full::<C>(Asked::released(request)).await?;
+        Ok((index, answer))
+    }
+
+    /// Like [`ask`](Self::ask), for a request of either package that gets the same reply as `C`. It also returns the tail.
+    async fn ask_full<C: Call>(&self, request: Asked) -> Result<(u64, C::Reply, Tail), Status> {
+        let id = request.request_id();
+        let (reply, tail) = self
             .node
-            .request_as(self.caller.clone(), request)
+            .request_full(self.caller.clone(), request)
             .await
             .map_err(|refused| status_of(&refused.refusal))?;
 
         match (reply.body.and_then(C::reply), id) {
-            (Some(answer), _) => Ok((reply.index, answer)),
+            (Some(answer), _) => Ok((reply.index, answer, tail)),
             // The session has taken the request for a retry, and has repeated the answer to the earlier change.
             (None, Some(id)) => Err(reused_sequence(id)),
             (None, None) => Err(Status::internal("the node answered something else")),
@@ -133,10 +139,24 @@ impl Api {
     /// Like [`ask`](Self::ask), for a method that only forwards its request.
     async fn answer<C: Call>(&self, request: Request<C>) -> Result<Response<C::Reply>, Status> {
         let (index, answer) = self.of(&request).ask(request.into_inner()).await?;
-        let mut response = Response::new(answer);
-        response.metadata_mut().insert(INDEX, index.into());
-        Ok(response)
+        Ok(response_at(index, answer))
     }
+
+    /// Like [`answer`](Self::answer), by [`ask_full`](Self::ask_full).
+    async fn answer_full<C: Call>(
+        &self,
+        request: Request<Asked>,
+    ) -> Result<Response<(C::Reply, Box<v2::ReplyTail>)>, Status> {
+        let (index, answer, tail) = self.of(&request).ask_full::<C>(request.into_inner()).await?;
+        Ok(response_at(index, (answer, tail.unwrap_or_default())))
+    }
+}
+
+/// A response that names the log index at which it is valid.
+fn response_at<T>(index: u64, answer: T) -> Response<T> {
+    let mut response = Response::new(answer);
+    response.metadata_mut().insert(INDEX, index.into());
+    response
 }
 
 /// A refusal that the service itself makes, as a status.

@@ -4,22 +4,32 @@ use super::BoxStream;
 use crate::{
     master::{
         driver::{Identity, NodeHandle},
-        peers::{Directory, IncomingPeer, Known},
+        messages::PeerMessage,
+        peers::{Directory, EXCHANGE, IncomingPeer, Known},
     },
     shared::{
-        limits::{PEER_ALIVE, STREAM_QUEUE, VISITORS},
+        limits::{BATCH_BYTES, PEER_ALIVE, STREAM_QUEUE, VISITORS},
         rt::{self, Instant, mpsc, select},
     },
 };
-use futures::StreamExt;
-use prost::Message;
+use futures::{StreamExt, future::BoxFuture};
 use quorate_core::{
     limits::PEER_MESSAGE_BYTES,
     types::{ClusterId, NodeId},
 };
-use quorate_proto::v1::{self as pb, peer_server::Peer};
-use std::future::pending;
-use tonic::{Request, Response, Status, Streaming};
+use quorate_proto::{v1::peer_server, v2};
+use std::{
+    convert::Infallible,
+    future::{Ready, pending, ready},
+    task::{Context, Poll},
+};
+use tonic::{
+    Request, Response, Status, Streaming,
+    body::Body,
+    codegen::{Service, http},
+    server::{Grpc, NamedService, StreamingService},
+};
+use tonic_prost::ProstCodec;
 
 /// The service on the peer port.
 #[derive(Clone, Debug)]
@@ -35,8 +45,8 @@ impl PeerService {
     /// Forwards all messages to the driver, and regularly sends a sign of life. Ends with the stream or the driver.
     async fn receive(
         self,
-        mut batches: Streaming<pb::PeerBatch>,
-        answers: mpsc::Sender<Result<pb::PeerBatch, Status>>,
+        mut batches: Streaming<v2::PeerBatch>,
+        answers: mpsc::Sender<Result<v2::PeerBatch, Status>>,
     ) {
         let mut remote = RemotePeer::default();
         let alive = rt::sleep_until(Instant::now());
@@ -55,17 +65,17 @@ impl PeerService {
                 () = alive.as_mut() => {
                     alive.as_mut().reset(Instant::now() + PEER_ALIVE);
                     // If the queue is full, it already contains a sign of life.
-                    let _ = answers.try_send(Ok(pb::PeerBatch::default()));
+                    let _ = answers.try_send(Ok(v2::PeerBatch::default()));
                     continue;
                 }
             };
 
-            let envelopes = match batch {
-                Ok(Some(batch)) => batch.envelopes,
+            let batch = match batch {
+                Ok(Some(batch)) => batch,
                 Ok(None) => break Ok(()),
                 Err(status) => break Err(status),
             };
-            if let Err(status) = self.take(envelopes, &mut remote).await {
+            if let Err(status) = self.take(batch, &mut remote).await {
                 break Err(status);
             }
         };
@@ -75,17 +85,17 @@ impl PeerService {
         }
     }
 
-    async fn take(&self, envelopes: Vec<pb::Envelope>, remote: &mut RemotePeer) -> Result<(), Status> {
+    async fn take(&self, batch: v2::PeerBatch, remote: &mut RemotePeer) -> Result<(), Status> {
         let others = self.node.directory().known();
-        for envelope in envelopes {
-            let from = check(&envelope, self.node.identity(), self.node.former()).inspect_err(|status| {
+        for message in PeerMessage::all_in(batch) {
+            let from = check(&message, self.node.identity(), self.node.former()).inspect_err(|status| {
                 // The peer gets the reason and logs it for its operator.
                 tracing::debug!(node = %self.node.identity().node, why = status.message(), "a peer is refused");
             })?;
             remote.identify(from, &others, self.node.directory())?;
 
-            self.node.work().peer(from, |it| it.received_bytes += envelope.encoded_len() as u64);
-            if !self.node.lanes().peer(envelope).await {
+            self.node.work().peer(from, |it| it.received_bytes += message.encoded_len() as u64);
+            if !self.node.lanes().peer(message).await {
                 return Err(Status::unavailable("this node has stopped"));
             }
         }
@@ -122,7 +132,7 @@ impl RemotePeer {
     }
 
     /// Waits for the next messages that go to the peer on its own stream.
-    async fn answers(&self) -> pb::PeerBatch {
+    async fn answers(&self) -> v2::PeerBatch {
         match &self.visit {
             Some(visit) => visit.outbox.next_batch().await,
             None => pending().await,
@@ -130,24 +140,56 @@ impl RemotePeer {
     }
 }
 
-#[tonic::async_trait]
-impl Peer for PeerService {
-    type ExchangeStream = BoxStream<pb::PeerBatch>;
+impl StreamingService<v2::PeerBatch> for PeerService {
+    type Response = v2::PeerBatch;
+    type ResponseStream = BoxStream<v2::PeerBatch>;
+    type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
 
-    async fn exchange(
-        &self,
-        request: Request<Streaming<pb::PeerBatch>>,
-    ) -> Result<Response<Self::ExchangeStream>, Status> {
+    fn call(&mut self, request: Request<Streaming<v2::PeerBatch>>) -> Self::Future {
         let (answers, stream) = mpsc::channel(STREAM_QUEUE);
         rt::spawn(self.clone().receive(request.into_inner(), answers));
-        Ok(Response::new(rt::stream_of(stream).boxed()))
+        ready(Ok(Response::new(rt::stream_of(stream).boxed())))
+    }
+}
+
+impl NamedService for PeerService {
+    const NAME: &'static str = peer_server::SERVICE_NAME;
+}
+
+/// Does what a generated server would: see [`EXCHANGE`].
+impl Service<http::Request<Body>> for PeerService {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let service = self.clone();
+        Box::pin(async move {
+            let path = request.uri().path();
+            if path != EXCHANGE {
+                return Ok(Status::unimplemented(format!("unknown method {path}")).into_http());
+            }
+
+            let mut grpc = Grpc::new(ProstCodec::default()).max_decoding_message_size(BATCH_BYTES);
+            Ok(grpc.streaming(service, request).await)
+        })
     }
 }
 
 /// Checks that a message is for this node and cluster, comes from another node, and is not too large. The sender need not
 /// be a known member: it may have been added while this node was down.
-fn check(envelope: &pb::Envelope, me: &Identity, former: Option<ClusterId>) -> Result<NodeId, Status> {
+fn check(message: &PeerMessage, me: &Identity, former: Option<ClusterId>) -> Result<NodeId, Status> {
     let wrong = |message: String| Err(Status::failed_precondition(message));
+    let Some(envelope) = message.head() else {
+        return Err(Status::invalid_argument(
+            "head is missing: a message must name its cluster, sender and receiver",
+        ));
+    };
+
     if envelope.cluster != me.cluster.0 {
         let theirs = envelope.cluster;
         let from = envelope.from;
@@ -179,7 +221,7 @@ fn check(envelope: &pb::Envelope, me: &Identity, former: Option<ClusterId>) -> R
         ));
     }
 
-    let size = envelope.encoded_len();
+    let size = message.encoded_len();
     if size > PEER_MESSAGE_BYTES {
         let message = format!("a message has {size} bytes: PEER_MESSAGE_BYTES allows {PEER_MESSAGE_BYTES}");
         return Err(Status::resource_exhausted(message));
@@ -191,10 +233,18 @@ fn check(envelope: &pb::Envelope, me: &Identity, former: Option<ClusterId>) -> R
 mod tests {
     use super::*;
     use quorate_core::types::StorageId;
+    use quorate_proto::v1 as pb;
 
+    /// Checks the envelope by itself and as the head of an added one, which must make no difference.
     fn checked(envelope: &pb::Envelope) -> Result<NodeId, Status> {
         let me = Identity { cluster: ClusterId(7), node: NodeId(1), storage: StorageId(3) };
-        check(envelope, &me, Some(ClusterId(6)))
+        let mut added = Box::<v2::Envelope>::default();
+        added.head = Some(envelope.clone());
+
+        let [released, added] = [envelope.clone().into(), PeerMessage::Added(added)]
+            .map(|it| check(&it, &me, Some(ClusterId(6))));
+        assert_eq!(released.as_ref().map_err(Status::code), added.as_ref().map_err(Status::code));
+        released
     }
 
     fn envelope() -> pb::Envelope {

@@ -1,19 +1,24 @@
 //! Takes many requests over one stream: a batch is passed to the driver at once, and replies that are ready are sent back together.
 
-use super::{Api, BoxStream};
+use super::{Api, BoxStream, unknown_fields};
 use crate::{
     errors::refusal,
-    master::lanes::{Answer, InputLane, ReplyTo, request_lane},
+    master::{
+        lanes::{Answer, InputLane, ReplyTo, request_lane},
+        messages::Asked,
+    },
     shared::{
         limits::{CALL_BYTES, MEMORY_POLL, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_REQUESTS},
         rt::{self, Instant, Semaphore, lock, mpsc, select},
     },
 };
-use futures::{StreamExt, stream};
+use bytes::Bytes;
+use futures::{Stream, StreamExt, TryStreamExt as _, stream};
 use prost::Message;
 use quorate_core::{node::Refused, throttle::Traffic, types::RequestKey};
-use quorate_proto::v1::{
-    self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_server::Requests,
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_server::Requests},
+    v2::{self, calls_server::Calls},
 };
 use std::{
     collections::BTreeMap,
@@ -32,26 +37,104 @@ impl Requests for Api {
         &self,
         request: Request<Streaming<pb::RequestBatch>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
+        let api = self.of(&request);
+        let batches = request.into_inner().map_ok(|pb::RequestBatch { requests }| {
+            let mut batch = v2::RequestBatch::default();
+            batch.requests = requests;
+            batch
+        });
+
+        let replies = api.serve_stream(batches.boxed());
+        let without_tails = |v2::ReplyBatch { replies, leader, .. }| pb::ReplyBatch { replies, leader };
+        Ok(Response::new(replies.map_ok(without_tails).boxed()))
+    }
+}
+
+#[tonic::async_trait]
+impl Calls for Api {
+    type ExchangeStream = BoxStream<v2::ReplyBatch>;
+
+    async fn exchange(
+        &self,
+        request: Request<Streaming<v2::RequestBatch>>,
+    ) -> Result<Response<Self::ExchangeStream>, Status> {
+        Ok(Response::new(self.of(&request).serve_stream(request.into_inner().boxed()).boxed()))
+    }
+}
+
+impl Api {
+    /// Serves a stream of either package, so that both have the same checks and limits.
+    fn serve_stream(
+        self,
+        batches: BoxStream<v2::RequestBatch>,
+    ) -> impl Stream<Item = Result<v2::ReplyBatch, Status>> {
         let (answers, queue) = mpsc::unbounded_channel();
         let open = Arc::new(OpenRequests {
-            api: self.of(&request),
+            api: self,
             keys: Mutex::default(),
             permits: Semaphore::new(STREAM_REQUESTS),
             here: AtomicBool::new(false),
         });
 
         let (failed, failure) = mpsc::channel(1);
-        rt::spawn(receive(Arc::clone(&open), request.into_inner(), answers, failed));
+        rt::spawn(receive(Arc::clone(&open), batches, answers, failed));
 
         let outgoing = ReplyStream { open, queue, failure, leader: None, told: false };
-        let replies = stream::unfold(Some(outgoing), |outgoing| async move {
+        stream::unfold(Some(outgoing), |outgoing| async move {
             let mut outgoing = outgoing?;
             match outgoing.next_batch().await? {
                 Ok(batch) => Some((Ok(batch), Some(outgoing))),
                 Err(status) => Some((Err(status), None)),
             }
-        });
-        Ok(Response::new(replies.boxed()))
+        })
+    }
+}
+
+/// One request of a batch.
+struct Numbered {
+    number: u64,
+    request: Asked,
+    /// The bytes of a request that must have no unknown field.
+    to_check: Option<Bytes>,
+}
+
+impl Numbered {
+    fn released(pb::NumberedRequest { number, request }: pb::NumberedRequest) -> Self {
+        Self { number, request: request.unwrap_or_default().into(), to_check: None }
+    }
+
+    fn added(
+        v2::NumberedAddedRequest { number, request: bytes, .. }: v2::NumberedAddedRequest,
+    ) -> Result<Self, Status> {
+        let request = v2::AddedRequest::decode(bytes.clone()).map_err(|error| {
+            Status::invalid_argument(format!("request {number} is no AddedRequest: {error}"))
+        })?;
+        let request = Asked::added(request);
+
+        // A heartbeat only reports. To refuse that of a newer program would end its lease.
+        let to_check = (request_lane(&request) != InputLane::KeepAlive).then_some(bytes);
+        Ok(Self { number, request, to_check })
+    }
+
+    /// Refuses what no client may ask for, and what this program does not understand.
+    fn check(&self) -> Result<(), Refused> {
+        if let Asked::Released(request) = &self.request
+            && let Some(Ask::RaiseAlarm(_) | Ask::ClearAlarm(_)) = request.body
+        {
+            return Err(
+                refusal(pb::RefusalCode::Invalid, "a master raises and clears its alarms by itself").into()
+            );
+        }
+
+        if let Some(bytes) = &self.to_check {
+            unknown_fields::refuse_added(bytes)?;
+        }
+        Ok(())
+    }
+
+    /// The memory that the request takes while it waits.
+    fn bytes(&self) -> usize {
+        self.request.encoded_len() + self.to_check.as_ref().map_or(0, Bytes::len)
     }
 }
 
@@ -70,7 +153,7 @@ struct OpenRequests {
 /// Passes batches on to the driver. Ends with the stream, with its sending half, or with the node.
 async fn receive(
     open: Arc<OpenRequests>,
-    mut batches: Streaming<pb::RequestBatch>,
+    mut batches: BoxStream<v2::RequestBatch>,
     answers: mpsc::UnboundedSender<Answer>,
     failed: mpsc::Sender<Status>,
 ) {
@@ -79,38 +162,43 @@ async fn receive(
             biased;
             () = answers.closed() => return,
             () = open.api.node.stopped() => break Status::unavailable("this node has stopped"),
-            batch = batches.message() => batch,
+            batch = batches.try_next() => batch,
         };
 
-        let requests = match batch {
-            Ok(Some(batch)) => batch.requests,
+        let v2::RequestBatch { requests, added, .. } = match batch {
+            Ok(Some(batch)) => batch,
             Ok(None) => return,
             Err(status) => break status,
         };
 
-        let _waiting =
-            open.api.quota.as_ref().map(|quota| quota.hold(requests.iter().map(Message::encoded_len).sum()));
-        if requests.is_empty() {
+        let sizes = requests.iter().map(Message::encoded_len).chain(added.iter().map(Message::encoded_len));
+        let _waiting = open.api.quota.as_ref().map(|quota| quota.hold(sizes.sum()));
+        let count = requests.len() + added.len();
+        if count == 0 {
             open.say_here(&answers);
         }
 
-        let count = u32::try_from(requests.len()).unwrap_or(u32::MAX);
-        if requests.len() > STREAM_BATCH {
+        if count > STREAM_BATCH {
             break Status::invalid_argument(format!(
                 "a batch of {count} requests: STREAM_BATCH allows {STREAM_BATCH}"
             ));
         }
 
+        let added: Vec<_> = match added.into_iter().map(Numbered::added).collect() {
+            Ok(added) => added,
+            Err(status) => break status,
+        };
+
         select! {
             biased;
             () = answers.closed() => return,
-            permits = open.permits.acquire_many(count) => match permits {
+            permits = open.permits.acquire_many(count as u32) => match permits {
                 Ok(permits) => permits.forget(),
                 Err(_) => return,
             },
         }
 
-        for request in requests {
+        for request in requests.into_iter().map(Numbered::released).chain(added) {
             // A caller that is out of memory waits until answers of this stream are read. With no open request here it goes on:
             // it might otherwise wait for other streams that wait as well.
             while open.api.quota.as_ref().is_some_and(|quota| quota.is_full()) && !lock(&open.keys).is_empty()
@@ -139,9 +227,9 @@ impl OpenRequests {
 
     /// Passes a request on when the caller's rate allows.
     /// A request that must wait does so in its own task, so that keep-alives pass it.
-    fn take_in_turn(self: &Arc<Self>, asked: pb::NumberedRequest, answers: &mpsc::UnboundedSender<Answer>) {
+    fn take_in_turn(self: &Arc<Self>, asked: Numbered, answers: &mpsc::UnboundedSender<Answer>) {
         let Some(quota) = &self.api.quota else { return self.take(asked, Ok(()), answers) };
-        let renews = asked.request.as_ref().map(request_lane) == Some(InputLane::KeepAlive);
+        let renews = request_lane(&asked.request) == InputLane::KeepAlive;
         match quota.turn(if renews { Traffic::KeepAlive } else { Traffic::Request }) {
             Ok(wait) if !wait.is_zero() && quota.is_full() => {
                 self.take(
@@ -153,7 +241,7 @@ impl OpenRequests {
             Ok(wait) if !wait.is_zero() => {
                 let open = Arc::clone(self);
                 let answers = answers.clone();
-                let memory = quota.hold(asked.encoded_len());
+                let memory = quota.hold(asked.bytes());
                 rt::spawn(async move {
                     if rt::timeout(wait, answers.closed()).await.is_none() {
                         open.take(asked, Ok(()), &answers);
@@ -166,23 +254,15 @@ impl OpenRequests {
     }
 
     /// Passes one request on. Refuses it at once if clients may not ask for it, or its queue is full.
-    fn take(
-        &self,
-        asked: pb::NumberedRequest,
-        admitted: Result<(), Refused>,
-        answers: &mpsc::UnboundedSender<Answer>,
-    ) {
-        let number = asked.number;
-        let request = asked.request.unwrap_or_default();
+    fn take(&self, asked: Numbered, admitted: Result<(), Refused>, answers: &mpsc::UnboundedSender<Answer>) {
+        let admitted = admitted.and_then(|()| asked.check());
+        let Numbered { number, request, .. } = asked;
         let key = self.api.node.next_key();
         let bytes = CALL_BYTES.1 + request.encoded_len();
         let memory = || self.api.quota.as_ref().map(|quota| quota.hold(bytes));
 
         let refused = if let Err(refused) = admitted {
             refused.refusal
-        } else if let Some(Ask::RaiseAlarm(_) | Ask::ClearAlarm(_)) = request.body {
-            let message = "a master raises and clears its alarms by itself";
-            refusal(pb::RefusalCode::Invalid, message)
         } else {
             lock(&self.keys).insert(key, Instant::now());
             let reply = ReplyTo::Stream { number, answers: answers.clone(), memory: memory() };
@@ -193,7 +273,13 @@ impl OpenRequests {
         };
 
         let reply = pb::ClientReply { index: 0, body: Some(Reply::Refusal(refused)) };
-        let _ = answers.send(Answer::Reply { key, number, reply: Box::new(reply), _memory: memory() });
+        let _ = answers.send(Answer::Reply {
+            key,
+            number,
+            reply: Box::new(reply),
+            tail: None,
+            _memory: memory(),
+        });
     }
 }
 
@@ -210,8 +296,8 @@ struct ReplyStream {
 
 impl ReplyStream {
     /// The replies that are ready, up to the size of a batch. `None`: the client has ended its half, and everything is answered.
-    async fn next_batch(&mut self) -> Option<Result<pb::ReplyBatch, Status>> {
-        let mut batch = pb::ReplyBatch::default();
+    async fn next_batch(&mut self) -> Option<Result<v2::ReplyBatch, Status>> {
+        let mut batch = v2::ReplyBatch::default();
         if !self.told {
             self.told = true;
             if self.tell_leader(&mut batch) {
@@ -232,7 +318,7 @@ impl ReplyStream {
             let mut keys = lock(&self.open.keys);
             let now = Instant::now();
             while let Some(answer) = next.take() {
-                let Answer::Reply { key, number, mut reply, .. } = answer else {
+                let Answer::Reply { key, number, mut reply, tail, .. } = answer else {
                     self.open.here.store(false, Ordering::Release);
                     break;
                 };
@@ -245,6 +331,14 @@ impl ReplyStream {
                 }
                 bytes += reply.encoded_len();
                 batch.replies.push(pb::NumberedReply { number, reply: Some(*reply) });
+                if let Some(tail) = tail {
+                    bytes += tail.encoded_len();
+                    let mut numbered = v2::NumberedTail::default();
+                    numbered.number = number;
+                    numbered.tail = Some(*tail);
+                    batch.tails.push(numbered);
+                }
+
                 if batch.replies.len() < STREAM_BATCH && bytes < STREAM_BATCH_BYTES {
                     next = self.queue.try_recv().ok();
                 }
@@ -257,7 +351,7 @@ impl ReplyStream {
     }
 
     /// Adds the leader's address to the batch if the leader has changed. Returns whether it added one.
-    fn tell_leader(&mut self, batch: &mut pb::ReplyBatch) -> bool {
+    fn tell_leader(&mut self, batch: &mut v2::ReplyBatch) -> bool {
         let leader = self.open.api.node.leader_elsewhere();
         if leader == self.leader {
             return false;

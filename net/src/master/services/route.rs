@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use tonic_reflection::pb as reflection;
 
 /// The services that the client port does not serve.
-const OF_OTHER_PORTS: [&str; 7] = [
+const OF_OTHER_PORTS: [&str; 8] = [
     "quorate.v1.BrokerService",
     "quorate.v1.ExecutorOutput",
     "quorate.v1.Peer",
@@ -18,7 +18,11 @@ const OF_OTHER_PORTS: [&str; 7] = [
     "quorate.v1.Takeover",
     "quorate.v1.Values",
     "quorate.v1.ExecutorService",
+    "quorate.v2.Executor",
 ];
+
+/// The service whose requests are encoded one by one. It checks their fields itself, and JSON could not show them.
+const CALLS: &str = "quorate.v2.Calls";
 
 /// The calls that need no login.
 const OPEN: [&str; 4] = [
@@ -55,6 +59,8 @@ pub(crate) struct Route {
     pub(super) pushes: bool,
     /// Whether the method is of `quorate.v2`, whose messages grow.
     pub(super) grows: bool,
+    /// Whether the port refuses a request with a field that this program does not know.
+    pub(super) checks_fields: bool,
 }
 
 /// Converts `CamelCase` to `camel-case`.
@@ -76,6 +82,7 @@ impl Route {
                 .iter()
                 .flat_map(|it| ["v3", "v3beta", "v3alpha"].map(|root| format!("/{root}/{it}")))
                 .collect(),
+            None if service.full_name() == CALLS => Vec::new(),
             None if let Some(version) = service.package_name().strip_prefix("quorate.") => {
                 vec![format!("/{version}/{}/{}", kebab(service.name()), kebab(name))]
             }
@@ -85,6 +92,7 @@ impl Route {
         // Opening a stream of requests counts as a keep-alive, because each request on it is rate-limited by itself.
         let is_urgent =
             (method.is_client_streaming() && name != "Watch") || KEEP_ALIVES.contains(&method.full_name());
+        let grows = service.package_name() == "quorate.v2";
         Self {
             number,
             grpc: format!("/{}/{name}", service.full_name()),
@@ -93,14 +101,17 @@ impl Route {
             is_open: OPEN.contains(&method.full_name()),
             traffic: if is_urgent { Traffic::KeepAlive } else { Traffic::Request },
             pushes: method.is_server_streaming() && (!method.is_client_streaming() || name == "Watch"),
-            grows: service.package_name() == "quorate.v2",
+            grows,
+            checks_fields: grows && service.full_name() != CALLS,
             method,
         }
     }
 }
 
+pub(super) static POOL: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(&DESCRIPTORS.concat()[..]).expect(COMPILED));
+
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(&DESCRIPTORS.concat()[..]).expect(COMPILED);
-    let served = pool.services().filter(|service| !OF_OTHER_PORTS.contains(&service.full_name()));
+    let served = POOL.services().filter(|service| !OF_OTHER_PORTS.contains(&service.full_name()));
     served.flat_map(|service| service.methods().collect::<Vec<_>>()).enumerate().map(Route::new).collect()
 });

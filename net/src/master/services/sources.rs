@@ -1,13 +1,46 @@
 //! The services of a data migration: for its operators, and for its workers.
 
 use super::{Api, unary};
-use quorate_proto::v1::{self as pb, sources_server::Sources, workers_server::Workers};
+use crate::{master::messages::Asked, shared::progress};
+use quorate_proto::{
+    v1::{self as pb, sources_server::Sources, workers_server::Workers},
+    v2,
+};
+use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
 impl Sources for Api {
     unary!(change, pb::ChangeSourcesRequest);
     unary!(list, pb::ListSourcesRequest);
     unary!(list_workers, pb::ListWorkersRequest);
+}
+
+#[tonic::async_trait]
+impl v2::sources_server::Sources for Api {
+    async fn list(
+        &self,
+        request: Request<pb::ListSourcesRequest>,
+    ) -> Result<Response<v2::ListSourcesReply>, Status> {
+        let answer = self.answer_full::<pb::ListSourcesRequest>(request.map(Asked::released)).await?;
+
+        Ok(answer.map(|(pb::ListSourcesReply { sources, more }, tail)| {
+            let subtasks = sources.iter().flat_map(|status| &status.subtasks);
+
+            let mut reply = v2::ListSourcesReply::default();
+            reply.progress = subtasks.filter_map(|subtask| progress::of_subtask(subtask, &tail)).collect();
+            reply.sources = sources;
+            reply.more = more;
+            reply
+        }))
+    }
+
+    async fn skip(
+        &self,
+        request: Request<v2::SkipRequest>,
+    ) -> Result<Response<pb::ChangeSourcesReply>, Status> {
+        let answer = self.answer_full::<pb::ChangeSourcesRequest>(request.map(Asked::added)).await?;
+        Ok(answer.map(|(reply, _)| reply))
+    }
 }
 
 #[tonic::async_trait]

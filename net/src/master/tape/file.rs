@@ -1,6 +1,6 @@
 //! The file in which a server records its tape.
 
-use super::{Recording, TapeSource, record};
+use super::{Recording, TapeSource, record_full};
 use crate::shared::limits::TAPE_FILES;
 use quorate_core::tape::StartRef;
 use std::{
@@ -59,7 +59,11 @@ impl FileTape {
 
 impl TapeSource for FileTape {
     fn begin(self: Box<Self>, start: &StartRef<'_>) -> io::Result<Recording> {
-        record(Box::new(self.file), self.path, self.limit, start)
+        record_full(Box::new(self.file), self.path, self.limit, start)
+    }
+
+    fn is_full(&self) -> bool {
+        true
     }
 }
 

@@ -1,5 +1,6 @@
 //! Records a node's inputs as a [tape](quorate_core::tape).
 
+mod compat;
 #[cfg(not(madsim))]
 mod file;
 mod recorder;
@@ -7,12 +8,13 @@ mod recorder;
 #[cfg(not(madsim))]
 pub use file::{FileTape, TapeOptions};
 #[doc(hidden)]
-pub use recorder::record;
+pub use recorder::{record, record_full};
 
 use crate::shared::rt::Finished;
 use core::fmt::Debug;
 use quorate_core::{
     Input, Output,
+    contract::{FullInput, FullOutput},
     tape::{StartRef, TapeWriter},
     types::Now,
 };
@@ -26,6 +28,21 @@ pub trait Recorder: Send {
     fn output(&mut self, output: &Output);
     /// The step is complete: all outputs were taken.
     fn end(&mut self);
+
+    /// Like [`input`](Self::input), with any input. The driver calls only this one. The default hands on the released input that
+    /// does the same.
+    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+        self.input(now, &compat::released_input(input), fed);
+    }
+
+    /// Like [`output`](Self::output), with any output. The driver calls only this one. The default hands on its released part.
+    fn full_output(&mut self, output: &FullOutput) {
+        if let FullOutput::Released(output) = output {
+            self.output(output);
+        } else if let Some(output) = output.clone().into_released() {
+            self.output(&output);
+        }
+    }
 }
 
 /// A recorder, and a future that resolves once everything is written after the recorder was dropped.
@@ -38,6 +55,12 @@ pub trait TapeSource: Send + Debug {
     /// # Errors
     /// The system cannot start a thread.
     fn begin(self: Box<Self>, start: &StartRef<'_>) -> io::Result<Recording>;
+
+    /// Whether its tape is for [`Node::full`](quorate_core::Node::full), and its recorder takes every [`FullInput`] and
+    /// [`FullOutput`]. If not, the master keeps its cluster at feature level 9, so that the tape replays.
+    fn is_full(&self) -> bool {
+        false
+    }
 }
 
 impl<S: FnMut(&[u8]) + Send> Recorder for TapeWriter<S> {
@@ -51,5 +74,13 @@ impl<S: FnMut(&[u8]) + Send> Recorder for TapeWriter<S> {
 
     fn end(&mut self) {
         Self::end(self);
+    }
+
+    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+        Self::full_input(self, now, input, fed);
+    }
+
+    fn full_output(&mut self, output: &FullOutput) {
+        Self::full_output(self, output);
     }
 }

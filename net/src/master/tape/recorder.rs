@@ -8,7 +8,9 @@ use crate::shared::{
 use prost::Message;
 use quorate_core::{
     Input, Output,
+    contract::{FullInput, FullOutput},
     tape::{StartRef, TapeWriter},
+    trace::AddedEvent,
     types::Now,
 };
 use std::{
@@ -63,10 +65,10 @@ impl Sink {
     }
 }
 
-/// The input of a step, as [`Recorder::input`] got it.
+/// The input of a step, as [`Recorder::full_input`] got it.
 struct StepInput {
     now: Now,
-    input: Input,
+    input: FullInput,
     /// More inputs of the same batch follow.
     fed: bool,
 }
@@ -75,12 +77,15 @@ struct StepInput {
 struct Taken {
     /// `None`: these are the outputs of the node's start.
     input: Option<StepInput>,
-    outputs: Vec<Output>,
+    outputs: Vec<FullOutput>,
     /// Whether the node finished the step.
     whole: bool,
     /// The estimated size in memory, in bytes.
     weight: usize,
 }
+
+/// Takes the bytes of a tape.
+type Put = Box<dyn FnMut(&[u8]) + Send>;
 
 /// Begins a tape in `file`, which the server's log calls `path`. The recording ends before it exceeds `limit` bytes.
 ///
@@ -92,6 +97,28 @@ pub fn record(
     limit: u64,
     start: &StartRef<'_>,
 ) -> io::Result<Recording> {
+    begin(file, path, limit, |put| TapeWriter::begin(put, start))
+}
+
+/// Like [`record`], for a source that [is full](super::TapeSource::is_full).
+///
+/// # Errors
+/// The system cannot start a thread.
+pub fn record_full(
+    file: Box<dyn Write + Send>,
+    path: PathBuf,
+    limit: u64,
+    start: &StartRef<'_>,
+) -> io::Result<Recording> {
+    begin(file, path, limit, |put| TapeWriter::begin_full(put, start))
+}
+
+fn begin(
+    file: Box<dyn Write + Send>,
+    path: PathBuf,
+    limit: u64,
+    write_start: impl FnOnce(Put) -> TapeWriter<Put>,
+) -> io::Result<Recording> {
     let sink = Sink { path, file: BufWriter::new(file), left: limit, over: false };
     let sink = Arc::new(Mutex::new(sink));
     let put = {
@@ -100,7 +127,7 @@ pub fn record(
     };
 
     // The tape's start is written now, before the node runs.
-    let writer = TapeWriter::begin(put, start);
+    let writer = write_start(Box::new(put));
     lock(&sink).flush();
 
     let (queue, taken) = mpsc::channel(TAPE_QUEUE);
@@ -113,19 +140,17 @@ pub fn record(
 
 /// Runs until the recorder is dropped, or the tape cannot be continued.
 async fn write(
-    mut writer: TapeWriter<impl FnMut(&[u8]) + Send>,
+    mut writer: TapeWriter<Put>,
     sink: Arc<Mutex<Sink>>,
     mut queue: mpsc::Receiver<Taken>,
     waiting: Arc<AtomicUsize>,
 ) {
     while let Some(taken) = queue.recv().await {
-        match &taken.input {
-            Some(StepInput { now, input, fed: true }) => writer.fed(*now, input),
-            Some(StepInput { now, input, fed: false }) => writer.input(*now, input),
-            None => {}
+        if let Some(StepInput { now, input, fed }) = &taken.input {
+            writer.full_input(*now, input, *fed);
         }
         for output in &taken.outputs {
-            writer.output(output);
+            writer.full_output(output);
         }
         if taken.whole {
             writer.end();
@@ -155,7 +180,7 @@ struct QueuedRecorder {
     /// The weight of the steps in the queue.
     waiting: Arc<AtomicUsize>,
     input: Option<StepInput>,
-    outputs: Vec<Output>,
+    outputs: Vec<FullOutput>,
     /// Whether a step has begun and not ended.
     under_way: bool,
 }
@@ -195,13 +220,21 @@ impl QueuedRecorder {
 
 impl Recorder for QueuedRecorder {
     fn input(&mut self, now: Now, input: &Input, fed: bool) {
+        self.full_input(now, &input.clone().into(), fed);
+    }
+
+    fn output(&mut self, output: &Output) {
+        self.full_output(&output.clone().into());
+    }
+
+    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
         if self.queue.is_some() {
             self.under_way = true;
             self.input = Some(StepInput { now, input: input.clone(), fed });
         }
     }
 
-    fn output(&mut self, output: &Output) {
+    fn full_output(&mut self, output: &FullOutput) {
         if self.queue.is_some() {
             self.outputs.push(output.clone());
         }
@@ -222,25 +255,35 @@ impl Drop for QueuedRecorder {
     }
 }
 
-fn input_weight(input: &Input) -> usize {
+fn input_weight(input: &FullInput) -> usize {
     SMALL_BYTES
         + match input {
-            Input::Peer(envelope) => envelope.encoded_len(),
-            Input::Request { request, .. } | Input::RequestAs { request, .. } => request.encoded_len(),
-            Input::SnapshotChunkRead { chunk: Some((data, _)), .. } => data.len(),
-            Input::CallDone { reply: Some(reply), .. } => reply.encoded_len(),
+            FullInput::Released(Input::Peer(envelope)) => envelope.encoded_len(),
+            FullInput::Released(Input::Request { request, .. } | Input::RequestAs { request, .. }) => {
+                request.encoded_len()
+            }
+            FullInput::Released(Input::SnapshotChunkRead { chunk: Some((data, _)), .. }) => data.len(),
+            FullInput::Released(Input::CallDone { reply: Some(reply), .. }) => reply.encoded_len(),
+            FullInput::Peer(envelope) => envelope.encoded_len(),
+            FullInput::Request(_, _, request) => request.encoded_len(),
             _ => 0,
         }
 }
 
-fn output_weight(output: &Output) -> usize {
+fn output_weight(output: &FullOutput) -> usize {
     SMALL_BYTES
         + match output {
-            Output::Send { envelope, .. } => envelope.encoded_len(),
-            Output::Write(write) => write.entries.iter().map(|entry| entry.data.len() + SMALL_BYTES).sum(),
-            Output::StoreSnapshotChunk { data, .. } => data.len(),
-            Output::Reply { reply, .. } => reply.encoded_len(),
-            Output::Call { call, .. } => call.encoded_len(),
+            FullOutput::Released(Output::Send { envelope, .. }) => envelope.encoded_len(),
+            FullOutput::Released(Output::Write(write)) => {
+                write.entries.iter().map(|entry| entry.data.len() + SMALL_BYTES).sum()
+            }
+            FullOutput::Released(Output::StoreSnapshotChunk { data, .. }) => data.len(),
+            FullOutput::Released(Output::Reply { reply, .. }) => reply.encoded_len(),
+            FullOutput::Released(Output::Call { call, .. }) => call.encoded_len(),
+            FullOutput::Send { envelope, .. } => envelope.encoded_len(),
+            FullOutput::Reply { reply, tail, .. } => reply.encoded_len() + tail.encoded_len(),
+            FullOutput::PreDispatch { request, .. } => request.encoded_len(),
+            FullOutput::Event(AddedEvent::OrderGiven(order)) => order.encoded_len(),
             _ => 0,
         }
 }

@@ -21,6 +21,7 @@ use prost_reflect::DynamicMessage;
 use quorate_proto::{
     etcd::TxnRequest,
     v1::{self as pb, change_sources_request::Change, client_request::Body as Request},
+    v2,
 };
 use serde_json::Value;
 use tonic::{Status, body::Body};
@@ -106,6 +107,6 @@ pub fn shown_by_dm(sources: &[pb::SourceStatus]) -> (Vec<Value>, Vec<Value>) {
     let tasks = migration::shapes::tasks(sources);
     (
         sources.iter().map(|source| migration::shapes::source(source, true)).collect(),
-        tasks.values().map(|parts| migration::shapes::task(parts, true)).collect(),
+        tasks.values().map(|parts| migration::shapes::task(parts, &v2::ReplyTail::default(), true)).collect(),
     )
 }

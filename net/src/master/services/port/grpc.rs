@@ -1,7 +1,8 @@
 //! Carries the calls over gRPC, as gRPC's `doc/PROTOCOL-HTTP2.md` describes it.
 
-use super::{Port, unknown_fields};
+use super::Port;
 use crate::{
+    errors::status_of,
     master::{
         quotas::CallerQuota,
         services::{
@@ -11,6 +12,7 @@ use crate::{
                 methods::{PREFIX_BYTES, Reply, prefix},
             },
             route::Route,
+            unknown_fields,
         },
     },
     shared::limits::{DECODE_BYTES, GATEWAY_REPLY_BYTES},
@@ -54,7 +56,7 @@ impl Port {
         mut request: Request<Body>,
     ) -> Answer<Response<Body>> {
         let Some(method) = route.etcd else {
-            if route.grows {
+            if route.checks_fields {
                 request = request.map(|body| with_known_fields(route, body));
             }
             request.extensions_mut().insert(Arc::clone(quota));
@@ -95,7 +97,7 @@ impl Port {
 fn with_known_fields(route: &'static Route, body: Body) -> Body {
     let checked = messages(body, DECODE_BYTES).map(|message| {
         let message = message?;
-        unknown_fields::refuse(route.method.input(), &message)?;
+        unknown_fields::refuse(route.method.input(), &message).map_err(|refusal| status_of(&refusal))?;
         prefixed(Ok(message)).map(Frame::data)
     });
     Body::new(StreamBody::new(checked))

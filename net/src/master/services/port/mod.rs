@@ -14,7 +14,6 @@ mod gzip;
 mod openapi;
 mod routes;
 mod targets;
-mod unknown_fields;
 
 use super::{Api, Etcd, Link, OverviewService, etcd, logins::Logins, metrics::Metrics, route::Route};
 use crate::{
@@ -174,7 +173,7 @@ impl Port {
             _ if is_grpc(request.headers()) => {
                 return Err(Status::unimplemented(format!("unknown method {path}")));
             }
-            _ if path.starts_with("/v1/") || path.starts_with("/v2/jobs/") => {
+            _ if ["/v1/", "/v2/jobs/", "/v2/sources/"].iter().any(|root| path.starts_with(root)) => {
                 return Err(Status::not_found("Not Found: /v1/openapi.json lists the routes"));
             }
             _ if path.starts_with("/v3") => return Err(Status::not_found("Not Found")),

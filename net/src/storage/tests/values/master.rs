@@ -81,7 +81,7 @@ impl Master {
 
         let now = Now { time: Time(1), wall_ms: 1 };
         let mut master = Self {
-            node: Node::with_value_files(config(), recovered, 1, now, MEMORY.checkpoint_bytes()),
+            node: Node::full(config(), recovered, 1, now, Some(MEMORY.checkpoint_bytes())),
             store: log.snapshots(),
             disk,
             log,

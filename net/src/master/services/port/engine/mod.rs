@@ -10,6 +10,7 @@ use super::Port;
 use crate::{
     errors::status_of,
     master::{
+        messages::Asked,
         quotas::CallerQuota,
         services::{Api, Etcd},
     },
@@ -23,7 +24,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::{Request, Response, StatusCode, Uri};
 use migration::MigrationCall;
 use quorate_core::limits::{PAGE_ITEMS, REQUEST_BYTES};
-use quorate_proto::{calls::Call, v1 as pb};
+use quorate_proto::{calls::Call, v1 as pb, v2};
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
@@ -166,15 +167,11 @@ impl Caller {
             EngineCall::Resign => self.resign().await?,
             EngineCall::ListJobs => self.jobs().await?,
             EngineCall::CreateJob => self.create(&object(body).await?).await?,
-            EngineCall::GetJob => self.shown(self.job(id).await?),
-            EngineCall::CancelJob => self.shown(
-                self.change(|request_id| pb::CancelJobRequest {
-                    request_id,
-                    id: id.to_owned(),
-                    timeout_ms: 0,
-                })
-                .await?,
-            ),
+            EngineCall::GetJob => {
+                let (status, tail) = self.job(id).await?;
+                self.shown(status, &tail)
+            }
+            EngineCall::CancelJob => self.cancel(id).await?,
             EngineCall::DeleteJob => {
                 let deleted =
                     self.change(|request_id| pb::DeleteJobRequest { request_id, id: id.to_owned() }).await;
@@ -198,6 +195,11 @@ impl Caller {
         Ok(self.api.ask(request).await?.1)
     }
 
+    async fn ask_with_tail<C: Call>(&self, request: C) -> Result<(C::Reply, Box<v2::ReplyTail>), Status> {
+        let (_, reply, tail) = self.api.ask_full::<C>(Asked::released(request)).await?;
+        Ok((reply, tail.unwrap_or_default()))
+    }
+
     async fn change<C: Call>(
         &self,
         request: impl FnOnce(Option<pb::RequestId>) -> C,
@@ -216,17 +218,25 @@ impl Caller {
         ["true", "t", "1"].contains(&self.parameter(name).to_lowercase().as_str())
     }
 
-    fn shown(&self, status: pb::JobStatus) -> Value {
-        shapes::job(&status.job.unwrap_or_default(), self.flag("include_config"))
+    fn shown(&self, status: pb::JobStatus, tail: &v2::ReplyTail) -> Value {
+        shapes::job(&status.job.unwrap_or_default(), tail, self.flag("include_config"))
     }
 
-    async fn job(&self, id: &str) -> Result<pb::JobStatus, Status> {
-        self.ask(pb::GetJobRequest { id: id.to_owned(), ..Default::default() }).await
+    async fn job(&self, id: &str) -> Result<(pb::JobStatus, Box<v2::ReplyTail>), Status> {
+        self.ask_with_tail(pb::GetJobRequest { id: id.to_owned(), ..Default::default() }).await
+    }
+
+    async fn cancel(&self, id: &str) -> Answer {
+        // The answer to a change has no tail, and afterwards the job may be gone.
+        let (_, tail) = self.job(id).await?;
+
+        let cancel = |request_id| pb::CancelJobRequest { request_id, id: id.to_owned(), timeout_ms: 0 };
+        Ok(self.shown(self.change(cancel).await?, &tail))
     }
 
     /// Answers with what the JobMaster last reported. The JobMaster is not asked, so one that hangs blocks no caller.
     async fn detail(&self, id: &str) -> Answer<Response<Body>> {
-        let status = self.job(id).await?;
+        let (status, _) = self.job(id).await?;
 
         if status.counts.unwrap_or_default().online == 0 {
             return Err(Error::new(
@@ -243,13 +253,10 @@ impl Caller {
         let mut after = 0;
         loop {
             let page = self.ask(pb::ListExecutorsRequest { after, limit: PAGE_ITEMS as u32 }).await?;
-            all.extend(
-                page.executors
-                    .iter()
-                    .flat_map(|it| &it.executor)
-                    .inspect(|it| after = it.id)
-                    .map(shapes::executor),
-            );
+            for executor in page.executors.iter().flat_map(|it| &it.executor) {
+                after = executor.id;
+                all.push(shapes::executor(executor));
+            }
             if !page.more {
                 return Ok(json!({ "executors": all }));
             }
@@ -314,7 +321,7 @@ impl Caller {
         self.change(apply)
             .await
             .map_err(|status| Error::renamed(status, Code::NotFound, "InvalidArgument"))?;
-        Ok(shapes::job(&job, true))
+        Ok(shapes::job(&job, &v2::ReplyTail::default(), true))
     }
 
     async fn jobs(&self) -> Answer {
@@ -336,14 +343,19 @@ impl Caller {
         let mut jobs = Vec::new();
         let mut after = Some(self.parameter("page_token").to_owned());
         while let Some(from) = after.filter(|_| jobs.len() <= size) {
-            let page = self
-                .ask(pb::ListJobsRequest { after: from, limit: PAGE_ITEMS as u32, state, r#type: 0 })
+            let (page, tail) = self
+                .ask_with_tail(pb::ListJobsRequest {
+                    after: from,
+                    limit: PAGE_ITEMS as u32,
+                    state,
+                    r#type: 0,
+                })
                 .await?;
             jobs.extend(
                 page.jobs
                     .into_iter()
                     .filter(|it| it.job.as_ref().is_some_and(is_wanted))
-                    .map(|it| self.shown(it)),
+                    .map(|it| self.shown(it, &tail)),
             );
             after = page.more.then_some(page.next);
         }

@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hyper::{Response, StatusCode};
 use pb::{Comparison, JobState};
 use quorate_core::offer;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use serde_json::{Value, json};
 use tonic::{Code, Status, body::Body};
 
@@ -132,8 +132,21 @@ pub(super) fn executor(executor: &pb::Executor) -> Value {
     json!({ "id": executor.id.to_string(), "name": executor.name, "address": executor.address, "labels": labels })
 }
 
-pub(super) fn job(job: &pb::Job, with_config: bool) -> Value {
-    let selector = |it: &pb::Selector| json!({ "label": it.label, "target": it.values.join(","), "op": name_of(&it.comparison(), &OPERATORS) });
+fn selector(selector: &v2::Selector) -> Value {
+    let (operator, values) = match selector.to_released() {
+        Some(released) => (name_of(&released.comparison(), &OPERATORS), released.values),
+        // The engine has no such operator. A tool that sends this name back is refused, and so cannot lose the selector.
+        None => (selector.comparison().as_str_name(), selector.values.clone()),
+    };
+    json!({ "label": selector.label, "target": values.join(","), "op": operator })
+}
+
+/// `tail`: that of the reply in which the job has come.
+pub(super) fn job(job: &pb::Job, tail: &v2::ReplyTail, with_config: bool) -> Value {
+    let released = job.options().placement().required.iter().cloned().map(Into::into).collect();
+    let placement = tail.of_job(&job.id).and_then(|tail| tail.placement.as_ref());
+    let required = v2::Selector::joined(released, placement.map_or(&[], |it| &it.required));
+
     let config =
         job.options().engine.as_ref().filter(|_| with_config).map(|engine| STANDARD.encode(&engine.config));
     json!({
@@ -143,7 +156,7 @@ pub(super) fn job(job: &pb::Job, with_config: bool) -> Value {
         "config": config.unwrap_or_default(),
         "detail": STANDARD.encode(&job.progress().detail),
         "error": (!job.message.is_empty()).then(|| json!({ "code": "DFLOW:ErrWorkerFailed", "message": job.message })),
-        "selectors": job.options().placement().required.iter().map(selector).collect::<Value>(),
+        "selectors": required.iter().map(selector).collect::<Value>(),
     })
 }
 
@@ -213,6 +226,31 @@ pub(crate) fn new_job(body: &Value, project: &str) -> Answer<(String, pb::JobSpe
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_selector_of_the_tail_is_shown_and_is_refused_when_it_comes_back() {
+        let mut absent = v2::Selector::default();
+        absent.label = "gpu".into();
+        absent.set_comparison(v2::Comparison::Absent);
+        let mut definition = v2::JobDefinition::default();
+        definition.set_type(v2::JobType::Batch);
+        definition.placement.get_or_insert_default().required.push(absent);
+
+        let (specification, own_tail) = definition.split().unwrap();
+        let mut entry = v2::JobTail::default();
+        entry.job = "j".into();
+        entry.tail = own_tail;
+        let mut tail = v2::ReplyTail::default();
+        tail.jobs.push(entry);
+
+        let shown = job(
+            &pb::Job { id: "j".into(), specification: Some(specification), ..Default::default() },
+            &tail,
+            true,
+        );
+        assert_eq!(shown["selectors"], json!([{ "label": "gpu", "target": "", "op": "COMPARISON_ABSENT" }]));
+        assert!(new_job(&shown, "").is_err_and(|error| error.message.starts_with("op is")));
+    }
 
     #[test]
     fn the_same_bits_give_the_uuid_that_they_always_gave() {

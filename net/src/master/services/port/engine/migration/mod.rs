@@ -12,7 +12,7 @@ use crate::shared::{
 use hyper::{Response, StatusCode};
 use pb::{StageAction, change_sources_request::Change};
 use quorate_core::{limits::PAGE_ITEMS, types::NodeId};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tonic::{Code, Status, body::Body};
@@ -66,6 +66,13 @@ pub(crate) enum ClusterCall {
 }
 
 type Answer<T = (StatusCode, Option<Value>)> = Result<T, Status>;
+
+/// Sources, from all pages of their list.
+#[derive(Default)]
+struct Listed {
+    sources: Vec<pb::SourceStatus>,
+    tail: v2::ReplyTail,
+}
 
 const DONE: Answer = Ok((StatusCode::OK, None));
 const DELETED: Answer = Ok((StatusCode::NO_CONTENT, None));
@@ -135,15 +142,18 @@ impl Caller {
     }
 
     /// Lists the sources, through all pages. A `name` or a `task` that is not empty narrows the list.
-    async fn sources(&self, name: &str, task: &str) -> Answer<Vec<pb::SourceStatus>> {
-        let mut all = Vec::<pb::SourceStatus>::new();
+    async fn sources(&self, name: &str, task: &str) -> Answer<Listed> {
+        let mut all = Listed::default();
         loop {
-            let after = all.last().and_then(|it| it.source.as_ref()).map_or("", pb::Source::name).to_owned();
+            let after =
+                all.sources.last().and_then(|it| it.source.as_ref()).map_or("", pb::Source::name).to_owned();
             let name = name.to_owned();
             let task = task.to_owned();
-            let page =
-                self.ask(pb::ListSourcesRequest { name, task, after, limit: PAGE_ITEMS as u32 }).await?;
-            all.extend(page.sources);
+            let (page, tail) = self
+                .ask_with_tail(pb::ListSourcesRequest { name, task, after, limit: PAGE_ITEMS as u32 })
+                .await?;
+            all.sources.extend(page.sources);
+            all.tail.progress.extend(tail.progress);
             if !page.more {
                 return Ok(all);
             }
@@ -151,7 +161,7 @@ impl Caller {
     }
 
     async fn source(&self, name: &str) -> Answer<pb::SourceStatus> {
-        let found = self.sources(name, "").await?.pop().filter(|_| !name.is_empty());
+        let found = self.sources(name, "").await?.sources.pop().filter(|_| !name.is_empty());
         found.ok_or_else(|| Status::not_found("the name of the source is empty"))
     }
 
@@ -166,6 +176,7 @@ impl Caller {
                 listed(
                     self.sources("", "")
                         .await?
+                        .sources
                         .iter()
                         .filter(is_wanted)
                         .map(|it| shapes::source(it, with_status)),
@@ -216,7 +227,7 @@ impl Caller {
     }
 
     /// The sources of a migration task, each with only that task's subtask.
-    async fn task(&self, name: &str) -> Answer<Vec<pb::SourceStatus>> {
+    async fn task(&self, name: &str) -> Answer<Listed> {
         if name.is_empty() {
             return Err(Status::not_found("the name of the task is empty"));
         }
@@ -240,13 +251,13 @@ impl Caller {
                 workers: Vec::new(),
             }))
         };
-        let whole = |sources: &[pb::SourceStatus]| {
-            shapes::tasks(sources).values().map(|it| shapes::task(it, with_status)).next()
+        let whole = |Listed { sources, tail }: &Listed| {
+            shapes::tasks(sources).values().map(|it| shapes::task(it, tail, with_status)).next()
         };
 
         match call {
             TaskCall::List => {
-                let sources = self.sources("", "").await?;
+                let Listed { sources, tail } = self.sources("", "").await?;
                 let is_named = self.named_sources();
                 let stage = self.parameter("stage");
                 let is_wanted = |parts: &&Vec<shapes::Part<'_>>| {
@@ -258,7 +269,7 @@ impl Caller {
                     shapes::tasks(&sources)
                         .values()
                         .filter(is_wanted)
-                        .map(|it| shapes::task(it, with_status)),
+                        .map(|it| shapes::task(it, &tail, with_status)),
                 )
             }
             TaskCall::Create => {
@@ -277,7 +288,7 @@ impl Caller {
                 Ok((StatusCode::OK, checked(whole(&self.task(name).await?), check_result)))
             }
             TaskCall::Delete => {
-                let sources = self.task(name).await?;
+                let sources = self.task(name).await?.sources;
                 let runs = |it: &pb::Subtask| {
                     it.expected() == pb::Stage::Running && it.stage() != pb::Stage::Finished
                 };
@@ -290,14 +301,14 @@ impl Caller {
                 control(StageAction::Stop, Vec::new()).await.and(DELETED)
             }
             TaskCall::Status => {
-                let sources = self.task(name).await?;
+                let Listed { sources, tail } = self.task(name).await?;
                 let is_named = self.named_sources();
                 listed(
                     shapes::tasks(&sources)
                         .values()
                         .flatten()
                         .filter(|(it, _)| is_named(it))
-                        .map(shapes::subtask_status),
+                        .map(|part| shapes::subtask_status(part, &tail)),
                 )
             }
             TaskCall::Start | TaskCall::Stop => {
@@ -321,7 +332,7 @@ impl Caller {
     async fn begun(&self, task: &str) -> Answer {
         let until = Instant::now() + TASK_BEGINNING;
         loop {
-            let sources = self.task(task).await?;
+            let sources = self.task(task).await?.sources;
             let is_open =
                 |status: &&pb::SourceStatus| status.subtasks.iter().any(|it| status.lacks_beginning(it));
             let open = Vec::from_iter(sources.iter().filter(is_open));

@@ -2,14 +2,14 @@
 //! A source or a target may have a `path` instead of a server.
 
 use super::Answer;
+use crate::shared::progress;
 use pb::{Stage, TaskMode, source_config::Upstream};
 use quorate_migration::{
     gtid::GtidSet,
     openapi,
-    progress::Progress,
     task::{Tls, is_pem},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -210,8 +210,13 @@ pub(crate) fn new_task(body: &Value) -> Answer<pb::PutTask> {
     };
 
     let mut rest = task.clone();
-    rest.as_object_mut().map(|fields| ["status_list", "check_result"].map(|field| fields.remove(field)));
-    rest.pointer_mut("/target_config/password").map(|password| *password = HIDDEN.into()).unwrap_or_default();
+    if let Some(fields) = rest.as_object_mut() {
+        fields.remove("status_list");
+        fields.remove("check_result");
+    }
+    if let Some(password) = rest.pointer_mut("/target_config/password") {
+        *password = HIDDEN.into();
+    }
 
     Ok(pb::PutTask {
         name: text(task, "name")?,
@@ -246,7 +251,8 @@ pub(crate) fn tasks(sources: &[pb::SourceStatus]) -> BTreeMap<&str, Vec<Part<'_>
     tasks
 }
 
-pub(crate) fn task(parts: &[Part<'_>], with_status: bool) -> Value {
+/// `tail`: that of the list in which the subtasks have come.
+pub(crate) fn task(parts: &[Part<'_>], tail: &v2::ReplyTail, with_status: bool) -> Value {
     let Some((first, _)) = parts.first() else { return Value::Null };
 
     let given =
@@ -275,7 +281,7 @@ pub(crate) fn task(parts: &[Part<'_>], with_status: bool) -> Value {
     shown["task_mode"] = first.mode().word().into();
     shown["source_config"]["source_conf"] = parts.iter().map(source).collect();
     if with_status {
-        shown["status_list"] = parts.iter().map(subtask_status).collect();
+        shown["status_list"] = parts.iter().map(|part| subtask_status(part, tail)).collect();
     }
     shown
 }
@@ -288,9 +294,9 @@ pub(super) fn stage(subtask: &pb::Subtask) -> &'static str {
     }
 }
 
-pub(super) fn subtask_status(&(subtask, worker): &Part<'_>) -> Value {
+pub(super) fn subtask_status(&(subtask, worker): &Part<'_>, tail: &v2::ReplyTail) -> Value {
     let observed = subtask.observed.clone().unwrap_or_default();
-    let progress = Progress::parse(&observed.position);
+    let progress = progress::of_subtask(subtask, tail).unwrap_or_default();
     let mut shown = json!({
         "name": subtask.task,
         "source_name": subtask.source,
@@ -306,7 +312,7 @@ pub(super) fn subtask_status(&(subtask, worker): &Part<'_>) -> Value {
             "meta_binlog": progress.position,
             "meta_binlog_gtid": progress.gtids,
         });
-    } else if let Some(lag) = progress.lag {
+    } else if let Some(lag) = progress.lag_seconds {
         shown["sync_status"] = json!({
             "syncer_binlog": progress.position,
             "syncer_binlog_gtid": progress.gtids,

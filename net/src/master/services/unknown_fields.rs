@@ -2,14 +2,14 @@
 //!
 //! Protobuf's decoders skip such fields. That package grows, and a newer client must not believe that an option has its effect.
 
-use crate::errors::{refusal, status_of};
+use super::route::{COMPILED, POOL};
+use crate::errors::refusal;
 use bytes::Bytes;
 use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, Value};
-use quorate_proto::v1::RefusalCode;
-use tonic::Status;
+use quorate_proto::v1::{Refusal, RefusalCode};
 
 /// Checks a request of this kind. One that does not decode passes, because its service refuses it.
-pub(super) fn refuse(kind: MessageDescriptor, request: &Bytes) -> Result<(), Status> {
+pub(super) fn refuse(kind: MessageDescriptor, request: &Bytes) -> Result<(), Refusal> {
     let Some(field) = DynamicMessage::decode(kind, request.clone()).ok().as_ref().and_then(first_unknown)
     else {
         return Ok(());
@@ -19,7 +19,12 @@ pub(super) fn refuse(kind: MessageDescriptor, request: &Bytes) -> Result<(), Sta
     let why = format!(
         "{field} is set, which Quorate {version} does not know: leave it out, or upgrade the masters"
     );
-    Err(status_of(&refusal(RefusalCode::Invalid, why)))
+    Err(refusal(RefusalCode::Invalid, why))
+}
+
+/// Like [`refuse`], for an `AddedRequest`.
+pub(super) fn refuse_added(request: &Bytes) -> Result<(), Refusal> {
+    refuse(POOL.get_message_by_name("quorate.v2.AddedRequest").expect(COMPILED), request)
 }
 
 /// Names the first unknown field in a message or below it.
@@ -58,6 +63,6 @@ mod tests {
 
         encoding::bool::encode(99, &true, &mut port);
         let refused = refuse(apply.method.input(), &request(port)).unwrap_err();
-        assert!(refused.message().starts_with("field 99 of quorate.v2.Port is set"), "{refused}");
+        assert!(refused.message.starts_with("field 99 of quorate.v2.Port is set"), "{refused:?}");
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::level::{DATABASES_LEVEL, V2_LEVEL};
 use quorate_proto::v1 as pb;
-use serde::{Deserialize, de::IgnoredAny};
 
 /// Where a subtask writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,31 +15,19 @@ pub enum TargetKind {
     Custom,
 }
 
-/// The keys by which a config names a database.
-#[derive(Deserialize)]
-struct Config {
-    /// In a task from a file.
-    migration: Option<IgnoredAny>,
-    /// In a task from DM's OpenAPI.
-    target_config: Option<IgnoredAny>,
-}
+/// The keys by which a config names a database: that of a task from a file, and that of one from DM's OpenAPI.
+const DATABASE_KEYS: [&str; 2] = [r#""migration""#, r#""target_config""#];
 
 impl TargetKind {
     /// The kind of a subtask's target.
     #[must_use]
     pub fn of(subtask: &pb::Subtask) -> Self {
         if !subtask.target.is_empty() {
-            return Self::Directory;
-        }
-        if subtask.has_database() {
-            return Self::Database;
-        }
-
-        // Serde would also read a struct from a list. And the config for a user's own worker need not be JSON at all.
-        let is_object = subtask.config.trim_start().starts_with('{');
-        match serde_json::from_str::<Config>(&subtask.config) {
-            Ok(config) if is_object && config.migration.or(config.target_config).is_some() => Self::Database,
-            Ok(_) | Err(_) => Self::Custom,
+            Self::Directory
+        } else if subtask.has_database() || names_database(&subtask.config) {
+            Self::Database
+        } else {
+            Self::Custom
         }
     }
 
@@ -53,4 +40,35 @@ impl TargetKind {
             kind => kind,
         }
     }
+}
+
+/// Whether a config is a JSON object that has one of the [`DATABASE_KEYS`] itself. That of a user's own worker may be any text.
+///
+/// No library reads it, because every later program must replay a log to the same decisions. And linking `serde_json` gives numbers
+/// further comparisons, with which programs that use this crate stop compiling where a type is inferred.
+fn names_database(config: &str) -> bool {
+    if !config.trim_start().starts_with('{') {
+        return false;
+    }
+
+    let mut depth = 0_usize;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    for (at, sign) in config.char_indices() {
+        match sign {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' if !is_in_string && depth == 1 && begins_with_database_key(&config[at..]) => return true,
+            '"' => is_in_string = !is_in_string,
+            '{' | '[' if !is_in_string => depth += 1,
+            '}' | ']' if !is_in_string => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    false
+}
+
+fn begins_with_database_key(json: &str) -> bool {
+    let value = DATABASE_KEYS.iter().find_map(|key| json.strip_prefix(key)?.trim_start().strip_prefix(':'));
+    value.is_some_and(|value| !value.trim_start().starts_with("null"))
 }

@@ -1,9 +1,14 @@
 //! Pins the bytes of every command. Any other bytes are an error, never a panic.
 
 use super::*;
-use crate::types::{NodeId, StorageId, Timestamp};
+use crate::{
+    command::AddedCommand,
+    level::V2_LEVEL,
+    types::{NodeId, StorageId, Timestamp},
+};
 use pb::member_change::Change;
 use proptest::prelude::*;
+use quorate_proto::v2;
 
 fn job(id: &str) -> JobId {
     JobId::parse(id).unwrap()
@@ -269,6 +274,107 @@ fn an_oversized_entry_and_an_invalid_job_id_are_refused() {
     let mut changed = bytes.to_vec();
     *changed.last_mut().unwrap() = b'/';
     assert_eq!(decode(&changed.into()).unwrap_err().0, "job id \"/\": it is none");
+}
+
+/// Each added command, without and with its optional parts.
+fn all_added() -> Vec<FullProposal> {
+    let mut absent = v2::Selector::default();
+    absent.label = "l".into();
+    absent.set_comparison(v2::Comparison::Absent);
+    let mut tail = v2::JobDefinition::default();
+    tail.placement.get_or_insert_default().required.push(absent);
+    let apply = |tail| AddedCommand::ApplyJob {
+        request: pb::ApplyJobRequest { id: "j".into(), ..Default::default() },
+        tail,
+    };
+
+    let mut request = v2::SkipRequest::default();
+    request.task = "t".into();
+    let mut progress = v2::Progress::default();
+    progress.position = "p".into();
+    let report = pb::UnitReport { source: "s".into(), ..Default::default() };
+
+    let commands = [
+        apply(None).into(),
+        FullCommand::from(apply(Some(tail)))
+            .asked_by(pb::Caller { user: "u".into(), ..Default::default() }.into()),
+        AddedCommand::know_executor(ExecutorId(1), Incarnation(2), 10).into(),
+        AddedCommand::Skip { request: request.clone(), report: None, progress: None }.into(),
+        AddedCommand::Skip { request, report: Some(report), progress: Some(progress) }.into(),
+    ];
+    let id = RequestId { session: SessionId(7), sequence: 8, lowest_open: 9 };
+    commands.map(|it| FullProposal::new(ClusterTime(5), 6, it.needs_request().then_some(id), it)).into()
+}
+
+// No line of this may change either.
+const ADDED_GOLDEN: [&str; 5] = [
+    "01000136000000050000000000000006000000000000000107000000000000000800000000000000090000000000000000030000000000000012016a00",
+    "0100015200000005000000000000000600000000000000010700000000000000080000000000000009000000000000000103000000000000000a0175030000000000000012016a01090000000000000072070a050a016c1005",
+    "01010126000000050000000000000006000000000000000000010000000000000002000000000000000a000000",
+    "0110013700000005000000000000000600000000000000010700000000000000080000000000000009000000000000000003000000000000001201740000",
+    "0110014d00000005000000000000000600000000000000010700000000000000080000000000000009000000000000000003000000000000001201740103000000000000000a01730103000000000000001a0170",
+];
+
+#[test]
+fn the_bytes_of_every_added_command_are_pinned() {
+    let all = all_added();
+    assert_eq!(all.len(), ADDED_GOLDEN.len());
+
+    for (proposal, golden) in all.into_iter().zip(ADDED_GOLDEN) {
+        let bytes = encode_full(&proposal, V2_LEVEL);
+        assert_eq!(hex(&bytes), golden, "{proposal:?}");
+        assert_eq!(decode_full(&bytes, V2_LEVEL), Ok(proposal));
+    }
+}
+
+#[test]
+fn a_released_command_keeps_its_bytes_at_level_10() {
+    for (command, golden) in all().into_iter().zip(GOLDEN) {
+        let proposal = FullProposal::from(proposal(command));
+        let bytes = encode_full(&proposal, V2_LEVEL);
+        assert_eq!(hex(&bytes), golden, "{proposal:?}");
+        assert_eq!(decode_full(&bytes, V2_LEVEL - 1), Ok(proposal));
+    }
+}
+
+#[test]
+fn an_older_program_and_the_older_function_name_what_they_cannot_read() {
+    for proposal in all_added() {
+        let bytes = encode_full(&proposal, V2_LEVEL);
+        assert!(decode_full(&bytes, V2_LEVEL - 1).unwrap_err().0.ends_with("this program does not know it"));
+        assert!(decode(&bytes).unwrap_err().0.contains("`decode_full` reads it"));
+    }
+}
+
+#[test]
+fn a_damaged_added_command_is_refused_or_applied_without_a_panic() {
+    use crate::state::{ApplyContext, State};
+
+    let mut before = State::default();
+    let [_, opened] = [Command::SetLevel { level: V2_LEVEL }, Command::OpenSession { ttl_ms: 1_000 }]
+        .map(|command| before.apply(&ApplyContext { index: before.index().next() }, proposal(command)).reply);
+    let Some(pb::client_reply::Body::OpenSession(opened)) = opened.body else { panic!("a session opens") };
+    let request = Some(RequestId { session: SessionId(opened.session), sequence: 1, lowest_open: 1 });
+
+    for proposal in all_added() {
+        let bytes = encode_full(&proposal, V2_LEVEL);
+        for size in 0..bytes.len() {
+            decode_full(&bytes.slice(..size), V2_LEVEL).unwrap_err();
+        }
+
+        for place in 0..bytes.len() * 8 {
+            let mut changed = bytes.to_vec();
+            changed[place / 8] ^= 1 << (place % 8);
+            let Ok(proposal) = decode_full(&changed.into(), V2_LEVEL) else { continue };
+
+            let mut state = before.clone();
+            let context = ApplyContext { index: state.index().next() };
+            assert_eq!(
+                state.apply_full(&context, FullProposal { request, ..proposal }).released.reply.index,
+                3
+            );
+        }
+    }
 }
 
 fn any_bytes() -> impl Strategy<Value = Bytes> {

@@ -1,5 +1,6 @@
 //! Small clusters with a perfect network and instant disks: who answers what.
 
+mod added;
 mod agreement;
 mod batch;
 mod disk_space;
@@ -20,12 +21,14 @@ use crate::{
     command::{Command, Proposal},
     contract::{FlowControl, LeaseTimes, MemberAddress, Timing, Write},
     state::ApplyContext,
+    trace::AddedEvent,
     types::{ClusterId, ClusterTime, NodeId, RequestKey, StorageId, Term},
 };
 use core::time::Duration;
 use pb::{client_reply::Body as Reply, client_request::Body as Request};
 use prost::Message as _;
-use std::collections::BTreeMap;
+use quorate_proto::v2;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Nodes that hear each other at once, and whose writes are done at once.
 struct Cluster {
@@ -37,8 +40,12 @@ struct Cluster {
     missed: Vec<crate::types::LeaseId>,
     writes: BTreeMap<NodeId, Vec<Write>>,
     replies: BTreeMap<RequestKey, pb::ClientReply>,
+    tails: BTreeMap<RequestKey, v2::ReplyTail>,
     reasons: BTreeMap<RequestKey, pb::RefusalReason>,
     calls: Vec<(NodeId, CallKey, pb::ExecutorCall)>,
+    /// The attempts that were handed over with a tail.
+    handed_over: Vec<v2::PreDispatchRequest>,
+    events: Vec<AddedEvent>,
     forwards: usize,
     now: Now,
     next_key: u64,
@@ -65,8 +72,19 @@ fn config(node: u64, members: u64) -> Config {
 
 impl Cluster {
     fn new(members: u64) -> Self {
+        Self::with_released_drivers(members, &[])
+    }
+
+    /// The nodes in `released` come from [`Node::new`].
+    fn with_released_drivers(members: u64, released: &[u64]) -> Self {
         let now = Now { time: Time(1), wall_ms: 1_000 };
-        let node = |id| Node::new(config(id, members), Recovered::default(), id, now);
+        let node = |id| {
+            if released.contains(&id) {
+                Node::new(config(id, members), Recovered::default(), id, now)
+            } else {
+                Node::full(config(id, members), Recovered::default(), id, now, None)
+            }
+        };
         let mut cluster = Self {
             nodes: (1..=members).map(|id| (NodeId(id), node(id))).collect(),
             cut: Vec::new(),
@@ -74,8 +92,11 @@ impl Cluster {
             missed: Vec::new(),
             writes: BTreeMap::new(),
             replies: BTreeMap::new(),
+            tails: BTreeMap::new(),
             reasons: BTreeMap::new(),
             calls: Vec::new(),
+            handed_over: Vec::new(),
+            events: Vec::new(),
             forwards: 0,
             now,
             next_key: 0,
@@ -86,53 +107,80 @@ impl Cluster {
 
     /// Carries out all outputs, and those that follow from them, until there are none.
     fn settle(&mut self) {
-        let mut inputs: VecDeque<(NodeId, Input)> = VecDeque::new();
+        let mut inputs: VecDeque<(NodeId, FullInput)> = VecDeque::new();
         loop {
-            for (&id, node) in &mut self.nodes {
-                while let Some(output) = node.poll_output() {
-                    match output {
-                        Output::Send { to, envelope, .. } => {
-                            if matches!(envelope.body, Some(pb::envelope::Body::Forward(_))) {
-                                self.forwards += 1;
-                            }
-                            let bytes = envelope.encode_to_vec();
-                            let envelope = pb::Envelope::decode(&bytes[..]).unwrap();
-                            if !self.cut.contains(&id) && !self.cut.contains(&to) {
-                                inputs.push_back((to, Input::Peer(Box::new(envelope))));
-                            }
-                        }
-                        Output::Write(write) if self.hung.contains_key(&id) => {
-                            self.hung.entry(id).or_default().push(write);
-                        }
-                        Output::Write(write) => {
-                            inputs.push_back((id, Input::WriteDone { io: write.io }));
-                            self.writes.entry(id).or_default().push(write);
-                        }
-                        Output::SaveSnapshot(snapshot) => {
-                            inputs.push_back((id, Input::SnapshotSaved { at: snapshot.at }));
-                        }
-                        Output::Reply { key, reply } => {
-                            self.replies.insert(key, *reply);
-                            self.reasons.insert(key, node.refusal_reason(key));
-                        }
-                        Output::Call { key, call, .. } => self.calls.push((id, key, *call)),
-                        Output::Stop(reason) => panic!("{reason}"),
-                        Output::Trace(TraceEvent::LeaseMissed { lease }) => self.missed.push(lease),
-                        Output::StoreSnapshotChunk { .. }
-                        | Output::ReadSnapshotChunk { .. }
-                        | Output::LoadSnapshot { .. }
-                        | Output::DropState(_)
-                        | Output::Changed { .. }
-                        | Output::Members(_)
-                        | Output::Trace(_) => {}
-                    }
+            for id in Vec::from_iter(self.nodes.keys().copied()) {
+                while let Some(output) = self.nodes.get_mut(&id).and_then(Node::poll_full) {
+                    inputs.extend(self.carry_out(id, output));
                 }
             }
+
             let Some((id, input)) = inputs.pop_front() else { return };
             if let Some(node) = self.nodes.get_mut(&id) {
-                node.step(self.now, input);
+                node.step_full(self.now, input);
             }
         }
+    }
+
+    /// Carries out one output of a node. Returns the input that follows from it, and the node that gets it.
+    fn carry_out(&mut self, id: NodeId, output: FullOutput) -> Option<(NodeId, FullInput)> {
+        match output {
+            FullOutput::Released(output) => {
+                return self.carry_out_released(id, output).map(|(to, input)| (to, input.into()));
+            }
+            FullOutput::Send { to, envelope, .. } => {
+                assert!(self.nodes[&to].config.level >= V2_LEVEL, "node {to} cannot read {envelope:?}");
+                return self.connects(id, to).then_some((to, FullInput::Peer(envelope)));
+            }
+            FullOutput::Reply { key, reply, tail } => {
+                self.replies.insert(key, *reply);
+                self.tails.insert(key, *tail);
+            }
+            FullOutput::PreDispatch { request, .. } => self.handed_over.push(*request),
+            FullOutput::Event(event) => self.events.push(event),
+        }
+        None
+    }
+
+    fn carry_out_released(&mut self, id: NodeId, output: Output) -> Option<(NodeId, Input)> {
+        match output {
+            Output::Send { to, envelope, .. } => {
+                if matches!(envelope.body, Some(pb::envelope::Body::Forward(_))) {
+                    self.forwards += 1;
+                }
+                let bytes = envelope.encode_to_vec();
+                let envelope = pb::Envelope::decode(&bytes[..]).unwrap();
+                return self.connects(id, to).then_some((to, Input::Peer(Box::new(envelope))));
+            }
+            Output::Write(write) if self.hung.contains_key(&id) => {
+                self.hung.entry(id).or_default().push(write)
+            }
+            Output::Write(write) => {
+                let io = write.io;
+                self.writes.entry(id).or_default().push(write);
+                return Some((id, Input::WriteDone { io }));
+            }
+            Output::SaveSnapshot(snapshot) => return Some((id, Input::SnapshotSaved { at: snapshot.at })),
+            Output::Reply { key, reply } => {
+                self.replies.insert(key, *reply);
+                self.reasons.insert(key, self.nodes[&id].refusal_reason(key));
+            }
+            Output::Call { key, call, .. } => self.calls.push((id, key, *call)),
+            Output::Stop(reason) => panic!("{reason}"),
+            Output::Trace(TraceEvent::LeaseMissed { lease }) => self.missed.push(lease),
+            Output::StoreSnapshotChunk { .. }
+            | Output::ReadSnapshotChunk { .. }
+            | Output::LoadSnapshot { .. }
+            | Output::DropState(_)
+            | Output::Changed { .. }
+            | Output::Members(_)
+            | Output::Trace(_) => {}
+        }
+        None
+    }
+
+    fn connects(&self, one: NodeId, other: NodeId) -> bool {
+        !self.cut.contains(&one) && !self.cut.contains(&other)
     }
 
     /// Lets time pass, deadline by deadline.
@@ -176,7 +224,7 @@ impl Cluster {
         let Some(Reply::Refusal(refusal)) = reply else { panic!("not refused: {reply:?}") };
 
         let reason = self.reasons[&RequestKey(self.next_key)];
-        assert_eq!(refuse::reason_in_text(&refusal), reason, "an older peer would misread {refusal:?}");
+        assert_eq!(compat::reason_in_text(&refusal), reason, "an older peer would misread {refusal:?}");
         reason
     }
 
@@ -385,7 +433,7 @@ fn a_restarted_node_recovers_its_log_and_waits_for_its_peers() {
             recovered.entries.push(entry.clone());
         }
     }
-    let node = Node::new(config(leader.0, 3), recovered, 5, cluster.now);
+    let node = Node::full(config(leader.0, 3), recovered, 5, cluster.now, None);
     assert!(!node.raft.has_vote());
     cluster.nodes.insert(leader, node);
     cluster.run(Duration::from_secs(2));
@@ -400,7 +448,7 @@ fn a_wiped_node_takes_no_part_and_says_why() {
     let wiped = cluster.follower();
     let mut anew = config(wiped.0, 3);
     anew.storage = StorageId(999);
-    cluster.nodes.insert(wiped, Node::new(anew, Recovered::default(), 5, cluster.now));
+    cluster.nodes.insert(wiped, Node::full(anew, Recovered::default(), 5, cluster.now, None));
     cluster.run(Duration::from_secs(2));
     let status = cluster.nodes[&wiped].status();
     assert_eq!(status.role(), pb::Role::NoVote);

@@ -2,17 +2,18 @@
 
 use super::*;
 use crate::{
-    Node,
+    FullInput, FullOutput, Node,
     contract::{
         Config, Entry, FlowControl, Input, LeaseTimes, LogPosition, MemberAddress, Output, Recovered,
         Snapshot, Timing,
     },
+    level::V2_LEVEL,
     types::{CallKey, ClusterId, Index, NodeId, Now, RequestKey, StorageId, Term, Time},
 };
 use bytes::Bytes;
 use core::time::Duration;
 use proptest::prelude::*;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{cell::RefCell, rc::Rc};
 
 type Written = Rc<RefCell<Vec<u8>>>;
@@ -314,6 +315,101 @@ fn entries_that_do_not_follow_are_refused() {
     TapeWriter::begin(sink(&written), &start).end();
     let error = Tape::open(bytes(&written)).unwrap_err().to_string();
     assert!(error.contains("does not follow"), "{error}");
+}
+
+/// A tape at level 10 with each added input, on which a plan is answered with a tail. `recorded`: what the driver records of an output.
+fn tape_at_level_10(recorded: impl Fn(FullOutput) -> FullOutput) -> Bytes {
+    let mut absent = v2::Selector::default();
+    absent.label = "gpu".into();
+    absent.set_comparison(v2::Comparison::Absent);
+    let mut plan = v2::PlanJobRequest::default();
+    plan.id = "web".into();
+    let definition = plan.definition.get_or_insert_default();
+    definition.set_type(v2::JobType::Service);
+    definition.argv = vec!["serve".into()];
+    definition.placement.get_or_insert_default().required.push(absent);
+
+    let mut envelope = Box::<v2::Envelope>::default();
+    envelope.head = Some(pb::Envelope { from: 2, ..Default::default() });
+    let caller = pb::Caller { address: "10.0.0.1".into(), ..Default::default() };
+    let mut inputs = vec![
+        FullInput::Request(RequestKey(1), None, Box::new(plan.clone().into())),
+        FullInput::Request(RequestKey(2), Some(caller.into()), Box::new(plan.into())),
+        FullInput::Peer(envelope),
+    ];
+    inputs.extend(vec![Input::Deadline.into(); 5]);
+
+    let written = Written::default();
+    let config = Config { level: V2_LEVEL, ..config() };
+    let mut now = Now::default();
+    let start = StartRef { config: &config, recovered: &Recovered::default(), seed: 5, now };
+    let mut tape = TapeWriter::begin_full(sink(&written), &start);
+    let mut node = Node::full(config.clone(), Recovered::default(), 5, now, None);
+    loop {
+        while let Some(output) = node.poll_full() {
+            if let FullOutput::Released(Output::Write(write)) = &output {
+                inputs.push(Input::WriteDone { io: write.io }.into());
+            }
+            tape.full_output(&recorded(output));
+        }
+        tape.end();
+
+        let Some(input) = inputs.pop() else { return bytes(&written) };
+        if matches!(input, FullInput::Released(Input::Deadline)) {
+            now.time = now.time.max(node.next_deadline().unwrap().0);
+        }
+        tape.full_input(now, &input, false);
+        node.step_full(now, input);
+    }
+}
+
+/// The added inputs of a tape, or the first input whose outputs differ.
+fn replay_full(bytes: Bytes) -> Result<Vec<FullInput>, FullInput> {
+    let mut tape = Tape::open(bytes).unwrap();
+    let mut replay = Replay::begin(&tape).unwrap();
+    let mut added = Vec::new();
+
+    while let Some(step) = tape.next_full_step().unwrap() {
+        replay.take_full(&step).map_err(|_| step.input.clone())?;
+        if !matches!(step.input, FullInput::Released(_)) {
+            added.push(step.input);
+        }
+    }
+    Ok(added)
+}
+
+#[test]
+fn added_inputs_replay_and_the_older_reader_names_them() {
+    let bytes = tape_at_level_10(|output| output);
+
+    let added = replay_full(bytes.clone()).unwrap();
+    let [FullInput::Peer(envelope), FullInput::Request(_, Some(caller), _), FullInput::Request(_, None, _)] =
+        &added[..]
+    else {
+        panic!("{added:?}")
+    };
+    assert_eq!((envelope.head.as_ref().unwrap().from, caller.address.as_str()), (2, "10.0.0.1"));
+    assert!(replay(bytes).unwrap_err().contains("`next_full_step` reads"));
+}
+
+#[test]
+fn a_replay_notices_another_tail() {
+    let bytes = tape_at_level_10(|output| match output {
+        FullOutput::Reply { key, reply, .. } => FullOutput::Reply { key, reply, tail: Box::default() },
+        other => other,
+    });
+
+    assert!(matches!(replay_full(bytes), Err(FullInput::Request(RequestKey(2), ..))));
+}
+
+#[test]
+fn the_tape_of_a_released_driver_replays_at_its_level() {
+    let written = Written::default();
+    let config = Config { level: V2_LEVEL, ..config() };
+    let start = StartRef { config: &config, recovered: &Recovered::default(), seed: 1, now: Now::default() };
+    TapeWriter::begin(sink(&written), &start).end();
+
+    assert_eq!(Tape::open(bytes(&written)).unwrap().start().config.level, V2_LEVEL - 1);
 }
 
 proptest! {

@@ -65,7 +65,7 @@ impl Cluster {
     }
 
     fn start(&mut self, node: u64, config: Config) {
-        self.nodes.insert(NodeId(node), Node::new(config, Recovered::default(), node, self.now));
+        self.nodes.insert(NodeId(node), Node::full(config, Recovered::default(), node, self.now, None));
         self.settle();
     }
 
@@ -284,7 +284,7 @@ fn a_returning_member_learns_the_addresses_of_new_members() {
     let recovered = cluster.recovered(2);
     cluster.joined(session, 3);
     // A majority of the voters has to greet it, and it knows only the first one.
-    let mut again = Node::new(joining(2, 22), recovered, 5, cluster.now);
+    let mut again = Node::full(joining(2, 22), recovered, 5, cluster.now, None);
     let mut told = Vec::new();
     let mut outputs = |node: &mut Node| {
         let mut sent = Vec::new();
@@ -316,7 +316,7 @@ fn a_restarted_member_that_had_joined_knows_the_voters() {
     let (mut cluster, session) = Cluster::began(3);
     cluster.joined(session, 4);
     let recovered = cluster.recovered(4);
-    cluster.nodes.insert(NodeId(4), Node::new(joining(4, 44), recovered, 5, cluster.now));
+    cluster.nodes.insert(NodeId(4), Node::full(joining(4, 44), recovered, 5, cluster.now, None));
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.shown(4), "voters=(1 2 3 4)");
     assert_eq!(*cluster.nodes[&NodeId(4)].identity.standing(), DirectoryStatus::Member);
@@ -346,6 +346,30 @@ fn a_master_that_was_removed_learns_it_and_serves_nothing() {
     cluster.accepted(session, [Change::Remove(leader.0)]);
     cluster.run(Duration::from_secs(1));
     assert_eq!(code(cluster.get(leader, true)), pb::RefusalCode::Unavailable);
+}
+
+#[test]
+fn a_removed_master_tells_one_that_was_removed_with_it() {
+    let (mut cluster, session) = Cluster::began(3);
+    let leader = cluster.leader();
+    let unaware = cluster.follower();
+    cluster.cut.push(unaware);
+    let heir = cluster.follower();
+    cluster.change(session, [Change::Remove(leader.0), Change::Remove(unaware.0)]);
+    cluster.run(Duration::from_secs(1));
+
+    let removed = &cluster.nodes[&leader].identity;
+    let asks = pb::envelope::Body::Hello(pb::Hello { ask: true, ..Default::default() });
+    assert!(removed.is_removed() && !cluster.nodes[&unaware].is_excluded());
+    assert_eq!(
+        removed.farewell(unaware, config(unaware.0, 3).storage, &asks),
+        None,
+        "in the last members that include it, the other one is still a voter"
+    );
+
+    cluster.cut = vec![heir];
+    cluster.run(Duration::from_secs(2));
+    assert!(cluster.nodes[&unaware].is_excluded());
 }
 
 #[test]

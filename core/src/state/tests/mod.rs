@@ -16,21 +16,24 @@ mod keys;
 mod keyvalue;
 mod members;
 mod operated;
+mod orders;
 mod preemption;
 mod queries;
 mod random;
 mod safeguards;
+mod scaled_to_zero;
 mod sessions;
 mod snapshot;
 mod sources;
 mod statistics;
 mod system;
+mod tails;
 mod ticks;
 pub(super) mod users;
 
-use super::{Applied, ApplyContext, Space, State};
+use super::{Applied, ApplyContext, FullApplied, Space, State};
 use crate::{
-    command::{Command, Proposal, RequestId},
+    command::{Command, FullCommand, FullProposal, Proposal, RequestId},
     config::LeaseTimes,
     limits::EXECUTOR_SLOTS,
     types::{ClusterTime, Epoch, ExecutorId, Incarnation, Index, JobId, SessionId, TaskKey},
@@ -68,17 +71,22 @@ impl World {
     }
 
     fn apply(&mut self, request: Option<RequestId>, command: Command) -> Applied {
+        self.apply_full(request, command.into()).released
+    }
+
+    fn apply_full(&mut self, request: Option<RequestId>, command: FullCommand) -> FullApplied {
         self.index += 1;
-        let proposal =
-            Proposal { time: ClusterTime(self.time), wall_ms: 1_700_000_000_000, request, command };
-        let applied = self.state.apply(&ApplyContext { index: Index(self.index) }, proposal);
-        self.state.check_touched(&applied.touched).unwrap();
+        let proposal = FullProposal::new(ClusterTime(self.time), 1_700_000_000_000, request, command);
+        let full = self.state.apply_full(&ApplyContext { index: Index(self.index) }, proposal);
+        self.state.check_applied(&full).unwrap();
+
+        let applied = &full.released;
         // After a restart, any other event would be reported as new.
         assert!(applied.trace.iter().all(crate::trace::TraceEvent::of_state), "{:?}", applied.trace);
         if let Some(Body::OpenSession(reply)) = &applied.reply.body {
             self.opened.push(SessionId(reply.session));
         }
-        applied
+        full
     }
 
     pub(super) fn internal(&mut self, command: Command) -> Applied {
@@ -86,10 +94,14 @@ impl World {
     }
 
     pub(super) fn client(&mut self, command: Command) -> Applied {
+        self.client_full(command.into()).released
+    }
+
+    fn client_full(&mut self, command: FullCommand) -> FullApplied {
         self.sequence += 1;
         let request =
             RequestId { session: self.session, sequence: self.sequence, lowest_open: self.sequence };
-        self.apply(Some(request), command)
+        self.apply_full(Some(request), command)
     }
 
     fn executor(&mut self, slots: u32) -> ExecutorId {
@@ -200,6 +212,14 @@ pub(super) fn code(applied: &Applied) -> Option<RefusalCode> {
     match &applied.reply.body {
         Some(Body::Refusal(refusal)) => Some(refusal.code()),
         _ => None,
+    }
+}
+
+/// The text of the refusal that an entry was answered with.
+fn why(applied: &Applied) -> &str {
+    match &applied.reply.body {
+        Some(Body::Refusal(refusal)) => &refusal.message,
+        other => panic!("not refused: {other:?}"),
     }
 }
 

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::{
-    level::{DATABASES_LEVEL, SOURCE_TLS_LEVEL, SOURCES_LEVEL},
+    level::{DATABASES_LEVEL, SOURCE_TLS_LEVEL, SOURCES_LEVEL, V2_LEVEL},
     limits::SOURCE_SUBTASKS,
-    state::RestoreParams,
+    state::{RestoreParams, TargetKind},
     types::LeaseId,
 };
 use pb::{change_sources_request::Change, client_request::Body as Ask, source_config::Upstream};
@@ -22,11 +22,11 @@ impl World {
         code(&self.client(command))
     }
 
-    fn operate(&mut self, change: Change) -> Option<RefusalCode> {
+    pub(super) fn operate(&mut self, change: Change) -> Option<RefusalCode> {
         self.says(pb::ChangeSourcesRequest { request_id: Some(any_id()), change: Some(change) })
     }
 
-    fn add_worker(&mut self, name: &str) {
+    pub(super) fn add_worker(&mut self, name: &str) {
         let request = pb::RegisterWorkerRequest {
             name: name.into(),
             incarnation: 1,
@@ -36,7 +36,7 @@ impl World {
         assert_eq!(self.says(request), None);
     }
 
-    fn add_sources(&mut self, names: &[&str]) -> Option<RefusalCode> {
+    pub(super) fn add_sources(&mut self, names: &[&str]) -> Option<RefusalCode> {
         let source = |name: &&str| {
             let upstream = Some(Upstream::File(pb::FileUpstream { path: "lines".into() }));
             pb::PutSource {
@@ -56,13 +56,13 @@ impl World {
         assert_eq!(self.operate(Change::Relay(relay)), None);
     }
 
-    fn lose_workers(&mut self, names: &[&str]) {
+    pub(super) fn lose_workers(&mut self, names: &[&str]) {
         let leases = names.iter().filter_map(|name| self.state.worker_lease(name)).collect();
         self.internal(Command::ExpireLeases { leases });
     }
 
     /// The worker of each source, in the order of their names.
-    fn bound_to(&self) -> Vec<String> {
+    pub(super) fn bound_to(&self) -> Vec<String> {
         let request = pb::ClientRequest { body: Some(pb::ListSourcesRequest::default().into()) };
         let Some(Body::ListSources(list)) = self.state.query(&request).body else { panic!("no list") };
         list.sources.into_iter().map(|it| it.bound.unwrap_or_default().worker).collect()
@@ -151,6 +151,56 @@ fn a_load_into_a_database_moves_before_its_first_report_and_one_from_a_dump_stay
         assert_eq!(world.operate(Change::StartTask(task)), None);
         world.lose_workers(&["w1"]);
         assert_eq!(world.bound_to(), [next]);
+    }
+}
+
+/// A cluster at this level, in which a load from DM's OpenAPI has lost its worker.
+fn with_a_lost_load_of_dm(level: u32) -> World {
+    let mut world = World::new();
+    world.internal(Command::SetLevel { level });
+    world.add_worker("w1");
+    world.add_worker("w2");
+    world.add_sources(&["a"]);
+
+    let task = pb::PutTask {
+        name: "t".into(),
+        mode: pb::TaskMode::All.into(),
+        sources: vec![pb::TaskSource { name: "a".into(), ..Default::default() }],
+        config: r#"{"name":"t","target_config":{"host":"db"}}"#.into(),
+        ..Default::default()
+    };
+    assert_eq!(world.operate(Change::StartTask(task)), None);
+    world.lose_workers(&["w1"]);
+    world
+}
+
+#[test]
+fn a_load_of_dm_moves_from_level_10_on_and_the_upgrade_frees_one_that_waits() {
+    assert_eq!(with_a_lost_load_of_dm(V2_LEVEL).bound_to(), ["w2"]);
+
+    let mut world = with_a_lost_load_of_dm(V2_LEVEL - 1);
+    assert_eq!(world.bound_to(), [""], "as version 0.3.0 decides");
+    world.internal(Command::SetLevel { level: V2_LEVEL });
+    assert_eq!(world.bound_to(), ["w2"]);
+}
+
+#[test]
+fn only_a_key_of_the_config_itself_names_a_database() {
+    for (target, config, kind) in [
+        ("", r#"{"migration":{}}"#, TargetKind::Database),
+        ("", r#" {"name":"t", "target_config":{}}"#, TargetKind::Database),
+        ("lines", r#"{"migration":{}}"#, TargetKind::Directory),
+        ("", r#"{"own":{"target_config":{}}}"#, TargetKind::Custom),
+        ("", r#"{"target_config":null}"#, TargetKind::Custom),
+        ("", r#"{"a":"}\"{\\", "b":[{"é":1}], "target_config" : {}}"#, TargetKind::Database),
+        ("", r#"{"name":"migration","note":"\"migration\":{}"}"#, TargetKind::Custom),
+        ("", r#"{"migrations":{}}}]\"#, TargetKind::Custom),
+        ("", "[{}, {}]", TargetKind::Custom),
+        ("", "target_config = 1", TargetKind::Custom),
+        ("", "", TargetKind::Custom),
+    ] {
+        let subtask = pb::Subtask { target: target.into(), config: config.into(), ..Default::default() };
+        assert_eq!(TargetKind::of(&subtask), kind, "{config}");
     }
 }
 

@@ -233,6 +233,11 @@ pub(super) fn skip(request: &v2::SkipRequest) -> Checked<v2::SkipRequest> {
     require(!request.at.is_empty(), "at is empty: it must be the position at which the subtask has paused")?;
     text("at", &request.at).and(text("to", &request.to))?;
 
+    text("password", &request.password)?;
+    require(
+        request.password.is_empty() || !request.replace.is_empty(),
+        "password is set: only statements in `replace` need it",
+    )?;
     at_most("replace", &request.replace, ORDER_STATEMENTS)?;
     require(
         request.replace.is_empty() || request.to.is_empty(),

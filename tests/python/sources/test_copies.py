@@ -77,7 +77,8 @@ def test_an_error_pauses_at_its_transaction_until_it_is_mended_skipped_or_replac
     has(copy.error("Duplicate column"), "ALTER TABLE `s`.`t` ADD n")
     replace = (*cluster.words, "task", "replace", "s")
     has(run(*replace, "ALTER TABLE t ADD m INT", check=False).stderr, "with its schema")
-    run(*replace, "ALTER TABLE s.t ADD m INT", "UPDATE s.t SET n = 7")
+    has(run(*replace, "ALTER TABLE s.t ADD m INT", check=False).stderr, "give that password")
+    run(*replace, "--file", "s.json", "ALTER TABLE s.t ADD m INT", "UPDATE s.t SET n = 7")
     copy.assert_equal(("Duplicate column",))
 
 

@@ -47,7 +47,7 @@ pub(super) async fn put_into_config(
         mode: stuck.mode,
         target: stuck.target.clone(),
         config,
-        password: password(&task, file)?,
+        password: files::password(&task, file)?,
         paused: false,
     };
 
@@ -65,14 +65,6 @@ pub(super) async fn put_into_config(
         }
         Err(error) => Err(error.into()),
     }
-}
-
-/// The password of the task's target. The masters want it with each change of the config.
-fn password(name: &str, file: Option<&Path>) -> Result<String, Failure> {
-    let Some(file) = file else { return Ok(String::new()) };
-
-    let task = files::tasks(file)?.into_iter().find(|task| task.name == name);
-    Ok(task.ok_or_else(|| Failure::usage(format!("{} has no task {name}", file.display())))?.password)
 }
 
 fn control(action: StageAction, task: &str, sources: &[String]) -> Change {

@@ -188,3 +188,11 @@ fn task(keys: &Keys<'_>) -> pb::PutTask {
         paused: false,
     }
 }
+
+/// The password of a task's target, from the task's file. Empty without a file.
+pub(super) fn password(name: &str, file: Option<&Path>) -> Result<String, Failure> {
+    let Some(file) = file else { return Ok(String::new()) };
+
+    let task = tasks(file)?.into_iter().find(|task| task.name == name);
+    Ok(task.ok_or_else(|| Failure::usage(format!("{} has no task {name}", file.display())))?.password)
+}

@@ -1,6 +1,6 @@
 //! `quorate task skip` and `replace`: give the migration worker of a subtask an order for what has paused that.
 
-use super::{Shared, Subtasks, compat, say};
+use super::{Shared, Subtasks, compat, files, say};
 use crate::{cluster, failure::Failure, message::message};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use pb::source_config::Upstream;
@@ -23,7 +23,7 @@ The target runs the statements as they are written, so they name its tables with
 
 Examples:
   Add a column in another way than the source has:
-    quorate task replace shop 'ALTER TABLE shop.orders ADD note TEXT'";
+    quorate task replace shop --file shop.yaml 'ALTER TABLE shop.orders ADD note TEXT'";
 
 /// The subtask that an order is for.
 #[derive(Debug, Args)]
@@ -33,7 +33,7 @@ struct Paused {
     /// Its source, if several have paused
     #[arg(short, long)]
     source: Option<String>,
-    /// The file of the task, for the password of its target; needed only below feature level 10, or with a worker before 0.4.0
+    /// The file of the task, if its target has a password; `skip` needs it only below feature level 10, or with a worker before 0.4.0
     #[arg(short, long)]
     file: Option<PathBuf>,
 }
@@ -138,7 +138,7 @@ impl Paused {
         let listed = Subtasks::of_task(&cluster, &self.task).await?;
         let stuck = self.stuck(&listed)?;
 
-        let order = message!(v2::SkipRequest {
+        let mut order = message!(v2::SkipRequest {
             task: self.task.clone(),
             source: stuck.subtask.source.clone(),
             at: stuck.progress.position.clone(),
@@ -159,8 +159,17 @@ impl Paused {
             return say(shared, Some(true), &[note]);
         }
 
-        let (reply, _) = cluster::call_added::<pb::ChangeSourcesRequest>(&cluster, order.into()).await?;
-        say(shared, Some(reply.changed), &reply.notes)
+        let lacks_file = !order.replace.is_empty() && self.file.is_none();
+        if !order.replace.is_empty() {
+            order.password = files::password(&self.task, self.file.as_deref())?;
+        }
+
+        match cluster::call_added::<pb::ChangeSourcesRequest>(&cluster, order.into()).await {
+            Ok((reply, _)) => say(shared, Some(reply.changed), &reply.notes),
+            Err(error) if lacks_file => Err(Failure::from(error)
+                .with_next("if the target has a password, --file gives that of the task's file")),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// The one subtask that an error has paused at a position, within `--source` if that is given.

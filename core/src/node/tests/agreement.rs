@@ -192,7 +192,7 @@ fn a_wrong_hash_is_noticed_and_leaves_the_state_unchanged() {
     let leader = cluster.leader();
     let wrong = cluster.follower();
     let node = cluster.nodes.get_mut(&wrong).unwrap();
-    node.step(cluster.now, Input::FaultPoint { point: Failpoint::HashWrong, one_in: 1 });
+    node.step(cluster.now, Input::FaultPoint { point: crate::point::Failpoint::HashWrong, one_in: 1 });
     let session = cluster.session(leader);
     for sequence in 1..=CHECKPOINT_ENTRIES + 20 {
         cluster.put(leader, session, sequence, "a");

@@ -38,6 +38,14 @@ pub(crate) fn give(txn: &mut Txn<'_>, request: &v2::SkipRequest, heard: Heard<'_
     check_pause(tables, &subtask, request, heard)
         .map_err(|why| precondition(subtasks::note(&subtask, &why)))?;
 
+    // Otherwise the right to operate migrations would be the right to run anything in their targets.
+    let kept = tables.password(&subtasks::password_of(&key));
+    if !replace.is_empty() && !kept.is_empty() && request.password != kept {
+        return Err(precondition(format!(
+            "task {task} has a password, and statements are to run in its target: give that password"
+        )));
+    }
+
     let mut order = v2::Order::default();
     order.source.clone_from(source);
     order.task.clone_from(task);

@@ -273,3 +273,20 @@ fn an_order_needs_the_right_to_change_sources_and_is_audited_without_its_stateme
         assert_eq!(action, line);
     }
 }
+
+#[test]
+fn statements_need_the_password_of_the_target_and_a_skip_does_not() {
+    let mut world = World::with_a_subtask(DATABASE);
+    world.operate(Change::StartTask(pb::PutTask { password: "right".into(), ..task("locked", DATABASE) }));
+
+    for (statements, password, is_taken) in
+        [(1, "", false), (1, "wrong", false), (1, "right", true), (0, "", true)]
+    {
+        let mut skip = world.skip_in("locked");
+        skip.request.replace = vec!["DO 1".into(); statements];
+        skip.request.password = password.into();
+
+        let answer = world.order(&skip).reply.body;
+        assert_eq!(matches!(answer, Some(Body::ChangeSources(_))), is_taken, "{password:?}: {answer:?}");
+    }
+}

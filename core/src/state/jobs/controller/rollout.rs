@@ -182,9 +182,11 @@ fn go_back(txn: &mut Txn<'_>, id: &JobId, version: u32) {
     let tables = txn.tables();
     let Some((job, earlier)) = tables.jobs.job(id).zip(versions::get(tables, id, version)) else { return };
 
-    // Fewer tasks may be part of what has failed; more may be needed whichever version runs.
+    // Fewer tasks may be part of what has failed; more may be needed whichever version runs. Who has asked for none wants none.
     let mut specification = at_scale_of(job, earlier);
-    specification.tasks = specification.tasks.max(earlier.tasks);
+    if !job.specification().is_scaled_to_zero() {
+        specification.tasks = specification.tasks.max(earlier.tasks);
+    }
 
     let change = pb::JobChange { version, effect: pb::JobEffect::Rolling.into(), ..Default::default() };
     begin(txn, id, &change, specification, format!("going back to version {version}"));

@@ -23,3 +23,12 @@ pub(crate) const UNREACHED: u64 = u64::MAX;
 
 /// Clients choose ids up to this one, and use them again.
 pub(crate) const CHOSEN_IDS: i64 = 2;
+
+/// The label that some executors have, and that some jobs must not meet.
+pub(crate) const SPOT: &str = "spot";
+
+/// The configs of the migration tasks that write to a database: one from DM's OpenAPI, and one from a file.
+pub(crate) const DATABASE_CONFIGS: [&str; 2] = [
+    r#"{"name":"d0","task_mode":"all","target_config":{"host":"target","port":3306,"user":"root"}}"#,
+    r#"{"migration":{"target":{"host":"target","port":3306,"user":"root"}}}"#,
+];

@@ -3,17 +3,23 @@
 pub use crate::event::Busy;
 
 use crate::{
+    errands::Errand,
     event::Event,
     invalid_requests,
     oracle::{Ledger, reading::is_denial, register::Recorded},
+    outline,
     plan::{ClientPlan, InvalidRequest, Look, MigrationStep, Operation},
     requests::{RequestBuilder, member_changes},
     rows::SharedRows,
     users,
+    wire::{Answer, Request},
 };
 use bytes::Bytes;
 use quorate_core::state::ROOT;
-use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body, client_request::Body as Ask},
+    v2,
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -51,6 +57,12 @@ pub struct Client {
     pub wrong: Option<InvalidRequest>,
     /// How many operations had each outcome.
     pub outcomes: BTreeMap<&'static str, u64>,
+    /// The requests of actions, each with the master that is asked first. They are made before the planned operations.
+    pub(crate) errands: VecDeque<(Errand, u8)>,
+    /// The errand in progress, if there is one.
+    errand: Option<Errand>,
+    /// The request in progress, if it is of `quorate.v2`. That of [`busy`](Self::busy) is then its outline.
+    pub(crate) added: Option<v2::AddedRequest>,
     /// Who it has logged in as, by the last try before that.
     callers: BTreeMap<u64, Arc<pb::Caller>>,
     session: Option<u64>,
@@ -83,6 +95,9 @@ impl Client {
             doubles: Vec::new(),
             wrong: None,
             outcomes: BTreeMap::new(),
+            errands: VecDeque::new(),
+            errand: None,
+            added: None,
             callers: BTreeMap::new(),
             session: None,
             sequence: 0,
@@ -117,6 +132,10 @@ impl Client {
     /// # Errors
     /// The time at which to ask again, in milliseconds; `None` = never.
     pub fn take(&mut self, now_ms: u64) -> Result<pb::ClientRequest, Option<u64>> {
+        if let Some(request) = self.take_errand() {
+            return Ok(request);
+        }
+
         loop {
             let operation = if let Some(operation) = self.urgent.front() {
                 operation.clone()
@@ -128,9 +147,7 @@ impl Client {
                 planned.operation.clone()
             };
             if self.session.is_none() && changes(&operation) {
-                let ttl_ms = self.plan.session_ttl_ms;
-                self.wrong = None;
-                return Ok(wrap(Ask::OpenSession(pb::OpenSessionRequest { ttl_ms })));
+                return Ok(self.open_session());
             }
             if self.urgent.pop_front().is_none() {
                 self.next += 1;
@@ -146,6 +163,49 @@ impl Client {
                 self.request_builder.asks(&ask);
                 return Ok(wrap(ask));
             }
+        }
+    }
+
+    fn open_session(&mut self) -> pb::ClientRequest {
+        self.wrong = None;
+        wrap(Ask::OpenSession(pb::OpenSessionRequest { ttl_ms: self.plan.session_ttl_ms }))
+    }
+
+    fn take_errand(&mut self) -> Option<pb::ClientRequest> {
+        let (next, _) = self.errands.front().filter(|_| self.urgent.is_empty())?;
+        if self.session.is_none() && next.is_change() {
+            return Some(self.open_session());
+        }
+
+        let (errand, target) = self.errands.pop_front()?;
+        let ask = self.outlined(errand.request.clone())?;
+        self.wrong = None;
+        self.target = target;
+        self.errand = Some(errand);
+        Some(wrap(self.with_id(ask)))
+    }
+
+    /// The request itself, or else its outline. An added request is kept, to be sent in the place of that.
+    fn outlined(&mut self, request: Request) -> Option<Ask> {
+        match request {
+            Request::Released(ask) => Some(ask),
+            Request::Added(added) => outline::of_request(self.added.insert(added)).body,
+        }
+    }
+
+    /// Queues the request that an errand makes of its answer, for the next master.
+    pub(crate) fn go_on_with_errand(&mut self, answer: &Answer, masters: u8) {
+        if let Some(next) = self.errand.as_ref().and_then(|errand| errand.next(answer)) {
+            self.errands.push_front((next, (self.target + 1) % masters));
+        }
+    }
+
+    /// The order in progress, if the request is one.
+    pub(crate) fn order(&self) -> Option<&v2::SkipRequest> {
+        if let v2::added_request::Body::Skip(skip) = self.added.as_ref()?.body.as_ref()? {
+            Some(skip)
+        } else {
+            None
         }
     }
 
@@ -172,11 +232,19 @@ impl Client {
     }
 
     fn request(&mut self, operation: &Operation) -> Option<Ask> {
-        let mut ask = self.ask(operation)?;
+        let ask = self.ask(operation)?;
+        Some(self.with_id(ask))
+    }
+
+    /// Gives a change its request id, and so the added request for which it stands.
+    fn with_id(&mut self, mut ask: Ask) -> Ask {
         if let Some(id) = ask.id_field_mut() {
             *id = self.id();
+            if let Some(own) = self.added.as_mut().and_then(v2::AddedRequest::id_field_mut) {
+                *own = *id;
+            }
         }
-        Some(ask)
+        ask
     }
 
     fn ask(&mut self, operation: &Operation) -> Option<Ask> {
@@ -198,7 +266,8 @@ impl Client {
             }),
             Operation::Declare { step, luck } => crate::declared::request(*step, *luck),
             Operation::Migrate { step, luck } => {
-                self.request_builder.migration().request(self.place, *step, *luck)?
+                let request = self.request_builder.migration().request(self.place, *step, *luck)?;
+                self.outlined(request)?
             }
             Operation::Elect { step, luck } => {
                 self.request_builder.election().request(self.place, *step, *luck)?
@@ -316,6 +385,8 @@ impl Client {
     /// Ends the operation in progress, with its answer, or `None` if the client gave up.
     pub fn finish(&mut self, now: u64, reply: Option<&pb::ClientReply>) {
         let Some(busy) = self.busy.take() else { return };
+        self.errand = None;
+        self.added = None;
         self.attempt += 1;
         self.index = self.index.max(reply.map_or(0, |reply| reply.index));
         let outcome = match reply.and_then(|reply| reply.body.as_ref()) {
@@ -339,6 +410,7 @@ impl Client {
         *self.outcomes.entry(outcome).or_default() += 1;
         if reply.is_some_and(is_denial) && matches!(busy.request.body, Some(Ask::OpenSession(_))) {
             self.next = (self.next + 1).min(self.plan.operations.len());
+            self.errands.pop_front();
         }
         if Recorded::is_wanted(&busy.request) {
             // Another try may have had the right.

@@ -1,7 +1,7 @@
 //! The jobs with options that simulated users apply, what executors offer them, and what their JobMasters ask for.
 
 use crate::{
-    agreed::SECRET_KEY,
+    agreed::{SECRET_KEY, SPOT},
     plan::{JobPlan, JobStep},
 };
 use pb::{
@@ -13,17 +13,17 @@ use quorate_proto::v1 as pb;
 
 /// The time between two runs of every schedule.
 pub(crate) const PERIOD_MS: u64 = 2_000;
-const SERVICES: [&str; 2] = ["web", "api"];
+pub(crate) const SERVICES: [&str; 2] = ["web", "api"];
 const BATCHES: [&str; 6] = ["load-0", "load-1", "load-2", "load-3", "load-4", "load-5"];
 pub(crate) const SYSTEM_JOBS: [&str; 2] = ["logs", "probe"];
 const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
 pub(crate) const SCHEDULES: [&str; 2] = ["nightly", "hourly"];
 
-fn pick<T: Copy>(draws: &mut Rng, from: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(draws: &mut Rng, from: &[T]) -> T {
     from[draws.range(0, from.len() as u64 - 1) as usize]
 }
 
-fn one_in(draws: &mut Rng, cases: u64) -> bool {
+pub(crate) fn one_in(draws: &mut Rng, cases: u64) -> bool {
     draws.range(1, cases) == 1
 }
 
@@ -31,7 +31,7 @@ fn amount(name: &str, amount: u64) -> pb::Amount {
     pb::Amount { name: name.to_owned(), amount }
 }
 
-/// The first two executors run containers. The fourth and the fifth are of earlier releases.
+/// The first two executors run containers. The fourth and the fifth are of earlier releases. Every second is a spot machine.
 pub(crate) fn labels(place: u8) -> Vec<pb::Pair> {
     let mut all = offer::labels(&[
         amount(offer::CPU, 2_000 + 1_000 * u64::from(place % 3)),
@@ -40,6 +40,7 @@ pub(crate) fn labels(place: u8) -> Vec<pb::Pair> {
     all.retain(|it| place != 4 || it.name != offer::OPTIONS);
     all.extend((place < 3).then(|| pb::Pair { name: offer::DELAYS_STOPS.into(), value: "1".into() }));
     all.extend((place < 2).then(|| pb::Pair { name: offer::CONTAINERS.into(), value: "podman".into() }));
+    all.extend((place % 2 == 1).then(|| pb::Pair { name: SPOT.into(), value: "yes".into() }));
     let zone = ["east-1", "west-1", "east-1", "east-2"][usize::from(place % 4)];
     all.extend(
         [("zone", zone), (offer::STORE, "bucket")]

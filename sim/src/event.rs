@@ -1,9 +1,9 @@
 //! What is on its way in a run: the events in the queue, and the request that a client waits for.
 
-use crate::endpoint::Endpoint;
+use crate::{endpoint::Endpoint, queue::Queue};
 use bytes::Bytes;
 use quorate_core::{
-    Input,
+    FullInput, Input,
     agent::ProcessEvent,
     contract::LogPosition,
     types::{CallKey, Index, NodeId, RequestKey, WriteId},
@@ -123,10 +123,39 @@ pub enum Event {
     SettleCheck,
 }
 
+/// Any event. [`Event`] is released, so a new one is a variant here.
+#[derive(Clone, Debug)]
+pub(crate) enum FullEvent {
+    Released(Event),
+    /// Like [`Event::Step`], with any input.
+    Step {
+        master: u8,
+        run: u64,
+        input: Box<FullInput>,
+    },
+}
+
+impl From<Event> for FullEvent {
+    fn from(event: Event) -> Self {
+        Self::Released(event)
+    }
+}
+
+/// The events to come.
+#[derive(Default)]
+pub(crate) struct Events(pub(crate) Queue<FullEvent>);
+
+impl Events {
+    /// Adds an event at this time, in nanoseconds.
+    pub(crate) fn push(&mut self, time: u64, event: impl Into<FullEvent>) {
+        self.0.push(time, event.into());
+    }
+}
+
 /// The operation in progress.
 #[derive(Clone, Debug)]
 pub struct Busy {
-    /// The request, which is the same in each try.
+    /// The request, which is the same in each try. Of one of `quorate.v2`, it is the closest of `quorate.v1`.
     pub request: Box<pb::ClientRequest>,
     /// The highest index of an answer before the first try.
     pub floor: Index,

@@ -3,11 +3,12 @@
 use crate::{
     clock::Clock,
     event::{Event, Origin},
+    held::HeldAdded,
     plan::{Behaviour, ExecutorsPlan},
 };
 use bytes::Bytes;
 use quorate_core::{
-    agent::{Agent, AgentConfig, AgentInput},
+    agent::{Agent, AgentConfig, AgentInput, FullAgentInput},
     limits::HEARTBEATS_INFLIGHT,
     types::{AttemptId, CallKey, ClusterId, ExecutorId, RequestKey, Time},
 };
@@ -49,7 +50,7 @@ pub(crate) struct Grace {
 /// A request that waits for its answer.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// The request.
+    /// The request. Of one of `quorate.v2`, it is the closest of `quorate.v1`.
     pub request: Box<pb::ClientRequest>,
     /// When it was sent, by the clock of the machine.
     pub sent: Time,
@@ -107,6 +108,9 @@ pub struct Executor {
     pub id: Option<ExecutorId>,
     /// The grace of each process, by its serial number.
     pub(crate) graces: BTreeMap<u64, Grace>,
+    /// Whether its program knows `quorate.v2`. Otherwise it is that of version 0.3.0 or older.
+    pub(crate) reads_tails: bool,
+    held_added: HeldAdded<FullAgentInput>,
     next_call: u64,
 }
 
@@ -140,6 +144,8 @@ impl Executor {
             unforgotten: BTreeSet::new(),
             id: None,
             graces: BTreeMap::new(),
+            reads_tails: false,
+            held_added: HeldAdded::new(),
             next_call: 0,
         }
     }
@@ -162,6 +168,24 @@ impl Executor {
         }
     }
 
+    /// Keeps an input until the agent continues.
+    pub(crate) fn hold(&mut self, input: FullAgentInput) {
+        match input {
+            FullAgentInput::Released(input) => self.held.push(input),
+            added => self.held_added.push(&self.held, added),
+        }
+    }
+
+    /// How many inputs have arrived while the agent was paused.
+    pub(crate) const fn held_count(&self) -> usize {
+        self.held.len() + self.held_added.count()
+    }
+
+    /// Takes those inputs.
+    pub(crate) fn take_held(&mut self) -> Vec<FullAgentInput> {
+        self.held_added.take_with(&mut self.held)
+    }
+
     /// A new key for a master's call.
     pub fn call_key(&mut self) -> CallKey {
         self.next_call += 1;
@@ -171,7 +195,7 @@ impl Executor {
     /// Ends the agent, and drops everything that was only in its memory.
     pub fn stop(&mut self) {
         self.agent = None;
-        self.held.clear();
+        self.take_held();
         self.wake = u64::MAX;
         self.asked.clear();
         self.held_heartbeats.clear();

@@ -6,6 +6,7 @@ use crate::{
     clock::Clock,
     disk::{Disk, Image},
     event::{DiskEvent, Origin},
+    held::HeldAdded,
     notes::{Asked, Batch, ToldDamage},
     plan::{
         MastersPlan, Plan,
@@ -14,7 +15,7 @@ use crate::{
     tapes::TapeSink,
 };
 use quorate_core::{
-    Input, Node,
+    FullInput, Input, Node,
     contract::Config,
     node::Divergence,
     point::Failpoint,
@@ -32,7 +33,7 @@ pub const WIPED_STORAGE: u64 = 1_000;
 pub struct Waiting {
     /// Who sent it.
     pub origin: Origin,
-    /// The request.
+    /// The request. Of one of `quorate.v2`, it is the closest of `quorate.v1`.
     pub request: Box<pb::ClientRequest>,
     /// The highest term that a quorum had when the request arrived.
     pub quorum_term: Term,
@@ -141,6 +142,7 @@ pub struct Master {
     pub outside: bool,
     /// The highest feature level that its program knows.
     pub program: u32,
+    held_added: HeldAdded<FullInput>,
     next_request: u64,
 }
 
@@ -199,6 +201,7 @@ impl Master {
             broken: None,
             outside: false,
             program: plan.program(usize::from(place)),
+            held_added: HeldAdded::new(),
             next_request: 0,
         }
     }
@@ -284,6 +287,24 @@ impl Master {
         self.disk.image.hard_state.term.max(self.term_lost)
     }
 
+    /// Keeps an input until the process continues.
+    pub(crate) fn hold(&mut self, input: FullInput) {
+        match input {
+            FullInput::Released(input) => self.held.push(input),
+            added => self.held_added.push(&self.held, added),
+        }
+    }
+
+    /// How many inputs have arrived while it was paused.
+    pub(crate) const fn held_count(&self) -> usize {
+        self.held.len() + self.held_added.count()
+    }
+
+    /// Takes those inputs.
+    pub(crate) fn take_held(&mut self) -> Vec<FullInput> {
+        self.held_added.take_with(&mut self.held)
+    }
+
     /// A new key for a request.
     pub fn request_key(&mut self) -> RequestKey {
         self.next_request += 1;
@@ -296,7 +317,7 @@ impl Master {
         self.tape = None;
         self.values.news.clear();
         (self.led, self.divergence) = (false, None);
-        self.held.clear();
+        self.take_held();
         self.hung.clear();
         (self.saves, self.busy_until) = (Index(0), 0);
         (self.batch, self.batches, self.joined) = (None, 0, false);

@@ -2,7 +2,7 @@
 
 use crate::{
     latency::Samples,
-    oracle::{Rule, Violation},
+    oracle::{FullViolation, Rule, Violation},
     panics::panic_text,
     reached_marks::Hits,
 };
@@ -14,7 +14,7 @@ pub type Sink = Box<dyn FnMut(u64, &str) + Send>;
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// The violation, if there was one.
+    /// The violation, if there was one. For an added rule it names the closest released one: see [`FullOutcome`].
     pub violation: Option<Violation>,
     /// A hash over all events and outputs.
     pub hash: u64,
@@ -38,10 +38,24 @@ pub struct Outcome {
     pub marks: Hits,
 }
 
-/// The result of a run that panicked.
-pub(crate) fn crashed(panic: Box<dyn Any + Send>) -> Outcome {
-    Outcome {
-        violation: Some(Violation { rule: Rule::Panic, message: panic_text(panic), time: 0, step: 0 }),
-        ..Outcome::default()
+/// An [`Outcome`] with what came after its release.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct FullOutcome {
+    /// All that version 0.3.0 knows of a run.
+    pub released: Outcome,
+    /// The violation, under its own rule.
+    pub violation: Option<FullViolation>,
+}
+
+impl From<Outcome> for FullOutcome {
+    fn from(released: Outcome) -> Self {
+        Self { violation: released.violation.clone().map(Into::into), released }
     }
+}
+
+/// The result of a run that panicked.
+pub(crate) fn crashed(panic: Box<dyn Any + Send>) -> FullOutcome {
+    let violation = Violation { rule: Rule::Panic, message: panic_text(panic), time: 0, step: 0 };
+    Outcome { violation: Some(violation), ..Outcome::default() }.into()
 }

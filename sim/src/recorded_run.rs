@@ -2,8 +2,8 @@
 
 use crate::{
     endpoint::Actor,
-    oracle::Violation,
-    outcome::{Outcome, crashed},
+    oracle::FullViolation,
+    outcome::{FullOutcome, Outcome, crashed},
     plan::{FullPlan, Plan},
     record::{Recorded, Recorder, Recording},
     world::World,
@@ -17,14 +17,15 @@ use std::{
 /// Runs a plan and records it. A panic is a violation like any other.
 #[must_use]
 pub fn run_recorded(plan: &Plan) -> (Outcome, Recording) {
-    run_recorded_full(&plan.clone().into())
+    let (outcome, recording) = run_recorded_full(&plan.clone().into());
+    (outcome.released, recording)
 }
 
 /// Like [`run_recorded`], for a full plan.
-pub(crate) fn run_recorded_full(plan: &FullPlan) -> (Outcome, Recording) {
+pub(crate) fn run_recorded_full(plan: &FullPlan) -> (FullOutcome, Recording) {
     let recorder = Rc::new(RefCell::new(Recorder::default()));
     let (plan, shared) = (plan.clone(), recorder.clone());
-    let run = AssertUnwindSafe(|| World::of(plan, true, None).recorded(shared).run());
+    let run = AssertUnwindSafe(|| World::of(plan, true, None).recorded(shared).run_full());
     let outcome = catch_unwind(run).unwrap_or_else(crashed);
     let mut recording = core::mem::take(&mut *recorder.borrow_mut()).into_recording();
     if let Some(violation) = &outcome.violation {
@@ -34,7 +35,7 @@ pub(crate) fn run_recorded_full(plan: &FullPlan) -> (Outcome, Recording) {
 }
 
 /// Adds the violation as the last event. Its cause is the last event before it.
-fn pin(recording: &mut Recording, violation: &Violation) {
+fn pin(recording: &mut Recording, violation: &FullViolation) {
     let last = recording.events.iter().rposition(|event| event.actor != Actor::Cluster);
     recording.events.push(Recorded {
         time: recording.end,

@@ -1,7 +1,7 @@
 //! Runs single plans, and many seeds on several threads. The result does not depend on the order in which threads finish.
 
 pub use crate::{
-    outcome::{Outcome, Sink},
+    outcome::{FullOutcome, Outcome, Sink},
     panics::keep_panics,
 };
 
@@ -10,7 +10,7 @@ use crate::{
     outcome::crashed,
     plan::{FullPlan, Limits, Plan, generate},
     reached_marks,
-    summary::Summary,
+    summary::{FullSummary, Summary},
     tapes::Tapes,
     world::World,
 };
@@ -56,19 +56,20 @@ impl Level {
     }
 
     /// The full plan of a seed on this level.
-    pub(crate) fn full_plan(self, seed: u64, limits: &Limits) -> FullPlan {
+    #[must_use]
+    pub fn full_plan(self, seed: u64, limits: &Limits) -> FullPlan {
         FullPlan::generate(seed, limits, self != Self::Core)
     }
 
     /// Runs a plan on this level. `oracles`: the stack level ignores this and always uses them. `tapes`: records the masters.
     #[must_use]
     pub fn run(self, plan: &Plan, oracles: bool, tapes: Option<Tapes>) -> Outcome {
-        self.run_full(&plan.clone().into(), oracles, tapes)
+        self.run_full(&plan.clone().into(), oracles, tapes).released
     }
 
-    /// Like [`run`](Self::run), for a full plan.
+    /// Like [`run`](Self::run), for a full plan and with the whole outcome.
     #[must_use]
-    pub fn run_full(self, plan: &FullPlan, oracles: bool, tapes: Option<Tapes>) -> Outcome {
+    pub fn run_full(self, plan: &FullPlan, oracles: bool, tapes: Option<Tapes>) -> FullOutcome {
         match self {
             Self::Core => run_full(plan, oracles, None, tapes),
             #[cfg(madsim)]
@@ -79,14 +80,15 @@ impl Level {
     /// Runs a plan with oracles. `None`: it has more events than this.
     #[must_use]
     pub fn run_within(self, plan: &Plan, events_max: u64) -> Option<Outcome> {
-        self.run_full_within(&plan.clone().into(), events_max)
+        self.run_full_within(&plan.clone().into(), events_max).map(|outcome| outcome.released)
     }
 
     /// Like [`run_within`](Self::run_within), for a full plan.
-    pub(crate) fn run_full_within(self, plan: &FullPlan, events_max: u64) -> Option<Outcome> {
+    pub(crate) fn run_full_within(self, plan: &FullPlan, events_max: u64) -> Option<FullOutcome> {
         match self {
             Self::Core => {
-                let run = AssertUnwindSafe(|| World::of(plan.clone(), true, None).run_within(events_max));
+                let run =
+                    AssertUnwindSafe(|| World::of(plan.clone(), true, None).run_full_within(events_max));
                 catch_unwind(run).unwrap_or_else(|panic| Some(crashed(panic)))
             }
             #[cfg(madsim)]
@@ -121,16 +123,21 @@ pub fn run_plan(plan: &Plan, oracles: bool, log: Option<Sink>) -> Outcome {
 /// Like [`run_plan`], and records a tape of each run of each master.
 #[must_use]
 pub fn run_taped(plan: &Plan, oracles: bool, log: Option<Sink>, tapes: Option<Tapes>) -> Outcome {
-    run_full(&plan.clone().into(), oracles, log, tapes)
+    run_full(&plan.clone().into(), oracles, log, tapes).released
 }
 
 /// Like [`run_taped`], for a full plan.
-pub(crate) fn run_full(plan: &FullPlan, oracles: bool, log: Option<Sink>, tapes: Option<Tapes>) -> Outcome {
+pub(crate) fn run_full(
+    plan: &FullPlan,
+    oracles: bool,
+    log: Option<Sink>,
+    tapes: Option<Tapes>,
+) -> FullOutcome {
     let plan = plan.clone();
-    let run = AssertUnwindSafe(|| World::of(plan, oracles, log).taped(tapes).run());
+    let run = AssertUnwindSafe(|| World::of(plan, oracles, log).taped(tapes).run_full());
     reached_marks::clear();
     let mut outcome = catch_unwind(run).unwrap_or_else(crashed);
-    outcome.marks.extend(reached_marks::take());
+    outcome.released.marks.extend(reached_marks::take());
     outcome
 }
 
@@ -183,11 +190,16 @@ impl Job {
 
 /// Runs all seeds, with the bug that is planted in this thread. Calls `progress` regularly.
 pub fn run(job: &Job, progress: impl Fn(&Summary) + Sync) -> Summary {
+    search(job, progress).released
+}
+
+/// Like [`run`], with the whole summary.
+pub(crate) fn search(job: &Job, progress: impl Fn(&Summary) + Sync) -> FullSummary {
     const TELL: Duration = Duration::from_millis(200);
     let start = Instant::now();
     let next = AtomicU64::new(job.seeds.start);
     let stop = AtomicBool::new(false);
-    let shared = Mutex::new((Summary::default(), start));
+    let shared = Mutex::new((FullSummary::default(), start));
     let bug = current();
     let one = || {
         plant(bug);
@@ -201,10 +213,12 @@ pub fn run(job: &Job, progress: impl Fn(&Summary) + Sync) -> Summary {
             // The stack level has run on another thread.
             quorate_core::limits::shrink_pieces(plan.settings().piece_items);
             let checked = tapes.map(|tapes| tapes.check());
-            let second = job.twice.then(|| job.level.run_full(&plan, job.oracles, None).hash);
+            let second = job.twice.then(|| job.level.run_full(&plan, job.oracles, None).released.hash);
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-            let (summary, last) = &mut *shared;
-            summary.add(seed, outcome, second);
+            let (full, last) = &mut *shared;
+            full.add(seed, outcome, second);
+
+            let summary = &mut full.released;
             if let Some(checked) = checked {
                 summary.add_tapes(seed, checked);
             }
@@ -224,6 +238,6 @@ pub fn run(job: &Job, progress: impl Fn(&Summary) + Sync) -> Summary {
         }
     });
     let (mut summary, _) = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
-    summary.wall = start.elapsed();
+    summary.released.wall = start.elapsed();
     summary
 }

@@ -2,8 +2,8 @@
 
 use crate::{
     latency::Samples,
-    oracle::{Rule, Violation},
-    outcome::Outcome,
+    oracle::{FullRule, FullViolation, Rule, Violation},
+    outcome::{FullOutcome, Outcome},
     plan::FaultKind,
     reached_marks::Marks,
 };
@@ -146,24 +146,57 @@ impl Summary {
     /// The failures by signature, in the order of the rules.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'_>> {
-        let mut groups: BTreeMap<Rule, Group<'_>> = BTreeMap::new();
+        self.grouped(|_, failure| failure.violation.rule.into()).into_values().collect()
+    }
+
+    /// The failures by the rule that `rule_of` names for a seed.
+    fn grouped(&self, rule_of: impl Fn(u64, &Failure) -> FullRule) -> BTreeMap<FullRule, Group<'_>> {
+        let mut groups = BTreeMap::new();
         for (&seed, failure) in &self.failures {
-            let rule = failure.violation.rule;
-            let group =
-                groups.entry(rule).or_insert(Group { rule, seeds: Vec::new(), fastest: seed, failure });
+            let first = Group { rule: failure.violation.rule, seeds: Vec::new(), fastest: seed, failure };
+            let group = groups.entry(rule_of(seed, failure)).or_insert(first);
             group.seeds.push(seed);
             if failure.events < group.failure.events {
                 (group.fastest, group.failure) = (seed, failure);
             }
         }
-        groups.into_values().collect()
+        groups
+    }
+}
+
+/// A [`Summary`] that knows the added rules.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FullSummary {
+    pub(crate) released: Summary,
+    /// The rule that each failing seed has violated.
+    rules: BTreeMap<u64, FullRule>,
+}
+
+impl FullSummary {
+    /// See [`Summary::add`].
+    pub(crate) fn add(&mut self, seed: u64, outcome: FullOutcome, second: Option<u64>) {
+        if let Some(violation) = outcome.violation {
+            self.rules.insert(seed, violation.rule);
+        }
+        self.released.add(seed, outcome.released, second);
+    }
+
+    /// The failing seeds, in order.
+    pub(crate) fn violations(&self) -> impl Iterator<Item = (u64, FullViolation)> {
+        let failures = self.released.failures.iter();
+        failures.map(|(seed, failure)| (*seed, FullViolation::of(self.rules[seed], &failure.violation)))
+    }
+
+    /// See [`Summary::groups`].
+    pub(crate) fn groups(&self) -> BTreeMap<FullRule, Group<'_>> {
+        self.released.grouped(|seed, _| self.rules[&seed])
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::ExitStatus;
+    use crate::{cli::ExitStatus, oracle::AddedRule};
 
     fn failing(rule: Rule, events: u64) -> Outcome {
         let violation = Violation { rule, message: String::new(), time: 1, step: 1 };
@@ -186,6 +219,21 @@ mod tests {
             summary.groups().iter().map(|group| (group.rule, group.seeds.clone(), group.fastest)).collect();
         assert_eq!(groups, [(Rule::LogMatching, vec![4, 5, 9], 5), (Rule::Panic, vec![2], 2)]);
         assert!(summary.diverged.is_empty() && summary.failing() == 4);
+    }
+
+    #[test]
+    fn an_added_rule_has_a_group_of_its_own() {
+        let added = FullRule::from(AddedRule::TailExact);
+        let released = failing(added.released(), 9);
+        let violation = released.violation.as_ref().map(|it| FullViolation::of(added, it));
+
+        let mut summary = FullSummary::default();
+        summary.add(1, released.clone().into(), None);
+        summary.add(2, FullOutcome { released, violation }, None);
+
+        let groups = Vec::from_iter(summary.groups().into_iter().map(|(rule, group)| (rule, group.seeds)));
+        assert_eq!(groups, [(added.released().into(), vec![1]), (added, vec![2])]);
+        assert_eq!(summary.released.groups()[0].seeds, [1, 2]);
     }
 
     #[test]

@@ -9,8 +9,9 @@
 )]
 
 use quorate_sim::{
+    oracle::FullRule,
     plan::FullPlan,
-    run::{Level, Outcome, keep_panics},
+    run::{FullOutcome, Level, Outcome, keep_panics},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fs, path::PathBuf};
@@ -63,11 +64,17 @@ fn reseeded(plan: &FullPlan, number: u64) -> FullPlan {
 fn clean(known: &Known, plan: &FullPlan) -> Outcome {
     let outcome = Level::Core.run_full(plan, true, None);
     assert_eq!(outcome.violation, None, "{} with seed {} and without its bug", known.plan, plan.seed());
-    assert_eq!(outcome.excused, None, "{} with seed {} and without its bug", known.plan, plan.seed());
-    outcome
+    assert_eq!(
+        outcome.released.excused,
+        None,
+        "{} with seed {} and without its bug",
+        known.plan,
+        plan.seed()
+    );
+    outcome.released
 }
 
-fn breaks_its_rule(known: &Known, outcome: &Outcome) -> bool {
+fn breaks_its_rule(known: &Known, outcome: &FullOutcome) -> bool {
     outcome.violation.as_ref().is_some_and(|violation| violation.rule.name() == known.rule)
 }
 
@@ -89,8 +96,11 @@ fn every_plan_is_in_the_index_once_and_holds_a_rule_of_the_simulator() {
     let files = fs::read_dir(folder()).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     assert_eq!(named, files.filter(|file| file != "index.json").collect());
     for known in &index {
-        let rules = quorate_sim::oracle::Rule::ALL;
-        assert!(rules.iter().any(|rule| rule.name() == known.rule), "{}: there is no such rule", known.rule);
+        assert!(
+            FullRule::all().any(|rule| rule.name() == known.rule),
+            "{}: there is no such rule",
+            known.rule
+        );
         assert!(
             known.bug.is_some() != known.about.is_some(),
             "{}: it has a bug, or a text about it",
@@ -155,7 +165,7 @@ mod planted {
             if number > 0 {
                 clean(known, &plan);
             }
-            breaks_its_rule(known, &outcome).then_some((number, outcome))
+            breaks_its_rule(known, &outcome).then_some((number, outcome.released))
         })
     }
 

@@ -8,7 +8,7 @@ mod log;
 
 use log::{EXTENSION, Log, Step};
 use prost::Message as _;
-use quorate_core::{codec, types::Index};
+use quorate_core::{codec, level::FEATURE_LEVEL, types::Index};
 use quorate_proto::v1::{ClientReply, client_reply::Body};
 use std::{
     collections::BTreeSet,
@@ -103,7 +103,7 @@ fn replay(log: &Log, reached: &mut Reached) -> Result<(), String> {
 }
 
 fn difference(released: &Step, today: &Step) -> String {
-    let command = codec::decode(&released.entry).map(|proposal| proposal.command).ok();
+    let command = codec::decode_full(&released.entry, FEATURE_LEVEL).map(|proposal| proposal.command).ok();
     if released.answer == today.answer {
         return format!("the state differs after {command:?}");
     }

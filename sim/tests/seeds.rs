@@ -29,9 +29,17 @@ fn seeds_are_clean_and_every_oracle_looks() {
     let idle: Vec<_> =
         summary.looked.iter().filter(|(name, count)| **count == 0 && !excused.contains(name)).collect();
     assert!(idle.is_empty(), "these looked at nothing: {idle:?}");
-    for what in
-        ["leader elected", "task moved", "killed by its guard", "snapshot installed", "power_loss_all"]
-    {
+    for what in [
+        "leader elected",
+        "task moved",
+        "killed by its guard",
+        "snapshot installed",
+        "power_loss_all",
+        "attempt started with a tail",
+        "skip acknowledged",
+        "skip refused",
+        "level lowered to 9",
+    ] {
         assert!(summary.counts.get(what).is_some_and(|count| *count > 0), "{what} never happened");
     }
     assert!(summary.excused.is_empty(), "{:#?}", summary.excused);

@@ -1,8 +1,8 @@
 //! Chooses few logs that together reach much of the state machine.
 
-use crate::log::{Log, kind_of, variant_of};
+use crate::log::{AnyCommand, Log, kind_of, variant_of};
 use prost::Message as _;
-use quorate_core::{command::Command, state::Applied};
+use quorate_core::state::Applied;
 use quorate_proto::v1::client_reply::Body;
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ pub(crate) struct Candidate {
 
 /// What an entry has done: how it was answered, which kinds of records it has changed, its events, and the marks that it has reached.
 pub(crate) fn traits(
-    command: &Command,
+    command: &AnyCommand,
     applied: &Applied,
     marks: impl Iterator<Item = &'static str>,
 ) -> Vec<String> {

@@ -1,12 +1,16 @@
 //! A committed log with what each entry has led to, as one version of the core writes it and a later one checks it.
 
+#[path = "../version/entries.rs"]
+mod entries;
+
+pub(crate) use entries::{AnyCommand, kind_of};
+
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::{
-    codec::{self, CodecError},
-    command::Command,
+    codec::CodecError,
     limits,
-    state::{Applied, ApplyContext, State},
+    state::{Applied, State},
     types::Index,
 };
 use std::fmt::Debug;
@@ -55,28 +59,17 @@ pub(crate) fn apply(
     state: &mut State,
     index: Index,
     entry: &Bytes,
-) -> Result<(Step, Option<(Command, Applied)>), CodecError> {
+) -> Result<(Step, Option<(AnyCommand, Applied)>), CodecError> {
     let done = if entry.is_empty() {
         state.skip(index);
         None
     } else {
-        let proposal = codec::decode(entry)?;
-        Some((proposal.command.clone(), state.apply(&ApplyContext { index }, proposal)))
+        Some(entries::apply(state, index, entry)?)
     };
 
     let answer = done.as_ref().map_or_else(Vec::new, |(_, applied)| applied.reply.encode_to_vec());
     let hash = state.hash().0.to_be_bytes().to_vec();
     Ok((Step { index: index.0, entry: entry.clone(), hash, answer }, done))
-}
-
-/// The name of a command, or of the request that it carries.
-pub(crate) fn kind_of(command: &Command) -> String {
-    match command.bare() {
-        Command::Catalog { request, .. } | Command::Jobs { request } | Command::Sources { request } => {
-            request.body.as_ref().map_or_else(String::new, variant_of)
-        }
-        other => variant_of(other),
-    }
 }
 
 /// The name of an enum's variant.

@@ -1,10 +1,12 @@
 //! Writes the committed logs of seeds, with the state's hash and the answer at each index. Built from the sources of a release, it
 //! records how that release decides; `sim/tests/released.rs` holds today's core against the files.
 //!
-//! It is also built in the sources of the last release (`cargo xtask replay`), so it uses nothing newer.
+//! It is also built in the sources of the last release (`cargo xtask replay`), so what is newer is in `../version`.
 
 mod choose;
 mod log;
+#[path = "../version/runs.rs"]
+mod runs;
 
 use anyhow::{Context as _, ensure};
 use choose::Candidate;
@@ -13,9 +15,9 @@ use log::{EXTENSION, Log};
 use prost::Message as _;
 use quorate_core::{level::SHIPPED_LEVEL, types::Index};
 use quorate_sim::{
-    plan::{FaultKind, Limits, Plan, generate},
+    plan::{FaultKind, Limits, Plan},
     reached_marks,
-    world::{CommittedLog, World},
+    world::CommittedLog,
 };
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -53,9 +55,8 @@ fn main() -> anyhow::Result<()> {
 
     let mut candidates = Vec::new();
     for seed in first..first + seeds {
-        let plan = with_programs_up_to(level, generate(seed, &limits));
         // A run that breaks a rule ends early. What it has committed is a log all the same.
-        let (_, logs) = World::new(plan.clone(), true, None).run_keeping_logs();
+        let (plan, logs) = runs::logs_of(seed, &limits, |plan| limit_programs(plan, level));
 
         for (cluster, committed) in logs.iter().enumerate() {
             let (log, traits) =
@@ -76,7 +77,7 @@ fn main() -> anyhow::Result<()> {
 }
 
 /// Generated plans leave some levels out, and their programs may know one more than shipped ones, which promises nothing.
-fn with_programs_up_to(most: u32, mut plan: Plan) -> Plan {
+fn limit_programs(plan: &mut Plan, most: u32) {
     for level in &mut plan.masters.programs {
         *level = most.min(*level);
     }
@@ -85,7 +86,6 @@ fn with_programs_up_to(most: u32, mut plan: Plan) -> Plan {
             *level = most.min(*level);
         }
     }
-    plan
 }
 
 /// Applies a log, and notes what it has led to. Also returns what is special about it.

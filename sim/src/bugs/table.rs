@@ -89,12 +89,8 @@ pub fn json(rows: &[Row]) -> String {
     let line = |row: &Row| {
         let (share, interval) = (row.trial.share(), row.trial.interval());
         let (triggers, suppressors) = row.trial.influences();
-        let oracles: serde_json::Map<String, serde_json::Value> = row
-            .trial
-            .oracles()
-            .iter()
-            .map(|(rule, count)| (rule.name().to_owned(), (*count).into()))
-            .collect();
+        let oracles: serde_json::Map<String, serde_json::Value> =
+            row.trial.rules().iter().map(|(rule, count)| (rule.name().to_owned(), (*count).into())).collect();
         serde_json::json!({
             "bug": row.key,
             "text": row.text,
@@ -153,7 +149,7 @@ fn percents(trial: &Trial) -> String {
 }
 
 fn oracles(trial: &Trial, most: usize) -> String {
-    let oracles = trial.oracles();
+    let oracles = trial.rules();
     let all: u64 = oracles.iter().map(|(_, count)| count).sum();
     let shown = oracles.iter().take(most);
     let mut names: Vec<String> = shown

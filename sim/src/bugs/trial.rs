@@ -1,7 +1,7 @@
 //! Runs seeds with one planted bug until enough of them have noticed it, or its time is used up.
 
 use super::statistics::{Share, Z95, Z999, difference, quantile, tries_until, wilson};
-use crate::oracle::Rule;
+use crate::oracle::{FullRule, Rule};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -64,12 +64,32 @@ pub struct Influence {
 #[derive(Clone, Debug, Default)]
 pub struct Trial {
     seeds: Vec<Seed>,
+    /// How many seeds each rule has noticed the bug in.
+    rules: BTreeMap<FullRule, u64>,
 }
 
 impl Trial {
     /// Adds a result.
     pub fn add(&mut self, seed: Seed) {
+        let rule = seed.rule.map(FullRule::from);
+        self.add_full(seed, rule);
+    }
+
+    /// Like [`add`](Self::add), with any rule that has noticed the bug.
+    fn add_full(&mut self, seed: Seed, rule: Option<FullRule>) {
+        debug_assert_eq!(seed.rule, rule.map(FullRule::released));
         self.seeds.push(seed);
+
+        if let Some(rule) = rule {
+            *self.rules.entry(rule).or_default() += 1;
+        }
+    }
+
+    /// Like [`oracles`](Self::oracles), with the added rules under their own names.
+    pub(crate) fn rules(&self) -> Vec<(FullRule, u64)> {
+        let mut counts = Vec::from_iter(self.rules.iter().map(|(rule, count)| (*rule, *count)));
+        counts.sort_by_key(|(_, count)| core::cmp::Reverse(*count));
+        counts
     }
 
     /// How many seeds noticed the bug.
@@ -186,10 +206,24 @@ impl Trial {
 
 /// Runs seeds from `first` on until the trial is over.
 pub fn measure(first: u64, stop: &Stop, mut run: impl FnMut(u64) -> Seed) -> Trial {
+    measure_full(first, stop, |seed| {
+        let result = run(seed);
+        let rule = result.rule.map(FullRule::from);
+        (result, rule)
+    })
+}
+
+/// Like [`measure`]. `run` also returns the rule that has noticed the bug, which may be an added one.
+pub(crate) fn measure_full(
+    first: u64,
+    stop: &Stop,
+    mut run: impl FnMut(u64) -> (Seed, Option<FullRule>),
+) -> Trial {
     let mut trial = Trial::default();
     let mut seed = first;
     while !trial.over(stop) {
-        trial.add(run(seed));
+        let (result, rule) = run(seed);
+        trial.add_full(result, rule);
         seed += 1;
     }
     trial

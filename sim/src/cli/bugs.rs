@@ -4,10 +4,12 @@ use super::{ExitStatus, LimitArgs, level::LevelArg, threads};
 use crate::{
     arguments::length_of_time,
     bugs::{
-        STACK_LAYER, Seed, Stop, Trial, gate, measure,
+        STACK_LAYER, Seed, Stop, Trial, gate,
         planted::{Bug, layer, plant},
         table::{self, Row},
+        trial::measure_full,
     },
+    oracle::FullRule,
     panics::keep_panics,
     run::Level,
 };
@@ -206,19 +208,21 @@ fn run_all(args: &BugArgs, level: Level, chosen: &[(Bug, Stop)]) -> Vec<Row> {
 
 fn try_bug(bug: Bug, args: &BugArgs, level: Level, stop: &Stop) -> Trial {
     let limits = args.limits.limits();
-    let trial = measure(args.first, stop, |seed| {
+    let trial = measure_full(args.first, stop, |seed| {
         let begun = core_time(level);
         let plan = level.full_plan(seed, &limits);
         plant(Some(bug));
         let outcome = level.run_full(&plan, true, None);
         plant(None);
-        Seed {
+        let rule = outcome.violation.map(|violation| violation.rule);
+        let result = Seed {
             seed,
-            rule: outcome.violation.map(|violation| violation.rule),
-            events: outcome.events,
+            rule: rule.map(FullRule::released),
+            events: outcome.released.events,
             cost: core_time(level).saturating_sub(begun),
             faults: plan.kinds().collect(),
-        }
+        };
+        (result, rule)
     });
     plant(None);
     trial

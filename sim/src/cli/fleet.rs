@@ -58,7 +58,7 @@ impl Leader {
         };
         let (now, none) = (Now { wall_ms: 1_800_000_000_000, ..Now::default() }, Duration::ZERO);
         let mut leader = Self {
-            node: Node::new(config, Recovered::default(), 1, now),
+            node: Node::full(config, Recovered::default(), 1, now, None),
             now,
             session: 0,
             asked: 0,

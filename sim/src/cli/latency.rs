@@ -26,8 +26,10 @@ pub(super) struct LatencyArgs {
 
 pub(super) fn latency(args: &LatencyArgs) -> anyhow::Result<ExitStatus> {
     let job = Job { limits: args.limits.limits(), ..Job::new(args.seeds.clone(), threads(args.jobs)) };
-    let summary = run::with_progress(&job);
-    report::failures(&summary, Level::Core, &args.limits);
+    let full = run::with_progress(&job);
+    report::failures(&full, Level::Core, &args.limits);
+
+    let summary = full.released;
     if !summary.clean() {
         return Ok(ExitStatus::of_all(&summary));
     }

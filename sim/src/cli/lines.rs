@@ -1,12 +1,12 @@
 //! The lines of JSON about one plan. A field has the same meaning in every command.
 
 use crate::{
-    oracle::Violation,
-    outcome::Outcome,
+    oracle::FullViolation,
+    outcome::FullOutcome,
     plan::Plan,
     repro::{PLAN, Repro},
     run::Level,
-    shrink::{Row, Shrunk},
+    shrink::{FullShrunk, Row, Shrunk},
     summary::faults,
 };
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ fn with(mut line: Value, more: Value) -> Value {
 }
 
 /// A line about a violation: what was violated, and when.
-pub(super) fn failing(line: Value, violation: &Violation) -> Value {
+pub(super) fn failing(line: Value, violation: &FullViolation) -> Value {
     let what = json!({
         "signature": violation.rule.signature(),
         "rule": violation.rule.name(),
@@ -33,7 +33,8 @@ pub(super) fn failing(line: Value, violation: &Violation) -> Value {
 }
 
 /// A line about a run. `tapes`: how many were written, if that was requested.
-pub(super) fn replayed(level: Level, plan: &Plan, outcome: &Outcome, tapes: Option<usize>) -> Value {
+pub(super) fn replayed(level: Level, plan: &Plan, full: &FullOutcome, tapes: Option<usize>) -> Value {
+    let outcome = &full.released;
     let line = json!({
         "event": "replay",
         "level": level.name(),
@@ -48,7 +49,7 @@ pub(super) fn replayed(level: Level, plan: &Plan, outcome: &Outcome, tapes: Opti
         "counts": outcome.counts,
         "tapes": tapes,
     });
-    match &outcome.violation {
+    match &full.violation {
         Some(violation) => failing(line, violation),
         None => line,
     }
@@ -71,7 +72,7 @@ fn sizes(shrunk: &Shrunk) -> Value {
 
 /// A line about the reproduction of a failing seed. Hash and violation are those of the plan in the directory; the sizes are
 /// those of this search, whose result may have been worse than an existing plan.
-pub(super) fn made(seed: u64, made: &Repro) -> Value {
+pub(super) fn made(seed: u64, made: &Repro, violation: &FullViolation) -> Value {
     let line = json!({
         "event": "shrunk",
         "level": made.level.name(),
@@ -82,7 +83,7 @@ pub(super) fn made(seed: u64, made: &Repro) -> Value {
         "older_kept": made.kept,
         "replay": made.command,
     });
-    failing(with(line, sizes(&made.shrunk)), &made.violation)
+    failing(with(line, sizes(&made.shrunk)), violation)
 }
 
 /// A line for a plan that violates no rule.
@@ -91,16 +92,18 @@ pub(super) fn nothing_to_shrink(level: Level, seed: u64) -> Value {
 }
 
 /// A line for a planted bug: the smallest plan that notices it.
-pub(super) fn row(row: &Row) -> Value {
-    let Some((seed, shrunk)) = &row.found else { return json!({ "event": "not found", "bug": row.bug }) };
+pub(super) fn row(bug: &str, found: Option<&(u64, FullShrunk)>) -> Value {
+    let Some((seed, FullShrunk { released: shrunk, violation, .. })) = found else {
+        return json!({ "event": "not found", "bug": bug });
+    };
     let line = json!({
         "event": "shrunk",
         "level": Level::Core.name(),
-        "bug": row.bug,
+        "bug": bug,
         "seed": seed,
         "hash": format!("{:016x}", shrunk.hash),
     });
-    failing(with(line, sizes(shrunk)), &shrunk.violation)
+    failing(with(line, sizes(shrunk)), violation)
 }
 
 /// A line for the whole table of planted bugs, with the medians over those that were noticed.

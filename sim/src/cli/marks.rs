@@ -48,18 +48,19 @@ pub(super) fn marks(args: &MarksArgs) -> anyhow::Result<ExitStatus> {
     };
     let limits = args.limits.limits();
     let job = Job { level, limits, ..Job::new(args.seeds.clone(), threads(args.jobs)) };
-    let summary = with_progress(&job);
+    let full = with_progress(&job);
+    let summary = &full.released;
     let influences = args.swarm.then(|| swarm::influences(&summary.marks, &limits));
     match args.output {
         Format::Text => text(&summary.marks, influences.as_deref()),
         Format::Markdown => markdown(&summary.marks, influences.as_deref()),
         Format::Json => json(&summary.marks, influences.as_deref())?,
     }
-    report::failures(&summary, level, &args.limits);
+    report::failures(&full, level, &args.limits);
     let (reached, of) = summary.marks.reached();
     // The stack level cannot reach every mark, so a missing one is only printed there.
     let gap = reached < of && level == Level::Core;
-    Ok(match ExitStatus::of_all(&summary) {
+    Ok(match ExitStatus::of_all(summary) {
         ExitStatus::Clean if gap => ExitStatus::Violation,
         failed => failed,
     })

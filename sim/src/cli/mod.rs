@@ -24,7 +24,7 @@ use crate::{
     arguments::seconds,
     bugs::planted::{self, Bug},
     oracle::Rule,
-    outcome::Outcome,
+    outcome::FullOutcome,
     plan::{FullPlan, Limits},
     run::Level,
     summary::Summary,
@@ -202,7 +202,7 @@ pub fn main() -> ExitCode {
         Command::Plan { seed, level, limits } => print_plan(seed, &level, &limits),
         Command::Hash { seed, limits } => {
             let plan = Level::Core.full_plan(seed, &limits.limits());
-            println!("{:016x}", Level::Core.run_full(&plan, true, None).hash);
+            println!("{:016x}", Level::Core.run_full(&plan, true, None).released.hash);
             Ok(ExitStatus::Clean)
         }
     };
@@ -226,7 +226,7 @@ fn print_plan(seed: u64, level: &level::LevelArg, limits: &LimitArgs) -> anyhow:
     Ok(ExitStatus::Clean)
 }
 
-pub(crate) fn print_failure(seed: u64, outcome: &Outcome) {
+pub(crate) fn print_failure(seed: u64, outcome: &FullOutcome) {
     let Some(violation) = &outcome.violation else { return };
     eprintln!(
         "  seed {seed} at {:.6} s, step {}: {}",
@@ -235,7 +235,7 @@ pub(crate) fn print_failure(seed: u64, outcome: &Outcome) {
         violation.rule.name()
     );
     eprintln!("  {}", violation.message);
-    for machine in &outcome.machines {
+    for machine in &outcome.released.machines {
         eprintln!("    {machine}");
     }
 }

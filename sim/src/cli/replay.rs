@@ -3,7 +3,7 @@
 use super::{BugArgs, ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format};
 use crate::{
     bugs::planted::current_key,
-    outcome::{Outcome, Sink},
+    outcome::{FullOutcome, Outcome, Sink},
     panics::keep_panics,
     plan::FullPlan,
     recorded_run::run_recorded_full,
@@ -128,15 +128,15 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
     if json {
         println!("{}", lines::replayed(level, &plan.base, &outcome, tapes));
     } else {
-        text(args, &plan, &outcome, tapes);
+        text(args, &plan, &outcome.released, tapes);
     }
     print_failure(plan.seed(), &outcome);
-    let excused = outcome.excused.is_some();
-    if let Some(why) = outcome.excused {
+    let excused = outcome.released.excused.is_some();
+    if let Some(why) = outcome.released.excused {
         eprintln!("  seed {} did not become whole, and could not: {why}", plan.seed());
     }
     Ok(match outcome.violation {
-        Some(violation) => ExitStatus::of(violation.rule),
+        Some(violation) => ExitStatus::of(violation.rule.released()),
         // Only for seeds: a plan written by hand may have faults that no cluster could survive, a generated one does not.
         None if excused && matches!(args.plan, PlanSource::Seed(_)) => ExitStatus::Stall,
         None => ExitStatus::Clean,
@@ -169,7 +169,7 @@ fn draw(args: &ReplayArgs, level: Level, plan: &FullPlan, path: &Path) -> anyhow
     let (outcome, recording) = run_recorded_full(plan);
     let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
     let command = format!("{} replay {}{}{bug}", level.command(), args.plan.text(), args.limits.text());
-    let page = timeline::page(&plan.base, &outcome, &recording, &command)?;
+    let page = timeline::full_page(&plan.base, &outcome, &recording, &command)?;
     std::fs::write(path, page).with_context(|| format!("--timeline: cannot write {}", path.display()))
 }
 
@@ -196,7 +196,7 @@ fn run_one(
     sink: Option<Sink>,
     verbose: bool,
     tapes: Option<Tapes>,
-) -> Outcome {
+) -> FullOutcome {
     match level {
         Level::Core => run_full(plan, true, sink, tapes),
         #[cfg(madsim)]

@@ -3,9 +3,9 @@
 use super::{LimitArgs, lines::failing};
 use crate::{
     bugs::planted::current_key,
-    oracle::Rule,
+    oracle::FullRule,
     run::Level,
-    summary::{CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, Group, Summary, TAPES_DIFFER},
+    summary::{CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, FullSummary, Group, Summary, TAPES_DIFFER},
 };
 use anyhow::Context;
 use clap::ValueEnum;
@@ -55,10 +55,11 @@ pub(super) fn text(summary: &Summary, verbose: bool) {
 }
 
 /// Prints a line for each failing seed, and one for the whole search.
-pub(super) fn json(summary: &Summary) -> anyhow::Result<()> {
-    for (seed, failure) in &summary.failures {
+pub(super) fn json(full: &FullSummary) -> anyhow::Result<()> {
+    let summary = &full.released;
+    for (seed, violation) in full.violations() {
         let line = serde_json::json!({ "event": "failure", "seed": seed });
-        let line = failing(line, &failure.violation);
+        let line = failing(line, &violation);
         println!("{}", serde_json::to_string(&line)?);
     }
     for (seed, (first, second)) in &summary.diverged {
@@ -74,9 +75,9 @@ pub(super) fn json(summary: &Summary) -> anyhow::Result<()> {
         let line = serde_json::json!({ "event": "excused", "seed": seed, "message": why });
         println!("{}", serde_json::to_string(&line)?);
     }
-    let group = |group: &Group<'_>| {
+    let group = |(rule, group): (&FullRule, &Group<'_>)| {
         serde_json::json!({
-            "signature": group.rule.signature(),
+            "signature": rule.signature(),
             "seeds": group.seeds,
             "fastest": group.fastest,
         })
@@ -90,7 +91,7 @@ pub(super) fn json(summary: &Summary) -> anyhow::Result<()> {
         "faults": summary.faults(),
         "hash": format!("{:016x}", summary.hash),
         "failed": summary.failing(),
-        "groups": summary.groups().iter().map(group).collect::<Vec<_>>(),
+        "groups": full.groups().iter().map(group).collect::<Vec<_>>(),
         "oracles": summary.looked,
         "counts": summary.counts,
     });
@@ -111,11 +112,12 @@ pub(super) fn check_again(level: Level, seed: u64, check: &str, limits: &LimitAr
 }
 
 /// Prints each group of failures to stderr, with the command that repeats its fastest seed.
-pub(super) fn failures(summary: &Summary, level: Level, limits: &LimitArgs) {
-    for group in summary.groups() {
+pub(super) fn failures(full: &FullSummary, level: Level, limits: &LimitArgs) {
+    let summary = &full.released;
+    for (rule, group) in full.groups() {
         let named: Vec<String> = group.seeds.iter().take(SEEDS_NAMED).map(u64::to_string).collect();
         let more = if group.seeds.len() > SEEDS_NAMED { " ..." } else { "" };
-        eprintln!("\nFAILED  {}", group.rule.name());
+        eprintln!("\nFAILED  {}", rule.name());
         eprintln!("  {} seeds: {}{more}", group.seeds.len(), named.join(" "));
         let violation = &group.failure.violation;
         eprintln!(
@@ -175,14 +177,15 @@ pub(super) fn open_junit(path: &Path) -> anyhow::Result<()> {
 }
 
 /// Writes a JUnit report with one test case for each rule, and one for determinism.
-pub(super) fn junit(summary: &Summary, level: Level, path: &Path) -> anyhow::Result<()> {
+pub(super) fn junit(full: &FullSummary, level: Level, path: &Path) -> anyhow::Result<()> {
+    let summary = &full.released;
     let mut report = Report::new("quorate-sim");
     report.set_time(summary.wall);
     let mut suite = TestSuite::new(format!("{} level, {} seeds", level.name(), summary.seeds));
-    let groups = summary.groups();
-    for &rule in Rule::ALL {
+    let groups = full.groups();
+    for rule in FullRule::all() {
         let mut status = TestCaseStatus::success();
-        if let Some(group) = groups.iter().find(|group| group.rule == rule) {
+        if let Some(group) = groups.get(&rule) {
             status = TestCaseStatus::non_success(NonSuccessKind::Failure);
             let violation = &group.failure.violation;
             status.set_message(format!("seed {}: {}", group.fastest, violation.message));

@@ -9,12 +9,13 @@ use super::{
 };
 use crate::{
     arguments::{Shard, length_of_time, seeds, shard},
+    oracle::FullRule,
     panics::keep_panics,
     repro,
-    results::{Commit, FinishedSearch, Record, ResultFile, Timestamp, parse_commit, records},
-    run::{Job, Level, run},
+    results::{Commit, FinishedSearch, ResultFile, Timestamp, parse_commit, records_by_rule},
+    run::{Job, Level, search},
     shrink::Options,
-    summary::Summary,
+    summary::{FullSummary, Summary},
 };
 use clap::Args;
 use std::{
@@ -136,7 +137,7 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
     let file = args.keep.as_deref().map(ResultFile::open).transpose()?.map(|file| (file, args.commit()));
     let summary = with_progress(&job);
     match args.output {
-        Format::Text => report::text(&summary, args.verbose),
+        Format::Text => report::text(&summary.released, args.verbose),
         Format::Json => report::json(&summary)?,
     }
     report::failures(&summary, level, &args.limits);
@@ -146,22 +147,15 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
     let kept = file.map_or(Ok(()), |(mut file, commit)| {
         let replay = |seed| report::replay(level, seed, &args.limits);
         let check_again = |seed, check: &str| report::check_again(level, seed, check, &args.limits);
-        let (job, summary, commit) = (&job, &summary, &commit);
+        let groups = summary.groups();
+        let (job, summary, commit) = (&job, &summary.released, &commit);
         let (at, replay, check_again) = (Timestamp::now(), &replay, &check_again);
         let search =
             FinishedSearch { job, summary, commit, at, plans: &BTreeMap::new(), replay, check_again };
-        let mut records = records(&search);
-
-        // The search could hold plans only for released rules.
-        for record in &mut records {
-            if let Record::Failure(failing) = record {
-                failing.plan = plans.get(failing.rule.as_str()).map(|path| path.display().to_string());
-            }
-        }
-        file.append(&records)
+        file.append(&records_by_rule(&search, &groups, &plans))
     });
-    let gaps = args.all_marks && !report::all_reached(&summary, args.output);
-    let ended = match ExitStatus::of_all(&summary) {
+    let gaps = args.all_marks && !report::all_reached(&summary.released, args.output);
+    let ended = match ExitStatus::of_all(&summary.released) {
         ExitStatus::Clean if gaps => ExitStatus::Violation,
         ended => ended,
     };
@@ -181,10 +175,10 @@ fn ended_with(ended: ExitStatus, written: [anyhow::Result<()>; 2]) -> anyhow::Re
 }
 
 /// Runs a job, and shows its progress on a terminal.
-pub(super) fn with_progress(job: &Job) -> Summary {
+pub(super) fn with_progress(job: &Job) -> FullSummary {
     keep_panics();
     let live = std::io::stderr().is_terminal();
-    let summary = run(job, |summary| {
+    let summary = search(job, |summary| {
         if live {
             eprint!("\r{}\x1b[K", progress(summary, job));
             let _ = std::io::stderr().flush();
@@ -214,25 +208,21 @@ fn progress(summary: &Summary, job: &Job) -> String {
     )
 }
 
-/// Shrinks the fastest failing seed of each violated rule. Returns the files of the plans by the names of the rules, and prints errors of writing.
-fn shrink_failures(summary: &Summary, level: Level, args: &RunArgs) -> BTreeMap<&'static str, PathBuf> {
+/// Shrinks the fastest failing seed of each violated rule. Returns the files of the plans by rule, and prints errors of writing.
+fn shrink_failures(summary: &FullSummary, level: Level, args: &RunArgs) -> BTreeMap<FullRule, PathBuf> {
     let mut plans = BTreeMap::new();
     let threads = threads(args.jobs);
     let options = Options { level, budget: args.shrink_budget, threads, progress: &show };
-    for group in summary.groups() {
+    for (rule, group) in summary.groups() {
         let plan = level.full_plan(group.fastest, &args.limits.limits());
         keep_panics();
         let made = repro::make_full(&plan, options, &args.repro);
         let _ = std::panic::take_hook();
         clear();
         match made {
-            Ok(Some(made)) => {
-                eprintln!(
-                    "\nSHRUNK  {}, from seed {}\n{made}",
-                    group.failure.violation.rule.name(),
-                    group.fastest
-                );
-                plans.insert(group.failure.violation.rule.name(), made.directory.join(repro::PLAN));
+            Ok(Some((made, _))) => {
+                eprintln!("\nSHRUNK  {}, from seed {}\n{made}", rule.name(), group.fastest);
+                plans.insert(rule, made.directory.join(repro::PLAN));
             }
             // The failure needs the oracles to be off, or did not occur again.
             Ok(None) => eprintln!("\nseed {} does not fail again: nothing was shrunk", group.fastest),

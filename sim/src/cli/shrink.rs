@@ -9,7 +9,7 @@ use crate::{
     panics::keep_panics,
     repro,
     run::Level,
-    shrink::{Options, Progress, Row, Shrunk, table},
+    shrink::{FullShrunk, Options, Progress, Row, Shrunk, full_table},
 };
 use clap::Args;
 use std::{
@@ -85,11 +85,11 @@ pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
     let made = made?;
     match (args.output, &made) {
         (Format::Text, None) => println!("no rule is broken: there is nothing to shrink"),
-        (Format::Text, Some(made)) => println!("{made}"),
+        (Format::Text, Some((made, _))) => println!("{made}"),
         (Format::Json, None) => println!("{}", lines::nothing_to_shrink(level, plan.seed())),
-        (Format::Json, Some(made)) => println!("{}", lines::made(plan.seed(), made)),
+        (Format::Json, Some((made, violation))) => println!("{}", lines::made(plan.seed(), made, violation)),
     }
-    Ok(made.map_or(ExitStatus::Clean, |made| ExitStatus::of(made.violation.rule)))
+    Ok(made.map_or(ExitStatus::Clean, |(made, _)| ExitStatus::of(made.violation.rule)))
 }
 
 fn bugs(args: &ShrinkArgs, options: Options<'_>) -> anyhow::Result<ExitStatus> {
@@ -103,11 +103,11 @@ fn bugs(args: &ShrinkArgs, options: Options<'_>) -> anyhow::Result<ExitStatus> {
         );
     }
     keep_panics();
-    let rows = table(&args.seeds, &args.limits.limits(), options, |row| {
+    let rows = full_table(&args.seeds, &args.limits.limits(), options, |bug, found| {
         clear();
         match args.output {
-            Format::Text => println!("{}", line(row)),
-            Format::Json => println!("{}", lines::row(row)),
+            Format::Text => println!("{}", line(bug, found)),
+            Format::Json => println!("{}", lines::row(bug, found)),
         }
     });
     let _ = std::panic::take_hook();
@@ -143,11 +143,12 @@ fn medians(rows: &[Row]) -> [u64; 3] {
     ]
 }
 
-fn line(row: &Row) -> String {
-    let Some((seed, shrunk)) = &row.found else { return format!("{:<34}  not found", row.bug) };
+fn line(bug: &str, found: Option<&(u64, FullShrunk)>) -> String {
+    let Some((seed, FullShrunk { released: shrunk, violation, .. })) = found else {
+        return format!("{bug:<34}  not found");
+    };
     format!(
-        "{:<34} {seed:>6}  {:>3}→{:<3}  {:>5}→{:<4}  {:>1}+{:<3}  {:>6.2}  {:>6.1}{}  {:>5}  {}",
-        row.bug,
+        "{bug:<34} {seed:>6}  {:>3}→{:<3}  {:>5}→{:<4}  {:>1}+{:<3}  {:>6.2}  {:>6.1}{}  {:>5}  {}",
         shrunk.faults_before,
         shrunk.faults,
         shrunk.operations_before,
@@ -158,6 +159,6 @@ fn line(row: &Row) -> String {
         shrunk.wall.as_secs_f64(),
         if shrunk.finished { " " } else { "+" },
         shrunk.runs,
-        shrunk.violation.rule.name()
+        violation.rule.name()
     )
 }

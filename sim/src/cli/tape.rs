@@ -3,16 +3,16 @@
 use super::{BugArgs, ExitStatus, report::Format};
 use crate::{
     panics::keep_panics,
-    tapes::{CheckError, Checked, check},
+    tapes::{CheckError, Checked, check_full},
     world::describe,
 };
 use anyhow::Context;
 use bytes::Bytes;
 use clap::Args;
 use quorate_core::{
-    contract::{Input, Output},
+    contract::{FullInput, Output},
     raft::Role,
-    tape::{Difference, Step, TapeError},
+    tape::{Difference, FullStep, TapeError},
 };
 use std::{
     io::Write,
@@ -53,7 +53,7 @@ pub(super) fn tape(args: &TapeArgs) -> anyhow::Result<ExitStatus> {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut last = None;
     let replayed = catch_unwind(AssertUnwindSafe(|| {
-        check(Bytes::from(bytes), |step| {
+        check_full(Bytes::from(bytes), |step| {
             last = Some((step.number, step.offset, step.input.clone()));
             if args.print && step.number >= args.from {
                 // Fails only if the reader has closed the pipe.
@@ -68,7 +68,9 @@ pub(super) fn tape(args: &TapeArgs) -> anyhow::Result<ExitStatus> {
     drop(out);
     match replayed {
         Ok(Ok(checked)) => say_same(args, &checked),
-        Ok(Err(CheckError::Different(difference))) => say_different(args, &difference),
+        Ok(Err(CheckError::Different(difference))) => {
+            say_different(args, &difference, last.map(|(_, _, input)| input).as_ref())
+        }
         Ok(Err(CheckError::Tape(error))) => say_unreadable(args, error),
         Err(_) => Ok(say_panic(args, last)),
     }
@@ -122,9 +124,14 @@ fn say_version(version: &str) {
     }
 }
 
-fn say_different(args: &TapeArgs, difference: &Difference) -> anyhow::Result<ExitStatus> {
-    let Difference { step, offset, now, input, expected, found, outputs } = difference;
-    let input = input.as_ref().map_or_else(|| "the start".to_owned(), describe::input);
+/// `last`: the input after which the outputs differ; `None` for the start.
+fn say_different(
+    args: &TapeArgs,
+    difference: &Difference,
+    last: Option<&FullInput>,
+) -> anyhow::Result<ExitStatus> {
+    let Difference { step, offset, now, input: _, expected, found, outputs } = difference;
+    let input = last.map_or_else(|| "the start".to_owned(), describe::full_input);
     let outputs: Vec<String> = outputs.iter().map(|output| short(&describe_output(output))).collect();
     if args.output == Format::Json {
         println!(
@@ -152,9 +159,9 @@ fn say_unreadable(args: &TapeArgs, error: TapeError) -> anyhow::Result<ExitStatu
     Err(error).with_context(|| args.file.display().to_string())
 }
 
-fn say_panic(args: &TapeArgs, last: Option<(u64, u64, Input)>) -> ExitStatus {
+fn say_panic(args: &TapeArgs, last: Option<(u64, u64, FullInput)>) -> ExitStatus {
     let (step, offset, what) = last.map_or((0, 0, "the start".to_owned()), |(step, offset, input)| {
-        (step, offset, describe::input(&input))
+        (step, offset, describe::full_input(&input))
     });
     if args.output == Format::Json {
         let value = serde_json::json!({
@@ -168,20 +175,20 @@ fn say_panic(args: &TapeArgs, last: Option<(u64, u64, Input)>) -> ExitStatus {
 }
 
 /// A step as a line of JSON.
-fn input(step: &Step) -> serde_json::Value {
+fn input(step: &FullStep) -> serde_json::Value {
     serde_json::json!({
         "event": "input", "input": step.number, "offset": step.offset,
-        "seconds": step.now.time.0 as f64 / 1e9, "what": describe::input(&step.input),
+        "seconds": step.now.time.0 as f64 / 1e9, "what": describe::full_input(&step.input),
         "fed": step.fed,
         "chain": step.chain.map(|chain| format!("{chain:016x}")),
     })
 }
 
 /// A step as a line of text.
-fn line(step: &Step) -> String {
+fn line(step: &FullStep) -> String {
     let chain = step.chain.map_or_else(|| "unfinished".to_owned(), |chain| format!("{chain:016x}"));
     let time = step.now.time.0 as f64 / 1e9;
-    format!("{:>8} {time:>14.6}  {chain:>16}  {}", step.number, short(&describe::input(&step.input)))
+    format!("{:>8} {time:>14.6}  {chain:>16}  {}", step.number, short(&describe::full_input(&step.input)))
 }
 
 fn describe_output(output: &Output) -> String {

@@ -5,26 +5,38 @@
 //! only carries its requests.
 
 mod obedience;
-mod operator;
+pub(crate) mod operator;
+mod orders;
 
 use crate::{
     draw::{again, within},
     oracle::{Ledger, Rule},
+    outline,
     plan::MigrationStep,
     time::MILLISECOND,
+    wire::{Answer, Request},
 };
 use obedience::Obedience;
+use orders::Orders;
 use quorate_core::{
-    agent::worker::{UnitEnd, UnitId, Work, Worker, WorkerInput, WorkerOutput},
+    agent::worker::{
+        FullWorkerInput, FullWorkerOutput, UnitEnd, UnitId, Work, Worker, WorkerInput, WorkerOutput,
+    },
     limits::WORKER_STOP_MS,
     types::Time,
 };
-use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
+use quorate_proto::{
+    v1::{self as pb, client_request::Body as Ask},
+    v2,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 const WRITE_MS: u64 = 150;
 /// Some units are slower to stop than their worker can wait.
 const STOP_MS: [u64; 8] = [0, 5, 50, 200, 450, 450, 900, 6_000];
+
+/// A database rejects the last line of so many, until an operator has it left out.
+const REJECTED_EVERY: usize = 3;
 
 /// A relay or a subtask that runs.
 #[derive(Clone, Debug)]
@@ -36,11 +48,34 @@ struct Unit {
     ends: Option<Time>,
     /// Lines that are left of its load.
     load: u64,
+    /// The order that it was started with.
+    order: Option<v2::Order>,
+    /// Whether this run has told its worker where it is.
+    has_reported: bool,
 }
 
 impl Unit {
     fn target(&self) -> Option<(String, String)> {
-        self.work.subtask.as_ref().map(|it| (it.source.clone(), it.target.clone()))
+        let subtask = self.work.subtask.as_ref()?;
+
+        // Each subtask into a database has an empty one of its own.
+        let target = if subtask.target.is_empty() {
+            format!("database-{}-{}", subtask.task, subtask.serial)
+        } else {
+            subtask.target.clone()
+        };
+        Some((subtask.source.clone(), target))
+    }
+
+    /// Whether its database rejects the next line.
+    fn is_rejected(&self) -> bool {
+        self.work.subtask.as_ref().is_some_and(|it| it.target.is_empty())
+            && (self.line + 1).is_multiple_of(REJECTED_EVERY)
+    }
+
+    fn progress(&mut self, unit: UnitId) -> FullWorkerInput {
+        self.has_reported = true;
+        WorkerInput::Progress { unit, position: self.line.to_string(), loaded: self.load == 0 }.into()
     }
 }
 
@@ -49,13 +84,32 @@ struct Process {
     worker: Worker,
     units: BTreeMap<UnitId, Unit>,
     /// The request that its client has not taken yet, and the number of the one that it has.
-    outbox: Option<(u64, Ask)>,
+    outbox: Option<(u64, Request)>,
     carried: Option<u64>,
     leaves: bool,
+    /// Whether its program knows `quorate.v2`. Otherwise it is that of version 0.3.0.
+    takes_orders: bool,
     obedience: Obedience,
 }
 
 impl Process {
+    /// Its worker makes the request with this number, at this time.
+    fn asks(&mut self, ledger: &mut Ledger, (number, now): (u64, Time), request: Request) {
+        let ask = match &request {
+            Request::Released(ask) => Some(ask.clone()),
+            Request::Added(added) => outline::of_request(added).body,
+        };
+        let gives_up = match &ask {
+            Some(Ask::WorkerHeartbeat(beat)) => beat.released != 0,
+            other => matches!(other, Some(Ask::LeaveWorker(_))),
+        };
+        let writer = self.units.values().find(|it| gives_up && it.target().is_some());
+        ledger.hold(Rule::OneWriter, writer.is_none(), || format!("{ask:?} is sent while {writer:?} runs"));
+
+        self.obedience.asked = (number, now);
+        self.outbox = Some((number, request));
+    }
+
     /// When something happens next, and to which unit.
     fn next(&self) -> Option<(Time, Option<UnitId>)> {
         let units =
@@ -78,16 +132,21 @@ pub(crate) struct Migration {
     loaded: BTreeSet<(String, u64)>,
     /// Whether a cluster that was given up has had workers, which may have done loads.
     is_inherited: bool,
+    /// How many names of workers belong to programs that take orders.
+    pub(crate) new_workers: u8,
+    pub(crate) orders: Orders,
 }
 
 impl Migration {
     /// All processes are stopped, because their cluster is given up.
     pub(crate) fn give_up(&mut self) {
-        *self = Self { is_inherited: true, ..Self::default() };
+        // The orders stay in the state, and operators may still wait for their answers.
+        let orders = core::mem::take(&mut self.orders);
+        *self = Self { is_inherited: true, new_workers: self.new_workers, orders, ..Self::default() };
     }
 
     /// The request of a client's step, if it makes one.
-    pub(crate) fn request(&mut self, client: u8, step: MigrationStep, luck: u32) -> Option<Ask> {
+    pub(crate) fn request(&mut self, client: u8, step: MigrationStep, luck: u32) -> Option<Request> {
         match step {
             MigrationStep::Work { name, ttl_ms } => {
                 let registration = pb::RegisterWorkerRequest {
@@ -99,14 +158,16 @@ impl Migration {
                 };
                 let process = self.processes.entry(client).or_insert_with(|| {
                     self.luck ^= u64::from(luck);
-                    let (worker, obedience) = (Worker::new(registration, self.now), Obedience::default());
+                    let takes_orders = name < self.new_workers;
+                    let program = if takes_orders { Worker::full } else { Worker::new };
                     Process {
-                        worker,
+                        worker: program(registration, self.now),
                         units: BTreeMap::new(),
                         outbox: None,
                         carried: None,
                         leaves: false,
-                        obedience,
+                        takes_orders,
+                        obedience: Obedience::default(),
                     }
                 });
                 let (number, ask) = process.outbox.take()?;
@@ -118,17 +179,25 @@ impl Migration {
                 it.leaves = true;
                 None
             }),
-            step => operator::request(step, luck),
+            step => operator::request(step, luck).map(Request::Released),
         }
     }
 
     /// A client got an answer.
-    pub(crate) fn answered(&mut self, ledger: &mut Ledger, client: u8, answer: &Body) {
+    pub(crate) fn answered(&mut self, ledger: &mut Ledger, client: u8, answer: &Answer) {
         self.advance(ledger);
         let Some(process) = self.processes.get_mut(&client) else { return };
         let Some(number) = process.carried.take() else { return };
-        process.obedience.answered(number, answer);
-        self.step(ledger, client, WorkerInput::Answer(number, Some(Box::new(answer.clone()))));
+        let Some(body) = &answer.reply.body else { return };
+
+        let tail = answer.tail.as_ref().filter(|_| process.takes_orders);
+        process.obedience.answered(number, body, tail.map_or(&[], |tail| &tail.orders));
+        let input = if process.takes_orders {
+            FullWorkerInput::Answer(number, Some(Box::new(answer.clone().into_full())))
+        } else {
+            WorkerInput::Answer(number, Some(Box::new(body.clone()))).into()
+        };
+        self.step(ledger, client, input);
     }
 
     /// Lets everything happen that is due by now, in the order of time.
@@ -142,9 +211,9 @@ impl Migration {
             let input = match unit {
                 Some(unit) => self.work(ledger, client, unit),
                 None if self.processes.get_mut(&client).is_some_and(|it| core::mem::take(&mut it.leaves)) => {
-                    Some(WorkerInput::Leave)
+                    Some(WorkerInput::Leave.into())
                 }
-                None => Some(WorkerInput::Deadline),
+                None => Some(WorkerInput::Deadline.into()),
             };
             input.into_iter().for_each(|input| self.step(ledger, client, input));
         }
@@ -157,7 +226,7 @@ impl Migration {
     }
 
     /// A unit writes a line, and may end.
-    fn work(&mut self, ledger: &mut Ledger, client: u8, id: UnitId) -> Option<WorkerInput> {
+    fn work(&mut self, ledger: &mut Ledger, client: u8, id: UnitId) -> Option<FullWorkerInput> {
         let (now, fate) = (self.now, self.draw(59));
         let process = self.processes.get_mut(&client)?;
         let (leased_until, unit) = (process.obedience.leased_until, process.units.get_mut(&id)?);
@@ -167,6 +236,10 @@ impl Migration {
                 unit.work
             )
         });
+        if unit.is_rejected() {
+            return self.meet_rejection(ledger, client, id);
+        }
+
         if let Some(lines) = unit.target().map(|target| self.targets.entry(target).or_default()) {
             ledger.hold(Rule::TargetWhole, lines.len() == unit.line, || {
                 format!("{:?} writes line {} to a target that has {lines:?}", unit.work, unit.line)
@@ -188,49 +261,79 @@ impl Migration {
             }
             0 | 1 => UnitEnd::Interrupted("the source is away".to_owned()),
             2 => UnitEnd::Failed("the target is gone".to_owned()),
-            _ => {
-                return Some(WorkerInput::Progress {
-                    unit: id,
-                    position: unit.line.to_string(),
-                    loaded: unit.load == 0,
-                });
-            }
+            _ => return Some(unit.progress(id)),
         };
         let unit = process.units.remove(&id)?;
         process.obedience.ended(now, &unit, &end);
-        Some(WorkerInput::Ended(id, end))
+        Some(WorkerInput::Ended(id, end).into())
     }
 
-    fn step(&mut self, ledger: &mut Ledger, client: u8, input: WorkerInput) {
+    /// A unit comes to a line that its database rejects. It leaves the line out if its order says so, and fails otherwise.
+    fn meet_rejection(&mut self, ledger: &mut Ledger, client: u8, id: UnitId) -> Option<FullWorkerInput> {
+        let process = self.processes.get_mut(&client)?;
+        let unit = process.units.get_mut(&id)?;
+        let subtask = unit.work.subtask.clone()?;
+        let is_over = unit.ends.is_some_and(|end| end <= self.now);
+        unit.at = Time(self.now.0 + WRITE_MS * MILLISECOND);
+
+        // An order names the last position that the unit has reported before it failed.
+        if !unit.has_reported && !is_over {
+            return Some(unit.progress(id));
+        }
+        if let Some(order) = unit.order.take_if(|order| !is_over && order.at == unit.line.to_string()) {
+            self.orders.obeyed(ledger, &subtask, unit.line, &order);
+
+            let next = if order.to.is_empty() {
+                unit.line + 1
+            } else {
+                order.to.parse().expect("operators name lines")
+            };
+            self.targets.entry(unit.target()?).or_default().extend(unit.line..next);
+            unit.line = next;
+            return Some(unit.progress(id));
+        }
+
+        let unit = process.units.remove(&id)?;
+        let error = format!("the database rejects line {}", unit.line);
+        let end = if is_over { UnitEnd::Stopped } else { UnitEnd::Failed(error.clone()) };
+        process.obedience.ended(self.now, &unit, &end);
+        if is_over || !process.takes_orders {
+            return Some(WorkerInput::Ended(id, end).into());
+        }
+
+        self.orders.failed(&subtask, unit.line);
+        Some(FullWorkerInput::FailedAtTransaction(id, error))
+    }
+
+    fn step(&mut self, ledger: &mut Ledger, client: u8, input: FullWorkerInput) {
         let Some(mut process) = self.processes.remove(&client) else { return };
-        process.obedience.is_leaving |= matches!(input, WorkerInput::Leave);
-        process.worker.step(self.now, input);
-        while let Some(output) = process.worker.poll_output() {
+        process.obedience.is_leaving |= matches!(input, FullWorkerInput::Released(WorkerInput::Leave));
+        process.worker.step_full(self.now, input);
+
+        while let Some(output) = process.worker.poll_full() {
             match output {
-                WorkerOutput::Ask(number, ask) => {
-                    let gives_up = match &*ask {
-                        Ask::WorkerHeartbeat(beat) => beat.released != 0,
-                        other => matches!(other, Ask::LeaveWorker(_)),
-                    };
-                    let writer = process.units.values().find(|it| gives_up && it.target().is_some());
-                    ledger.hold(Rule::OneWriter, writer.is_none(), || {
-                        format!("{ask:?} is sent while {writer:?} runs")
-                    });
-                    process.obedience.asked = (number, self.now);
-                    process.outbox = Some((number, *ask));
+                FullWorkerOutput::Released(WorkerOutput::Ask(number, ask)) => {
+                    process.asks(ledger, (number, self.now), Request::Released(*ask));
                 }
-                WorkerOutput::Start(id, work) => {
-                    process.obedience.starts(ledger, self.now, &work);
-                    let unit = self.start(ledger, &process, *work);
+                FullWorkerOutput::Ask(number, request) => {
+                    process.asks(ledger, (number, self.now), Request::Added(*request))
+                }
+                FullWorkerOutput::Released(WorkerOutput::Start(id, work)) => {
+                    let unit = self.start(ledger, &process, *work, None);
                     process.units.insert(id, unit);
                 }
-                WorkerOutput::Stop(id) => {
+                FullWorkerOutput::Start { unit: id, work, order, .. } => {
+                    let unit = self.start(ledger, &process, *work, Some(*order));
+                    process.units.insert(id, unit);
+                }
+                FullWorkerOutput::Released(WorkerOutput::Stop(id)) => {
                     let ends = Time(
                         self.now.0 + STOP_MS[self.draw(STOP_MS.len() as u64 - 1) as usize] * MILLISECOND,
                     );
                     process.units.entry(id).and_modify(|unit| unit.ends = Some(ends));
                 }
-                WorkerOutput::Abort(_) | WorkerOutput::Done(_) => return,
+                FullWorkerOutput::Released(WorkerOutput::Abort(_) | WorkerOutput::Done(_)) => return,
+                other => unreachable!("the simulator does not carry out {other:?}"),
             }
         }
         process.obedience.check(ledger, self.now, &process.units);
@@ -238,7 +341,8 @@ impl Migration {
     }
 
     /// A subtask goes on where its target ends.
-    fn start(&mut self, ledger: &mut Ledger, own: &Process, work: Work) -> Unit {
+    fn start(&mut self, ledger: &mut Ledger, own: &Process, work: Work, order: Option<v2::Order>) -> Unit {
+        own.obedience.starts(ledger, self.now, &work);
         if let Some(subtask) = &work.subtask {
             let is_loaded = self.loaded.contains(&(subtask.source.clone(), subtask.serial));
             let skips_load =
@@ -253,7 +357,7 @@ impl Migration {
         }
 
         let load = work.subtask.as_ref().filter(|it| it.is_loading()).map_or(0, |_| 1 + self.draw(12));
-        let mut unit = Unit { work, line: 0, at: self.now, ends: None, load };
+        let mut unit = Unit { work, line: 0, at: self.now, ends: None, load, order, has_reported: false };
         let Some(target) = unit.target() else { return unit };
         let others = self.processes.values().flat_map(|it| it.units.values());
         let rival = others.filter(|it| it.target().is_some_and(|(source, _)| source == target.0));

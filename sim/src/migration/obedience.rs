@@ -11,7 +11,7 @@ use quorate_core::{
     limits::UNIT_BACKOFF_MS,
     types::Time,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
 
 /// The source with its version, the task with its serial, and the epoch.
@@ -31,6 +31,8 @@ fn identity_of(work: &Work) -> Identity {
 struct Told {
     runs: bool,
     resumed: u64,
+    /// The id of the last order that it was told.
+    order: Option<u64>,
     failures: u32,
     /// It has failed or finished, and does not run before this.
     rests_until: Time,
@@ -48,7 +50,7 @@ pub(super) struct Obedience {
 }
 
 impl Obedience {
-    pub(super) fn answered(&mut self, number: u64, answer: &Body) {
+    pub(super) fn answered(&mut self, number: u64, answer: &Body, orders: &[v2::Order]) {
         match answer {
             _ if number != self.asked.0 => {}
             Body::Refusal(refusal) => self.is_refused |= refusal.code() == pb::RefusalCode::NotFound,
@@ -66,11 +68,17 @@ impl Obedience {
                     subtasks.chain([relay]).filter(|it| it.1 != Stage::Unspecified)
                 {
                     let old = before.remove(&identity).unwrap_or_default();
-                    let rests_until =
-                        if old.resumed == resumed || old.finished { old.rests_until } else { Time(0) };
+                    let is_resumed = old.resumed != resumed;
+
+                    // An order may come later than its resume, if that came through `quorate.v1`.
+                    let told = orders.iter().find(|it| it.task == identity.2).map(|it| it.id);
+                    let begins_again = is_resumed || told.is_some_and(|id| Some(id) != old.order);
+                    let order = told.or(old.order.filter(|_| !is_resumed));
+
+                    let rests_until = if begins_again && !old.finished { Time(0) } else { old.rests_until };
                     self.told.insert(
                         identity,
-                        Told { runs: expected == Stage::Running, resumed, rests_until, ..old },
+                        Told { runs: expected == Stage::Running, resumed, order, rests_until, ..old },
                     );
                 }
             }

@@ -1,9 +1,14 @@
 //! The requests of a migration's operator, who does not look first: many of them are refused.
 
-use crate::plan::MigrationStep as Step;
+use crate::{agreed::DATABASE_CONFIGS, plan::MigrationStep as Step};
 use pb::{StageAction, change_sources_request::Change, source_config::Upstream};
 use quorate_core::random::Rng;
-use quorate_proto::v1::{self as pb, client_request::Body as Ask};
+use quorate_proto::{
+    v1::{self as pb, client_request::Body as Ask},
+    v2,
+};
+
+const DATABASE_SOURCE: &str = "s3";
 
 pub(super) fn worker(number: u64) -> String {
     format!("w{number}")
@@ -14,7 +19,7 @@ pub(super) fn password(config: &str) -> String {
     format!("password of {config}")
 }
 
-pub(super) fn request(step: Step, luck: u32) -> Option<Ask> {
+pub(crate) fn request(step: Step, luck: u32) -> Option<Ask> {
     let draws = &mut Rng::new(luck.into(), 1);
     let (name, worker) = (format!("s{}", draws.range(0, 2)), worker(draws.range(0, 3)));
     let (task, which, seldom) = (draws.range(0, 2), draws.range(0, 9), draws.range(0, 3) == 0);
@@ -78,4 +83,77 @@ pub(super) fn request(step: Step, luck: u32) -> Option<Ask> {
         Step::Work { .. } | Step::Crash | Step::Leave => return None,
     };
     Some(pb::ChangeSourcesRequest { request_id: None, change: Some(change) }.into())
+}
+
+/// Creates the source that all tasks into databases read, unless it is there.
+pub(crate) fn database_source() -> Ask {
+    let upstream = Some(Upstream::File(pb::FileUpstream { path: "0".to_owned() }));
+    let config = Some(pb::SourceConfig { name: DATABASE_SOURCE.to_owned(), upstream });
+
+    let change =
+        Change::Create(pb::PutSources { sources: vec![pb::PutSource { config, ..Default::default() }] });
+    pb::ChangeSourcesRequest { request_id: None, change: Some(change) }.into()
+}
+
+/// Starts a task into a database, now and then on two sources. Sometimes it updates or stops that task instead.
+pub(crate) fn database_task(luck: u32) -> Ask {
+    let draws = &mut Rng::new(luck.into(), 2);
+    let number = draws.range(0, 2) as usize % DATABASE_CONFIGS.len();
+    let config = DATABASE_CONFIGS[number];
+    let (mode, from) = if number == 0 { (pb::TaskMode::All, "") } else { (pb::TaskMode::Incremental, "0") };
+
+    let mut sources = vec![DATABASE_SOURCE.to_owned()];
+    if draws.range(0, 3) == 0 {
+        sources.push(format!("s{}", draws.range(0, 2)));
+    }
+
+    let task = pb::PutTask {
+        name: format!("d{number}"),
+        config: config.to_owned(),
+        password: password(config),
+        sources: Vec::from_iter(
+            sources.into_iter().map(|name| pb::TaskSource { name, from: from.to_owned() }),
+        ),
+        mode: mode.into(),
+        target: String::new(),
+        paused: false,
+    };
+    let change = match draws.range(0, 9) {
+        0 => Change::UpdateTask(task),
+        1 => Change::ControlTask(pb::ControlTask {
+            action: StageAction::Stop.into(),
+            task: task.name,
+            ..Default::default()
+        }),
+        _ => Change::StartTask(task),
+    };
+    pb::ChangeSourcesRequest { request_id: None, change: Some(change) }.into()
+}
+
+/// An order for one of the listed subtasks that have failed on the way to a database. Lucks that differ only in their lowest two bits
+/// choose the same subtask, and order something else.
+pub(crate) fn skip(luck: u32, list: &pb::ListSourcesReply, tail: &v2::ReplyTail) -> Option<v2::SkipRequest> {
+    let subtasks = list.sources.iter().flat_map(|status| &status.subtasks).filter(|it| it.target.is_empty());
+    let failed =
+        Vec::from_iter(subtasks.filter(|it| it.observed.as_ref().is_some_and(|it| !it.error.is_empty())));
+    let subtask = failed.get((luck / 4) as usize % failed.len().max(1))?;
+
+    // Of an old worker, only the text is known. Its subtask must take no order.
+    let progress = tail.progress.iter().find(|it| (&it.source, &it.task) == (&subtask.source, &subtask.task));
+    let position = progress.map_or(&subtask.observed.as_ref()?.position, |it| &it.position);
+    let line: usize = position.parse().ok()?;
+
+    let mut request = v2::SkipRequest::default();
+    request.source.clone_from(&subtask.source);
+    request.task.clone_from(&subtask.task);
+    request.at.clone_from(position);
+    match luck % 4 {
+        0 if progress.is_some_and(|it| it.can_be_skipped) => request.to = (line + 2).to_string(),
+        1 => {
+            request.replace.push(format!("DELETE FROM t WHERE line = {line}"));
+            request.password = password(&subtask.config);
+        }
+        _ => {}
+    }
+    Some(request)
 }

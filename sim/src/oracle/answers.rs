@@ -3,7 +3,7 @@
 pub use super::reading::{brief, request_id};
 
 use super::{
-    Consensus, Ledger, Reference, Rule,
+    Consensus, Ledger, Reference, Rule, compat,
     fleet::Fleet,
     pages,
     reading::{is_denial, refusal},
@@ -11,8 +11,10 @@ use super::{
 use crate::{agreed::UNREACHED, event::Busy, situation::Situation};
 use bytes::Bytes;
 use quorate_core::{
+    command::Command,
+    contract::LeaseTimes,
     key_error::KeyError,
-    limits,
+    level, limits,
     state::Members,
     types::{ExecutorId, Index},
 };
@@ -59,6 +61,7 @@ pub fn confirmed(request: &pb::ClientRequest) -> bool {
             | Ask::ListExecutors(_)
             | Ask::GetExecutor(_)
             | Ask::ListJobs(_)
+            | Ask::PlanJob(_)
             | Ask::AllocateTimestamps(_)
             | Ask::GetCollection(_)
             | Ask::ListCollections(_)
@@ -112,48 +115,37 @@ fn well_named(request: &pb::ClientRequest) -> bool {
     }
 }
 
-/// Checks that a valid request is not refused as invalid.
+/// The feature level that a request needs. For a change, the core's own check names it; one that it refuses needs none.
+pub(crate) fn level_needed(request: &pb::ClientRequest) -> u32 {
+    match (Command::from_request(request, &LeaseTimes::default()), &request.body) {
+        (Ok(Some((_, command))), _) => command.level(),
+        (Ok(None), Some(Ask::AllocateTimestamps(_))) => level::TIMESTAMPS_LEVEL,
+        (Ok(None), Some(Ask::ReadFeed(_))) => level::TICKS_LEVEL,
+        (Ok(None), Some(Ask::Keys(_))) => level::KEYS_LEVEL,
+        (Ok(None), Some(Ask::PlanJob(plan))) => {
+            let is_extended =
+                plan.specification.as_ref().is_some_and(|it| it.options().extension_file().is_some());
+            if is_extended { level::EXTENDED_LEVEL } else { level::JOBS_LEVEL }
+        }
+        _ => level::FIRST_LEVEL,
+    }
+}
+
+/// Checks that a valid request is not refused as invalid, unless a cluster can be below the feature level that it needs.
 pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::ClientReply) {
-    // Except if it needs a higher feature level than the cluster has.
-    let is_new = matches!(
-        request.body,
-        Some(
-            Ask::DrainExecutor(_)
-                | Ask::ClearAlarm(_)
-                | Ask::AllocateTimestamps(_)
-                | Ask::CreateCollection(_)
-                | Ask::DropCollection(_)
-                | Ask::CreatePartition(_)
-                | Ask::DropPartition(_)
-                | Ask::SealSegments(_)
-                | Ask::AllocateIds(_)
-                | Ask::AssignSegments(_)
-                | Ask::ReportRows(_)
-                | Ask::Define(_)
-                | Ask::ReadFeed(_)
-                | Ask::RegisterParticipant(_)
-                | Ask::RemoveParticipant(_)
-                | Ask::Tick(_)
-                | Ask::ReportStatistics(_)
-                | Ask::CreateTenant(_)
-                | Ask::DropTenant(_)
-                | Ask::Configure(_)
-                | Ask::Keys(_)
-                | Ask::ChangeKeys(_)
-                | Ask::ChangeUsers(_)
-                | Ask::ApplyJob(_)
-                | Ask::ControlJob(_)
-                | Ask::RunJob(_)
-                | Ask::ChangeRegistry(_)
-                | Ask::ChangeSources(_)
-                | Ask::RegisterWorker(_)
-                | Ask::LeaveWorker(_)
-        )
-    );
-    let of_level = |refusal: &&pb::Refusal| is_new && refusal.message.contains("is at feature level");
+    taken_unless(ledger, request, reply, || level_needed(request) > level::FIRST_LEVEL);
+}
+
+/// Like [`taken`]. `lacks_level`: whether the master that has decided was below the feature level that the request needs.
+pub(crate) fn taken_unless(
+    ledger: &mut Ledger,
+    request: &pb::ClientRequest,
+    reply: &pb::ClientReply,
+    lacks_level: impl FnOnce() -> bool,
+) {
     let invalid = refusal(reply).filter(|refusal| refusal.code() == pb::RefusalCode::Invalid);
-    let invalid =
-        invalid.filter(|refusal| !of_level(refusal) && refusal.message != KeyError::KeyNotFound.text());
+    // In etcd's API, the text of an error is its name.
+    let invalid = invalid.filter(|refusal| refusal.message != KeyError::KeyNotFound.text() && !lacks_level());
     // A recovered cluster may not have come to a timestamp that the lost one gave.
     let lost = matches!(request.body, Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
     let invalid = invalid.filter(|_| !lost);
@@ -213,6 +205,26 @@ impl Answers {
         floor: Index,
         reply: &pb::ClientReply,
     ) {
+        self.answered_with(
+            ledger,
+            consensus,
+            reference,
+            request,
+            floor,
+            (reply, compat::reason_in_text(reply)),
+        );
+    }
+
+    /// Like [`answered`](Self::answered), with the reason that came with the answer.
+    pub(crate) fn answered_with(
+        &mut self,
+        ledger: &mut Ledger,
+        consensus: &Consensus,
+        reference: &Reference,
+        request: &pb::ClientRequest,
+        floor: Index,
+        (reply, reason): (&pb::ClientReply, pb::RefusalReason),
+    ) {
         let index = Index(reply.index);
         if index == Index(0) {
             let code = refusal(reply).map(pb::Refusal::code);
@@ -227,7 +239,7 @@ impl Answers {
             ledger.hold(Rule::AnswerCommitted, !kept || passes, || {
                 format!("{} is refused for ever as of no entry: {code:?}", brief(request))
             });
-            return reference.alarms.answered(ledger, request, floor, reply);
+            return reference.alarms.refused_unlogged(ledger, request, floor, reason);
         }
         let told = || format!("{} is answered as of {index}", brief(request));
         ledger.hold(Rule::AnswerCommitted, index <= consensus.frontier(), || {

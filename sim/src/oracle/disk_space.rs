@@ -2,14 +2,14 @@
 //! requests that need disk space are refused if too few members have some.
 
 use super::{
-    Ledger, Rule,
+    Ledger, Rule, compat,
     directories::Directories,
+    limit_refusals,
     reading::{brief, refusal},
 };
-use crate::master::Master;
+use crate::{master::Master, outline};
 use quorate_core::{
-    codec,
-    command::Command,
+    command::{AddedCommand, Command},
     level::OPERATED_LEVEL,
     raft::Role,
     state::State,
@@ -23,9 +23,6 @@ use quorate_proto::{
     },
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A part of the message of such a refusal.
-pub(super) const SAYS: &str = "has no more room";
 
 /// How much of a command a message shows, in characters.
 const SHOWN: usize = 120;
@@ -64,6 +61,17 @@ impl Alarms {
         command: &Command,
         reply: &pb::ClientReply,
     ) {
+        self.applied_full(ledger, state, (command, None), reply);
+    }
+
+    /// Like [`applied`](Self::applied). With an added command, the released one is its outline.
+    pub(super) fn applied_full(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        (command, added): (&Command, Option<&AddedCommand>),
+        reply: &pb::ClientReply,
+    ) {
         match command {
             Command::RaiseAlarm { alarm } => self.raised(state, alarm),
             command if command.changes_membership() => {
@@ -74,14 +82,22 @@ impl Alarms {
             Command::ClearAlarm { node } => _ = self.raised.remove(node),
             _ => {}
         }
-        // Jobs can also be refused because of other limits.
-        let refused =
-            refusal(reply).filter(|it| it.code() == pb::RefusalCode::Exhausted && it.message.contains(SAYS));
-        let short = self.room(state).filter(|_| takes_room(command));
-        ledger.hold(Rule::RoomShort, refused.is_some() == short.is_some(), || {
-            let asked: String = format!("{command:?}").chars().take(SHOWN).collect();
-            format!("{asked} is answered {:?}; without room: {:?}", reply.body, self.raised)
-        });
+        let is_exhausted = refusal(reply).is_some_and(|it| it.code() == pb::RefusalCode::Exhausted);
+        let lacks_room = self.room(state).is_some() && takes_room(command, added);
+        // Jobs can also be refused because of other limits. Without an alarm, that is the only reason that there can be.
+        let has_other_reason = || self.raised.is_empty() || limit_refusals::is_full(state);
+        ledger.hold(
+            Rule::RoomShort,
+            is_exhausted == lacks_room || (is_exhausted && has_other_reason()),
+            || {
+                let asked: String = format!("{command:?}").chars().take(SHOWN).collect();
+                format!("{asked} is answered {:?}; without room: {:?}", reply.body, self.raised)
+            },
+        );
+        if is_exhausted && !lacks_room {
+            limit_refusals::refused(ledger, state, state.index(), reply);
+        }
+
         let short = self.room(state).is_some();
         if self.short && !short {
             self.ended = state.index();
@@ -97,7 +113,18 @@ impl Alarms {
         floor: Index,
         reply: &pb::ClientReply,
     ) {
-        if refusal(reply).is_some_and(|it| it.message.contains(SAYS)) {
+        self.refused_unlogged(ledger, request, floor, compat::reason_in_text(reply));
+    }
+
+    /// Like [`answered`](Self::answered), by the reason that came with the answer.
+    pub(super) fn refused_unlogged(
+        &self,
+        ledger: &mut Ledger,
+        request: &pb::ClientRequest,
+        floor: Index,
+        reason: pb::RefusalReason,
+    ) {
+        if reason == pb::RefusalReason::NoSpace {
             ledger.hold(Rule::RoomShort, self.short || self.ended > floor, || {
                 format!(
                     "{} is refused; there is room since {}, and {floor} was answered",
@@ -178,9 +205,9 @@ pub fn stepped(ledger: &mut Ledger, master: &Master) {
         return;
     }
     for index in master.ended_at.0 + 1..=raft.last_index().0 {
-        let entry = raft.entry(Index(index)).filter(|entry| !entry.data.is_empty());
-        let Some(proposal) = entry.and_then(|entry| codec::decode(&entry.data).ok()) else { continue };
-        ledger.hold(Rule::RoomKept, !takes_room(proposal.command.bare()), || {
+        let entry = raft.entry(Index(index)).and_then(|entry| outline::of_entry(&entry.data));
+        let Some((proposal, added)) = entry else { continue };
+        ledger.hold(Rule::RoomKept, !takes_room(proposal.command.bare(), added.as_deref()), || {
             let taken: String = format!("{:?}", proposal.command).chars().take(SHOWN).collect();
             format!("leader {} takes entry {index}, {taken}, while node {short} has no more room", master.id)
         });
@@ -192,8 +219,9 @@ fn is_member(state: &State, node: NodeId) -> bool {
 }
 
 /// Listed here independently of the code that is tested.
-fn takes_room(command: &Command) -> bool {
+fn takes_room(command: &Command, added: Option<&AddedCommand>) -> bool {
     match command {
+        _ if matches!(added, Some(AddedCommand::Skip { .. })) => true,
         Command::Put { .. } | Command::CompareAndSet { .. } | Command::SubmitJob { .. } => true,
         Command::Jobs { request } => match &request.body {
             Some(Ask::ControlJob(it)) => it.action() == pb::JobAction::Run,

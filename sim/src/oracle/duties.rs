@@ -2,9 +2,9 @@
 //! time, unless something hinders it. What is due is computed from the records of its state, independently of the core's indexes.
 
 use super::{Ledger, Rule, contact::LATE_HEARTBEATS, pages, reading::job_ended};
-use crate::master::Master;
+use crate::{master::Master, outline};
 use quorate_core::{
-    Input, Node, codec,
+    Input, Node,
     command::Command,
     contract::{Flow, Timing},
     level::OPERATED_LEVEL,
@@ -152,7 +152,9 @@ fn is_hindered(master: &Master, raft: &Raft, flow: &Flow) -> bool {
 /// Whether an entry that does it waits for its commit.
 fn is_on_its_way(raft: &Raft, applied: Index, duty: &Duty) -> bool {
     let mut waiting = (applied.0 + 1..=raft.last_index().0).filter_map(|index| raft.entry(Index(index)));
-    waiting.any(|entry| codec::decode(&entry.data).is_ok_and(|proposal| duty.is_done_by(&proposal.command)))
+    waiting.any(|entry| {
+        outline::proposal_in(&entry.data).is_some_and(|proposal| duty.is_done_by(&proposal.command))
+    })
 }
 
 /// What is due by now.

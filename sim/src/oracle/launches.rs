@@ -2,18 +2,19 @@
 //! of steps, runs and workers are derived here: none is read from a record.
 
 use super::{
-    Ledger, Rule,
+    AddedRule, Ledger, Rule,
+    definitions::absent,
     reading::{Item, job_ended},
 };
 use bytes::Bytes;
 use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    command::Command,
+    command::{AddedCommand, Command},
     level::EXTENDED_LEVEL,
     state::{Applied, RecordKey, State},
-    types::{AttemptId, Epoch, Index, JobId},
+    types::{AttemptId, Epoch, ExecutorId, Index, JobId},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -23,10 +24,18 @@ use std::{
 #[derive(Clone, Debug)]
 struct Template {
     specification: pb::JobSpecification,
+    tail: Option<v2::JobDefinition>,
     /// The steps that must have finished first.
     after_steps: Vec<String>,
     /// The run of a schedule to which the job belongs, if no other run may go on beside it.
     lone_run: Option<String>,
+}
+
+/// What the machine of an executor really is.
+#[derive(Clone, Copy)]
+pub(crate) struct Machine<'a> {
+    pub(crate) labels: &'a [pb::Pair],
+    pub(crate) reads_tails: bool,
 }
 
 /// The state of these rules.
@@ -37,6 +46,8 @@ pub struct Launches {
     placed: BTreeMap<AttemptId, Arc<Template>>,
     /// The attempts that this cluster has placed since it last reached the feature level that reserves ports.
     with_reserved_ports: BTreeSet<AttemptId>,
+    /// The executors that have said in a heartbeat that they read tails.
+    tail_readers: BTreeSet<ExecutorId>,
 }
 
 fn job<'a>(state: &'a State, id: &str) -> Option<&'a pb::Job> {
@@ -65,8 +76,23 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
 }
 
 impl Template {
-    const fn of(specification: pb::JobSpecification) -> Self {
-        Self { specification, after_steps: Vec::new(), lone_run: None }
+    const fn of(specification: pb::JobSpecification, tail: Option<v2::JobDefinition>) -> Self {
+        Self { specification, tail, after_steps: Vec::new(), lone_run: None }
+    }
+
+    /// Checks that an attempt of this template may run on a machine.
+    fn check_machine(&self, ledger: &mut Ledger, attempt: &AttemptId, machine: Machine<'_>) {
+        let Some(tail) = &self.tail else { return };
+        ledger.hold_added(AddedRule::TailKnown, machine.reads_tails, || {
+            format!("{attempt} has {tail:?}, and goes to an executor that reads no tails")
+        });
+
+        for selector in tail.placement.iter().flat_map(|placement| absent(&placement.required)) {
+            let found = machine.labels.iter().find(|label| label.name == selector.label);
+            ledger.hold_added(AddedRule::LabelAbsent, found.is_none(), || {
+                format!("{attempt} requires {selector}, and goes to an executor with {found:?}")
+            });
+        }
     }
 
     /// The template of a child of the job `parent`, which has this one.
@@ -87,22 +113,31 @@ impl Template {
 }
 
 impl Launches {
-    /// Notes an entry that has taken effect.
+    /// Notes an entry that has taken effect. With an added command, the released one is its outline.
     pub(super) fn applied(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        command: &Command,
+        (command, added): (&Command, Option<&AddedCommand>),
         applied: &Applied,
     ) {
+        if let Some(AddedCommand::KnowExecutor { executor, .. }) = added {
+            self.tail_readers.insert(*executor);
+        }
+
         match (command, &applied.reply.body) {
             (Command::SubmitJob { specification, .. }, Some(Body::Job(status))) => {
                 let id = status.job.as_ref().map_or("", |job| &job.id);
-                self.sent(ledger, state, (id, 0), specification);
+                self.sent(ledger, state, (id, 0), (specification, None));
             }
             (Command::Jobs { request }, Some(Body::JobChange(change))) => match &request.body {
                 Some(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(sent), .. })) => {
-                    self.sent(ledger, state, (&change.id, change.version), sent);
+                    let tail = if let Some(AddedCommand::ApplyJob { tail, .. }) = added {
+                        tail.as_ref()
+                    } else {
+                        None
+                    };
+                    self.sent(ledger, state, (&change.id, change.version), (sent, tail));
                 }
                 Some(Ask::ControlJob(it)) if it.action() == pb::JobAction::Run => {
                     self.run(state, &it.id, &change.id, &[]);
@@ -143,15 +178,20 @@ impl Launches {
         ledger: &mut Ledger,
         state: &State,
         (id, version): (&str, u32),
-        sent: &pb::JobSpecification,
+        (sent, tail): (&pb::JobSpecification, Option<&v2::JobDefinition>),
     ) {
         let Some(job) = job(state, id) else { return };
         let key = (job.created_index, id.to_owned(), version);
 
-        let known = self.templates.insert(key, Arc::new(Template::of(sent.clone())));
+        let known = self.templates.insert(key, Arc::new(Template::of(sent.clone(), tail.cloned())));
         let is_same = known.as_ref().is_none_or(|known| noticed(&known.specification) == noticed(sent));
         ledger.hold(Rule::RunsAsSent, is_same, || {
             format!("version {version} of job {id} is {known:?}, and {sent:?} too")
+        });
+
+        let has_same_tail = known.as_ref().is_none_or(|known| known.tail.as_ref() == tail);
+        ledger.hold_added(AddedRule::TailExact, has_same_tail, || {
+            format!("version {version} of job {id} is {known:?}, and has the tail {tail:?} too")
         });
     }
 
@@ -210,6 +250,11 @@ impl Launches {
             );
         };
 
+        if let Some(executor) = state.executor(ExecutorId(task.executor)) {
+            let reads_tails = self.tail_readers.contains(&ExecutorId(executor.id));
+            template.check_machine(ledger, &attempt, Machine { labels: &executor.labels, reads_tails });
+        }
+
         let is_open = |step: &&String| job(state, step).is_some_and(|it| it.state() != JobState::Finished);
         let open = template.after_steps.iter().find(is_open);
         ledger.hold(Rule::AfterKept, open.is_none(), || {
@@ -225,6 +270,23 @@ impl Launches {
         }
         self.with_reserved_ports.extend((state.feature_level() >= EXTENDED_LEVEL).then(|| attempt.clone()));
         self.placed.insert(attempt, template);
+    }
+
+    /// Checks the tail with which a process is started, and its machine against that.
+    pub(crate) fn started_with_tail(
+        &self,
+        ledger: &mut Ledger,
+        attempt: &AttemptId,
+        tail: Option<&v2::JobDefinition>,
+        machine: Machine<'_>,
+    ) {
+        // Otherwise a cluster that was given up has placed it.
+        let Some(template) = self.placed.get(attempt) else { return };
+
+        template.check_machine(ledger, attempt, machine);
+        ledger.hold_added(AddedRule::TailExact, tail == template.tail.as_ref(), || {
+            format!("{attempt} is started with the tail {tail:?} in place of {:?}", template.tail)
+        });
     }
 
     /// Checks the specification with which a process is started. `keys`: the values of all keys, each from an index on.

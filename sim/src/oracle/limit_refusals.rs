@@ -1,8 +1,7 @@
 //! Refusals because a limit is reached: it must be.
 
 use super::{
-    Ledger, Rule,
-    disk_space::SAYS,
+    Ledger, Rule, compat,
     reading::{brief, refusal},
 };
 use crate::master::{Master, Waiting};
@@ -20,22 +19,20 @@ use quorate_proto::v1 as pb;
 /// An entry holds more than the request that it was made of: by so much at most.
 const ENTRY_MORE: usize = 1_024;
 
-/// An entry was refused for the sake of a limit of the state. (Members without disk space: `disk_space`.)
-pub(super) fn refused(ledger: &mut Ledger, state: &State, index: Index, reply: &pb::ClientReply) {
-    if refusal(reply).is_some_and(|it| it.message.contains(SAYS)) {
-        return;
-    }
+/// Whether the state has reached one of its limits.
+pub(super) fn is_full(state: &State) -> bool {
     let (executors, jobs, _) = state.sizes();
     let tasks = |job: &pb::Job| job.specification.as_ref().map_or(0, |it| it.tasks as usize);
     // What was asked for does not fit, and is not counted.
     let tasks: usize = state.jobs().map(|(_, job)| tasks(job)).sum();
-    let full =
-        executors >= EXECUTORS || jobs >= JOBS || 2 * tasks >= TASKS || state.leases().count() >= SESSIONS;
-    ledger.hold(Rule::FullTrue, full, || {
-        format!(
-            "entry {index} is answered {:?}; there are {executors} executors, {jobs} jobs, {tasks} tasks",
-            reply.body
-        )
+    executors >= EXECUTORS || jobs >= JOBS || 2 * tasks >= TASKS || state.leases().count() >= SESSIONS
+}
+
+/// An entry was refused for the sake of a limit of the state. (Members without disk space: `disk_space`.)
+pub(super) fn refused(ledger: &mut Ledger, state: &State, index: Index, reply: &pb::ClientReply) {
+    ledger.hold(Rule::FullTrue, is_full(state), || {
+        let (executors, jobs, _) = state.sizes();
+        format!("entry {index} is answered {:?}; there are {executors} executors and {jobs} jobs", reply.body)
     });
 }
 
@@ -47,7 +44,19 @@ pub fn answered(
     reply: &pb::ClientReply,
     flow: &Flow,
 ) {
-    let exhausted = |it: &&pb::Refusal| it.code() == pb::RefusalCode::Exhausted && !it.message.contains(SAYS);
+    answered_with(ledger, master, waiting, (reply, compat::reason_in_text(reply)), flow);
+}
+
+/// Like [`answered`], with the reason that the node has given.
+pub(crate) fn answered_with(
+    ledger: &mut Ledger,
+    master: &Master,
+    waiting: &Waiting,
+    (reply, reason): (&pb::ClientReply, pb::RefusalReason),
+    flow: &Flow,
+) {
+    let exhausted =
+        |it: &&pb::Refusal| it.code() == pb::RefusalCode::Exhausted && reason != pb::RefusalReason::NoSpace;
     let (Some(refusal), Some(node)) = (refusal(reply).filter(exhausted), &master.node) else { return };
     let raft = node.raft();
     // The input that switches the fault point off may be among those that wait for a slow processor.

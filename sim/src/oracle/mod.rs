@@ -1,14 +1,17 @@
 //! Rules that must hold after every step. An oracle checks what is really on disks, in messages, in the committed log, and
 //! what really runs, not what a master believes. `docs/invariants.md` describes each rule.
 //!
-//! A new rule needs a line in [`Rule`] and a call of [`Ledger::hold`].
+//! [`Rule`] is released, so a new rule is a line of [`AddedRule`], and a call of [`Ledger::hold_added`].
 
+mod added_rules;
 mod admission;
 pub mod agent_rules;
 pub mod answers;
 mod barriers;
+mod compat;
 pub mod contact;
 pub mod declared;
+pub(crate) mod definitions;
 mod delays;
 pub(crate) mod directories;
 pub mod disk_space;
@@ -41,6 +44,7 @@ mod stamps;
 pub mod timestamps;
 pub(crate) mod watches;
 
+pub use added_rules::{AddedRule, FullRule, FullViolation};
 pub use agent_rules::AgentRules;
 pub use answers::Answers;
 pub use contact::Contact;
@@ -376,13 +380,16 @@ pub struct Violation {
 /// The results of the oracles, and how often each was checked.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    /// The first violation.
+    /// The first violation. For an added rule it names the closest released one: see [`full_violation`](Self::full_violation).
     pub violation: Option<Violation>,
     /// The true time, in nanoseconds.
     pub time: u64,
     /// How many steps there were.
     pub step: u64,
     counts: Checks,
+    added_counts: BTreeMap<AddedRule, u64>,
+    /// The rule of the first violation, if it is an added one.
+    added_rule: Option<AddedRule>,
     situations: BTreeMap<Situation, u64>,
 }
 
@@ -416,6 +423,23 @@ impl Ledger {
         }
     }
 
+    /// Like [`hold`](Self::hold), for an added rule.
+    pub fn hold_added(&mut self, rule: AddedRule, holds: bool, message: impl FnOnce() -> String) -> bool {
+        *self.added_counts.entry(rule).or_default() += 1;
+        if !holds && self.violation.is_none() {
+            self.added_rule = Some(rule);
+            self.violated(rule.released(), message);
+        }
+        holds
+    }
+
+    /// The first violation, under its own rule.
+    #[must_use]
+    pub fn full_violation(&self) -> Option<FullViolation> {
+        let violation = self.violation.as_ref()?;
+        Some(FullViolation::of(self.added_rule.map_or(violation.rule.into(), FullRule::Added), violation))
+    }
+
     /// Reports a violation.
     pub fn fail(&mut self, rule: Rule, message: String) {
         self.hold(rule, false, || message);
@@ -434,7 +458,10 @@ impl Ledger {
     /// How often each rule was checked, by name.
     #[must_use]
     pub fn looked(&self) -> BTreeMap<&'static str, u64> {
-        Rule::ALL.iter().map(|rule| rule.name()).zip(self.counts.0).collect()
+        let added = AddedRule::ALL
+            .iter()
+            .map(|rule| (rule.name(), self.added_counts.get(rule).copied().unwrap_or(0)));
+        Rule::ALL.iter().map(|rule| rule.name()).zip(self.counts.0).chain(added).collect()
     }
 }
 

@@ -5,10 +5,10 @@ use super::{
     Ledger, Reference, Rule,
     quorum::{is_quorum, place_of, reached},
 };
-use crate::master::Master;
+use crate::{master::Master, outline};
 use bytes::Bytes;
 use quorate_core::{
-    Node, codec,
+    Node,
     contract::{Entry, LogPosition, Write},
     raft::{Role, membership::Membership},
     state::Members,
@@ -449,7 +449,7 @@ impl Consensus {
 fn changes_in_turn(ledger: &mut Ledger, node: &Node, leader: NodeId, entries: &[Entry]) {
     let raft = node.raft();
     let changes = |entry: &Entry| {
-        codec::decode(&entry.data).is_ok_and(|proposal| proposal.command.changes_membership())
+        outline::proposal_in(&entry.data).is_some_and(|proposal| proposal.command.changes_membership())
     };
     for entry in entries.iter().filter(|entry| entry.term == raft.term() && changes(entry)) {
         let waits = (node.state().index().0 + 1..entry.index.0)

@@ -4,15 +4,16 @@
 pub use super::reading::{Item, refusal};
 
 use super::{
-    Jobs, Ledger, Rule, declared::Declared, disk_space::Alarms, feeds::Feeds, keys::Keys, launches::Launches,
-    limit_refusals, members::Roster, reading::is_denial, rights::Rights, segments::Segments, stamps::Stamps,
+    Jobs, Ledger, Rule, declared::Declared, definitions::Definitions, disk_space::Alarms, feeds::Feeds,
+    keys::Keys, launches::Launches, members::Roster, reading::is_denial, rights::Rights, segments::Segments,
+    stamps::Stamps,
 };
-use crate::master::Master;
+use crate::{master::Master, outline};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
     codec,
-    command::{Command, Expected, Proposal, RequestId},
+    command::{AddedCommand, Command, Expected, Proposal, RequestId},
     contract::Entry,
     level,
     limits::{SESSION_REPLIES, SESSION_REPLY_BYTES},
@@ -82,6 +83,9 @@ pub struct Reference {
     /// The rules for jobs with options.
     pub declared: Declared,
     pub(crate) launches: Launches,
+    pub(crate) definitions: Definitions,
+    /// The feature level at which entries are written, from which index on.
+    write_levels: BTreeMap<Index, u32>,
     /// The timestamps in entries.
     pub stamps: Stamps,
     /// The rules of a migration's scheduler.
@@ -125,6 +129,8 @@ impl Default for Reference {
             alarms,
             declared: Declared::default(),
             launches: Launches::default(),
+            definitions: Definitions::default(),
+            write_levels: BTreeMap::new(),
             stamps: Default::default(),
             sources: Default::default(),
             feeds: Feeds::default(),
@@ -197,6 +203,8 @@ impl Reference {
         }
         self.jobs.inherit(&state);
         self.declared.inherit(&state);
+        self.definitions.inherit(&state);
+        self.write_levels.insert(state.index(), state.write_level());
         self.sources.inherit(&state);
         self.feeds.inherit();
         note_events(&mut self.keys, state.index(), self.etcd.inherit(&state));
@@ -226,7 +234,7 @@ impl Reference {
         ledger.hold(Rule::LevelWritten, version <= level::version(level), || {
             format!("entry {} of version {version} is committed at feature level {level}", entry.index)
         });
-        let proposal = match codec::decode(&entry.data) {
+        let proposal = match codec::decode_full(&entry.data, level::FEATURE_LEVEL) {
             Ok(proposal) => proposal,
             Err(error) => {
                 return ledger.fail(
@@ -235,14 +243,30 @@ impl Reference {
                 );
             }
         };
-        let applied = self.state.apply(&ApplyContext { index: entry.index }, proposal.clone());
+        let applied = self.state.apply_full(&ApplyContext { index: entry.index }, proposal.clone());
         self.hashes.push(self.state.hash());
-        if let Err(error) = self.state.check_touched(&applied.touched) {
+        if self.write_level_at(entry.index) != self.state.write_level() {
+            self.write_levels.insert(entry.index, self.state.write_level());
+        }
+
+        if let Err(error) = self.state.check_applied(&applied) {
             ledger.fail(Rule::Tables, format!("after entry {}: {error}", entry.index));
         }
         let whole = entry.index.0.is_multiple_of(WHOLE_CHECK_ENTRIES);
         let checked = if whole { self.state.check() } else { Ok(()) };
         ledger.hold(Rule::Tables, checked.is_ok(), || format!("after entry {}: {checked:?}", entry.index));
+        let (proposal, added) = outline::of_proposal(proposal);
+        self.check_entry(ledger, entry, (proposal, added.as_deref()), applied.released);
+    }
+
+    /// Hands an entry that was just applied to all rules. With an added command, the proposal is its outline.
+    fn check_entry(
+        &mut self,
+        ledger: &mut Ledger,
+        entry: &Entry,
+        (proposal, added): (Proposal, Option<&AddedCommand>),
+        applied: Applied,
+    ) {
         let (caller, command) = proposal.command.split();
         let proposal = Proposal { command, ..proposal };
         if !self.admitted(ledger, caller.as_deref(), &proposal, &applied.reply) {
@@ -251,7 +275,7 @@ impl Reference {
         self.session(ledger, entry.index, &proposal, &applied);
         let anew = self.is_asked_anew(&proposal, &applied.reply) && !is_denial(&applied.reply);
         if anew {
-            self.alarms.applied(ledger, &self.state, &proposal.command, &applied.reply);
+            self.alarms.applied_full(ledger, &self.state, (&proposal.command, added), &applied.reply);
             self.feeds.applied(ledger, &self.state, &proposal.command, &applied);
             self.segments.applied(ledger, &self.state, &proposal.command, &applied);
         }
@@ -263,17 +287,18 @@ impl Reference {
             self.etcd_keys(ledger, &proposal.command, &applied);
         }
         self.useful(ledger, entry, &proposal.command, &applied);
-        if refusal(&applied.reply).is_some_and(|it| it.code() == pb::RefusalCode::Exhausted) {
-            limit_refusals::refused(ledger, &self.state, entry.index, &applied.reply);
-        }
+
         self.members.applied(ledger, &self.state, entry.index, &proposal.command, first);
         self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);
-        self.declared.applied(ledger, &self.state, &proposal, &applied, first);
-        self.sources.applied(ledger, &self.state, &proposal.command, &applied, first);
+        if anew {
+            self.definitions.applied(ledger, &self.state, (&proposal.command, added), &applied);
+        }
         if first {
-            self.launches.applied(ledger, &self.state, &proposal.command, &applied);
+            self.launches.applied(ledger, &self.state, (&proposal.command, added), &applied);
             self.stamps.applied(ledger.time, entry.index, &proposal.command);
         }
+        self.declared.applied(ledger, &self.state, &proposal, &applied, first);
+        self.sources.applied_full(ledger, &self.state, (&proposal.command, added), &applied, first);
         self.news.extend(applied.trace);
     }
 
@@ -389,6 +414,11 @@ impl Reference {
     /// Checks the specification with which an executor starts an attempt.
     pub fn launched(&self, ledger: &mut Ledger, attempt: &AttemptId, specification: &pb::JobSpecification) {
         self.launches.started(ledger, &self.keys, attempt, specification);
+    }
+
+    /// The feature level at which the cluster wrote after an entry.
+    pub(crate) fn write_level_at(&self, index: Index) -> u32 {
+        self.write_levels.range(..=index).next_back().map_or(level::FIRST_LEVEL, |(_, level)| *level)
     }
 
     /// The value of a key at an index.

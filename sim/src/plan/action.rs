@@ -4,6 +4,7 @@
 //! each level (`world::actions`, `stack::actions`). Fields with the usual names for machines (`places`) are checked, renumbered
 //! and drawn without further code, and the shrinker makes the other numbers smaller.
 
+use super::JobStep;
 use serde::{Deserialize, Serialize};
 
 /// Something that the simulator or a client does for a time.
@@ -28,15 +29,48 @@ impl Action {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum ActionKind {
+    /// A client applies the job of a step in `quorate.v2`, often with a selector `!label`, or as a service without tasks.
+    Define { client: u8, step: JobStep, luck: u32 },
+    /// A client plans such a job, in either package.
+    PlanJob { client: u8, step: JobStep, luck: u32 },
+    /// A client looks at a service, and then changes it.
+    EditJob { client: u8, edit: JobEdit, luck: u32 },
+    /// A client creates a source, and then starts, updates or stops a migration task from there into a database.
+    DatabaseTask { client: u8, luck: u32 },
+    /// A client lists the sources, and orders a subtask that an error has paused to skip.
+    Skip { client: u8, luck: u32 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
+}
+
+/// What a user does with a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum JobEdit {
+    /// Read it, and apply what was read.
+    Keep,
+    /// Read it, and apply it without tasks.
+    ScaleToZero,
+    /// Read it, and apply it with some tasks.
+    Scale,
+    /// Read it, change its environment and apply it, all in `quorate.v1`.
+    InV1,
+    /// Cancel it, and try to delete it.
+    Remove,
+    /// Only list all jobs.
+    List,
 }
 
 impl ActionKind {
     /// Its name in a saved plan, in the counts of a run, and in the timeline.
     pub(crate) fn name(&self) -> &'static str {
         match *self {
+            Self::Define { .. } => "define",
+            Self::PlanJob { .. } => "plan_job",
+            Self::EditJob { .. } => "edit_job",
+            Self::DatabaseTask { .. } => "database_task",
+            Self::Skip { .. } => "skip",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

@@ -80,6 +80,17 @@ impl FullPlan {
         self.base.seed
     }
 
+    /// The released part of the plan. It is another run without the rest.
+    #[must_use]
+    pub fn base(&self) -> &Plan {
+        &self.base
+    }
+
+    /// The released part, to change it.
+    pub fn base_mut(&mut self) -> &mut Plan {
+        &mut self.base
+    }
+
     /// The same plan with other random draws.
     #[must_use]
     pub fn with_seed(mut self, seed: u64) -> Self {
@@ -128,7 +139,7 @@ mod tests {
     use crate::{
         plan::{ActionKind, Limits, generate},
         recorded_run::run_recorded_full,
-        run::{Level, run_plan},
+        run::{FullOutcome, Level, run_plan},
     };
     use serde_json::json;
 
@@ -148,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generated_plan_has_the_settings_of_its_seed_and_the_json_of_a_released_plan() {
+    fn a_generated_plan_has_the_settings_of_its_seed_and_without_actions_the_json_of_a_released_plan() {
         for seed in 0..50 {
             let base = generate(seed, &Limits::default());
             let plan = FullPlan::generate(seed, &Limits::default(), false);
@@ -157,7 +168,8 @@ mod tests {
 
             let text = serde_json::to_string(&plan).unwrap();
             assert_eq!(FullPlan::read(&text).unwrap().with_named_settings(), plan);
-            assert_eq!(serde_json::from_str::<Plan>(&text).unwrap(), base);
+            assert_eq!(plan.base, base);
+            assert_eq!(serde_json::from_str::<Plan>(&text).ok(), plan.actions.is_empty().then_some(base));
         }
     }
 
@@ -201,11 +213,11 @@ mod tests {
     #[test]
     fn an_action_is_run_counted_and_recorded() {
         let mut plan = FullPlan::from(short(1)).with_named_settings();
-        let plain = Level::Core.run_full(&plan, true, None);
+        let plain = Level::Core.run_full(&plan, true, None).released;
         assert_eq!(plain.hash, run_plan(&short(1), true, None).hash);
 
         plan.actions.push(Action { at_ms: 100, for_ms: 200, kind: ActionKind::Idle { master: 0 } });
-        let (outcome, recording) = run_recorded_full(&plan);
+        let (FullOutcome { released: outcome, .. }, recording) = run_recorded_full(&plan);
         assert_eq!(outcome.counts.get("idle"), Some(&1));
         assert_ne!(outcome.hash, plain.hash);
 

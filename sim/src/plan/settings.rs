@@ -20,6 +20,10 @@ pub(crate) struct Settings {
     pub(crate) segment_bytes: u64,
     /// On the stack level, whether the clients are killed at the end. Otherwise they only drop their connections.
     pub(crate) clients_killed: bool,
+    /// How many executors know `quorate.v2`. Those behind them run the program of version 0.3.0.
+    pub(crate) new_executors: u8,
+    /// The same for the names of migration workers.
+    pub(crate) new_workers: u8,
 }
 
 impl Settings {
@@ -30,6 +34,8 @@ impl Settings {
         value_memory_bytes: 64 << 10,
         segment_bytes: 1 << 20,
         clients_killed: false,
+        new_executors: 0,
+        new_workers: 0,
     };
 
     /// These settings, with the values of those that a saved plan names. It need not name all, because it may be older than some.

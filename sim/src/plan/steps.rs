@@ -148,6 +148,23 @@ pub enum JobStep {
     Competing,
 }
 
+impl JobStep {
+    /// Whether its request applies a job, with some luck at least.
+    pub(crate) const fn may_apply(self) -> bool {
+        !matches!(
+            self,
+            Self::Project
+                | Self::Type
+                | Self::Control
+                | Self::Cancel
+                | Self::Delete
+                | Self::Operate
+                | Self::Roomy
+                | Self::Policy
+        )
+    }
+}
+
 /// One step of a migration's worker, or of its operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -334,7 +334,8 @@ fn a_plan_of_the_first_generator_is_read_as_it_was() {
 fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
     let mut hasher = siphasher::sip::SipHasher13::new();
     for seed in 0..50 {
-        let plan = serde_json::to_vec(&generate(seed, &Limits::default())).expect("a plan is written");
+        let plan = serde_json::to_vec(&FullPlan::generate(seed, &Limits::default(), false))
+            .expect("a plan is written");
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));

@@ -4,7 +4,7 @@ use super::{Band, ExecutorState, Fate, MasterState, Message, Operation, Recorded
 use crate::{
     client::Client,
     endpoint::Actor,
-    event::Event,
+    event::{Event, Events, FullEvent},
     executor::Executor,
     master::Master,
     plan::{Action, Plan, places},
@@ -66,8 +66,7 @@ impl Recorder {
 
     /// Notes the event that is about to be handled.
     pub fn popped(&mut self, time: u64, cause: u32, event: &Event) {
-        self.recording.end = time;
-        (self.cause, self.input, self.arrival) = (cause, None, None);
+        self.turn_to(time, cause);
         if let Some(to) = receiver(event)
             && self.sent(cause, to)
         {
@@ -81,6 +80,19 @@ impl Recorder {
             Event::Settle => self.bands_settle(time),
             _ => {}
         }
+    }
+
+    /// Like [`popped`](Self::popped), for any event.
+    pub(crate) fn popped_full(&mut self, time: u64, cause: u32, event: &FullEvent) {
+        match event {
+            FullEvent::Released(event) => self.popped(time, cause, event),
+            FullEvent::Step { .. } => self.turn_to(time, cause),
+        }
+    }
+
+    const fn turn_to(&mut self, time: u64, cause: u32) {
+        self.recording.end = time;
+        (self.cause, self.input, self.arrival) = (cause, None, None);
     }
 
     /// Whether this event sent a message to `to`. A refused connection is reported back to the sender itself, which is no message.
@@ -207,14 +219,28 @@ impl Recorder {
     /// Ends the recording. The events that are left in the queue include messages that were still on their way.
     pub fn finish(&mut self, queue: &mut Queue<Event>) {
         while let Some((time, cause, event)) = queue.pop_caused() {
-            if let Event::FaultEnd { fault } = event {
-                self.band_ends(fault, None);
-            } else if let Some(to) = receiver(&event)
-                && self.sent(cause, to)
-            {
-                let message = Message { from: cause, to: Some(to), arrives: time, fate: Fate::Travels };
-                self.recording.messages.push(message);
+            self.left_over(time, cause, &event);
+        }
+    }
+
+    /// Like [`finish`](Self::finish), with any events.
+    pub(crate) fn finish_full(&mut self, events: &mut Events) {
+        while let Some((time, cause, event)) = events.0.pop_caused() {
+            match event {
+                FullEvent::Released(event) => self.left_over(time, cause, &event),
+                FullEvent::Step { .. } => {}
             }
+        }
+    }
+
+    fn left_over(&mut self, time: u64, cause: u32, event: &Event) {
+        if let Event::FaultEnd { fault } = *event {
+            self.band_ends(fault, None);
+        } else if let Some(to) = receiver(event)
+            && self.sent(cause, to)
+        {
+            let message = Message { from: cause, to: Some(to), arrives: time, fate: Fate::Travels };
+            self.recording.messages.push(message);
         }
     }
 

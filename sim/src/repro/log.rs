@@ -1,11 +1,11 @@
 //! The log of a run as text, with one line for each event, in columns.
 
-use crate::{oracle::Violation, record::Recording};
+use crate::{oracle::FullViolation, record::Recording};
 use core::fmt::Write;
 
 /// The information at the beginning of the log.
 pub(super) struct Head<'a> {
-    pub(super) violation: Option<&'a Violation>,
+    pub(super) violation: Option<&'a FullViolation>,
     pub(super) hash: u64,
     pub(super) command: &'a str,
 }
@@ -23,7 +23,7 @@ fn beginning(head: &Head<'_>) -> String {
 
 /// Runs a plan on the stack level. Returns its events: the true time in nanoseconds, and a line with machine, event and details.
 #[cfg(madsim)]
-pub(super) fn stack_lines(plan: &crate::plan::FullPlan) -> (crate::outcome::Outcome, Vec<(u64, String)>) {
+pub(super) fn stack_lines(plan: &crate::plan::FullPlan) -> (crate::outcome::FullOutcome, Vec<(u64, String)>) {
     use std::sync::{Arc, Mutex, PoisonError};
     let lines = Arc::new(Mutex::new(Vec::new()));
     let into = Arc::clone(&lines);

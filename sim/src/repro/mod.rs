@@ -5,11 +5,11 @@ mod log;
 
 use crate::{
     bugs::planted::current_key,
-    oracle::Violation,
+    oracle::{FullViolation, Violation},
     plan::{FullPlan, Plan},
     recorded_run::run_recorded_full,
     run::Level,
-    shrink::{Options, Shrunk, events_bound, operations, shrink_full},
+    shrink::{FullShrunk, Options, Shrunk, events_bound, operations, shrink_full},
     timeline,
 };
 use anyhow::Context;
@@ -72,13 +72,17 @@ impl fmt::Display for Repro {
 /// # Errors
 /// The directory or its files cannot be written.
 pub fn make(plan: &Plan, options: Options<'_>, root: &Path) -> anyhow::Result<Option<Repro>> {
-    make_full(&plan.clone().into(), options, root)
+    Ok(make_full(&plan.clone().into(), options, root)?.map(|(made, _)| made))
 }
 
-/// Like [`make`], for a full plan.
-pub(crate) fn make_full(plan: &FullPlan, options: Options<'_>, root: &Path) -> anyhow::Result<Option<Repro>> {
-    let Some((shrunk, small)) = shrink_full(plan, options) else { return Ok(None) };
-    write_full(shrunk, &small, options.level, root).map(Some)
+/// Like [`make`], for a full plan. Also returns the violation under its own rule.
+pub(crate) fn make_full(
+    plan: &FullPlan,
+    options: Options<'_>,
+    root: &Path,
+) -> anyhow::Result<Option<(Repro, FullViolation)>> {
+    let Some(shrunk) = shrink_full(plan, options) else { return Ok(None) };
+    write_full(shrunk, options.level, root).map(Some)
 }
 
 /// Writes the directory of a shrunk plan, unless it already contains a smaller plan that violates the same rule.
@@ -86,17 +90,16 @@ pub(crate) fn make_full(plan: &FullPlan, options: Options<'_>, root: &Path) -> a
 /// # Errors
 /// The directory or its files cannot be written.
 pub fn write(shrunk: Shrunk, level: Level, root: &Path) -> anyhow::Result<Repro> {
-    let small = shrunk.plan.clone().into();
-    write_full(shrunk, &small, level, root)
+    write_full(shrunk.into(), level, root).map(|(made, _)| made)
 }
 
 /// Like [`write()`], with the whole of the shrunk plan.
-fn write_full(shrunk: Shrunk, small: &FullPlan, level: Level, root: &Path) -> anyhow::Result<Repro> {
+fn write_full(shrunk: FullShrunk, level: Level, root: &Path) -> anyhow::Result<(Repro, FullViolation)> {
     let directory = root.join(name(&shrunk.violation, level));
     fs::create_dir_all(&directory).with_context(|| format!("cannot make {}", directory.display()))?;
     let path = directory.join(PLAN);
     let older = older(&path, level, &shrunk);
-    let plan = older.as_ref().unwrap_or(small);
+    let plan = older.as_ref().unwrap_or(&shrunk.plan);
     let command = command(level, &path);
     let put = |name: &str, text: String| {
         let path = directory.join(name);
@@ -108,27 +111,42 @@ fn write_full(shrunk: Shrunk, small: &FullPlan, level: Level, root: &Path) -> an
     let outcome = match level {
         Level::Core => {
             let (outcome, recording) = run_recorded_full(plan);
-            let head =
-                log::Head { violation: outcome.violation.as_ref(), hash: outcome.hash, command: &command };
+            let head = log::Head {
+                violation: outcome.violation.as_ref(),
+                hash: outcome.released.hash,
+                command: &command,
+            };
             put(LOG, log::text(&head, &recording))?;
-            put(TIMELINE, timeline::page(&plan.base, &outcome, &recording, &command)?)?;
+            put(TIMELINE, timeline::full_page(&plan.base, &outcome, &recording, &command)?)?;
             outcome
         }
         #[cfg(madsim)]
         Level::Stack => {
             let (outcome, lines) = log::stack_lines(plan);
-            let head =
-                log::Head { violation: outcome.violation.as_ref(), hash: outcome.hash, command: &command };
+            let head = log::Head {
+                violation: outcome.violation.as_ref(),
+                hash: outcome.released.hash,
+                command: &command,
+            };
             put(LOG, log::stack_text(&head, &lines))?;
             outcome
         }
     };
     let violation = outcome.violation.unwrap_or_else(|| shrunk.violation.clone());
-    Ok(Repro { violation, level, hash: outcome.hash, kept: older.is_some(), command, shrunk, directory })
+    let made = Repro {
+        violation: violation.released(),
+        level,
+        hash: outcome.released.hash,
+        kept: older.is_some(),
+        command,
+        shrunk: shrunk.released,
+        directory,
+    };
+    Ok((made, violation))
 }
 
 /// The name of the directory. It differs between levels, because their plans are not comparable.
-fn name(violation: &Violation, level: Level) -> String {
+fn name(violation: &FullViolation, level: Level) -> String {
     match level {
         Level::Core => violation.rule.signature(),
         #[cfg(madsim)]
@@ -137,12 +155,12 @@ fn name(violation: &Violation, level: Level) -> String {
 }
 
 /// The existing plan, if it is smaller and still violates the same rule within a bounded number of events.
-fn older(path: &Path, level: Level, shrunk: &Shrunk) -> Option<FullPlan> {
+fn older(path: &Path, level: Level, full: &FullShrunk) -> Option<FullPlan> {
+    let shrunk = &full.released;
     let plan = FullPlan::read(&fs::read_to_string(path).ok()?).ok()?;
     let outcome = level.run_full_within(&plan, events_bound(shrunk.events))?;
-    let same =
-        outcome.violation.is_some_and(|violation| violation.rule.name() == shrunk.violation.rule.name());
-    let size = (plan.spans().count(), operations(&plan.base), outcome.events);
+    let same = outcome.violation.is_some_and(|violation| violation.rule == full.violation.rule);
+    let size = (plan.spans().count(), operations(&plan.base), outcome.released.events);
     (same && size < (shrunk.faults, shrunk.operations, shrunk.events)).then_some(plan)
 }
 

@@ -7,10 +7,10 @@ use super::{
 };
 use crate::{
     bugs::planted::current_key,
-    oracle::Rule,
+    oracle::{FullRule, Rule},
     plan::GENERATOR,
     run::Job,
-    summary::{CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, Summary, TAPES_DIFFER},
+    summary::{CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, Group, Summary, TAPES_DIFFER},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -77,20 +77,20 @@ impl FinishedSearch<'_> {
         }
     }
 
-    /// The seeds that violated a rule, in groups.
-    fn groups(&self) -> impl Iterator<Item = Failing> {
-        self.summary.groups().into_iter().map(|group| Failing {
+    /// The seeds that violated one rule, with the file of their shrunk plan.
+    fn group(&self, rule: FullRule, group: &Group<'_>, plan: Option<&PathBuf>) -> Failing {
+        Failing {
             origin: self.origin(),
-            signature: group.rule.signature(),
-            rule: group.rule.name().to_owned(),
+            signature: rule.signature(),
+            rule: rule.name().to_owned(),
             seed: group.fastest,
             events: group.failure.events,
             seconds: rounded(group.failure.violation.time as f64 / 1e9),
             seeds: group.seeds.len() as u64,
             message: bounded(&group.failure.violation.message),
             replay: (self.replay)(group.fastest),
-            plan: self.plans.get(&group.rule).map(|path| path.display().to_string()),
-        })
+            plan: plan.map(|path| path.display().to_string()),
+        }
     }
 
     /// A group of seeds that failed without violating a rule.
@@ -121,6 +121,18 @@ impl FinishedSearch<'_> {
 /// The lines of a search: first the whole, then each group of failures.
 #[must_use]
 pub fn records(finished: &FinishedSearch<'_>) -> Vec<Record> {
+    let groups = finished.summary.groups().into_iter().map(|group| (group.rule.into(), group));
+    let plans = finished.plans.iter().map(|(rule, path)| ((*rule).into(), path.clone()));
+
+    records_by_rule(finished, &groups.collect(), &plans.collect())
+}
+
+/// Like [`records`], with groups and plans for any rule, in the place of those that the search holds.
+pub(crate) fn records_by_rule(
+    finished: &FinishedSearch<'_>,
+    groups: &BTreeMap<FullRule, Group<'_>>,
+    plans: &BTreeMap<FullRule, PathBuf>,
+) -> Vec<Record> {
     let summary = finished.summary;
     let diverged = summary.diverged.iter().next();
     let diverged = diverged.map(|(seed, (one, other))| {
@@ -130,8 +142,9 @@ pub fn records(finished: &FinishedSearch<'_>) -> Vec<Record> {
     let tapes = tapes.map(|(seed, why)| (*seed, format!("seed {seed}: {why}")));
     let excused = summary.excused.iter().next();
     let excused = excused.map(|(seed, why)| (*seed, format!("seed {seed}: {why}")));
-    let failures: Vec<Failing> = finished
-        .groups()
+    let failures: Vec<Failing> = groups
+        .iter()
+        .map(|(rule, group)| finished.group(*rule, group, plans.get(rule)))
         .chain(finished.other(DIVERGED, Some(CHECK_DETERMINISM), summary.diverged.len(), diverged))
         .chain(finished.other(TAPES_DIFFER, Some(CHECK_TAPES), summary.tapes_differ.len(), tapes))
         .chain(finished.other(EXCUSED, None, summary.excused.len(), excused))

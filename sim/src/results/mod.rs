@@ -13,6 +13,7 @@ mod view;
 
 pub use commit::{Commit, UNKNOWN, parse as parse_commit};
 pub use file::{ResultFile, read, write};
+pub(crate) use keep::records_by_rule;
 pub use keep::{FinishedSearch, records};
 pub use merge::{Bounds, FAILURES_MAX, Merged, SEARCHES_MAX, merge};
 pub use page::page;

@@ -11,10 +11,11 @@ mod reduce;
 mod search;
 mod times;
 
+pub(crate) use bugs::full_table;
 pub use bugs::{Row, table};
 
 use crate::{
-    oracle::Violation,
+    oracle::{FullViolation, Violation},
     plan::{FullPlan, Plan},
     run::Level,
 };
@@ -94,6 +95,20 @@ pub struct Shrunk {
     pub finished: bool,
 }
 
+/// A [`Shrunk`] with what came after its release.
+#[derive(Clone, Debug)]
+pub(crate) struct FullShrunk {
+    pub(crate) released: Shrunk,
+    pub(crate) plan: FullPlan,
+    pub(crate) violation: FullViolation,
+}
+
+impl From<Shrunk> for FullShrunk {
+    fn from(released: Shrunk) -> Self {
+        Self { plan: released.plan.clone().into(), violation: released.violation.clone().into(), released }
+    }
+}
+
 /// How many operations the clients of a plan have.
 #[must_use]
 pub fn operations(plan: &Plan) -> usize {
@@ -103,15 +118,15 @@ pub fn operations(plan: &Plan) -> usize {
 /// Shrinks a failing plan. `None`: the plan does not fail.
 #[must_use]
 pub fn shrink(plan: &Plan, options: Options<'_>) -> Option<Shrunk> {
-    shrink_full(&plan.clone().into(), options).map(|(shrunk, _)| shrunk)
+    shrink_full(&plan.clone().into(), options).map(|shrunk| shrunk.released)
 }
 
-/// Like [`shrink`], for a full plan. Also returns the whole of the small plan, of which [`Shrunk`] holds only the base.
-pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<(Shrunk, FullPlan)> {
+/// Like [`shrink`], for a full plan.
+pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<FullShrunk> {
     let start = Instant::now();
     let outcome = options.level.run_full(plan, true, None);
     let violation = outcome.violation.clone()?;
-    let mut search = Search::new(plan.clone(), violation.clone(), outcome.events, options, start);
+    let mut search = Search::new(plan.clone(), violation.clone(), outcome.released.events, options, start);
     let mut finished = false;
     for others in [0, OTHER_SEEDS] {
         search.others = others;
@@ -129,10 +144,11 @@ pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<(Shru
     }
     let (best, runs, cut) = (search.best, search.runs, search.cut);
     let outcome = options.level.run_full(&best, true, None);
-    let shrunk = Shrunk {
-        violation: outcome.violation.unwrap_or(violation),
-        hash: outcome.hash,
-        events: outcome.events,
+    let violation = outcome.violation.unwrap_or(violation);
+    let released = Shrunk {
+        violation: violation.released(),
+        hash: outcome.released.hash,
+        events: outcome.released.events,
         faults_before: plan.spans().count(),
         faults: best.spans().count(),
         operations_before: operations(&plan.base),
@@ -142,7 +158,7 @@ pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<(Shru
         finished: finished && !cut,
         plan: best.base.clone(),
     };
-    Some((shrunk, best))
+    Some(FullShrunk { released, plan: best, violation })
 }
 
 /// Runs all stages once. Returns whether anything was removed.

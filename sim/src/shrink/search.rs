@@ -3,7 +3,7 @@
 use super::{Options, Progress, operations};
 use crate::bugs::planted::{current, plant};
 use crate::{
-    oracle::{Rule, Violation},
+    oracle::{FullViolation, Rule},
     plan::FullPlan,
 };
 use core::hash::Hasher;
@@ -36,7 +36,7 @@ pub(super) struct Search<'a> {
     /// The smallest failing plan so far.
     pub(super) best: FullPlan,
     /// The violation in its run.
-    pub(super) violation: Violation,
+    pub(super) violation: FullViolation,
     /// How many plans were run.
     pub(super) runs: u64,
     /// How many other seeds each candidate is tried with.
@@ -56,14 +56,14 @@ pub(super) struct Search<'a> {
 struct Found {
     place: usize,
     plan: FullPlan,
-    violation: Violation,
+    violation: FullViolation,
     events: u64,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(
         best: FullPlan,
-        violation: Violation,
+        violation: FullViolation,
         events: u64,
         options: Options<'a>,
         start: Instant,
@@ -135,7 +135,7 @@ impl<'a> Search<'a> {
                         if let Some(violation) = outcome.violation
                             && found.0.as_ref().is_none_or(|found| place < found.place)
                         {
-                            found.0 = Some(Found { place, plan, violation, events: outcome.events });
+                            found.0 = Some(Found { place, plan, violation, events: outcome.released.events });
                         }
                     }
                     _ => found.1.push(mark),
@@ -164,8 +164,8 @@ impl<'a> Search<'a> {
     }
 
     /// Whether this is a violation of the same rule.
-    fn same(&self, violation: Option<&Violation>) -> bool {
-        violation.is_some_and(|violation| violation.rule.name() == self.violation.rule.name())
+    fn same(&self, violation: Option<&FullViolation>) -> bool {
+        violation.is_some_and(|violation| violation.rule == self.violation.rule)
     }
 
     fn tell(&mut self) {
@@ -184,7 +184,8 @@ impl<'a> Search<'a> {
 
     /// Whether the violation happened in the phase with faults. The time of a panic is unknown.
     pub(super) fn before_settling(&self) -> bool {
-        self.violation.rule != Rule::Panic && self.violation.time < self.best.base.duration_ms * 1_000_000
+        self.violation.rule != Rule::Panic.into()
+            && self.violation.time < self.best.base.duration_ms * 1_000_000
     }
 }
 

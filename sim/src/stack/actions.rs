@@ -1,7 +1,20 @@
-//! Begins and ends the actions of a plan. Each has its own task.
+//! Begins and ends the actions of a plan. Each has its own task; but a client makes the requests of its actions among its operations.
 
 use super::{MILLISECOND, Simulation};
 use crate::plan::{Action, ActionKind};
+
+/// The client that makes the requests of an action on this level, if any does.
+pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
+    match *kind {
+        ActionKind::Define { client, .. }
+        | ActionKind::PlanJob { client, .. }
+        | ActionKind::EditJob { client, .. } => Some(client),
+        // The workers of this level write to no database.
+        ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
+        #[cfg(test)]
+        ActionKind::Idle { .. } => None,
+    }
+}
 
 impl Simulation {
     /// Runs one action of the plan, unless the phase with faults is over.
@@ -12,7 +25,7 @@ impl Simulation {
         }
 
         self.world().event("", "fault", || format!("{number} for {} ms: {:?}", action.for_ms, action.kind));
-        if !self.begin_action(&action.kind) {
+        if !Self::begin_action(&action.kind) {
             return;
         }
         self.world().count(action.kind.name());
@@ -20,20 +33,30 @@ impl Simulation {
         let end_ms = action.end_ms(self.world().plan.duration_ms);
         self.until(end_ms * MILLISECOND).await;
         self.world().event("", "fault", || format!("{number} ends"));
-        self.end_action(&action.kind);
+        Self::end_action(&action.kind);
     }
 
     /// Returns whether the action had an effect.
-    fn begin_action(&self, kind: &ActionKind) -> bool {
+    const fn begin_action(kind: &ActionKind) -> bool {
         match *kind {
+            ActionKind::Define { .. }
+            | ActionKind::PlanJob { .. }
+            | ActionKind::EditJob { .. }
+            | ActionKind::DatabaseTask { .. }
+            | ActionKind::Skip { .. } => client_of(kind).is_some(),
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
     }
 
     /// Reverts what the beginning did.
-    fn end_action(&self, kind: &ActionKind) {
+    const fn end_action(kind: &ActionKind) {
         match *kind {
+            ActionKind::Define { .. }
+            | ActionKind::PlanJob { .. }
+            | ActionKind::EditJob { .. }
+            | ActionKind::DatabaseTask { .. }
+            | ActionKind::Skip { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

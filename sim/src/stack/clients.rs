@@ -13,6 +13,7 @@ use super::{
 use crate::{
     declared,
     draw::{Purpose, draw},
+    migration::operator,
     oracle::reading::brief,
     plan::{ClientPlan, EtcdStep, MigrationStep, Operation, ServiceStep},
     requests::RequestBuilder,
@@ -61,15 +62,19 @@ impl SimulatedClient {
         }
     }
 
-    /// Makes the planned operations until the faults are over.
+    /// Makes the planned operations and actions until the faults are over.
     pub(super) async fn work(mut self, plan: ClientPlan) {
+        let mut actions = self.own_actions();
         for planned in plan.operations {
+            self.act_until(&mut actions, planned.at_ms).await;
             self.simulation.until(planned.at_ms * MILLISECOND).await;
             if self.simulation.world().settling {
                 break;
             }
             self.operate(planned.operation).await;
         }
+        let duration_ms = self.simulation.world().plan.duration_ms;
+        self.act_until(&mut actions, duration_ms).await;
         self.simulation.world().clients_busy -= 1;
 
         // Its streams go on until the end of the run.
@@ -226,7 +231,7 @@ impl SimulatedClient {
             }
             MigrationStep::Crash => simulation.world().crash_worker(place, luck),
             MigrationStep::Leave => simulation.world().stop_program(place),
-            step => return self.request_builder.migration().request(place as u8, step, luck),
+            step => return operator::request(step, luck),
         }
         None
     }

@@ -6,11 +6,13 @@ use super::{
     etcd::{answers::Answers, passwords::Passwords, queue::Queue},
     membership::{Configuration, Configurations},
 };
-use crate::oracle::{Ledger, Reference, Rule};
+use crate::{
+    oracle::{Ledger, Reference, Rule},
+    outline,
+};
 use core::hash::Hasher;
 use prost::bytes::Bytes;
 use quorate_core::{
-    codec,
     command::Command,
     contract::{Entry, HardState, LogPosition, Recovered, Write},
     limits::PROMOTED_PERCENT,
@@ -75,7 +77,7 @@ impl Image {
     /// Whether it has a change of the members after this index.
     pub(super) fn changes_members_behind(&self, index: Index) -> bool {
         let changes = |entry: &Entry| {
-            codec::decode(&entry.data).is_ok_and(|proposal| proposal.command.changes_membership())
+            outline::proposal_in(&entry.data).is_some_and(|proposal| proposal.command.changes_membership())
         };
         self.entries.range(index.next()..).any(|(_, entry)| changes(entry))
     }
@@ -235,7 +237,7 @@ impl Commits {
         let new =
             |entry: &&Entry| entry.term == newest && !self.written.contains_key(&(entry.index, entry.term));
         for entry in write.entries.iter().filter(new) {
-            let Ok(proposal) = codec::decode(&entry.data) else { continue };
+            let Some(proposal) = outline::proposal_in(&entry.data) else { continue };
             // A repeated request gets its former answer, and changes nothing.
             let asked = proposal.request.map(|request| (request.session.0, request.sequence));
             let Command::ChangeMembers { changes } = proposal.command.split().1 else { continue };
@@ -320,7 +322,7 @@ impl Commits {
     }
 
     fn commit(&mut self, ledger: &mut Ledger, entry: Entry) {
-        let proposal = codec::decode(&entry.data).ok();
+        let proposal = outline::proposal_in(&entry.data);
         let revision = self.reference.revision().cast_signed();
         if let Some(proposal) = &proposal {
             self.etcd_answers.committed(ledger, &self.reference.state, entry.index, proposal);
@@ -345,7 +347,7 @@ impl Commits {
 
     /// Checks that no value takes effect twice, which would mean that a request was applied twice.
     fn value(&mut self, ledger: &mut Ledger, entry: &Entry) {
-        let Ok(proposal) = codec::decode(&entry.data) else { return };
+        let Some(proposal) = outline::proposal_in(&entry.data) else { return };
         let (Command::Put { value, .. } | Command::CompareAndSet { value, .. }) = proposal.command.split().1
         else {
             return;

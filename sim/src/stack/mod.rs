@@ -23,6 +23,7 @@ mod clients;
 mod commits;
 mod damage;
 mod disk;
+mod errands;
 mod etcd;
 mod executors;
 mod external;

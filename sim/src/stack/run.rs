@@ -8,7 +8,7 @@ use crate::{
     bugs::planted,
     endpoint::Endpoint,
     oracle::{Rule, Violation},
-    outcome::{Outcome, Sink},
+    outcome::{FullOutcome, Outcome, Sink},
     panics::take_panic,
     plan::{FullPlan, Plan},
     reached_marks,
@@ -32,7 +32,7 @@ pub const MEMORY_LEFT: &str = "a run left memory behind";
 /// records each run of each master.
 #[must_use]
 pub fn run_plan(plan: &Plan, log: Option<Sink>, verbose: bool, tapes: Option<Tapes>) -> Outcome {
-    run_bounded(&plan.clone().into(), log, verbose, tapes, u64::MAX).0
+    run_bounded(&plan.clone().into(), log, verbose, tapes, u64::MAX).0.released
 }
 
 /// Runs a plan. `None`: it has more events than this, such as writes, answers and elections. Activity without events
@@ -40,7 +40,7 @@ pub fn run_plan(plan: &Plan, log: Option<Sink>, verbose: bool, tapes: Option<Tap
 #[must_use]
 pub fn run_within(plan: &Plan, events_max: u64) -> Option<Outcome> {
     let (outcome, over_bound) = run_bounded(&plan.clone().into(), None, false, None, events_max);
-    (!over_bound).then_some(outcome)
+    (!over_bound).then_some(outcome.released)
 }
 
 /// Runs a full plan. Also returns whether the run had too many events.
@@ -50,7 +50,7 @@ pub(crate) fn run_bounded(
     verbose: bool,
     tapes: Option<Tapes>,
     events_max: u64,
-) -> (Outcome, bool) {
+) -> (FullOutcome, bool) {
     let seed = plan.seed();
     let plan = plan.clone();
     let shared = Arc::new(OnceLock::new());
@@ -69,11 +69,13 @@ pub(crate) fn run_bounded(
             let panicked = ended.as_ref().is_err_and(|what| !what.is::<Stopped>());
             let text = panicked.then(|| take_panic().unwrap_or_else(|| "a panic without a text".to_owned()));
             let over_bound = kept.get().is_some_and(|world| Simulation::after(world).over_bound);
-            let mut outcome = Outcome { marks: reached_marks::take(), ..outcome(&kept, text) };
+            let marks = reached_marks::take();
+            let mut outcome = outcome(&kept, text);
+            outcome.released.marks = marks;
             if let Some(world) = kept.get()
                 && !free(runtime, world, ended.is_ok())
             {
-                outcome.counts.insert(MEMORY_LEFT, 1);
+                outcome.released.counts.insert(MEMORY_LEFT, 1);
             }
             (outcome, over_bound)
         });
@@ -119,13 +121,15 @@ impl tracing_subscriber::fmt::time::FormatTime for SimulatedTime {
     }
 }
 
-fn outcome(shared: &OnceLock<Arc<Mutex<World>>>, panicked: Option<String>) -> Outcome {
+fn outcome(shared: &OnceLock<Arc<Mutex<World>>>, panicked: Option<String>) -> FullOutcome {
     let mut outcome = Outcome::default();
+    let mut violation = None;
     if let Some(world) = shared.get() {
         let mut world = Simulation::after(world);
         if let Some(text) = &panicked {
             world.fail(Rule::Panic, text.clone());
         }
+        violation = world.ledger.full_violation();
         outcome = Outcome {
             violation: world.ledger.violation.clone(),
             hash: world.hash(),
@@ -142,8 +146,9 @@ fn outcome(shared: &OnceLock<Arc<Mutex<World>>>, panicked: Option<String>) -> Ou
     if let (Some(message), None) = (panicked, &outcome.violation) {
         outcome.violation =
             Some(Violation { rule: Rule::Panic, message, time: outcome.time, step: outcome.events });
+        return outcome.into();
     }
-    outcome
+    FullOutcome { released: outcome, violation }
 }
 
 /// The whole run: starts the machines, runs faults and workload, and then settles the cluster.

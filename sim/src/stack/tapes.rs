@@ -9,7 +9,7 @@ use crate::{
     tapes::Tapes,
 };
 use quorate_core::{
-    FullInput, FullOutput, Input, Output,
+    Input, Output,
     contract::{FullInput, FullOutput},
     tape::{Replay, StartRef, Tape, TapeWriter},
     types::Now,
@@ -98,10 +98,6 @@ impl TapeSource for Sources {
     fn is_full(&self) -> bool {
         true
     }
-
-    fn is_full(&self) -> bool {
-        true
-    }
 }
 
 #[derive(Default)]
@@ -122,18 +118,6 @@ impl Recorder for Recorders {
 
     fn full_output(&mut self, output: &FullOutput) {
         self.0.iter_mut().for_each(|recorder| recorder.full_output(output));
-    }
-
-    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
-        for recorder in &mut self.0 {
-            recorder.full_input(now, input, fed);
-        }
-    }
-
-    fn full_output(&mut self, output: &FullOutput) {
-        for recorder in &mut self.0 {
-            recorder.full_output(output);
-        }
     }
 
     fn end(&mut self) {

@@ -2,7 +2,7 @@
 
 use crate::{
     endpoint::Actor,
-    outcome::Outcome,
+    outcome::FullOutcome,
     plan::Plan,
     record::{Fate, Recording},
 };
@@ -29,7 +29,7 @@ impl<'a> Texts<'a> {
 }
 
 /// All data that the page needs.
-pub(super) fn columns(plan: &Plan, outcome: &Outcome, recording: &Recording, command: &str) -> Value {
+pub(super) fn columns(plan: &Plan, outcome: &FullOutcome, recording: &Recording, command: &str) -> Value {
     let first = recording.events.len().saturating_sub(EVENTS_MAX);
     let mut texts = Texts::default();
     let lane = |actor: Actor| recording.actors.iter().position(|other| *other == actor).unwrap_or(0);
@@ -44,7 +44,7 @@ pub(super) fn columns(plan: &Plan, outcome: &Outcome, recording: &Recording, com
             "step": violation.step,
         })),
         "seed": plan.seed.to_string(),
-        "hash": format!("{:016x}", outcome.hash),
+        "hash": format!("{:016x}", outcome.released.hash),
         "command": command,
         "left_out": first,
         "end": recording.end,

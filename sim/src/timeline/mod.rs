@@ -3,7 +3,11 @@
 
 mod data;
 
-use crate::{outcome::Outcome, plan::Plan, record::Recording};
+use crate::{
+    outcome::{FullOutcome, Outcome},
+    plan::Plan,
+    record::Recording,
+};
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("style.css");
@@ -21,6 +25,16 @@ const SCRIPTS: [&str; 6] = [
 /// # Errors
 /// The data cannot be written as JSON.
 pub fn page(plan: &Plan, outcome: &Outcome, recording: &Recording, command: &str) -> anyhow::Result<String> {
+    full_page(plan, &outcome.clone().into(), recording, command)
+}
+
+/// Like [`page`], with the whole outcome.
+pub(crate) fn full_page(
+    plan: &Plan,
+    outcome: &FullOutcome,
+    recording: &Recording,
+    command: &str,
+) -> anyhow::Result<String> {
     let data = serde_json::to_string(&data::columns(plan, outcome, recording, command))?;
     let title = outcome.violation.as_ref().map_or("A clean run", |violation| violation.rule.name());
     // Replaced in the order of the template. Inserted text is not searched for further placeholders.

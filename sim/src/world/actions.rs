@@ -2,6 +2,8 @@
 
 use super::World;
 use crate::{
+    draw::again,
+    errands::Errand,
     event::Event,
     plan::{Action, ActionKind},
     time::MILLISECOND,
@@ -31,20 +33,35 @@ impl World {
 
     pub(super) fn action_ends(&mut self, number: usize, action: &Action) {
         self.note("fault", || format!("{number} ends"));
-        self.end_action(&action.kind);
+        Self::end_action(&action.kind);
     }
 
     /// Returns whether the action had an effect.
     fn begin_action(&mut self, kind: &ActionKind) -> bool {
         match *kind {
+            ActionKind::Define { client, .. }
+            | ActionKind::PlanJob { client, .. }
+            | ActionKind::EditJob { client, .. }
+            | ActionKind::DatabaseTask { client, .. }
+            | ActionKind::Skip { client, .. } => {
+                let master = again(self.plan.seed, self.time + u64::from(client)) % self.masters.len() as u64;
+                self.clients[usize::from(client)].errands.push_back((Errand::of(kind), master as u8));
+                self.queue.push(self.time, Event::ClientNext { client });
+                true
+            }
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
     }
 
     /// Reverts what the beginning did.
-    fn end_action(&mut self, kind: &ActionKind) {
+    const fn end_action(kind: &ActionKind) {
         match *kind {
+            ActionKind::Define { .. }
+            | ActionKind::PlanJob { .. }
+            | ActionKind::EditJob { .. }
+            | ActionKind::DatabaseTask { .. }
+            | ActionKind::Skip { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

@@ -9,15 +9,20 @@ use crate::{
     marks::SimMark,
     oracle::{
         Rule, answers,
+        definitions::needs_v2,
         reading::{brief, refusal, request_id},
     },
     plan::MessageKind,
     time::MILLISECOND,
+    wire::{self, Answer},
 };
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::types::Index;
-use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask};
+use quorate_core::{level::V2_LEVEL, types::Index};
+use quorate_proto::{
+    v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask},
+    v2::{self, added_request::Body as Added},
+};
 
 impl World {
     pub(super) fn client_next(&mut self, place: u8) {
@@ -40,6 +45,9 @@ impl World {
         match client.take(now_ms) {
             Ok(request) => {
                 client.sends(&mut self.ledger, &request);
+                if let Some(order) = client.order() {
+                    self.rows.migration().orders.sent(order);
+                }
                 let until = self.time + client.plan.give_up_ms * MILLISECOND;
                 client.busy =
                     Some(Busy { request: Box::new(request), floor, call: self.time, until, attempts: 0 });
@@ -61,8 +69,9 @@ impl World {
         client.attempt += 1;
         busy.attempts += 1;
         let (attempt, to) = (client.attempt, client.target);
-        let bytes = Bytes::from(busy.request.encode_to_vec());
-        let text = watched.then(|| brief(&busy.request));
+        let bytes = wire::encode(&*busy.request, client.added.as_ref());
+        let text = watched
+            .then(|| client.added.as_ref().map_or_else(|| brief(&busy.request), describe::added_request));
         let limit = self.time + client.plan.timeout_ms * MILLISECOND;
         self.mark(40, place, attempt, &bytes);
         self.line(Endpoint::Client(place), "ask", || format!("-> {} {}", to + 1, text.unwrap_or_default()));
@@ -194,50 +203,26 @@ impl World {
     }
 
     fn client_answered(&mut self, place: u8, attempt: u64, reply: Option<Bytes>) {
-        let client = &mut self.clients[usize::from(place)];
+        let client = &self.clients[usize::from(place)];
         if client.attempt != attempt {
             self.marks.hit_if(reply.is_some(), SimMark::AnswerAfterTimeout);
             return;
         }
-        let Some(busy) = &client.busy else { return };
-        let Ok(reply) = reply.map(pb::ClientReply::decode).transpose() else {
+        if client.busy.is_none() {
+            return;
+        }
+        let Ok(answer) = reply.map(Answer::decode).transpose() else {
             return self.ledger.fail(Rule::Contract, "an answer does not decode".to_owned());
         };
-        let Some(reply) = reply else { return self.client_failed(place, None) };
-        if let Some(oracles) = &mut self.oracles {
-            let floor = oracles.answers.floor_of(&mut self.ledger, place, busy, &reply);
-            oracles.answers.answered(
-                &mut self.ledger,
-                &oracles.consensus,
-                &oracles.reference,
-                &busy.request,
-                floor,
-                &reply,
-            );
-            if let Some(caller) = client.caller(attempt).or(self.root.as_ref()) {
-                oracles.reference.told(&mut self.ledger, caller, &busy.request, &reply);
-            }
-            if let Some(body) = &reply.body {
-                oracles.timestamps.check_entries(
-                    &mut self.ledger,
-                    &oracles.reference,
-                    busy.call,
-                    body,
-                    Index(reply.index),
-                );
-                if reply.index == oracles.reference.index().0 {
-                    oracles.reference.sources.assigned(&mut self.ledger, body);
-                }
-                oracles.timestamps.answered(&mut self.ledger, &oracles.reference.state, busy.call, body);
-                oracles.reference.feeds.answered(&mut self.ledger, &busy.request, body);
-                oracles.reference.etcd.answered(&mut self.ledger, busy.call, &busy.request, &reply);
-            }
-        }
+        let Some(answer) = answer else { return self.client_failed(place, None) };
+        let reply = &answer.reply;
+
+        self.check_answer(place, &answer);
         if let Some(body) = &reply.body {
             self.clients[usize::from(place)].answered(&mut self.ledger, body);
         }
         self.mark(41, place, attempt, &[]);
-        self.line(Endpoint::Client(place), "answered", || describe::reply(&reply));
+        self.line(Endpoint::Client(place), "answered", || describe::answer(&answer));
         if let Some(Body::Refusal(refusal)) = &reply.body {
             self.refused(refusal.code());
         }
@@ -250,25 +235,98 @@ impl World {
                 return self.client_failed(place, Some(refusal.leader));
             }
         }
-        self.wrong_refused(place, Some(&reply));
-        if wrong.is_none()
-            && let Some(busy) = &self.clients[usize::from(place)].busy
-        {
-            answers::taken(&mut self.ledger, &busy.request, &reply);
-        }
-        self.mark_outcome(place, Some(&reply));
-        let asked =
-            self.clients[usize::from(place)].busy.as_ref().and_then(|busy| busy.request.body.as_ref());
-        if let (Some(Ask::RegisterWorker(_) | Ask::WorkerHeartbeat(_) | Ask::LeaveWorker(_)), Some(body)) =
-            (asked, &reply.body)
-        {
-            self.rows.migration().answered(&mut self.ledger, place, body);
-        }
-        if let (Some(Ask::Keys(_)), Some(body)) = (asked, &reply.body) {
-            self.rows.election().answered(&mut self.ledger, place, body);
-        }
-        self.client_finishes(place, Some(&reply));
+        self.take_final_answer(place, &answer);
         let luck = draw(self.plan.seed, Purpose::Client, &[u64::from(place), attempt, 1]);
         self.client_rests(place, luck);
+    }
+
+    /// Hands the answer to a client's present try to the oracles.
+    fn check_answer(&mut self, place: u8, answer: &Answer) {
+        let client = &self.clients[usize::from(place)];
+        let (Some(busy), Some(oracles)) = (&client.busy, &mut self.oracles) else { return };
+        let ledger = &mut self.ledger;
+        let reply = &answer.reply;
+
+        let floor = oracles.answers.floor_of(ledger, place, busy, reply);
+        oracles.answers.answered_with(
+            ledger,
+            &oracles.consensus,
+            &oracles.reference,
+            &busy.request,
+            floor,
+            (reply, answer.reason()),
+        );
+        if let Some(caller) = client.caller(client.attempt).or(self.root.as_ref()) {
+            oracles.reference.told(ledger, caller, &busy.request, reply);
+        }
+        oracles.reference.definitions.answered(ledger, (&busy.request, client.added.as_ref()), answer);
+
+        let Some(body) = &reply.body else { return };
+        oracles.timestamps.check_entries(ledger, &oracles.reference, busy.call, body, Index(reply.index));
+        if reply.index == oracles.reference.index().0 {
+            oracles.reference.sources.assigned(ledger, body);
+            if let Some(tail) = &answer.tail {
+                oracles.reference.sources.ordered(ledger, body, tail);
+            }
+        }
+        oracles.timestamps.answered(ledger, &oracles.reference.state, busy.call, body);
+        oracles.reference.feeds.answered(ledger, &busy.request, body);
+        oracles.reference.etcd.answered(ledger, busy.call, &busy.request, reply);
+    }
+
+    /// Checks that a valid request is refused as invalid only by a master that was below the feature level that it needs.
+    fn check_taken(&mut self, place: u8, reply: &pb::ClientReply) {
+        let client = &self.clients[usize::from(place)];
+        let (Some(busy), Some(oracles), None) = (&client.busy, &self.oracles, client.wrong) else { return };
+
+        let lacks_level = || {
+            let needs_v2 = client.added.as_ref().is_some_and(has_no_released_form);
+            let needed = if needs_v2 { V2_LEVEL } else { answers::level_needed(&busy.request) };
+            match reply.index {
+                0 => {
+                    let by_any_node = needs_v2 || answers::is_stale_read(&busy.request);
+                    self.levels_in_use.lowest_since(busy.call, by_any_node) < needed
+                }
+                index => oracles.reference.write_level_at(Index(index)) < needed,
+            }
+        };
+        answers::taken_unless(&mut self.ledger, &busy.request, reply, lacks_level);
+    }
+
+    /// Ends the operation in progress with an answer after which its client does not try again.
+    fn take_final_answer(&mut self, place: u8, answer: &Answer) {
+        let reply = &answer.reply;
+        self.wrong_refused(place, Some(reply));
+        self.check_taken(place, reply);
+        self.mark_outcome(place, Some(reply));
+
+        let client = &mut self.clients[usize::from(place)];
+        match (client.busy.as_ref().and_then(|busy| busy.request.body.as_ref()), &reply.body) {
+            (Some(Ask::RegisterWorker(_) | Ask::WorkerHeartbeat(_) | Ask::LeaveWorker(_)), Some(_)) => {
+                self.rows.migration().answered(&mut self.ledger, place, answer);
+            }
+            (Some(Ask::Keys(_)), Some(body)) => self.rows.election().answered(&mut self.ledger, place, body),
+            _ => {}
+        }
+        if !self.settling {
+            client.go_on_with_errand(answer, self.masters.len() as u8);
+        }
+
+        if let Some(order) = client.order() {
+            self.rows.migration().orders.answered(&mut self.ledger, order, reply);
+            self.count(if refusal(reply).is_some() { "skip refused" } else { "skip acknowledged" });
+        }
+        self.client_finishes(place, Some(reply));
+    }
+}
+
+/// Whether no request of `quorate.v1` can stand for this one.
+fn has_no_released_form(request: &v2::AddedRequest) -> bool {
+    match &request.body {
+        Some(
+            Added::ApplyJob(v2::ApplyJobRequest { definition, .. })
+            | Added::PlanJob(v2::PlanJobRequest { definition, .. }),
+        ) => definition.as_ref().is_some_and(needs_v2),
+        other => matches!(other, Some(Added::Skip(_))),
     }
 }

@@ -1,8 +1,11 @@
 //! Describes events as lines for the log.
 
-use crate::plan::MessageKind;
-use quorate_core::{Input, contract::Write};
-use quorate_proto::v1::{self as pb, client_reply, envelope::Body, executor_call};
+use crate::{outline, plan::MessageKind, wire::Answer};
+use quorate_core::{FullInput, Input, contract::Write};
+use quorate_proto::{
+    v1::{self as pb, client_reply, envelope::Body, executor_call},
+    v2,
+};
 
 /// A message between masters.
 pub(crate) fn envelope(envelope: &pb::Envelope) -> String {
@@ -45,6 +48,12 @@ pub(crate) fn envelope(envelope: &pb::Envelope) -> String {
     format!("term {} {what}", envelope.term)
 }
 
+/// A message of either package. With `added`, `released` is its outline.
+pub(super) fn either_envelope(released: &pb::Envelope, added: Option<&v2::Envelope>) -> String {
+    let package = if added.is_some() { " (v2)" } else { "" };
+    format!("{}{package}", envelope(released))
+}
+
 /// The kind of a message.
 pub(super) const fn kind(envelope: &pb::Envelope) -> MessageKind {
     match &envelope.body {
@@ -81,7 +90,7 @@ pub(crate) fn write(write: &Write) -> String {
 }
 
 /// An input of a master.
-pub(crate) fn input(input: &Input) -> String {
+pub(super) fn input(input: &Input) -> String {
     match input {
         Input::Deadline => "deadline".to_owned(),
         Input::Peer(message) => format!("<- {} {}", message.from, envelope(message)),
@@ -97,6 +106,44 @@ pub(crate) fn input(input: &Input) -> String {
             format!("snapshot {at:?} chunk {number} for {peer}: {}", chunk.is_some())
         }
         other => format!("{other:?}"),
+    }
+}
+
+/// Like [`input`], for any input.
+pub(crate) fn full_input(full: &FullInput) -> String {
+    match full {
+        FullInput::Released(released) => input(released),
+        FullInput::Peer(envelope) if matches!(envelope.body, Some(v2::envelope::Body::ForwardReply(_))) => {
+            format!("{} (v2)", input(&outline::of_input(full)))
+        }
+        // Not by its outline: the tape of a real master may hold an invalid request, which has none.
+        FullInput::Peer(envelope) if let Some(v2::envelope::Body::Forward(forward)) = &envelope.body => {
+            let from = envelope.head.as_ref().map_or(0, |head| head.from);
+            let request = forward.request.as_ref().map_or_else(|| "nothing".to_owned(), added_request);
+            format!("<- {from} forward {}: {request}", forward.id)
+        }
+        FullInput::Request(key, _, request) => format!("request {key}: {}", added_request(request)),
+        other => format!("{other:?}"),
+    }
+}
+
+/// A request of `quorate.v2`.
+pub(super) fn added_request(request: &v2::AddedRequest) -> String {
+    use v2::added_request::Body as Added;
+
+    match &request.body {
+        Some(Added::Heartbeat(_)) => {
+            format!("{} (v2)", crate::oracle::reading::brief(&outline::of_request(request)))
+        }
+        other => format!("{other:?}"),
+    }
+}
+
+/// An answer with its tail.
+pub(super) fn answer(answer: &Answer) -> String {
+    match answer.tail.as_ref().filter(|tail| !tail.is_empty()) {
+        Some(tail) => format!("{} with {tail:?}", reply(&answer.reply)),
+        None => reply(&answer.reply),
     }
 }
 

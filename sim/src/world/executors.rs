@@ -8,15 +8,20 @@ use crate::{
     executor::{Asked, Executor, Process},
     marks::SimMark,
     oracle::{Rule, reading::brief},
+    outline,
     plan::MessageKind,
+    wire::{self, Answer, Either},
 };
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::{
-    agent::{Agent, AgentInput, AgentOutput},
+    agent::{Agent, AgentInput, AgentOutput, FullAgentInput, FullAgentOutput},
     types::{AttemptId, CallKey, ExecutorId, Index, LeaseId, RequestKey, Time},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body, client_request::Body as Ask},
+    v2,
+};
 use std::time::Duration;
 
 const HELD_INPUTS: usize = 20_000;
@@ -33,7 +38,8 @@ impl World {
         let seed = draw(self.plan.seed, Purpose::AgentSeed, &[u64::from(place), executor.run]);
         executor.target = (seed % self.plan.masters.clocks.len() as u64) as u8;
         let now = executor.clock.now(self.time);
-        executor.agent = Some(Agent::new(executor.config(&self.plan.executors), seed, now));
+        let program = if executor.reads_tails { Agent::full } else { Agent::new };
+        executor.agent = Some(program(executor.config(&self.plan.executors), seed, now));
         let run = executor.run;
         self.mark(20, place, run, &[]);
         self.line(Endpoint::Executor(place), "start", || format!("run {run}"));
@@ -56,27 +62,28 @@ impl World {
         true
     }
 
-    pub(super) fn step_agent(&mut self, at: usize, input: AgentInput) {
-        self.executors[at].woke = matches!(input, AgentInput::Deadline);
+    pub(super) fn step_agent(&mut self, at: usize, input: impl Into<FullAgentInput>) {
+        let input = input.into();
+        self.executors[at].woke = matches!(input, FullAgentInput::Released(AgentInput::Deadline));
         let executor = &mut self.executors[at];
         let Some(agent) = &mut executor.agent else { return };
         if executor.pauses > 0 {
-            if executor.held.len() < HELD_INPUTS {
-                executor.held.push(input);
+            if executor.held_count() < HELD_INPUTS {
+                executor.hold(input);
             }
             return;
         }
         if let Some(oracles) = &mut self.oracles {
-            oracles.agent_rules.takes((at as u8, executor.run), agent, &input);
+            oracles.agent_rules.takes((at as u8, executor.run), agent, &outline::of_agent_input(&input));
         }
-        agent.step(executor.clock.now(self.time), input);
+        agent.step_full(executor.clock.now(self.time), input);
         self.agent_stepped(at);
     }
 
     fn agent_stepped(&mut self, at: usize) {
         self.ledger.step += 1;
-        while let Some(output) = self.executors[at].agent.as_mut().and_then(Agent::poll_output) {
-            self.agent_output(at, output);
+        while let Some(output) = self.executors[at].agent.as_mut().and_then(Agent::poll_full) {
+            self.full_agent_output(at, output);
         }
         let executor = &self.executors[at];
         if let (Some(oracles), Some(agent)) = (&mut self.oracles, &executor.agent) {
@@ -132,16 +139,31 @@ impl World {
     /// Continues a stopped agent.
     pub(super) fn resume_agent(&mut self, at: usize) {
         self.executors[at].beat_at = Time(0);
-        for input in core::mem::take(&mut self.executors[at].held) {
+        for input in self.executors[at].take_held() {
             self.step_agent(at, input);
         }
         self.step_agent(at, AgentInput::Deadline);
     }
 
+    fn full_agent_output(&mut self, at: usize, output: FullAgentOutput) {
+        match output {
+            FullAgentOutput::Released(output) => self.agent_output(at, output),
+            FullAgentOutput::Request { key, request, timeout, .. } => {
+                self.agent_asks(at, (key, timeout), Box::new(outline::of_request(&request)), Some(&request));
+            }
+            FullAgentOutput::Start { attempt, specification, tail, deadline, .. } => {
+                self.start_process(at, attempt, (&specification, Some(&tail)), deadline);
+            }
+            other => unreachable!("the simulator does not carry out {other:?}"),
+        }
+    }
+
     fn agent_output(&mut self, at: usize, output: AgentOutput) {
         let place = at as u8;
         match output {
-            AgentOutput::Request { key, request, timeout } => self.agent_asks(at, key, request, timeout),
+            AgentOutput::Request { key, request, timeout } => {
+                self.agent_asks(at, (key, timeout), request, None)
+            }
             AgentOutput::CallReply { key: own, reply } => {
                 let Some((to, run, key)) = self.executors[at].calls.remove(&own) else {
                     return self
@@ -170,8 +192,7 @@ impl World {
                 }
             }
             AgentOutput::Start { attempt, specification, deadline } => {
-                self.executors[at].unforgotten.insert(attempt.clone());
-                self.start_process(at, attempt, &specification, deadline);
+                self.start_process(at, attempt, (&specification, None), deadline);
             }
             AgentOutput::Check { attempt } => {
                 self.serials_of(at, &attempt).into_iter().for_each(|serial| self.check(place, serial));
@@ -229,11 +250,18 @@ impl World {
         executor.processes.iter().filter(|(_, process)| own(process)).map(|(serial, _)| *serial).collect()
     }
 
-    fn agent_asks(&mut self, at: usize, key: RequestKey, request: Box<pb::ClientRequest>, timeout: Duration) {
+    /// With `added`, that is what is sent, and `request` is its outline.
+    fn agent_asks(
+        &mut self,
+        at: usize,
+        (key, timeout): (RequestKey, Duration),
+        request: Box<pb::ClientRequest>,
+        added: Option<&v2::AddedRequest>,
+    ) {
         let place = at as u8;
         let executor = &mut self.executors[at];
         let (run, to) = (executor.run, executor.target);
-        let bytes = Bytes::from(request.encode_to_vec());
+        let bytes = wire::encode(&*request, added);
         let sent = executor.clock.local(self.time);
         let limit = executor.clock.true_time(sent + timeout).max(self.time + 1);
         self.mark(24, place, key.0, &bytes);
@@ -307,11 +335,12 @@ impl World {
             return;
         }
         let Some(asked) = executor.asked.remove(&key) else { return self.broker_answered(place, key, reply) };
-        let Ok(reply) = reply.map(pb::ClientReply::decode).transpose() else {
+        let Ok(answer) = reply.map(Answer::decode).transpose() else {
             return self.ledger.fail(Rule::Contract, "an answer does not decode".to_owned());
         };
+        let reply = answer.as_ref().map(|answer| &answer.reply);
         let masters = self.plan.masters.clocks.len() as u64;
-        match reply.as_ref().map(|reply| &reply.body) {
+        match reply.map(|reply| &reply.body) {
             None => executor.target = (u64::from(executor.target) + 1).wrapping_rem(masters) as u8,
             Some(Some(Body::Refusal(refusal))) if refusal.code() == pb::RefusalCode::Unavailable => {
                 let next =
@@ -320,31 +349,48 @@ impl World {
             }
             Some(_) => {}
         }
-        if let Some(reply) = &reply {
+        if let Some(reply) = reply {
             executor.learn(&asked, reply);
         }
         self.mark(25, place, key.0, &[u8::from(reply.is_some())]);
-        if let (Some(oracles), Some(reply)) = (&mut self.oracles, &reply) {
+        if let (Some(oracles), Some(answer)) = (&mut self.oracles, &answer) {
             // The requests of an agent overlap, so answers have no order.
-            oracles.answers.answered(
+            oracles.answers.answered_with(
                 &mut self.ledger,
                 &oracles.consensus,
                 &oracles.reference,
                 &asked.request,
                 Index(0),
-                reply,
+                (&answer.reply, answer.reason()),
             );
         }
         self.line(Endpoint::Executor(place), "answered", || {
-            reply.as_ref().map_or_else(|| "nothing".to_owned(), describe::reply)
+            answer.as_ref().map_or_else(|| "nothing".to_owned(), describe::answer)
         });
-        self.step_agent(at, AgentInput::Reply { key, reply: reply.map(Box::new) });
+
+        if self.executors[at].reads_tails {
+            self.step_agent(
+                at,
+                FullAgentInput::Reply { key, reply: answer.map(|it| Box::new(it.into_full())) },
+            );
+        } else {
+            self.step_agent(at, AgentInput::Reply { key, reply: answer.map(|it| Box::new(it.reply)) });
+        }
     }
 
     pub(super) fn call_arrives(&mut self, to: u8, from: u8, run: u64, key: CallKey, bytes: &Bytes) {
         let at = usize::from(to);
+        let (call, added) = match Either::<pb::ExecutorCall, v2::PreDispatchRequest>::decode(bytes.clone()) {
+            Ok(Either::Released(call)) => (call, None),
+            Ok(Either::Added(added)) => (outline::of_call(&added), Some(added)),
+            Err(error) => {
+                return self.ledger.fail(Rule::Contract, format!("a call does not decode: {error}"));
+            }
+        };
+
+        // An old program has no service for an added call, which then fails as if nobody listened.
         let executor = &mut self.executors[at];
-        if executor.agent.is_none() {
+        if executor.agent.is_none() || (added.is_some() && !executor.reads_tails) {
             let times = self.network.send(
                 self.time,
                 Endpoint::Executor(to),
@@ -357,9 +403,7 @@ impl World {
             }
             return;
         }
-        let Ok(call) = pb::ExecutorCall::decode(bytes.clone()) else {
-            return self.ledger.fail(Rule::Contract, "a call does not decode".to_owned());
-        };
+
         let own = executor.call_key();
         executor.calls.insert(own, (from, run, key));
         if let Some(oracles) = &mut self.oracles {
@@ -367,7 +411,12 @@ impl World {
         }
         self.mark(26, to, own.0, bytes);
         self.line(Endpoint::Executor(to), "called", || describe::call(&call));
-        self.step_agent(at, AgentInput::Call { key: own, call: Box::new(call) });
+        match added {
+            Some(added) => {
+                self.step_agent(at, FullAgentInput::PreDispatch { key: own, request: Box::new(added) })
+            }
+            None => self.step_agent(at, AgentInput::Call { key: own, call: Box::new(call) }),
+        }
     }
 }
 

@@ -393,7 +393,7 @@ impl World {
     /// Continues a suspended machine. Its clock does not include the time of the suspension.
     pub(super) fn unsuspend(&mut self, at: usize) {
         let master = &mut self.masters[at];
-        self.marks.hit_if(master.node.is_some() && !master.held.is_empty(), SimMark::SuspendHeld);
+        self.marks.hit_if(master.node.is_some() && master.held_count() > 0, SimMark::SuspendHeld);
         master.clock.freeze(self.time, false);
         self.unstall(at);
         self.unpause_master(at);

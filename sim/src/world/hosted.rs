@@ -12,6 +12,7 @@ use crate::{
     plan::MessageKind,
     situation::Situation,
     time::MILLISECOND,
+    wire::Answer,
 };
 use bytes::Bytes;
 use pb::{client_reply::Body, engine_request::Call};
@@ -212,8 +213,7 @@ impl World {
 
     /// Deletes what an answer names as garbage.
     pub(super) fn broker_answered(&mut self, place: u8, key: RequestKey, reply: Option<Bytes>) {
-        let reply =
-            reply.filter(|_| key.0 > BROKER).and_then(|bytes| pb::ClientReply::decode(bytes).ok()?.body);
+        let reply = reply.filter(|_| key.0 > BROKER).and_then(|bytes| Answer::decode(bytes).ok()?.reply.body);
         let Some(Body::Engine(reply)) = reply else { return };
         if self.has_due_garbage_in_use() {
             self.ledger.reach(Situation::GarbageWaitsForCreator);

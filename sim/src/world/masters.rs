@@ -9,20 +9,25 @@ use crate::{
     marks::SimMark,
     notes::Asked,
     oracle::{Rule, answers, raft::quorum_term, reading::brief},
+    outline,
     time::MILLISECOND,
+    wire::{self, Either},
 };
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::{
-    Input, Node, Output,
+    FullInput, FullOutput, Input, Node, Output,
     contract::{Lane, LogPosition, Snapshot, StopReason},
     point::Failpoint,
     raft::Role,
     tape::{StartRef, TapeWriter},
     trace::TraceEvent,
-    types::{Index, NodeId, Term},
+    types::{Index, NodeId, RequestKey, Term},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body, envelope::Body as Peer};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body, envelope::Body as Peer},
+    v2,
+};
 
 fn lane_number(lane: Lane) -> u8 {
     match lane {
@@ -72,15 +77,13 @@ impl World {
         let start = StartRef { config: &config, recovered: &recovered, seed, now };
         // A master with a tape keeps its values in memory, which would be another run.
         let tapes = self.tapes.as_ref().filter(|_| !self.has_value_files);
-        master.tape = tapes.map(|tapes| TapeWriter::begin(tapes.sink(place, run), &start));
+        master.tape = tapes.map(|tapes| TapeWriter::begin_full(tapes.sink(place, run), &start));
 
         recovered.snapshot =
             recovered.snapshot.map(|it| Snapshot { state: self.as_loaded(at, it.state), ..it });
-        self.masters[at].node = Some(match self.has_value_files {
-            // The plan's own limits of the log decide when a checkpoint is due.
-            true => Node::with_value_files(config, recovered, seed, now, u64::MAX),
-            false => Node::new(config, recovered, seed, now),
-        });
+        // The plan's own limits of the log decide when a checkpoint is due.
+        let checkpoint_bytes = self.has_value_files.then_some(u64::MAX);
+        self.masters[at].node = Some(Node::full(config, recovered, seed, now, checkpoint_bytes));
         self.mark(1, place, run, &[]);
         self.line(Endpoint::Master(place), "start", || format!("run {run}"));
         self.stepped(at);
@@ -185,10 +188,38 @@ impl World {
         true
     }
 
-    pub(super) fn output(&mut self, at: usize, output: Output) {
+    pub(super) fn full_output(&mut self, at: usize, output: FullOutput) {
+        match output {
+            FullOutput::Released(output) => self.output(at, output),
+            FullOutput::Send { to, lane, envelope, .. } => {
+                self.count("message of quorate.v2");
+                self.send_envelope(at, (to, lane), &outline::of_envelope(&envelope), Some(&envelope));
+            }
+            FullOutput::Reply { key, reply, tail, .. } => self.reply_to(at, key, *reply, *tail),
+            FullOutput::PreDispatch { key, address, request, .. } => {
+                self.call(at, (key, &address), &outline::of_call(&request), Some(&request));
+            }
+            FullOutput::Event(event) => {
+                self.line(Endpoint::Master(at as u8), "trace", || format!("{event:?}"))
+            }
+            other => unreachable!("the simulator does not carry out {other:?}"),
+        }
+    }
+
+    fn reply_to(&mut self, at: usize, key: RequestKey, reply: pb::ClientReply, tail: v2::ReplyTail) {
+        if let Some(waiting) = self.masters[at].requests.remove(&key) {
+            return self.reply(at, key, &waiting, (reply, tail));
+        }
+
+        let left = self.masters[at].left.remove(&key);
+        self.ledger
+            .hold(Rule::Contract, left, || format!("node {}: request {key} is answered twice", at + 1));
+    }
+
+    fn output(&mut self, at: usize, output: Output) {
         let place = at as u8;
         match output {
-            Output::Send { to, lane, envelope } => self.send_envelope(at, to, lane, &envelope),
+            Output::Send { to, lane, envelope } => self.send_envelope(at, (to, lane), &envelope, None),
             Output::Write(write) => self.write(at, write),
             Output::SaveSnapshot(snapshot) => {
                 let master = &self.masters[at];
@@ -236,16 +267,8 @@ impl World {
                 self.disk_later(at, 5, DiskEvent::ChunkRead(peer, position, number));
             }
             Output::LoadSnapshot { at: position } => self.disk_later(at, 20, DiskEvent::Loaded(position)),
-            Output::Reply { key, reply } => match self.masters[at].requests.remove(&key) {
-                Some(waiting) => self.reply(at, &waiting, &reply),
-                None => {
-                    let left = self.masters[at].left.remove(&key);
-                    self.ledger.hold(Rule::Contract, left, || {
-                        format!("node {}: request {key} is answered twice", at + 1)
-                    });
-                }
-            },
-            Output::Call { key, address, call } => self.call(at, key, &address, &call),
+            Output::Reply { key, reply } => self.reply_to(at, key, *reply, v2::ReplyTail::default()),
+            Output::Call { key, address, call } => self.call(at, (key, &address), &call, None),
             Output::DropState(_) | Output::Changed { .. } | Output::Members(_) => {}
             Output::Trace(event) => self.trace(place, &event),
             Output::Stop(reason) => self.stop_output(place, &reason),
@@ -295,7 +318,14 @@ impl World {
         }
     }
 
-    fn send_envelope(&mut self, at: usize, to: NodeId, lane: Lane, envelope: &pb::Envelope) {
+    /// With `added`, that is what is sent, and `envelope` is its outline.
+    fn send_envelope(
+        &mut self,
+        at: usize,
+        (to, lane): (NodeId, Lane),
+        envelope: &pb::Envelope,
+        added: Option<&v2::Envelope>,
+    ) {
         let place = at as u8;
         if let Some(oracles) = &mut self.oracles {
             let master = &self.masters[at];
@@ -329,12 +359,14 @@ impl World {
         }
         self.promises(at, envelope);
         self.check_diverged_sends(at, envelope);
-        let bytes = Bytes::from(envelope.encode_to_vec());
+        let bytes = wire::encode(envelope, added);
         if let Some(cost) = &mut self.cost {
             cost.message(self.time, envelope, bytes.len());
         }
         self.mark(5, place, to.0, &bytes);
-        self.line(Endpoint::Master(place), "send", || format!("-> {to} {}", describe::envelope(envelope)));
+        self.line(Endpoint::Master(place), "send", || {
+            format!("-> {to} {}", describe::either_envelope(envelope, added))
+        });
         let Some(to) = u8::try_from(to.0).ok().and_then(|to| to.checked_sub(1)) else {
             return self.ledger.fail(Rule::Contract, format!("node {} sends to {to}", at + 1));
         };
@@ -354,8 +386,9 @@ impl World {
         {
             return;
         }
-        let envelope = match pb::Envelope::decode(bytes) {
-            Ok(envelope) => envelope,
+        let (envelope, added) = match Either::<pb::Envelope, v2::Envelope>::decode(bytes) {
+            Ok(Either::Released(envelope)) => (envelope, None),
+            Ok(Either::Added(added)) => (outline::of_envelope(&added), Some(added)),
             Err(error) => {
                 return self.ledger.fail(Rule::Contract, format!("an envelope does not decode: {error}"));
             }
@@ -363,7 +396,7 @@ impl World {
         // The hash of the run has included the bytes since they were sent.
         self.mark(6, to, u64::from(from), &[]);
         self.line(Endpoint::Master(to), "receive", || {
-            format!("<- {} {}", from + 1, describe::envelope(&envelope))
+            format!("<- {} {}", from + 1, describe::either_envelope(&envelope, added.as_ref()))
         });
         if let (Some(Peer::Forward(forward)), Some(_)) = (&envelope.body, &self.oracles) {
             let confirmed = forward.request.as_ref().is_none_or(answers::confirmed);
@@ -373,7 +406,10 @@ impl World {
                 .entry((envelope.from, forward.id))
                 .or_insert((confirmed, quorum, asked));
         }
-        self.hears(at, envelope);
+        match added {
+            Some(added) => self.step_master(at, FullInput::Peer(Box::new(added))),
+            None => self.hears(at, envelope),
+        }
     }
 
     /// Checks a transfer of the leadership: the new leader must have the whole log, unless it has lost it since.

@@ -10,12 +10,12 @@ use crate::{
     event::Event,
     marks::SimMark,
     oracle::{Rule, contact::LATE_HEARTBEATS, quorum::is_quorum},
+    outline,
     plan::{CorePlan, MemberAction, MemberStep, Operation},
     requests::member_changes,
     time::MILLISECOND,
 };
 use quorate_core::{
-    codec,
     command::Command,
     contract::Entry,
     identity::DirectoryStatus,
@@ -182,7 +182,7 @@ impl World {
         let applied = applied.unwrap_or(Index(0));
         let changes = |entry: &Entry| {
             entry.index > applied
-                && codec::decode(&entry.data).is_ok_and(|proposal| {
+                && outline::proposal_in(&entry.data).is_some_and(|proposal| {
                     matches!(
                         proposal.command.bare(),
                         Command::ChangeMembers { .. } | Command::LeaveJoint | Command::FoundMembers { .. }
@@ -466,7 +466,7 @@ impl World {
         let own = |entry: &&Entry| node.raft().role() == Role::Leader && entry.term == node.raft().term();
         let (mut late, mut looked, mut silent) = (Vec::new(), false, None);
         for entry in entries.iter().filter(own) {
-            let Ok(proposal) = codec::decode(&entry.data) else { continue };
+            let Some(proposal) = outline::proposal_in(&entry.data) else { continue };
             // A repeated request gets its former answer, and changes nothing.
             if proposal.request.is_some_and(|request| node.state().has_answered(&request)) {
                 continue;

@@ -37,6 +37,7 @@ pub use committed::CommittedLog;
 use crate::{
     client::Client,
     endpoint::{Actor, Endpoint},
+    event::{Events, FullEvent},
     executor::Executor,
     latency::Latency,
     marks::SimCounts,
@@ -44,9 +45,8 @@ use crate::{
     meter::Cost,
     network::Network,
     oracle::{Ledger, Oracles, Register, Rule, log},
-    outcome::{Outcome, Sink},
+    outcome::{FullOutcome, Outcome, Sink},
     plan::{Action, CorePlan, Damageable, FullPlan, Plan},
-    queue::Queue,
     record::Shared,
     rows::SharedRows,
     tapes::Tapes,
@@ -73,7 +73,7 @@ pub struct World {
     /// The timing of the plan's masters, which every step needs.
     timing: Timing,
     time: u64,
-    queue: Queue<Event>,
+    queue: Events,
     network: Network,
     masters: Vec<Master>,
     executors: Vec<Executor>,
@@ -107,6 +107,7 @@ pub struct World {
     /// The members, as soon as any node has applied them.
     member_history: members::MemberHistory,
     levels: programs::Levels,
+    levels_in_use: programs::LevelsInUse,
     /// The members before the cluster has begun.
     founders: Membership,
     /// For each master its run, and the entry that made the members it uses.
@@ -146,8 +147,10 @@ impl World {
     }
 
     /// Like [`new`](Self::new), for a full plan.
-    pub(crate) fn of(plan: FullPlan, oracles: bool, log: Option<Sink>) -> Self {
-        quorate_core::limits::shrink_pieces(plan.settings().piece_items);
+    #[must_use]
+    pub fn of(plan: FullPlan, oracles: bool, log: Option<Sink>) -> Self {
+        let settings = plan.settings();
+        quorate_core::limits::shrink_pieces(settings.piece_items);
         let has_value_files = plan.has_value_files();
         let FullPlan { base: plan, actions, .. } = plan;
 
@@ -155,9 +158,15 @@ impl World {
         let masters_count = plan.masters.clocks.len() as u8;
         let masters =
             count(plan.masters.clocks.len()).map(|place| Master::new(place, &plan.masters)).collect();
-        let executors =
-            count(plan.executors.clocks.len()).map(|place| Executor::new(place, &plan.executors)).collect();
+        let mut executors = Vec::from_iter(
+            count(plan.executors.clocks.len()).map(|place| Executor::new(place, &plan.executors)),
+        );
+        for executor in &mut executors {
+            executor.reads_tails = executor.place < settings.new_executors;
+        }
+
         let rows = SharedRows::default();
+        rows.migration().new_workers = settings.new_workers;
         let clients = plan
             .clients
             .iter()
@@ -168,7 +177,7 @@ impl World {
             network: Network::new(plan.seed, plan.network),
             timing: plan.masters.timing(),
             time: 0,
-            queue: Queue::default(),
+            queue: Events::default(),
             masters,
             executors,
             clients,
@@ -195,6 +204,7 @@ impl World {
             let_off: false,
             member_history: members::MemberHistory::default(),
             levels: programs::Levels::default(),
+            levels_in_use: programs::LevelsInUse::default(),
             founders: Membership::of((1..=plan.masters.founding() as u64).map(NodeId)),
             follows: vec![(0, Index(0)); plan.masters.clocks.len()],
             members_checked: vec![Default::default(); plan.masters.clocks.len()],
@@ -235,7 +245,12 @@ impl World {
 
     /// Runs the plan to its end, or to the first violation.
     #[must_use]
-    pub fn run(mut self) -> Outcome {
+    pub fn run(self) -> Outcome {
+        self.run_full().released
+    }
+
+    /// Like [`run`](Self::run), with the whole outcome.
+    pub(crate) fn run_full(mut self) -> FullOutcome {
         self.go(u64::MAX);
         self.end()
     }
@@ -246,19 +261,24 @@ impl World {
         self.cost = Some(Box::new(cost));
         self.go(u64::MAX);
         let cost = self.cost.take().map_or_else(Cost::default, |cost| *cost);
-        (self.end(), cost)
+        (self.end().released, cost)
     }
 
     /// Runs the plan. `None`: it has more events than this.
     #[must_use]
-    pub fn run_within(mut self, events_max: u64) -> Option<Outcome> {
+    pub fn run_within(self, events_max: u64) -> Option<Outcome> {
+        self.run_full_within(events_max).map(|outcome| outcome.released)
+    }
+
+    /// Like [`run_within`](Self::run_within), with the whole outcome.
+    pub(crate) fn run_full_within(mut self, events_max: u64) -> Option<FullOutcome> {
         self.go(events_max).then(|| self.end())
     }
 
     /// Runs the event loop. Returns whether it came to its end.
     fn go(&mut self, events_max: u64) -> bool {
         self.begin();
-        while let Some((time, cause, event)) = self.queue.pop_caused() {
+        while let Some((time, cause, event)) = self.queue.0.pop_caused() {
             self.time = time;
             self.events += 1;
             self.ledger.time = time;
@@ -269,9 +289,12 @@ impl World {
                 return false;
             }
             if let Some(recorder) = &self.recorder {
-                recorder.borrow_mut().popped(time, cause, &event);
+                recorder.borrow_mut().popped_full(time, cause, &event);
             }
-            self.handle(event);
+            match event {
+                FullEvent::Released(event) => self.handle(event),
+                FullEvent::Step { master, run, input } => self.slow_step(master, run, *input),
+            }
             if let Some(recorder) = &self.recorder {
                 recorder.borrow_mut().look(time, &self.masters, &self.executors, &self.clients);
             }
@@ -280,7 +303,7 @@ impl World {
             }
         }
         if let Some(recorder) = &self.recorder {
-            recorder.borrow_mut().finish(&mut self.queue);
+            recorder.borrow_mut().finish_full(&mut self.queue);
         }
         true
     }
@@ -352,7 +375,7 @@ impl World {
             Event::FaultBegin { fault } => self.watching_the_leader(|world| world.fault_begins(fault)),
             Event::FaultEnd { fault } => self.watching_the_leader(|world| world.fault_ends(fault)),
             Event::Tick { fault, number } => self.watching_the_leader(|world| world.tick(fault, number)),
-            Event::Step { master, run, input } => self.slow_step(master, run, *input),
+            Event::Step { master, run, input } => self.slow_step(master, run, (*input).into()),
             Event::BatchEnd { master, run, number } => self.batch_ends(master, run, number),
             Event::StartMaster { master, run } => self.start_master(master, run),
             Event::StartAgent { executor, run } => self.start_agent(executor, run),
@@ -416,14 +439,14 @@ impl World {
         }
         if let Some(recorder) = &self.recorder {
             let id = recorder.borrow_mut().line(who, kind, text, &self.masters);
-            self.queue.set_cause(id);
+            self.queue.0.set_cause(id);
         }
     }
 
     /// Later events are caused by the input of this step, and not by its last output.
     fn caused_by_input(&mut self) {
         if let Some(recorder) = &self.recorder {
-            self.queue.set_cause(recorder.borrow().input());
+            self.queue.0.set_cause(recorder.borrow().input());
         }
     }
 
@@ -431,7 +454,7 @@ impl World {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    fn end(mut self) -> Outcome {
+    fn end(mut self) -> FullOutcome {
         if self.ledger.violation.is_none() && !self.finished {
             self.ledger.fail(Rule::Liveness, "nothing is left to happen".to_owned());
         }
@@ -446,7 +469,8 @@ impl World {
         self.counts.extend(self.ledger.situations());
         self.marks.add(&self.network.marks);
         let machines = self.masters.iter().map(Master::line).chain(self.executors.iter().map(Executor::line));
-        Outcome {
+        let violation = self.ledger.full_violation();
+        let released = Outcome {
             machines: machines.collect(),
             hash: self.chain.finish(),
             time: self.time,
@@ -458,7 +482,8 @@ impl World {
             excused: self.excused,
             samples: self.latency.samples,
             violation: self.ledger.violation,
-        }
+        };
+        FullOutcome { released, violation }
     }
 
     fn final_checks(&mut self) {

@@ -2,13 +2,14 @@
 
 use super::World;
 use crate::{
+    declared::labels,
     draw::{Purpose, again, chance, draw, within},
     endpoint::Endpoint,
     event::Event,
     executor::{Grace, Process},
     hosted::Hosted,
     marks::SimMark,
-    oracle::{Rule, processes::ProcessReport},
+    oracle::{Rule, launches::Machine, processes::ProcessReport},
     plan::Behaviour,
     time::MILLISECOND,
 };
@@ -16,7 +17,7 @@ use quorate_core::{
     agent::{Agent, AgentInput, ProcessEvent},
     types::{AttemptId, Index, Time},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::time::Duration;
 
 const SIGTERM: i32 = 15;
@@ -33,10 +34,11 @@ impl World {
         &mut self,
         at: usize,
         attempt: AttemptId,
-        specification: &pb::JobSpecification,
+        (specification, tail): (&pb::JobSpecification, Option<&v2::JobDefinition>),
         deadline: Time,
     ) {
         let place = at as u8;
+        self.executors[at].unforgotten.insert(attempt.clone());
         self.serial += 1;
         let serial = self.serial;
         if let Some(oracles) = &mut self.oracles {
@@ -44,9 +46,14 @@ impl World {
             oracles.process_rules.start(&mut self.ledger, place, &attempt, slots);
             oracles.process_rules.deadline(&mut self.ledger, place, deadline, self.executors[at].lease_until);
             oracles.reference.launched(&mut self.ledger, &attempt, specification);
+            let machine = Machine { labels: &labels(place), reads_tails: self.executors[at].reads_tails };
+            oracles.reference.launches.started_with_tail(&mut self.ledger, &attempt, tail, machine);
             if specification.options().health.is_some() {
                 oracles.process_rules.awaits_check(&attempt);
             }
+        }
+        if tail.is_some() {
+            self.count("attempt started with a tail");
         }
         self.check_machine(place, &attempt, specification);
         let run = self.executors[at].run;

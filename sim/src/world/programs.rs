@@ -12,7 +12,7 @@ use crate::{
 use quorate_core::{
     Node,
     identity::DirectoryStatus,
-    level::{FEATURE_LEVEL, FIRST_LEVEL},
+    level::{FEATURE_LEVEL, FIRST_LEVEL, SHIPPED_LEVEL, V2_LEVEL},
     raft::Role,
     state::State,
     types::Index,
@@ -47,7 +47,34 @@ impl Levels {
     }
 }
 
+/// For each feature level, the last true time at which a node that made a step wrote at that level.
+#[derive(Default)]
+pub(super) struct LevelsInUse {
+    at_leaders: [Option<u64>; FEATURE_LEVEL as usize + 1],
+    at_any_node: [Option<u64>; FEATURE_LEVEL as usize + 1],
+}
+
+impl LevelsInUse {
+    /// The lowest level by which a request that was first sent at this time may have been refused. A leader decides that, unless a
+    /// master answers `by_any_node`: a stale read, or an added request that it cannot forward.
+    pub(super) fn lowest_since(&self, time: u64, by_any_node: bool) -> u32 {
+        let used = if by_any_node { &self.at_any_node } else { &self.at_leaders };
+        (0..FEATURE_LEVEL).find(|level| used[*level as usize] >= Some(time)).unwrap_or(FEATURE_LEVEL)
+    }
+}
+
 impl World {
+    /// Notes the level at which a node writes, before and after its step.
+    pub(super) fn note_level_in_use(&mut self, at: usize) {
+        let Some(node) = &self.masters[at].node else { return };
+        let level = node.state().write_level() as usize;
+
+        self.levels_in_use.at_any_node[level] = Some(self.time);
+        if node.raft().role() == Role::Leader {
+            self.levels_in_use.at_leaders[level] = Some(self.time);
+        }
+    }
+
     /// Checks after a step whether the node is the first to apply another level.
     pub(super) fn follow_level(&mut self, at: usize) {
         if self.only_a_change_holds_level(at) {
@@ -65,6 +92,9 @@ impl World {
         self.line(Endpoint::Master(at as u8), "level", || format!("{level}, held at {most}"));
         if level < old.0 {
             self.marks.hit(SimMark::LevelLowered);
+            if level == V2_LEVEL - 1 {
+                self.count("level lowered to 9");
+            }
         }
         if level > old.0 {
             self.marks.hit(SimMark::LevelRaised);
@@ -144,7 +174,7 @@ impl World {
         if most != 0 {
             return true;
         }
-        let may = self.masters.iter().all(|master| master.program == FEATURE_LEVEL);
+        let may = self.masters.iter().all(|master| master.program >= SHIPPED_LEVEL);
         self.levels.released |= may;
         may
     }

@@ -9,19 +9,23 @@ use crate::{
     marks::SimMark,
     master::Waiting,
     oracle::{Rule, answers, limit_refusals, reading::brief},
+    outline,
     plan::MessageKind,
     time::MILLISECOND,
+    wire::{self, Answer, Either},
 };
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::{
-    Input, codec,
+    FullInput, Input,
     command::Command,
+    level::V2_LEVEL,
     raft::Role,
-    types::{CallKey, ExecutorId, Index, JobId, LeaseId, SessionId, TaskKey},
+    types::{CallKey, ExecutorId, Index, JobId, LeaseId, RequestKey, SessionId, TaskKey},
 };
-use quorate_proto::v1::{
-    self as pb, client_reply::Body, client_request::Body as Ask, executor_call::Body as Call,
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body, client_request::Body as Ask, executor_call::Body as Call},
+    v2,
 };
 
 /// The time limit for the answer to a call.
@@ -33,8 +37,12 @@ impl World {
         if self.masters[at].node.is_none() {
             return self.answer(to, origin, None);
         }
-        let Ok(request) = pb::ClientRequest::decode(bytes.clone()) else {
-            return self.ledger.fail(Rule::Contract, "a request does not decode".to_owned());
+        let (request, added) = match Either::<pb::ClientRequest, v2::AddedRequest>::decode(bytes.clone()) {
+            Ok(Either::Released(request)) => (request, None),
+            Ok(Either::Added(added)) => (outline::of_request(&added), Some(added)),
+            Err(error) => {
+                return self.ledger.fail(Rule::Contract, format!("a request does not decode: {error}"));
+            }
         };
         self.mark(9, to, 0, bytes);
         self.line(Endpoint::Master(to), "asked", || format!("{} by {origin:?}", brief(&request)));
@@ -42,15 +50,19 @@ impl World {
         let master = &mut self.masters[at];
         let key = master.request_key();
         let request = Box::new(request);
-        *master.direct.entry(fingerprint(bytes)).or_default() += 1;
+        // A master may forward an added request in either package, and both have one outline.
+        let known_as =
+            if added.is_some() { fingerprint(&request.encode_to_vec()) } else { fingerprint(bytes) };
+        *master.direct.entry(known_as).or_default() += 1;
         master.requests.insert(key, Waiting { origin, request: request.clone(), quorum_term, asked });
         let logged_in = match origin {
             Origin::Client { client, attempt } => self.clients[usize::from(client)].caller(attempt),
             Origin::Agent { .. } => None,
         };
-        match logged_in.or(self.root.as_ref()).cloned() {
-            Some(caller) => self.step_master(at, Input::RequestAs { key, caller, request }),
-            None => self.step_master(at, Input::Request { key, request }),
+        match (added, logged_in.or(self.root.as_ref()).cloned()) {
+            (Some(added), caller) => self.step_master(at, FullInput::Request(key, caller, Box::new(added))),
+            (None, Some(caller)) => self.step_master(at, Input::RequestAs { key, caller, request }),
+            (None, None) => self.step_master(at, Input::Request { key, request }),
         }
     }
 
@@ -67,15 +79,27 @@ impl World {
         }
     }
 
-    pub(super) fn reply(&mut self, at: usize, waiting: &Waiting, reply: &pb::ClientReply) {
+    pub(super) fn reply(
+        &mut self,
+        at: usize,
+        key: RequestKey,
+        waiting: &Waiting,
+        (reply, tail): (pb::ClientReply, v2::ReplyTail),
+    ) {
+        let master = &self.masters[at];
+        let reason = master.node.as_ref().map(|node| node.refusal_reason(key)).unwrap_or_default();
+        let answer =
+            Answer { reply, tail: (master.program >= V2_LEVEL).then_some(tail), reason: reason.into() };
+
+        let reply = &answer.reply;
         if answers::confirmed(&waiting.request) {
             self.deposed(at, (waiting.quorum_term, waiting.asked), reply);
         }
-        limit_refusals::answered(
+        limit_refusals::answered_with(
             &mut self.ledger,
             &self.masters[at],
             waiting,
-            reply,
+            (reply, reason),
             &self.plan.masters.flow(at),
         );
         self.lost_leases_stay_lost(at, &waiting.request, reply);
@@ -84,9 +108,9 @@ impl World {
             self.latency.heard(ExecutorId(beat.executor), self.time);
         }
         self.line(Endpoint::Master(at as u8), "answer", || {
-            format!("{} to {:?}: {}", brief(&waiting.request), waiting.origin, describe::reply(reply))
+            format!("{} to {:?}: {}", brief(&waiting.request), waiting.origin, describe::answer(&answer))
         });
-        self.answer(at as u8, waiting.origin, Some(Bytes::from(reply.encode_to_vec())));
+        self.answer(at as u8, waiting.origin, Some(Bytes::from(answer.encode_to_vec())));
     }
 
     /// Checks an acknowledged keep-alive: the leader's log must not contain the end of the lease, except after the
@@ -108,7 +132,7 @@ impl World {
             return;
         }
         let ends = |index: &u64| {
-            let entry = raft.entry(Index(*index)).and_then(|entry| codec::decode(&entry.data).ok());
+            let entry = raft.entry(Index(*index)).and_then(|entry| outline::proposal_in(&entry.data));
             entry.is_some_and(
                 |entry| matches!(&entry.command, Command::ExpireLeases { leases } if leases.contains(&lease)),
             )
@@ -151,14 +175,21 @@ impl World {
         }
     }
 
-    pub(super) fn call(&mut self, at: usize, key: CallKey, address: &str, call: &pb::ExecutorCall) {
+    /// With `added`, that is what is sent, and `call` is its outline.
+    pub(super) fn call(
+        &mut self,
+        at: usize,
+        (key, address): (CallKey, &str),
+        call: &pb::ExecutorCall,
+        added: Option<&v2::PreDispatchRequest>,
+    ) {
         let place = at as u8;
         self.call_current(at, call);
         let master = &mut self.masters[at];
         let run = master.run;
         let fresh = master.calls.insert(key);
         self.ledger.hold(Rule::Contract, fresh, || format!("node {}: call key {key} is used twice", at + 1));
-        let bytes = Bytes::from(call.encode_to_vec());
+        let bytes = wire::encode(call, added);
         self.mark(12, place, key.0, &bytes);
         self.line(Endpoint::Master(place), "call", || format!("{address} {}", describe::call(call)));
         if let Some(to) = place_of(address).filter(|to| usize::from(*to) < self.executors.len()) {

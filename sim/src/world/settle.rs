@@ -10,11 +10,15 @@ use crate::{
     executor::Executor,
     marks::SimMark,
     master::Master,
-    oracle::{Rule, keys::unswept_key, pages::reservations, reading::job_ended},
+    oracle::{AddedRule, Rule, keys::unswept_key, pages::reservations, reading::job_ended},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
     time::MILLISECOND,
 };
-use quorate_core::{Node, types::Index};
+use quorate_core::{
+    Node,
+    level::V2_LEVEL,
+    types::{Index, JobId},
+};
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
 use std::collections::BTreeSet;
 
@@ -83,6 +87,7 @@ impl World {
         for place in 0..self.clients.len() {
             let client = &mut self.clients[place];
             client.doubles.clear();
+            client.errands.clear();
             client.stalls = client.stalls.min(1);
             if self.plan.core.is_some() {
                 client.queue_final_operations();
@@ -225,6 +230,7 @@ impl World {
         }
         let idle = self
             .unsettled_executor()
+            .or_else(|| self.unknown_level())
             .or_else(|| self.uncollected())
             .or_else(|| self.leftover(open.is_empty()));
         let changing = self.changing().or_else(|| self.level_due()).or_else(|| self.uncleaned());
@@ -260,6 +266,12 @@ impl World {
             }
             if let Some(unaware) = unaware {
                 self.ledger.fail(Rule::RemovedTold, unaware);
+                return;
+            }
+            if let Some((id, _, _)) = open.iter().find(|(id, _, _)| self.has_yet_to_rest(id)) {
+                self.ledger.hold_added(AddedRule::ZeroRests, false, || {
+                    format!("job {id} has no tasks, and a process")
+                });
                 return;
             }
             let open: Vec<String> =
@@ -318,11 +330,32 @@ impl World {
         let idle = |client: &crate::client::Client| client.busy.is_none() && client.urgent.is_empty();
         let Some(place) = self.clients.iter().position(idle) else { return };
         for (id, state, service) in open {
-            if *service && *state != pb::JobState::Canceling {
+            // A cancel would hide that a service without tasks does not come to rest by itself.
+            if *service && *state != pb::JobState::Canceling && !self.has_yet_to_rest(id) {
                 self.clients[place].urgent.push_back(Operation::Cancel { id: id.clone(), timeout_ms: 2_000 });
             }
         }
         self.queue.push(self.time, Event::ClientNext { client: place as u8 });
+    }
+
+    /// Whether this is a service without tasks of which a process still runs on an executor of the core.
+    fn has_yet_to_rest(&self, id: &str) -> bool {
+        let job = self.newest().and_then(|node| node.state().job(&JobId::parse(id)?));
+        let mut processes =
+            self.executors.iter().filter(|it| !it.outside).flat_map(|it| it.processes.values());
+
+        job.is_some_and(|job| job.specification().tasks == 0)
+            && processes.any(|it| it.attempt.task.job.as_str() == id)
+    }
+
+    /// An executor of the core that reads tails, while the cluster does not know that. A master with an old program does not pass it on.
+    fn unknown_level(&self) -> Option<String> {
+        let state = self.newest().map(Node::state).filter(|state| state.write_level() >= V2_LEVEL)?;
+        let is_unknown = |it: &&Executor| {
+            let says_so = it.reads_tails && self.masters[usize::from(it.target)].program >= V2_LEVEL;
+            says_so && !it.outside && it.id.is_some_and(|id| state.executor_level(id).is_none())
+        };
+        self.executors.iter().find(is_unknown).map(|it| format!("the level is not known of {}", it.line()))
     }
 
     /// An executor of the core that is not registered, or still runs or remembers an attempt although every job has ended.

@@ -11,11 +11,12 @@ use crate::{
     marks::SimMark,
     master::Master,
     oracle::{Rule, answers::is_stale_read, quorum::is_quorum},
+    outline,
     situation::Situation,
     time::MILLISECOND,
 };
 use quorate_core::{
-    Input, Node, codec,
+    Input, Node,
     command::{Command, Proposal},
     point::Failpoint,
     raft::Role,
@@ -154,8 +155,7 @@ impl World {
         let told = |node: &Node, other: NodeId| {
             let raft = node.raft();
             let about = |index| {
-                let entry = raft.entry(Index(index)).filter(|entry| !entry.data.is_empty());
-                let proposal = entry.and_then(|entry| codec::decode(&entry.data).ok());
+                let proposal = raft.entry(Index(index)).and_then(|entry| outline::proposal_in(&entry.data));
                 matches!(proposal, Some(Proposal { command: Command::RaiseAlarm { alarm }, .. }) if alarm.node == other.0)
             };
             node.state().alarms().any(|alarm| alarm.node == other.0)

@@ -4,29 +4,31 @@ use super::World;
 use crate::{
     draw::{Purpose, draw, within},
     endpoint::Endpoint,
-    event::Event,
+    event::{Event, FullEvent},
     marks::SimMark,
     notes::Batch,
     oracle::{Rule, disk_space},
+    outline,
     time::MICROSECOND,
     value_files::ValueNews,
 };
-use quorate_core::{Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
+use quorate_core::{FullInput, Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
 use quorate_proto::v1 as pb;
 
 /// How many inputs a paused process finds when it continues. The system has dropped the others.
 const HELD_INPUTS: usize = 20_000;
 
 impl World {
-    pub(super) fn step_master(&mut self, at: usize, input: Input) {
+    pub(super) fn step_master(&mut self, at: usize, input: impl Into<FullInput>) {
+        let input = input.into();
         let master = &mut self.masters[at];
         if master.node.is_none() {
             return;
         }
         if master.pauses > 0 {
-            if master.held.len() < HELD_INPUTS {
+            if master.held_count() < HELD_INPUTS {
                 self.marks.hit(SimMark::PauseHeld);
-                master.held.push(input);
+                master.hold(input);
             }
             return;
         }
@@ -34,16 +36,18 @@ impl World {
         if slow > 0 || master.busy_until > self.time {
             self.marks.hit_if(master.busy_until > self.time, SimMark::SlowProcessorQueued);
             master.busy_until = master.busy_until.max(self.time) + slow.max(1) * MICROSECOND;
-            let event = Event::Step { master: at as u8, run: master.run, input: Box::new(input) };
+            let event = FullEvent::Step { master: at as u8, run: master.run, input: Box::new(input) };
             return self.queue.push(master.busy_until, event);
         }
         self.take(at, input);
     }
 
     /// Handles an input, in a batch if the master uses them. A deadline ends the batch.
-    fn take(&mut self, at: usize, input: Input) {
+    fn take(&mut self, at: usize, input: FullInput) {
         let most = self.plan.masters.batch_most_us(at);
-        if matches!(input, Input::Deadline) || (most == 0 && self.masters[at].batch.is_none()) {
+        if matches!(input, FullInput::Released(Input::Deadline))
+            || (most == 0 && self.masters[at].batch.is_none())
+        {
             return self.give(at, input, false);
         }
         if self.masters[at].batch.is_none() {
@@ -69,7 +73,7 @@ impl World {
     }
 
     /// Feeds another input of the open batch.
-    fn feed(&mut self, at: usize, input: Input) {
+    fn feed(&mut self, at: usize, input: FullInput) {
         if let Some(batch) = &mut self.masters[at].batch {
             batch.inputs += 1;
         }
@@ -80,7 +84,7 @@ impl World {
         let Some(batch) = self.masters[at].batch else { return };
         self.marks.hit_if(batch.inputs > 1, SimMark::BatchOfMany);
         self.line(Endpoint::Master(at as u8), "batch", || format!("of {} inputs", batch.inputs));
-        self.give(at, Input::Deadline, false);
+        self.give(at, Input::Deadline.into(), false);
     }
 
     /// The time of a batch is over.
@@ -100,11 +104,13 @@ impl World {
     }
 
     /// The only place that changes a node. `fed`: more inputs of the same batch follow.
-    fn give(&mut self, at: usize, input: Input, fed: bool) {
+    fn give(&mut self, at: usize, input: FullInput, fed: bool) {
+        let outline = outline::of_input(&input);
         if self.oracles.is_some() {
-            self.note_state_hash(at, &input);
+            self.note_state_hash(at, &outline);
+            self.note_level_in_use(at);
         }
-        let refused = match &input {
+        let refused = match &*outline {
             Input::SnapshotChunkRefused { at, number } => Some((*at, *number)),
             _ => None,
         };
@@ -119,15 +125,15 @@ impl World {
         master.handed_over = node.raft().transferring().is_some();
         master.short = disk_space::refused_for(node.state()).is_some();
         if let Some(oracles) = &mut self.oracles {
-            oracles.contact.takes(master, now.time, &input);
-            oracles.logs.takes(master, &input, &self.plan.masters);
-            oracles.retained_log.takes(master, &input);
-            oracles.promises.takes(master, &input);
-            oracles.duties.takes(master, now.time, &input);
+            oracles.contact.takes(master, now.time, &outline);
+            oracles.logs.takes(master, &outline, &self.plan.masters);
+            oracles.retained_log.takes(master, &outline);
+            oracles.promises.takes(master, &outline);
+            oracles.duties.takes(master, now.time, &outline);
         }
         let Some(node) = &mut master.node else { return };
         if let Some(tape) = &mut master.tape {
-            if fed { tape.fed(now, &input) } else { tape.input(now, &input) }
+            tape.full_input(now, &input, fed);
         }
         let reads = master.values.reads();
         for news in master.values.news.drain(..) {
@@ -136,7 +142,7 @@ impl World {
                 ValueNews::Cold(result) => node.feed_cold(now, result),
             }
         }
-        let mut step = |input| if fed { node.feed(now, input) } else { node.step(now, input) };
+        let mut step = |input| if fed { node.feed_full(now, input) } else { node.step_full(now, input) };
         match &mut self.cost {
             Some(cost) => {
                 let mut input = Some(input);
@@ -159,14 +165,14 @@ impl World {
     }
 
     /// A slow processor handles an input.
-    pub(super) fn slow_step(&mut self, place: u8, run: u64, input: Input) {
+    pub(super) fn slow_step(&mut self, place: u8, run: u64, input: FullInput) {
         let at = usize::from(place);
         let master = &mut self.masters[at];
         if master.node.is_none() || master.run != run {
             return;
         }
         if master.pauses > 0 {
-            return master.held.push(input);
+            return master.hold(input);
         }
         self.mark(14, place, run, &[]);
         self.take(at, input);
@@ -175,8 +181,8 @@ impl World {
     /// Continues a paused process. It handles the waiting inputs in batches and by priority, like the real driver; all urgent
     /// ones are in the first batch.
     pub(super) fn resume_master(&mut self, at: usize) {
-        let mut held = core::mem::take(&mut self.masters[at].held);
-        held.sort_by_key(lane_of);
+        let mut held = self.masters[at].take_held();
+        held.sort_by_cached_key(lane_of);
         let master = &self.masters[at];
         if !master.steps.is_empty() || master.busy_until > self.time {
             for input in held {
@@ -203,7 +209,7 @@ impl World {
             self.feed(at, input);
         }
         self.marks.hit_if(self.masters[at].batch.is_some_and(|batch| batch.inputs > 1), SimMark::PauseBatch);
-        self.give(at, Input::Deadline, false);
+        self.give(at, Input::Deadline.into(), false);
     }
 
     pub(super) fn master_wakes(&mut self, place: u8) {
@@ -254,11 +260,11 @@ impl World {
         self.follow_level(at);
         // Taken out of the master, because a node that stops ends its run while its outputs are handled.
         let mut tape = self.masters[at].tape.take();
-        while let Some(output) = self.masters[at].node.as_mut().and_then(Node::poll_output) {
+        while let Some(output) = self.masters[at].node.as_mut().and_then(Node::poll_full) {
             if let Some(tape) = &mut tape {
-                tape.output(&output);
+                tape.full_output(&output);
             }
-            self.output(at, output);
+            self.full_output(at, output);
         }
         if let Some(mut tape) = tape {
             tape.end();
@@ -273,6 +279,7 @@ impl World {
         self.check_outdated_is_quiet(at);
         if self.oracles.is_some() {
             self.check_leader_hash(at);
+            self.note_level_in_use(at);
         }
         if let Some(oracles) = &mut self.oracles {
             oracles.consensus.stepped(&mut self.ledger, &mut oracles.reference, &self.masters, at);
@@ -305,8 +312,8 @@ impl World {
 const CLIENTS: u8 = 2;
 
 /// The priority of an input: finished writes and control messages first, then keep-alives, then clients' requests.
-fn lane_of(input: &Input) -> u8 {
-    match input {
+fn lane_of(input: &FullInput) -> u8 {
+    match &*outline::of_input(input) {
         Input::Request { request, .. } | Input::RequestAs { request, .. } => {
             let keeps = matches!(
                 request.body,

@@ -138,9 +138,10 @@ pub(super) fn check_restart(
         memory.restarted_at = 0;
     }
 
-    // Otherwise the next change would take a second task away.
+    // Otherwise the next change would take a second task away. A service without tasks has none that could count.
+    let has_tasks = job.specification().is_system() || job.specification().tasks != 0;
     let was_restarting = record::<pb::Restart>(step.before, &RecordKey::Restart(id.clone())).is_some();
-    if was_restarting && job.progress().change().is_none() {
+    if was_restarting && has_tasks && job.progress().change().is_none() {
         let unproven =
             held().find(|task| task.epoch < step.after.index().0 && !is_proven(step.after, job, task));
         ledger.hold(Rule::Restarted, unproven.is_none() || memory.restarted_at == 0, || {
@@ -198,7 +199,8 @@ fn is_judged(step: &Step<'_>, id: &JobId, job: &pb::Job) -> bool {
     let is_new = step.before.job(id).is_none_or(|old| old.created_index != job.created_index);
     let was_on_trial = step.before.job(id).is_some_and(|old| old.progress().trial().is_some());
     match progress.trial() {
-        None if is_new => job.created_index != step.after.index().0,
+        // A service without tasks has none to wait for.
+        None if is_new => job.created_index != step.after.index().0 || job.specification().tasks == 0,
         None => !was_on_trial || progress.change().is_some() || proven >= size(step.after, id, job) as usize,
         Some(trial) if trial.failure.is_empty() => {
             let counts_time = step.has_tended && !progress.paused && progress.awaits.is_empty();

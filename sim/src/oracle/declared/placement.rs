@@ -4,6 +4,7 @@ use super::{Step, is_active, keeps_system_tasks};
 use crate::{
     oracle::{
         Ledger, Rule,
+        definitions::absent,
         pages::{records, reservations},
         reading::record,
     },
@@ -11,11 +12,12 @@ use crate::{
 };
 use pb::{Comparison, TaskState, change_registry_request::Change as Registry, client_request::Body as Ask};
 use quorate_core::{
+    level::V2_LEVEL,
     offer,
     state::{RecordKey, State},
     types::{ExecutorId, JobId, TaskKey},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{borrow::Cow, rc::Rc};
 
 /// A task that an executor holds, or the first of its job that waits.
@@ -25,6 +27,8 @@ pub(super) struct Contender<'a> {
     pub(super) task: &'a pb::Task,
     pub(super) job: &'a pb::Job,
     specification: Cow<'a, pb::JobSpecification>,
+    tail: Option<&'a v2::JobDefinition>,
+    state: &'a State,
     /// All reservations of the state.
     reserved: &'a [pb::Reservation],
     /// The ports of all tasks of the state.
@@ -46,7 +50,8 @@ impl<'a> Contender<'a> {
         let job = state.job(&key.job)?;
         let (key, task) = state.tasks(&key.job).find(|(it, task)| *it == key && task.executor == 0)?;
         let specification = Cow::Borrowed(job.specification());
-        Some(Self { key, task, job, specification, reserved, ports: ports(state) })
+        let tail = state.job_tail(&key.job, job.progress().version);
+        Some(Self { key, task, job, specification, tail, state, reserved, ports: ports(state) })
     }
 
     pub(super) fn rules(&self) -> &pb::PlacementRules {
@@ -133,6 +138,7 @@ impl<'a> Contender<'a> {
             && executor.aside_until_ms == 0
             && [0, executor.id].contains(&self.job.progress().executor)
             && suits(&self.specification, executor)
+            && suits_tail(self.state, self.tail, executor)
             && !others
                 .iter()
                 .any(|it| it.task.executor == executor.id && self.rules().apart.contains(&it.job.id))
@@ -159,13 +165,34 @@ pub(crate) fn suits(specification: &pb::JobSpecification, executor: &pb::Executo
         && specification.options().placement().required.iter().all(|it| holds(it, executor))
 }
 
+/// Whether an executor's program and labels allow the tasks of a job with this tail.
+pub(super) fn suits_tail(state: &State, tail: Option<&v2::JobDefinition>, executor: &pb::Executor) -> bool {
+    let Some(tail) = tail else { return true };
+    let mut forbidden = tail.placement.iter().flat_map(|placement| absent(&placement.required));
+
+    state.executor_level(ExecutorId(executor.id)) >= Some(V2_LEVEL)
+        && forbidden.all(|it| executor.label(&it.label).is_none())
+}
+
 /// The expressions of simulated jobs are all prefixes.
 fn holds(selector: &pb::Selector, executor: &pb::Executor) -> bool {
-    let value = executor.label(&selector.label).unwrap_or_default();
+    let value = executor.label(&selector.label);
     match selector.comparison() {
-        Comparison::Matches => value.starts_with(&selector.values[0][1..]),
-        comparison => selector.values.iter().any(|it| it == value) == (comparison == Comparison::In),
+        Comparison::Matches => value.is_some_and(|value| value.starts_with(&selector.values[0][1..])),
+        comparison => selector.values.iter().any(|it| Some(&**it) == value) == (comparison == Comparison::In),
     }
+}
+
+/// For each preference of a task, in their order, whether an executor misses it.
+fn missed(task: &Contender<'_>, executor: &pb::Executor) -> Vec<bool> {
+    let mut missed = Vec::from_iter(task.rules().preferred.iter().map(|it| !holds(it, executor)));
+
+    // In a tail, each selector has its place in the whole list.
+    let of_tail = task.tail.iter().flat_map(|tail| &tail.placement).flat_map(|it| &it.preferred);
+    for (place, selector) in of_tail.enumerate().filter(|(_, it)| it.comparison() == v2::Comparison::Absent) {
+        missed.insert(place, executor.label(&selector.label).is_some());
+    }
+    missed
 }
 
 pub(super) fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Contender<'a>> {
@@ -181,7 +208,8 @@ pub(super) fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec
         } else {
             Cow::Owned(replaced().unwrap_or_default())
         };
-        Contender { key, task, job, specification, reserved, ports: Rc::clone(&ports) }
+        let tail = state.job_tail(&key.job, task.version);
+        Contender { key, task, job, specification, tail, state, reserved, ports: Rc::clone(&ports) }
     });
     tasks.collect()
 }
@@ -340,5 +368,5 @@ fn distaste(
         |other: &Contender<'_>| state.executor(ExecutorId(other.task.executor))?.label(&other.rules().spread);
     let mates =
         others.iter().filter(|it| it.key.job == task.key.job && value.is_some() && value_of(it) == value);
-    (task.rules().preferred.iter().map(|it| !holds(it, executor)).collect(), mates.count())
+    (missed(task, executor), mates.count())
 }

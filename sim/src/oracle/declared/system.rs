@@ -1,6 +1,10 @@
 //! System jobs have their tasks where the executors are.
 
-use super::{Step, keeps_system_tasks, placement::suits, preemption::is_preempted};
+use super::{
+    Step, keeps_system_tasks,
+    placement::{suits, suits_tail},
+    preemption::is_preempted,
+};
 use crate::oracle::{Ledger, Rule};
 use quorate_core::{
     state::State,
@@ -34,11 +38,12 @@ pub(super) fn most_available(step: &Step<'_>, id: &JobId, job: &pb::Job) -> u32 
 /// Whether a held task is of a system job, and would not start again on its executor.
 pub(super) fn has_no_successor(state: &State, job: &pb::Job, task: &pb::Task) -> bool {
     job.specification().is_system()
-        && !state.executor(ExecutorId(task.executor)).is_some_and(|it| matches(job, it))
+        && !state.executor(ExecutorId(task.executor)).is_some_and(|it| matches(state, job, it))
 }
 
-fn matches(job: &pb::Job, executor: &pb::Executor) -> bool {
-    suits(job.specification(), executor) && keeps_system_tasks(executor)
+fn matches(state: &State, job: &pb::Job, executor: &pb::Executor) -> bool {
+    let tail = JobId::parse(&job.id).and_then(|id| state.job_tail(&id, job.progress().version));
+    suits(job.specification(), executor) && suits_tail(state, tail, executor) && keeps_system_tasks(executor)
 }
 
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job)) {
@@ -52,7 +57,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
         return;
     }
 
-    let matching = step.after.executors().filter(|it| matches(job, it));
+    let matching = step.after.executors().filter(|it| matches(step.after, job, it));
     let mut uncovered = BTreeSet::from_iter(matching.map(|executor| executor.id));
     for (key, task) in step.after.tasks(id) {
         let is_wanted = uncovered.remove(&key.number.into());

@@ -1,17 +1,18 @@
 //! Checks the scheduler of a migration along the committed log, from the stored records alone and without an index.
 
 mod bounds;
+mod orders;
 mod stages;
 
-use super::{Ledger, Rule};
+use super::{AddedRule, Ledger, Rule};
 use pb::{change_sources_request::Change, client_reply::Body, client_request::Body as Ask};
 use prost::Message;
 use quorate_core::{
-    command::Command,
+    command::{AddedCommand, Command},
     limits::PAGE_ITEMS,
     state::{Applied, RecordKey, State},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
 
 /// All records, by what follows their folders.
@@ -22,6 +23,7 @@ struct Picture {
     bounds: BTreeMap<String, pb::Bound>,
     by_worker: BTreeMap<String, pb::WorkerBound>,
     subtasks: BTreeMap<String, pb::Subtask>,
+    orders: BTreeMap<String, v2::Order>,
     is_fenced: bool,
 }
 
@@ -46,6 +48,7 @@ impl Picture {
             bounds: records(state, "bounds/"),
             by_worker: records(state, "bounds-by-worker/"),
             subtasks: records(state, "subtasks/"),
+            orders: records(state, "orders/"),
             is_fenced: !records::<pb::SourceFence>(state, "source-fence").is_empty(),
         }
     }
@@ -57,7 +60,10 @@ struct Step<'a> {
     after: &'a Picture,
     command: &'a Command,
     ask: Option<&'a Ask>,
+    skip: Option<&'a v2::SkipRequest>,
     index: u64,
+    /// The feature level after it.
+    level: u32,
 }
 
 impl Step<'_> {
@@ -73,12 +79,16 @@ impl Step<'_> {
     }
 
     fn hold(&self, ledger: &mut Ledger, rule: Rule, holds: bool, what: &dyn core::fmt::Debug) {
-        ledger.hold(rule, holds, || {
-            format!(
-                "entry {}, {:?}: {what:?}; before {:?}; after {:?}",
-                self.index, self.command, self.before, self.after
-            )
-        });
+        ledger.hold(rule, holds, || self.says(what));
+    }
+
+    fn hold_added(&self, ledger: &mut Ledger, rule: AddedRule, holds: bool, what: &dyn core::fmt::Debug) {
+        ledger.hold_added(rule, holds, || self.says(what));
+    }
+
+    fn says(&self, what: &dyn core::fmt::Debug) -> String {
+        let asked = self.skip.map_or_else(|| format!("{:?}", self.command), |skip| format!("{skip:?}"));
+        format!("entry {}, {asked}: {what:?}; before {:?}; after {:?}", self.index, self.before, self.after)
     }
 }
 
@@ -109,6 +119,19 @@ impl Sources {
         });
     }
 
+    /// Checks the tail of such an answer: it has the orders for the subtasks in it, and no others.
+    pub(crate) fn ordered(&self, ledger: &mut Ledger, answer: &Body, tail: &v2::ReplyTail) {
+        let Body::WorkerAssignment(told) = answer else { return };
+        let subtasks = told.subtasks.iter().flat_map(|it| &it.subtask);
+        let stored = Vec::from_iter(
+            subtasks.filter_map(|it| self.0.orders.get(&format!("{}/{}", it.source, it.task))),
+        );
+
+        ledger.hold_added(AddedRule::OrderKept, tail.orders.iter().eq(stored.iter().copied()), || {
+            format!("a worker gets {:?}; stored is {stored:?}", tail.orders)
+        });
+    }
+
     /// `took_effect`: it was neither refused nor a repetition.
     pub fn applied(
         &mut self,
@@ -118,15 +141,39 @@ impl Sources {
         applied: &Applied,
         took_effect: bool,
     ) {
+        self.applied_full(ledger, state, (command, None), applied, took_effect);
+    }
+
+    /// Like [`applied`](Self::applied). With an added command, the released one is its outline.
+    pub(super) fn applied_full(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        (command, added): (&Command, Option<&AddedCommand>),
+        applied: &Applied,
+        took_effect: bool,
+    ) {
+        let skip = if let Some(AddedCommand::Skip { request, .. }) = added { Some(request) } else { None };
         let ask = if let Command::Sources { request } = command { request.body.as_ref() } else { None };
         let matters = |key: &RecordKey| {
             matches!(key, RecordKey::Worker(_) | RecordKey::Bound(_) | RecordKey::SourceFence)
         };
-        if ask.is_none() && !applied.touched.iter().any(matters) {
+        if ask.is_none()
+            && !matches!(command, Command::SetLevel { .. })
+            && !applied.touched.iter().any(matters)
+        {
             return;
         }
         let before = core::mem::replace(&mut self.0, Picture::of(state));
-        let step = Step { before: &before, after: &self.0, command, ask, index: state.index().0 };
+        let step = Step {
+            before: &before,
+            after: &self.0,
+            command,
+            ask,
+            skip,
+            index: state.index().0,
+            level: state.feature_level(),
+        };
         let says_nothing = matches!(&applied.reply.body, Some(Body::ChangeSources(reply)) if !reply.changed);
         step.hold(
             ledger,
@@ -135,6 +182,7 @@ impl Sources {
             &applied.reply,
         );
         if took_effect {
+            orders::check(ledger, &step);
             bounds::check(ledger, &step);
             stages::check(ledger, &step);
             stored_as_sent(ledger, &step);

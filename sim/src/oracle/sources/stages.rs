@@ -1,8 +1,9 @@
 //! What subtasks and relays are expected to do, and what is known of them.
 
-use super::{Change, Step};
+use super::{Change, Step, orders::has_database};
 use crate::oracle::{Ledger, Rule};
 use pb::{Stage, StageAction};
+use quorate_core::level::V2_LEVEL;
 use quorate_proto::v1 as pb;
 
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
@@ -36,21 +37,23 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         let finishes = new.stage() == Stage::Finished && old.stage() != Stage::Finished;
         step.hold(ledger, Rule::TargetWhole, !finishes || old.mode() == pb::TaskMode::Full, old);
 
-        let may_change = new.loaded || !after.workers.contains_key(&old.load_worker);
+        let is_freed = has_database(new) && step.level >= V2_LEVEL;
+        let may_change = is_freed || new.loaded || !after.workers.contains_key(&old.load_worker);
         step.hold(ledger, Rule::LoadPinned, may_change || new.load_worker == old.load_worker, old);
     }
     for subtask in after.subtasks.values() {
         let (source, runs) = (after.sources.get(&subtask.source), subtask.expected() == Stage::Running);
-        let is_alone = after
+        let same_target = after
             .subtasks
             .values()
-            .filter(|it| (&it.source, &it.target) == (&subtask.source, &subtask.target))
-            .count()
-            == 1;
+            .filter(|it| (&it.source, &it.target) == (&subtask.source, &subtask.target));
+        let is_alone = has_database(subtask) || same_target.count() == 1;
         let is_allowed = source.is_some_and(|it| !it.disabled || !runs || subtask.stage() == Stage::Finished);
         step.hold(ledger, Rule::SourcesWhole, is_allowed && is_alone, subtask);
         let pinned = match after.bounds.get(&subtask.source).filter(|it| !it.releasing) {
             _ if !subtask.is_loading() => subtask.load_worker.is_empty(),
+            // Below feature level 10, it depends on the level and on the config whether such a load is pinned.
+            _ if has_database(subtask) && subtask.load_worker.is_empty() => true,
             Some(bound) if runs => subtask.load_worker == bound.worker,
             _ => subtask.load_worker.is_empty() || after.workers.contains_key(&subtask.load_worker),
         };
@@ -62,6 +65,9 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
 /// `None`: it is stopped.
 fn expected(step: &Step<'_>, old: &pb::Subtask) -> Option<Stage> {
     let action = match step.change() {
+        _ if step.skip.is_some_and(|it| (&it.source, &it.task) == (&old.source, &old.task)) => {
+            return Some(Stage::Running);
+        }
         Some(Change::Delete(it)) if it.name == old.source && it.force => StageAction::Stop,
         Some(Change::Enable(it)) if it.name == old.source && !it.enabled => StageAction::Pause,
         Some(Change::UpdateTask(it))

@@ -3,6 +3,7 @@
 mod client_scenes;
 mod clients;
 mod declared;
+mod definitions;
 mod directories;
 mod election;
 mod etcd;
@@ -10,6 +11,7 @@ mod faults;
 mod kinds;
 mod leader_changes;
 mod members;
+mod orders;
 mod participants;
 mod points;
 mod repaired;
@@ -24,14 +26,14 @@ mod upgrades;
 mod users;
 
 use super::{
-    ClientPlan, Damageable, Fault, FaultKind, FullPlan, Operation, Plan, RecoveryPlan, Settings,
+    Action, ClientPlan, Damageable, Fault, FaultKind, FullPlan, Operation, Plan, RecoveryPlan, Settings,
     validate::TIME_MOST_MS,
 };
-use crate::draw::again;
+use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 27;
+pub const GENERATOR: u32 = 28;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +75,9 @@ const PART_ELECTION: u64 = 20;
 const PART_SERVICES: u64 = 21;
 const PART_PIECES: u64 = 22;
 const PART_VALUE_FILES: u64 = 23;
+const PART_PROGRAMS: u64 = 24;
+const PART_DEFINITIONS: u64 = 25;
+const PART_ORDERS: u64 = 26;
 
 /// The percentage of seeds whose cluster loses its majority at the end and is recovered.
 const RECOVERIES: u64 = 6;
@@ -84,6 +89,11 @@ const VALUE_FILES: u64 = 70;
 const PIECE_ITEMS: [usize; 16] = [1, 2, 2, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 /// The first generator whose plans shrink them.
 const FIRST_WITH_PIECES: u32 = 24;
+
+/// How many executors, or names of workers, run a program that knows `quorate.v2`: all of them in half of the seeds.
+const NEW_PROGRAMS: [u8; 6] = [1, 2, 3, PLACES as u8, PLACES as u8, PLACES as u8];
+/// The first generator whose plans have such programs.
+const FIRST_WITH_NEW_PROGRAMS: u32 = 28;
 
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
 const SETTLE_MS: u64 = 120_000;
@@ -97,9 +107,14 @@ fn pick<'a, T>(draws: &mut Rng, from: &'a [T]) -> &'a T {
     &from[draws.range(0, from.len() as u64 - 1) as usize]
 }
 
-/// Generates the plan of a seed.
+/// Generates the plan of a seed, without the actions that only a [`FullPlan`] can hold.
 #[must_use]
 pub fn generate(seed: u64, limits: &Limits) -> Plan {
+    with_actions(seed, limits).0
+}
+
+/// The plan of a seed, and its actions.
+fn with_actions(seed: u64, limits: &Limits) -> (Plan, Vec<Action>) {
     let mut draws = Rng::new(seed, PART_SHAPE);
     let masters = *pick(&mut draws, &[3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 5, 1, 7]);
     let executors = if percent(&mut draws, 95) { draws.range(2, 6) } else { *pick(&mut draws, &[1, 10]) };
@@ -141,6 +156,7 @@ pub fn generate(seed: u64, limits: &Limits) -> Plan {
     // Scenes may add more work than a small cluster can do, which is acceptable only if the seed has faults.
     let (more, alone) = if limits.faults { scenes::add(&mut plan) } else { (Vec::new(), false) };
     plan.settle_ms = (plan.settle_ms + work_ms(&plan.clients) / usable.max(1)).min(TIME_MOST_MS);
+    let mut actions = Vec::new();
     if limits.faults {
         if !alone {
             (plan.faults, plan.left_out) = faults::faults(&plan, &damageable);
@@ -161,28 +177,28 @@ pub fn generate(seed: u64, limits: &Limits) -> Plan {
         plan.recovery = recovery(&plan);
         sources::add_to(&mut plan);
         election::add_to(&mut plan);
+        actions.extend(orders::add_to(&mut plan));
+        actions.extend(definitions::add_to(&mut plan));
         single_fault_scenes::add_to(&mut plan);
     }
-    plan
+    (plan, actions)
 }
 
 /// Generates the plan of a seed for the stack level: that of [`generate`], with clients of the services that only it runs.
 #[must_use]
 pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
-    let mut plan = generate(seed, limits);
-    if limits.faults {
-        services::add_to(&mut plan);
-    }
-    plan
+    FullPlan::generate(seed, limits, true).base
 }
 
 impl FullPlan {
     /// Generates the plan of a seed. `services`: with the clients of the services that only the stack level runs.
     pub(crate) fn generate(seed: u64, limits: &Limits, services: bool) -> Self {
-        let base = if services { generate_with_services(seed, limits) } else { generate(seed, limits) };
+        let (mut base, actions) = with_actions(seed, limits);
+        if services && limits.faults {
+            services::add_to(&mut base);
+        }
 
-        // New settings and actions are drawn here, each as a part of its own.
-        Self::from(base).with_named_settings()
+        Self { base, settings: None, actions }.with_named_settings()
     }
 }
 
@@ -192,6 +208,8 @@ impl Settings {
     pub(super) fn implied_by(plan: &Plan) -> Self {
         let memory = (again(plan.seed, 0x7A1) % 4) as usize;
         let segment = (again(plan.seed, 0x5E6) % 3) as usize;
+        let draws = &mut Rng::new(plan.seed, PART_PROGRAMS);
+        let new_programs = if plan.generator < FIRST_WITH_NEW_PROGRAMS { &[0][..] } else { &NEW_PROGRAMS };
 
         Self {
             piece_items: plan.piece_items(),
@@ -199,6 +217,8 @@ impl Settings {
             value_memory_bytes: [1 << 10, 4 << 10, 8 << 10, 64 << 10][memory],
             segment_bytes: [4 << 10, 64 << 10, 1 << 20][segment],
             clients_killed: plan.seed.is_multiple_of(2),
+            new_executors: *pick(draws, new_programs),
+            new_workers: *pick(draws, new_programs),
         }
     }
 }

@@ -92,9 +92,19 @@ impl FullPlan {
 impl Settings {
     fn validate(self) -> Checked {
         // All fields are named, so that a new one is not forgotten.
-        let Self { piece_items, value_files: _, value_memory_bytes, segment_bytes, clients_killed: _ } = self;
+        let Self {
+            piece_items,
+            value_files: _,
+            value_memory_bytes,
+            segment_bytes,
+            clients_killed: _,
+            new_executors,
+            new_workers,
+        } = self;
 
         range("settings.piece_items", piece_items as u64, 0, PIECE_MOST)?;
+        range("settings.new_executors", new_executors.into(), 0, PLACES as u64)?;
+        range("settings.new_workers", new_workers.into(), 0, PLACES as u64)?;
         range("settings.value_memory_bytes", value_memory_bytes, 1 << 10, 1 << 20)?;
         range("settings.segment_bytes", segment_bytes, 4 << 10, 1 << 20)
     }
@@ -102,8 +112,16 @@ impl Settings {
 
 impl ActionKind {
     /// Checks the parameters that are no machines.
-    fn validate(&self, _field: &str) -> Checked {
+    fn validate(&self, field: &str) -> Checked {
         match *self {
+            Self::Define { step, .. } | Self::PlanJob { step, .. } if !step.may_apply() => {
+                Err(wrong(format!("{field}.step"), format!("{step:?}"), "a step that applies a job"))
+            }
+            Self::Define { .. }
+            | Self::PlanJob { .. }
+            | Self::EditJob { .. }
+            | Self::DatabaseTask { .. }
+            | Self::Skip { .. } => Ok(()),
             #[cfg(test)]
             Self::Idle { .. } => Ok(()),
         }

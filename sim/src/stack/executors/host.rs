@@ -3,8 +3,10 @@
 use super::{job_type, output::Writer};
 use crate::{
     clock::Clock,
+    declared::labels,
     draw::{Purpose, within},
-    oracle::{Rule, reading::brief},
+    oracle::{Rule, launches, reading::brief},
+    outline,
     stack::Simulation,
 };
 use futures::{FutureExt as _, future::BoxFuture};
@@ -16,12 +18,15 @@ use quorate_net::{
     Client,
     agent::{
         MasterLink,
-        machine::{Attempt, BrokerAccess, Guard, Machine, Order, Output},
+        machine::{Attempt, BrokerAccess, FullAttempt, Guard, Machine, Order, Output},
     },
     engine::Role,
     rt::{Duration, Tasks, lock, mpsc, spawn},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body},
+    v2,
+};
 use std::{collections::BTreeMap, sync::Mutex};
 
 /// The machine of one run of an agent.
@@ -29,6 +34,8 @@ pub(super) struct Host {
     pub(super) simulation: Simulation,
     pub(super) place: usize,
     pub(super) clock: Clock,
+    /// Otherwise it is a machine that was written for version 0.3.0.
+    pub(super) reads_tails: bool,
     /// The tokens that attempts were given, until these are discarded.
     pub(super) tokens: Mutex<BTreeMap<AttemptId, BrokerAccess>>,
 }
@@ -58,6 +65,26 @@ impl Machine for Host {
         let luck = self.simulation.world().draw(Purpose::Process, &[attempt.id.epoch.0]);
         self.simulation.wait_ms(if luck.is_multiple_of(16) { within(luck / 16, 50, 600) } else { 1 }).await;
         Ok(())
+    }
+
+    fn takes_tails(&self) -> bool {
+        self.reads_tails
+    }
+
+    async fn prepare_full(&self, attempt: &FullAttempt) -> Result<(), ProcessEvent> {
+        {
+            let mut world = self.simulation.world();
+            let world = &mut *world;
+            let machine =
+                launches::Machine { labels: &labels(self.place as u8), reads_tails: self.reads_tails };
+            world.commits.reference.launches.started_with_tail(
+                &mut world.ledger,
+                &attempt.id,
+                attempt.tail(),
+                machine,
+            );
+        }
+        self.prepare(attempt).await
     }
 
     fn start(
@@ -151,14 +178,31 @@ impl MasterLink for WatchedLink {
         let sent = self.simulation.now();
         let reply = self.client.request(request.clone(), timeout).await;
 
+        self.watch(&request, sent, reply.as_ref());
+        reply
+    }
+
+    async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
+        let sent = self.simulation.now();
+        let outline = outline::of_request(&request);
+        let reply = self.client.request_added(request, timeout).await;
+
+        self.watch(&outline, sent, reply.as_ref().and_then(|it| it.released.as_ref()));
+        reply
+    }
+}
+
+impl WatchedLink {
+    /// Shows the oracles what has come of a request that was sent at this true time.
+    fn watch(&self, request: &pb::ClientRequest, sent: u64, reply: Option<&pb::ClientReply>) {
         let mut world = self.simulation.world();
         let world = &mut *world;
-        if let Some(reply) = &reply {
-            world.learn(self.place, &request, sent, reply);
-            world.history.executor(&mut world.ledger, &world.commits, &request, reply);
+        if let Some(reply) = reply {
+            world.learn(self.place, request, sent, reply);
+            world.history.executor(&mut world.ledger, &world.commits, request, reply);
         }
 
-        let told = match reply.as_ref().map(|reply| &reply.body) {
+        let told = match reply.map(|reply| &reply.body) {
             None => "nothing".to_owned(),
             Some(Some(Body::Heartbeat(beat))) => {
                 format!("desired {} as of {}", beat.desired.len(), beat.index)
@@ -166,7 +210,6 @@ impl MasterLink for WatchedLink {
             Some(Some(Body::Refusal(refusal))) => format!("{:?}: {}", refusal.code(), refusal.message),
             Some(body) => format!("{body:?}"),
         };
-        world.tell_executor(self.place, "answered", || format!("{}: {told}", brief(&request)));
-        reply
+        world.tell_executor(self.place, "answered", || format!("{}: {told}", brief(request)));
     }
 }

@@ -189,6 +189,7 @@ impl Simulation {
         terminate: Arc<Notify>,
     ) -> (ExecutorParts<Host>, WatchedLink) {
         let mut world = self.world();
+        let reads_tails = place < world.settings.new_executors.into();
         let machine = &mut world.executors[place];
         machine.run += 1;
         machine.terminate = Some(terminate);
@@ -201,6 +202,7 @@ impl Simulation {
             simulation: self.clone(),
             place,
             clock: machine.clock.clone(),
+            reads_tails,
             tokens: Default::default(),
         };
         world.tell_executor(place, "start", || format!("run {run}"));

@@ -9,7 +9,7 @@ use quorate_core::random::Rng;
 use quorate_net::{
     Client, ClientOptions, Credentials,
     rt::{Duration, Notify, lock, random, timeout},
-    worker::{self, Migration, Position, Record, Target, Unit, WorkerError},
+    worker::{self, FullMigration, FullWorkerError, Migration, Position, Record, Target, Unit, WorkerError},
 };
 use quorate_proto::v1::{self as pb, change_sources_request::Change, source_config::Upstream};
 use std::{
@@ -64,13 +64,13 @@ impl Simulation {
         let name = format!("w{number}");
         let registration =
             pb::RegisterWorkerRequest { name, ttl_ms, relay_ttl_ms: ttl_ms + 1_000, ..Default::default() };
-        let ended = worker::run(
-            &masters,
-            registration,
-            Copier { simulation: self.clone(), client },
-            leave.notified(),
-        )
-        .await;
+        let copier = Copier { simulation: self.clone(), client };
+        let takes_orders = number < self.world().settings.new_workers;
+        let ended = if takes_orders {
+            worker::run_full(&masters, registration, copier, leave.notified()).await
+        } else {
+            worker::run(&masters, registration, copier, leave.notified()).await
+        };
         self.world().event(&programs::name(client), "ends", || format!("{ended:?}"));
     }
 }
@@ -122,6 +122,13 @@ impl Migration for Copier {
                 .hold(Rule::TargetWhole, is_expected, || format!("{:?} cannot go on: {why}", unit.work));
         }
         copied
+    }
+}
+
+/// No write of this worker is rejected, so it never gets an order.
+impl FullMigration for Copier {
+    async fn run(&self, unit: Unit) -> Result<(), FullWorkerError> {
+        Ok(Migration::run(self, unit).await?)
     }
 }
 

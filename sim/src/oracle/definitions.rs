@@ -1,0 +1,321 @@
+//! Holds what users read of their jobs against what they have applied. The definitions are those of the requests in the log, and none
+//! is read from a record.
+
+use super::{
+    AddedRule, Ledger,
+    pages::records,
+    reading::{job_ended, refusal},
+};
+use crate::wire::Answer;
+use pb::{JobState, client_reply::Body, client_request::Body as Ask};
+use quorate_core::{
+    command::{AddedCommand, Command},
+    level::V2_LEVEL,
+    state::{Applied, RecordKey, State},
+    types::{Index, JobId},
+};
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, JobDefinition, added_request::Body as Added},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// A version of a job, as it was last applied.
+#[derive(Clone, Debug)]
+struct Version {
+    number: u32,
+    definition: Arc<JobDefinition>,
+}
+
+/// The state of these rules.
+#[derive(Default)]
+pub(crate) struct Definitions {
+    /// What each applied job is, from which index on; `None`: deleted.
+    history: BTreeMap<String, Vec<(Index, Option<Version>)>>,
+    /// The entries with an apply of `quorate.v1` that had to be refused, because it would have dropped something.
+    would_have_dropped: BTreeSet<Index>,
+}
+
+/// The selectors of a definition or a tail that ask for a label to be absent.
+pub(super) fn absent(selectors: &[v2::Selector]) -> impl Iterator<Item = &v2::Selector> {
+    selectors.iter().filter(|it| it.comparison() == v2::Comparison::Absent)
+}
+
+fn needs_tail(definition: &JobDefinition) -> bool {
+    let placement = definition.placement.iter();
+    placement.flat_map(|it| absent(&it.required).chain(absent(&it.preferred))).next().is_some()
+}
+
+/// Whether only feature level 10 can say this definition.
+pub(crate) fn needs_v2(definition: &JobDefinition) -> bool {
+    needs_tail(definition) || definition.tasks == Some(0)
+}
+
+/// Whether a request of `quorate.v1` with so many tasks cannot stand for all that a job has. There, 0 tasks mean 1.
+fn would_drop(current: &JobDefinition, tasks: u32) -> bool {
+    needs_tail(current) || (current.tasks == Some(0) && tasks <= 1)
+}
+
+/// The parts of a definition that simulated users write out, so that no default changes them.
+fn written(it: &JobDefinition) -> impl PartialEq {
+    let placement = it.placement.clone().filter(|placement| *placement != v2::Placement::default());
+    let limits = (it.stop_delay_ms, it.time_limit_ms, it.task_time_limit_ms);
+
+    (
+        (it.r#type, it.tasks, placement, &it.project, it.priority, &it.after),
+        (&it.argv, &it.environment, &it.secrets, &it.container, &it.ports, limits),
+    )
+}
+
+impl Definitions {
+    fn at(&self, id: &str, index: Index) -> Option<&Version> {
+        let history = self.history.get(id)?;
+        history[..history.partition_point(|(from, _)| *from <= index)].last()?.1.as_ref()
+    }
+
+    /// The versions that a job has had since it was created, the newest first.
+    fn life_of(&self, id: &str) -> impl Iterator<Item = &Version> {
+        self.history.get(id).into_iter().flatten().rev().map_while(|(_, version)| version.as_ref())
+    }
+
+    fn note(&mut self, id: &str, index: Index, version: Option<Version>) {
+        self.history.entry(id.to_owned()).or_default().push((index, version));
+    }
+
+    /// A new cluster takes over this state.
+    pub(super) fn inherit(&mut self, state: &State) {
+        for (id, history) in &mut self.history {
+            if JobId::parse(id).is_none_or(|id| state.job(&id).is_none()) {
+                history.push((state.index(), None));
+            }
+        }
+    }
+
+    /// Checks an entry that is no repetition. With an added command, the released one is its outline.
+    pub(super) fn applied(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        (command, added): (&Command, Option<&AddedCommand>),
+        applied: &Applied,
+    ) {
+        match command {
+            Command::Jobs { request } if let Some(Ask::ApplyJob(apply)) = &request.body => {
+                self.apply(ledger, state.index(), (apply, added), &applied.reply);
+            }
+            Command::SetLevel { .. } if state.feature_level() < V2_LEVEL => self.level_left(ledger, state),
+            _ => {}
+        }
+
+        let touched = applied.touched.iter().filter_map(|key| match key {
+            RecordKey::Job(id) => Some(id),
+            RecordKey::Task(key) => Some(&key.job),
+            _ => None,
+        });
+        for id in BTreeSet::from_iter(touched) {
+            self.follow(ledger, state, id);
+        }
+    }
+
+    fn apply(
+        &mut self,
+        ledger: &mut Ledger,
+        index: Index,
+        (request, added): (&pb::ApplyJobRequest, Option<&AddedCommand>),
+        reply: &pb::ClientReply,
+    ) {
+        let id = &request.id;
+        let specification = request.specification.clone().unwrap_or_default();
+        let current = self.at(id, index).cloned();
+
+        if let Some(current) = current.as_ref().filter(|_| added.is_none()) {
+            let drops = would_drop(&current.definition, specification.tasks);
+            self.would_have_dropped.extend(drops.then_some(index));
+            ledger.hold_added(AddedRule::NothingDropped, !drops || refusal(reply).is_some(), || {
+                format!("entry {index} makes {specification:?} of job {id}, which is {current:?}")
+            });
+        }
+
+        let Some(Body::JobChange(change)) = &reply.body else { return };
+        let tail = if let Some(AddedCommand::ApplyJob { tail, .. }) = added { tail.as_ref() } else { None };
+        let definition = Arc::new(JobDefinition::joined(specification, tail));
+
+        let is_same = current.is_some_and(|current| current.definition == definition);
+        ledger.hold_added(
+            AddedRule::ReadsBack,
+            is_same == (change.effect() == pb::JobEffect::Unspecified),
+            || format!("entry {index} is answered {change:?}; the job was just so before: {is_same}"),
+        );
+        self.note(id, index, Some(Version { number: change.version, definition }));
+    }
+
+    /// Follows a job that an entry has touched, which may be deleted or have gone back to an earlier version.
+    fn follow(&mut self, ledger: &mut Ledger, state: &State, id: &JobId) {
+        let index = state.index();
+        let Some(current) = self.at(id.as_str(), index).cloned() else { return };
+        let Some(job) = state.job(id) else { return self.note(id.as_str(), index, None) };
+
+        if current.definition.tasks == Some(0) {
+            check_rest(ledger, state, id, job);
+        }
+
+        let number = job.progress().version;
+        if number == current.number {
+            return;
+        }
+
+        let earlier = self.life_of(id.as_str()).find(|it| it.number == number);
+        let Some(mut definition) = earlier.map(|it| JobDefinition::clone(&it.definition)) else {
+            ledger.hold_added(AddedRule::ReadsBack, false, || {
+                format!("entry {index} gives job {id} version {number}, which nobody has applied")
+            });
+            return;
+        };
+
+        // The rules of changes check with how many tasks a service goes back.
+        if definition.r#type() == v2::JobType::Service {
+            definition.tasks = Some(job.specification().tasks);
+        }
+        self.note(id.as_str(), index, Some(Version { number, definition: Arc::new(definition) }));
+    }
+
+    /// Checks that a program of a lower level can read all that is left.
+    fn level_left(&self, ledger: &mut Ledger, state: &State) {
+        let jobs = state.jobs().filter_map(|(id, _)| self.at(id.as_str(), state.index()));
+        let job = jobs.into_iter().find(|it| needs_v2(&it.definition));
+
+        let mut tails = records::<v2::JobRecordTail>(state, b"/_frame/job-versions/");
+        tails.retain(|it| it.tail.is_some());
+        let orders = records::<v2::Order>(state, b"/_frame/orders/");
+        let levels = records::<v2::ExecutorLevel>(state, b"/_frame/executor-levels/");
+
+        let is_clean = job.is_none() && tails.is_empty() && orders.is_empty() && levels.is_empty();
+        ledger.hold_added(AddedRule::LevelLeft, is_clean, || {
+            let level = state.feature_level();
+            format!(
+                "entry {} sets level {level}, and leaves {job:?}, {tails:?}, {orders:?}, {levels:?}",
+                state.index()
+            )
+        });
+    }
+
+    /// Checks an answer about jobs. With an added request, the released one is its outline.
+    pub(crate) fn answered(
+        &self,
+        ledger: &mut Ledger,
+        (request, added): (&pb::ClientRequest, Option<&v2::AddedRequest>),
+        answer: &Answer,
+    ) {
+        let index = Index(answer.reply.index);
+
+        match (&request.body, added.and_then(|it| it.body.as_ref()), &answer.reply.body) {
+            (Some(Ask::GetJob(_)), _, Some(Body::Job(status))) => self.read(ledger, status, answer),
+            (Some(Ask::ListJobs(_)), _, Some(Body::ListJobs(list))) => {
+                for status in &list.jobs {
+                    self.read(ledger, status, answer);
+                }
+            }
+            (_, Some(Added::ApplyJob(sent)), Some(Body::JobChange(change))) => {
+                self.acknowledged(ledger, index, sent, change);
+            }
+            // A master that knows no tails can only ask its leader in `quorate.v1`.
+            (_, Some(Added::ApplyJob(sent)), Some(Body::Refusal(refusal))) if answer.tail.is_some() => {
+                ledger.hold_added(
+                    AddedRule::NothingDropped,
+                    !self.would_have_dropped.contains(&index),
+                    || format!("{sent:?} is carried out in quorate.v1, and refused: {refusal:?}"),
+                );
+            }
+            (_, Some(Added::PlanJob(sent)), Some(Body::PlanJob(plan))) => {
+                self.planned(ledger, sent, plan, answer)
+            }
+            (Some(Ask::PlanJob(sent)), None, Some(Body::PlanJob(_))) => {
+                let tasks = sent.specification.as_ref().map_or(0, |it| it.tasks);
+                let current = self.at(&sent.id, index);
+                let drops = current.is_some_and(|it| would_drop(&it.definition, tasks));
+                ledger.hold_added(AddedRule::NothingDropped, !drops, || {
+                    format!("{sent:?} is planned as of {index}; the job is {current:?}")
+                });
+            }
+            _ => {}
+        }
+    }
+
+    fn read(&self, ledger: &mut Ledger, status: &pb::JobStatus, answer: &Answer) {
+        let index = Index(answer.reply.index);
+        let Some(applied) = status.job.as_ref().and_then(|job| self.at(&job.id, index)) else { return };
+        let Some(tail) = &answer.tail else { return };
+
+        let read = v2::Job::new(status.clone(), tail);
+        ledger.hold_added(
+            AddedRule::ReadsBack,
+            read.definition.as_ref() == Some(&applied.definition),
+            || {
+                format!(
+                    "as of {index}, job {} is read as {:?}; applied is {applied:?}",
+                    read.id, read.definition
+                )
+            },
+        );
+    }
+
+    /// Checks that the log has what a user has sent: no conversion on the way there may change it.
+    fn acknowledged(
+        &self,
+        ledger: &mut Ledger,
+        index: Index,
+        sent: &v2::ApplyJobRequest,
+        change: &pb::JobChange,
+    ) {
+        let history = self.history.get(&sent.id).map_or(&[][..], Vec::as_slice);
+        // The same entry may have gone back to an earlier version.
+        let logged =
+            history.iter().find(|(from, _)| *from == index).and_then(|(_, version)| version.as_ref());
+
+        let is_as_sent = logged.zip(sent.definition.as_ref()).is_some_and(|(logged, sent)| {
+            // One that was read from the cluster has no default left to fill in.
+            let was_read = history.iter().flat_map(|(_, it)| it).any(|it| *it.definition == *sent);
+            written(&logged.definition) == written(sent) && (!was_read || *logged.definition == *sent)
+        });
+        ledger.hold_added(AddedRule::ReadsBack, is_as_sent, || {
+            format!("{sent:?} is answered {change:?} as of {index}; the log has {logged:?}")
+        });
+    }
+
+    fn planned(
+        &self,
+        ledger: &mut Ledger,
+        sent: &v2::PlanJobRequest,
+        plan: &pb::PlanJobReply,
+        answer: &Answer,
+    ) {
+        let index = Index(answer.reply.index);
+        let Some(tail) = &answer.tail else { return };
+        let plan = v2::PlanJobReply::new(plan.clone(), tail);
+        let applied = self.at(&sent.id, index);
+
+        let has_current = plan.current.as_ref() == applied.map(|it| &*it.definition);
+        let has_wanted = plan.wanted.as_ref().map(written) == sent.definition.as_ref().map(written);
+        ledger.hold_added(AddedRule::ReadsBack, has_current && has_wanted, || {
+            format!("{sent:?} is answered {plan:?} as of {index}; applied is {applied:?}")
+        });
+    }
+}
+
+/// Checks a service whose user has given it no tasks.
+fn check_rest(ledger: &mut Ledger, state: &State, id: &JobId, job: &pb::Job) {
+    let index = state.index();
+    let is_given_up = matches!(job.state(), JobState::Canceling | JobState::Canceled)
+        || (job.state() == JobState::Failed && !job.options().after.is_empty());
+
+    let running = state.tasks(id).find(|(_, task)| task.executor != 0 && task.stopping.is_empty());
+    let rests = job.specification().tasks == 0 && running.is_none() && !job_ended(job.state());
+    ledger.hold_added(AddedRule::ZeroRests, rests || is_given_up, || {
+        format!(
+            "after entry {index}, job {id} was last applied with no tasks, and is {job:?} with {running:?}"
+        )
+    });
+}

@@ -1,0 +1,139 @@
+//! The *outline* of a request, a message or a command of feature level 10 or higher: the released one that comes closest to it.
+//!
+//! Most rules need no more than that, so each of them sees an added request as it sees a released one. The rules about what is new
+//! get the added form beside it. The product never gets an outline. Whatever has none here stops the run, and is never skipped.
+
+use bytes::Bytes;
+use pb::{client_request::Body as Ask, envelope::Body as Peer};
+use quorate_core::{
+    FullInput, Input,
+    agent::{AgentInput, FullAgentInput},
+    codec,
+    command::{AddedCommand, Command, FullCommand, FullProposal, Proposal},
+    level::FEATURE_LEVEL,
+};
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body as Added},
+};
+use std::borrow::Cow;
+
+/// Where a master may carry a request out in `quorate.v1`, this is that very request.
+pub(crate) fn of_request(request: &v2::AddedRequest) -> pb::ClientRequest {
+    let specification = |definition: Option<v2::JobDefinition>| {
+        let parts = definition.map(|it| it.split().expect("simulated users send valid definitions"));
+        parts.map(|(specification, _)| specification)
+    };
+
+    let body: Ask = match request.body.clone() {
+        Some(Added::ApplyJob(v2::ApplyJobRequest { request_id, id, definition, only_new, .. })) => {
+            pb::ApplyJobRequest { request_id, id, specification: specification(definition), only_new }.into()
+        }
+        Some(Added::PlanJob(v2::PlanJobRequest { id, definition, with, .. })) => {
+            pb::PlanJobRequest { id, specification: specification(definition), with }.into()
+        }
+        Some(Added::Skip(skip)) => {
+            pb::ChangeSourcesRequest { request_id: skip.request_id, change: None }.into()
+        }
+        Some(Added::Heartbeat(beat)) => beat.released.unwrap_or_default().into(),
+        Some(Added::WorkerHeartbeat(beat)) => beat.released.unwrap_or_default().into(),
+        other => unreachable!("no oracle knows the request {other:?}"),
+    };
+    pb::ClientRequest { body: Some(body) }
+}
+
+pub(crate) fn of_envelope(envelope: &v2::Envelope) -> pb::Envelope {
+    let body = match &envelope.body {
+        Some(v2::envelope::Body::Forward(forward)) => Peer::Forward(pb::ForwardRequest {
+            id: forward.id,
+            request: forward.request.as_ref().map(of_request),
+            caller: forward.caller.clone(),
+        }),
+        Some(v2::envelope::Body::ForwardReply(answer)) => Peer::ForwardReply(pb::ForwardReply {
+            id: answer.id,
+            reply: answer.reply.as_ref().and_then(|reply| reply.released.clone()),
+        }),
+        other => unreachable!("no oracle knows the message {other:?}"),
+    };
+    pb::Envelope { body: Some(body), ..envelope.head.clone().unwrap_or_default() }
+}
+
+pub(crate) fn of_call(request: &v2::PreDispatchRequest) -> pb::ExecutorCall {
+    pb::ExecutorCall { body: request.released.clone().map(pb::executor_call::Body::PreDispatch) }
+}
+
+pub(crate) fn of_input(input: &FullInput) -> Cow<'_, Input> {
+    match input {
+        FullInput::Released(input) => Cow::Borrowed(input),
+        FullInput::Peer(envelope) => Cow::Owned(Input::Peer(Box::new(of_envelope(envelope)))),
+        FullInput::Request(key, caller, request) => {
+            let request = Box::new(of_request(request));
+            Cow::Owned(match caller.clone() {
+                Some(caller) => Input::RequestAs { key: *key, caller, request },
+                None => Input::Request { key: *key, request },
+            })
+        }
+        other => unreachable!("no oracle knows the input {other:?}"),
+    }
+}
+
+pub(crate) fn of_agent_input(input: &FullAgentInput) -> Cow<'_, AgentInput> {
+    match input {
+        FullAgentInput::Released(input) => Cow::Borrowed(input),
+        FullAgentInput::Reply { key, reply } => {
+            let reply = reply.as_ref().and_then(|reply| reply.released.clone()).map(Box::new);
+            Cow::Owned(AgentInput::Reply { key: *key, reply })
+        }
+        FullAgentInput::PreDispatch { key, request } => {
+            Cow::Owned(AgentInput::Call { key: *key, call: Box::new(of_call(request)) })
+        }
+        other => unreachable!("no oracle knows the input {other:?}"),
+    }
+}
+
+/// The outline of a proposal, and its command if that is an added one.
+pub(crate) fn of_proposal(proposal: FullProposal) -> (Proposal, Option<Box<AddedCommand>>) {
+    let FullProposal { time, wall_ms, request, command, .. } = proposal;
+
+    let (command, added) = match command {
+        FullCommand::Released(command) => (command, None),
+        FullCommand::Added(added, None) => (of_command(&added), Some(added)),
+        FullCommand::Added(added, Some(caller)) => {
+            (Command::As { caller, command: Box::new(of_command(&added)) }, Some(added))
+        }
+        other => unreachable!("no oracle knows the command {other:?}"),
+    };
+    (Proposal { time, wall_ms, request, command }, added)
+}
+
+fn of_command(command: &AddedCommand) -> Command {
+    let request = |body: Ask| Box::new(pb::ClientRequest { body: Some(body) });
+
+    match command {
+        AddedCommand::ApplyJob { request: apply, .. } => {
+            Command::Jobs { request: request(apply.clone().into()) }
+        }
+        AddedCommand::Skip { .. } => {
+            Command::Sources { request: request(pb::ChangeSourcesRequest::default().into()) }
+        }
+        // Both record what a heartbeat has said, and then place tasks.
+        AddedCommand::KnowExecutor { executor, incarnation, .. } => {
+            Command::ReportAttempts { executor: *executor, incarnation: *incarnation, reports: Vec::new() }
+        }
+        other => unreachable!("no oracle knows the command {other:?}"),
+    }
+}
+
+/// Like [`of_proposal`], for the bytes of an entry. `None`: it has no command. Bytes that do not decode break a rule when they are
+/// committed.
+pub(crate) fn of_entry(data: &Bytes) -> Option<(Proposal, Option<Box<AddedCommand>>)> {
+    if data.is_empty() {
+        return None;
+    }
+    codec::decode_full(data, FEATURE_LEVEL).ok().map(of_proposal)
+}
+
+/// The outline alone.
+pub(crate) fn proposal_in(data: &Bytes) -> Option<Proposal> {
+    of_entry(data).map(|(proposal, _)| proposal)
+}

@@ -1,0 +1,87 @@
+//! The requests of clients' actions, which go through the client library's calls for both packages.
+
+use super::{MILLISECOND, SimulatedClient, actions::client_of, executors::output::OUTPUT_LIMIT_BYTES};
+use crate::{
+    errands::Errand,
+    oracle::reading::brief,
+    outline,
+    plan::Action,
+    wire::{Answer, Request},
+};
+use quorate_proto::{
+    v1::{self as pb, client_request::Body as Ask},
+    v2::{self, added_request::Body as Added},
+};
+use std::collections::VecDeque;
+
+/// The rule for outputs counts on one limit for all jobs.
+fn with_output_limit(mut request: Request) -> Request {
+    match &mut request {
+        Request::Released(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. })) => {
+            job.output_limit_bytes = OUTPUT_LIMIT_BYTES;
+        }
+        Request::Added(v2::AddedRequest { body: Some(Added::ApplyJob(apply)), .. }) => {
+            apply.definition.get_or_insert_default().output_limit_bytes = OUTPUT_LIMIT_BYTES;
+        }
+        _ => {}
+    }
+    request
+}
+
+impl SimulatedClient {
+    /// The actions of this client, in the order of their times.
+    pub(super) fn own_actions(&self) -> VecDeque<Action> {
+        let mut actions = self.simulation.world().actions.clone();
+        actions.retain(|action| client_of(&action.kind).map(usize::from) == Some(self.place));
+        actions.sort_by_key(|action| action.at_ms);
+        actions.into()
+    }
+
+    /// Carries out the actions up to this time, in milliseconds, unless the faults are over.
+    pub(super) async fn act_until(&self, actions: &mut VecDeque<Action>, until_ms: u64) {
+        while let Some(action) = actions.pop_front_if(|action| action.at_ms <= until_ms) {
+            self.simulation.until(action.at_ms * MILLISECOND).await;
+
+            let mut next = Some(Errand::of(&action.kind));
+            while let Some(errand) = next.filter(|_| !self.simulation.world().settling) {
+                let answer = self.ask_in_full(with_output_limit(errand.request.clone())).await;
+                next = answer.and_then(|answer| errand.next(&answer));
+            }
+        }
+    }
+
+    /// Makes a request, and lets the oracles check the answer. `None`: it was refused, or its outcome is unknown.
+    async fn ask_in_full(&self, request: Request) -> Option<Answer> {
+        let (outline, added) = match request {
+            Request::Released(ask) => (pb::ClientRequest { body: Some(ask) }, None),
+            Request::Added(added) => (outline::of_request(&added), Some(added)),
+        };
+        let asked = {
+            let mut world = self.simulation.world();
+            world.event(&self.name, "asks", || brief(&outline));
+            world.history.asks(world.time(), outline.body.clone()?)
+        };
+
+        let full: v2::FullRequest = added.clone().map_or_else(|| outline.clone().into(), Into::into);
+        let ended = self.client.call_full(full).await.map(v2::FullReply::into_parts);
+
+        let mut world = self.simulation.world();
+        let world = &mut *world;
+        world.event(&self.name, "answered", || format!("{}: {ended:?}", brief(&outline)));
+        let (reply, tail) = match ended {
+            Ok(parts) => parts,
+            Err(error) => {
+                world.history.ended(&mut world.ledger, &world.commits, asked, &Err(error));
+                return None;
+            }
+        };
+
+        let body = reply.body.clone().expect("the library hands out no empty reply");
+        world.history.ended(&mut world.ledger, &world.commits, asked, &Ok(body));
+
+        // All masters of this level know tails.
+        let answer = Answer { reply, tail: Some(tail), ..Answer::default() };
+        world.commits.reference.definitions.answered(&mut world.ledger, (&outline, added.as_ref()), &answer);
+        Some(answer)
+    }
+}

@@ -101,7 +101,8 @@ impl Cluster {
         let tail = self.state.tail_of(&reply);
 
         let Some(Reply::Job(status)) = reply.body else { panic!("there is no job") };
-        (status, tail)
+        // The index is that of the state, and rises with every entry.
+        (pb::JobStatus { index: 0, ..status }, tail)
     }
 
     fn definition(&self) -> JobDefinition {

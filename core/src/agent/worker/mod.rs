@@ -9,9 +9,10 @@ mod full;
 #[cfg(test)]
 mod tests;
 mod units;
+mod work;
 
 pub use full::{FullWorkerInput, FullWorkerOutput};
-pub use units::{UnitEnd, UnitId, Work};
+pub use work::{UnitEnd, UnitId, Work};
 
 use crate::{
     command::sources,

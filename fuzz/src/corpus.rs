@@ -9,6 +9,7 @@ use quorate_core::{
     codec,
     command::{Command, Expected, Proposal, RequestId},
     contract::{Entry, HardState, Snapshot, Write},
+    level::V2_LEVEL,
     state::{ApplyContext, State},
     types::{
         AttemptId, ClusterTime, Epoch, ExecutorId, Incarnation, Index, JobId, LeaseId, NodeId, SessionId,
@@ -18,7 +19,10 @@ use quorate_core::{
 use quorate_net::storage::{
     Disk, MemoryDisk, SnapshotStore, Storage, StorageOptions, disk::read_all, scan, segment,
 };
-use quorate_proto::v1::{self as pb, envelope::Body};
+use quorate_proto::{
+    v1::{self as pb, envelope::Body},
+    v2,
+};
 use std::sync::Arc;
 
 /// A file of a corpus.
@@ -33,7 +37,7 @@ pub fn all() -> Vec<(&'static str, Vec<Seed>)> {
     vec![
         ("cluster", [cluster(), stories::of_cluster()].concat()),
         ("command", [commands(), stories::of_command()].concat()),
-        ("peer_message", messages()),
+        ("peer_message", [messages(), added_messages()].concat()),
         ("snapshot", snapshots()),
         ("tape", tapes()),
         ("wal", logs()),
@@ -429,6 +433,39 @@ fn messages() -> Vec<Seed> {
     let envelopes = install.map(|(_, body)| envelope(body)).collect();
     seeds.push(seed("install", 2, &pb::PeerBatch { envelopes }.encode_to_vec()));
     seeds
+}
+
+/// A forwarded request of `quorate.v2` and a reply with a tail, for each kind of master.
+fn added_messages() -> Vec<Seed> {
+    let mut definition = v2::JobDefinition::joined(specification(1), None);
+    let mut absent = v2::Selector::default();
+    absent.label = "spot".to_owned();
+    absent.set_comparison(v2::Comparison::Absent);
+    definition.placement.get_or_insert_default().required.push(absent);
+
+    let mut apply = v2::ApplyJobRequest::default();
+    apply.request_id = Some(pb::RequestId { session: session().0, sequence: 1, lowest_open: 1 });
+    apply.id = job().to_string();
+    apply.definition = Some(definition.clone());
+
+    let mut forward = v2::ForwardRequest::default();
+    forward.id = 1;
+    forward.request = Some(apply.into());
+
+    let mut tail = v2::ReplyTail::default();
+    tail.wanted = Some(definition);
+    let mut reply = v2::ForwardReply::default();
+    reply.id = 1;
+    reply.reply = Some(v2::FullReply::new(pb::ClientReply::default(), tail));
+
+    let mut batch = v2::PeerBatch::default();
+    for body in [v2::envelope::Body::Forward(forward), v2::envelope::Body::ForwardReply(reply)] {
+        let mut envelope = v2::Envelope::default();
+        envelope.head = Some(pb::Envelope { from: 2, term: 1, level: V2_LEVEL, ..Default::default() });
+        envelope.body = Some(body);
+        batch.added.push(envelope);
+    }
+    Vec::from_iter((0..3).map(|master| seed(&format!("added-{master}"), master, &batch.encode_to_vec())))
 }
 
 /// Choices of the `cluster` target, by name.

@@ -2,12 +2,12 @@
 
 use crate::{
     choices::Choices,
-    requests::{self, Variant},
+    requests::{self, AnyRequest, Variant},
 };
 use pb::{client_reply::Body as Reply, client_request::Body as Request};
 use quorate_core::{
     codec,
-    command::{Command, Proposal, RequestId},
+    command::{AddedCommand, Command, FullCommand, FullProposal, RequestId},
     contract::LeaseTimes,
     level::{FEATURE_LEVEL, USERS_LEVEL},
     state::{ApplyContext, State},
@@ -16,7 +16,10 @@ use quorate_core::{
         StorageId, TaskKey, Timestamp,
     },
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body as Added},
+};
 use std::sync::{Arc, LazyLock};
 
 /// How far the time goes in one step, in milliseconds.
@@ -95,8 +98,10 @@ pub(crate) struct Machine {
     time: ClusterTime,
     session: SessionId,
     sequence: u64,
+    /// The last heartbeat of a worker that takes orders.
+    heard: v2::WorkerHeartbeatRequest,
     /// The commands that were not refused.
-    pub(crate) applied: Vec<Command>,
+    pub(crate) applied: Vec<FullCommand>,
 }
 
 impl Machine {
@@ -143,7 +148,12 @@ impl Machine {
             }
             _ => {
                 let (request, caller) = requests::next(choices, &self.state, self.time.0);
-                self.ask(request, caller);
+                match request {
+                    AnyRequest::Released(request) => {
+                        self.ask(request.body.expect("a chosen request has a body"), caller);
+                    }
+                    AnyRequest::Added(request) => self.ask_added(*request, caller),
+                }
             }
         }
     }
@@ -169,47 +179,87 @@ impl Machine {
         reply
     }
 
+    /// Like [`ask`](Self::ask), for a request of `quorate.v2`.
+    fn ask_added(&mut self, mut request: v2::AddedRequest, caller: Option<Arc<pb::Caller>>) {
+        if let Some(id) = request.id_field_mut() {
+            *id = Some(pb::RequestId { session: self.session.0, sequence: 1, lowest_open: 1 });
+        }
+        let Ok(command) = AddedCommand::from_request(&request) else { return };
+
+        if let Some((_, mut command)) = command {
+            self.add_report(&mut command);
+            self.propose(command, caller);
+            return;
+        }
+
+        match &request.body {
+            Some(Added::Heartbeat(beat)) => {
+                let pb::HeartbeatRequest { executor, incarnation, .. } =
+                    beat.released.clone().unwrap_or_default();
+                let command =
+                    AddedCommand::know_executor(ExecutorId(executor), Incarnation(incarnation), beat.level);
+                self.propose(command, None);
+            }
+            Some(Added::WorkerHeartbeat(beat)) => {
+                self.heard = beat.clone();
+                self.ask(beat.released.clone().unwrap_or_default().into(), None);
+            }
+            _ => drop(self.state.query_added(&request)),
+        }
+    }
+
+    /// Adds to a skip what the worker has last said of its subtask.
+    fn add_report(&self, command: &mut AddedCommand) {
+        let AddedCommand::Skip { request, .. } = &*command else { return };
+        let subtask = (&request.source, &request.task);
+
+        let mut reports = self.heard.released.iter().flat_map(|beat| &beat.reports);
+        let report = reports.find(|it| (&it.source, &it.task) == subtask).cloned();
+        let progress = self.heard.progress.iter().find(|it| (&it.source, &it.task) == subtask).cloned();
+        command.set_report(report, progress);
+    }
+
     /// Applies a command by way of its bytes, if the feature level allows it.
-    fn propose(&mut self, mut command: Command, caller: Option<Arc<pb::Caller>>) -> Option<Reply> {
+    fn propose(&mut self, command: impl Into<FullCommand>, caller: Option<Arc<pb::Caller>>) -> Option<Reply> {
+        let mut command = command.into();
         let level = self.state.write_level();
         if command.level() > level {
             return None;
         }
 
-        if let Command::Catalog { at, .. } = &mut command {
+        if let FullCommand::Released(Command::Catalog { at, .. }) = &mut command {
             *at = Timestamp::at_ms(self.time.0);
         }
         if let Some(caller) = caller.filter(|_| level >= USERS_LEVEL) {
-            command = Command::As { caller, command: Box::new(command) };
+            command = command.asked_by(caller);
         }
 
         self.sequence += 1;
         self.time = self.time.plus_ms(1);
         let id = RequestId { session: self.session, sequence: self.sequence, lowest_open: self.sequence };
         let request = command.needs_request().then_some(id);
-        let proposal = Proposal { time: self.time, wall_ms: self.time.0, request, command };
 
-        self.apply(proposal)
+        self.apply(FullProposal::new(self.time, self.time.0, request, command))
     }
 
     /// Applies an entry, and checks the state after it.
-    pub(crate) fn apply(&mut self, proposal: Proposal) -> Option<Reply> {
-        let again = codec::decode(&codec::encode(&proposal));
+    pub(crate) fn apply(&mut self, proposal: FullProposal) -> Option<Reply> {
+        let again = codec::decode_full(&codec::encode_full(&proposal, FEATURE_LEVEL), FEATURE_LEVEL);
         assert!(again.as_ref() == Ok(&proposal), "{proposal:?} is {again:?} when it is read again");
 
         let mut twin = self.state.clone();
         let context = ApplyContext { index: self.state.index().next() };
-        let applied = self.state.apply(&context, proposal.clone());
-        twin.apply(&context, proposal.clone());
+        let applied = self.state.apply_full(&context, proposal.clone());
+        twin.apply_full(&context, proposal.clone());
         assert!(self.state.hash() == twin.hash(), "{proposal:?} did two things to one state");
 
-        let checked = self.state.check_touched(&applied.touched).and_then(|()| self.state.check());
+        let checked = self.state.check_applied(&applied).and_then(|()| self.state.check());
         assert!(checked.is_ok(), "after {proposal:?}: {checked:?}");
 
-        if is_applied(&proposal.command, &applied.reply) {
+        if is_applied(&proposal.command, &applied.released.reply) {
             self.applied.push(proposal.command);
         }
-        applied.reply.body
+        applied.released.reply.body
     }
 
     /// Checks that a snapshot of the state is read as the same state.
@@ -220,6 +270,7 @@ impl Machine {
 }
 
 /// Whether a command has done what it is for. One of them is for refusing.
-pub(crate) fn is_applied(command: &Command, reply: &pb::ClientReply) -> bool {
-    !matches!(reply.body, Some(Reply::Refusal(_))) || matches!(command.bare(), Command::RefuseChange { .. })
+pub(crate) fn is_applied(command: &FullCommand, reply: &pb::ClientReply) -> bool {
+    let is_for_refusing = matches!(command.released().map(Command::bare), Some(Command::RefuseChange { .. }));
+    is_for_refusing || !matches!(reply.body, Some(Reply::Refusal(_)))
 }

@@ -3,10 +3,10 @@
 use crate::{choices::Choices, cluster, mutate};
 use prost::Message as _;
 use quorate_core::{
-    Input, Node, Output,
+    FullInput, FullOutput, Input, Node, Output,
     types::{NodeId, Now, Time, WriteId},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::OnceLock;
 
 /// Most messages of one input.
@@ -19,8 +19,8 @@ struct Driver {
 }
 
 impl Driver {
-    fn step(&mut self, input: Input) {
-        self.node.step(self.now, input);
+    fn step(&mut self, input: impl Into<FullInput>) {
+        self.node.step_full(self.now, input.into());
         // A node asks for a bounded number of writes in one step, so this ends.
         while let Some(io) = self.carry_out() {
             self.node.step(self.now, Input::WriteDone { io });
@@ -30,7 +30,12 @@ impl Driver {
     fn carry_out(&mut self) -> Option<WriteId> {
         let mut written = None;
         let mut done = Vec::new();
-        while let Some(output) = self.node.poll_output() {
+        while let Some(output) = self.node.poll_full() {
+            if let FullOutput::Send { to, envelope, .. } = &output {
+                assert!(*to != NodeId(0), "a message to node 0: {envelope:?}");
+            }
+            let FullOutput::Released(output) = output else { continue };
+
             match output {
                 Output::Send { to, envelope, .. } => {
                     assert!(to != NodeId(0), "a message to node 0: {envelope:?}");
@@ -59,11 +64,37 @@ fn masters() -> &'static [Node; 3] {
     MASTERS.get_or_init(|| [0, 1, 2].map(cluster::example_master))
 }
 
-fn messages(bytes: &[u8]) -> Vec<pb::Envelope> {
+/// A message of either package.
+enum Message {
+    Released(Box<pb::Envelope>),
+    Added(Box<v2::Envelope>),
+}
+
+impl Message {
+    fn head(&mut self) -> &mut pb::Envelope {
+        match self {
+            Self::Released(envelope) => envelope,
+            Self::Added(envelope) => envelope.head.get_or_insert_default(),
+        }
+    }
+
+    fn input(&self) -> FullInput {
+        match self {
+            Self::Released(envelope) => Input::Peer(envelope.clone()).into(),
+            Self::Added(envelope) => FullInput::Peer(envelope.clone()),
+        }
+    }
+}
+
+fn messages(bytes: &[u8]) -> Vec<Message> {
     let mut found = Vec::new();
-    found.extend(pb::Envelope::decode(bytes));
-    if let Ok(batch) = pb::PeerBatch::decode(bytes) {
-        found.extend(batch.envelopes);
+    found.extend(pb::Envelope::decode(bytes).map(Box::new).map(Message::Released));
+    found.extend(v2::Envelope::decode(bytes).map(Box::new).map(Message::Added));
+
+    // That of `quorate.v1` has the same bytes.
+    if let Ok(batch) = v2::PeerBatch::decode(bytes) {
+        found.extend(batch.envelopes.into_iter().map(Box::new).map(Message::Released));
+        found.extend(batch.added.into_iter().map(Box::new).map(Message::Added));
     }
     found.truncate(MESSAGES);
     found
@@ -76,14 +107,17 @@ pub(crate) fn run(bytes: &[u8]) {
     let status = node.status();
     let now = Now { time: Time(60_000_000_000), wall_ms: 60_000 };
     let mut driver = Driver { node, now };
-    for mut envelope in messages(choices.rest()) {
+    for mut message in messages(choices.rest()) {
         // As it came, from one peer to this node, and in this node's term.
-        driver.step(Input::Peer(Box::new(envelope.clone())));
-        let from = (status.node + envelope.from % 2) % 3 + 1;
-        mutate::address(&mut envelope, from, status.node);
-        driver.step(Input::Peer(Box::new(envelope.clone())));
-        envelope.term = driver.node.raft().term().0;
-        driver.step(Input::Peer(Box::new(envelope)));
+        driver.step(message.input());
+
+        let from = (status.node + message.head().from % 2) % 3 + 1;
+        mutate::address(message.head(), from, status.node);
+        driver.step(message.input());
+
+        message.head().term = driver.node.raft().term().0;
+        driver.step(message.input());
+
         driver.now.time = driver.now.time + core::time::Duration::from_millis(20);
         driver.step(Input::Deadline);
     }

@@ -9,9 +9,9 @@ use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMessage as _};
 use quorate_core::{
     codec,
-    command::{Command, Proposal},
+    command::{Command, FullCommand, FullProposal},
     contract::LeaseTimes,
-    level::VERSION,
+    level::{FEATURE_LEVEL, VERSION},
     types::ClusterTime,
 };
 use quorate_proto::{FILE_DESCRIPTOR_SET, v1 as pb};
@@ -69,7 +69,7 @@ pub fn all() -> BTreeSet<String> {
     // An entry without a payload is refused for that, unless its tag is refused first.
     let is_known = |tag: &u16| {
         let entry = Bytes::from([&[VERSION][..], &tag.to_le_bytes(), &[0; 4]].concat());
-        codec::decode(&entry).is_err_and(|error| !error.0.starts_with("command tag"))
+        codec::decode_full(&entry, FEATURE_LEVEL).is_err_and(|error| !error.0.starts_with("command tag"))
     };
     let tags = (0..=u16::MAX).filter(is_known).map(|tag| format!("tag {tag}"));
 
@@ -107,17 +107,16 @@ fn only_reads(field: &FieldDescriptor) -> bool {
             .is_ok_and(|request| Command::from_request(&request, &LeaseTimes::default()) == Ok(None))
 }
 
-fn kinds(command: &Command) -> Vec<String> {
-    let entry = codec::encode(&Proposal {
-        time: ClusterTime(0),
-        wall_ms: 0,
-        request: None,
-        command: command.clone(),
-    });
+fn kinds(command: &FullCommand) -> Vec<String> {
+    let entry =
+        codec::encode_full(&FullProposal::new(ClusterTime(0), 0, None, command.clone()), FEATURE_LEVEL);
     let mut found = vec![format!("tag {}", u16::from_le_bytes([entry[1], entry[2]]))];
 
+    // Each added command has a tag of its own.
+    let Some(command) = command.released() else { return found };
+
     found.extend(match command {
-        Command::As { command, .. } => kinds(command),
+        Command::As { command, .. } => kinds(&Command::clone(command).into()),
         Command::Catalog { request, .. } | Command::Jobs { request } | Command::Sources { request } => {
             cases_in("ClientRequest", &**request)
         }

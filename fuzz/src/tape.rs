@@ -3,11 +3,12 @@
 use crate::choices::Choices;
 use bytes::Bytes;
 use quorate_core::{
-    Config, Input, Node,
+    Config, FullInput, Input, Node,
     contract::{FlowControl, LeaseTimes, MemberAddress, Recovered, Timing},
     tape::{StartRef, Tape, TapeError, TapeWriter, sealed},
-    types::{ClusterId, NodeId, Now, StorageId, Time},
+    types::{ClusterId, NodeId, Now, RequestKey, StorageId, Time},
 };
+use quorate_proto::v2;
 
 /// What an input's bytes are, by its first byte.
 pub(crate) mod form {
@@ -50,7 +51,7 @@ fn read(bytes: Vec<u8>) {
     };
     let (mut number, mut end) = (0, 0);
     loop {
-        match tape.next_step() {
+        match tape.next_full_step() {
             Ok(Some(step)) => {
                 assert!(step.number == number + 1 && step.offset > end, "{step:?} after {number}, {end}");
                 (number, end) = (step.number, step.offset);
@@ -83,24 +84,30 @@ pub(crate) fn recorded() -> (Vec<u8>, Vec<u8>) {
     let mut bytes = Vec::new();
     {
         let start = StartRef { config: &config, recovered: &recovered, seed: 1, now };
-        let mut writer = TapeWriter::begin(|part: &[u8]| bytes.extend_from_slice(part), &start);
-        let mut node = Node::new(config.clone(), recovered.clone(), 1, now);
+        let mut writer = TapeWriter::begin_full(|part: &[u8]| bytes.extend_from_slice(part), &start);
+        let mut node = Node::full(config.clone(), recovered.clone(), 1, now, None);
         let inputs = [
-            Input::Deadline,
-            Input::PeerRefused { peer: NodeId(2), message: "no".to_owned() },
-            Input::Peer(Box::default()),
-            Input::WriteFailed { message: "disk".to_owned() },
+            Input::Deadline.into(),
+            Input::PeerRefused { peer: NodeId(2), message: "no".to_owned() }.into(),
+            Input::Peer(Box::default()).into(),
+            FullInput::Peer(Box::default()),
+            FullInput::Request(
+                RequestKey(1),
+                Some(Default::default()),
+                Box::new(v2::SkipRequest::default().into()),
+            ),
+            Input::WriteFailed { message: "disk".to_owned() }.into(),
         ];
         let mut inputs = inputs.into_iter();
         loop {
-            while let Some(output) = node.poll_output() {
-                writer.output(&output);
+            while let Some(output) = node.poll_full() {
+                writer.full_output(&output);
             }
             writer.end();
             let Some(input) = inputs.next() else { break };
             now.time = node.next_deadline().map_or(now.time, |(at, _)| at.max(now.time));
-            writer.input(now, &input);
-            node.step(now, input);
+            writer.full_input(now, &input, false);
+            node.step_full(now, input);
         }
     }
     let records = as_choices(&bytes);

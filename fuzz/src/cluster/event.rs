@@ -1,14 +1,15 @@
 //! What is in flight, and what becomes of it.
 
 use super::{World, address_of, id_of};
+use crate::requests::AnyRequest;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
-    Input,
+    FullInput, Input,
     contract::{LogPosition, Snapshot},
     types::{CallKey, NodeId, RequestKey},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 /// The most events in flight: beyond that, the oldest message is lost.
 const EVENTS: usize = 512;
@@ -24,19 +25,29 @@ pub(crate) enum DiskWork {
     Load { at: LogPosition },
 }
 
+/// What a master asks of an executor.
+#[derive(Clone, Debug)]
+pub(crate) enum Call {
+    Released(Box<pb::ExecutorCall>),
+    /// Hands over an attempt with a tail.
+    PreDispatch(Box<v2::PreDispatchRequest>),
+}
+
 /// Something in flight.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     /// From a master to a master.
     Peer { from: usize, to: usize, bytes: Bytes },
+    /// The same in `quorate.v2`.
+    AddedPeer { from: usize, to: usize, bytes: Bytes },
     /// Between a master and its disk.
     Disk { master: usize, run: u64, work: Box<DiskWork> },
     /// From an executor to any master.
-    Ask { executor: usize, run: u64, key: RequestKey, request: Box<pb::ClientRequest> },
+    Ask { executor: usize, run: u64, key: RequestKey, request: AnyRequest },
     /// The answer to an `Ask`. `None`: there will be none.
-    Answer { executor: usize, run: u64, key: RequestKey, reply: Option<Box<pb::ClientReply>> },
+    Answer { executor: usize, run: u64, key: RequestKey, reply: Option<Box<v2::FullReply>> },
     /// From a master to an executor.
-    Call { master: usize, run: u64, key: CallKey, address: String, call: Box<pb::ExecutorCall> },
+    Call { master: usize, run: u64, key: CallKey, address: String, call: Call },
     /// How a `Call` ended.
     Called { master: usize, run: u64, key: CallKey, reply: Option<Box<pb::ExecutorCallReply>> },
 }
@@ -45,7 +56,9 @@ impl Event {
     /// A copy, if the network may repeat it.
     pub(crate) fn copy(&self) -> Option<Self> {
         match self {
-            Self::Peer { .. } | Self::Ask { .. } | Self::Call { .. } => Some(self.clone()),
+            Self::Peer { .. } | Self::AddedPeer { .. } | Self::Ask { .. } | Self::Call { .. } => {
+                Some(self.clone())
+            }
             Self::Disk { .. } | Self::Answer { .. } | Self::Called { .. } => None,
         }
     }
@@ -59,6 +72,12 @@ impl World {
                 if !self.cuts.links[from][to] {
                     let envelope = pb::Envelope::decode(bytes).expect("a node sends what it can read");
                     self.step_master(to, Input::Peer(Box::new(envelope)));
+                }
+            }
+            Event::AddedPeer { from, to, bytes } => {
+                if !self.cuts.links[from][to] {
+                    let envelope = v2::Envelope::decode(bytes).expect("a node sends what it can read");
+                    self.step_master(to, FullInput::Peer(Box::new(envelope)));
                 }
             }
             Event::Disk { master, run, work } => {
@@ -98,7 +117,7 @@ impl World {
     /// The event is lost. A disk loses nothing while its process runs.
     pub(crate) fn lose(&mut self, event: Event) {
         match event {
-            Event::Peer { .. } => {}
+            Event::Peer { .. } | Event::AddedPeer { .. } => {}
             Event::Disk { .. } => self.deliver(event, None),
             Event::Ask { executor, run, key, .. } | Event::Answer { executor, run, key, .. } => {
                 self.answer_executor(executor, run, key, None);

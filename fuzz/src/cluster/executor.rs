@@ -1,14 +1,14 @@
 //! One executor: its agent, and the processes that really run.
 
-use super::{Event, SERIAL, World, address_of, master};
-use crate::{CLUSTER, choices::Choices};
+use super::{Event, SERIAL, World, address_of, event::Call, master};
+use crate::{CLUSTER, choices::Choices, requests::AnyRequest};
 use prost::Message as _;
 use quorate_core::{
-    agent::{Agent, AgentConfig, AgentInput, AgentOutput, ProcessEvent},
+    agent::{Agent, AgentConfig, AgentInput, AgentOutput, FullAgentInput, FullAgentOutput, ProcessEvent},
     offer,
     types::{AttemptId, CallKey, Incarnation, Now, RequestKey, TaskKey, Time},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
@@ -54,6 +54,11 @@ pub(crate) struct Executor {
     started: BTreeSet<(Incarnation, AttemptId)>,
 }
 
+/// Whether an executor knows `quorate.v2`. The second one runs the program of version 0.3.0.
+const fn is_new(index: usize) -> bool {
+    index == 0
+}
+
 fn agent_of(index: usize, run: u64, now: Now) -> Agent {
     let mut labels = offer::labels(&[pb::Amount { name: offer::CPU.to_owned(), amount: 2_000 }]);
     labels.push(pb::Pair { name: "zone".to_owned(), value: ["a", "b"][index].to_owned() });
@@ -69,7 +74,8 @@ fn agent_of(index: usize, run: u64, now: Now) -> Agent {
         lease: master::lease_times(),
         ..AgentConfig::default()
     };
-    Agent::new(config, 1_000 * (index as u64 + 1) + run, now)
+    let program = if is_new(index) { Agent::full } else { Agent::new };
+    program(config, 1_000 * (index as u64 + 1) + run, now)
 }
 
 impl Executor {
@@ -164,27 +170,45 @@ fn exited(code: i32) -> ProcessEvent {
 
 impl World {
     /// The one mutation of an agent.
-    pub(crate) fn step_executor(&mut self, index: usize, input: AgentInput) {
+    pub(crate) fn step_executor(&mut self, index: usize, input: impl Into<FullAgentInput>) {
         let now = self.now;
         let Some(agent) = &mut self.executors[index].agent else { return };
-        agent.step(now, input);
+        agent.step_full(now, input.into());
         self.drain_executor(index);
     }
 
     pub(crate) fn drain_executor(&mut self, index: usize) {
-        while let Some(output) = self.executors[index].agent.as_mut().and_then(Agent::poll_output) {
+        while let Some(output) = self.executors[index].agent.as_mut().and_then(Agent::poll_full) {
             self.obey(index, output);
         }
     }
 
-    fn obey(&mut self, index: usize, output: AgentOutput) {
+    fn obey(&mut self, index: usize, output: FullAgentOutput) {
+        match output {
+            FullAgentOutput::Released(output) => self.obey_released(index, output),
+            FullAgentOutput::Request { key, request, timeout, .. } => {
+                self.executor_asks(index, key, AnyRequest::Added(request), timeout);
+            }
+            FullAgentOutput::Start { attempt, specification, deadline, .. } => {
+                self.start_attempt(index, attempt, &specification, deadline);
+            }
+            other => unreachable!("this driver does not carry out {other:?}"),
+        }
+    }
+
+    fn executor_asks(&mut self, index: usize, key: RequestKey, request: AnyRequest, timeout: Duration) {
+        let executor = &mut self.executors[index];
+        executor.asked.insert(key, self.now.time + timeout);
+        self.events.push_back(Event::Ask { executor: index, run: executor.run, key, request });
+    }
+
+    fn obey_released(&mut self, index: usize, output: AgentOutput) {
         let (now, hostile) = (self.now.time, self.hostile);
         let executor = &mut self.executors[index];
         let run = executor.run;
         match output {
             AgentOutput::Request { key, request, timeout } => {
-                executor.asked.insert(key, now + timeout);
-                self.events.push_back(Event::Ask { executor: index, run, key, request });
+                self.executor_asks(index, key, AnyRequest::Released(request), timeout);
             }
             AgentOutput::CallReply { key, reply } => {
                 if let Some((master, run, key)) = executor.calls.remove(&key) {
@@ -277,20 +301,33 @@ impl World {
         index: usize,
         run: u64,
         key: RequestKey,
-        reply: Option<Box<pb::ClientReply>>,
+        reply: Option<Box<v2::FullReply>>,
     ) {
-        if self.executors[index].waits(run, key) {
-            self.executors[index].asked.remove(&key);
+        if !self.executors[index].waits(run, key) {
+            return;
+        }
+        self.executors[index].asked.remove(&key);
+
+        if is_new(index) {
+            self.step_executor(index, FullAgentInput::Reply { key, reply });
+        } else {
+            let reply = reply.map(|reply| Box::new(reply.into_parts().0));
             self.step_executor(index, AgentInput::Reply { key, reply });
         }
     }
 
-    pub(crate) fn call(&mut self, index: usize, from: (usize, u64, CallKey), call: Box<pb::ExecutorCall>) {
+    pub(crate) fn call(&mut self, index: usize, from: (usize, u64, CallKey), call: Call) {
         let executor = &mut self.executors[index];
         executor.last_call += 1;
         let key = CallKey(executor.last_call);
         executor.calls.insert(key, from);
-        self.step_executor(index, AgentInput::Call { key, call });
+
+        match call {
+            Call::Released(call) => self.step_executor(index, AgentInput::Call { key, call }),
+            Call::PreDispatch(request) => {
+                self.step_executor(index, FullAgentInput::PreDispatch { key, request })
+            }
+        }
     }
 
     /// Lets one event happen to a process, or reach an agent. False: there is none left.
@@ -357,10 +394,15 @@ impl World {
         let length = choices.pick(128);
         let bytes = choices.take(length);
         if kind == 0 {
-            let Ok(call) = pb::ExecutorCall::decode(bytes) else { return };
-            self.call(index, (0, 0, CallKey(0)), Box::new(call));
+            let released = pb::ExecutorCall::decode(bytes).map(Box::new).map(Call::Released);
+            let added = v2::PreDispatchRequest::decode(bytes).map(Box::new).map(Call::PreDispatch);
+            for call in [released, added].into_iter().flatten() {
+                self.call(index, (0, 0, CallKey(0)), call);
+            }
         } else if let Some(key) = self.executors[index].asked.keys().next_back().copied() {
-            let Ok(reply) = pb::ClientReply::decode(bytes) else { return };
+            let reply =
+                pb::ClientReply::decode(bytes).map(Into::into).or_else(|_| v2::FullReply::decode(bytes));
+            let Ok(reply) = reply else { return };
             let run = self.executors[index].run;
             self.answer_executor(index, run, key, Some(Box::new(reply)));
         }

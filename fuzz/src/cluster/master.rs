@@ -2,18 +2,19 @@
 
 use super::{
     Disk, Event, MASTERS, World,
-    event::{Asker, DiskWork},
+    event::{Asker, Call, DiskWork},
     id_of,
 };
 use crate::CLUSTER;
 use prost::Message as _;
 use quorate_core::{
-    Config, Input, Node, Output,
+    Config, FullInput, FullOutput, Input, Node, Output,
     contract::{FlowControl, LeaseTimes, MemberAddress, Timing},
     raft::Role,
     types::{NodeId, StorageId},
 };
-use std::time::Duration;
+use quorate_proto::v2;
+use std::{fmt::Debug, time::Duration};
 
 /// One master: its process may be down, but its disk stays.
 #[derive(Clone, Debug)]
@@ -83,7 +84,7 @@ impl World {
         master.run += 1;
         master.must_stop = false;
         let durable = master.disk.hard_state.term;
-        let node = Node::new(config(master.id, master.replaced), master.disk.recovered(), seed, now);
+        let node = Node::full(config(master.id, master.replaced), master.disk.recovered(), seed, now, None);
         assert!(self.hostile || node.raft().term() >= durable, "a node came up without its term");
         master.node = Some(node);
         self.oracle.restarted(id_of(index));
@@ -156,10 +157,10 @@ impl World {
     }
 
     /// The one mutation of a master.
-    pub(crate) fn step_master(&mut self, index: usize, input: Input) {
+    pub(crate) fn step_master(&mut self, index: usize, input: impl Into<FullInput>) {
         let now = self.now;
         let Some(node) = &mut self.masters[index].node else { return };
-        node.step(now, input);
+        node.step_full(now, input.into());
         self.drain_master(index);
     }
 
@@ -168,12 +169,54 @@ impl World {
             let disks: Vec<_> = self.masters.iter().map(|master| &master.disk).collect();
             self.oracle.observe(id_of(index), node, &disks, &self.masters[index].disk);
         }
-        while let Some(output) = self.masters[index].node.as_mut().and_then(Node::poll_output) {
+        while let Some(output) = self.masters[index].node.as_mut().and_then(Node::poll_full) {
             self.carry_out(index, output);
         }
     }
 
-    fn carry_out(&mut self, index: usize, output: Output) {
+    /// The master that gets a message of master `from`. `None`: there is none, and need not be.
+    fn receiver(&self, from: usize, to: NodeId, message: &dyn Debug) -> Option<usize> {
+        // Not even a forged message may cause this: on the disk, a vote for node 0 is no vote.
+        assert!(to != NodeId(0), "a message to node 0: {message:?}");
+        let to = usize::try_from(to.0 - 1).unwrap_or(usize::MAX);
+
+        // A node may answer the sender that a forged message names, and calls a new member that never starts.
+        if (self.hostile && to == from) || (to >= MASTERS && (self.hostile || self.oracle.members_change)) {
+            return None;
+        }
+        assert!(to < MASTERS && to != from, "a message to nobody: {message:?}");
+        Some(to)
+    }
+
+    fn carry_out(&mut self, index: usize, output: FullOutput) {
+        match output {
+            FullOutput::Released(output) => self.carry_out_released(index, output),
+            FullOutput::Send { to, envelope, .. } => {
+                if let Some(to) = self.receiver(index, to, &envelope) {
+                    self.events.push_back(Event::AddedPeer {
+                        from: index,
+                        to,
+                        bytes: envelope.encode_to_vec().into(),
+                    });
+                }
+            }
+            FullOutput::Reply { key, reply, tail, .. } => self.replied(index, key, *reply, *tail),
+            FullOutput::PreDispatch { key, address, request, .. } => {
+                let run = self.masters[index].run;
+                self.events.push_back(Event::Call {
+                    master: index,
+                    run,
+                    key,
+                    address,
+                    call: Call::PreDispatch(request),
+                });
+            }
+            FullOutput::Event(_) => {}
+            other => unreachable!("this driver does not carry out {other:?}"),
+        }
+    }
+
+    fn carry_out_released(&mut self, index: usize, output: Output) {
         let run = self.masters[index].run;
         let work = |work| Event::Disk { master: index, run, work: Box::new(work) };
         let event = match output {
@@ -182,17 +225,7 @@ impl World {
                     self.oracle.sent(id_of(index), to, &envelope, &self.masters[index].disk);
                 }
 
-                // Not even a forged message may cause this: on the disk, a vote for node 0 is no vote.
-                assert!(to != NodeId(0), "a message to node 0: {envelope:?}");
-                let to = usize::try_from(to.0 - 1).unwrap_or(usize::MAX);
-
-                // A node may answer the sender that a forged message names, and calls a new member that never starts.
-                if (self.hostile && to == index)
-                    || (to >= MASTERS && (self.hostile || self.oracle.members_change))
-                {
-                    return;
-                }
-                assert!(to < MASTERS && to != index, "a message to nobody: {envelope:?}");
+                let Some(to) = self.receiver(index, to, &envelope) else { return };
                 Event::Peer { from: index, to, bytes: envelope.encode_to_vec().into() }
             }
             Output::Write(write) => {
@@ -206,10 +239,12 @@ impl World {
             Output::ReadSnapshotChunk { peer, at, number } => work(DiskWork::Read { peer, at, number }),
             Output::LoadSnapshot { at } => work(DiskWork::Load { at }),
             Output::Reply { key, reply } => {
-                self.replied(index, key, reply);
+                self.replied(index, key, *reply, v2::ReplyTail::default());
                 return;
             }
-            Output::Call { key, address, call } => Event::Call { master: index, run, key, address, call },
+            Output::Call { key, address, call } => {
+                Event::Call { master: index, run, key, address, call: Call::Released(call) }
+            }
             Output::Stop(reason) => {
                 let expected = self.masters[index].must_stop || self.hostile || self.oracle.members_change;
                 assert!(expected, "node {} stopped: {reason}", id_of(index));

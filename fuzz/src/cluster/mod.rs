@@ -19,14 +19,18 @@ use master::Master;
 use oracle::Oracle;
 use prost::Message as _;
 use quorate_core::{
-    Input, Node,
+    FullInput, Input, Node,
     agent::AgentInput,
     codec,
-    command::Command,
+    command::FullCommand,
+    level::FEATURE_LEVEL,
     state::{ApplyContext, State},
     types::{Index, NodeId, Now, RequestKey, Time},
 };
-use quorate_proto::v1::{self as pb, client_request::Body as Request};
+use quorate_proto::{
+    v1::{self as pb, client_request::Body as Request},
+    v2,
+};
 use request::Clients;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -108,7 +112,7 @@ fn settled(mode: u8) -> &'static World {
             world.pass();
         }
         let leader = world.leader().expect("somebody leads in a cluster without faults");
-        world.ask_for(leader, Request::OpenSession(pb::OpenSessionRequest { ttl_ms: 0 }), None);
+        world.ask_for(leader, Request::OpenSession(pb::OpenSessionRequest { ttl_ms: 0 }).into(), None);
         world.settle();
         world
     })
@@ -163,13 +167,16 @@ impl World {
     }
 
     /// The committed commands that were not refused.
-    pub(crate) fn applied(&self) -> Vec<Command> {
+    pub(crate) fn applied(&self) -> Vec<FullCommand> {
         let mut state = State::default();
         let mut applied = Vec::new();
 
-        for (index, entry) in (1..).zip(self.oracle.entries()) {
-            let Ok(proposal) = codec::decode(entry) else { continue };
-            let reply = state.apply(&ApplyContext { index: Index(index) }, proposal.clone()).reply;
+        // The first entry of a term is empty.
+        for (index, entry) in (1..).zip(self.oracle.entries()).filter(|(_, entry)| !entry.is_empty()) {
+            let proposal =
+                codec::decode_full(entry, FEATURE_LEVEL).expect("masters commit what they can read");
+            let reply =
+                state.apply_full(&ApplyContext { index: Index(index) }, proposal.clone()).released.reply;
             applied.extend(Some(proposal.command).filter(|command| is_applied(command, &reply)));
         }
         applied
@@ -295,8 +302,12 @@ impl World {
             0 => self.attack_executor(choices),
             1 => {
                 let length = choices.pick(64);
-                if let Ok(envelope) = pb::Envelope::decode(choices.take(length)) {
+                let bytes = choices.take(length);
+                if let Ok(envelope) = pb::Envelope::decode(bytes) {
                     self.step_master(master, Input::Peer(Box::new(envelope)));
+                }
+                if let Ok(envelope) = v2::Envelope::decode(bytes) {
+                    self.step_master(master, FullInput::Peer(Box::new(envelope)));
                 }
             }
             _ => {

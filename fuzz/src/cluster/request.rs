@@ -1,10 +1,16 @@
 //! What clients ask, and what they are answered.
 
 use super::{Event, MASTERS, SERIAL, World, event::Asker};
-use crate::{choices::Choices, requests};
+use crate::{
+    choices::Choices,
+    requests::{self, AnyRequest},
+};
 use prost::Message as _;
-use quorate_core::{Input, types::RequestKey};
-use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request};
+use quorate_core::{FullInput, Input, types::RequestKey};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request},
+    v2::{self, added_request::Body as Added},
+};
 use std::sync::Arc;
 
 /// Most sessions of the clients.
@@ -19,7 +25,7 @@ struct Session {
     id: u64,
     sequence: u64,
     /// The last change that it asked for.
-    last: Option<Request>,
+    last: Option<AnyRequest>,
 }
 
 /// All clients.
@@ -53,26 +59,36 @@ impl World {
     pub(crate) fn request(
         &mut self,
         master: usize,
-        request: Box<pb::ClientRequest>,
+        request: AnyRequest,
         asker: Asker,
         caller: Option<Arc<pb::Caller>>,
     ) {
         if self.masters[master].node.is_some() {
             let key = RequestKey(self.next_serial());
             self.askers.insert((master, key), asker);
-            let input = match caller {
-                Some(caller) => Input::RequestAs { key, caller, request },
-                None => Input::Request { key, request },
+            let input = match (request, caller) {
+                (AnyRequest::Released(request), Some(caller)) => {
+                    Input::RequestAs { key, caller, request }.into()
+                }
+                (AnyRequest::Released(request), None) => Input::Request { key, request }.into(),
+                (AnyRequest::Added(request), caller) => FullInput::Request(key, caller, request),
             };
             self.step_master(master, input);
         }
     }
 
     /// A master answers.
-    pub(crate) fn replied(&mut self, master: usize, key: RequestKey, reply: Box<pb::ClientReply>) {
+    pub(crate) fn replied(
+        &mut self,
+        master: usize,
+        key: RequestKey,
+        reply: pb::ClientReply,
+        tail: v2::ReplyTail,
+    ) {
         match self.askers.remove(&(master, key)) {
             Some(Asker::Executor { executor, run, key }) => {
-                self.events.push_back(Event::Answer { executor, run, key, reply: Some(reply) });
+                let reply = Some(Box::new(v2::FullReply::new(reply, tail)));
+                self.events.push_back(Event::Answer { executor, run, key, reply });
             }
             Some(Asker::Client { id, fresh, least }) => {
                 if !self.hostile {
@@ -104,7 +120,13 @@ impl World {
                 let session = self.clients.sessions.remove(choices.pick(known)).id;
                 Some(Request::CloseSession(pb::CloseSessionRequest { session }))
             }
-            8 | 9 => self.clients.sessions.get(choices.pick(known)).and_then(|session| session.last.clone()),
+            8 | 9 => {
+                match self.clients.sessions.get(choices.pick(known)).and_then(|session| session.last.clone())
+                {
+                    Some(last) => return self.ask_for(master, last, None),
+                    None => None,
+                }
+            }
             10 => {
                 let length = choices.pick(96);
                 garbage(choices.take(length))
@@ -115,44 +137,47 @@ impl World {
             _ => self.change(kind, choices),
         };
         let body = body.unwrap_or(Request::OpenSession(pb::OpenSessionRequest { ttl_ms: 0 }));
-        self.ask_for(master, body, None);
+        self.ask_for(master, body.into(), None);
     }
 
     /// A client asks for a request of any feature, about what the leader's state has.
     pub(crate) fn ask_any(&mut self, choices: &mut Choices<'_>) {
         let master = choices.pick(MASTERS);
         let Some(node) = &self.masters[self.leader().unwrap_or(master)].node else { return };
-        let (mut body, caller) = requests::next(choices, node.state(), self.now.wall_ms);
+        let (mut request, caller) = requests::next(choices, node.state(), self.now.wall_ms);
 
         // A client that speaks for an executor could make two attempts of a task run.
-        if !self.hostile && matches!(body, Request::Heartbeat(_) | Request::DeregisterExecutor(_)) {
+        if !self.hostile && speaks_for_executor(&request) {
             return;
         }
-        if let Request::SubmitJob(pb::SubmitJobRequest { specification: Some(job), .. })
-        | Request::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. }) = &mut body
-        {
-            job.environment =
-                vec![pb::Pair { name: SERIAL.to_owned(), value: self.next_serial().to_string() }];
+
+        if let Some(environment) = environment_of(&mut request) {
+            *environment = vec![pb::Pair { name: SERIAL.to_owned(), value: self.next_serial().to_string() }];
         }
-        if let (Some(id), Some(session)) = (body.id_field_mut(), self.clients.sessions.last_mut()) {
+        if let (Some(id), Some(session)) = (request.id_field_mut(), self.clients.sessions.last_mut()) {
             session.sequence += 1;
             *id = Some(pb::RequestId {
                 session: session.id,
                 sequence: session.sequence,
                 lowest_open: session.sequence,
             });
-            session.last = Some(body.clone());
+            session.last = Some(request.clone());
         }
-        self.ask_for(master, body, caller);
+        self.ask_for(master, request, caller);
     }
 
-    pub(crate) fn ask_for(&mut self, master: usize, body: Request, caller: Option<Arc<pb::Caller>>) {
-        self.oracle.members_change |= matches!(body, Request::ChangeMembers(_));
+    pub(crate) fn ask_for(
+        &mut self,
+        master: usize,
+        mut request: AnyRequest,
+        caller: Option<Arc<pb::Caller>>,
+    ) {
+        self.oracle.members_change |= matches!(request.released(), Some(Request::ChangeMembers(_)));
 
-        let fresh = matches!(&body, Request::Get(get) if !get.stale);
-        let id = body.request_id().map(|id| (id.session, id.sequence));
+        let fresh = matches!(request.released(), Some(Request::Get(get)) if !get.stale);
+        let id = request.id_field_mut().and_then(|id| *id).map(|id| (id.session, id.sequence));
         let asker = Asker::Client { id, fresh, least: self.oracle.told_revision };
-        self.request(master, Box::new(pb::ClientRequest { body: Some(body) }), asker, caller);
+        self.request(master, request, asker, caller);
     }
 
     fn change(&mut self, kind: u8, choices: &mut Choices<'_>) -> Option<Request> {
@@ -200,7 +225,7 @@ impl World {
                 Request::RemoveExecutor(pb::RemoveExecutorRequest { request_id, executor })
             }
         };
-        session.last = Some(request.clone());
+        session.last = Some(request.clone().into());
         Some(request)
     }
 
@@ -217,6 +242,32 @@ impl World {
             6 => Request::Status(pb::StatusRequest {}),
             _ => Request::GetLeader(pb::GetLeaderRequest {}),
         })
+    }
+}
+
+fn speaks_for_executor(request: &AnyRequest) -> bool {
+    match request {
+        AnyRequest::Released(it) => {
+            matches!(it.body, Some(Request::Heartbeat(_) | Request::DeregisterExecutor(_)))
+        }
+        AnyRequest::Added(it) => matches!(it.body, Some(Added::Heartbeat(_))),
+    }
+}
+
+/// The environment of the job that a request submits or applies.
+fn environment_of(request: &mut AnyRequest) -> Option<&mut Vec<pb::Pair>> {
+    match request {
+        AnyRequest::Released(request) => match request.body.as_mut()? {
+            Request::SubmitJob(pb::SubmitJobRequest { specification, .. })
+            | Request::ApplyJob(pb::ApplyJobRequest { specification, .. }) => {
+                Some(&mut specification.as_mut()?.environment)
+            }
+            _ => None,
+        },
+        AnyRequest::Added(request) => {
+            let Added::ApplyJob(apply) = request.body.as_mut()? else { return None };
+            Some(&mut apply.definition.as_mut()?.environment)
+        }
     }
 }
 

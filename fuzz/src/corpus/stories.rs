@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-const STORIES: [(&str, &str); 14] = [
+const STORIES: [(&str, &str); 15] = [
     ("sessions-and-alarms", "put compare-and-set delete list raise-alarm put clear-alarm raise-alarm disarm-alarm open-session:1 \
         close-session:1 open-session hold-level:6 set-level:2 hold-level set-level expire"),
     ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
@@ -37,6 +37,8 @@ const STORIES: [(&str, &str); 14] = [
     ("migration", "register-worker create-source update-source relay start-task worker-heartbeat control-task:1 update-task \
         register-worker:1 transfer-source:2 rebalance enable-source list-sources list-workers delete-source:2 leave-worker:1 \
         remove-worker:1 remove-worker"),
+    ("definitions-and-orders", "register-worker create-source start-task worker-progress skip skip:8 list-sources register name-level \
+        plan-definition apply-definition report get-job apply-service apply-definition:2 list-jobs apply-definition:1"),
 ];
 
 /// The stories as inputs of `command`, where requests are applied at once, and masters do only what a story says.
@@ -56,7 +58,7 @@ pub(crate) fn of_cluster() -> Vec<Seed> {
         "+replace" => [&choice::START_REPLACED[..], &choice::PASS.repeat(4)].concat(),
         "+shutdown" => [&choice::SHUT_AGENT_DOWN[..], &choice::PASS.repeat(2)].concat(),
         // The cluster has real executors.
-        "register" | "deregister" => Vec::new(),
+        "register" | "deregister" | "name-level" => Vec::new(),
         _ if OF_MASTERS.iter().any(|(known, _)| *known == name) => choice::PASS.to_vec(),
         _ => {
             let settle = if name.starts_with('&') { &[][..] } else { &choice::SETTLE };

@@ -81,7 +81,7 @@ pub(super) const KINDS: &[Kind] = &[
     ("list-policies", |_, _| pb::ListPoliciesRequest {}.into()),
 ];
 
-fn executor(state: &State, variant: &mut Variant) -> pb::Executor {
+pub(super) fn executor(state: &State, variant: &mut Variant) -> pb::Executor {
     variant.of(state.executors()).cloned().unwrap_or_default()
 }
 
@@ -192,7 +192,7 @@ fn placed(kind: JobType, variant: &mut Variant) -> pb::JobSpecification {
     with(pb::JobOptions { placement: Some(rules), ..options }, job)
 }
 
-fn service(variant: &mut Variant) -> pb::JobSpecification {
+pub(super) fn service(variant: &mut Variant) -> pb::JobSpecification {
     let mut job = placed(JobType::Service, variant);
     let options = job.options.get_or_insert_default();
 

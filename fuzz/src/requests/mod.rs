@@ -2,6 +2,7 @@
 //!
 //! A request takes four bytes: its kind, two for its [`Variant`], and one for its caller and for whether a byte of it is damaged.
 
+mod added;
 mod catalog;
 mod cluster;
 mod jobs;
@@ -9,9 +10,12 @@ mod keys;
 mod sources;
 
 use crate::choices::Choices;
-use prost::Message as _;
+use prost::Message;
 use quorate_core::state::{ROOT, State};
-use quorate_proto::v1::{self as pb, client_request::Body as Request};
+use quorate_proto::{
+    v1::{self as pb, client_request::Body as Request},
+    v2,
+};
 use std::sync::Arc;
 
 /// The name that seeds use for a kind of request, and how it is made.
@@ -21,6 +25,37 @@ const FEATURES: [&[Kind]; 5] = [cluster::KINDS, keys::KINDS, jobs::KINDS, catalo
 const USERS: [&str; 2] = [ROOT, "ann"];
 /// From this value of a request's last byte on, two more bytes say which of its bytes is overwritten, and with what.
 const DAMAGED: u8 = 0xE0;
+
+/// A request of either package.
+#[derive(Clone, Debug)]
+pub(crate) enum AnyRequest {
+    Released(Box<pb::ClientRequest>),
+    Added(Box<v2::AddedRequest>),
+}
+
+impl From<Request> for AnyRequest {
+    fn from(body: Request) -> Self {
+        Self::Released(Box::new(pb::ClientRequest { body: Some(body) }))
+    }
+}
+
+impl AnyRequest {
+    /// Its body, if it is of `quorate.v1`.
+    pub(crate) fn released(&self) -> Option<&Request> {
+        match self {
+            Self::Released(request) => request.body.as_ref(),
+            Self::Added(_) => None,
+        }
+    }
+
+    /// The field `request_id` of a change.
+    pub(crate) fn id_field_mut(&mut self) -> Option<&mut Option<pb::RequestId>> {
+        match self {
+            Self::Released(request) => request.body.as_mut()?.id_field_mut(),
+            Self::Added(request) => request.id_field_mut(),
+        }
+    }
+}
 
 /// The small choices within one request, as the digits of a number. All zeros make the plainest request.
 #[derive(Debug, Default)]
@@ -68,7 +103,8 @@ fn kinds() -> impl Iterator<Item = &'static Kind> {
 
 /// The byte that chooses the request of this name.
 pub(crate) fn byte_of(name: &str) -> u8 {
-    let place = kinds().position(|(known, _)| *known == name).and_then(|place| place.try_into().ok());
+    let mut names = kinds().map(|(name, _)| name).chain(added::KINDS.iter().map(|(name, _)| name));
+    let place = names.position(|known| *known == name).and_then(|place| place.try_into().ok());
     place.unwrap_or_else(|| panic!("there is no request {name}"))
 }
 
@@ -83,9 +119,15 @@ pub(crate) fn next(
     choices: &mut Choices<'_>,
     state: &State,
     wall_ms: u64,
-) -> (Request, Option<Arc<pb::Caller>>) {
-    let (_, make) = kinds().nth(choices.pick(kinds().count())).expect("the choice is among them");
-    let request = catalog::dated(make(state, &mut Variant::next(choices)), wall_ms);
+) -> (AnyRequest, Option<Arc<pb::Caller>>) {
+    let released = kinds().count();
+    let place = choices.pick(released + added::KINDS.len());
+    let variant = &mut Variant::next(choices);
+
+    let request = match kinds().nth(place) {
+        Some((_, make)) => catalog::dated(make(state, variant), wall_ms).into(),
+        None => AnyRequest::Added(Box::new(added::KINDS[place - released].1(state, variant))),
+    };
 
     let manner = choices.byte();
     let user = usize::from(manner % 4).checked_sub(1).and_then(|place| USERS.get(place));
@@ -95,12 +137,22 @@ pub(crate) fn next(
 }
 
 /// The request with one other byte, if that still decodes.
-fn damaged(request: Request, choices: &mut Choices<'_>) -> Request {
-    let mut bytes = pb::ClientRequest { body: Some(request.clone()) }.encode_to_vec();
+fn damaged(request: AnyRequest, choices: &mut Choices<'_>) -> AnyRequest {
+    let changed = match &request {
+        AnyRequest::Released(request) => {
+            with_other_byte(&**request, choices).and_then(|it| it.body).map(Into::into)
+        }
+        AnyRequest::Added(request) => with_other_byte(request, choices).map(AnyRequest::Added),
+    };
+    changed.unwrap_or(request)
+}
+
+fn with_other_byte<M: Message + Default>(message: &M, choices: &mut Choices<'_>) -> Option<M> {
+    let mut bytes = message.encode_to_vec();
     let place = choices.pick(bytes.len());
     bytes[place] = choices.byte();
 
-    pb::ClientRequest::decode(&bytes[..]).ok().and_then(|changed| changed.body).unwrap_or(request)
+    M::decode(&bytes[..]).ok()
 }
 
 /// What a state answers to a read.

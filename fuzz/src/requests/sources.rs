@@ -62,12 +62,17 @@ fn task(variant: &mut Variant) -> pb::PutTask {
     }
 }
 
-/// The worker of a source reports its subtasks, and may release the source.
-fn heartbeat(state: &State, variant: &mut Variant) -> pb::WorkerHeartbeatRequest {
-    let status = match read(state, pb::ListSourcesRequest::default()) {
+/// One of the sources.
+pub(super) fn status(state: &State, variant: &mut Variant) -> pb::SourceStatus {
+    match read(state, pb::ListSourcesRequest::default()) {
         Some(Reply::ListSources(listed)) => variant.of(listed.sources.into_iter()).unwrap_or_default(),
         _ => pb::SourceStatus::default(),
-    };
+    }
+}
+
+/// The worker of a source reports its subtasks, and may release the source.
+fn heartbeat(state: &State, variant: &mut Variant) -> pb::WorkerHeartbeatRequest {
+    let status = status(state, variant);
     let bound = status.bound.unwrap_or_default();
     let released = if variant.flag() { bound.epoch } else { 0 };
 

@@ -10,7 +10,10 @@ const FILE_BYTES: usize = 8 * 1024;
 
 fn assert_applies_every_command(target: &str, applied: fn(&[u8]) -> BTreeSet<String>) {
     let all = reach::all();
-    assert!(all.contains("tag 160") && all.contains("EngineChange.put"), "they are found wrongly: {all:?}");
+    assert!(
+        ["tag 160", "tag 256", "EngineChange.put"].iter().all(|kind| all.contains(*kind)),
+        "they are found wrongly: {all:?}"
+    );
 
     let applied: BTreeSet<String> = kept(target).iter().flat_map(|(_, bytes)| applied(bytes)).collect();
     let missed = Vec::from_iter(all.difference(&applied));

@@ -331,8 +331,13 @@ fn every_test_that_the_page_of_regressions_names_exists() {
 
 /// The code and name of each rule of the simulator, in the order of their list.
 fn rules() -> Vec<(String, String)> {
-    let source = fs::read_to_string(root().join("sim/src/oracle/mod.rs")).expect("the rules are there");
-    let list = source.split_once("\nrules! {").and_then(|(_, rest)| rest.split_once("\n}"));
+    [rules_in("mod.rs", "\nrules! {"), rules_in("added_rules.rs", "\nadded_rules! {")].concat()
+}
+
+/// The rules of the list that begins with `opening`, in a file of the oracles.
+fn rules_in(file: &str, opening: &str) -> Vec<(String, String)> {
+    let source = fs::read_to_string(root().join("sim/src/oracle").join(file)).expect("the rules are there");
+    let list = source.split_once(opening).and_then(|(_, rest)| rest.split_once("\n}"));
     let rule = |line: &str| {
         let (name, text) = line.trim().split_once(" = \"")?;
         let (code, _) = text.split_once(' ')?;

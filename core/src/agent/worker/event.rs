@@ -1,8 +1,8 @@
 //! One form for the released inputs of a worker and the added ones, so that each has one rule.
 
 use super::{
-    FullWorkerInput, WorkerInput,
-    units::{Reached, UnitEnd, UnitId},
+    FullWorkerInput, UnitEnd, UnitId, WorkerInput,
+    units::Reached,
 };
 use quorate_proto::{v1::client_reply::Body as Reply, v2};
 

@@ -169,13 +169,11 @@ impl Node {
                 answer.reply = Some(v2::FullReply::new(reply, tail));
                 self.send_added(node, envelope::Body::ForwardReply(answer));
             }
-            // Such a master has no client that could read a tail.
-            Requester::Peer { node, .. } if self.peer_levels.contains_key(&node) => {
-                self.answer(requester, reply)
-            }
+            // Below this level, a tail has only the progress of subtasks, which the reply says in words as well.
+            Requester::Peer { .. } if self.state.feature_level() < V2_LEVEL => self.answer(requester, reply),
             Requester::Peer { .. } => {
-                // Its client may rely on the tail, and would take its absence for a fact.
-                let refusal = self.unavailable("the connection to the master that asked was lost");
+                // Its client would take the missing tail for a fact, and might apply the job without it.
+                let refusal = self.unavailable("the master that was asked cannot pass the whole answer on");
                 self.refuse_unproposed(requester, refusal.into());
             }
         }

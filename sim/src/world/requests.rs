@@ -88,8 +88,11 @@ impl World {
     ) {
         let master = &self.masters[at];
         let reason = master.node.as_ref().map(|node| node.refusal_reason(key)).unwrap_or_default();
-        let answer =
-            Answer { reply, tail: (master.program >= V2_LEVEL).then_some(tail), reason: reason.into() };
+
+        // An older master may refuse what it cannot say, but what it answers must be whole without a tail.
+        let is_refusal = matches!(reply.body, Some(pb::client_reply::Body::Refusal(_)));
+        let tail = (master.program >= V2_LEVEL || !is_refusal).then_some(tail);
+        let answer = Answer { reply, tail, reason: reason.into() };
 
         let reply = &answer.reply;
         if answers::confirmed(&waiting.request) {

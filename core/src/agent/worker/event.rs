@@ -1,9 +1,6 @@
 //! One form for the released inputs of a worker and the added ones, so that each has one rule.
 
-use super::{
-    FullWorkerInput, UnitEnd, UnitId, WorkerInput,
-    units::Reached,
-};
+use super::{FullWorkerInput, UnitEnd, UnitId, WorkerInput, units::Reached};
 use quorate_proto::{v1::client_reply::Body as Reply, v2};
 
 /// What happens to a worker.

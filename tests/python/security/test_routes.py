@@ -66,7 +66,7 @@ VALID: dict[str, dict[str, Any]] = {
     "quorate.v2.PlanJobRequest": {"definition": {"type": 1, "argv": ["true"]}},
     "quorate.v2.HeartbeatRequest": {"released": {"executor": 9, "incarnation": 9}},
     "quorate.v2.WorkerHeartbeatRequest": {"released": {"name": "x", "incarnation": 9}},
-    "Skip": {"task": "x", "source": "x", "at": "1"},
+    "Skip": {"task": "x", "source": "x", "at": "1", "password": ""},
     "ControlJob": {"action": 1},
     "ChangeRegistry": {"delete_project": "x"},
     "ChangeSources": {"remove_worker": "none"},

@@ -23,6 +23,7 @@ use std::sync::Arc;
 /// A command of feature level 10 or higher.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
+#[allow(clippy::large_enum_variant, reason = "a `FullCommand` holds it in a box")]
 pub enum AddedCommand {
     /// Gives a job a whole definition: unlike a request of `quorate.v1`, it removes a tail that it does not have.
     #[non_exhaustive]

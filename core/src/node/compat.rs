@@ -3,6 +3,10 @@
 use quorate_proto::v1::{self as pb, RefusalCode, RefusalReason};
 
 /// What a follower asks the leader for.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "it is matched at once, and a box would cost each request an allocation"
+)]
 pub(super) enum Forward {
     /// The answer to a client's request.
     Request(pb::ClientRequest),

@@ -92,7 +92,7 @@ impl Node {
         let requester = Requester::Peer { node: from, id: forward.id };
         match Forward::of(forward.request) {
             Forward::Request(request) => {
-                self.asked(requester, Caller(forward.caller.map(Into::into)), request)
+                self.asked(requester, Caller(forward.caller.map(Into::into)), request);
             }
             Forward::ReadIndex => self.index_asked(requester),
         }

@@ -153,7 +153,7 @@ impl Cluster {
                 return self.connects(id, to).then_some((to, Input::Peer(Box::new(envelope))));
             }
             Output::Write(write) if self.hung.contains_key(&id) => {
-                self.hung.entry(id).or_default().push(write)
+                self.hung.entry(id).or_default().push(write);
             }
             Output::Write(write) => {
                 let io = write.io;

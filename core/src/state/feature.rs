@@ -19,6 +19,7 @@ use quorate_proto::{
 pub(crate) type Outcome = Result<pb::client_reply::Body, pb::Refusal>;
 
 /// What a feature has done with a command.
+#[allow(clippy::large_enum_variant, reason = "a box would cost each entry an allocation")]
 pub(crate) enum Handled<C = Command> {
     /// It has applied or refused a client's command.
     Answered(Outcome),

@@ -245,7 +245,7 @@ impl<M: FullMigration> Driver<M> {
                 self.ask(number, async move { client.call_full(*request).await });
             }
             FullWorkerOutput::Start { unit, work, order, .. } => {
-                self.start(unit, work.into(), Some(order.into()))
+                self.start(unit, work.into(), Some(order.into()));
             }
             other => unreachable!("the worker's driver does not carry out {other:?}"),
         }

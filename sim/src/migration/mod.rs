@@ -316,7 +316,7 @@ impl Migration {
                     process.asks(ledger, (number, self.now), Request::Released(*ask));
                 }
                 FullWorkerOutput::Ask(number, request) => {
-                    process.asks(ledger, (number, self.now), Request::Added(*request))
+                    process.asks(ledger, (number, self.now), Request::Added(*request));
                 }
                 FullWorkerOutput::Released(WorkerOutput::Start(id, work)) => {
                     let unit = self.start(ledger, &process, *work, None);

@@ -230,7 +230,7 @@ impl Definitions {
                 );
             }
             (_, Some(Added::PlanJob(sent)), Some(Body::PlanJob(plan))) => {
-                self.planned(ledger, sent, plan, answer)
+                self.planned(ledger, sent, plan, answer);
             }
             (Some(Ask::PlanJob(sent)), None, Some(Body::PlanJob(_))) => {
                 let tasks = sent.specification.as_ref().map_or(0, |it| it.tasks);

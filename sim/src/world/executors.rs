@@ -162,7 +162,7 @@ impl World {
         let place = at as u8;
         match output {
             AgentOutput::Request { key, request, timeout } => {
-                self.agent_asks(at, (key, timeout), request, None)
+                self.agent_asks(at, (key, timeout), request, None);
             }
             AgentOutput::CallReply { key: own, reply } => {
                 let Some((to, run, key)) = self.executors[at].calls.remove(&own) else {
@@ -413,7 +413,7 @@ impl World {
         self.line(Endpoint::Executor(to), "called", || describe::call(&call));
         match added {
             Some(added) => {
-                self.step_agent(at, FullAgentInput::PreDispatch { key: own, request: Box::new(added) })
+                self.step_agent(at, FullAgentInput::PreDispatch { key: own, request: Box::new(added) });
             }
             None => self.step_agent(at, AgentInput::Call { key: own, call: Box::new(call) }),
         }

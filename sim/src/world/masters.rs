@@ -200,7 +200,7 @@ impl World {
                 self.call(at, (key, &address), &outline::of_call(&request), Some(&request));
             }
             FullOutput::Event(event) => {
-                self.line(Endpoint::Master(at as u8), "trace", || format!("{event:?}"))
+                self.line(Endpoint::Master(at as u8), "trace", || format!("{event:?}"));
             }
             other => unreachable!("the simulator does not carry out {other:?}"),
         }

@@ -90,7 +90,7 @@ impl World {
         let reason = master.node.as_ref().map(|node| node.refusal_reason(key)).unwrap_or_default();
 
         // An older master may refuse what it cannot say, but what it answers must be whole without a tail.
-        let is_refusal = matches!(reply.body, Some(pb::client_reply::Body::Refusal(_)));
+        let is_refusal = matches!(reply.body, Some(Body::Refusal(_)));
         let tail = (master.program >= V2_LEVEL || !is_refusal).then_some(tail);
         let answer = Answer { reply, tail, reason: reason.into() };
 

@@ -140,10 +140,14 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
 /// Where the tasks of a job listen, fetched page by page.
 async fn endpoints(cluster: &Client, id: &str, job: &JobDefinition) -> Result<Vec<pb::Endpoint>, Failure> {
     let has_named_ports = !job.ports.is_empty();
+    if !has_named_ports && job.first_port == 0 {
+        return Ok(Vec::new());
+    }
+
     let mut request = pb::ListEndpointsRequest { job: id.to_owned(), after: String::new(), limit: PAGE };
     let mut all = Vec::new();
 
-    while has_named_ports || job.first_port != 0 {
+    loop {
         let page = match cluster.call(request.clone()).await {
             // Below feature level 9, a cluster does not know the ports that follow from `first_port`.
             Err(ClientError::Refused { code: pb::RefusalCode::Invalid, .. }) if !has_named_ports => break,

@@ -14,7 +14,7 @@ impl Tables {
             Body::Job(status) => tail.jobs.extend(self.tail_in(status)),
             Body::ListJobs(list) => tail.jobs.extend(list.jobs.iter().filter_map(|it| self.tail_in(it))),
             Body::PlanJob(plan) => {
-                tail.jobs.extend(plan.change.as_ref().and_then(|it| self.job_tail(&it.id)))
+                tail.jobs.extend(plan.change.as_ref().and_then(|it| self.job_tail(&it.id)));
             }
             Body::Heartbeat(answer) => {
                 let told = answer.desired.iter().filter(|it| it.specification.is_some());

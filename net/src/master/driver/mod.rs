@@ -319,11 +319,11 @@ impl Driver {
         match output {
             FullOutput::Released(output) => self.carry_out_released(output),
             FullOutput::Send { to, lane, envelope, .. } => {
-                self.outlets.peers.push(to, lane, PeerMessage::Added(envelope))
+                self.outlets.peers.push(to, lane, PeerMessage::Added(envelope));
             }
             FullOutput::Reply { key, reply, tail, .. } => self.reply(key, reply, Some(tail)),
             FullOutput::PreDispatch { key, address, request, .. } => {
-                self.call(key, address, Outgoing::PreDispatch(request))
+                self.call(key, address, Outgoing::PreDispatch(request));
             }
             FullOutput::Event(event) => {
                 self.outlets.work.added_happened(&event);

@@ -55,7 +55,7 @@ impl Bench {
                 }
                 FullWorkerOutput::Start { unit, order, .. } => did.push(Did::Start(unit.0, Some(order.id))),
                 FullWorkerOutput::Released(WorkerOutput::Start(unit, _)) => {
-                    did.push(Did::Start(unit.0, None))
+                    did.push(Did::Start(unit.0, None));
                 }
                 FullWorkerOutput::Released(WorkerOutput::Stop(unit)) => did.push(Did::Stop(unit.0)),
                 FullWorkerOutput::Released(WorkerOutput::Ask(..)) => {}

@@ -116,7 +116,7 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
 
     match failed {
         Some(message) => {
-            job::fail(txn, &key.job, FailCause::Other(format!("task {} failed: {message}", key.number)))
+            job::fail(txn, &key.job, FailCause::Other(format!("task {} failed: {message}", key.number)));
         }
         None => job::settle(txn, &key.job),
     }

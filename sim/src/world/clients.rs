@@ -265,7 +265,8 @@ impl World {
         oracles.timestamps.check_entries(ledger, &oracles.reference, busy.call, body, Index(reply.index));
         if reply.index == oracles.reference.index().0 {
             oracles.reference.sources.assigned(ledger, body);
-            if let Some(tail) = &answer.tail {
+            // An older worker, which asks in `quorate.v1`, is told no orders.
+            if let Some(tail) = answer.tail.as_ref().filter(|_| client.added.is_some()) {
                 oracles.reference.sources.ordered(ledger, body, tail);
             }
         }

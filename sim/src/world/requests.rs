@@ -89,9 +89,9 @@ impl World {
         let master = &self.masters[at];
         let reason = master.node.as_ref().map(|node| node.refusal_reason(key)).unwrap_or_default();
 
-        // An older master may refuse what it cannot say, but what it answers must be whole without a tail.
-        let is_refusal = matches!(reply.body, Some(Body::Refusal(_)));
-        let tail = (master.program >= V2_LEVEL || !is_refusal).then_some(tail);
+        // An older master passes no tail on, so a job that it answers with must be whole without one.
+        let has_job = matches!(reply.body, Some(Body::Job(_) | Body::ListJobs(_) | Body::PlanJob(_)));
+        let tail = (master.program >= V2_LEVEL || has_job).then_some(tail);
         let answer = Answer { reply, tail, reason: reason.into() };
 
         let reply = &answer.reply;

@@ -325,7 +325,7 @@ impl World {
         match call {
             Call::Released(call) => self.step_executor(index, AgentInput::Call { key, call }),
             Call::PreDispatch(request) => {
-                self.step_executor(index, FullAgentInput::PreDispatch { key, request })
+                self.step_executor(index, FullAgentInput::PreDispatch { key, request });
             }
         }
     }

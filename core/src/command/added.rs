@@ -4,7 +4,7 @@
 //! that a leader proposes by itself also needs a variant of [`FullKind`].
 
 use super::{
-    Command, Profile, Proposal, ProposalKind, RequestId, Sender, definition, field::Checked, sources,
+    Command, Profile, Proposal, ProposalKind, RequestId, Sender, definition, field::Checked, jobs, sources,
     validate,
 };
 use crate::{
@@ -94,6 +94,18 @@ impl AddedCommand {
         if let Self::Skip { report, progress, .. } = self {
             *report = heard;
             *progress = heard_progress;
+        }
+    }
+
+    /// The feature level of what it stores. A job that `quorate.v1` can say needs no more than it would there.
+    pub(crate) fn stored_level(&self) -> u32 {
+        match self {
+            Self::ApplyJob { request, tail: None }
+                if request.specification.as_ref().is_some_and(|job| job.tasks > 0) =>
+            {
+                jobs::level(&pb::ClientRequest { body: Some(request.clone().into()) })
+            }
+            other => other.profile().level,
         }
     }
 

@@ -200,11 +200,13 @@ fn dispatch(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, command: FullCo
 
     let command = match command {
         FullCommand::Released(command) => command,
-        // An operator's bound may have been applied since the leader checked the level.
-        FullCommand::Added(..) if let Err(refusal) = txn.view().require_level(command.level()) => {
-            return Some(Err(refusal));
+        FullCommand::Added(command, _) => {
+            // An operator's bound may have been applied since the leader checked the level.
+            if let Err(refusal) = txn.view().require_level(command.stored_level()) {
+                return Some(Err(refusal));
+            }
+            return offer_added(txn, features, command);
         }
-        FullCommand::Added(command, _) => return offer_added(txn, features, command),
     };
 
     // These commands concern all features.

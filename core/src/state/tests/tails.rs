@@ -324,6 +324,11 @@ fn a_downgrade_waits_for_the_last_tail_and_leaves_nothing_of_level_10() {
     // The leader has proposed these before it applied the bound.
     let late = world.client_full(apply_command("web", zoneless(defined("one", 1)))).released;
     assert!(why(&late).contains("this needs 10"), "{late:?}");
+    let idle = world.client_full(apply_command("web", defined("one", 0))).released;
+    assert!(why(&idle).contains("this needs 10"), "{idle:?}");
+    let plain = world.client_full(apply_command("api", defined("one", 1))).released;
+    assert_eq!(code(&plain), None, "level 9 can say this job");
+
     let newcomer = world.reading_tails(1);
     assert_eq!(world.state.executor_level(newcomer), None);
     let (planned, _) = world.state.query_added(&plan_request("web", zoneless(defined("one", 1))));

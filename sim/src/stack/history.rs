@@ -130,6 +130,7 @@ fn is_stale(request: &pb::ClientRequest) -> bool {
     match &request.body {
         Some(Ask::Get(ask)) => ask.stale,
         Some(Ask::List(ask)) => ask.stale,
+        Some(Ask::GetJob(ask)) => ask.stale,
         _ => false,
     }
 }
@@ -263,7 +264,9 @@ impl Judge<'_> {
         self.ledger.hold(Rule::AnswerCommitted, index <= frontier, || {
             format!("{told} is answered as of {index}; committed is {frontier}")
         });
-        self.ledger.hold(Rule::RealTime, index > floor || (index == floor && !change), || {
+
+        let is_fresh = index > floor || (index == floor && !change);
+        self.ledger.hold(Rule::RealTime, is_fresh || is_stale(&self.asked.request), || {
             format!("{told} is answered as of {index}; when it was asked, {floor} had been answered")
         });
         let known = self.commits.reference.jobs.job_at(&job.id, index);

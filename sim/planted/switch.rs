@@ -1,6 +1,6 @@
 //! Planted bugs: which of them is planted in the runs of this thread. Made by `cargo planted`, as are the places that ask.
 
-use core::cell::Cell;
+use core::cell::{Cell, RefCell};
 
 /// A bug that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -10,6 +10,7 @@ struct Entry {
     key: &'static str,
     text: &'static str,
     reference: &'static str,
+    files: &'static [&'static str],
 }
 
 impl Bug {
@@ -39,15 +40,24 @@ impl Bug {
     pub fn reference(self) -> &'static str {
         TABLE[usize::from(self.0)].reference
     }
+
+    /// The files that it changes.
+    #[must_use]
+    pub fn files(self) -> &'static [&'static str] {
+        TABLE[usize::from(self.0)].files
+    }
 }
 
 /// Nobody has said yet which bug is planted in this thread.
 const UNKNOWN: u16 = u16::MAX;
-const NONE: u16 = u16::MAX - 1;
+/// No bug is planted, and the questions for each are counted.
+const COUNTING: u16 = u16::MAX - 1;
+const NONE: u16 = u16::MAX - 2;
 
 // A run of the simulator stays on one thread, so that its bug is its own.
 thread_local! {
     static PLANTED: Cell<u16> = const { Cell::new(UNKNOWN) };
+    static ASKED: RefCell<Vec<u32>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Whether the bug of this number is planted in the runs of this thread.
@@ -55,11 +65,30 @@ thread_local! {
 #[inline]
 pub fn planted(number: u16) -> bool {
     let planted = PLANTED.get();
-    planted == number || (planted == UNKNOWN && first(number))
+    planted == number || (planted >= COUNTING && unsettled(number))
+}
+
+#[cold]
+fn unsettled(number: u16) -> bool {
+    if PLANTED.get() == UNKNOWN {
+        return first(number);
+    }
+
+    ASKED.with_borrow_mut(|asked| asked[usize::from(number)] = asked[usize::from(number)].saturating_add(1));
+    false
+}
+
+/// Runs something without a bug, and returns how often it has asked for each one, in the order of [`Bug::ALL`].
+pub fn count_questions<T>(run: impl FnOnce() -> T) -> (T, Vec<u32>) {
+    ASKED.set(vec![0; ALL.len()]);
+    PLANTED.set(COUNTING);
+    let result = run();
+
+    PLANTED.set(NONE);
+    (result, ASKED.take())
 }
 
 /// The whole process has the bug that `QUORATE_BUG` names, unless somebody plants another one: for tests.
-#[cold]
 fn first(number: u16) -> bool {
     let named = std::env::var("QUORATE_BUG").ok();
     let bug = named.map(|key| Bug::named(&key).unwrap_or_else(|| panic!("QUORATE_BUG is {key}: there is no such bug")));

@@ -106,7 +106,9 @@ fn crate_of_switch(file: &str) -> &'static str {
 
 fn table(bugs: &[Bug]) -> String {
     let line = |bug: &Bug| {
-        format!("    Entry {{ key: {:?}, text: {:?}, reference: {:?} }},\n", bug.name, bug.text, bug.rules)
+        let Bug { name, text, rules, .. } = bug;
+        let files = Vec::from_iter(bug.edits.iter().map(|edit| &edit.file));
+        format!("    Entry {{ key: {name:?}, text: {text:?}, reference: {rules:?}, files: &{files:?} }},\n")
     };
     let all: String = (0..bugs.len()).map(|number| format!("Bug({number}), ")).collect();
     let entries: String = bugs.iter().map(line).collect();

@@ -1,7 +1,9 @@
 //! Planted bugs, to measure the simulator: how soon it notices each of them, by which rule, and under which faults.
 
 pub mod gate;
+pub(crate) mod journal;
 pub mod planted;
+pub(crate) mod search;
 pub mod statistics;
 pub mod table;
 pub mod trial;

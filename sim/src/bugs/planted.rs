@@ -1,8 +1,12 @@
 //! The bugs that can be planted: those of `sim/planted/bugs` in a build by `cargo planted`, none in any other.
 
 #[cfg(feature = "planted-bugs")]
+pub(crate) use quorate_core::bug::count_questions;
+#[cfg(feature = "planted-bugs")]
 pub use quorate_core::bug::{Bug, current, plant};
 
+#[cfg(not(feature = "planted-bugs"))]
+pub(crate) use none::count_questions;
 #[cfg(not(feature = "planted-bugs"))]
 pub use none::{Bug, current, plant};
 
@@ -39,6 +43,16 @@ mod none {
         pub const fn reference(self) -> &'static str {
             match self {}
         }
+
+        /// The files that it changes.
+        pub(crate) const fn files(self) -> &'static [&'static str] {
+            match self {}
+        }
+    }
+
+    /// Runs something, and returns how often it has asked for each bug.
+    pub(crate) fn count_questions<T>(run: impl FnOnce() -> T) -> (T, Vec<u32>) {
+        (run(), Vec::new())
     }
 
     /// Plants a bug for the runs of this thread; `None` removes it.

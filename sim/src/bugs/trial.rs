@@ -76,7 +76,7 @@ impl Trial {
     }
 
     /// Like [`add`](Self::add), with any rule that has noticed the bug.
-    fn add_full(&mut self, seed: Seed, rule: Option<FullRule>) {
+    pub(crate) fn add_full(&mut self, seed: Seed, rule: Option<FullRule>) {
         debug_assert_eq!(seed.rule, rule.map(FullRule::released));
         self.seeds.push(seed);
 
@@ -116,6 +116,12 @@ impl Trial {
     #[must_use]
     pub fn first(&self) -> Option<u64> {
         self.seeds.iter().find(|seed| seed.rule.is_some()).map(|seed| seed.seed)
+    }
+
+    /// The run of the [first](Self::first) seed, and the rule that has noticed the bug most often.
+    pub(crate) fn first_detection(&self) -> Option<(&Seed, FullRule)> {
+        let seed = self.seeds.iter().find(|seed| seed.rule.is_some())?;
+        Some((seed, self.rules().first()?.0))
     }
 
     /// The rules that noticed it, with their counts, the most frequent first.

@@ -1,24 +1,25 @@
-//! `cargo planted sim bugs`: measures how soon each planted bug is noticed.
+//! `cargo planted sim bugs`: measures how soon each planted bug is noticed, or runs the gate.
 
 use super::{ExitStatus, LimitArgs, level::LevelArg, threads};
 use crate::{
-    arguments::length_of_time,
+    arguments::{Shard, length_of_time, shard},
     bugs::{
-        STACK_LAYER, Seed, Stop, Trial, gate,
-        planted::{Bug, layer, plant},
+        STACK_LAYER, Stop, Trial, gate,
+        journal::Journal,
+        planted::{Bug, layer},
+        search::{EARLY_SEEDS, Search, run_with},
         table::{self, Row},
         trial::measure_full,
     },
-    oracle::FullRule,
     panics::keep_panics,
     run::Level,
 };
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
-use rustix::time::{ClockId, clock_gettime};
+use siphasher::sip::SipHasher13;
 use std::{
-    collections::BTreeSet,
-    io::{IsTerminal, Write},
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering},
@@ -46,8 +47,17 @@ pub(super) struct BugArgs {
     #[arg(long)]
     list: bool,
     /// Run the gate of the level: each bug of its list must be noticed within its number of seeds.
-    #[arg(long, conflicts_with = "keys")]
+    #[arg(long)]
     gate: bool,
+    /// Only the bugs that change this file or one below this folder, such as core/src/state/jobs.
+    #[arg(long, value_name = "PATH")]
+    folder: Vec<PathBuf>,
+    /// Only this part of the bugs, such as 2/8.
+    #[arg(long, value_name = "PART/OF", value_parser = shard)]
+    shard: Option<Shard>,
+    /// Note each bug that the gate finds in this file. The same build skips those, and another tries their seeds first.
+    #[arg(long, value_name = "FILE", requires = "gate")]
+    journal: Option<PathBuf>,
     /// At most so many seeds a bug. With `--gate`, bugs that need more are left out.
     #[arg(long, default_value_t = 20_000)]
     seeds: u64,
@@ -78,7 +88,7 @@ pub(super) struct BugArgs {
 /// Runs the command.
 ///
 /// # Errors
-/// Wrong use: an unknown bug.
+/// Wrong use: an unknown bug or folder, or a journal that cannot be used.
 pub(super) fn bugs(args: &BugArgs) -> anyhow::Result<ExitStatus> {
     if Bug::ALL.is_empty() {
         bail!("this build has no planted bugs: use `cargo planted sim bugs`");
@@ -86,27 +96,27 @@ pub(super) fn bugs(args: &BugArgs) -> anyhow::Result<ExitStatus> {
     if args.list {
         return Ok(list(args));
     }
+
     let level = match args.level.here()? {
         Ok(level) => level,
         Err(ended) => return Ok(ended),
     };
-    let list = if level == Level::Core { gate::LIST } else { gate::STACK_LIST };
-    let gate = gate::parse(list).map_err(anyhow::Error::msg)?;
+    let gate = gate_of(level)?;
     let chosen = chosen(args, level, &gate)?;
+
     // Planted bugs may cause panics. They are counted instead of printed.
     keep_panics();
-    let rows = run_all(args, level, &chosen);
+    let rows = if args.gate { run_gate(args, level, &chosen, &gate) } else { measure(args, level, &chosen) };
     let _ = std::panic::take_hook();
-    print!(
-        "{}",
-        match args.output {
-            Format::Text => table::text(&rows),
-            Format::Markdown => table::markdown(&rows),
-            Format::Json => table::json(&rows),
-        }
-    );
-    let missed: Vec<&str> =
-        rows.iter().filter(|row| row.trial.share().hits == 0).map(|row| row.key).collect();
+    let rows = rows?;
+
+    match args.output {
+        Format::Text => print!("{}", table::text(&rows)),
+        Format::Markdown => print!("{}", table::markdown(&rows)),
+        Format::Json => print!("{}", table::json(&rows)),
+    }
+
+    let missed = Vec::from_iter(rows.iter().filter(|row| row.trial.first().is_none()).map(|row| row.key));
     if missed.is_empty() {
         return Ok(ExitStatus::Clean);
     }
@@ -132,30 +142,57 @@ fn level_of(bug: Bug) -> &'static str {
     if layer(bug) == STACK_LAYER { "stack" } else { "core" }
 }
 
-/// The bugs to run, with their limits.
-fn chosen(args: &BugArgs, level: Level, gate: &[gate::Entry]) -> anyhow::Result<Vec<(Bug, Stop)>> {
-    let stop = Stop {
-        seeds_max: args.seeds.max(1),
-        seeds_min: args.least,
-        detections: args.detections.max(1),
-        budget: args.budget,
+/// The bugs of a level's gate, each with its number of seeds.
+fn gate_of(level: Level) -> anyhow::Result<BTreeMap<Bug, u64>> {
+    let list = if level == Level::Core { gate::LIST } else { gate::STACK_LIST };
+
+    let mut seeds = BTreeMap::new();
+    for entry in gate::parse(list).map_err(anyhow::Error::msg)? {
+        let bug = Bug::named(&entry.key)
+            .with_context(|| format!("the gate names {}, and there is no such bug", entry.key))?;
+        seeds.insert(bug, entry.seeds);
+    }
+    Ok(seeds)
+}
+
+/// The bugs to run.
+fn chosen(args: &BugArgs, level: Level, gate: &BTreeMap<Bug, u64>) -> anyhow::Result<Vec<Bug>> {
+    let mut bugs = if !args.keys.is_empty() {
+        Vec::from_iter(named(&args.keys, level)?)
+    } else if args.all || level != Level::Core {
+        let is_own = |bug: &Bug| (layer(*bug) == STACK_LAYER) == (level != Level::Core);
+        Bug::ALL.iter().copied().filter(is_own).collect()
+    } else {
+        gate.keys().copied().collect()
     };
-    let own = |bug: &&Bug| (layer(**bug) == STACK_LAYER) == (level != Level::Core);
-    if args.all || (args.keys.is_empty() && !args.gate && level != Level::Core) {
-        return Ok(Bug::ALL.iter().filter(own).map(|bug| (*bug, stop)).collect());
+
+    if args.gate {
+        bugs.retain(|bug| gate.get(bug).is_some_and(|seeds| *seeds <= args.seeds));
+        if bugs.is_empty() {
+            bail!("the gate of the {} level has none of these bugs", level.name());
+        }
     }
-    if args.keys.is_empty() {
-        let entry = |entry: &gate::Entry| {
-            let bug = Bug::named(&entry.key)
-                .with_context(|| format!("the gate names {}, and there is no such bug", entry.key))?;
-            let counted = Stop { seeds_max: entry.seeds, seeds_min: 0, detections: 1, budget: Duration::MAX };
-            Ok((bug, if args.gate { counted } else { stop }))
-        };
-        let short = |entry: &&gate::Entry| !args.gate || entry.seeds <= args.seeds;
-        return gate.iter().filter(short).map(entry).collect();
+
+    let is_in = |bug: &Bug, folder: &Path| bug.files().iter().any(|file| Path::new(file).starts_with(folder));
+    if let Some(empty) = args.folder.iter().find(|folder| !bugs.iter().any(|bug| is_in(bug, folder))) {
+        bail!("--folder is {}: none of the bugs is there; name a path such as core/raft", empty.display());
     }
+    if !args.folder.is_empty() {
+        bugs.retain(|bug| args.folder.iter().any(|folder| is_in(bug, folder)));
+    }
+
+    let Some(shard) = args.shard else { return Ok(bugs) };
+    let part = shard.of_seeds(&(0..bugs.len() as u64));
+    if part.is_empty() {
+        bail!("--shard: {} bugs are fewer than the parts", bugs.len());
+    }
+    Ok(bugs[part.start as usize..part.end as usize].to_vec())
+}
+
+/// The bugs with these names, or whose names begin so.
+fn named(keys: &[String], level: Level) -> anyhow::Result<BTreeSet<Bug>> {
     let mut bugs = BTreeSet::new();
-    for key in &args.keys {
+    for key in keys {
         let named: Vec<Bug> = match Bug::named(key) {
             Some(bug) => vec![bug],
             None => Bug::ALL.iter().copied().filter(|bug| bug.key().starts_with(key.as_str())).collect(),
@@ -163,74 +200,116 @@ fn chosen(args: &BugArgs, level: Level, gate: &[gate::Entry]) -> anyhow::Result<
         if named.is_empty() {
             bail!("there is no bug {key:?}: `cargo planted sim bugs --list` prints all");
         }
+
         let below = named.iter().find(|bug| layer(**bug) == STACK_LAYER && level == Level::Core);
         if let Some(bug) = below.map(|bug| bug.key()) {
             bail!("{bug} is below the core: `cargo planted sim bugs --level stack {bug}` runs it");
         }
         bugs.extend(named);
     }
-    Ok(bugs.into_iter().map(|bug| (bug, stop)).collect())
+    Ok(bugs)
 }
 
-fn run_all(args: &BugArgs, level: Level, chosen: &[(Bug, Stop)]) -> Vec<Row> {
+fn measure(args: &BugArgs, level: Level, bugs: &[Bug]) -> anyhow::Result<Vec<Row>> {
+    let limits = args.limits.limits();
+    let stop = Stop {
+        seeds_max: args.seeds.max(1),
+        seeds_min: args.least,
+        detections: args.detections.max(1),
+        budget: args.budget,
+    };
+
+    try_each(args, level, bugs, |bug| {
+        Ok(measure_full(args.first, &stop, |seed| run_with(bug, level, seed, &limits)))
+    })
+}
+
+fn run_gate(
+    args: &BugArgs,
+    level: Level,
+    bugs: &[Bug],
+    gate: &BTreeMap<Bug, u64>,
+) -> anyhow::Result<Vec<Row>> {
+    let most = gate.values().copied().max().unwrap_or(0);
+    let search = Search::new(level, args.limits.limits(), args.first, most);
+    let journal = match &args.journal {
+        Some(path) => Some(Journal::open(path, this_build(args)?)?),
+        None => None,
+    };
+
+    let rows = try_each(args, level, bugs, |bug| {
+        let Some(journal) = &journal else { return Ok(search.find(bug, gate[&bug], None)) };
+        if let Some(trial) = journal.found(bug.key()) {
+            return Ok(trial);
+        }
+
+        let trial = search.find(bug, gate[&bug], journal.hint(bug.key()));
+        journal.note(bug.key(), &trial)?;
+        Ok(trial)
+    })?;
+
+    let is_late = |row: &&Row| row.trial.first().is_some_and(|seed| search.is_late(seed));
+    let late = Vec::from_iter(rows.iter().filter(is_late).map(|row| row.key));
+    if !late.is_empty() {
+        eprintln!(
+            "NEED A SCENE, because none of the first {EARLY_SEEDS} seeds notices them:  {}",
+            late.join(" ")
+        );
+    }
+    Ok(rows)
+}
+
+/// Names all that decides what a seed does: this program, and some arguments.
+fn this_build(args: &BugArgs) -> anyhow::Result<String> {
+    let program = std::env::current_exe().and_then(std::fs::read).context("cannot read this program")?;
+    Ok(format!("{:016x} --first {}{}", SipHasher13::new().hash(&program), args.first, args.limits.text()))
+}
+
+/// Makes a trial of each bug, and prints a line as soon as one is over.
+fn try_each(
+    args: &BugArgs,
+    level: Level,
+    bugs: &[Bug],
+    try_one: impl Fn(Bug) -> anyhow::Result<Trial> + Sync,
+) -> anyhow::Result<Vec<Row>> {
     // On the stack level a run uses other threads as well, so its processor time can be measured only if nothing runs beside it.
     let jobs = if level == Level::Core { threads(args.jobs) } else { 1 };
-    let (next, done) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
-    let live = std::io::stderr().is_terminal();
+    let next = AtomicUsize::new(0);
+    let done = Mutex::new(BTreeMap::new());
+
     std::thread::scope(|scope| {
-        for _ in 0..jobs.clamp(1, chosen.len().max(1)) {
+        for _ in 0..jobs.clamp(1, bugs.len().max(1)) {
             scope.spawn(|| {
-                while let Some(&(bug, stop)) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let trial = try_bug(bug, args, level, &stop);
+                while let Some(&bug) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let trial = try_one(bug);
+
                     let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
-                    done.push((bug, trial));
-                    if live {
-                        eprint!("\r{} of {} bugs, {}\x1b[K", done.len(), chosen.len(), bug.key());
-                        let _ = std::io::stderr().flush();
+                    if let Ok(trial) = &trial {
+                        eprintln!(
+                            "{:>4} of {}  {:<36} {}",
+                            done.len() + 1,
+                            bugs.len(),
+                            bug.key(),
+                            told(trial)
+                        );
                     }
+                    done.insert(bug, trial);
                 }
             });
         }
     });
-    if live {
-        eprint!("\r\x1b[K");
+
+    let mut rows = Vec::new();
+    for (bug, trial) in done.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        rows.push(Row { key: bug.key(), text: bug.text(), reference: bug.reference(), trial: trial? });
     }
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    done.sort_by_key(|(bug, _)| *bug);
-    let row = |(bug, trial): (Bug, Trial)| Row {
-        key: bug.key(),
-        text: bug.text(),
-        reference: bug.reference(),
-        trial,
-    };
-    done.into_iter().map(row).collect()
+    Ok(rows)
 }
 
-fn try_bug(bug: Bug, args: &BugArgs, level: Level, stop: &Stop) -> Trial {
-    let limits = args.limits.limits();
-    let trial = measure_full(args.first, stop, |seed| {
-        let begun = core_time(level);
-        let plan = level.full_plan(seed, &limits);
-        plant(Some(bug));
-        let outcome = level.run_full(&plan, true, None);
-        plant(None);
-        let rule = outcome.violation.map(|violation| violation.rule);
-        let result = Seed {
-            seed,
-            rule: rule.map(FullRule::released),
-            events: outcome.released.events,
-            cost: core_time(level).saturating_sub(begun),
-            faults: plan.kinds().collect(),
-        };
-        (result, rule)
-    });
-    plant(None);
-    trial
-}
-
-/// The processor time that this thread or process has used, which other load on the machine hardly affects.
-fn core_time(level: Level) -> Duration {
-    let own = if level == Level::Core { ClockId::ThreadCPUTime } else { ClockId::ProcessCPUTime };
-    let time = clock_gettime(own);
-    Duration::new(u64::try_from(time.tv_sec).unwrap_or(0), u32::try_from(time.tv_nsec).unwrap_or(0))
+fn told(trial: &Trial) -> String {
+    let tries = trial.share().tries;
+    match trial.first_detection() {
+        Some((found, rule)) => format!("seed {}, of {tries} tried: {}", found.seed, rule.name()),
+        None => format!("NOT NOTICED by {tries} seeds"),
+    }
 }

@@ -7,6 +7,7 @@
 mod agreed;
 pub mod arguments;
 pub mod bugs;
+mod ceilings;
 pub mod cli;
 pub mod client;
 pub mod clock;

@@ -1,9 +1,10 @@
 //! `cargo sim latency`: how long failover, jobs and moved tasks take in simulated time, as a table that is the same everywhere.
 
-use super::{ExitStatus, LimitArgs, golden::GoldenArgs, report, run, threads};
+use super::{ExitStatus, LimitArgs, golden::GoldenArgs, print_failure, report, run, threads};
 use crate::{
     arguments::seeds,
-    latency::Measure,
+    ceilings,
+    latency::{Measure, Samples},
     run::{Job, Level},
     summary::Summary,
 };
@@ -18,6 +19,9 @@ pub(super) struct LatencyArgs {
     /// On how many threads [default: one a core].
     #[arg(long, short)]
     jobs: Option<usize>,
+    /// Run one fixed plan with the default settings instead, and fail if a time is above its ceiling.
+    #[arg(long, conflicts_with_all = ["check", "write", "duration", "no_faults", "jobs"])]
+    ceilings: bool,
     #[command(flatten)]
     golden: GoldenArgs,
     #[command(flatten)]
@@ -25,6 +29,10 @@ pub(super) struct LatencyArgs {
 }
 
 pub(super) fn latency(args: &LatencyArgs) -> anyhow::Result<ExitStatus> {
+    if args.ceilings {
+        return Ok(check_ceilings(args.seeds.clone()));
+    }
+
     let job = Job { limits: args.limits.limits(), ..Job::new(args.seeds.clone(), threads(args.jobs)) };
     let full = run::with_progress(&job);
     report::failures(&full, Level::Core, &args.limits);
@@ -34,6 +42,40 @@ pub(super) fn latency(args: &LatencyArgs) -> anyhow::Result<ExitStatus> {
         return Ok(ExitStatus::of_all(&summary));
     }
     args.golden.compare(&table(&args.seeds, &summary), "cargo sim latency")
+}
+
+fn check_ceilings(seeds: Range<u64>) -> ExitStatus {
+    let mut samples = Samples::default();
+    for seed in seeds.clone() {
+        let outcome = Level::Core.run_full(&ceilings::plan(seed).into(), true, None);
+        if let Some(violation) = &outcome.violation {
+            print_failure(seed, &outcome);
+            return ExitStatus::of(violation.rule.released());
+        }
+        samples.extend(outcome.released.samples);
+    }
+
+    println!(
+        "{:<50}{:>9}{:>12}{:>9}{:>9}",
+        "simulated milliseconds", "samples", "kept by", "took", "ceiling"
+    );
+    let mut ended = ExitStatus::Clean;
+    for ceiling in ceilings::of(&ceilings::plan(seeds.start)) {
+        let name = ceiling.measure.text();
+        let Some(took_ms) = ceiling.measured_ms(&samples) else {
+            eprintln!("FAILED  never measured: {name}");
+            ended = ExitStatus::Violation;
+            continue;
+        };
+
+        let count = samples.count(ceiling.measure);
+        println!("{name:<50}{count:>9}{:>10} %{took_ms:>9}{:>9}", ceiling.permille / 10, ceiling.most_ms);
+        if took_ms > ceiling.most_ms {
+            eprintln!("FAILED  above its ceiling: {name}");
+            ended = ExitStatus::Violation;
+        }
+    }
+    ended
 }
 
 /// The printed quantiles, in thousandths.

@@ -159,7 +159,8 @@ pub fn steady_plan(masters: u8, rate: u16, seconds: u16) -> Plan {
     calm_plan(usize::from(masters), 4, duration_ms, (0..CLIENTS).map(operations).collect())
 }
 
-fn calm_plan(
+/// A cluster with the default settings, a constant latency and no faults.
+pub(crate) fn calm_plan(
     masters: usize,
     executors: usize,
     duration_ms: u64,

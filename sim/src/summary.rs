@@ -21,6 +21,9 @@ pub const CHECK_TAPES: &str = "--check-tapes";
 /// The violated rule if a generated plan leaves a cluster that could not recover.
 pub const EXCUSED: &str = "a generated plan can be survived";
 
+/// Each rule should have something to judge in one of so many seeds.
+pub(crate) const SEEDS_FOR_A_RULE: u64 = 50;
+
 /// The failure of a seed.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -170,6 +173,8 @@ pub(crate) struct FullSummary {
     pub(crate) released: Summary,
     /// The rule that each failing seed has violated.
     rules: BTreeMap<u64, FullRule>,
+    /// For each rule, in how many seeds it had something to judge.
+    pub(crate) judged: BTreeMap<&'static str, u64>,
 }
 
 impl FullSummary {
@@ -178,7 +183,23 @@ impl FullSummary {
         if let Some(violation) = outcome.violation {
             self.rules.insert(seed, violation.rule);
         }
+        for (name, count) in &outcome.released.looked {
+            *self.judged.entry(name).or_default() += u64::from(*count > 0);
+        }
         self.released.add(seed, outcome.released, second);
+    }
+
+    /// The rules of a level that had something to judge in fewer than one of [`SEEDS_FOR_A_RULE`] seeds.
+    pub(crate) fn idle_rules(&self, is_core_level: bool) -> Vec<(FullRule, u64)> {
+        let mut idle = Vec::new();
+        for rule in FullRule::all() {
+            let seeds = self.judged.get(rule.name()).copied().unwrap_or(0);
+            let is_own = rule.is_of_the_stack() != is_core_level && rule.counts_its_checks();
+            if is_own && seeds * SEEDS_FOR_A_RULE < self.released.seeds {
+                idle.push((rule, seeds));
+            }
+        }
+        idle
     }
 
     /// The failing seeds, in order.

@@ -5,7 +5,10 @@ use crate::{
     bugs::planted::current_key,
     oracle::FullRule,
     run::Level,
-    summary::{CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, FullSummary, Group, Summary, TAPES_DIFFER},
+    summary::{
+        CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, FullSummary, Group, SEEDS_FOR_A_RULE, Summary,
+        TAPES_DIFFER,
+    },
 };
 use anyhow::Context;
 use clap::ValueEnum;
@@ -25,7 +28,8 @@ pub(crate) enum Format {
 const SEEDS_NAMED: usize = 12;
 
 /// Prints two lines, or all counters.
-pub(super) fn text(summary: &Summary, verbose: bool) {
+pub(super) fn text(full: &FullSummary, verbose: bool) {
+    let summary = &full.released;
     let wall = summary.wall.as_secs_f64().max(1e-9);
     println!(
         "{} seeds, {:.0} simulated s, {} events, {} faults, in {wall:.1} s: {:.1} seeds/s, {:.0} simulated s/s, {} failed, hash {:016x}",
@@ -43,9 +47,11 @@ pub(super) fn text(summary: &Summary, verbose: bool) {
         println!("{tapes} tapes with {inputs} inputs gave the same outputs on the core");
     }
     if verbose {
-        println!("\noracles, and how many states each looked at:");
+        println!(
+            "\noracles, how many states each looked at, and in how many seeds it had something to judge:"
+        );
         for (name, count) in &summary.looked {
-            println!("  {count:>12}  {name}");
+            println!("  {count:>12}  {name}: {} seeds", full.judged[name]);
         }
         println!("\nwhat happened:");
         for (name, count) in &summary.counts {
@@ -93,6 +99,8 @@ pub(super) fn json(full: &FullSummary) -> anyhow::Result<()> {
         "failed": summary.failing(),
         "groups": full.groups().iter().map(group).collect::<Vec<_>>(),
         "oracles": summary.looked,
+        "judged": full.judged,
+        "marks_reached": summary.marks.reached(),
         "counts": summary.counts,
     });
     println!("{}", serde_json::to_string(&line)?);
@@ -168,6 +176,20 @@ pub(super) fn all_reached(summary: &Summary, format: Format) -> bool {
         }
     }
     missed.is_empty()
+}
+
+/// Whether each rule of the level had something to judge often enough. Lists the others on stderr.
+pub(super) fn all_judged(full: &FullSummary, level: Level) -> bool {
+    let idle = full.idle_rules(level == Level::Core);
+    if idle.is_empty() {
+        return true;
+    }
+
+    eprintln!("\nFAILED  these rules had something to judge in fewer than one seed of {SEEDS_FOR_A_RULE}:");
+    for (rule, seeds) in idle {
+        eprintln!("  {seeds:>6} of {}  {}", full.released.seeds, rule.name());
+    }
+    false
 }
 
 /// Opens the file of a JUnit report without changing it, so that a wrong path is noticed before a long search.

@@ -54,6 +54,9 @@ pub(crate) struct RunArgs {
     /// Fail also if there is a mark that no seed reached (core level: the other cannot reach them all).
     #[arg(long)]
     pub(super) all_marks: bool,
+    /// Fail also if a rule of this level had something to judge in fewer than one seed of fifty.
+    #[arg(long, conflicts_with = "no_oracles")]
+    pub(super) all_rules: bool,
     /// Begin no more seeds after so many have failed.
     #[arg(long, default_value_t = 20)]
     pub(super) max_failures: usize,
@@ -78,7 +81,7 @@ pub(crate) struct RunArgs {
     /// Where the shrunk plans, their logs and their timelines are written.
     #[arg(long, value_name = "DIR", default_value = repro::ROOT)]
     pub(super) repro: PathBuf,
-    /// Also print how often each oracle looked, and what happened how often.
+    /// Also print how often and in how many seeds each oracle looked, and what happened how often.
     #[arg(long, short)]
     pub(super) verbose: bool,
     #[command(flatten)]
@@ -137,7 +140,7 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
     let file = args.keep.as_deref().map(ResultFile::open).transpose()?.map(|file| (file, args.commit()));
     let summary = with_progress(&job);
     match args.output {
-        Format::Text => report::text(&summary.released, args.verbose),
+        Format::Text => report::text(&summary, args.verbose),
         Format::Json => report::json(&summary)?,
     }
     report::failures(&summary, level, &args.limits);
@@ -154,9 +157,11 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
             FinishedSearch { job, summary, commit, at, plans: &BTreeMap::new(), replay, check_again };
         file.append(&records_by_rule(&search, &groups, &plans))
     });
-    let gaps = args.all_marks && !report::all_reached(&summary.released, args.output);
+
+    let misses_marks = args.all_marks && !report::all_reached(&summary.released, args.output);
+    let has_idle_rules = args.all_rules && !report::all_judged(&summary, level);
     let ended = match ExitStatus::of_all(&summary.released) {
-        ExitStatus::Clean if gaps => ExitStatus::Violation,
+        ExitStatus::Clean if misses_marks || has_idle_rules => ExitStatus::Violation,
         ended => ended,
     };
     ended_with(ended, [report, kept])

@@ -87,6 +87,17 @@ impl FullRule {
         signature(self.name())
     }
 
+    /// Whether it is about code that only the stack level runs.
+    pub(crate) fn is_of_the_stack(self) -> bool {
+        let rule = self.released();
+        rule == Rule::DamageFound || Rule::OF_THE_STACK.contains(&rule)
+    }
+
+    /// Whether the ledger hears of it also when it holds.
+    pub(crate) fn counts_its_checks(self) -> bool {
+        !matches!(self, Self::Released(Rule::Panic | Rule::Storm))
+    }
+
     /// The rule itself, or the closest released one.
     #[must_use]
     pub fn released(self) -> Rule {

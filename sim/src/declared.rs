@@ -6,7 +6,7 @@ use crate::{
 };
 use pb::{
     Comparison, JobAction, change_registry_request::Change as Registry, client_request::Body as Ask,
-    engine_change::Change,
+    engine_change::Change, engine_query::Query, engine_request::Call,
 };
 use quorate_core::{offer, random::Rng};
 use quorate_proto::v1 as pb;
@@ -384,25 +384,52 @@ fn batch(id: &str, draws: &mut Rng, schedule: Option<pb::Schedule>) -> Ask {
 }
 
 /// What a JobMaster or a worker asks for next. It does not wait for answers, so much of it is refused.
-pub(crate) fn engine_change(luck: u64, is_master: bool) -> pb::EngineChange {
+pub(crate) fn engine_call(luck: u64, is_master: bool) -> Call {
     let draws = &mut Rng::new(luck, 0);
-    let (name, id) =
-        (format!("w{}", draws.range(0, 2)), pick(draws, &["/local/a", "/local/b", "/s3/a"]).to_owned());
+    let name = format!("w{}", draws.range(0, 2));
+    let id = pick(draws, &["/local/a", "/local/b", "/s3/a"]).to_owned();
+
     let change = match draws.range(0, if is_master { 99 } else { 49 }) {
         0 => Change::Fail("by chance".into()),
         1..22 => Change::OpenResource(id),
         22..38 => Change::PersistResource(id),
         38..43 => Change::Put(pb::MetastoreEntry { key: name, value: luck.to_string().into() }),
         43 => Change::Delete(name),
-        44..46 => Change::Detail("on my way".into()),
+        44 => Change::Detail("on my way".into()),
+        45 => return Call::Query(engine_query(draws, name)),
         46..56 => Change::RemoveResource(id),
         56..60 => Change::StopWorker(name),
         60..70 => Change::ForgetWorker(name),
-        _ => Change::StartWorker(pb::NewWorker {
-            name,
-            opens: Vec::from_iter((!one_in(draws, 3)).then_some(id)),
-            ..Default::default()
-        }),
+        _ => Change::StartWorker(new_worker(draws, name, id)),
     };
-    pb::EngineChange { change: Some(change) }
+    Call::Change(pb::EngineChange { change: Some(change) })
+}
+
+fn new_worker(draws: &mut Rng, name: String, resource: String) -> pb::NewWorker {
+    let opens = Vec::from_iter((!one_in(draws, 3)).then_some(resource));
+    if !one_in(draws, 6) {
+        return pb::NewWorker { name, opens, ..Default::default() };
+    }
+
+    let east = pb::Selector {
+        label: "zone".into(),
+        comparison: Comparison::Matches.into(),
+        values: vec!["^east".into()],
+    };
+    let resources = vec![amount(offer::CPU, 250)];
+    pb::NewWorker { name, config: "part".into(), opens, required: vec![east], resources }
+}
+
+fn engine_query(draws: &mut Rng, after: String) -> pb::EngineQuery {
+    let query = if one_in(draws, 2) {
+        Query::Workers(after)
+    } else {
+        Query::Entries(pb::MetastoreRange {
+            store: draws.range(0, 1) as i32,
+            prefix: "w".into(),
+            after,
+            limit: 1,
+        })
+    };
+    pb::EngineQuery { query: Some(query) }
 }

@@ -5,6 +5,7 @@ use crate::{
     declared::{self, SERVICES, one_in, pick},
     migration::operator,
     plan::{ActionKind, JobEdit},
+    rare_requests,
     wire::{Answer, Request},
 };
 use pb::{client_reply::Body, client_request::Body as Ask};
@@ -29,6 +30,7 @@ impl Errand {
             ActionKind::EditJob { edit, luck, .. } => Request::Released(begin_edit(edit, luck)),
             ActionKind::DatabaseTask { .. } => Request::Released(operator::database_source()),
             ActionKind::Skip { .. } => Request::Released(pb::ListSourcesRequest::default().into()),
+            ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
             #[cfg(test)]
             ActionKind::Idle { .. } => unreachable!("no client carries this action out"),
         };
@@ -55,6 +57,9 @@ impl Errand {
             (&ActionKind::DatabaseTask { luck, .. }, _) => Request::Released(operator::database_task(luck)),
             (&ActionKind::Skip { luck, .. }, Body::ListSources(list)) => {
                 Request::Added(operator::skip(luck, list, &tail)?.into())
+            }
+            (&ActionKind::Rare { request, luck, .. }, answer) => {
+                Request::Released(rare_requests::second(request, luck, answer)?)
             }
             _ => return None,
         };

@@ -35,7 +35,9 @@ impl Hosted {
             let variables = specification.environment.iter().filter(|it| it.name.starts_with("PORT_"));
             variables.filter_map(|it| it.value.parse().ok()).chain(options.own_port(task)).collect()
         };
-        let health = options.health.as_ref().map(|check| match check.http[1..].parse().unwrap_or(0) {
+        let path =
+            |check: &pb::HealthCheck| check.argv.last().unwrap_or(&check.http)[1..].parse().unwrap_or(0);
+        let health = options.health.as_ref().map(|check| match path(check) {
             0 => (0, 3 + check.start_within_ms / check.interval_ms),
             passes => (passes, 1 + passes + u64::from(check.failures)),
         });

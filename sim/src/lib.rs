@@ -37,6 +37,7 @@ mod outline;
 mod panics;
 pub mod plan;
 pub mod queue;
+mod rare_requests;
 pub mod reached_marks;
 pub mod record;
 mod recorded_run;

@@ -16,6 +16,7 @@ pub(crate) enum Situation {
     RemovedTellsRemoved,
     SnapshotSkipped,
     RemovedAsksLearner,
+    DefinedDuringDowngrade,
 }
 
 impl Situation {
@@ -33,6 +34,7 @@ impl Situation {
             Self::CopyGoesBesideNamesake => "the copy of a job is deleted while a new job has that job's id",
             Self::RemovedTellsRemoved => "a removed master tells another one that both were removed",
             Self::RemovedAsksLearner => "a removed voter that no voter answers asks a learner",
+            Self::DefinedDuringDowngrade => "a job of quorate.v2 is applied after a downgrade was asked for",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

@@ -12,9 +12,6 @@ use quorate_core::{
 };
 use quorate_proto::etcd::{KeyValue, TxnRequest, request_op};
 
-/// What a second of a lease lasts at least, on a clock that is slow by all that the plan allows.
-const SURE_SECOND: Duration = Duration::from_millis(750);
-
 pub(super) fn deposes(txn: &TxnRequest) -> bool {
     txn.has(&|it| matches!(it, request_op::Request::RequestPut(put) if put.lease == 0))
 }
@@ -84,6 +81,11 @@ impl Conduct {
         !self.is_stopping && checker.should_campaign(&self.config.member)
     }
 
+    /// What a second of a lease lasts at least, on a clock that is slow by all that the settings allow.
+    fn sure_second(&self) -> Duration {
+        Duration::from_micros((1_000_000 - self.config.drift_ppm).into())
+    }
+
     fn has_time(&self) -> bool {
         self.now + self.config.grace < self.confirmed
     }
@@ -139,14 +141,14 @@ impl Conduct {
         self.asks_by = self.now;
         match (request, answer) {
             (_, Ok(Answer::Lease { id, ttl: ttl @ 1.. })) => {
-                (self.lease, self.promised) = (*id, sent + SURE_SECOND * *ttl as u32);
+                (self.lease, self.promised) = (*id, sent + self.sure_second() * *ttl as u32);
             }
             (_, Ok(Answer::Lease { .. })) => self.confirmed = self.confirmed.min(self.now),
             (_, Ok(Answer::Txn(txn))) => {
                 let revision = txn.header.unwrap_or_default().revision;
                 (self.read, self.is_current, self.fresh) =
                     ((revision, txn.found().cloned()), true, Some(revision));
-                self.asks_by = self.now + (SURE_SECOND * self.config.ttl - self.config.grace) / 3;
+                self.asks_by = self.now + (self.sure_second() * self.config.ttl - self.config.grace) / 3;
                 if self.has_key() {
                     self.confirmed = self.promised;
                 } else if self.reign.is_some() {

@@ -34,6 +34,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Some work is slower to stop than its lease allows.
 const STOP_MS: [u64; 6] = [0, 20, 100, 200, 280, 2_500];
 
+/// Enough for the slowest clock of a member beside the fastest one of a master.
+const LEAST_DRIFT_PPM: u32 = 100_000;
+
 /// A clock that is a little fast or slow, and has stood still for a while.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
@@ -104,7 +107,8 @@ impl Election {
     /// The request of a client's step, if it makes one.
     pub(crate) fn request(&mut self, client: u8, step: ElectionStep, luck: u32) -> Option<Ask> {
         self.luck ^= u64::from(luck);
-        let (now, some_client) = (self.now, self.draw(3) + u64::from(client) - 1);
+        let now = self.now;
+        let some_client = self.draw(3) + u64::from(client) - 1;
         if !self.processes.contains_key(&client) {
             self.start(client);
         }
@@ -156,31 +160,36 @@ impl Election {
 
     fn start(&mut self, client: u8) {
         // Those that keep the default name cannot be told apart.
-        let (kind, ttl) = (self.draw(2), 2 + self.draw(1) as u32);
-        let member = if kind == 0 {
-            Member::new("twin", "")
+        let is_named = self.draw(2) > 0;
+        let member = if is_named {
+            Member { id: client.into(), ..Member::new(format!("c{client}"), format!("c{client}:1")) }
         } else {
-            Member { id: client.into(), ..Member::new(format!("c{client}"), "") }
+            Member::new("twin", "")
         };
-        let config = Config::new("election", member).with_ttl(ttl);
-        let config =
-            Config { grace: Duration::from_millis(300), drift_ppm: DRIFT_PPM, reclaims: kind == 1, ..config };
+
+        let ttl = 2 + self.draw(1) as u32;
+        let config = Config {
+            grace: Duration::from_millis(300 + 100 * self.draw(1)),
+            drift_ppm: [DRIFT_PPM, LEAST_DRIFT_PPM][self.draw(1) as usize],
+            reclaims: is_named && self.draw(1) == 0,
+            ..Config::new("election", member).with_ttl(ttl)
+        };
+        crate::options::note_settings("candidate", &config);
         let clock = Clock { per_mille: 960 + self.draw(80), stood: 0 };
         let Ok(watcher) = LeaderWatcher::new(config.clone(), clock.local(self.now)) else { return };
-        let (inbox, conduct) = (Vec::new(), Conduct::new(config));
         self.processes.insert(
             client,
             Process {
                 watcher,
                 clock,
                 paused_until: 0,
-                inbox,
+                inbox: Vec::new(),
                 outbox: None,
                 carried: None,
                 write: None,
                 stray: None,
                 watch: None,
-                conduct,
+                conduct: Conduct::new(config),
             },
         );
     }
@@ -235,8 +244,8 @@ impl Election {
         for (client, had) in fired {
             let deleted = had
                 .is_some_and(|had| key.as_ref().is_none_or(|it| it.create_revision != had.create_revision));
-            let (revision, late) =
-                (key.as_ref().map_or(revision, |it| it.mod_revision), [1, 5, 20, 400][self.draw(3) as usize]);
+            let revision = key.as_ref().map_or(revision, |it| it.mod_revision);
+            let late = [1, 5, 20, 400][self.draw(3) as usize];
             match self.draw(5) {
                 0 => {}
                 1 => self.deliver(client, late, Input::Doubt),
@@ -270,7 +279,8 @@ impl Election {
 
     /// Returns whether the process goes on.
     fn step(&mut self, ledger: &mut Ledger, process: &mut Process, input: Input) -> bool {
-        let (now, preferred) = (process.clock.local(self.now), self.preferred);
+        let now = process.clock.local(self.now);
+        let preferred = self.preferred;
         let checker: &dyn LeadershipChecker = preferred.as_ref().map_or(&NoPreference, |it| it);
         if input == Input::Released {
             process.inbox.retain(|(_, other)| *other != Input::Released);

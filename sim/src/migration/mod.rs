@@ -73,9 +73,27 @@ impl Unit {
             && (self.line + 1).is_multiple_of(REJECTED_EVERY)
     }
 
+    /// Some units report only a text, as those of version 0.3.0 do.
     fn progress(&mut self, unit: UnitId) -> FullWorkerInput {
         self.has_reported = true;
-        WorkerInput::Progress { unit, position: self.line.to_string(), loaded: self.load == 0 }.into()
+        let text = self.line.to_string();
+        let loaded = self.load == 0;
+        if self.work.epoch.is_multiple_of(2) {
+            return WorkerInput::Progress { unit, position: text, loaded }.into();
+        }
+
+        let mut measured = Box::<v2::Progress>::default();
+        measured.position.clone_from(&text);
+        if loaded {
+            measured.gtids = format!("0-1-{text}");
+            measured.lag_seconds = Some(1);
+        } else {
+            let load = measured.load.insert(v2::Load::default());
+            load.rows = self.line as u64;
+            load.total = load.rows + self.load;
+            load.rate = 1_000 / WRITE_MS;
+        }
+        FullWorkerInput::Progress { unit, measured, text, loaded }
     }
 }
 
@@ -151,7 +169,7 @@ impl Migration {
             MigrationStep::Work { name, ttl_ms } => {
                 let registration = pb::RegisterWorkerRequest {
                     name: operator::worker(name.into()),
-                    address: String::new(),
+                    address: format!("c{client}:1"),
                     incarnation: u64::from(luck) << 8 | u64::from(client) | 1 << 40,
                     ttl_ms,
                     relay_ttl_ms: ttl_ms + 1_000,
@@ -351,8 +369,10 @@ impl Migration {
                 format!("{work:?} begins without its load")
             });
 
+            let is_file = matches!(work.source.upstream(), Some(pb::source_config::Upstream::File(_)));
+            let of_source = if is_file { String::new() } else { operator::password(&subtask.source) };
             let has_its_password =
-                work.target_password == operator::password(&subtask.config) && work.password.is_empty();
+                work.target_password == operator::password(&subtask.config) && work.password == of_source;
             ledger.hold(Rule::WorkerObeys, has_its_password, || format!("{work:?} has another password"));
         }
 

@@ -14,8 +14,8 @@ pub(super) fn worker(number: u64) -> String {
     format!("w{number}")
 }
 
-/// The password that is sent with this config of a task.
-pub(super) fn password(config: &str) -> String {
+/// The password that is sent with this config of a task, or with the database of this source.
+pub(crate) fn password(config: &str) -> String {
     format!("password of {config}")
 }
 

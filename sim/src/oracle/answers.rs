@@ -74,6 +74,13 @@ pub fn confirmed(request: &pb::ClientRequest) -> bool {
             | Ask::GetTenant(_)
             | Ask::ListTenants(_)
             | Ask::GetConfiguration(_)
+            | Ask::DescribeJob(_)
+            | Ask::LocateAttempt(_)
+            | Ask::GetRegistry(_)
+            | Ask::ListEndpoints(_)
+            | Ask::ListPolicies(_)
+            | Ask::ListSources(_)
+            | Ask::ListWorkers(_)
             | Ask::ListSegments(_),
         ) => true,
         _ => false,
@@ -92,6 +99,9 @@ pub fn is_stale_read(request: &pb::ClientRequest) -> bool {
             Ask::Get(pb::GetRequest { stale: true, .. })
                 | Ask::List(pb::ListRequest { stale: true, .. })
                 | Ask::GetJob(pb::GetJobRequest { stale: true, .. })
+                | Ask::ListMembers(pb::ListMembersRequest { stale: true })
+                | Ask::Status(_)
+                | Ask::GetLeader(_)
         )
     )
 }
@@ -113,6 +123,17 @@ fn well_named(request: &pb::ClientRequest) -> bool {
         Some(Ask::Tick(ask)) => ask.tick != UNREACHED,
         _ => true,
     }
+}
+
+/// Whether a request applies a job with a field that only the cluster may set.
+fn is_forged(request: &pb::ClientRequest) -> bool {
+    let Some(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. })) = &request.body else {
+        return false;
+    };
+    let options = job.options();
+
+    options.secrets.iter().any(|secret| secret.value.is_some())
+        || options.engine.as_ref().is_some_and(|engine| !engine.worker.is_empty() || !engine.opens.is_empty())
 }
 
 /// The feature level that a request needs. For a change, the core's own check names it; one that it refuses needs none.
@@ -144,12 +165,22 @@ pub(crate) fn taken_unless(
     lacks_level: impl FnOnce() -> bool,
 ) {
     let invalid = refusal(reply).filter(|refusal| refusal.code() == pb::RefusalCode::Invalid);
-    // In etcd's API, the text of an error is its name.
-    let invalid = invalid.filter(|refusal| refusal.message != KeyError::KeyNotFound.text() && !lacks_level());
+    if is_forged(request) {
+        ledger.hold(Rule::WrongRefused, invalid.is_some(), || {
+            format!("{} is answered {reply:?}", brief(request))
+        });
+        return;
+    }
+
     // A recovered cluster may not have come to a timestamp that the lost one gave.
-    let lost = matches!(request.body, Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
-    let invalid = invalid.filter(|_| !lost);
-    ledger.hold(Rule::ValidTaken, invalid.is_none() || !well_named(request), || {
+    let is_lost = matches!(request.body, Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
+    // In etcd's API, the text of an error is its name. The model of the keys checks these two.
+    let is_modeled = |refusal: &pb::Refusal| {
+        matches!(KeyError::of(&refusal.message), Some(KeyError::KeyNotFound | KeyError::TooManyOperations))
+    };
+
+    let is_right = invalid.is_none_or(|refusal| is_lost || is_modeled(refusal) || lacks_level());
+    ledger.hold(Rule::ValidTaken, is_right || !well_named(request), || {
         format!("{} is refused as invalid: {invalid:?}", brief(request))
     });
 }
@@ -297,6 +328,7 @@ impl Answers {
                 matches!(request.body, Some(Ask::ListJobs(_))) && reference.rights.are_enabled(index);
             if !is_filtered {
                 pages::check(ledger, &reference.state, request, reply);
+                super::listings::check(ledger, &reference.state, request, reply);
             }
         }
         match (&request.body, &reply.body) {

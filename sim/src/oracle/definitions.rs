@@ -2,11 +2,11 @@
 //! is read from a record.
 
 use super::{
-    AddedRule, Ledger,
+    AddedRule, Ledger, Rule,
     pages::records,
     reading::{job_ended, refusal},
 };
-use crate::wire::Answer;
+use crate::{situation::Situation, wire::Answer};
 use pb::{JobState, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::{AddedCommand, Command},
@@ -62,11 +62,18 @@ fn would_drop(current: &JobDefinition, tasks: u32) -> bool {
 /// The parts of a definition that simulated users write out, so that no default changes them.
 fn written(it: &JobDefinition) -> impl PartialEq {
     let placement = it.placement.clone().filter(|placement| *placement != v2::Placement::default());
+
+    // A restart belongs to a key, whichever of its secrets asks for it.
+    let mut secrets = it.secrets.clone();
+    for secret in &mut secrets {
+        secret.restart = it.secrets.iter().any(|other| other.restart && other.key == secret.key);
+    }
+
     let limits = (it.stop_delay_ms, it.time_limit_ms, it.task_time_limit_ms);
 
     (
         (it.r#type, it.tasks, placement, &it.project, it.priority, &it.after),
-        (&it.argv, &it.environment, &it.secrets, &it.container, &it.ports, limits),
+        (&it.argv, &it.environment, secrets, &it.container, &it.ports, limits),
     )
 }
 
@@ -104,7 +111,13 @@ impl Definitions {
     ) {
         match command {
             Command::Jobs { request } if let Some(Ask::ApplyJob(apply)) = &request.body => {
+                if added.is_some() && state.write_level() < V2_LEVEL && refusal(&applied.reply).is_none() {
+                    ledger.reach(Situation::DefinedDuringDowngrade);
+                }
                 self.apply(ledger, state.index(), (apply, added), &applied.reply);
+            }
+            Command::Jobs { request } if let Some(Ask::ControlJob(control)) = &request.body => {
+                check_rollback(ledger, control, &applied.reply);
             }
             Command::SetLevel { .. } if state.feature_level() < V2_LEVEL => self.level_left(ledger, state),
             _ => {}
@@ -131,7 +144,14 @@ impl Definitions {
         let specification = request.specification.clone().unwrap_or_default();
         let current = self.at(id, index).cloned();
 
-        if let Some(current) = current.as_ref().filter(|_| added.is_none()) {
+        if request.only_new {
+            ledger.hold(Rule::OneCreate, current.is_none() || refusal(reply).is_some(), || {
+                format!("entry {index} is to create job {id} only if it is new, and changes {current:?}")
+            });
+        }
+        if let Some(current) = &current
+            && added.is_none()
+        {
             let drops = would_drop(&current.definition, specification.tasks);
             self.would_have_dropped.extend(drops.then_some(index));
             ledger.hold_added(AddedRule::NothingDropped, !drops || refusal(reply).is_some(), || {
@@ -301,6 +321,16 @@ impl Definitions {
         let has_wanted = plan.wanted.as_ref().map(written) == sent.definition.as_ref().map(written);
         ledger.hold_added(AddedRule::ReadsBack, has_current && has_wanted, || {
             format!("{sent:?} is answered {plan:?} as of {index}; applied is {applied:?}")
+        });
+    }
+}
+
+/// Checks that a job which is asked to go back to a certain version gets that one.
+fn check_rollback(ledger: &mut Ledger, control: &pb::ControlJobRequest, reply: &pb::ClientReply) {
+    let Some(Body::JobChange(change)) = &reply.body else { return };
+    if control.action() == pb::JobAction::RollBack && control.version != 0 {
+        ledger.hold(Rule::GoesBack, change.version == control.version, || {
+            format!("{control:?} is answered {change:?}")
         });
     }
 }

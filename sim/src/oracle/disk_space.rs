@@ -82,7 +82,12 @@ impl Alarms {
             Command::ClearAlarm { node } => _ = self.raised.remove(node),
             _ => {}
         }
-        let is_exhausted = refusal(reply).is_some_and(|it| it.code() == pb::RefusalCode::Exhausted);
+
+        // The rules of keys check the refusals for their quota.
+        let is_exhausted = refusal(reply).is_some_and(|it| {
+            it.code() == pb::RefusalCode::Exhausted
+                && it.message != quorate_core::key_error::KeyError::NoSpace.text()
+        });
         let lacks_room = self.room(state).is_some() && takes_room(command, added);
         // Jobs can also be refused because of other limits. Without an alarm, that is the only reason that there can be.
         let has_other_reason = || self.raised.is_empty() || limit_refusals::is_full(state);

@@ -59,20 +59,44 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
     let options = it.options();
     let command =
         options.engine.is_none().then_some((&it.argv, it.slots_per_task, &options.placement().resources));
-    let secrets = Vec::from_iter(options.secrets.iter().map(|it| (&it.variable, &it.key)));
+    let secrets =
+        Vec::from_iter(options.secrets.iter().map(|it| (&it.variable, &it.path, &it.key, &it.file)));
     // The cluster adds variables for the ports, which have rules of their own.
     let environment = Vec::from_iter(it.environment.iter().filter(|it| !it.name.starts_with("PORT")));
     let pb::JobExtension { stop_delay_ms, container, .. } = options.extension();
     (
         command,
         container,
-        environment,
+        (environment, options.inherit_environment, &it.working_directory),
         stop_delay_ms,
         it.stop_timeout_ms,
         options.own_files(),
         &options.health,
         secrets,
     )
+}
+
+/// The number that a process is told for the port of this name.
+fn told_port(started: &pb::JobSpecification, name: &str) -> Option<u32> {
+    let variable = format!("PORT_{}", name.to_uppercase());
+    started.environment.iter().find(|it| it.name == variable)?.value.parse().ok()
+}
+
+/// A health check that names a port must connect to the one that its process is told.
+fn with_checked_port(mut sent: pb::JobSpecification, started: &pb::JobSpecification) -> pb::JobSpecification {
+    let pb::JobExtension { health_port, container, .. } = sent.options().extension();
+    let is_mapped = container.iter().flat_map(|it| &it.ports).any(|port| port.name == health_port);
+
+    // A process in a container is not told the port of the host.
+    let port = if is_mapped {
+        started.options().health.as_ref().map(|check| check.port)
+    } else {
+        told_port(started, &health_port)
+    };
+    if let Some((check, port)) = sent.options.as_mut().and_then(|it| it.health.as_mut()).zip(port) {
+        check.port = port;
+    }
+    sent
 }
 
 impl Template {
@@ -107,6 +131,9 @@ impl Template {
         {
             derived.after_steps = step.after.iter().map(|name| format!("{parent}.{name}")).collect();
             derived.specification.argv = step.argv.clone();
+            if !step.resources.is_empty() {
+                options.placement.get_or_insert_default().resources.clone_from(&step.resources);
+            }
         }
         derived
     }
@@ -299,19 +326,17 @@ impl Launches {
     ) {
         // Otherwise a cluster that was given up has placed it.
         let Some(template) = self.placed.get(attempt) else { return };
-        let sent = noticed(&template.specification);
+        let expected = with_checked_port(template.specification.clone(), started);
+        let sent = noticed(&expected);
         ledger.hold(Rule::RunsAsSent, noticed(started) == sent, || {
             format!("{attempt} is started with {:?} in place of {sent:?}", noticed(started))
         });
 
         let extension = template.specification.options().extension();
-        let variable =
-            |name: &str| started.environment.iter().find(|it| it.name == name)?.value.parse::<u64>().ok();
         let has_port = |port: &pb::Port| {
             let mut inner = extension.container.iter().flat_map(|container| &container.ports);
             let port = inner.find(|it| it.name == port.name).unwrap_or(port);
-            variable(&format!("PORT_{}", port.name.to_uppercase()))
-                .is_some_and(|it| [0, it].contains(&port.number.into()))
+            told_port(started, &port.name).is_some_and(|it| [0, it].contains(&port.number))
         };
         let is_told = extension.ports.iter().all(has_port);
         ledger.hold(Rule::RunsAsSent, is_told, || {

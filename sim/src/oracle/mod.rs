@@ -24,6 +24,7 @@ pub mod jobs;
 pub mod keys;
 pub mod launches;
 pub mod limit_refusals;
+mod listings;
 pub mod log;
 mod members;
 pub mod pages;

@@ -39,6 +39,8 @@ pub(crate) enum ActionKind {
     DatabaseTask { client: u8, luck: u32 },
     /// A client lists the sources, and orders a subtask that an error has paused to skip.
     Skip { client: u8, luck: u32 },
+    /// A client makes a request that no other workload has, or gives one an option that none uses.
+    Rare { client: u8, request: RareRequest, luck: u32 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
@@ -62,6 +64,46 @@ pub(crate) enum JobEdit {
     List,
 }
 
+/// The kinds of rare requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RareRequest {
+    /// Read about jobs, their projects and their types.
+    ReadJobs,
+    /// Read about collections, participants, tenants and the configuration.
+    ReadCatalog,
+    /// Read about sources and workers.
+    ReadSources,
+    /// Ask a master about itself.
+    ReadMaster,
+    /// Apply or plan a service with files, secrets, a container or another kind of health check.
+    Service,
+    /// The same for a batch job.
+    Batch,
+    /// The same for a job with a JobMaster.
+    Engine,
+    /// Apply a job with a field that only the cluster may set.
+    Forged,
+    /// Take a service back to a certain version.
+    RollBack,
+    /// Delete a project or a job type, or put it back.
+    Registry,
+    /// Use a collection with several channels, or create a tenant with channels.
+    Catalog,
+    /// Create a source that is a database.
+    Source,
+    /// Limit a user, or audit keys.
+    Users,
+    /// Raise an alarm about a master that is no member.
+    StaleAlarm,
+    /// Make a call of etcd's API that changes no key.
+    KeyCall,
+    /// Limit the keys: by a quota, by its alarm, or in the operations of a transaction.
+    LimitKeys,
+    /// End all such limits.
+    FreeKeys,
+}
+
 impl ActionKind {
     /// Its name in a saved plan, in the counts of a run, and in the timeline.
     pub(crate) fn name(&self) -> &'static str {
@@ -71,6 +113,7 @@ impl ActionKind {
             Self::EditJob { .. } => "edit_job",
             Self::DatabaseTask { .. } => "database_task",
             Self::Skip { .. } => "skip",
+            Self::Rare { .. } => "rare",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

@@ -24,9 +24,17 @@ pub(crate) struct Settings {
     pub(crate) new_executors: u8,
     /// The same for the names of migration workers.
     pub(crate) new_workers: u8,
+    /// On the core level, the longest rest of a client between an answer and its next request, in microseconds.
+    pub(crate) client_rest_us: u64,
+    /// On the core level, whether clients begin each request at any master. Otherwise they stay with one until it fails them, and so
+    /// gather at the leader.
+    pub(crate) clients_roam: bool,
 }
 
 impl Settings {
+    /// The highest `client_rest_us`.
+    pub(crate) const LONGEST_REST_US: u64 = 10_000;
+
     /// The values that the shrinker tries.
     pub(crate) const HARMLESS: Self = Self {
         piece_items: 0,
@@ -36,6 +44,8 @@ impl Settings {
         clients_killed: false,
         new_executors: 0,
         new_workers: 0,
+        client_rest_us: Self::LONGEST_REST_US,
+        clients_roam: false,
     };
 
     /// These settings, with the values of those that a saved plan names. It need not name all, because it may be older than some.

@@ -87,8 +87,10 @@ impl Participants {
             (Step::Tick { role, ttl_ms }, None) => pb::RegisterParticipantRequest {
                 role: role.into(),
                 name: client.into(),
+                address: format!("{client}:1"),
+                result_channels: vec![format!("results-{client}")],
                 ttl_ms,
-                ..Default::default()
+                request_id: None,
             }
             .into(),
             (Step::Crash, process) => return process.take().and(None),
@@ -245,10 +247,15 @@ impl Process {
                     recently_modified: number != 2,
                 };
                 let segments = ids.zip(0..).map(usage).collect();
-                Some(
-                    pb::ReportStatisticsRequest { participant, collection, segments, indexes: Vec::new() }
-                        .into(),
-                )
+
+                let index = pb::IndexStatistics {
+                    collection,
+                    field: "text".into(),
+                    parameters: "TRIE".into(),
+                    segments: 1,
+                };
+                let indexes = Vec::from_iter((percent < 50).then_some(index));
+                Some(pb::ReportStatisticsRequest { participant, collection, segments, indexes }.into())
             }
             _ => None,
         }
@@ -265,8 +272,14 @@ impl Process {
 }
 
 fn definition(which: u8) -> Definition {
-    let (request_id, collection, name) = (None, COLLECTION.to_owned(), format!("p{}", which % 2));
+    let request_id = None;
+    let collection = COLLECTION.to_owned();
+    let name = format!("p{}", which % 2);
+
     match which {
+        240.. if let Ask::CreateCollection(create) = Rows::create("defined") => {
+            Definition::CreateCollection(create)
+        }
         0..20 => Definition::DropCollection(pb::DropCollectionRequest { request_id, name: collection }),
         20..150 => Definition::CreatePartition(pb::CreatePartitionRequest { request_id, collection, name }),
         _ => Definition::DropPartition(pb::DropPartitionRequest { request_id, collection, name }),

@@ -11,6 +11,8 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         | ActionKind::EditJob { client, .. } => Some(client),
         // The workers of this level write to no database.
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
+        // The oracles for these are those of the core level.
+        ActionKind::Rare { .. } => None,
         #[cfg(test)]
         ActionKind::Idle { .. } => None,
     }
@@ -43,7 +45,8 @@ impl Simulation {
             | ActionKind::PlanJob { .. }
             | ActionKind::EditJob { .. }
             | ActionKind::DatabaseTask { .. }
-            | ActionKind::Skip { .. } => client_of(kind).is_some(),
+            | ActionKind::Skip { .. }
+            | ActionKind::Rare { .. } => client_of(kind).is_some(),
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
@@ -56,7 +59,8 @@ impl Simulation {
             | ActionKind::PlanJob { .. }
             | ActionKind::EditJob { .. }
             | ActionKind::DatabaseTask { .. }
-            | ActionKind::Skip { .. } => {}
+            | ActionKind::Skip { .. }
+            | ActionKind::Rare { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

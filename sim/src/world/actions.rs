@@ -43,7 +43,8 @@ impl World {
             | ActionKind::PlanJob { client, .. }
             | ActionKind::EditJob { client, .. }
             | ActionKind::DatabaseTask { client, .. }
-            | ActionKind::Skip { client, .. } => {
+            | ActionKind::Skip { client, .. }
+            | ActionKind::Rare { client, .. } => {
                 let master = again(self.plan.seed, self.time + u64::from(client)) % self.masters.len() as u64;
                 self.clients[usize::from(client)].errands.push_back((Errand::of(kind), master as u8));
                 self.queue.push(self.time, Event::ClientNext { client });
@@ -61,7 +62,8 @@ impl World {
             | ActionKind::PlanJob { .. }
             | ActionKind::EditJob { .. }
             | ActionKind::DatabaseTask { .. }
-            | ActionKind::Skip { .. } => {}
+            | ActionKind::Skip { .. }
+            | ActionKind::Rare { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

@@ -12,7 +12,7 @@ use crate::{
         definitions::needs_v2,
         reading::{brief, refusal, request_id},
     },
-    plan::MessageKind,
+    plan::{MessageKind, Settings},
     time::MILLISECOND,
     wire::{self, Answer},
 };
@@ -54,11 +54,21 @@ impl World {
                 if let Some(oracles) = &mut self.oracles {
                     oracles.answers.asks(place);
                 }
+                self.roam(place);
                 self.asked_first(place);
                 self.client_asks(place);
             }
             Err(Some(at_ms)) => self.queue.push(at_ms * MILLISECOND, Event::ClientNext { client: place }),
             Err(None) => {}
+        }
+    }
+
+    /// Chooses the master that a client asks first, if the plan says so.
+    fn roam(&mut self, place: u8) {
+        if self.settings.clients_roam && !self.settling {
+            let client = &mut self.clients[usize::from(place)];
+            let luck = draw(self.plan.seed, Purpose::Client, &[u64::from(place), client.attempt, 2]);
+            client.target = (luck % self.plan.masters.founding() as u64) as u8;
         }
     }
 
@@ -68,7 +78,8 @@ impl World {
         let Some(busy) = &mut client.busy else { return };
         client.attempt += 1;
         busy.attempts += 1;
-        let (attempt, to) = (client.attempt, client.target);
+        let attempt = client.attempt;
+        let to = client.target;
         let bytes = wire::encode(&*busy.request, client.added.as_ref());
         let text = watched
             .then(|| client.added.as_ref().map_or_else(|| brief(&busy.request), describe::added_request));
@@ -85,7 +96,8 @@ impl World {
     }
 
     fn client_sends(&mut self, place: u8, to: u8, event: Event) {
-        let (from, to) = (Endpoint::Client(place), Endpoint::Master(to));
+        let from = Endpoint::Client(place);
+        let to = Endpoint::Master(to);
         if let Some(time) = self.network.send(self.time, from, to, 1, MessageKind::Other)[0] {
             self.queue.push(time, event);
         }
@@ -97,7 +109,7 @@ impl World {
         let luck = draw(self.plan.seed, Purpose::Double, &[u64::from(place), attempt]);
         let masters = self.masters.len() as u64;
         let other = (u64::from(to) + within(again(luck, 1), 1, masters - 1)) % masters;
-        chance(luck, ppm).then_some(other as u8).filter(|other| *other != to)
+        (chance(luck, ppm) && other != u64::from(to)).then_some(other as u8)
     }
 
     /// Continues a stopped client.
@@ -155,7 +167,9 @@ impl World {
             self.client_finishes(place, None);
             self.client_rests(place, luck);
         } else {
-            let wait = within(luck, 5, 120) * MILLISECOND;
+            // Eager clients meet a new leader in its first moments. Yet more tries would only make a run slow.
+            let share = self.settings.client_rest_us.max(Settings::LONGEST_REST_US / 4);
+            let wait = within(luck, 5, 120) * MILLISECOND * share / Settings::LONGEST_REST_US;
             self.queue.push(self.time + wait, Event::ClientRetry { client: place, attempt });
         }
     }
@@ -189,7 +203,8 @@ impl World {
     }
 
     fn client_rests(&mut self, place: u8, luck: u64) {
-        self.queue.push(self.time + within(luck, 1, 10) * MILLISECOND, Event::ClientNext { client: place });
+        let longest = self.settings.client_rest_us * MILLISECOND / 1_000;
+        self.queue.push(self.time + within(luck, 1, 10) * longest / 10, Event::ClientNext { client: place });
     }
 
     pub(super) fn answer_arrives(&mut self, origin: Origin, from: u8, reply: Option<Bytes>) {
@@ -266,7 +281,9 @@ impl World {
         if reply.index == oracles.reference.index().0 {
             oracles.reference.sources.assigned(ledger, body);
             // An older worker, which asks in `quorate.v1`, is told no orders.
-            if let Some(tail) = answer.tail.as_ref().filter(|_| client.added.is_some()) {
+            if let Some(tail) = &answer.tail
+                && client.added.is_some()
+            {
                 oracles.reference.sources.ordered(ledger, body, tail);
             }
         }

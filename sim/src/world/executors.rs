@@ -39,7 +39,12 @@ impl World {
         executor.target = (seed % self.plan.masters.clocks.len() as u64) as u8;
         let now = executor.clock.now(self.time);
         let program = if executor.reads_tails { Agent::full } else { Agent::new };
-        executor.agent = Some(program(executor.config(&self.plan.executors), seed, now));
+        let mut config = executor.config(&self.plan.executors);
+        if self.plan.recovery.is_none() && place % 2 == 1 {
+            config.cluster = crate::plan::founders::CLUSTER;
+        }
+        crate::options::note_settings("executor", &config);
+        executor.agent = Some(program(config, seed, now));
         let run = executor.run;
         self.mark(20, place, run, &[]);
         self.line(Endpoint::Executor(place), "start", || format!("run {run}"));

@@ -2,7 +2,7 @@
 
 use super::World;
 use crate::{
-    declared::{SYSTEM_JOBS, engine_change, labels},
+    declared::{SYSTEM_JOBS, engine_call, labels},
     draw::{Purpose, again, chance, draw, within},
     endpoint::Endpoint,
     event::{Event, Origin},
@@ -168,8 +168,9 @@ impl World {
         };
         let Some(Hosted { is_master: Some(is_master), sequence, .. }) = &mut process.hosted else { return };
         *sequence += 1;
-        let (luck, task) =
-            (draw(self.plan.seed, Purpose::Process, &[serial, *sequence]), &process.attempt.task);
+
+        let luck = draw(self.plan.seed, Purpose::Process, &[serial, *sequence]);
+        let task = &process.attempt.task;
         let request = pb::EngineRequest {
             executor: machine.id.unwrap_or_default().0,
             attempt: Some(pb::AttemptKey {
@@ -178,7 +179,7 @@ impl World {
                 epoch: process.attempt.epoch.0,
             }),
             sequence: *sequence,
-            call: Some(Call::Change(engine_change(luck, *is_master))),
+            call: Some(engine_call(luck, *is_master)),
         };
         if chance(again(luck, 1), LATE_PPM) {
             self.broker_asks(place, request.clone(), within(again(luck, 2), 50, 1_500));

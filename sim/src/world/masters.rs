@@ -83,6 +83,7 @@ impl World {
             recovered.snapshot.map(|it| Snapshot { state: self.as_loaded(at, it.state), ..it });
         // The plan's own limits of the log decide when a checkpoint is due.
         let checkpoint_bytes = self.has_value_files.then_some(u64::MAX);
+        crate::options::note_settings("master", &config);
         self.masters[at].node = Some(Node::full(config, recovered, seed, now, checkpoint_bytes));
         self.mark(1, place, run, &[]);
         self.line(Endpoint::Master(place), "start", || format!("run {run}"));

@@ -46,7 +46,7 @@ use crate::{
     network::Network,
     oracle::{Ledger, Oracles, Register, Rule, log},
     outcome::{FullOutcome, Outcome, Sink},
-    plan::{Action, CorePlan, Damageable, FullPlan, Plan},
+    plan::{Action, CorePlan, Damageable, FullPlan, Plan, Settings},
     record::Shared,
     rows::SharedRows,
     tapes::Tapes,
@@ -70,6 +70,7 @@ pub struct World {
     actions: Vec<Action>,
     /// Whether the masters keep their values in files.
     has_value_files: bool,
+    settings: Settings,
     /// The timing of the plan's masters, which every step needs.
     timing: Timing,
     time: u64,
@@ -223,6 +224,7 @@ impl World {
             finished: false,
             actions,
             has_value_files,
+            settings,
             plan,
         }
     }

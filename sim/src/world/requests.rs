@@ -8,6 +8,7 @@ use crate::{
     executor::place_of,
     marks::SimMark,
     master::Waiting,
+    options,
     oracle::{Rule, answers, limit_refusals, reading::brief},
     outline,
     plan::MessageKind,
@@ -38,8 +39,14 @@ impl World {
             return self.answer(to, origin, None);
         }
         let (request, added) = match Either::<pb::ClientRequest, v2::AddedRequest>::decode(bytes.clone()) {
-            Ok(Either::Released(request)) => (request, None),
-            Ok(Either::Added(added)) => (outline::of_request(&added), Some(added)),
+            Ok(Either::Released(request)) => {
+                options::note_request(options::RELEASED_REQUEST, &request);
+                (request, None)
+            }
+            Ok(Either::Added(added)) => {
+                options::note_request(options::ADDED_REQUEST, &added);
+                (outline::of_request(&added), Some(added))
+            }
             Err(error) => {
                 return self.ledger.fail(Rule::Contract, format!("a request does not decode: {error}"));
             }

@@ -37,8 +37,8 @@ pub(super) fn check(
     if let Some(old) =
         step.before.job(id).filter(|old| old.progress().change().is_some_and(|it| it.fallback != 0))
     {
-        let (tried, is_asked) =
-            (old.progress().version, matches!(step.proposal.command, Command::Jobs { .. }));
+        let tried = old.progress().version;
+        let is_asked = matches!(step.proposal.command, Command::Jobs { .. });
         let has_failed = has_failed(step, id, tried);
         let is_halted = progress.rollout.as_ref().is_some_and(|it| !it.failure.is_empty());
         let may_stay = !has_failed
@@ -51,7 +51,8 @@ pub(super) fn check(
     }
     match progress.change() {
         None => {
-            (memory.peak, memory.good) = (0, progress.version);
+            memory.peak = 0;
+            memory.good = progress.version;
             ledger.hold(
                 Rule::RollsOn,
                 step.after.tasks(id).all(|(_, it)| it.executor == 0 || it.version == progress.version),
@@ -149,6 +150,9 @@ pub(super) fn check_restart(
         });
     }
 
+    if memory.restarted_at == 0 {
+        return;
+    }
     let old = held().find(|task| task.epoch < memory.restarted_at);
     ledger.hold(Rule::Restarted, old.is_none() || job.progress().change().is_some(), || {
         step.says(format_args!("{old:?} has outlasted the restart at {}", memory.restarted_at))

@@ -1,6 +1,7 @@
 //! The rules of etcd's API: the committed log is applied to a plain [model](model), and every answer must be the model's.
 
 mod job_keys;
+mod limits;
 mod model;
 mod published;
 
@@ -16,6 +17,7 @@ use crate::{
     agreed::{CHOSEN_IDS, ELECTION_KEY, ELECTION_WORK},
     etcd_client::FENCED,
 };
+use limits::Limits;
 use model::Model;
 use published::Published;
 use quorate_core::{
@@ -50,6 +52,7 @@ pub(super) struct Bounds {
 #[derive(Default)]
 pub struct Keys {
     pub(super) model: Model,
+    limits: Limits,
     published: Published,
     /// From which index on.
     bounds: BTreeMap<Index, Bounds>,
@@ -145,7 +148,10 @@ impl Keys {
         Applied { reply, touched, .. }: &Applied,
     ) -> &[Event] {
         let mut may_change = true;
-        let (known, next) = (self.model.events.len(), self.model.revision + 1);
+        let known = self.model.events.len();
+        let next = self.model.revision + 1;
+        self.limits.applied(ledger, &self.model, command, reply);
+
         match (command, &reply.body) {
             (Command::Put { key, value }, Some(Body::Put(_)))
             | (
@@ -205,8 +211,8 @@ impl Keys {
 
     /// Follows the feature level, and compares the model with the state.
     fn follow(&mut self, ledger: &mut Ledger, state: &State) {
-        let (mut unrecorded, has_history) =
-            (self.bounds_at(state.index()).unrecorded, state.feature_level() >= KEYS_LEVEL);
+        let mut unrecorded = self.bounds_at(state.index()).unrecorded;
+        let has_history = state.feature_level() >= KEYS_LEVEL;
         let model = &mut self.model;
         if !std::mem::replace(&mut self.has_history, has_history) || !has_history {
             (model.compacted, unrecorded) = (model.revision, model.revision);
@@ -241,7 +247,8 @@ impl Keys {
         request: &pb::KeysRequest,
         reply: &pb::ClientReply,
     ) {
-        let (Some(said), before) = (said(reply), self.model.revision) else { return };
+        let Some(said) = said(reply) else { return };
+        let before = self.model.revision;
         self.used = true;
         let drawn = said.clone().map_or(0, |it| it.into_lease().id);
         let known = self.call(request, state.time(), drawn).map(|answer| pb::KeysReply {
@@ -280,6 +287,8 @@ impl Keys {
         drawn: i64,
     ) -> Result<Option<Answer>, KeyError> {
         let model = &mut self.model;
+        self.limits.admit(model, request)?;
+
         let (id, ttl) = match &request.call {
             Some(Call::Txn(txn)) => return Ok(Some(Answer::Txn(model.txn(txn)?))),
             Some(Call::Compact(it)) if it.revision > model.revision => return Err(KeyError::FutureRevision),
@@ -320,7 +329,8 @@ impl Keys {
             }
             ended += 1 + self.model.keys.values().filter(|it| it.lease == id).count();
 
-            let (promised, reign) = (self.promised.remove(&id).unwrap_or(0), self.reign.1);
+            let promised = self.promised.remove(&id).unwrap_or(0);
+            let reign = self.reign.1;
             let is_due = promised <= ledger.time && reign.plus_ms(KEY_LEASE_GRACE_MS) <= time;
             ledger.hold(Rule::KeyLeaseKept, is_due && self.model.revoke(id).is_ok(), || {
                 format!("lease {id} expires at {time:?}; its leader began at {reign:?}, and it is promised until {promised} ns")

@@ -1,11 +1,10 @@
 //! The scene of an election on the cluster's keys: members that are paused, killed and deposed.
 
-use super::{
-    PART_ELECTION, percent, pick,
-    staging::{planned, sometime},
-    states::more_clients,
+use super::{PART_ELECTION, leader_changes::add, percent, pick, staging::sometime, states::more_clients};
+use crate::{
+    endpoint::PLACES,
+    plan::{ElectionStep as Step, Fault, FaultKind, Operation, Plan},
 };
-use crate::plan::{ElectionStep as Step, Fault, FaultKind, Operation, Plan};
 use quorate_core::{level::KEYS_LEVEL, random::Rng};
 
 /// Seeds in a hundred that have it.
@@ -23,28 +22,34 @@ const MIXES: [(&[Step], u64); 5] = [
     (&[PAUSE, Step::Delete, Step::Prefer], 40),
 ];
 
+/// Adds the scene to some plans.
 pub(super) fn add_to(plan: &mut Plan) {
-    let (draws, first) = (&mut Rng::new(plan.seed, PART_ELECTION), plan.clients.len());
+    let draws = &mut Rng::new(plan.seed, PART_ELECTION);
     let reaches_level = plan.masters.programs.iter().any(|level| *level >= KEYS_LEVEL);
-    if !percent(draws, CASES) || !reaches_level || first + MEMBERS > crate::endpoint::PLACES {
-        return;
+
+    if percent(draws, CASES) && reaches_level && plan.clients.len() + MEMBERS <= PLACES {
+        election(draws, plan);
     }
-    let (members, (mix, one_in)) = (draws.range(2, MEMBERS as u64) as usize, *pick(draws, &MIXES));
-    more_clients(plan, members);
+}
+
+pub(super) fn election(draws: &mut Rng, plan: &mut Plan) {
+    let members = draws.range(2, MEMBERS as u64) as usize;
+    let (mix, one_in) = *pick(draws, &MIXES);
+    let first = more_clients(plan, members);
+
     for client in first..first + members {
         let mut at_ms = draws.range(600, 1_500);
         for _ in 0..STEPS {
-            let step = match if draws.range(1, one_in) == 1 { *pick(draws, mix) } else { Step::Work } {
-                PAUSE => Step::Pause { ms: draws.range(200, 4_500), stops_clock: percent(draws, 30) },
-                step => step,
-            };
+            let mut step = if draws.range(1, one_in) == 1 { *pick(draws, mix) } else { Step::Work };
+            if step == PAUSE {
+                step = Step::Pause { ms: draws.range(200, 4_500), stops_clock: percent(draws, 30) };
+            }
             if at_ms < plan.duration_ms {
-                plan.clients[client]
-                    .operations
-                    .push(planned(at_ms, Operation::Elect { step, luck: draws.any() as u32 }));
+                add(plan, client, at_ms, Operation::Elect { step, luck: draws.any() as u32 });
             }
             at_ms += draws.range(10, 90);
         }
+
         for _ in 0..draws.range(0, 2) {
             let kind = FaultKind::ClientStall { client: client as u8 };
             plan.faults.push(Fault { at_ms: sometime(draws, plan), for_ms: draws.range(300, 4_500), kind });

@@ -1,6 +1,6 @@
 //! The scene of services that keep keys, leases and a lock through etcd's API, while the history is compacted all the time.
 
-use super::{percent, pick, staging::planned, states::more_clients, upgrades};
+use super::{leader_changes::add, percent, pick, states::more_clients, upgrades};
 use crate::plan::{EtcdStep, Fault, Operation, Plan};
 use quorate_core::{level::TICKS_LEVEL, random::Rng};
 
@@ -31,22 +31,26 @@ pub(super) fn etcd(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
         Vec::new()
     };
     // Large values make a run slow.
-    let mix = &MIX[..MIX.len() - usize::from(percent(draws, 80))];
+    let has_large_values = !percent(draws, 80);
+    clients(draws, plan, has_large_values);
+    faults
+}
+
+pub(super) fn clients(draws: &mut Rng, plan: &mut Plan, has_large_values: bool) {
+    let mix = &MIX[..MIX.len() - usize::from(!has_large_values)];
     let steps: Vec<_> = mix.iter().flat_map(|&(step, weight)| std::iter::repeat_n(step, weight)).collect();
     let count = draws.range(2, 3) as usize;
     let first = more_clients(plan, count);
-    for client in &mut plan.clients[first..first + count] {
+
+    for client in first..first + count {
         let mut at_ms = draws.range(600, 2_000);
         for _ in 0..STEPS {
             if at_ms < plan.duration_ms {
-                client.operations.push(planned(
-                    at_ms,
-                    Operation::Etcd { step: *pick(draws, &steps), luck: draws.any() as u32 },
-                ));
+                let operation = Operation::Etcd { step: *pick(draws, &steps), luck: draws.any() as u32 };
+                add(plan, client, at_ms, operation);
             }
             // Some pauses are about as long as a lease.
             at_ms += if percent(draws, 2) { draws.range(1_500, 3_000) } else { draws.range(1, 200) };
         }
     }
-    faults
 }

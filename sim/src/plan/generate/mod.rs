@@ -1,4 +1,6 @@
 //! Generates a plan from a seed. Each part has its own random draws, so that changing one part does not affect the others.
+//!
+//! An even seed gives a *mixed* plan, in which anything may meet anything else. An odd seed has a [`focus`]: it presses one subject hard.
 
 mod client_scenes;
 mod clients;
@@ -8,6 +10,7 @@ mod directories;
 mod election;
 mod etcd;
 mod faults;
+mod focus;
 mod kinds;
 mod leader_changes;
 mod members;
@@ -26,14 +29,14 @@ mod upgrades;
 mod users;
 
 use super::{
-    Action, ClientPlan, Damageable, Fault, FaultKind, FullPlan, Operation, Plan, RecoveryPlan, Settings,
-    validate::TIME_MOST_MS,
+    Action, ClientPlan, Damageable, DiskPlan, Fault, FaultKind, FullPlan, NetworkPlan, Operation, Plan,
+    RecoveryPlan, Settings, validate::TIME_MOST_MS,
 };
 use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 28;
+pub const GENERATOR: u32 = 29;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +81,8 @@ const PART_VALUE_FILES: u64 = 23;
 const PART_PROGRAMS: u64 = 24;
 const PART_DEFINITIONS: u64 = 25;
 const PART_ORDERS: u64 = 26;
+const PART_FOCUS: u64 = 40;
+const PART_EAGERNESS: u64 = 41;
 
 /// The percentage of seeds whose cluster loses its majority at the end and is recovered.
 const RECOVERIES: u64 = 6;
@@ -95,6 +100,9 @@ const NEW_PROGRAMS: [u8; 6] = [1, 2, 3, PLACES as u8, PLACES as u8, PLACES as u8
 /// The first generator whose plans have such programs.
 const FIRST_WITH_NEW_PROGRAMS: u32 = 28;
 
+/// The first generator in which the clients of odd seeds are eager.
+const FIRST_WITH_EAGER_CLIENTS: u32 = 29;
+
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
 const SETTLE_MS: u64 = 120_000;
 
@@ -110,96 +118,134 @@ fn pick<'a, T>(draws: &mut Rng, from: &'a [T]) -> &'a T {
 /// Generates the plan of a seed, without the actions that only a [`FullPlan`] can hold.
 #[must_use]
 pub fn generate(seed: u64, limits: &Limits) -> Plan {
-    with_actions(seed, limits).0
+    FullPlan::generate(seed, limits, false).base
 }
 
-/// The plan of a seed, and its actions.
-fn with_actions(seed: u64, limits: &Limits) -> (Plan, Vec<Action>) {
-    let mut draws = Rng::new(seed, PART_SHAPE);
-    let masters = *pick(&mut draws, &[3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 5, 1, 7]);
-    let executors = if percent(&mut draws, 95) { draws.range(2, 6) } else { *pick(&mut draws, &[1, 10]) };
-    let duration_ms = draws.range(limits.duration_min_ms, limits.duration_max_ms);
-    let slots = *pick(&mut draws, &[1, 1, 2, 3, 4, 8]);
-    let network = settings::network(seed, limits.faults);
-    let disk = settings::disk(seed);
-    let batch_us = settings::batches(seed, masters);
-    let pace = settings::Pace::of(&network, &disk, &batch_us);
-    let mut executors = settings::executors(seed, executors as usize, slots, &pace);
-    let mut masters = settings::masters(seed, batch_us, executors.drift_ppm, &pace);
-    settings::lease_for(&masters.flow, &mut executors, &pace);
-    if !limits.faults {
-        masters.timing_ms = settings::calm_timing(&pace);
-        // So that no client is kept waiting until it gives up.
-        masters.flow.clear();
-    }
-    let clients = clients::clients(seed, duration_ms, slots, &pace);
-    let sizes = (masters.clocks.len(), executors.clocks.len());
-    let damageable = Damageable::choose(&mut Rng::new(seed, PART_DAMAGEABLE), sizes.0);
-    let core = repaired::core(seed, sizes, &damageable);
-    let usable = core.executors.len() as u64 * u64::from(slots);
-    let core = limits.faults.then_some(core);
-    let mut plan = Plan {
-        generator: GENERATOR,
-        seed,
-        duration_ms,
-        settle_ms: SETTLE_MS,
-        masters,
-        executors,
-        network,
-        disk,
-        clients,
-        faults: Vec::new(),
-        left_out: Vec::new(),
-        core,
-        recovery: None,
-    };
-    // Scenes may add more work than a small cluster can do, which is acceptable only if the seed has faults.
-    let (more, alone) = if limits.faults { scenes::add(&mut plan) } else { (Vec::new(), false) };
-    plan.settle_ms = (plan.settle_ms + work_ms(&plan.clients) / usable.max(1)).min(TIME_MOST_MS);
-    let mut actions = Vec::new();
-    if limits.faults {
-        if !alone {
-            (plan.faults, plan.left_out) = faults::faults(&plan, &damageable);
-        }
-        if !alone {
-            plan.faults.extend(points::points(&plan));
-        }
-        plan.faults.extend(more);
-        for fault in &mut plan.faults {
-            fault.at_ms = fault.at_ms.min(TIME_MOST_MS);
-            // No leader lease is safe if a clock may stop.
-            if let (FaultKind::Suspend { master }, 1..) = (&fault.kind, plan.masters.read_lease_drift_ppm) {
-                fault.kind = FaultKind::Pause { master: *master };
-            }
-        }
-        plan.faults.sort_by_key(|fault| fault.at_ms);
-        states::states(&mut plan);
-        plan.recovery = recovery(&plan);
-        sources::add_to(&mut plan);
-        election::add_to(&mut plan);
-        actions.extend(orders::add_to(&mut plan));
-        actions.extend(definitions::add_to(&mut plan));
-        single_fault_scenes::add_to(&mut plan);
-    }
-    (plan, actions)
-}
-
-/// Generates the plan of a seed for the stack level: that of [`generate`], with clients of the services that only it runs.
+/// Generates the plan of a seed for the stack level: a mixed one, with clients of the services that only that level runs.
 #[must_use]
 pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
     FullPlan::generate(seed, limits, true).base
 }
 
 impl FullPlan {
-    /// Generates the plan of a seed. `services`: with the clients of the services that only the stack level runs.
+    /// Generates the plan of a seed. `services`: for the stack level, with the clients of the services that only it runs.
     pub(crate) fn generate(seed: u64, limits: &Limits, services: bool) -> Self {
-        let (mut base, actions) = with_actions(seed, limits);
+        let (mut base, actions) = match focus::of(seed) {
+            Some(focus) if limits.faults && !services => focus.plan(seed, limits),
+            _ => mixed(seed, limits),
+        };
         if services && limits.faults {
             services::add_to(&mut base);
         }
 
         Self { base, settings: None, actions }.with_named_settings()
     }
+}
+
+/// The machines of a seed with their settings, and clients that use keys and jobs. Also the masters whose directories may be damaged.
+fn cluster(seed: u64, limits: &Limits) -> (Plan, Damageable) {
+    let mut draws = Rng::new(seed, PART_SHAPE);
+    let masters = *pick(&mut draws, &[3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 5, 1, 7]);
+    let executors = if percent(&mut draws, 95) { draws.range(2, 6) } else { *pick(&mut draws, &[1, 10]) };
+    let duration_ms = draws.range(limits.duration_min_ms, limits.duration_max_ms);
+    let slots = *pick(&mut draws, &[1, 1, 2, 3, 4, 8]);
+
+    let shape = Shape { masters, executors: executors as usize, slots, duration_ms };
+    shape.cluster(seed, settings::network(seed, limits.faults), settings::disk(seed), limits.faults)
+}
+
+/// The size of a run.
+struct Shape {
+    masters: usize,
+    executors: usize,
+    slots: u32,
+    duration_ms: u64,
+}
+
+impl Shape {
+    /// See [`cluster`]. The times of the machines are long enough for this network and these disks.
+    fn cluster(&self, seed: u64, network: NetworkPlan, disk: DiskPlan, faults: bool) -> (Plan, Damageable) {
+        let batch_us = settings::batches(seed, self.masters);
+        let pace = settings::Pace::of(&network, &disk, &batch_us);
+
+        let mut executors = settings::executors(seed, self.executors, self.slots, &pace);
+        let mut masters = settings::masters(seed, batch_us, executors.drift_ppm, &pace);
+        settings::lease_for(&masters.flow, &mut executors, &pace);
+        if !faults {
+            masters.timing_ms = settings::calm_timing(&pace);
+            // So that no client is kept waiting until it gives up.
+            masters.flow.clear();
+        }
+
+        let damageable = Damageable::choose(&mut Rng::new(seed, PART_DAMAGEABLE), self.masters);
+        let plan = Plan {
+            generator: GENERATOR,
+            seed,
+            duration_ms: self.duration_ms,
+            settle_ms: SETTLE_MS,
+            masters,
+            executors,
+            network,
+            disk,
+            clients: clients::clients(seed, self.duration_ms, self.slots, &pace),
+            faults: Vec::new(),
+            left_out: Vec::new(),
+            core: Some(repaired::core(seed, (self.masters, self.executors), &damageable)),
+            recovery: None,
+        };
+        (plan, damageable)
+    }
+}
+
+/// The slots of the executors that work at the end.
+fn usable_slots(plan: &Plan) -> u64 {
+    let executors = plan.core.as_ref().map_or(plan.executors.clocks.len(), |core| core.executors.len());
+    (executors as u64 * u64::from(plan.executors.slots)).max(1)
+}
+
+/// A plan in which anything may meet anything else, and its actions.
+fn mixed(seed: u64, limits: &Limits) -> (Plan, Vec<Action>) {
+    let (mut plan, damageable) = cluster(seed, limits);
+    let usable = usable_slots(&plan);
+
+    // Scenes may add more work than a small cluster can do, which is acceptable only if the seed has faults.
+    let (more, alone) = if limits.faults { scenes::add(&mut plan) } else { (Vec::new(), false) };
+    plan.settle_ms = (plan.settle_ms + work_ms(&plan.clients) / usable).min(TIME_MOST_MS);
+    if !limits.faults {
+        return (Plan { core: None, ..plan }, Vec::new());
+    }
+
+    if !alone {
+        (plan.faults, plan.left_out) = faults::faults(&plan, &damageable);
+        plan.faults.extend(points::points(&plan));
+    }
+    plan.faults.extend(more);
+    keep_faults_possible(&mut plan);
+
+    states::states(&mut plan);
+    plan.recovery = recovery(&plan);
+    sources::add_to(&mut plan);
+    election::add_to(&mut plan);
+
+    let mut actions = orders::add_to(&mut plan);
+    actions.extend(definitions::add_to(&mut plan));
+    single_fault_scenes::add_to(&mut plan);
+    (plan, actions)
+}
+
+/// Brings the faults of all scenes into order, and within what a plan may have.
+fn keep_faults_possible(plan: &mut Plan) {
+    for fault in &mut plan.faults {
+        fault.at_ms = fault.at_ms.min(TIME_MOST_MS);
+
+        // No leader lease is safe if a clock may stop.
+        if let FaultKind::Suspend { master } = fault.kind
+            && plan.masters.read_lease_drift_ppm > 0
+        {
+            fault.kind = FaultKind::Pause { master };
+        }
+    }
+    plan.faults.sort_by_key(|fault| fault.at_ms);
 }
 
 impl Settings {
@@ -211,6 +257,11 @@ impl Settings {
         let draws = &mut Rng::new(plan.seed, PART_PROGRAMS);
         let new_programs = if plan.generator < FIRST_WITH_NEW_PROGRAMS { &[0][..] } else { &NEW_PROGRAMS };
 
+        let is_eager =
+            plan.generator >= FIRST_WITH_EAGER_CLIENTS && plan.seed % 2 == 1 && !plan.faults.is_empty();
+        let eagerness = &mut Rng::new(plan.seed, PART_EAGERNESS);
+        let rest_us = *pick(eagerness, &[10, 200, 2_000]);
+
         Self {
             piece_items: plan.piece_items(),
             value_files: plan.has_value_files(),
@@ -219,6 +270,8 @@ impl Settings {
             clients_killed: plan.seed.is_multiple_of(2),
             new_executors: *pick(draws, new_programs),
             new_workers: *pick(draws, new_programs),
+            client_rest_us: if is_eager { rest_us } else { Self::LONGEST_REST_US },
+            clients_roam: is_eager && percent(eagerness, 80),
         }
     }
 }
@@ -254,7 +307,8 @@ impl Plan {
 fn recovery(plan: &Plan) -> Option<RecoveryPlan> {
     let mut draws = Rng::new(plan.seed, PART_RECOVERY);
     let master = draws.range(0, plan.masters.clocks.len() as u64 - 1) as u8;
-    let (given_up, snapshot) = (percent(&mut draws, RECOVERIES), percent(&mut draws, 35));
+    let given_up = percent(&mut draws, RECOVERIES);
+    let snapshot = percent(&mut draws, 35);
     given_up.then_some(RecoveryPlan { master, snapshot })
 }
 

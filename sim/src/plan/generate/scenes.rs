@@ -93,7 +93,7 @@ fn job(id: String, run_ms: [u64; 2]) -> JobPlan {
 }
 
 /// Requests that must be refused.
-fn wrong(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn wrong(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for _ in 0..draws.range(2, 14) {
         let (at_ms, which) = (sometime(draws, plan), *pick(draws, &InvalidRequest::ALL));
         client(draws, plan).operations.push(planned(at_ms, Operation::Invalid { which }));
@@ -102,7 +102,7 @@ fn wrong(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Operators drain and remove executors and let them return, and some executors cannot start tasks.
-fn operated(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn operated(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for _ in 0..draws.range(1, 6) {
         let at_ms = sometime(draws, plan);
         let (which, drain) = (draws.range(0, 5) as u8, *pick(draws, &[0, 1, 2, 2, 2, 3]));
@@ -134,7 +134,7 @@ fn operated(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Several short pages in a row, including pages of Quorate's own records.
-fn pages(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn pages(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for _ in 0..draws.range(1, 4) {
         let at_ms = sometime(draws, plan);
         let prefix = (*pick(draws, &["", "k", "k1", "/_frame/", "/_frame/jobs/"])).to_owned();
@@ -153,7 +153,7 @@ fn pages(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Reads executors, jobs, tasks and keys, in short and long pages.
-fn looks(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn looks(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for _ in 0..draws.range(1, 4) {
         let at_ms = sometime(draws, plan);
         let limit = *pick(draws, &[0, 1, 1, 2, 3, limits::PAGE_ITEMS as u32]);
@@ -187,7 +187,7 @@ fn job_ids(plan: &Plan) -> Vec<String> {
 }
 
 /// Requests that are just within the limits: the longest key, and the longest page.
-fn edges(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn edges(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     let at_ms = sometime(draws, plan);
     let key = "e".repeat(limits::KEY_BYTES);
     let get = || Operation::Get { key: key.clone(), stale: false };
@@ -211,7 +211,7 @@ fn large_snapshots(plan: &mut Plan) {
 }
 
 /// With the history of keys, a snapshot may hold every large value of the plan. Several followers must get it while the cluster settles.
-fn send_history_in_time(plan: &mut Plan) {
+pub(super) fn send_history_in_time(plan: &mut Plan) {
     const SECONDS: u64 = 30;
     let bytes =
         plan.clients.iter().flat_map(|client| &client.operations).map(|planned| match planned.operation {
@@ -283,7 +283,7 @@ fn flood(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Jobs whose processes cannot start, are ended by signals, write long messages, or fail repeatedly.
-fn failing_processes(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn failing_processes(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for planned in plan.clients.iter_mut().flat_map(|client| &mut client.operations) {
         let Operation::Submit { job } = &mut planned.operation else { continue };
         if percent(draws, 50) {
@@ -335,7 +335,7 @@ fn made_ids(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// A job is canceled by force, deleted, and submitted again while its old processes are still ending.
-fn again(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn again(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     plan.executors.slots = plan.executors.slots.max(draws.range(2, 4) as u32);
     if percent(draws, 50) {
         plan.executors.heartbeat_ms = plan.executors.lease_ms[0] / 4;
@@ -369,7 +369,7 @@ fn again(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 
 /// The same while one master receives messages late. An executor that asks it gets an old desired set, possibly after
 /// newer calls.
-fn overtaken(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn overtaken(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     quick(plan);
     again(draws, plan);
     plan.masters.timing_ms = [50, 250, 450, 400, 5_000];
@@ -385,7 +385,7 @@ fn overtaken(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Calls to executors that arrive late, possibly when another master leads.
-fn late_calls(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn late_calls(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     plan.network.call_ppm = *pick(draws, &[100_000, 400_000, 1_000_000]);
     plan.network.call_late_ms = *pick(draws, &[200, 1_500, 6_000]);
     Vec::new()
@@ -423,7 +423,7 @@ fn isolated_executor(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Agents that end while they cannot reach any master, for less or more than their lease.
-fn leaving(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn leaving(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     let mut faults = Vec::new();
     for _ in 0..draws.range(2, 5) {
         let (executor, at_ms) = (executor(draws, plan), sometime(draws, plan));
@@ -436,7 +436,7 @@ fn leaving(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Agents whose sessions expire before they stop waiting for an answer.
-fn short_sessions(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn short_sessions(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     // The change after the opening of the session must arrive in time if there are no faults.
     let least = limits::SESSION_TTL_MS
         .0
@@ -446,7 +446,7 @@ fn short_sessions(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Masters need snapshots again and again. Each is soon replaced by a newer one, while its chunks arrive late or twice.
-fn transfers(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn transfers(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     quick(plan);
     plan.masters.timing_ms = [50, 250, 450, 400, 5_000];
     plan.masters.snapshot_entries = *pick(draws, &[1, 3, 10]);
@@ -479,7 +479,7 @@ fn transfers(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 
 /// Followers have slow disks, and links are slow for a while in which much is written. So older appends arrive while a
 /// newer snapshot is being loaded, and are not durable when that is done.
-fn overtaken_loads(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn overtaken_loads(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     /// A leader considers appends lost after three to four heartbeats. It then takes about this long until a snapshot arrives.
     const SENT_MS: u64 = 300;
     // A single slow link must not cost the leader its position.
@@ -513,7 +513,7 @@ fn overtaken_loads(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Data on a disk is damaged repeatedly, and the background check finds it.
-fn scrubbed(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn scrubbed(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     let damageable = Damageable::choose(&mut Rng::new(plan.seed, PART_DAMAGEABLE), plan.masters.clocks.len());
     let Some(master) = damageable.one(draws).filter(|_| plan.masters.founders == 0) else {
         return Vec::new();
@@ -533,7 +533,7 @@ fn scrubbed(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 }
 
 /// Leaders change quickly, and calls of the old one arrive after those of the new one.
-fn old_calls(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+pub(super) fn old_calls(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     quick(plan);
     plan.masters.timing_ms = [50, 250, 450, 400, 5_000];
     plan.executors.lease_ms[0] = plan.executors.lease_ms[0].max(6_000);

@@ -64,7 +64,7 @@ fn asks(draws: &mut Rng, plan: &mut Plan, first: usize, (from_ms, for_ms): (u64,
 }
 
 /// What a leader says comes no more, and what it was answered before comes late: it hears of promises that are over.
-fn late_promises(draws: &mut Rng, plan: &mut Plan) {
+pub(super) fn late_promises(draws: &mut Rng, plan: &mut Plan) {
     read_by_lease(plan);
     let first = more_clients(plan, 4);
     let masters: Vec<u8> = (0..plan.masters.clocks.len() as u8).collect();
@@ -83,7 +83,7 @@ fn late_promises(draws: &mut Rng, plan: &mut Plan) {
 }
 
 /// A leader hands over, and its word arrives when it has given that up.
-fn given_up(draws: &mut Rng, plan: &mut Plan) {
+pub(super) fn given_up(draws: &mut Rng, plan: &mut Plan) {
     /// From a transfer until nothing of it is on its way.
     const LEADS_MS: u64 = 400;
     read_by_lease(plan);
@@ -103,7 +103,7 @@ fn given_up(draws: &mut Rng, plan: &mut Plan) {
 
 /// Many entries come at once, and go onto disks in several writes, of which two may be done together, while masters lose power and
 /// are cut off.
-fn pieces(draws: &mut Rng, plan: &mut Plan) {
+pub(super) fn pieces(draws: &mut Rng, plan: &mut Plan) {
     const WRITERS: usize = 6;
     quick(plan);
     plan.masters.timing_ms = USUAL;
@@ -142,7 +142,7 @@ fn pieces(draws: &mut Rng, plan: &mut Plan) {
 
 /// Executors with long leases are cut off for ever just before their cluster is given up, and go on with tasks that the next one
 /// gives to others.
-fn orphans(draws: &mut Rng, plan: &mut Plan) {
+pub(super) fn orphans(draws: &mut Rng, plan: &mut Plan) {
     const JOBS: u64 = 2;
     const TASKS: u32 = 8;
     const RUNS_MS: u64 = 40_000;

@@ -5,7 +5,10 @@ use super::{
     staging::{planned, sometime},
     states::more_clients,
 };
-use crate::plan::{Fault, FaultKind, MigrationStep as Step, Operation, Plan};
+use crate::{
+    endpoint::PLACES,
+    plan::{Fault, FaultKind, MigrationStep as Step, Operation, Plan},
+};
 use quorate_core::{level::SOURCES_LEVEL, random::Rng};
 
 /// Seeds in a hundred that have it.
@@ -21,31 +24,41 @@ const MIXES: [&[Step]; 4] = [
     &[Step::Source, Step::Configure, Step::Task, Step::Control, Step::Relay, Step::Transfer, Step::Remove],
 ];
 
+/// Adds the scene to some plans.
 pub(super) fn add_to(plan: &mut Plan) {
-    let (draws, operator) = (&mut Rng::new(plan.seed, PART_SOURCES), plan.clients.len());
+    let draws = &mut Rng::new(plan.seed, PART_SOURCES);
     let reaches_level = plan.masters.programs.iter().any(|level| *level >= SOURCES_LEVEL);
-    if !percent(draws, CASES) || !reaches_level || operator + 1 + WORKERS > crate::endpoint::PLACES {
-        return;
+
+    if percent(draws, CASES) && reaches_level && plan.clients.len() + 1 + WORKERS <= PLACES {
+        migration(draws, plan);
     }
+}
+
+pub(super) fn migration(draws: &mut Rng, plan: &mut Plan) {
     let workers = draws.range(2, WORKERS as u64) as usize;
-    more_clients(plan, 1 + workers);
+    let operator = more_clients(plan, 1 + workers);
+
     // The first steps may come before the cluster is at its level.
-    let (mix, basics) = (*pick(draws, &MIXES), &[Step::Source, Step::Task, Step::Task][..]);
+    let mix = *pick(draws, &MIXES);
+    let basics = &[Step::Source, Step::Task, Step::Task][..];
     let steps = (0..STEPS)
         .map(|number| *pick(draws, if number < 8 || number % 4 == 0 { basics } else { mix }))
         .collect();
     let gap_ms = *pick(draws, &[100, 200, 600]);
     add(draws, plan, operator, steps, (1, gap_ms));
+
     for worker in 0..workers {
+        let client = operator + 1 + worker;
         // The fifth process has the name of the first.
         let work = Step::Work { name: worker as u8 % 4, ttl_ms: *pick(draws, &[1_000, 1_000, 2_000]) };
-        let luck = *pick(draws, &[20, 60, 1_000]);
+        let calm = *pick(draws, &[20, 60, 1_000]);
         let steps = (0..STEPS)
-            .map(|_| *[Step::Crash, Step::Leave].get(draws.range(0, luck) as usize).unwrap_or(&work))
+            .map(|_| *[Step::Crash, Step::Leave].get(draws.range(0, calm) as usize).unwrap_or(&work))
             .collect();
-        add(draws, plan, operator + 1 + worker, steps, (30, 200));
+        add(draws, plan, client, steps, (30, 200));
+
         for _ in 0..draws.range(0, 4) {
-            let kind = FaultKind::ClientStall { client: (operator + 1 + worker) as u8 };
+            let kind = FaultKind::ClientStall { client: client as u8 };
             plan.faults.push(Fault { at_ms: sometime(draws, plan), for_ms: draws.range(300, 4_500), kind });
         }
     }

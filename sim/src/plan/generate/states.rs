@@ -66,7 +66,7 @@ pub(super) fn rounds(draws: &mut Rng, plan: &Plan, gap_ms: (u64, u64)) -> Vec<u6
 
 /// Many writes in a short time, so that states are compared, while some masters compute a wrong hash, often the leader.
 /// Sometimes the others are unreachable at that moment, or another master takes over.
-fn differing(draws: &mut Rng, plan: &mut Plan) {
+pub(super) fn differing(draws: &mut Rng, plan: &mut Plan) {
     const WRITERS: usize = 6;
     let masters = plan.masters.clocks.len() as u64;
     if masters < 2 {
@@ -124,7 +124,7 @@ fn differing(draws: &mut Rng, plan: &mut Plan) {
 }
 
 /// Masters lack disk space, some of them are not members or are removed meanwhile, and later there is space again.
-fn short_of_room(draws: &mut Rng, plan: &mut Plan) {
+pub(super) fn short_of_room(draws: &mut Rng, plan: &mut Plan) {
     const ASKING: usize = 3;
     let masters = plan.masters.clocks.len() as u8;
     alone(draws, plan, 50);

@@ -31,6 +31,7 @@ mod meter;
 mod migration;
 pub mod network;
 mod notes;
+mod options;
 pub mod oracle;
 mod outcome;
 mod outline;

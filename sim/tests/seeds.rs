@@ -1,7 +1,9 @@
 //! Seeds with all oracles: fewer in a build that is not optimised. `cargo sim run` searches more.
 
+mod common;
+
+use common::{Scratch, error, json_line, out, sim};
 use quorate_sim::{
-    oracle::Rule,
     plan::{CorePlan, Fault, FaultKind, Limits, Plan, generate},
     run::{Job, run, run_plan},
 };
@@ -18,17 +20,11 @@ fn the_first_seeds_are_clean() {
 #[test]
 #[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn seeds_are_clean_and_every_oracle_looks() {
-    let job = Job::new(0..300, 2);
-    let summary = run(&job, |_| ());
-    assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
-    // The first two are not counted. The third checks the storage, which only the stack level runs. The fourth needs a full disk during a
-    // snapshot, which is rare.
-    let mut excused =
-        vec!["no panic", "no message storm", Rule::DamageFound.name(), Rule::RefusedHeard.name()];
-    excused.extend(Rule::OF_THE_STACK.map(Rule::name));
-    let idle: Vec<_> =
-        summary.looked.iter().filter(|(name, count)| **count == 0 && !excused.contains(name)).collect();
-    assert!(idle.is_empty(), "these looked at nothing: {idle:?}");
+    let scratch = Scratch::new("rules");
+    let run = sim(&scratch, &["run", "--seeds", "0..300", "--all-rules", "--no-shrink", "--output", "json"]);
+    assert_eq!(run.status.code(), Some(0), "{}{}", out(&run), error(&run));
+
+    let summary = json_line(&run);
     for what in [
         "leader elected",
         "task moved",
@@ -40,11 +36,31 @@ fn seeds_are_clean_and_every_oracle_looks() {
         "skip refused",
         "level lowered to 9",
     ] {
-        assert!(summary.counts.get(what).is_some_and(|count| *count > 0), "{what} never happened");
+        assert!(summary["counts"][what].as_u64() > Some(0), "{what} never happened");
     }
-    assert!(summary.excused.is_empty(), "{:#?}", summary.excused);
-    let (reached, marks) = summary.marks.reached();
-    assert!(reached * 4 > marks * 3, "{reached} of {marks} marks: {:#?}", summary.marks.rarest());
+
+    let [reached, marks] = [0, 1].map(|at| summary["marks_reached"][at].as_u64().unwrap());
+    assert!(reached * 4 > marks * 3, "{reached} of {marks} marks");
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
+fn seeds_use_every_option_and_vary_every_setting() {
+    let scratch = Scratch::new("options");
+    let listed = sim(&scratch, &["options", "--seeds", "0..150"]);
+    assert_eq!(listed.status.code(), Some(0), "{}{}", out(&listed), error(&listed));
+}
+
+#[test]
+fn what_few_seeds_leave_out_is_listed() {
+    let scratch = Scratch::new("left-out");
+    let listed = sim(&scratch, &["options", "--seeds", "0..1"]);
+    assert_eq!(listed.status.code(), Some(1));
+    assert!(out(&listed).contains("quorate.v2.Container.entrypoint"), "{}", out(&listed));
+
+    let run = sim(&scratch, &["run", "--seeds", "0..2", "--duration", "1..2", "--all-rules"]);
+    assert_eq!(run.status.code(), Some(1));
+    assert!(error(&run).contains("0 of 2  DS16 a skip changes no other subtask"), "{}", error(&run));
 }
 
 #[test]

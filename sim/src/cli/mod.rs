@@ -11,6 +11,7 @@ mod latency;
 mod level;
 mod lines;
 mod marks;
+mod options;
 mod replay;
 mod report;
 mod results;
@@ -78,6 +79,8 @@ enum Command {
     Bugs(bugs::BugArgs),
     /// Runs many seeds, and lists the places in the product that they reached, the rarest first.
     Marks(marks::MarksArgs),
+    /// Lists the options of requests that no seed uses, and the settings that no seed varies.
+    Options(options::OptionArgs),
     /// Merges, lists and draws what `run --keep` has kept: searches and groups of failures, by commit.
     Results(results::ResultArgs),
     /// Says how fast the core level is on one thread, with and without oracles.
@@ -196,6 +199,7 @@ pub fn main() -> ExitCode {
         Command::Shrink(args) => shrink::shrink(&args),
         Command::Bugs(args) => bugs::bugs(&args),
         Command::Marks(args) => marks::marks(&args),
+        Command::Options(args) => Ok(options::options(&args)),
         Command::Results(args) => results::results(&args),
         Command::Fleet(args) => Ok(fleet::fleet(&args)),
         Command::Speed(args) => Ok(speed::speed(&args)),

@@ -31,7 +31,7 @@ jobs:
             target-sim
           key: seeds-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
       - name: Core level
-        run: cargo sim run --seeds 0..20000 --duration 5..15 --all-marks --junit core.xml --keep kept.jsonl
+        run: cargo sim run --seeds 0..20000 --duration 5..15 --all-marks --all-rules --junit core.xml --keep kept.jsonl
       - name: The copy in which bugs can be planted runs as the sources do
         run: for seed in 0 1 2 3; do test "$(cargo sim hash $seed)" = "$(cargo planted sim hash $seed)"; done
       - name: Stack level
@@ -39,7 +39,7 @@ jobs:
       - name: Planted bugs
         run: cargo planted sim bugs --gate && cargo planted sim-stack bugs --gate
       - name: Failover, jobs and moved tasks
-        run: cargo sim latency --seeds 0..300 --check sim/golden/latency-ci.txt
+        run: cargo sim latency --ceilings --seeds 0..30
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -6,6 +6,8 @@
 mod bugs;
 mod copy;
 mod noticed;
+#[cfg(test)]
+mod watched;
 
 use bugs::Bug;
 use std::{
@@ -71,6 +73,7 @@ fn all_bugs(root: &Path) -> Result<Vec<Bug>, String> {
     let entries = fs::read_dir(&directory).map_err(|error| wrong(&directory, &error))?;
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.sort();
+
     let mut all: Vec<Bug> = Vec::new();
     for file in files {
         let text = fs::read_to_string(&file).map_err(|error| wrong(&file, &error))?;

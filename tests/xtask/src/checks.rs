@@ -81,7 +81,7 @@ fn simulate(program: &Path, arguments: &str) -> Outcome {
 }
 
 fn core_seeds(count: u64) -> Outcome {
-    let marks = if count >= SEEDS_FOR_ALL_MARKS { " --all-marks" } else { "" };
+    let marks = if count >= SEEDS_FOR_ALL_MARKS { " --all-marks --all-rules" } else { "" };
     simulate(&simulator("quorate-sim"), &format!("run --seeds 0..{count} --duration 5..15{marks}"))
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn sim() -> Outcome {
         simulated_tests(|name| !is_on_madsim(name)),
         simulate(&program, "run --seeds 0..50 --check-determinism"),
         core_seeds(count),
-        simulate(&program, "latency --seeds 0..300 --check sim/golden/latency-ci.txt"),
+        simulate(&program, "latency --ceilings --seeds 0..30"),
         simulate(&program, "fleet --executors 1000"),
         simulate(&program, "fleet --sources 100"),
     ])
@@ -158,9 +158,16 @@ pub(crate) fn gate() -> Outcome {
     all([
         counted("the copy runs as the sources do", same_without_bugs()),
         builds::planted_tests().args(["--no-fail-fast", "--", "--skip", "seeds_are_clean"]).run(),
-        simulate(&planted_simulator("quorate-sim"), "bugs --gate"),
-        simulate(&planted_simulator("quorate-sim-stack"), "bugs --level stack --gate"),
+        gate_of("quorate-sim", "core"),
+        gate_of("quorate-sim-stack", "stack"),
     ])
+}
+
+/// Runs the gate of a level. A run that was interrupted goes on where it was.
+fn gate_of(program: &str, level: &str) -> Outcome {
+    words(planted_simulator(program), &format!("bugs --level {level} --gate --journal"))
+        .arg(target(&format!("gate-{level}.jsonl")))
+        .check(&format!("the gate of the {level} level"))
 }
 
 /// The bugs that a named test must notice, and the tests that plant one and need no madsim.

@@ -136,7 +136,8 @@ impl Credentials {
         Ok(Channel::lazy(crate::simulated::Settings {
             address: address.to_owned(),
             user_agent: USER_AGENT,
-            connect,
+            tls: self.tls.clone(),
+            connect: self.patience(connect),
             ping_period: pings.period,
             pings_while_idle: pings.while_idle,
         }))

@@ -31,11 +31,11 @@ pub mod rt;
 #[cfg(madsim)]
 #[doc(hidden)]
 pub mod simulated;
-#[cfg(all(feature = "tls", not(madsim)))]
+#[cfg(feature = "tls")]
 pub mod tls;
 
 mod channels;
-#[cfg(any(madsim, not(feature = "tls")))]
+#[cfg(not(feature = "tls"))]
 #[doc(hidden)]
 #[path = "without_tls.rs"]
 pub mod tls;

@@ -7,5 +7,3 @@ pub mod progress;
 pub mod rt;
 pub(crate) mod serving;
 pub(crate) mod table_rules;
-#[cfg(madsim)]
-pub(crate) mod without_tls;

@@ -21,7 +21,7 @@ const LIBRARIES: [(&str, &str); 3] = [
 /// Names of files and folders that no shipped program has.
 const NOT_SHIPPED: [&str; 5] = ["tests", "tests.rs", "fuzzing.rs", "simulated", "without_tls.rs"];
 /// The stage fails above this share. Lower it when more is simulated.
-const MOST_PERCENT: usize = 19;
+const MOST_PERCENT: usize = 15;
 
 /// Prints each file that is left out, with its lines, and then the share of these lines.
 pub(crate) fn print() -> Outcome {

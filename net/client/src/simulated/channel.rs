@@ -4,6 +4,7 @@ use super::{TcpStream, Timer};
 use crate::{
     limits::{CONNECTION_ALIVE, CONNECTION_WINDOW, STREAM_WINDOW},
     rt::{self, AsyncMutex, Duration},
+    tls::Connector,
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use hyper::{
@@ -13,6 +14,7 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use std::{
+    fmt::Display,
     io,
     sync::Arc,
     task::{Context, Poll},
@@ -32,6 +34,7 @@ pub struct Channel(Arc<Shared>);
 pub(crate) struct Settings {
     pub(crate) address: String,
     pub(crate) user_agent: &'static str,
+    pub(crate) tls: Option<Connector>,
     /// How long opening a connection may take.
     pub(crate) connect: Duration,
     pub(crate) ping_period: Duration,
@@ -60,11 +63,30 @@ impl Channel {
     }
 }
 
+/// A connection with or without TLS.
+trait Socket: hyper::rt::Read + hyper::rt::Write + Send + Unpin {}
+
+impl<T: hyper::rt::Read + hyper::rt::Write + Send + Unpin> Socket for T {}
+
 impl Shared {
+    fn uri(&self, path: impl Display) -> Result<Uri, StdError> {
+        let scheme = if self.settings.tls.is_some() { "https" } else { "http" };
+        Ok(Uri::try_from(format!("{scheme}://{}{path}", self.settings.address))?)
+    }
+
+    async fn socket(&self) -> Result<Box<dyn Socket>, StdError> {
+        Ok(match &self.settings.tls {
+            #[cfg(feature = "tls")]
+            Some(tls) => Box::new(tls.clone().call(self.uri("/")?).await?),
+            #[cfg(not(feature = "tls"))]
+            Some(tls) => match *tls {},
+            None => Box::new(TokioIo::new(TcpStream::connect(&self.settings.address).await?)),
+        })
+    }
+
     async fn connect(&self) -> Result<SendRequest<Body>, StdError> {
-        let stream =
-            rt::timeout(self.settings.connect, madsim::net::TcpStream::connect(&self.settings.address)).await;
-        let stream = stream.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
+        let socket = rt::timeout(self.settings.connect, self.socket()).await;
+        let socket = socket.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
 
         let (sender, connection) = Builder::new(Spawner)
             .timer(Timer)
@@ -73,7 +95,7 @@ impl Shared {
             .keep_alive_interval(self.settings.ping_period)
             .keep_alive_timeout(CONNECTION_ALIVE)
             .keep_alive_while_idle(self.settings.pings_while_idle)
-            .handshake(TokioIo::new(TcpStream::from(stream)))
+            .handshake(socket)
             .await?;
 
         rt::spawn(connection);
@@ -92,7 +114,7 @@ impl Shared {
     }
 
     async fn call(&self, mut request: Request<Body>) -> Result<Response<Body>, StdError> {
-        *request.uri_mut() = Uri::try_from(format!("http://{}{}", self.settings.address, request.uri()))?;
+        *request.uri_mut() = self.uri(request.uri())?;
         request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static(self.settings.user_agent));
 
         let response = self.sender().await?.send_request(request).await?;

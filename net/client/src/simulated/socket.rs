@@ -1,23 +1,36 @@
 //! madsim's TCP stream, corrected where it differs from a real one.
 
 use crate::rt::random;
+use madsim::task::NodeId;
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
     io,
     pin::Pin,
-    task::{Context, Poll, Waker},
+    task::{Context, Poll, Waker, ready},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 thread_local! {
     /// One in this many packets is torn; 0 = none. A simulation has a thread of its own.
     static TORN_ONE_IN: Cell<u64> = const { Cell::new(0) };
+    /// The machines whose new connections break, each with the most bytes that such a connection receives.
+    static BREAKING: RefCell<BTreeMap<NodeId, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Tears one in so many packets of all connections from now on; 0 = none. Only the first bytes of a torn packet arrive, and its
 /// connection is reset.
 pub fn tear_packets(one_in: u64) {
     TORN_ONE_IN.set(one_in);
+}
+
+/// Resets each connection that the calling machine opens from now on, after it has received at most so many bytes. `None` ends that.
+pub fn break_connections(after_bytes: Option<u64>) {
+    let machine = madsim::plugin::node();
+    BREAKING.with_borrow_mut(|breaking| match after_bytes {
+        Some(most) => breaking.insert(machine, most),
+        None => breaking.remove(&machine),
+    });
 }
 
 /// A simulated connection. Its end reaches the other side only over a link that works, so a machine that is cut off, or has lost
@@ -28,15 +41,30 @@ pub struct TcpStream {
     /// The next packet. madsim sends one for each flush, even an empty one, and HTTP/2 flushes after each packet that it reads.
     unsent: Vec<u8>,
     is_reset: bool,
+    /// How many more bytes it receives before it is reset. `None`: any number.
+    left: Option<usize>,
 }
 
 impl From<madsim::net::TcpStream> for TcpStream {
     fn from(stream: madsim::net::TcpStream) -> Self {
-        Self { stream, unsent: Vec::new(), is_reset: false }
+        Self { stream, unsent: Vec::new(), is_reset: false, left: None }
     }
 }
 
 impl TcpStream {
+    pub(crate) async fn connect(address: &str) -> io::Result<Self> {
+        let mut stream = Self::from(madsim::net::TcpStream::connect(address).await?);
+
+        let most = BREAKING.with_borrow(|breaking| breaking.get(&madsim::plugin::node()).copied());
+        stream.left = most.map(|most| (random() % most) as usize);
+        Ok(stream)
+    }
+
+    #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only TLS opens its own connections"))]
+    pub(crate) fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
+        self.stream.set_nodelay(nodelay)
+    }
+
     fn send_packet(&mut self) {
         let context = &mut Context::from_waker(Waker::noop());
         let _buffered = Pin::new(&mut self.stream).poll_write(context, &self.unsent);
@@ -65,7 +93,20 @@ impl AsyncRead for TcpStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check_open()?;
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+
+        let arrived = buffer.filled().len() - before;
+        match self.left {
+            Some(left) if arrived > left => {
+                // At least one byte, because a read of none would be an orderly end.
+                buffer.set_filled(before + left + 1);
+                self.is_reset = true;
+            }
+            Some(left) => self.left = Some(left - arrived),
+            None => {}
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

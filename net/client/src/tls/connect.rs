@@ -20,12 +20,14 @@ use std::{
     sync::Arc,
     task::{Context, Poll},
 };
-use tokio::{
-    io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
-};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::codegen::{Service, StdError};
+
+#[cfg(madsim)]
+use crate::simulated::TcpStream;
+#[cfg(not(madsim))]
+use tokio::net::TcpStream;
 
 /// Opens connections with TLS.
 #[derive(Clone, Debug)]

@@ -28,6 +28,14 @@ use x509_parser::{
     time::ASN1Time,
 };
 
+#[cfg(madsim)]
+use crate::simulated::files::open;
+
+#[cfg(not(madsim))]
+fn open(path: &Path) -> std::io::Result<std::fs::File> {
+    std::fs::File::open(path)
+}
+
 /// Where the certificates of a process are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
@@ -99,9 +107,7 @@ impl Subject {
 impl File {
     fn read(path: PathBuf) -> Result<Self, TlsError> {
         let mut file = Self { path, bytes: Vec::new() };
-        match std::fs::File::open(&file.path)
-            .and_then(|open| open.take(TLS_FILE_BYTES).read_to_end(&mut file.bytes))
-        {
+        match open(&file.path).and_then(|open| open.take(TLS_FILE_BYTES).read_to_end(&mut file.bytes)) {
             Ok(length) if (length as u64) < TLS_FILE_BYTES => Ok(file),
             Ok(_) => Err(file.wrong(format_args!("has more than {TLS_FILE_BYTES} bytes"))),
             Err(error) => Err(file.wrong(format_args!("cannot be read: {error}"))),

@@ -117,14 +117,16 @@ impl Tls {
             stale: AtomicBool::new(false),
         });
 
-        let weak = Arc::downgrade(&shared);
-        // The files are followed on a thread, because a file system may hang.
-        let follower = std::thread::Builder::new()
-            .name("quorate-tls".to_owned())
-            .spawn(move || follow(&files, contents, &weak));
-        follower
-            .map(|_| Self { shared, names_users: true })
-            .map_err(|error| TlsError::new(format!("cannot start a thread: {error}")))
+        let follower = Follower {
+            shared: Arc::downgrade(&shared),
+            files,
+            last: Ok(contents.clone()),
+            in_use: contents,
+            reported: None,
+            warned: None,
+        };
+        follower.start().map_err(|error| TlsError::new(format!("cannot start a thread: {error}")))?;
+        Ok(Self { shared, names_users: true })
     }
 
     /// Returns the same certificates for ports at which a client's certificate lets it connect, but logs nobody in. That is what
@@ -234,27 +236,60 @@ impl Shared {
     }
 }
 
-/// The thread that reads the files again and again, and puts changes into use, until the last [`Tls`] is dropped.
-fn follow(files: &TlsFiles, mut in_use: Contents, shared: &Weak<Shared>) {
-    let mut last = Ok(in_use.clone());
-    let mut reported = None;
-    let mut warned: Option<Instant> = None;
+/// Reads the files again and again, and puts changes into use, until the last [`Tls`] is dropped.
+struct Follower {
+    shared: Weak<Shared>,
+    files: TlsFiles,
+    in_use: Contents,
+    /// The result of the last read.
+    last: Result<Contents, TlsError>,
+    /// Why the files cannot be used, as it was logged.
+    reported: Option<TlsError>,
+    /// When it last warned of an expiry.
+    warned: Option<Instant>,
+}
 
-    loop {
-        std::thread::sleep(TLS_RELOAD);
-        let (Some(shared), read) = (shared.upgrade(), files.read()) else { return };
-        if warned.is_none_or(|at| at.elapsed() >= TLS_WARNING.1) && shared.warn_of_expiry() {
-            warned = Some(Instant::now());
+impl Follower {
+    /// Follows the files on a thread, because a file system may hang.
+    #[cfg(not(madsim))]
+    fn start(mut self) -> io::Result<()> {
+        let follow = move || {
+            loop {
+                std::thread::sleep(TLS_RELOAD);
+                let Some(shared) = self.shared.upgrade() else { return };
+                self.look(&shared);
+            }
+        };
+        std::thread::Builder::new().name("quorate-tls".to_owned()).spawn(follow).map(drop)
+    }
+
+    #[cfg(madsim)]
+    fn start(mut self) -> io::Result<()> {
+        let follow = async move {
+            loop {
+                rt::sleep(TLS_RELOAD).await;
+                let Some(shared) = self.shared.upgrade() else { return };
+                self.look(&shared);
+            }
+        };
+        rt::dedicated("quorate-tls", follow).map(drop)
+    }
+
+    /// Reads the files once.
+    fn look(&mut self, shared: &Shared) {
+        let read = self.files.read();
+        if self.warned.is_none_or(|at| at.elapsed() >= TLS_WARNING.1) && shared.warn_of_expiry() {
+            self.warned = Some(Instant::now());
         }
 
         // Two reads in a row must agree: a list of certificates that is still being written may look complete.
-        if std::mem::replace(&mut last, read.clone()) != read {
-            continue;
+        if std::mem::replace(&mut self.last, read.clone()) != read {
+            return;
         }
         let taken = read.and_then(|contents| {
-            if contents != in_use {
+            if contents != self.in_use {
                 shared.take(&contents)?;
-                in_use = contents;
+                self.in_use = contents;
                 tracing::info!(target: LOG_TARGET, "the new certificates are in use");
             }
             Ok(())
@@ -262,18 +297,18 @@ fn follow(files: &TlsFiles, mut in_use: Contents, shared: &Weak<Shared>) {
 
         // A revocation must not wait until the other files are right again.
         if taken.is_err()
-            && let Ok(contents) = files.with_present_list(in_use.clone())
-            && contents != in_use
+            && let Ok(contents) = self.files.with_present_list(self.in_use.clone())
+            && contents != self.in_use
             && shared.take(&contents).is_ok()
         {
-            in_use = contents;
+            self.in_use = contents;
             tracing::info!(target: LOG_TARGET, "the new list of revoked certificates is in use");
         }
 
         shared.stale.store(taken.is_err(), Relaxed);
-        if let Some(error) = taken.as_ref().err().filter(|error| reported.as_ref() != Some(*error)) {
+        if let Some(error) = taken.as_ref().err().filter(|error| self.reported.as_ref() != Some(*error)) {
             tracing::warn!(target: LOG_TARGET, %error, "the old certificates stay in use");
         }
-        reported = taken.err();
+        self.reported = taken.err();
     }
 }

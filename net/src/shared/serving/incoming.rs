@@ -3,10 +3,10 @@
 //! The server checks regularly whether an HTTP/2 connection is alive, but only once HTTP/2 has begun on it. Without a deadline
 //! a client could open connections, send nothing, and hold their descriptors forever.
 
-use super::connection::{Incoming, Place, Ticket};
 #[cfg(not(madsim))]
+use super::descriptors::{connections, descriptors};
 use super::{
-    descriptors::{connections, descriptors},
+    connection::{Incoming, Place, Ticket},
     handshake::secure,
 };
 use crate::shared::{
@@ -62,7 +62,6 @@ fn at_most(
             let place = Place { from, _permit, ticket };
             Ok(match tls {
                 None => Some(Incoming::new(stream, place)),
-                #[cfg(not(madsim))]
                 Some(tls) => secure(stream, place, &tls).await,
             })
         }

@@ -5,7 +5,6 @@ pub(crate) mod connection;
 #[cfg(not(madsim))]
 pub(crate) mod descriptors;
 pub(crate) mod grpc_port;
-#[cfg(not(madsim))]
 mod handshake;
 pub(crate) mod http;
 pub(crate) mod incoming;

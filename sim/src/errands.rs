@@ -31,6 +31,7 @@ impl Errand {
             ActionKind::DatabaseTask { .. } => Request::Released(operator::database_source()),
             ActionKind::Skip { .. } => Request::Released(pb::ListSourcesRequest::default().into()),
             ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
+            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } => unreachable!("it is no request"),
             #[cfg(test)]
             ActionKind::Idle { .. } => unreachable!("no client carries this action out"),
         };

@@ -6,7 +6,7 @@
 )]
 
 use quorate_sim::{
-    oracle::Rule,
+    oracle::{AddedRule, Rule},
     plan::{CorePlan, Fault, FaultKind, Limits, Plan, generate},
     run::{Job, Level, run},
     stack::run::MEMORY_LEFT,
@@ -77,6 +77,11 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         "a backup for etcd",
         "a pod has ended",
         "members: one is changed over etcd's API",
+        "a certificate was let in",
+        "a bad certificate was shown",
+        "the authority was changed",
+        "a power loss was rehearsed",
+        "break_streams",
     ];
     for what in usual.into_iter().chain(services).chain(faults).chain(members).chain(ends).chain(planned) {
         assert!(summary.counts.get(what).is_some_and(|count| *count > 0), "{what} never happened");
@@ -90,7 +95,8 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         Rule::OneWriter,
         Rule::ActsAlone,
     ];
-    for rule in shared.into_iter().chain(Rule::OF_THE_STACK).map(Rule::name) {
+    let added = [AddedRule::CertificateChecked, AddedRule::CertificateTaken].map(AddedRule::name);
+    for rule in shared.into_iter().chain(Rule::OF_THE_STACK).map(Rule::name).chain(added) {
         assert!(summary.looked[rule] > 0, "{rule} was never looked at");
     }
 }

@@ -41,6 +41,10 @@ pub(crate) enum ActionKind {
     Skip { client: u8, luck: u32 },
     /// A client makes a request that no other workload has, or gives one an option that none uses.
     Rare { client: u8, request: RareRequest, luck: u32 },
+    /// On the stack level, a client takes a step with certificates. The masters of a plan with this action speak TLS.
+    Tls { client: u8, step: TlsStep, luck: u32 },
+    /// On the stack level, a client writes and follows keys and a feed, while its new connections break after a few bytes.
+    BreakStreams { client: u8, luck: u32 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
@@ -104,6 +108,22 @@ pub(crate) enum RareRequest {
     FreeKeys,
 }
 
+/// What a user or an operator does with certificates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TlsStep {
+    /// Call a master, with a certificate that may be good or bad.
+    Call,
+    /// Give each master a new certificate.
+    Renew,
+    /// Give each master a certificate for another host, revoke some of users, and only later correct the mistake.
+    Misissue,
+    /// Revoke some certificates of users.
+    Revoke,
+    /// Change the authority, in the three steps of the manual.
+    ChangeAuthority,
+}
+
 impl ActionKind {
     /// Its name in a saved plan, in the counts of a run, and in the timeline.
     pub(crate) fn name(&self) -> &'static str {
@@ -114,6 +134,8 @@ impl ActionKind {
             Self::DatabaseTask { .. } => "database_task",
             Self::Skip { .. } => "skip",
             Self::Rare { .. } => "rare",
+            Self::Tls { .. } => "tls",
+            Self::BreakStreams { .. } => "break_streams",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

@@ -8,7 +8,9 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
     match *kind {
         ActionKind::Define { client, .. }
         | ActionKind::PlanJob { client, .. }
-        | ActionKind::EditJob { client, .. } => Some(client),
+        | ActionKind::EditJob { client, .. }
+        | ActionKind::Tls { client, .. }
+        | ActionKind::BreakStreams { client, .. } => Some(client),
         // The workers of this level write to no database.
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
         // The oracles for these are those of the core level.
@@ -46,7 +48,9 @@ impl Simulation {
             | ActionKind::EditJob { .. }
             | ActionKind::DatabaseTask { .. }
             | ActionKind::Skip { .. }
-            | ActionKind::Rare { .. } => client_of(kind).is_some(),
+            | ActionKind::Rare { .. }
+            | ActionKind::Tls { .. }
+            | ActionKind::BreakStreams { .. } => client_of(kind).is_some(),
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
@@ -60,7 +64,9 @@ impl Simulation {
             | ActionKind::EditJob { .. }
             | ActionKind::DatabaseTask { .. }
             | ActionKind::Skip { .. }
-            | ActionKind::Rare { .. } => {}
+            | ActionKind::Rare { .. }
+            | ActionKind::Tls { .. }
+            | ActionKind::BreakStreams { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

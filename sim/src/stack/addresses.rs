@@ -15,6 +15,12 @@ pub(super) fn pattern() -> MemberAddress {
 
 /// The addresses of a master. `moved`: after its address was changed.
 pub(super) fn address(place: usize, moved: bool) -> MemberAddress {
-    let (ip, ports) = (ip(place), if moved { [7011, 7012] } else { [7001, 7002] });
+    let ip = ip(place);
+    let ports = if moved { [7011, 7012] } else { [7001, 7002] };
     MemberAddress { peer: format!("{ip}:{}", ports[0]), client: format!("{ip}:{}", ports[1]) }
+}
+
+/// The further address at which a master with TLS serves the clients that have certificates.
+pub(super) fn tls_address(place: usize) -> String {
+    format!("{}:7004", ip(place))
 }

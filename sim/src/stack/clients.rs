@@ -25,7 +25,7 @@ use quorate_proto::{
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
 };
 
-fn connect(simulation: &Simulation, options: &ClientOptions, login: Login) -> Client {
+pub(super) fn connect(simulation: &Simulation, options: &ClientOptions, login: Login) -> Client {
     let endpoints = simulation.world().endpoints();
     Client::with_credentials(&endpoints, *options, Credentials { tls: None, login })
         .expect("the addresses of masters are valid")
@@ -56,6 +56,7 @@ impl SimulatedClient {
             connections: Connections::new(simulation, login, place),
             patience: options.deadline,
             tokens: Vec::new(),
+            visits: Vec::new(),
             streams: Vec::new(),
             name,
             options,
@@ -83,7 +84,7 @@ impl SimulatedClient {
         }
     }
 
-    async fn operate(&mut self, operation: Operation) {
+    pub(super) async fn operate(&mut self, operation: Operation) {
         let mut ask = match operation {
             Operation::List { stale } => {
                 Ask::List(pb::ListRequest { stale, limit: 1_000, ..Default::default() })
@@ -208,11 +209,7 @@ impl SimulatedClient {
             ServiceStep::ReadOutput => self.read_output(draws).await,
             ServiceStep::ReplayTapes => simulation.replay_tapes().await,
             ServiceStep::RunLocked => self.run_locked(draws).await,
-            ServiceStep::Scale => {
-                let mut world = simulation.world();
-                let pods = world.masters.len() as u64;
-                world.scale(draws.range(0, pods));
-            }
+            ServiceStep::Scale => simulation.world().scale_anyhow(draws),
             ServiceStep::AddMember | ServiceStep::PromoteMember => self.change_etcd_member(step, draws).await,
             ServiceStep::StopProgram => simulation.world().stop_program(place),
             ServiceStep::KillProgram => simulation.world().kill_program(place),

@@ -32,6 +32,26 @@ pub(super) struct Image {
 }
 
 impl Image {
+    fn of(recovered: &Recovered) -> Self {
+        Self {
+            hard_state: recovered.hard_state,
+            start: recovered.start,
+            entries: recovered.entries.iter().map(|entry| (entry.index, entry.clone())).collect(),
+            voters: !recovered.voters.is_empty(),
+        }
+    }
+
+    /// Whether it holds just what `known` does. It may have more entries before that one's start, because a damaged snapshot
+    /// makes older ones necessary.
+    fn keeps(&self, known: &Self) -> bool {
+        let starts = known.start == self.start || self.start.index < known.start.index;
+        let held = self.entries.range(known.start.index.next()..);
+        known.hard_state == self.hard_state
+            && known.voters == self.voters
+            && starts
+            && known.entries.iter().eq(held)
+    }
+
     pub(super) fn last(&self) -> LogPosition {
         self.entries.values().next_back().map_or(self.start, Entry::position)
     }
@@ -40,7 +60,8 @@ impl Image {
     pub(super) fn brief(&self) -> String {
         let HardState { term, vote, commit } = self.hard_state;
         let vote = vote.map_or_else(|| "nobody".to_owned(), |vote| vote.to_string());
-        format!("term {term} vote {vote} commit {commit} log {:?} to {:?}", self.start, self.last())
+        let voters = if self.voters { "" } else { " without voters" };
+        format!("term {term} vote {vote} commit {commit} log {:?} to {:?}{voters}", self.start, self.last())
     }
 
     fn term_at(&self, index: Index) -> Option<Term> {
@@ -129,7 +150,9 @@ const fn id(place: usize) -> NodeId {
 impl Commits {
     /// `directories`: one for each master; the first `founding` of them found the cluster.
     pub(super) fn new(directories: Vec<StorageId>, founding: usize) -> Self {
-        let (reference, masters) = (Reference::default(), directories.len());
+        let reference = Reference::default();
+        let masters = directories.len();
+
         Self {
             images: vec![Image::default(); masters],
             begun: vec![None; masters],
@@ -386,17 +409,8 @@ impl Commits {
         }
     }
 
-    /// Checks a directory when it is opened: it must have all durable data, and may have the write that was in
-    /// progress.
-    ///
-    /// Returns what happened to that write.
-    pub(super) fn recovered(
-        &mut self,
-        ledger: &mut Ledger,
-        place: usize,
-        recovered: &Recovered,
-    ) -> Option<&'static str> {
-        let old = &self.images[place];
+    /// Checks what was read from a directory: it must have all durable data, and may have the write that was in progress.
+    pub(super) fn check_recovered(&self, ledger: &mut Ledger, place: usize, recovered: &Recovered) {
         let snapshot = recovered.snapshot.as_ref().map_or(Index(0), |snapshot| snapshot.at.index);
         ledger.hold(Rule::CompactionCovered, recovered.start.index <= snapshot, || {
             format!(
@@ -405,18 +419,12 @@ impl Commits {
                 recovered.start
             )
         });
-        let has = recovered.hard_state;
-        let entries = recovered.entries.iter().map(|entry| (entry.index, entry.clone())).collect();
-        let voters = !recovered.voters.is_empty();
-        let image = Image { hard_state: has, start: recovered.start, entries, voters };
-        let begun = self.begun[place].take();
-        // It may have more entries before its start, because a damaged snapshot makes older ones necessary.
-        let held = |known: &Image| image.entries.range(known.start.index.next()..);
-        let starts = |known: &Image| known.start == image.start || image.start.index < known.start.index;
-        let same =
-            |known: &Image| known.hard_state == has && starts(known) && known.entries.iter().eq(held(known));
-        ledger.hold(Rule::AckDurable, same(old) || begun.as_ref().is_some_and(same), || {
-            let begun = begun.as_ref().map_or_else(|| "nothing".to_owned(), Image::brief);
+
+        let image = Image::of(recovered);
+        let old = &self.images[place];
+        let begun = self.begun[place].as_ref();
+        ledger.hold(Rule::AckDurable, image.keeps(old) || begun.is_some_and(|it| image.keeps(it)), || {
+            let begun = begun.map_or_else(|| "nothing".to_owned(), Image::brief);
             format!(
                 "node {} starts with {}; durable was {}, being written {begun}",
                 id(place),
@@ -424,10 +432,25 @@ impl Commits {
                 old.brief()
             )
         });
-        let kept = if same(old) { "a cut-off write was lost" } else { "a cut-off write was kept" };
-        let fate = begun.is_some().then_some(kept);
+    }
+
+    /// Checks a directory when it is opened, and goes on with what it holds. Returns what happened to the write that was in
+    /// progress.
+    pub(super) fn recovered(
+        &mut self,
+        ledger: &mut Ledger,
+        place: usize,
+        recovered: &Recovered,
+    ) -> Option<&'static str> {
+        self.check_recovered(ledger, place, recovered);
+
+        let image = Image::of(recovered);
+        let is_lost = image.keeps(&self.images[place]);
+        let kept = if is_lost { "a cut-off write was lost" } else { "a cut-off write was kept" };
+        let fate = self.begun[place].take().is_some().then_some(kept);
+
         self.images[place] = image;
-        self.vote(ledger, place, has);
+        self.vote(ledger, place, recovered.hard_state);
         self.acknowledges(place);
         self.advance(ledger);
         self.agrees(ledger, place);

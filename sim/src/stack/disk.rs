@@ -32,9 +32,9 @@ impl<T> Watched<T> {
         let mut world = self.simulation.world();
         world.masters[self.place].accesses += 1;
         let luck = world.draw(Purpose::DiskLatency, &[self.place as u64, world.masters[self.place].accesses]);
-        let (least, most) = (world.plan.disk.sync_min_us, world.plan.disk.sync_max_us);
+
         let slow = world.masters[self.place].slow_us();
-        let whole = within(luck, least, most).max(slow);
+        let whole = within(luck, world.plan.disk.sync_min_us, world.plan.disk.sync_max_us).max(slow);
         let before = within(again(luck, 1), 0, whole);
         (Duration::from_micros(before), Duration::from_micros(whole - before))
     }
@@ -156,6 +156,8 @@ impl Simulation {
         world.commits.durable(&mut world.ledger, place, batch);
         let now_holds = world.commits.image(place).brief();
         world.event(&format!("m{}", place + 1), "write", || now_holds);
+
+        world.rehearse_power_loss(place, batch);
         world.check_claims();
         world.check_lock_holders();
         world.follow_members();

@@ -5,9 +5,10 @@ use crate::{
     errands::Errand,
     oracle::reading::brief,
     outline,
-    plan::Action,
+    plan::{Action, ActionKind},
     wire::{Answer, Request},
 };
+use quorate_core::random::Rng;
 use quorate_proto::{
     v1::{self as pb, client_request::Body as Ask},
     v2::{self, added_request::Body as Added},
@@ -38,15 +39,33 @@ impl SimulatedClient {
     }
 
     /// Carries out the actions up to this time, in milliseconds, unless the faults are over.
-    pub(super) async fn act_until(&self, actions: &mut VecDeque<Action>, until_ms: u64) {
+    pub(super) async fn act_until(&mut self, actions: &mut VecDeque<Action>, until_ms: u64) {
         while let Some(action) = actions.pop_front_if(|action| action.at_ms <= until_ms) {
             self.simulation.until(action.at_ms * MILLISECOND).await;
-
-            let mut next = Some(Errand::of(&action.kind));
-            while let Some(errand) = next.filter(|_| !self.simulation.world().settling) {
-                let answer = self.ask_in_full(with_output_limit(errand.request.clone())).await;
-                next = answer.and_then(|answer| errand.next(&answer));
+            if self.simulation.world().settling {
+                continue;
             }
+
+            match action.kind {
+                ActionKind::Tls { step, luck, .. } => self.use_tls(step, &mut Rng::new(luck.into(), 0)).await,
+                ActionKind::BreakStreams { luck, .. } => {
+                    self.break_streams(&mut Rng::new(luck.into(), 0)).await
+                }
+                kind => self.run_errand(Errand::of(&kind)).await,
+            }
+        }
+    }
+
+    /// Makes a request and those that follow from its answer, until the faults are over.
+    async fn run_errand(&self, first: Errand) {
+        let mut next = Some(first);
+        while let Some(errand) = next {
+            if self.simulation.world().settling {
+                return;
+            }
+
+            let answer = self.ask_in_full(with_output_limit(errand.request.clone())).await;
+            next = answer.and_then(|answer| errand.next(&answer));
         }
     }
 

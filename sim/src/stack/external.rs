@@ -1,7 +1,11 @@
 //! External mode, with the simulated cluster as its etcd: several processes want the files of one master, and whoever holds the
 //! lease writes them. The election, the lease and the files are the product's own. A plain map of the files is the truth.
 
-use super::{Simulation, World, etcd::logins::password_of, programs};
+use super::{
+    Simulation, World,
+    etcd::logins::password_of,
+    programs::{self, Clock},
+};
 use crate::{oracle::Rule, users};
 use quorate_core::{key_error::KeyError, random::Rng, types::NodeId};
 use quorate_net::{
@@ -18,6 +22,8 @@ const SIZES: FileSizes = FileSizes { piece_bytes: 16, page_keys: 5 };
 
 /// After how many changes a process reads its files back.
 const READ_EVERY: u64 = 8;
+/// Before one in so many changes, a process stands still until another has its files.
+const STANDSTILL_ONE_IN: u64 = 12;
 
 type Contents = BTreeMap<String, Vec<u8>>;
 
@@ -84,9 +90,14 @@ impl World {
             .hold(Rule::FilesKept, is_kept, || format!("token {token} writes after its successor has read"));
     }
 
+    /// The token of the process that has taken the files over from the one with this token.
+    fn successor_of(&self, token: i64) -> Option<i64> {
+        self.tenures.keys().copied().find(|other| *other > token)
+    }
+
     /// Checks that a process which trusts its lease has no successor.
     fn check_lease(&mut self, client: usize, lease: &Lease) {
-        let successor = self.tenures.keys().find(|token| **token > lease.token());
+        let successor = self.successor_of(lease.token());
         let is_trusted = lease.is_held() && !self.programs[&client].has_lost_time;
 
         self.ledger.hold(Rule::ActsAlone, !is_trusted || successor.is_none(), || {
@@ -154,6 +165,11 @@ impl Simulation {
 
         for number in 0..u64::MAX {
             sleep(Duration::from_millis(draws.range(1, 250))).await;
+            if draws.range(1, STANDSTILL_ONE_IN) == 1 {
+                let clock = if draws.range(0, 1) == 0 { Clock::Runs } else { Clock::Stops };
+                let token = lease.token();
+                self.stand_still(client, clock, move |world| world.successor_of(token).is_some()).await;
+            }
             self.world().check_lease(client, lease);
 
             let change = Change::draw(draws, &contents);

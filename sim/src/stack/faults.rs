@@ -146,7 +146,8 @@ impl Simulation {
     fn links_of(&self, kind: &FaultKind) -> Option<Vec<Link>> {
         let world = self.world();
         let leader = world.leader().map(|leader| leader as u8);
-        let (masters, clients) = (world.masters.len() as u8, world.plan.clients.len() as u8);
+        let masters = world.masters.len() as u8;
+        let clients = world.plan.clients.len() as u8;
         kind.cuts(Topology { masters, clients, leader })
     }
 
@@ -169,7 +170,7 @@ impl Simulation {
         let mut is_cut = false;
         while self.now() + period_ms.max(1) * MILLISECOND < end && !self.world().settling {
             is_cut = !is_cut;
-            let links = self.links_of(&fault.kind).filter(|_| is_cut).unwrap_or_default();
+            let links = if is_cut { self.links_of(&fault.kind).unwrap_or_default() } else { Vec::new() };
             self.cut(number, links);
             self.wait_ms(period_ms.max(1)).await;
         }
@@ -178,7 +179,11 @@ impl Simulation {
     fn pause_master(&self, place: usize) -> bool {
         let mut world = self.world();
         let master = &mut world.masters[place];
-        let Some(machine) = master.machine.clone().filter(|_| master.up) else { return false };
+        let Some(machine) = master.machine.clone() else { return false };
+        if !master.up {
+            return false;
+        }
+
         master.pauses += 1;
         Handle::current().pause(machine.id());
         true
@@ -190,8 +195,12 @@ impl Simulation {
         // If the process was killed since, it is not paused any more.
         let Some(pauses) = master.pauses.checked_sub(1) else { return };
         master.pauses = pauses;
-        if let Some(machine) = master.machine.clone().filter(|_| pauses == 0) {
+
+        if pauses == 0
+            && let Some(machine) = &master.machine
+        {
             Handle::current().resume(machine.id());
+            world.tls_resumes(place);
         }
     }
 
@@ -216,19 +225,18 @@ impl Simulation {
         }
         let master = &mut world.masters[place];
         master.disk.fail_next_sync();
-        (master.may_stop, master.gone) = (true, !restart);
+        master.may_stop = true;
+        master.gone = !restart;
         true
     }
 
     /// Repairs the disk and restarts the node, after a crash or a power loss.
     async fn mend_disk(&self, place: usize) {
-        let (power, wait) = {
-            let world = self.world();
-            let luck = world.draw(Purpose::Survivors, &[place as u64, world.masters[place].run, 2]);
-            (chance(luck, 300_000), within(luck, 1, 100))
-        };
-        if self.take_down(place, power).await {
-            self.wait_ms(wait).await;
+        let run = self.world().masters[place].run;
+        let luck = self.world().draw(Purpose::Survivors, &[place as u64, run, 2]);
+
+        if self.take_down(place, chance(luck, 300_000)).await {
+            self.wait_ms(within(luck, 1, 100)).await;
         }
         self.bring_up(place);
     }

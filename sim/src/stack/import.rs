@@ -2,6 +2,7 @@
 
 use super::{
     Simulation,
+    clients::connect,
     etcd::logins::{password_of, usual_login},
     programs,
 };
@@ -22,7 +23,13 @@ use quorate_net::{
     start_node,
     storage::{Identity, MemoryDisk, Storage, StorageOptions},
 };
-use quorate_proto::etcd::{AuthenticateRequest, KeyValue, RangeRequest};
+use quorate_proto::{
+    etcd::{
+        AuthenticateRequest, KeyValue, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+        TxnRequest,
+    },
+    v1::KeysRequest,
+};
 use std::sync::{
     Arc,
     atomic::{AtomicI64, Ordering::Relaxed},
@@ -30,6 +37,8 @@ use std::sync::{
 
 const TARGET: &str = "127.0.0.1:7002";
 const TARGET_PEER: &str = "127.0.0.1:7001";
+/// The time to live of a lease that is revoked at the source after its key was copied.
+const LEASE_SECONDS: i64 = 8;
 
 impl Simulation {
     /// Runs one import, and checks what it has copied.
@@ -93,13 +102,26 @@ impl Simulation {
         start_node(parts).expect("the settings are those of the other masters")
     }
 
+    /// A client of the source, beside the import.
+    fn source_client(&self) -> Client {
+        let login = usual_login(&self.world().plan);
+        connect(self, &ClientOptions::default(), login)
+    }
+
+    /// Writes a key of the source under a new lease. Returns the lease, unless that has failed.
+    async fn write_leased(&self) -> Result<i64, ClientError> {
+        let client = self.source_client();
+        let id = (random() >> 2).cast_signed() + 1;
+        client.call(KeysRequest::from(LeaseGrantRequest { id, ttl: LEASE_SECONDS }).once()).await?;
+
+        let put = PutRequest { lease: id, ..PutRequest::of("import/leased", id.to_string()) };
+        client.call(KeysRequest::from(TxnRequest::of(put)).once()).await?;
+        Ok(id)
+    }
+
     /// The last write of the source's clients before the cut-over. Returns its revision; 0 if it is not acknowledged.
     async fn last_write(&self) -> i64 {
-        let endpoints = self.world().endpoints();
-        let credentials = Credentials { tls: None, login: usual_login(&self.world().plan) };
-        let client = Client::with_credentials(&endpoints, ClientOptions::default(), credentials);
-
-        let written = client.expect("the addresses are valid").put("etcd/last", random().to_string()).await;
+        let written = self.source_client().put("etcd/last", random().to_string()).await;
         written.map_or(0, |it| it.revision.cast_signed())
     }
 
@@ -122,6 +144,7 @@ impl Simulation {
             }
         };
 
+        let lease = if random().is_multiple_of(2) { self.write_leased().await.ok() } else { None };
         let (mut import, _) = Import::begin(connector, target, batch).await?;
         import.copy().await?;
         if let Some(cut_over) = cut_over {
@@ -130,6 +153,10 @@ impl Simulation {
 
         // Over a slow link, leases of the copied keys may end before they are read.
         self.wait_ms([0, 0, 1_500][random() as usize % 3]).await;
+        if let Some(id) = lease {
+            let _revoked =
+                self.source_client().call(KeysRequest::from(LeaseRevokeRequest { id }).once()).await;
+        }
         import.finish().await
     }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Simulation, World,
-    addresses::{address, ip},
+    addresses::{address, ip, tls_address},
     damage::{OpenStore, Troubles},
     disk::{UNREADABLE, Watched},
     etcd::{logins::TOKEN_TTL, members::announce},
@@ -24,10 +24,11 @@ use quorate_net::{
     NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
     limits::BCRYPT_COST,
     rt::{Duration, Listener, oneshot, random},
-    server::{Security, start_node_with},
+    server::start_node_with,
     storage::{
         Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory, directory,
     },
+    tls::Acceptor,
     tokens::Tokens,
 };
 use quorate_proto::v1 as pb;
@@ -233,6 +234,10 @@ fn equip(
     Ok(node)
 }
 
+async fn listen(address: &str, tls: Option<Acceptor>) -> Listener {
+    Listener::bind(address).await.expect("the machine has just started").with_tls(tls)
+}
+
 /// What a run of a master starts with.
 struct Run {
     config: Config,
@@ -266,8 +271,11 @@ impl Simulation {
         let mut world = self.world();
         let master = &mut world.masters[place];
         master.run += 1;
-        (master.handle, master.status, master.stopped) = (None, None, false);
+        master.handle = None;
+        master.status = None;
+        master.stopped = false;
         master.may_stop |= master.troubles.may_fail();
+
         let number = master.run;
         let disk = Arc::clone(&master.disk);
         let seed = world.draw(Purpose::NodeSeed, &[place as u64, number]);
@@ -279,9 +287,11 @@ impl Simulation {
 
     /// Runs a master like `quorate server`, until the machine is killed.
     async fn run_master(self, place: usize) {
+        let mut security = self.security(place).await;
+        security.tokens = Tokens::simple(TOKEN_TTL);
+
         self.disk_moves(place).await;
-        let run = self.begin_run(place);
-        let Run { mut config, disk, seed, number, options } = run;
+        let Run { mut config, disk, seed, number, options } = self.begin_run(place);
         let identity = Identity::new(config.cluster, config.node, config.storage);
         let (mut log, recovered) = match self.open(place, Arc::clone(&disk), identity, options) {
             Ok(opened) => opened,
@@ -291,6 +301,7 @@ impl Simulation {
             }
         };
         config.storage = log.identity().storage;
+
         {
             let mut world = self.world();
             let world = &mut *world;
@@ -300,12 +311,15 @@ impl Simulation {
             let holds = world.commits.image(place).brief();
             world.tell_master(place, "recovered", || holds);
         }
+
         let member = config.members[&config.node].clone();
-        let (Ok(peer_listener), Ok(client_listener)) =
-            (Listener::bind(&member.peer).await, Listener::bind(&member.client).await)
-        else {
-            return self.world().fail(Rule::Contract, format!("node {} has no address", place + 1));
+        let peer_listener = listen(&member.peer, security.peers.clone()).await;
+        let client_listener = listen(&member.client, None).await;
+        let tls_listener = match security.clients.clone() {
+            Some(tls) => Some(listen(&tls_address(place), Some(tls)).await),
+            None => None,
         };
+
         self.world().masters[place].store = Some(Arc::new(log.snapshots()));
         let snapshots = Watched { inner: log.snapshots(), place, simulation: self.clone() };
         let scrubbed = log.snapshots();
@@ -323,15 +337,18 @@ impl Simulation {
             client_listener,
             tape,
         };
-        let mut security = Security::default();
-        security.tokens = Tokens::simple(TOKEN_TTL);
+
         let has_logins = crate::users::root(&self.world().plan).is_some();
-        let node = match start_node_with(parts, security)
+        let mut node = match start_node_with(parts, security)
             .and_then(|node| equip(node, disk, scrubbed, has_logins))
         {
             Ok(node) => node,
             Err(error) => return self.world().fail(Rule::Contract, format!("node {}: {error}", place + 1)),
         };
+        if let Some(listener) = tls_listener {
+            node.serve_clients(listener);
+        }
+
         let (terminate, terminated) = oneshot::channel();
         {
             let mut world = self.world();
@@ -434,9 +451,11 @@ impl Simulation {
 
     fn stopped(&self, place: usize, reason: &str) {
         let mut world = self.world();
-        (world.masters[place].handle, world.masters[place].stopped) = (None, true);
+        world.masters[place].handle = None;
+        world.masters[place].stopped = true;
         world.count("stopped by itself");
         world.tell_master(place, "stopped", || reason.to_owned());
+
         let expected = world.masters[place].may_stop || world.masters[place].halted;
         if world.ledger.hold(Rule::Stopped, expected, || format!("node {} stopped: {reason}", place + 1)) {
             return;
@@ -455,7 +474,9 @@ impl Simulation {
             let run = world.masters[place].run;
             let luck = world.draw(Purpose::Survivors, &[place as u64, run, 1]);
             let master = &mut world.masters[place];
-            (master.up, master.dying, master.halted) = (false, true, true);
+            master.up = false;
+            master.dying = true;
+            master.halted = true;
             // In the middle of a write, if there is one soon.
             master.disk.halt_after(again(luck, 1) % 5);
             if power {
@@ -469,11 +490,17 @@ impl Simulation {
         if let Some(machine) = machine {
             Handle::current().kill(machine.id());
         }
+
         let mut world = self.world();
-        let (seed, run) = (world.plan.seed, world.masters[place].run);
+        let seed = world.plan.seed;
+        let run = world.masters[place].run;
         let master = &mut world.masters[place];
-        (master.handle, master.pauses, master.may_stop, master.dying) = (None, 0, false, false);
+        master.handle = None;
+        master.pauses = 0;
+        master.may_stop = false;
+        master.dying = false;
         master.store = None;
+
         if power {
             let purpose = again(place as u64, run);
             master.disk.power_loss(&mut Rng::new(seed, purpose));
@@ -492,7 +519,8 @@ impl Simulation {
                 return;
             }
             let master = &mut world.masters[place];
-            (master.up, master.halted) = (true, false);
+            master.up = true;
+            master.halted = false;
             let machine = master.machine.clone();
             world.links.power_off(place, false);
             world.apply_links();
@@ -523,7 +551,8 @@ impl World {
         let master = &mut self.masters[place];
         master.disk = Arc::new(MemoryDisk::new());
         master.storage = StorageId(master.storage.0 + WIPED_STORAGE);
-        (master.wiped, master.doomed) = (true, false);
+        master.wiped = true;
+        master.doomed = false;
         master.troubles.new_disk();
         let storage = master.storage;
         self.commits.wipe(place, storage);

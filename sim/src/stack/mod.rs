@@ -10,8 +10,9 @@
 //! * [`clients`], [`history`]: the workload, and the answers to it.
 //! * [`etcd`], [`streams`]: clients of etcd's services, logins, watches and feeds. [`quiet`]: what is held once they have gone.
 //! * [`programs`]: machines for [`workers`] of a migration, for processes in [`external`] mode, and for an [`import`].
-//! * [`lock_command`]: work under a lock. [`tapes`]: what masters record.
-//! * [`faults`], [`links`], [`damage`]: the faults. [`repair`], [`settle`]: repairs, and the checks after them.
+//! * [`lock_command`]: work under a lock. [`tapes`]: what masters record. [`tls`]: certificates, and their renewal.
+//! * [`faults`], [`links`], [`damage`]: the faults. [`rehearsals`]: power losses on copies of disks.
+//! * [`repair`], [`settle`]: repairs, and the checks after them.
 //! * [`run`]: runs one plan on a new thread.
 //!
 //! What madsim lacks is left out of the plans or done here: all masters share one clock, while agents have their own;
@@ -40,10 +41,12 @@ mod observe;
 mod pods;
 mod programs;
 mod quiet;
+mod rehearsals;
 mod repair;
 mod settle;
 mod streams;
 mod tapes;
+mod tls;
 mod workers;
 
 pub mod run;
@@ -76,6 +79,7 @@ use quorate_net::{
     Client, ClientOptions,
     rt::{Duration, Instant, Tasks, lock, sleep, sleep_until, spawn},
 };
+use rehearsals::Rehearsals;
 use siphasher::sip::SipHasher13;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -83,6 +87,7 @@ use std::{
 };
 use streams::Subscriptions;
 use tapes::RecordedTape;
+use tls::{Certificates, visits::Visit};
 use workers::files::FileServer;
 
 const MILLISECOND: u64 = 1_000_000;
@@ -151,6 +156,10 @@ struct World {
     tenures: Tenures,
     /// What the watches of keys have got.
     subscriptions: Subscriptions,
+    /// The certificates of masters and users, if the plan has TLS.
+    certificates: Option<Certificates>,
+    /// The writes after which a power loss could be rehearsed.
+    rehearsals: Rehearsals,
     /// Cut links and other faults of the network.
     links: Links,
     /// The machine for processes and guards, which never fails.
@@ -242,7 +251,9 @@ impl World {
 
     /// Ends the recording of events.
     fn close(&mut self) {
-        (self.closed, self.sink, self.tapes) = (true, None, None);
+        self.closed = true;
+        self.sink = None;
+        self.tapes = None;
     }
 
     /// Counts something.
@@ -307,6 +318,8 @@ impl Simulation {
             file_server: Arc::default(),
             tenures: Tenures::new(),
             subscriptions: Vec::new(),
+            certificates: Certificates::of(&actions, plan.masters.clocks.len()),
+            rehearsals: Rehearsals::new(),
             links: Links::default(),
             reality: None,
             settling: false,
@@ -386,6 +399,8 @@ struct SimulatedClient {
     /// How long it waits for an answer of that API.
     patience: Duration,
     tokens: Vec<Token>,
+    /// Its connections with TLS.
+    visits: Vec<Visit>,
     /// What it follows in the background.
     streams: Vec<Tasks>,
 }

@@ -3,7 +3,7 @@
 
 use super::{SECOND, Simulation, World, addresses::pattern};
 use crate::{oracle::Rule, plan::ServiceStep};
-use quorate_core::types::NodeId;
+use quorate_core::{random::Rng, types::NodeId};
 use quorate_net::{
     NodeHandle, RunningNode,
     kubernetes::scaling::{Scale, follow, leave},
@@ -47,8 +47,11 @@ impl Scale for Api {
         self.simulation.wait_ms(1 + random() % 40).await;
 
         let mut world = self.simulation.world();
-        let replicas =
-            Some(world.pods.replicas).filter(|_| world.settling || !random().is_multiple_of(10))?;
+        if !world.settling && random().is_multiple_of(10) {
+            return None;
+        }
+
+        let replicas = world.pods.replicas;
         world.pods.told.insert(replicas);
         self.answered.store(replicas, Relaxed);
         Some(replicas)
@@ -61,7 +64,13 @@ impl World {
         self.steps.contains(&ServiceStep::Scale)
     }
 
-    pub(super) fn scale(&mut self, replicas: u64) {
+    /// Scales to any number of replicas, and often to zero.
+    pub(super) fn scale_anyhow(&mut self, draws: &mut Rng) {
+        let is_paused = self.pods.replicas > 0 && draws.range(0, 2) == 0;
+        self.scale(if is_paused { 0 } else { draws.range(1, self.masters.len() as u64) });
+    }
+
+    fn scale(&mut self, replicas: u64) {
         self.pods.replicas = replicas;
         self.event("", "scale", || replicas.to_string());
     }
@@ -83,7 +92,11 @@ impl World {
 
     /// How the members still differ from the pods.
     pub(super) fn scaling(&self) -> Option<String> {
-        let members = self.commits.configurations.members().filter(|_| self.has_pods())?;
+        if !self.has_pods() {
+            return None;
+        }
+
+        let members = self.commits.configurations.members()?;
         let parts: Vec<_> = members.iter().map(|(node, it)| (node.0, it.part())).collect();
 
         let wanted = (1..=self.pods.replicas).map(|id| (id, MemberPart::Voter));
@@ -186,7 +199,10 @@ impl Simulation {
     }
 
     async fn end_pod(self, place: usize) {
-        self.wait_ms(random() % 1_500).await;
+        // A pod is often told to end before the leader has seen the new number. At zero, the leader is left time to act on it.
+        let is_paused = self.world().pods.replicas == 0;
+        let most_ms = if is_paused { 4_000 } else { [50, 1_500][random() as usize % 2] };
+        self.wait_ms(random() % most_ms).await;
 
         // Nothing starts it again meanwhile.
         self.world().masters[place].gone = true;

@@ -3,7 +3,7 @@
 //!
 //! Each runs on a machine of its own, which shares the links of its client.
 
-use super::{Simulation, World};
+use super::{SECOND, Simulation, World};
 use crate::{
     draw::{Purpose, chance},
     endpoint::Endpoint,
@@ -17,6 +17,23 @@ use std::{
     net::IpAddr,
     sync::{Arc, Weak},
 };
+
+/// How long a program stands still at most while it waits to be replaced, in nanoseconds.
+const STANDSTILL_MOST: u64 = 5 * SECOND;
+/// How often it is checked whether it was replaced, in milliseconds.
+const LOOK_MS: u64 = 10;
+/// How long it hears nothing of the masters after that, in milliseconds. So it acts before it learns of its successor.
+const DEAF_MS: u64 = 150;
+/// The cuts that keep programs from hearing have numbers from here on.
+const DEAF_CUTS: usize = 1 << 31;
+
+/// What the clock of a program does while the program is paused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Clock {
+    Runs,
+    /// Then the program trusts a lease that has ended, and only a fence can stop it.
+    Stops,
+}
 
 /// The machines of all programs, by the place of their client.
 pub(super) type Programs = BTreeMap<usize, Machine>;
@@ -62,21 +79,28 @@ impl Simulation {
         Handle::current().restart(machine.handle.id());
     }
 
-    /// Lets the program that calls this stand still for a while with its clock, unless the plan has no faults, or they end sooner.
-    pub(super) async fn stand_still(&self, client: usize, for_ms: u64) {
-        let is_paused = {
-            let mut world = self.world();
-            let ends_ms = world.time() / 1_000_000 + for_ms;
-            !world.plan.faults.is_empty() && ends_ms < world.plan.duration_ms && world.pause_program(client)
-        };
-        if !is_paused {
-            return;
-        }
+    /// Lets the program that calls this stand still until another has taken over its work, for which it waits only so long.
+    /// Nothing happens if the plan has no faults, if they are over, or if another program stands still in this way.
+    pub(super) async fn stand_still(
+        &self,
+        client: usize,
+        clock: Clock,
+        is_replaced: impl Fn(&World) -> bool + Send + 'static,
+    ) {
+        let Some(reality) = self.world().begin_standstill(client) else { return };
 
         let simulation = self.clone();
-        Handle::current().create_node().build().spawn(async move {
-            simulation.wait_ms(for_ms).await;
-            simulation.world().resume(client, true);
+        reality.spawn(async move {
+            let deadline = simulation.now() + STANDSTILL_MOST;
+            while simulation.now() < deadline && !is_replaced(&simulation.world()) {
+                simulation.wait_ms(LOOK_MS).await;
+            }
+            simulation.world().resume(client, clock);
+
+            simulation.wait_ms(DEAF_MS).await;
+            let mut world = simulation.world();
+            world.links.mend(DEAF_CUTS + client);
+            world.apply_links();
         });
         // The pause takes effect at the next wait.
         self.wait_ms(1).await;
@@ -141,20 +165,32 @@ impl World {
         true
     }
 
-    /// Lets a paused program go on. Sometimes its clock has stood still too, so that it trusts a lease that has ended, and only
-    /// a fence can stop it.
-    pub(super) fn resume_program(&mut self, client: usize) {
-        let luck = self.draw(Purpose::Fault, &[client as u64, self.time()]);
-        self.resume(client, chance(luck, 500_000));
+    /// Pauses a program, and cuts the links that lead to it. Returns the machine that can end that. `None`: it is not the time.
+    fn begin_standstill(&mut self, client: usize) -> Option<MachineHandle> {
+        let has_begun = self.programs.keys().any(|other| self.links.has_cut(DEAF_CUTS + other));
+        if self.plan.faults.is_empty() || self.settling || has_begun || !self.pause_program(client) {
+            return None;
+        }
+
+        let from_master = |place| (Endpoint::Master(place as u8), Endpoint::Client(client as u8));
+        self.links.cut(DEAF_CUTS + client, (0..self.masters.len()).map(from_master).collect());
+        self.apply_links();
+        self.reality.clone()
     }
 
-    fn resume(&mut self, client: usize, loses_time: bool) {
+    /// Lets a paused program go on. Sometimes its clock has stood still too.
+    pub(super) fn resume_program(&mut self, client: usize) {
+        let luck = self.draw(Purpose::Fault, &[client as u64, self.time()]);
+        self.resume(client, if chance(luck, 500_000) { Clock::Stops } else { Clock::Runs });
+    }
+
+    fn resume(&mut self, client: usize, clock: Clock) {
         let now = self.time();
         let Some(machine) = self.programs.get_mut(&client) else { return };
         let Some(since) = machine.paused.take() else { return };
 
         Handle::current().resume(machine.handle.id());
-        if loses_time {
+        if clock == Clock::Stops {
             machine.has_lost_time = true;
             lose_time(machine.handle.id(), Duration::from_nanos(now - since));
             self.count("the clock of a program stood still");

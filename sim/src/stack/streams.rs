@@ -2,13 +2,19 @@
 
 use super::{
     SECOND, SimulatedClient, Simulation, World,
-    etcd::queue::{LOCK, holder},
+    clients::connect,
+    etcd::{
+        logins::usual_login,
+        queue::{LOCK, holder},
+    },
 };
 use crate::{
     etcd_client::span,
     oracle::{Rule, watches::Subscription},
+    plan::{Operation, ServiceStep},
 };
 use futures::{StreamExt as _, TryStreamExt as _};
+use quorate_client::simulated::break_connections;
 use quorate_core::random::Rng;
 use quorate_net::{
     Client, ClientError, Connection,
@@ -24,6 +30,10 @@ use std::sync::{Arc, Mutex, Weak};
 const STREAMS: usize = 3;
 /// In a healthy cluster a watch has all its events after this time, in nanoseconds.
 const CATCHES_UP_WITHIN: u64 = 40 * SECOND;
+/// The most that a connection receives while streams are broken, in bytes: the beginning of HTTP/2, and a few responses.
+const BREAKS_WITHIN_BYTES: u64 = 500;
+/// How long streams are broken at a time, in nanoseconds.
+const BREAKS_FOR: u64 = SECOND;
 
 /// The checks of the watches of keys. Each lives as long as its watch.
 pub(super) type Subscriptions = Vec<Weak<Mutex<Subscription>>>;
@@ -42,9 +52,7 @@ impl SimulatedClient {
     /// Begins to watch some keys, from now on or from an earlier revision. Sometimes it streams a backup of all keys as well.
     pub(super) fn watch_keys(&mut self, draws: &mut Rng) {
         if draws.range(0, 2) == 0 {
-            let mut connections = self.connections.clone();
-            connections.place += draws.range(0, 4) as usize;
-            self.follow(self.simulation.clone().back_up(self.client.clone(), connections));
+            self.follow(self.simulation.clone().back_up(self.client.clone(), self.connections.clone()));
         }
 
         let all = RangeRequest::prefix("etcd/");
@@ -66,6 +74,36 @@ impl SimulatedClient {
 
         let request = pb::ReadFeedRequest { feed, from_now: draws.range(0, 1) == 0, ..Default::default() };
         self.follow(self.simulation.clone().follow_feed(self.client.clone(), request));
+    }
+
+    /// Follows keys and a feed while it changes both. For that time, the connections of these streams break soon after they
+    /// have begun: often between the first response and the next.
+    pub(super) async fn break_streams(&mut self, draws: &mut Rng) {
+        let login = usual_login(&self.simulation.world().plan);
+        let watcher = connect(&self.simulation, &self.options, login.clone());
+        let reader = connect(&self.simulation, &self.options, login);
+        break_connections(Some(BREAKS_WITHIN_BYTES));
+
+        let RangeRequest { key, range_end, .. } = RangeRequest::prefix("etcd/");
+        let keys = WatchCreateRequest { key, range_end, ..Default::default() };
+        self.follow(self.simulation.clone().watch_keys(watcher, keys, Duration::ZERO));
+
+        let feed =
+            pb::ReadFeedRequest { feed: pb::Feed::Definitions.into(), from_now: true, ..Default::default() };
+        self.follow(self.simulation.clone().follow_feed(reader, feed));
+
+        let until = self.simulation.now() + BREAKS_FOR;
+        while self.simulation.now() < until && !self.simulation.world().settling {
+            let name = "broken".to_owned();
+            let operation = match draws.range(0, 3) {
+                0 => Operation::CreateCollection { name },
+                1 => Operation::DropCollection { name },
+                _ => Operation::Service { step: ServiceStep::ReadOwnWrite, luck: 0 },
+            };
+            self.operate(operation).await;
+            self.simulation.wait_ms(draws.range(1, 40)).await;
+        }
+        break_connections(None);
     }
 
     /// Begins to observe who holds the lock.

@@ -50,6 +50,8 @@ impl World {
                 self.queue.push(self.time, Event::ClientNext { client });
                 true
             }
+            // This level has no connections.
+            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } => false,
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
@@ -63,7 +65,9 @@ impl World {
             | ActionKind::EditJob { .. }
             | ActionKind::DatabaseTask { .. }
             | ActionKind::Skip { .. }
-            | ActionKind::Rare { .. } => {}
+            | ActionKind::Rare { .. }
+            | ActionKind::Tls { .. }
+            | ActionKind::BreakStreams { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

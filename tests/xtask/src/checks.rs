@@ -123,7 +123,7 @@ pub(crate) fn sim() -> Outcome {
 }
 
 pub(crate) fn sim_stack() -> Outcome {
-    let count = seeds("SIM_STACK_SEEDS", 8)?;
+    let count = seeds("SIM_STACK_SEEDS", 20)?;
     all([simulated_tests(is_on_madsim), stack_seeds(count)])
 }
 

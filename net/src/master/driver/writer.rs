@@ -14,6 +14,7 @@ use bytes::Bytes;
 use quorate_core::{
     Input,
     contract::{LogPosition, Snapshot, Write},
+    limits::piece,
     state::{State, StoredValues},
     types::NodeId,
 };
@@ -150,7 +151,7 @@ fn batch_length(waiting: &[Write]) -> usize {
         room = left.unwrap_or(0);
         left.is_some()
     };
-    waiting.iter().take_while(fits).count().max(1)
+    waiting.iter().take(piece(WRITE_BATCH)).take_while(fits).count().max(1)
 }
 
 /// Saves the node's snapshots, until the driver ends or one cannot be written. A save that lacked disk space is tried again

@@ -20,6 +20,7 @@ mod points;
 mod repaired;
 mod scenes;
 mod services;
+mod services_in_full;
 mod settings;
 mod single_fault_scenes;
 mod sources;
@@ -134,11 +135,14 @@ impl FullPlan {
             Some(focus) if limits.faults && !services => focus.plan(seed, limits),
             _ => mixed(seed, limits),
         };
-        if services && limits.faults {
-            services::add_to(&mut base);
+        if !services || !limits.faults {
+            return Self { base, settings: None, actions }.with_named_settings();
         }
 
-        Self { base, settings: None, actions }.with_named_settings()
+        services::add_to(&mut base);
+        let mut plan = Self { base, settings: None, actions }.with_named_settings();
+        services_in_full::add_to(&mut plan);
+        plan
     }
 }
 

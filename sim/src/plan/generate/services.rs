@@ -141,7 +141,10 @@ fn external_mode(draws: &mut Rng, plan: &mut Plan) {
     };
 
     let clients = [(); 2].map(|()| busy_client(draws, plan, 800, operation));
-    stall(draws, plan, &clients);
+    // They also stand still by themselves, and then the other one must be awake to take over.
+    if percent(draws, 50) {
+        stall(draws, plan, &clients);
+    }
 }
 
 /// A migration that runs all the time, while its workers crash and stand still. The migration of the core level changes so often
@@ -164,7 +167,9 @@ fn migration(draws: &mut Rng, plan: &mut Plan) {
         };
         busy_client(draws, plan, 400, operation)
     });
-    stall(draws, plan, &clients);
+    if percent(draws, 50) {
+        stall(draws, plan, &clients);
+    }
 }
 
 /// Readers of the feeds, and definitions for them to read.
@@ -235,12 +240,18 @@ fn members(draws: &mut Rng, plan: &mut Plan) {
 
     if percent(draws, 50) {
         add_spares(draws, plan, 2);
-        busy_client(draws, plan, 8_000, |draws| one_of(draws, &[Step::Scale]));
+        let client = busy_client(draws, plan, 6_000, |draws| one_of(draws, &[Step::Scale]));
+        // Before the cluster has begun, nobody would follow the first number.
+        for planned in &mut plan.clients[client].operations {
+            planned.at_ms += 1_500;
+        }
         return;
     }
 
     add_spares(draws, plan, 3);
-    let steps = [Step::AddMember, Step::AddMember, Step::AddMember, Step::PromoteMember];
+    // Only a learner that nobody promotes shows whether it stays one.
+    let last = *pick(draws, &[Step::AddMember, Step::PromoteMember]);
+    let steps = [Step::AddMember, Step::AddMember, Step::AddMember, last];
     let client = busy_client(draws, plan, 2_500, |draws| one_of(draws, &steps));
     for at_ms in Vec::from_iter(plan.clients[client].operations.iter().map(|planned| planned.at_ms)) {
         if percent(draws, 30) {

@@ -125,7 +125,9 @@ impl ActionKind {
             | Self::EditJob { .. }
             | Self::DatabaseTask { .. }
             | Self::Skip { .. }
-            | Self::Rare { .. } => Ok(()),
+            | Self::Rare { .. }
+            | Self::Tls { .. }
+            | Self::BreakStreams { .. } => Ok(()),
             #[cfg(test)]
             Self::Idle { .. } => Ok(()),
         }

@@ -1,11 +1,15 @@
 //! Backups over etcd's API, in both formats, and the rule for what they hold.
 
 use super::connection::Connections;
-use crate::{oracle::Rule, stack::Simulation};
+use crate::{
+    oracle::Rule,
+    stack::{Simulation, World},
+};
 use futures::TryStreamExt as _;
 use quorate_core::state::State;
 use quorate_net::{
     Client,
+    rt::random,
     storage::{etcd_backup, saved::read_saved},
 };
 use quorate_proto::{
@@ -15,13 +19,31 @@ use quorate_proto::{
 
 const FILE: &str = "backup";
 
+impl World {
+    /// Often the running master that is furthest behind, which must not answer from what it has. Otherwise any.
+    fn place_for_backup(&self) -> usize {
+        let applied = |place: usize| {
+            let master = &self.masters[place];
+            let (_, status) = master.status.as_ref()?;
+            (master.up && master.pauses == 0).then_some((status.applied_index, place))
+        };
+
+        match (0..self.masters.len()).filter_map(applied).min() {
+            Some((_, last)) if random().is_multiple_of(2) => last,
+            _ => random() as usize % self.masters.len(),
+        }
+    }
+}
+
 impl Simulation {
     /// Reads the revision at any master, and then saves a backup at one of them. A backup that fails proves nothing.
-    pub(in crate::stack) async fn back_up(self, client: Client, connections: Connections) {
+    pub(in crate::stack) async fn back_up(self, client: Client, mut connections: Connections) {
         let Ok(read) = client.call(pb::KeysRequest::from(TxnRequest::of(RangeRequest::of("any")))).await
         else {
             return;
         };
+
+        connections.place = self.world().place_for_backup();
         let Some(file) = save(&connections).await else { return };
 
         let mut world = self.world();

@@ -43,7 +43,11 @@ impl World {
 
     /// The spares that the committed log has as members.
     fn added(&self) -> Vec<(usize, pb::MemberRecord)> {
-        let members = self.commits.configurations.members().filter(|_| self.adds_etcd_members());
+        if !self.adds_etcd_members() {
+            return Vec::new();
+        }
+
+        let members = self.commits.configurations.members();
         let record = |place: usize| Some((place, members?.get(NodeId(place as u64 + 1))?.clone()));
         (self.plan.masters.founding()..self.masters.len()).filter_map(record).collect()
     }
@@ -96,6 +100,8 @@ impl SimulatedClient {
             let added = cluster.member_add(MemberAddRequest { peer_ur_ls, is_learner: is_learner(place) });
             self.connections.answer(patience, added).await.map(drop)
         } else if is_learner(place) {
+            // From now on its vote is no fault, so it is checked first.
+            self.simulation.world().joining();
             self.simulation.world().promotions.insert(place);
             let promoted = cluster.member_promote(MemberPromoteRequest { id: place as u64 + 1 });
             self.connections.answer(patience, promoted).await.map(drop)

@@ -25,7 +25,7 @@ pub(in crate::stack) struct Passwords {
     /// The hash of each password that was ever sent, the oldest first. Its number is its text.
     pub(super) hashes: Vec<String>,
     /// The entry of the newest change that was answered.
-    pub(super) answered: Index,
+    pub(in crate::stack) answered: Index,
 }
 
 impl Passwords {
@@ -52,7 +52,13 @@ impl Passwords {
 
     /// Checks a call that the leader has answered. `since`: [`answered`](Self::answered) when the call began. `password`: the
     /// number of the password behind its login; `None`: that login can never be valid.
-    pub(super) fn let_in(&self, ledger: &mut Ledger, since: Index, password: Option<usize>, login: &str) {
+    pub(in crate::stack) fn let_in(
+        &self,
+        ledger: &mut Ledger,
+        since: Index,
+        password: Option<usize>,
+        login: &str,
+    ) {
         let own = password.and_then(|number| self.hashes.get(number)).cloned().map(Admitted::Password);
         let mut meanwhile = self.admitted.range(since..).map(|(_, admitted)| admitted);
 

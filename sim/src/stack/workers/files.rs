@@ -20,6 +20,9 @@ use std::{
 
 /// The longest time of one call, in microseconds.
 const LATENCY_US: u64 = 8_000;
+/// How many power losses are rehearsed after each call of a claim: of a target that no epoch has changed yet, and of others.
+const REHEARSALS_OF_NEW: usize = 6;
+const REHEARSALS: usize = 1;
 
 /// These bytes of the source: lines that each have their own number.
 pub(super) fn source_text(range: Range<u64>) -> Vec<u8> {
@@ -37,6 +40,24 @@ pub(in crate::stack) struct FileServer {
 }
 
 impl FileServer {
+    /// The highest epoch that has changed a target.
+    pub(super) fn epoch_of(&self, path: &Path) -> Option<u64> {
+        self.epochs.get(path).copied()
+    }
+
+    /// What a power loss could leave of one directory.
+    fn after_power_loss(&self, directory: &Path) -> Self {
+        let copy = MemoryDisk::clone(&self.directories[directory]);
+        copy.power_loss(&mut Rng::new(random(), 0));
+
+        Self {
+            directories: [(directory.to_owned(), Arc::new(copy))].into(),
+            locked: BTreeSet::new(),
+            epochs: self.epochs.clone(),
+            synced: self.synced.clone(),
+        }
+    }
+
     /// Loses some of what was not synced.
     pub(super) fn power_loss(&self, draws: &mut Rng) {
         self.directories.values().for_each(|directory| directory.power_loss(draws));
@@ -47,10 +68,12 @@ impl FileServer {
 #[derive(Clone)]
 pub(super) struct SharedFiles {
     pub(super) simulation: Simulation,
-    pub(super) server: Arc<Mutex<FileServer>>,
-    pub(super) epoch: u64,
+    server: Arc<Mutex<FileServer>>,
+    epoch: u64,
     /// Whose checkpoint the subtask has read last.
     pub(super) owner: Arc<Mutex<Option<Owner>>>,
+    /// What power losses would have left after the changes so far. `None`: none are rehearsed any more.
+    copies: Arc<Mutex<Option<Vec<FileServer>>>>,
 }
 
 /// Who has written a checkpoint.
@@ -86,6 +109,23 @@ fn whole(directory: &MemoryDisk, name: &str) -> Result<Vec<u8>, DiskError> {
 }
 
 impl SharedFiles {
+    pub(super) fn new(simulation: Simulation, server: Arc<Mutex<FileServer>>, epoch: u64) -> Self {
+        let copies = Arc::new(Mutex::new(Some(Vec::new())));
+        Self { simulation, server, epoch, owner: Arc::default(), copies }
+    }
+
+    /// Ends the rehearsals of power losses, and returns the files that each has left.
+    pub(super) fn take_copies(&self) -> Vec<Self> {
+        let copies = lock(&self.copies).take().unwrap_or_default();
+        let files_on = |server| Self {
+            server: Arc::new(Mutex::new(server)),
+            owner: Arc::default(),
+            copies: Arc::default(),
+            ..self.clone()
+        };
+        copies.into_iter().map(files_on).collect()
+    }
+
     /// Makes one call on a file, after some time in which its process may be paused or killed.
     async fn call<T>(
         &self,
@@ -94,11 +134,29 @@ impl SharedFiles {
     ) -> io::Result<T> {
         sleep(Duration::from_micros(random() % LATENCY_US)).await;
 
-        let parent = path.parent().unwrap_or(path).to_owned();
-        let directory = Arc::clone(lock(&self.server).directories.entry(parent).or_default());
-        call(&directory, name(path)).map_err(|error| {
-            if error.is_missing() { ErrorKind::NotFound.into() } else { io::Error::other(error) }
-        })
+        let parent = path.parent().unwrap_or(path);
+        let directory = Arc::clone(lock(&self.server).directories.entry(parent.to_owned()).or_default());
+        let changes = directory.operations();
+        let result = call(&directory, name(path));
+
+        if directory.operations() > changes {
+            self.rehearse_power_losses(parent);
+        }
+        result.map_err(
+            |error| {
+                if error.is_missing() { ErrorKind::NotFound.into() } else { io::Error::other(error) }
+            },
+        )
+    }
+
+    fn rehearse_power_losses(&self, directory: &Path) {
+        let server = lock(&self.server);
+        let is_new = !server.epochs.keys().any(|path| path.parent() == Some(directory));
+        let count = if is_new { REHEARSALS_OF_NEW } else { REHEARSALS };
+
+        if let Some(copies) = &mut *lock(&self.copies) {
+            copies.extend((0..count).map(|_| server.after_power_loss(directory)));
+        }
     }
 
     /// Checks that a checkpoint counts only bytes that would outlast a power loss, whether or not one comes.

@@ -2,27 +2,27 @@
 
 pub(super) mod files;
 
-use super::{Simulation, World, etcd::logins::usual_login, programs};
+use super::{
+    Simulation, World,
+    etcd::logins::usual_login,
+    programs::{self, Clock},
+};
 use crate::oracle::Rule;
-use files::{Owner, SharedFiles, source_text};
+use files::{SharedFiles, source_text};
 use quorate_core::random::Rng;
 use quorate_net::{
     Client, ClientOptions, Credentials,
-    rt::{Duration, Notify, lock, random, timeout},
+    rt::{Duration, Notify, lock, random, spawn, timeout},
     worker::{self, FullMigration, FullWorkerError, Migration, Position, Record, Target, Unit, WorkerError},
 };
 use quorate_proto::v1::{self as pb, change_sources_request::Change, source_config::Upstream};
-use std::{
-    path::Path,
-    sync::{Arc, Mutex},
-};
+use std::{path::Path, sync::Arc};
 
 /// The time between two writes of a subtask.
 const WRITE_PERIOD: Duration = Duration::from_millis(60);
-/// How often a worker stands still before it claims a target, and for how long: until another one has its source.
-const STALL_ONE_IN: u64 = 2;
-const STALL_MS: u64 = 3_500;
-const STALLED: &str = "a worker was to stall before its claim";
+/// How often a worker stands still until another one has its target: before its claim, and before a write.
+const STALL_ONE_IN: u64 = 3;
+const STALL_ONE_IN_WRITES: u64 = 15;
 /// The bytes of one write.
 const RECORD_BYTES: u64 = 24;
 
@@ -103,25 +103,46 @@ impl Migration for Copier {
             return Ok(());
         };
 
-        let owner = Arc::default();
+        let server = Arc::clone(&self.simulation.world().file_server);
+        let files = SharedFiles::new(self.simulation.clone(), server, unit.work.epoch);
         let mut has_claimed = false;
-        let copied = self.copy(&unit, subtask, &owner, &mut has_claimed).await;
-        let mut world = self.simulation.world();
-        world.event("", "subtask", || format!("{:?} ends: {copied:?}", unit.work));
+        let copied = self.copy(&unit, subtask, &files, &mut has_claimed).await;
+        self.simulation.world().event("", "subtask", || format!("{:?} ends: {copied:?}", unit.work));
 
         if let Err(WorkerError::Lasting(why)) = &copied {
-            // A refusal is no fault if the target belongs to a later worker, or to another task before it was claimed.
-            let owner = lock(&owner).take();
-            let is_taken = !has_claimed && owner.as_ref().is_some_and(|owner| owner.task != subtask.task);
-            let is_fenced = !is_taken && owner.is_some_and(|owner| owner.epoch > unit.work.epoch);
-            world.count(if is_fenced { "a target has fenced a worker" } else { "a target was refused" });
-
-            let is_expected = is_taken || is_fenced;
-            world
-                .ledger
-                .hold(Rule::TargetWhole, is_expected, || format!("{:?} cannot go on: {why}", unit.work));
+            let refusal = check_refusal(&unit, &files, has_claimed, why);
+            self.simulation.world().count(refusal);
         }
         copied
+    }
+}
+
+/// Checks that a target which is refused belongs to a later worker, or to another task before it was claimed. Returns what is
+/// counted of that.
+fn check_refusal(unit: &Unit, files: &SharedFiles, has_claimed: bool, why: &str) -> &'static str {
+    let owner = lock(&files.owner).take();
+    let task = unit.work.subtask.as_ref().map(|subtask| &subtask.task);
+    let is_taken = !has_claimed && owner.as_ref().is_some_and(|owner| Some(&owner.task) != task);
+    let is_fenced = !is_taken && owner.is_some_and(|owner| owner.epoch > unit.work.epoch);
+
+    let mut world = files.simulation.world();
+    world
+        .ledger
+        .hold(Rule::TargetWhole, is_taken || is_fenced, || format!("{:?} cannot go on: {why}", unit.work));
+    if is_fenced { "a target has fenced a worker" } else { "a target was refused" }
+}
+
+/// Lets a subtask claim each of the targets that power losses would have left of its own.
+fn claim_copies(unit: &Unit, subtask: &pb::Subtask, files: &SharedFiles) {
+    for copy in files.take_copies() {
+        let mut target = Target::new(copy.clone(), Path::new(""), subtask, unit);
+        let unit = unit.clone();
+
+        spawn(async move {
+            if let Err(WorkerError::Lasting(why)) = target.claim(position(0)).await {
+                check_refusal(&unit, &copy, false, &format!("after a power loss, {why}"));
+            }
+        });
     }
 }
 
@@ -138,32 +159,23 @@ fn position(offset: u64) -> Position {
 }
 
 impl Copier {
-    /// Leaves in `owner` and `has_claimed` what is needed to judge a refusal.
+    /// Leaves in `has_claimed` what is needed to judge a refusal.
     async fn copy(
         &self,
         unit: &Unit,
         subtask: &pb::Subtask,
-        owner: &Arc<Mutex<Option<Owner>>>,
+        files: &SharedFiles,
         has_claimed: &mut bool,
     ) -> Result<(), WorkerError> {
-        // A worker that stands still later holds the lock on its target. Only one that has not got so far meets the fence.
-        // The first one of a run always does: later ones seldom have the time.
-        if random().is_multiple_of(STALL_ONE_IN) || !self.simulation.world().counts.contains_key(STALLED) {
-            self.simulation.world().count(STALLED);
-            self.simulation.stand_still(self.client, STALL_MS).await;
+        if random().is_multiple_of(STALL_ONE_IN) {
+            self.stand_still(unit, subtask).await;
         }
 
-        let server = Arc::clone(&self.simulation.world().file_server);
-        let files = SharedFiles {
-            simulation: self.simulation.clone(),
-            server,
-            epoch: unit.work.epoch,
-            owner: Arc::clone(owner),
-        };
-        let mut target = Target::new(files, Path::new(""), subtask, unit);
+        let mut target = Target::new(files.clone(), Path::new(""), subtask, unit);
         target.claim(position(0)).await?;
         *has_claimed = true;
         self.simulation.world().count("a target was claimed");
+        claim_copies(unit, subtask, files);
 
         loop {
             let at = target.position();
@@ -171,9 +183,22 @@ impl Copier {
             if subtask.mode() == pb::TaskMode::Full || timeout(WRITE_PERIOD, unit.stopped()).await.is_some() {
                 return Ok(());
             }
+            if random().is_multiple_of(STALL_ONE_IN_WRITES) {
+                self.stand_still(unit, subtask).await;
+            }
 
             let end = at.offset + RECORD_BYTES;
             target.append(vec![Record { end: position(end), bytes: source_text(at.offset..end) }]).await?;
         }
+    }
+
+    /// Stands still until a later worker has changed the target. A worker that a fault pauses often holds the lock on its
+    /// target, and so meets no fence.
+    async fn stand_still(&self, unit: &Unit, subtask: &pb::Subtask) {
+        let path = Path::new(&subtask.target).join(&subtask.source);
+        let epoch = unit.work.epoch;
+
+        let is_replaced = move |world: &World| lock(&world.file_server).epoch_of(&path) > Some(epoch);
+        self.simulation.stand_still(self.client, Clock::Stops, is_replaced).await;
     }
 }

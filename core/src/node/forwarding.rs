@@ -4,13 +4,15 @@ use super::{
     Node, Refused,
     callers::Caller,
     compat::{Forward, reason_in_text},
+    refuse::refused,
+    repeats::Arrival,
     requests::is_unrepeatable,
     waiting::{Forwarded, Requester, WaitsFor},
 };
 use crate::{
     contract::Lane,
     mark::{self, CoverageMark},
-    types::{NodeId, RequestKey},
+    types::{NodeId, RequestKey, Term},
 };
 use quorate_proto::{
     v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope},
@@ -88,8 +90,22 @@ impl Node {
     }
 
     /// Takes on what a follower asks for.
-    pub(super) fn forward_asked(&mut self, from: NodeId, forward: pb::ForwardRequest) {
+    pub(super) fn forward_asked(&mut self, from: NodeId, term: Term, forward: pb::ForwardRequest) {
         let requester = Requester::Peer { node: from, id: forward.id };
+
+        let body = forward.request.as_ref().and_then(|request| request.body.as_ref());
+        if matches!(body, Some(Body::Keys(call)) if is_unrepeatable(call)) {
+            match self.repeats.note(from, term, forward.id) {
+                Arrival::First => {}
+                // The first one is answered.
+                Arrival::Repeated => return,
+                Arrival::Unknown => {
+                    let why = self.unavailable("the leader changed; the request may have been applied");
+                    return self.answer(requester, refused(why));
+                }
+            }
+        }
+
         match Forward::of(forward.request) {
             Forward::Request(request) => {
                 self.asked(requester, Caller(forward.caller.map(Into::into)), request);

@@ -30,6 +30,7 @@ mod peers;
 mod question;
 mod refuse;
 mod renewals;
+mod repeats;
 mod requests;
 mod sessions;
 mod snapshots;
@@ -85,6 +86,7 @@ pub struct Node {
     /// Set while this node leads.
     lead: Option<LeaderState>,
     waiting: Waiting,
+    repeats: repeats::Repeats,
     values: values::ValueBooks,
     /// Above every call key used so far.
     calls: CallKey,
@@ -181,6 +183,8 @@ impl Node {
         // A node that joined learns the voters from the log.
         let founders = if config.joins { Membership::default() } else { Membership::of(members) };
 
+        let repeats = repeats::Repeats::new(recovered.hard_state.term);
+
         // The node may have given a leader its lease promise just before it restarted.
         let had_a_leader = recovered.hard_state.term > Term(0);
         let no_vote_until = if had_a_leader { now.time + config.timing.election_min } else { now.time };
@@ -205,6 +209,7 @@ impl Node {
             identity,
             lead: None,
             waiting: Waiting::new(seed),
+            repeats,
             values: values::ValueBooks::default(),
             calls: CallKey(1),
             saving: None,

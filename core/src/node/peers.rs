@@ -74,7 +74,7 @@ impl Node {
         }
 
         match body {
-            Body::Forward(forward) => self.forward_asked(from, forward),
+            Body::Forward(forward) => self.forward_asked(from, term, forward),
             Body::ForwardReply(answer) => self.forward_replied(from, answer),
             Body::ForwardRefusal(answer) => {
                 let reason = answer.reason();

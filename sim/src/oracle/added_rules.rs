@@ -41,6 +41,7 @@ added_rules! {
     OrderKept = "DS15 one pause takes one order, which stays and reaches its worker" within StageFollows,
     SkipAlone = "DS16 a skip changes no other subtask" within SourcesWhole,
     DatabaseFree = "DS17 a load into a database is tied to no worker" within LoadPinned,
+    UnproposedTrue = "V10 a transaction that is said to be unproposed is not committed" within AppliedOnce,
     CertificateChecked = "U5 TLS lets nobody in whose certificate is bad" within LoginTrue,
     CertificateTaken = "U6 a good certificate is taken, also while the files change" within LoginTrue,
 }

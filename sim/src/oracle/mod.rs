@@ -43,6 +43,7 @@ mod segments;
 pub mod sources;
 mod stamps;
 pub mod timestamps;
+mod unrepeated;
 pub(crate) mod watches;
 
 pub use added_rules::{AddedRule, FullRule, FullViolation};

@@ -6,7 +6,7 @@ pub use super::reading::{Item, refusal};
 use super::{
     Jobs, Ledger, Rule, declared::Declared, definitions::Definitions, disk_space::Alarms, feeds::Feeds,
     keys::Keys, launches::Launches, members::Roster, reading::is_denial, rights::Rights, segments::Segments,
-    stamps::Stamps,
+    stamps::Stamps, unrepeated::Unrepeated,
 };
 use crate::{master::Master, outline};
 use bytes::Bytes;
@@ -72,6 +72,8 @@ pub struct Reference {
     /// The hash of the state at `base`, and after each entry since then.
     hashes: Vec<StateHash>,
     base: u64,
+    /// The changes that have no request id.
+    pub(crate) unrepeated: Unrepeated,
     /// By session and sequence number: the first application of each request.
     pub requests: BTreeMap<(u64, u64), Effect>,
     /// By index: the request in the entry.
@@ -113,20 +115,18 @@ impl Default for Reference {
     fn default() -> Self {
         let state = State::default();
         let hashes = vec![state.hash()];
-        let (requests, asked, keys, jobs) =
-            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new(), Jobs::default());
-        let (news, alarms, members) = (Vec::new(), Alarms::default(), Roster::default());
-        let (idle, sessions, revision) = (BTreeMap::new(), BTreeMap::new(), 0);
+
         Self {
             state,
             hashes,
+            unrepeated: Unrepeated::default(),
             base: 0,
-            requests,
-            asked,
-            keys,
-            jobs,
-            news,
-            alarms,
+            requests: BTreeMap::new(),
+            asked: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            jobs: Jobs::default(),
+            news: Vec::new(),
+            alarms: Alarms::default(),
             declared: Declared::default(),
             launches: Launches::default(),
             definitions: Definitions::default(),
@@ -137,10 +137,10 @@ impl Default for Reference {
             etcd: Keys::default(),
             rights: Rights::default(),
             segments: Segments::default(),
-            members,
-            idle,
-            sessions,
-            revision,
+            members: Roster::default(),
+            idle: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            revision: 0,
         }
     }
 }
@@ -269,6 +269,10 @@ impl Reference {
     ) {
         let (caller, command) = proposal.command.split();
         let proposal = Proposal { command, ..proposal };
+        if let Command::Keys { request, once: false } = &proposal.command {
+            self.unrepeated.settled(ledger, request);
+        }
+
         if !self.admitted(ledger, caller.as_deref(), &proposal, &applied.reply) {
             return self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, false);
         }

@@ -53,6 +53,10 @@ impl World {
         };
         self.mark(9, to, 0, bytes);
         self.line(Endpoint::Master(to), "asked", || format!("{} by {origin:?}", brief(&request)));
+        if let (Some(oracles), Some(Ask::Keys(call))) = (&mut self.oracles, &request.body) {
+            oracles.reference.unrepeated.sent(call);
+        }
+
         let (quorum_term, asked) = self.asked_now(at);
         let master = &mut self.masters[at];
         let key = master.request_key();
@@ -112,6 +116,12 @@ impl World {
             (reply, reason),
             &self.plan.masters.flow(at),
         );
+        if reason == pb::RefusalReason::NotProposed
+            && let (Some(oracles), Some(Ask::Keys(call))) = (&mut self.oracles, &waiting.request.body)
+        {
+            oracles.reference.unrepeated.settled(&mut self.ledger, call);
+        }
+
         self.lost_leases_stay_lost(at, &waiting.request, reply);
         self.check_diverged_answers(at, &waiting.request, reply);
         if let (Some(Ask::Heartbeat(beat)), Some(Body::Heartbeat(_))) = (&waiting.request.body, &reply.body) {

@@ -63,6 +63,22 @@ fn forwarding(level: u32) -> (Cluster, NodeId, NodeId, u64) {
 }
 
 #[test]
+fn a_forwarded_change_that_is_delivered_twice_is_proposed_once() {
+    let (mut cluster, leader, follower, id) = forwarding(crate::level::FEATURE_LEVEL);
+    let before = cluster.nodes[&leader].raft.last_index();
+
+    for _ in 0..2 {
+        let request = Some(pb::ClientRequest { body: Some(put()) });
+        let forward = pb::envelope::Body::Forward(pb::ForwardRequest { id, request, caller: None });
+        cluster.nodes.get_mut(&follower).unwrap().send(leader, Lane::Data, forward);
+        cluster.settle();
+    }
+
+    assert_eq!(cluster.nodes[&leader].raft.last_index(), before.next());
+    assert!(matches!(cluster.replies[&RequestKey(1)].body, Some(Reply::Keys(_))));
+}
+
+#[test]
 fn only_the_text_of_an_older_peer_counts() {
     for (level, expected) in [(JOBS_LEVEL, NotProposed), (crate::level::FEATURE_LEVEL, Unspecified)] {
         let (mut cluster, leader, follower, id) = forwarding(level);

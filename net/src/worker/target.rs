@@ -157,6 +157,11 @@ impl<F: Files> Target<F> {
         }
 
         let (file, size) = self.locked(is_new).await?;
+        if is_new {
+            // Otherwise a power loss could keep the checkpoint without the file, which would then seem to be lost.
+            self.files.sync_directory(&self.directory).await.map_err(about(&self.file))?;
+        }
+
         let checkpoint = match self.read().await? {
             None if !is_new => return Err(self.gone()),
             None if size > 0 => return Err(self.foreign()),

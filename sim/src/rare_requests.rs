@@ -322,7 +322,7 @@ fn job(draws: &mut Rng, step: JobStep, luck: u32) -> Request {
 /// Files and secrets go into a directory that the executor makes, so a job has either these, or a directory of its own.
 fn add_files(draws: &mut Rng, definition: &mut v2::JobDefinition) {
     definition.inherit_environment = definition.container.is_none() && one_in(draws, 2);
-    if one_in(draws, 3) {
+    if definition.container.is_none() && one_in(draws, 3) {
         definition.working_directory = pick(draws, &["/srv", "/tmp"]).into();
         return;
     }

@@ -131,9 +131,12 @@ impl Template {
         {
             derived.after_steps = step.after.iter().map(|name| format!("{parent}.{name}")).collect();
             derived.specification.argv = step.argv.clone();
-            if !step.resources.is_empty() {
-                options.placement.get_or_insert_default().resources.clone_from(&step.resources);
-            }
+
+            // A step has its job's amount of each resource that it does not name.
+            let resources = &mut options.placement.get_or_insert_default().resources;
+            let amounts = resources.iter().chain(&step.resources).map(|it| (it.name.clone(), it.amount));
+            let amounts = BTreeMap::from_iter(amounts);
+            *resources = amounts.into_iter().map(|(name, amount)| pb::Amount { name, amount }).collect();
         }
         derived
     }

@@ -135,14 +135,20 @@ fn is_stale(request: &pb::ClientRequest) -> bool {
     }
 }
 
+/// The search knows no transactions, no leases, and not what the cluster publishes of services. Reads of those keys are held against
+/// the log alone.
+fn is_searched(key: &[u8]) -> bool {
+    let is_published = key.starts_with(b"/_services/") || key.starts_with(b"proxy/");
+    !is_published && !crate::etcd_client::writes(key)
+}
+
 fn key_of(request: &pb::ClientRequest) -> Option<Bytes> {
     if of_records(request) {
         return None;
     }
     match request.body.as_ref()? {
         Ask::Put(ask) => Some(ask.key.clone()),
-        // The search knows no transactions and no leases. Reads of their keys are held against the log alone.
-        Ask::Get(ask) if !ask.stale && !crate::etcd_client::writes(&ask.key) => Some(ask.key.clone()),
+        Ask::Get(ask) if !ask.stale && is_searched(&ask.key) => Some(ask.key.clone()),
         Ask::Delete(ask) => Some(ask.key.clone()),
         Ask::CompareAndSet(ask) => Some(ask.key.clone()),
         _ => None,

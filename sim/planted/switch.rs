@@ -106,3 +106,26 @@ pub fn plant(bug: Option<Bug>) {
 pub fn current() -> Option<Bug> {
     Bug::ALL.get(usize::from(PLANTED.get())).copied()
 }
+
+/// Prepares work for another thread, where it has the bug of this one. The work also returns its questions, for [`add_questions`].
+pub fn for_thread<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> (T, Vec<u32>) {
+    let is_counting = PLANTED.get() == COUNTING;
+    let bug = current();
+
+    move || {
+        if is_counting {
+            return count_questions(work);
+        }
+        plant(bug);
+        (work(), Vec::new())
+    }
+}
+
+/// Counts the questions of another thread as those of this one.
+pub fn add_questions(more: &[u32]) {
+    ASKED.with_borrow_mut(|asked| {
+        for (count, more) in asked.iter_mut().zip(more) {
+            *count = count.saturating_add(*more);
+        }
+    });
+}

@@ -37,7 +37,10 @@ fn every_bug_is_in_a_gate_or_has_its_test_or_its_plan() {
             unwatched.push(bug.name);
         }
     }
-    assert!(unwatched.is_empty(), "give each a line in {GATES:?}, or a line `test BINARY NAME`: {unwatched:?}");
+    assert!(
+        unwatched.is_empty(),
+        "give each a line in {GATES:?}, or a line `test BINARY NAME`: {unwatched:?}"
+    );
 }
 
 #[test]

@@ -5,10 +5,15 @@ pub(crate) use quorate_core::bug::count_questions;
 #[cfg(feature = "planted-bugs")]
 pub use quorate_core::bug::{Bug, current, plant};
 
+#[cfg(all(feature = "planted-bugs", madsim))]
+pub(crate) use quorate_core::bug::{add_questions, for_thread};
+
 #[cfg(not(feature = "planted-bugs"))]
 pub(crate) use none::count_questions;
 #[cfg(not(feature = "planted-bugs"))]
 pub use none::{Bug, current, plant};
+#[cfg(all(not(feature = "planted-bugs"), madsim))]
+pub(crate) use none::{add_questions, for_thread};
 
 #[cfg(not(feature = "planted-bugs"))]
 mod none {
@@ -54,6 +59,16 @@ mod none {
     pub(crate) fn count_questions<T>(run: impl FnOnce() -> T) -> (T, Vec<u32>) {
         (run(), Vec::new())
     }
+
+    /// Prepares work for another thread, which also returns its questions.
+    #[cfg(madsim)]
+    pub(crate) fn for_thread<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> (T, Vec<u32>) {
+        move || count_questions(work)
+    }
+
+    /// Counts the questions of another thread as those of this one.
+    #[cfg(madsim)]
+    pub(crate) const fn add_questions(_: &[u32]) {}
 
     /// Plants a bug for the runs of this thread; `None` removes it.
     pub const fn plant(_: Option<Bug>) {}

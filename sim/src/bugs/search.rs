@@ -81,11 +81,6 @@ impl Search {
 
     /// Those of the seeds that can notice a bug, the most promising first.
     fn promising(&self, bug: Bug, seeds: Range<u64>) -> Vec<u64> {
-        // A run of the stack level asks on a thread of its own, where nothing is counted.
-        if self.level != Level::Core {
-            return seeds.collect();
-        }
-
         // Threads share the work, where each would otherwise wait for the same run.
         for seed in seeds.clone() {
             if !self.begun[(seed - self.first) as usize].swap(true, Ordering::Relaxed) {

@@ -73,7 +73,7 @@ pub(super) struct BugArgs {
     /// Time of one core a bug, such as 30s or 2m.
     #[arg(long, default_value = "60s", value_parser = length_of_time)]
     budget: Duration,
-    /// Bugs at the same time, on the core level [default: one a core].
+    /// Bugs at the same time, on the core level or in a gate [default: one a core].
     #[arg(long, short)]
     jobs: Option<usize>,
     #[command(flatten)]
@@ -273,7 +273,7 @@ fn try_each(
     try_one: impl Fn(Bug) -> anyhow::Result<Trial> + Sync,
 ) -> anyhow::Result<Vec<Row>> {
     // On the stack level a run uses other threads as well, so its processor time can be measured only if nothing runs beside it.
-    let jobs = if level == Level::Core { threads(args.jobs) } else { 1 };
+    let jobs = if level == Level::Core || args.gate { threads(args.jobs) } else { 1 };
     let next = AtomicUsize::new(0);
     let done = Mutex::new(BTreeMap::new());
 

@@ -55,32 +55,35 @@ pub(crate) fn run_bounded(
     let plan = plan.clone();
     let shared = Arc::new(OnceLock::new());
     let kept = Arc::clone(&shared);
-    let bug = planted::current();
-    let thread =
-        std::thread::Builder::new().name(format!("seed {seed}")).stack_size(8 << 20).spawn(move || {
-            planted::plant(bug);
-            quorate_core::limits::shrink_pieces(plan.settings().piece_items);
-            let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
-            // The runtime must exist before the simulated time can begin.
-            let run = perform(|| Simulation::new(plan, log, tapes, events_max), &kept);
-            reached_marks::clear();
-            let ended = catch_unwind(AssertUnwindSafe(|| block_on(&runtime, seed, run, verbose)));
-            // `Stopped` ends a run after a storm, which is already reported, or after too many events, which is no violation.
-            let panicked = ended.as_ref().is_err_and(|what| !what.is::<Stopped>());
-            let text = panicked.then(|| take_panic().unwrap_or_else(|| "a panic without a text".to_owned()));
-            let over_bound = kept.get().is_some_and(|world| Simulation::after(world).over_bound);
-            let marks = reached_marks::take();
-            let mut outcome = outcome(&kept, text);
-            outcome.released.marks = marks;
-            if let Some(world) = kept.get()
-                && !free(runtime, world, ended.is_ok())
-            {
-                outcome.released.counts.insert(MEMORY_LEFT, 1);
-            }
-            (outcome, over_bound)
-        });
+
+    let work = planted::for_thread(move || {
+        quorate_core::limits::shrink_pieces(plan.settings().piece_items);
+        let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
+        // The runtime must exist before the simulated time can begin.
+        let run = perform(|| Simulation::new(plan, log, tapes, events_max), &kept);
+        reached_marks::clear();
+        let ended = catch_unwind(AssertUnwindSafe(|| block_on(&runtime, seed, run, verbose)));
+        // `Stopped` ends a run after a storm, which is already reported, or after too many events, which is no violation.
+        let panicked = ended.as_ref().is_err_and(|what| !what.is::<Stopped>());
+        let text = panicked.then(|| take_panic().unwrap_or_else(|| "a panic without a text".to_owned()));
+        let over_bound = kept.get().is_some_and(|world| Simulation::after(world).over_bound);
+        let marks = reached_marks::take();
+        let mut outcome = outcome(&kept, text);
+        outcome.released.marks = marks;
+        if let Some(world) = kept.get()
+            && !free(runtime, world, ended.is_ok())
+        {
+            outcome.released.counts.insert(MEMORY_LEFT, 1);
+        }
+        (outcome, over_bound)
+    });
+
+    let thread = std::thread::Builder::new().name(format!("seed {seed}")).stack_size(8 << 20).spawn(work);
     match thread.map(std::thread::JoinHandle::join) {
-        Ok(Ok(ended)) => ended,
+        Ok(Ok((ended, questions))) => {
+            planted::add_questions(&questions);
+            ended
+        }
         Ok(Err(_)) => (outcome(&shared, Some("the seed's thread panicked".to_owned())), false),
         Err(error) => (outcome(&shared, Some(format!("no thread for the seed: {error}"))), false),
     }

@@ -34,6 +34,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Some work is slower to stop than its lease allows.
 const STOP_MS: [u64; 6] = [0, 20, 100, 200, 280, 2_500];
 
+/// After one of so many claims, a process stands still for most of its lease.
+const FREEZES_ONE_IN: u32 = 10;
+const FROZEN_MS: u64 = 2_000;
+
 /// Enough for the slowest clock of a member beside the fastest one of a master.
 const LEAST_DRIFT_PPM: u32 = 100_000;
 
@@ -63,6 +67,8 @@ struct Process {
     /// The request that its client has not taken yet, and the number of the one that it has.
     outbox: Option<(u64, Request)>,
     carried: Option<u64>,
+    /// That request claims the key, and the process will stand still when the answer comes.
+    freezes: bool,
     /// Its work has decided on this write, and not sent it yet.
     write: Option<TxnRequest>,
     /// A reset that is still in the network, and arrives once more.
@@ -126,6 +132,9 @@ impl Election {
                     return core::mem::replace(&mut process.write, next).and_then(keys);
                 };
                 process.carried = Some(number);
+                process.freezes = luck.is_multiple_of(FREEZES_ONE_IN)
+                    && matches!(&request, Request::Txn(txn) if !txn.compare.is_empty() && !conduct::deposes(txn));
+
                 return match request {
                     Request::Txn(txn) if conduct::deposes(&txn) => keys(process.stray.insert(txn).clone()),
                     Request::Txn(txn) => keys(txn),
@@ -186,6 +195,7 @@ impl Election {
                 inbox: Vec::new(),
                 outbox: None,
                 carried: None,
+                freezes: false,
                 write: None,
                 stray: None,
                 watch: None,
@@ -209,6 +219,10 @@ impl Election {
             Body::Keys(_) => Ok(Answer::Revoked),
             refusal => Err(format!("{refusal:?}")),
         };
+        if let Some(process) = self.processes.get_mut(&client).filter(|it| it.freezes) {
+            process.paused_until = self.now + FROZEN_MS * MILLISECOND;
+        }
+
         let late = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 300, 900][self.draw(11) as usize];
         if self.draw(40) > 0 {
             self.deliver(client, late, Input::Answer(number, answer));

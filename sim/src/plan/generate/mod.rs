@@ -1,6 +1,6 @@
 //! Generates a plan from a seed. Each part has its own random draws, so that changing one part does not affect the others.
 //!
-//! An even seed gives a *mixed* plan, in which anything may meet anything else. An odd seed has a [`focus`]: it presses one subject hard.
+//! Four seeds of ten give a *mixed* plan, in which anything may meet anything else. The others have a [`focus`]: they press one subject hard.
 
 mod client_scenes;
 mod clients;
@@ -101,7 +101,7 @@ const NEW_PROGRAMS: [u8; 6] = [1, 2, 3, PLACES as u8, PLACES as u8, PLACES as u8
 /// The first generator whose plans have such programs.
 const FIRST_WITH_NEW_PROGRAMS: u32 = 28;
 
-/// The first generator in which the clients of odd seeds are eager.
+/// The first generator in which the clients of some seeds are eager.
 const FIRST_WITH_EAGER_CLIENTS: u32 = 29;
 
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
@@ -131,10 +131,14 @@ pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
 impl FullPlan {
     /// Generates the plan of a seed. `services`: for the stack level, with the clients of the services that only it runs.
     pub(crate) fn generate(seed: u64, limits: &Limits, services: bool) -> Self {
-        let (mut base, actions) = match focus::of(seed) {
-            Some(focus) if limits.faults && !services => focus.plan(seed, limits),
-            _ => mixed(seed, limits),
-        };
+        if let Some(focus) = focus::of(seed)
+            && limits.faults
+            && !services
+        {
+            return focus.plan(seed, limits);
+        }
+
+        let (mut base, actions) = mixed(seed, limits);
         if !services || !limits.faults {
             return Self { base, settings: None, actions }.with_named_settings();
         }
@@ -261,8 +265,9 @@ impl Settings {
         let draws = &mut Rng::new(plan.seed, PART_PROGRAMS);
         let new_programs = if plan.generator < FIRST_WITH_NEW_PROGRAMS { &[0][..] } else { &NEW_PROGRAMS };
 
-        let is_eager =
-            plan.generator >= FIRST_WITH_EAGER_CLIENTS && plan.seed % 2 == 1 && !plan.faults.is_empty();
+        let is_eager = plan.generator >= FIRST_WITH_EAGER_CLIENTS
+            && focus::of(plan.seed).is_some()
+            && !plan.faults.is_empty();
         let eagerness = &mut Rng::new(plan.seed, PART_EAGERNESS);
         let rest_us = *pick(eagerness, &[10, 200, 2_000]);
 

@@ -9,7 +9,7 @@ use super::{
 use crate::plan::{Fault, FaultKind, Operation, Plan, Step};
 use quorate_core::{level::TIMESTAMPS_LEVEL, random::Rng};
 
-const PROXY: u8 = 1;
+pub(super) const PROXY: u8 = 1;
 const WRITER: u8 = 2;
 const QUERY_NODE: u8 = 3;
 /// Ticks of one participant in a plan.

@@ -2,9 +2,10 @@
 
 use super::{
     super::{directories, etcd, leader_changes, members, scenes, single_fault_scenes, states},
-    Stage,
+    Stage, disks,
+    stage::READY_MS,
 };
-use crate::plan::{FaultKind, MemberAction, MemberStep, Operation, Way};
+use crate::plan::{FaultKind, MemberAction, MemberStep, MessageKind, Operation, Way};
 
 fn change(stage: &mut Stage, client: usize, at_ms: u64, steps: &[(MemberAction, u8)]) {
     let steps = steps.iter().map(|&(what, master)| MemberStep { what, master }).collect();
@@ -29,6 +30,34 @@ pub(super) fn members(stage: &mut Stage) {
             let later_ms = stage.range(1, 25);
             stage.fault(at_ms + later_ms, 500, FaultKind::Cut { side: vec![one, other] });
         }
+    }
+}
+
+/// A leader falls whose last entries only one follower has. That one stands for election, but a quicker one without them wins the
+/// same term, and its heartbeats come before its entries.
+pub(super) fn split_votes(stage: &mut Stage) {
+    stage.plan.masters.timing_ms = [25, 100, 130, 400, 2_000];
+    stage.plan.clients[0].timeout_ms = 100;
+    let writers = stage.clients(3);
+
+    for at_ms in stage.times(900, 1_200) {
+        let leader = stage.master();
+        let ahead = stage.other_master(leader);
+        let others = Vec::from_iter(stage.masters().filter(|master| ![leader, ahead].contains(master)));
+        stage.ask(0, at_ms, Operation::TransferLeader { to: Some(leader) });
+
+        let appends = |from, to| FaultKind::Filter { from, to, what: MessageKind::Append };
+        stage.fault(at_ms + 100, 100, appends(vec![leader], others.clone()));
+        for writer in writers.clone() {
+            stage.ask(writer, at_ms + 110, Operation::Put { key: format!("split-{writer}") });
+        }
+
+        stage.fault(at_ms + 150, 450, FaultKind::Isolate { master: leader, way: Way::Both });
+        let by_ms = stage.range(5, 30);
+        for to in others.iter().copied() {
+            stage.fault(at_ms + 150, 300, FaultKind::SlowLink { from: ahead, to, by_ms });
+        }
+        stage.fault(at_ms + 150, 350, appends(others, vec![ahead]));
     }
 }
 
@@ -61,6 +90,14 @@ pub(super) fn priorities(stage: &mut Stage) {
     }
 }
 
+/// A preferred master never hears that it is to lead, so its leader tries again and again.
+pub(super) fn deaf_favourite(stage: &mut Stage) {
+    stage.plan.masters.founders = stage.masters().end;
+    stage.ask(0, READY_MS - 200, Operation::TransferLeader { to: Some(0) });
+    change(stage, 0, READY_MS, &[(MemberAction::Prefer, 1)]);
+    stage.throughout(FaultKind::Filter { from: vec![0, 2], to: vec![1], what: MessageKind::Other });
+}
+
 /// Directories that replace others.
 pub(super) fn directories(stage: &mut Stage) {
     let scene = stage.in_turn(&[directories::two_replaced, directories::founders_gone, members::come_and_go]);
@@ -70,9 +107,14 @@ pub(super) fn directories(stage: &mut Stage) {
 
 /// Followers that need snapshots again and again, on disks that rot and fill.
 pub(super) fn snapshots(stage: &mut Stage) {
+    if stage.in_turn(&[false, true, false]) {
+        return disks::overtaken_loads(stage);
+    }
+
     stage.steady_writes(2, 80);
-    let scene = stage.in_turn(&[scenes::transfers, scenes::overtaken_loads, scenes::scrubbed]);
+    let scene = stage.in_turn(&[scenes::transfers, scenes::transfers, scenes::scrubbed]);
     stage.play(scene);
+    disks::no_room_for_snapshots(stage);
 
     for at_ms in stage.times(1_500, 3_000) {
         let master = stage.master();

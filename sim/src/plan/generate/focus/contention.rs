@@ -20,11 +20,12 @@ enum Trouble {
     SlowLink,
     SlowApply,
     LateForwards,
+    Resets,
 }
 
 /// Bursts of requests, each while the leader changes or a follower is behind.
 pub(super) fn hot_keys(stage: &mut Stage) {
-    use Trouble::{Crash, LateForwards, LeaderCutOff, Pause, SlowApply, SlowLink, Transfer};
+    use Trouble::{Crash, LateForwards, LeaderCutOff, Pause, Resets, SlowApply, SlowLink, Transfer};
 
     stage.plan.network.latency_max_us = stage.pick(&[500, 2_000, 5_000]);
     stage.plan.disk =
@@ -37,8 +38,17 @@ pub(super) fn hot_keys(stage: &mut Stage) {
         let begins_ms = at_ms + stage.range(0, 30);
         let master = stage.master();
         let for_ms = stage.range(300, 800);
-        match stage.pick(&[Transfer, Transfer, LeaderCutOff, Crash, Pause, SlowLink, SlowApply, LateForwards])
-        {
+        match stage.pick(&[
+            Transfer,
+            Transfer,
+            LeaderCutOff,
+            Crash,
+            Pause,
+            SlowLink,
+            SlowApply,
+            LateForwards,
+            Resets,
+        ]) {
             Transfer => {
                 for later_ms in [0, 40, 80, 120] {
                     stage.ask(0, begins_ms + later_ms, Operation::TransferLeader { to: None });
@@ -54,6 +64,12 @@ pub(super) fn hot_keys(stage: &mut Stage) {
                 let from = stage.other_master(master);
                 let by_ms = stage.range(5, 60);
                 stage.fault(begins_ms, for_ms, FaultKind::SlowLink { from, to: master, by_ms });
+            }
+            Resets => {
+                for later_ms in [0, 15, 30, 45] {
+                    let master = stage.master();
+                    stage.fault(begins_ms + later_ms, 1, FaultKind::ResetPeers { master });
+                }
             }
             SlowApply => {
                 stage.fault(at_ms, for_ms, FaultKind::Point { master, point: "apply-one".into(), one_in: 1 });
@@ -98,10 +114,13 @@ pub(super) fn deposed_leaders(stage: &mut Stage) {
     let clients = stage.clients(6);
 
     for (round, at_ms) in stage.times(1_800, 2_500).into_iter().enumerate() {
-        let from = stage.masters().collect();
-        let late =
-            FaultKind::LateKind { from, what: MessageKind::HeartbeatAnswer, ppm: 900_000, most_ms: 700 };
-        stage.fault(at_ms, 350, late);
+        if round % 2 == 0 {
+            held_answers(stage, at_ms);
+        } else {
+            let from = stage.masters().collect();
+            let what = MessageKind::HeartbeatAnswer;
+            stage.fault(at_ms, 350, FaultKind::LateKind { from, what, ppm: 900_000, most_ms: 700 });
+        }
         stage.fault(at_ms + 250, 900, FaultKind::IsolateLeader { one_way: true, deaf: false });
 
         for client in clients.clone() {
@@ -117,6 +136,16 @@ pub(super) fn deposed_leaders(stage: &mut Stage) {
             }
         }
     }
+}
+
+/// All answers to the leader's last round wait, and arrive just before it would step down.
+fn held_answers(stage: &mut Stage, at_ms: u64) {
+    let leader = stage.master();
+    stage.ask(0, at_ms, Operation::TransferLeader { to: Some(leader) });
+
+    let from = stage.masters().filter(|master| *master != leader).collect();
+    let for_ms = stage.range(450, 580);
+    stage.fault(at_ms + 200, for_ms, FaultKind::Clog { from, to: vec![leader] });
 }
 
 /// Leaders that read under a lease, while the promises behind it are put to the test.

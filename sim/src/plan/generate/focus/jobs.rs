@@ -5,7 +5,10 @@ use crate::{
     agreed::SECRET_KEY,
     plan::{FaultKind, JobPlan, JobStep as Step, Look, Operation, RareRequest as Rare, SeldomPlan},
 };
-use quorate_core::limits::CLOCK_CORRECTION_MS;
+use quorate_core::{
+    level::{JOBS_LEVEL, KEYS_LEVEL},
+    limits::CLOCK_CORRECTION_MS,
+};
 
 /// Executors with labels and resources, which fail now and then, and the projects and the type that jobs name.
 fn fleet(stage: &mut Stage, executors: usize, projects: Step) {
@@ -118,6 +121,32 @@ pub(super) fn submitted(stage: &mut Stage) {
     }
 }
 
+/// A job that fills all executors is canceled by force, deleted and submitted again, while its processes are slow to end. A cluster of
+/// an early feature level reserves nothing for them, so only the executors keep the old and the new ones apart.
+pub(super) fn resubmitted(stage: &mut Stage) {
+    stage.plan.masters.programs = vec![stage.pick(&[KEYS_LEVEL, JOBS_LEVEL]); stage.masters().len()];
+    for executor in 0..2 {
+        stage.throughout(FaultKind::SlowDrain { executor, by_ms: 500 });
+    }
+
+    let id = || "again".to_owned();
+    let slots = stage.plan.executors.slots;
+    for at_ms in stage.times(600, 1_500) {
+        let job = JobPlan {
+            id: id(),
+            tasks: stage.pick(&[slots, 2 * slots]),
+            slots: 1,
+            run_ms: [2_000, 4_000],
+            stubborn_ppm: 1_000_000,
+            stop_timeout_ms: 1_000,
+            ..JobPlan::default()
+        };
+        stage.ask(0, at_ms, Operation::Cancel { id: id(), timeout_ms: 1 });
+        stage.ask(0, at_ms + 30, Operation::DeleteJob { id: id() });
+        stage.ask(0, at_ms + 30, Operation::Submit { job });
+    }
+}
+
 pub(super) fn rollouts(stage: &mut Stage) {
     fleet(stage, 3, Step::Roomy);
     steps(
@@ -174,6 +203,7 @@ pub(super) fn preemption(stage: &mut Stage) {
 
 /// Batch jobs with steps, time limits, and others to wait for.
 pub(super) fn batches(stage: &mut Stage) {
+    stage.piece_items = stage.in_turn(&[None, Some(1)]);
     fleet(stage, 3, Step::Roomy);
     let mix = [
         Step::Batch,
@@ -211,6 +241,7 @@ pub(super) fn schedules(stage: &mut Stage) {
 
 /// Jobs with a JobMaster, its workers and their resources.
 pub(super) fn engines(stage: &mut Stage) {
+    stage.piece_items = stage.in_turn(&[Some(1), None]);
     fleet(stage, 3, Step::Roomy);
     steps(
         stage,
@@ -224,7 +255,12 @@ pub(super) fn engines(stage: &mut Stage) {
 pub(super) fn drains(stage: &mut Stage) {
     fleet(stage, 4, Step::Roomy);
     stage.ask(0, READY_MS, Operation::Declare { step: Step::Steady, luck: 0 });
-    steps(stage, &[Step::Service, Step::System, Step::Listening], 2_000);
     drain_in_turns(stage, 2_500);
+
+    // Other jobs would leave the steady one no room to move to.
+    if stage.in_turn(&[true, false, false]) {
+        return;
+    }
+    steps(stage, &[Step::Service, Step::System, Step::Listening], 2_000);
     stage.rare_requests(&[Rare::Service, Rare::ReadJobs], 500);
 }

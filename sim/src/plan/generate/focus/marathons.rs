@@ -89,6 +89,39 @@ pub(super) fn terms(stage: &mut Stage) {
     }
 }
 
+/// One leader stands still again and again, but never for long enough to fall. All leases must outlast the sum of these pauses. At
+/// the end, its disk hangs.
+pub(super) fn stalls(stage: &mut Stage) {
+    const HANGS_MS: u64 = 2_500;
+
+    stage.plan.masters.timing_ms = [50, 1_200, 1_500, 800, 5_000];
+    stage.executors(3, 2_500);
+    stage.ask(0, 2 * READY_MS, Operation::TransferLeader { to: Some(0) });
+
+    let job = JobPlan {
+        id: "stays".into(),
+        service: true,
+        tasks: 3,
+        slots: 1,
+        run_ms: [600_000; 2],
+        ..JobPlan::default()
+    };
+    stage.ask(0, 2 * READY_MS, Operation::Submit { job });
+
+    let hangs_at_ms = stage.plan.duration_ms.saturating_sub(HANGS_MS);
+    for at_ms in (3 * READY_MS..hangs_at_ms / 2 + 2 * READY_MS).step_by(900) {
+        let for_ms = stage.range(400, 750);
+        stage.fault(at_ms, for_ms, FaultKind::Pause { master: 0 });
+    }
+    for at_ms in stage.times(3_000, 5_000) {
+        let executor = stage.executor();
+        stage.fault(at_ms + 2 * READY_MS, 3_000, FaultKind::CutExecutor { executor });
+    }
+
+    stage.fault(hangs_at_ms, HANGS_MS, FaultKind::StallDisk { master: 0 });
+    stage.ask(0, hangs_at_ms + 1, Operation::Put { key: "hangs".into() });
+}
+
 /// Executors fail and come back all the time, while jobs come and go.
 pub(super) fn executors(stage: &mut Stage) {
     const STRIKES: [Strike; 10] = [

@@ -1,17 +1,19 @@
 //! Focused plans. In a mixed plan, faults and other workloads keep each feature from getting far. A focused one has a small, fast
 //! cluster, one workload that presses, and only the faults that matter to it.
 //!
-//! The odd seeds take the subjects in turn, so any fifty seeds in a row have each subject once.
+//! Six seeds of ten take the subjects in turn, so any fifty seeds in a row have each subject once.
 
 mod consensus;
 mod contention;
+mod disks;
 mod jobs;
+mod levels;
 mod marathons;
 mod neighbours;
 mod stage;
 
 use super::Limits;
-use crate::plan::{Action, Plan};
+use crate::plan::FullPlan;
 use stage::Stage;
 
 /// Puts a workload or faults into a plan.
@@ -30,45 +32,55 @@ const fn focus(masters: &'static [usize], scenes: &'static [Scene]) -> Focus {
 
 const THREE: &[usize] = &[3];
 const THREE_OR_FIVE: &[usize] = &[3, 3, 5];
+const FIVE: &[usize] = &[5];
+
+/// The last digits of the seeds that have a subject.
+const DIGITS: [u64; 6] = [1, 3, 5, 7, 8, 9];
 
 /// All subjects. One about jobs leaves room for a neighbour, which has nothing to do with executors.
-const SUBJECTS: [Focus; 25] = [
+const SUBJECTS: [Focus; 30] = [
     focus(THREE_OR_FIVE, &[marathons::terms]),
     focus(THREE, &[marathons::executors]),
     focus(THREE_OR_FIVE, &[contention::hot_keys]),
     focus(THREE_OR_FIVE, &[marathons::followers]),
-    focus(THREE, &[marathons::clients]),
+    focus(THREE, &[levels::back_and_forth]),
+    focus(THREE, &[marathons::clients, disks::no_room_for_snapshots]),
     focus(THREE, &[jobs::rollouts, neighbours::election]),
     focus(THREE, &[jobs::submitted, neighbours::limited_keys]),
     focus(THREE_OR_FIVE, &[consensus::members]),
     focus(THREE_OR_FIVE, &[consensus::snapshots]),
+    focus(THREE, &[jobs::resubmitted, neighbours::contested_election, consensus::deaf_favourite]),
     focus(THREE, &[jobs::placement, neighbours::migration]),
     focus(THREE, &[jobs::ports, neighbours::rows]),
     focus(THREE, &[contention::deposed_leaders]),
     focus(THREE, &[jobs::system, neighbours::users]),
     focus(THREE_OR_FIVE, &[consensus::writes]),
+    focus(THREE, &[marathons::stalls, neighbours::restless_migration]),
     focus(THREE, &[jobs::preemption, neighbours::election]),
     focus(THREE_OR_FIVE, &[consensus::priorities]),
     focus(THREE, &[jobs::batches, neighbours::migration]),
     focus(THREE, &[consensus::directories]),
     focus(THREE, &[jobs::schedules, neighbours::rows]),
+    focus(FIVE, &[consensus::split_votes, neighbours::timestamps]),
     focus(THREE_OR_FIVE, &[consensus::differing_states]),
     focus(THREE, &[jobs::engines, neighbours::election]),
     focus(THREE, &[contention::read_leases]),
     focus(THREE_OR_FIVE, &[consensus::levels_and_alarms]),
     focus(THREE, &[jobs::drains, neighbours::users]),
+    focus(THREE, &[disks::rotten_log, neighbours::catalog]),
     focus(THREE, &[consensus::recovery, neighbours::keys]),
 ];
 
 /// The subject of a seed, if it has one.
 pub(super) fn of(seed: u64) -> Option<&'static Focus> {
-    (seed % 2 == 1).then(|| &SUBJECTS[(seed / 2 % SUBJECTS.len() as u64) as usize])
+    let digit = DIGITS.iter().position(|digit| *digit == seed % 10)?;
+    let row = (seed / 10) as usize % (SUBJECTS.len() / DIGITS.len());
+    Some(&SUBJECTS[row * DIGITS.len() + digit])
 }
 
 impl Focus {
-    /// The plan of a seed, and its actions.
-    pub(super) fn plan(&self, seed: u64, limits: &Limits) -> (Plan, Vec<Action>) {
-        let turn = seed / 2 / SUBJECTS.len() as u64;
+    pub(super) fn plan(&self, seed: u64, limits: &Limits) -> FullPlan {
+        let turn = seed / 10 / (SUBJECTS.len() / DIGITS.len()) as u64;
         let mut stage = Stage::new(seed, limits, self.masters, turn);
 
         for scene in self.scenes {

@@ -1,14 +1,60 @@
 //! Workloads that have nothing to do with executors, and so can run beside any subject of jobs.
 
 use super::{
-    super::{election, etcd, participants, sources, users},
+    super::{client_scenes, election, etcd, participants, sources, users},
     Stage,
     stage::READY_MS,
 };
-use crate::plan::{Operation, RareRequest as Rare};
+use crate::plan::{ElectionStep, FaultKind, MigrationStep, Operation, RareRequest as Rare, Step};
 
 pub(super) fn election(stage: &mut Stage) {
     stage.put(election::election);
+}
+
+/// Many members race for a key that its holders keep giving up. Or one member, whom no watch warns, stands still for longer than its lease.
+pub(super) fn contested_election(stage: &mut Stage) {
+    let stands_still = ElectionStep::Pause { ms: 3_300, stops_clock: true };
+    let (members, rare, one_in) = stage.in_turn(&[
+        (5, [ElectionStep::Resign, ElectionStep::Stop], 6),
+        (1, [stands_still, ElectionStep::Stop], 25),
+    ]);
+
+    for client in stage.clients(members) {
+        for at_ms in stage.times(10, 70) {
+            let step = if stage.range(1, one_in) == 1 { stage.pick(&rare) } else { ElectionStep::Work };
+            let luck = stage.luck();
+            stage.ask(client, at_ms, Operation::Elect { step, luck });
+        }
+    }
+}
+
+/// Leaders whose wall clocks are far behind give out timestamps.
+pub(super) fn timestamps(stage: &mut Stage) {
+    for master in stage.masters() {
+        let by_ms = stage.pick(&[0, -5_000, -60_000]);
+        stage.throughout(FaultKind::WallStep { master, by_ms });
+    }
+
+    let client = stage.clients(1).start;
+    for at_ms in stage.times(50, 400) {
+        stage.ask(client, at_ms, Operation::AllocateTimestamps { count: 1 });
+    }
+}
+
+/// Rows that are written late, and more definitions than a feed keeps for a slow reader.
+pub(super) fn catalog(stage: &mut Stage) {
+    stage.piece_items = Some(1);
+    stage.play(participants::participants);
+    stage.play(client_scenes::rows);
+
+    let author = stage.clients(1).start;
+    for at_ms in stage.times(30, 200) {
+        for step in
+            [Step::Tick { role: participants::PROXY, ttl_ms: 3_000 }, Step::Define(stage.luck() as u8)]
+        {
+            stage.ask(author, at_ms, Operation::Participate { step });
+        }
+    }
 }
 
 pub(super) fn keys(stage: &mut Stage) {
@@ -39,12 +85,39 @@ pub(super) fn migration(stage: &mut Stage) {
     stage.rare_requests(&[Rare::Source, Rare::ReadSources, Rare::ReadSources], 300);
 }
 
+/// An operator stops and starts tasks faster than their workers hear of it. Or the tasks stay, and the workers stand still in turn.
+pub(super) fn restless_migration(stage: &mut Stage) {
+    use MigrationStep::{Control, Source, Task, Work};
+
+    let (mix, gap_ms, stalls_ms) =
+        stage.in_turn(&[([Task, Control], 30, 20_000), ([Task, Task], 1_000, 3_000)]);
+    let operator = stage.clients(1).start;
+    for (number, at_ms) in stage.times(1, 2 * gap_ms).into_iter().enumerate() {
+        for step in if number < 4 { [Source, Task] } else { mix } {
+            let luck = stage.luck();
+            stage.ask(operator, at_ms + READY_MS, Operation::Migrate { step, luck });
+        }
+    }
+
+    for (name, client) in (0..).zip(stage.clients(4)) {
+        for at_ms in stage.times(30, 200) {
+            let luck = stage.luck();
+            stage.ask(client, at_ms, Operation::Migrate { step: Work { name, ttl_ms: 1_000 }, luck });
+        }
+        for at_ms in stage.times(stalls_ms, 2 * stalls_ms) {
+            stage.fault(at_ms, 1_800, FaultKind::ClientStall { client: client as u8 });
+        }
+    }
+}
+
 pub(super) fn rows(stage: &mut Stage) {
     stage.play(participants::participants);
     stage.rare_requests(&[Rare::Catalog, Rare::ReadCatalog, Rare::ReadCatalog], 100);
 }
 
 pub(super) fn users(stage: &mut Stage) {
+    // A right must be able to go while a change is on its way to the log.
+    stage.plan.disk.sync_max_us = 15_000;
     stage.play(users::users);
     stage.rare_requests(&[Rare::Users], 1_000);
 }

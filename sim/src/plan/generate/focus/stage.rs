@@ -5,8 +5,8 @@ use super::super::{
     staging::planned, states::more_clients, usable_slots, work_ms,
 };
 use crate::plan::{
-    Action, ActionKind, ClientPlan, DiskPlan, Fault, FaultKind, NetworkPlan, Operation, Plan, RareRequest,
-    validate::TIME_MOST_MS,
+    Action, ActionKind, ClientPlan, DiskPlan, Fault, FaultKind, FullPlan, NetworkPlan, Operation, Plan,
+    RareRequest, Settings, validate::TIME_MOST_MS,
 };
 use core::ops::Range;
 use quorate_core::{level::SHIPPED_LEVEL, random::Rng};
@@ -21,6 +21,8 @@ pub(super) struct Stage {
     pub(super) draws: Rng,
     pub(super) plan: Plan,
     pub(super) actions: Vec<Action>,
+    /// The most items in a piece of work, if a scene does not leave that to the seed.
+    pub(super) piece_items: Option<usize>,
     /// How many earlier seeds have had this subject.
     turn: u64,
 }
@@ -58,7 +60,7 @@ impl Stage {
             operations: Vec::new(),
         }];
 
-        let mut stage = Self { draws, plan, actions: Vec::new(), turn };
+        let mut stage = Self { draws, plan, actions: Vec::new(), piece_items: None, turn };
         stage.executors(2, 4_000);
         stage
     }
@@ -206,8 +208,8 @@ impl Stage {
         }
     }
 
-    pub(super) fn finish(self) -> (Plan, Vec<Action>) {
-        let Self { mut plan, actions, .. } = self;
+    pub(super) fn finish(self) -> FullPlan {
+        let Self { mut plan, actions, piece_items, .. } = self;
 
         for client in &mut plan.clients {
             for planned in &mut client.operations {
@@ -219,7 +221,11 @@ impl Stage {
         keep_faults_possible(&mut plan);
         scenes::send_history_in_time(&mut plan);
         plan.settle_ms = (plan.settle_ms + work_ms(&plan.clients) / usable_slots(&plan)).min(TIME_MOST_MS);
-        (plan, actions)
+
+        let plan = FullPlan { base: plan, settings: None, actions };
+        let drawn = plan.settings();
+        let settings = Settings { piece_items: piece_items.unwrap_or(drawn.piece_items), ..drawn };
+        FullPlan { settings: Some(settings), ..plan }
     }
 }
 

@@ -12,6 +12,15 @@ fn opened() -> Option<pb::ClientReply> {
     Some(reply(client_reply::Body::OpenSession(pb::OpenSessionReply { session: 3, ttl_ms: 60_000 })))
 }
 
+/// Takes the requests that close a session, which [`World::requests`] would drop, and returns their sessions.
+fn closed_sessions(world: &mut World) -> Vec<u64> {
+    world.take(|output| {
+        let AgentOutput::Request { request, .. } = output else { return None };
+        let Some(client_request::Body::CloseSession(close)) = &request.body else { return None };
+        Some(close.session)
+    })
+}
+
 #[test]
 fn registering_is_retried_with_one_request_id_and_one_incarnation() {
     let mut world = World::new();
@@ -101,11 +110,15 @@ fn overloaded_masters_are_asked_again_in_the_same_session() {
     let (key, first) = world.request();
     world.answer(key, Some(refused(pb::RefusalCode::Exhausted)));
     world.pass(ms(100));
+    assert_eq!(closed_sessions(&mut world), [], "the session stays open");
+
     let (key, second) = world.request();
     assert_eq!(first, second);
 
     // The session keeps a refusal from the log, so the next try needs another one.
     world.answer(key, Some(pb::ClientReply { index: 7, ..refused(pb::RefusalCode::Exhausted) }));
+    assert_eq!(closed_sessions(&mut world), [3]);
+
     world.pass(ms(200));
     let (_, next) = world.request();
     assert!(matches!(next.body, Some(client_request::Body::OpenSession(_))), "{next:?}");

@@ -30,4 +30,6 @@ pub struct Asked {
     pub(crate) answers: u64,
     /// A majority of the voters could elect nobody else.
     pub(crate) alone: bool,
+    /// The node followed another.
+    pub(crate) followed: bool,
 }

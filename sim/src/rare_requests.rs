@@ -359,6 +359,8 @@ fn add_options_of_its_kind(draws: &mut Rng, definition: &mut v2::JobDefinition) 
     }
     if let Some(engine) = &mut definition.engine {
         engine.config = pick(draws, &["one", "two"]).into();
+        // Longer than a lease, after which the temporary resources of an ended job are garbage.
+        definition.stop_timeout_ms = 6_000;
     }
     if let Some(step) = definition.steps.first_mut() {
         step.resources = vec![pb::Amount { name: quorate_core::offer::CPU.into(), amount: 750 }];

@@ -17,6 +17,8 @@ pub(crate) enum Situation {
     SnapshotSkipped,
     RemovedAsksLearner,
     DefinedDuringDowngrade,
+    ElectedWhileReading,
+    SessionOwnedByLimit,
 }
 
 impl Situation {
@@ -35,6 +37,8 @@ impl Situation {
             Self::RemovedTellsRemoved => "a removed master tells another one that both were removed",
             Self::RemovedAsksLearner => "a removed voter that no voter answers asks a learner",
             Self::DefinedDuringDowngrade => "a job of quorate.v2 is applied after a downgrade was asked for",
+            Self::ElectedWhileReading => "a leader answers a read that it has taken as a follower",
+            Self::SessionOwnedByLimit => "a limit gives a session its owner before authentication is enabled",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

@@ -186,6 +186,22 @@ fn the_own_vote_counts_only_after_its_sync() {
 }
 
 #[test]
+fn the_sync_of_an_earlier_write_does_not_make_the_own_vote_count() {
+    let mut bench = Bench::new(3, 1, &[]);
+    let append = Message::Append { previous: place(0, 0), entries: entries(&[(1, 1)]), commit: Index(0) };
+    bench.hear(2, 1, append);
+    let earlier = bench.writes.last().unwrap().io;
+
+    bench.hear(2, 1, Message::TimeoutNow);
+    bench.hear(2, 2, vote_reply(true));
+    bench.raft.write_done(earlier);
+    assert_eq!(bench.raft.role(), Role::Candidate);
+
+    bench.sync();
+    assert_eq!(bench.raft.role(), Role::Leader);
+}
+
+#[test]
 fn vote_requests_are_sent_only_after_the_term_is_durable() {
     let mut bench = Bench::new(3, 1, &[]);
     bench.deadline();

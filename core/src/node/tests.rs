@@ -309,7 +309,7 @@ fn a_request_is_forwarded_at_most_once() {
     let forward =
         pb::ForwardRequest { id: 5, caller: None, request: Some(pb::ClientRequest { body: Some(get) }) };
     let before = cluster.forwards;
-    cluster.nodes.get_mut(&follower).unwrap().forward_asked(other, forward);
+    cluster.nodes.get_mut(&follower).unwrap().forward_asked(other, Term(1), forward);
     cluster.settle();
     assert_eq!(cluster.forwards, before, "G8, R22");
 }

@@ -21,6 +21,9 @@ use std::{
 /// One of so many seeds should notice every bug of the gate. A bug that needs more needs a scene.
 pub(crate) const EARLY_SEEDS: u64 = 300;
 
+/// So many seeds are tried in the order of how often they ask for a bug.
+const DENSEST: usize = 12;
+
 /// A run without a bug.
 struct Baseline {
     /// A seed that fails by itself says nothing about a bug.
@@ -98,7 +101,13 @@ impl Search {
         }
 
         densities.sort_by(|one, other| other.0.total_cmp(&one.0));
-        densities.into_iter().map(|(_, seed)| seed).collect()
+        let mut seeds = Vec::from_iter(densities.into_iter().map(|(_, seed)| seed));
+
+        // The densest seeds are often alike. In their own order, the others have one subject after the other.
+        if let Some(others) = seeds.get_mut(DENSEST..) {
+            others.sort_unstable();
+        }
+        seeds
     }
 
     fn baseline(&self, seed: u64) -> &Baseline {

@@ -6,6 +6,7 @@ use super::{
     reference::Reference,
     rights::{Needs, one},
 };
+use crate::situation::Situation;
 use pb::{client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::{Command, Proposal},
@@ -52,9 +53,20 @@ impl Reference {
                 allowed != is_denial(reply),
                 told,
             );
-            let used =
-                if let Some(Body::OpenSession(open)) = &reply.body { Some(open.session) } else { session };
-            if let Some(session) = used.filter(|it| model.enabled && !model.owners.contains_key(it)) {
+
+            let (used, gets_owner) = match &reply.body {
+                Some(Body::OpenSession(open)) => {
+                    (Some(open.session), model.enabled || model.counts_sessions(caller))
+                }
+                _ => (session, model.enabled),
+            };
+            if let Some(session) = used
+                && gets_owner
+                && !model.owners.contains_key(&session)
+            {
+                if !model.enabled {
+                    ledger.reach(Situation::SessionOwnedByLimit);
+                }
                 self.rights.from(index).owners.insert(session, caller.user.clone());
             }
             if let (Command::Users { change }, None) = (command, refusal(reply)) {

@@ -4,7 +4,7 @@
 pub use crate::notes::Asked;
 
 use super::{Ledger, Rule, quorum::is_quorum};
-use crate::master::Master;
+use crate::{master::Master, situation::Situation};
 use quorate_core::{
     Input,
     contract::Timing,
@@ -24,7 +24,7 @@ struct Promise {
     handed: Option<(NodeId, Term)>,
     /// The run and the term in which it told another one to take over: that message may arrive at any time.
     told: Option<(u64, Term)>,
-    /// Answers to heartbeats that it has taken.
+    /// Answers to heartbeats that it has taken, and those of leaders to what it has asked them.
     answers: u64,
 }
 
@@ -51,6 +51,8 @@ impl Promises {
         let promise = self.promise(master);
         match &envelope.body {
             Some(Body::HeartbeatAnswer(_)) => promise.answers += 1,
+            // It may be elected before it has answered a read that its leader has confirmed.
+            Some(Body::ForwardReply(_)) if raft.role() != Role::Leader => promise.answers += 1,
             // A late request of an earlier term takes nothing back.
             Some(Body::Vote(vote))
                 if vote.handed && promise.handed.is_none_or(|(_, newest)| newest <= term) =>
@@ -118,7 +120,8 @@ impl Promises {
             let in_time = masters.get(place).is_some_and(|it| it.clock.local(time) < promise.until);
             place == at || (!told && promise.term == term && in_time)
         };
-        Asked { answers: own.answers, alone: is_quorum(node.raft().membership(), promises) }
+        let alone = is_quorum(node.raft().membership(), promises);
+        Asked { answers: own.answers, alone, followed: node.raft().role() == Role::Follower }
     }
 
     /// A leader answers a request that only a leader may answer. Without an answer to a heartbeat since the request came, it relies on
@@ -130,6 +133,10 @@ impl Promises {
         asked: Asked,
         reply: &pb::ClientReply,
     ) {
+        if asked.followed {
+            ledger.reach(Situation::ElectedWhileReading);
+        }
+
         let answers = self.promises.get(at).map_or(0, |promise| promise.answers);
         let holds = asked.alone || answers > asked.answers || self.asked(masters, at, time).alone;
         ledger.hold(Rule::LeaseTrue, holds, || {

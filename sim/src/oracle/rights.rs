@@ -24,6 +24,15 @@ pub(super) struct Model {
     /// By role, key and end.
     permissions: BTreeMap<(String, Bytes, Bytes), Type>,
     pub(super) owners: BTreeMap<u64, String>,
+    /// Whose sessions are limited.
+    limited: BTreeSet<Limited>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Limited {
+    User(String),
+    EachUser,
+    EachAddress,
 }
 
 /// A right to keys.
@@ -35,7 +44,10 @@ impl Model {
             Change::Enable(_) => self.enabled = true,
             Change::Disable(_) => self.enabled = false,
             Change::AddUser(it) | Change::SetPassword(it) => self.users.entry(it.user).or_default().0 = index,
-            Change::DeleteUser(name) => _ = self.users.remove(&name),
+            Change::DeleteUser(name) => {
+                self.users.remove(&name);
+                self.limited.remove(&Limited::User(name));
+            }
             Change::GrantRole(it) => _ = self.users.entry(it.user).or_default().1.insert(it.role),
             Change::RevokeRole(it) => _ = self.users.entry(it.name).or_default().1.remove(&it.role),
             Change::DeleteRole(role) => {
@@ -47,8 +59,33 @@ impl Model {
                 self.permissions.insert((it.name, new.key.clone(), new.range_end.clone()), new.perm_type());
             }
             Change::Revoke(it) => _ = self.permissions.remove(&(it.role, it.key, it.range_end)),
-            Change::AddRole(_) | Change::Limit(_) | Change::AuditKeys(_) => {}
+            Change::Limit(new) => self.limit(new),
+            Change::AddRole(_) | Change::AuditKeys(_) => {}
         }
+    }
+
+    fn limit(&mut self, new: pb::NewLimits) {
+        let whose = match new.of.expect("a limit of nobody is refused") {
+            pb::new_limits::Of::User(name) => Limited::User(name),
+            pb::new_limits::Of::EachUser(_) => Limited::EachUser,
+            pb::new_limits::Of::EachAddress(_) => Limited::EachAddress,
+        };
+
+        if new.limits.is_some_and(|limits| limits.sessions > 0) {
+            self.limited.insert(whose);
+        } else {
+            self.limited.remove(&whose);
+        }
+    }
+
+    /// Whether a session that this caller opens counts against a limit. It then has its owner even without authentication.
+    pub(super) fn counts_sessions(&self, caller: &pb::Caller) -> bool {
+        let is_root = self.users.get(&caller.user).is_some_and(|(_, roles)| roles.contains(ROOT));
+        let is_one_of_all = self.limited.contains(&Limited::EachAddress)
+            || (self.limited.contains(&Limited::EachUser) && !caller.user.is_empty());
+
+        self.limited.contains(&Limited::User(caller.user.clone()))
+            || (is_one_of_all && !is_root && !caller.master)
     }
 
     /// `needs`: `None` for the role root.
@@ -174,6 +211,7 @@ impl Rights {
             users: BTreeMap::new(),
             permissions: BTreeMap::new(),
             owners: BTreeMap::new(),
+            limited: BTreeSet::new(),
         };
         self.0.range(..=index).next_back().map_or(&NONE, |(_, model)| model)
     }

@@ -479,7 +479,7 @@ pub(super) fn transfers(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 
 /// Followers have slow disks, and links are slow for a while in which much is written. So older appends arrive while a
 /// newer snapshot is being loaded, and are not durable when that is done.
-pub(super) fn overtaken_loads(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+fn overtaken_loads(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     /// A leader considers appends lost after three to four heartbeats. It then takes about this long until a snapshot arrives.
     const SENT_MS: u64 = 300;
     // A single slow link must not cost the leader its position.

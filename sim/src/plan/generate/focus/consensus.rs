@@ -33,7 +33,7 @@ pub(super) fn members(stage: &mut Stage) {
     }
 }
 
-/// A leader falls whose last entries only one follower has. That one stands for election, but a quicker one without them wins the
+/// A leader falls whose last entries only one follower has. That one stands for election, but another one without them wins the
 /// same term, and its heartbeats come before its entries.
 pub(super) fn split_votes(stage: &mut Stage) {
     stage.plan.masters.timing_ms = [25, 100, 130, 400, 2_000];
@@ -52,12 +52,15 @@ pub(super) fn split_votes(stage: &mut Stage) {
             stage.ask(writer, at_ms + 110, Operation::Put { key: format!("split-{writer}") });
         }
 
-        stage.fault(at_ms + 150, 450, FaultKind::Isolate { master: leader, way: Way::Both });
-        let by_ms = stage.range(5, 30);
-        for to in others.iter().copied() {
-            stage.fault(at_ms + 150, 300, FaultKind::SlowLink { from: ahead, to, by_ms });
-        }
-        stage.fault(at_ms + 150, 350, appends(others, vec![ahead]));
+        let falls_ms = at_ms + 150;
+        stage.fault(falls_ms, 550, FaultKind::Isolate { master: leader, way: Way::Both });
+        stage.fault(falls_ms, 450, appends(others.clone(), vec![ahead]));
+
+        // Only its pre-vote is heard, because it asks for votes when its slow disk has the new term.
+        let votes = |from| FaultKind::Filter { from, to: Vec::new(), what: MessageKind::Vote };
+        stage.fault(falls_ms, 135, votes(others));
+        stage.fault(falls_ms + 60, 80, FaultKind::SlowDisk { master: ahead, sync_ms: 70 });
+        stage.fault(falls_ms + 135, 300, votes(vec![ahead]));
     }
 }
 
@@ -100,9 +103,24 @@ pub(super) fn deaf_favourite(stage: &mut Stage) {
 
 /// Directories that replace others.
 pub(super) fn directories(stage: &mut Stage) {
-    let scene = stage.in_turn(&[directories::two_replaced, directories::founders_gone, members::come_and_go]);
-    stage.play(scene);
+    let variant: fn(&mut Stage) = stage.in_turn(&[
+        |stage| stage.play(directories::two_replaced),
+        |stage| stage.play(directories::founders_gone),
+        founder_replaced,
+        |stage| stage.play(members::come_and_go),
+    ]);
+    variant(stage);
     stage.steady_writes(1, 200);
+}
+
+/// The first founder gets one new directory after the other. Its operator may start it as if it founded the cluster.
+fn founder_replaced(stage: &mut Stage) {
+    stage.plan.masters.founders = stage.masters().end;
+
+    for at_ms in stage.times(900, 1_300) {
+        change(stage, 0, at_ms, &[(MemberAction::Replace, 0)]);
+        change(stage, 0, at_ms + 700, &[(MemberAction::Promote, 0)]);
+    }
 }
 
 /// Followers that need snapshots again and again, on disks that rot and fill.
@@ -131,7 +149,26 @@ pub(super) fn writes(stage: &mut Stage) {
 }
 
 pub(super) fn differing_states(stage: &mut Stage) {
+    if stage.in_turn(&[true, false]) {
+        return one_state_differs(stage);
+    }
     stage.put(states::differing);
+}
+
+/// One master has a wrong hash, in turn as a follower and as the leader. Nothing else fails, so a majority always knows better.
+fn one_state_differs(stage: &mut Stage) {
+    /// Enough for one comparison of the states.
+    const PUTS: usize = 270;
+
+    let writers = stage.clients(6);
+    for (round, at_ms) in stage.times(3_000, 4_000).into_iter().enumerate() {
+        stage.ask(0, at_ms, Operation::TransferLeader { to: Some(1 - round as u8 % 2) });
+        stage.fault(at_ms + 100, 2_000, FaultKind::WrongState { master: 0 });
+
+        for writer in writers.clone().cycle().take(PUTS) {
+            stage.ask(writer, at_ms + 200, Operation::Put { key: format!("state-{writer}") });
+        }
+    }
 }
 
 /// Upgrades and downgrades while keys have leases, and masters without disk space.

@@ -153,6 +153,7 @@ pub(super) fn read_leases(stage: &mut Stage) {
     let variant: fn(&mut Stage) = stage.in_turn(&[
         |stage| stage.play(leader_changes::promises),
         |stage| stage.put(single_fault_scenes::given_up),
+        |stage| stage.put(single_fault_scenes::late_promises),
         |stage| {
             stage.clients(4);
             stage.play(leader_changes::read_leases);

@@ -1,7 +1,7 @@
 //! One follower's disk is full, rotten or slow, just when that matters.
 
-use super::{super::scenes, Stage, stage::READY_MS};
-use crate::plan::{FaultKind, LogPlan, Way};
+use super::{Stage, stage::READY_MS};
+use crate::plan::{DiskPlan, FaultKind, LogPlan, Operation, Way};
 
 /// The master whose log rots. The others work at the end.
 const VICTIM: u8 = 2;
@@ -23,11 +23,29 @@ pub(super) fn rotten_log(stage: &mut Stage) {
     }
 }
 
-/// The leader keeps no entries for a slow follower, so it sends a snapshot that they then overtake.
+/// Appends are so late that the leader sends a snapshot. They arrive while that is loaded, and are not durable when it is done.
 pub(super) fn overtaken_loads(stage: &mut Stage) {
-    stage.clients(3);
-    stage.play(scenes::overtaken_loads);
-    stage.plan.masters.log.held_bytes = 0;
+    stage.plan.masters.timing_ms = [50, 1_000, 2_000, 3_000, 5_000];
+    stage.plan.masters.snapshot_entries = 5;
+    stage.plan.masters.trailing_entries = 0;
+    stage.plan.masters.log = LogPlan { held_bytes: 0, ..LogPlan::default() };
+    stage.plan.disk = DiskPlan { sync_min_us: 200, sync_max_us: 1_000, load_us: 400_000 };
+    stage.plan.clients[0].timeout_ms = 20;
+
+    for at_ms in stage.times(1_500, 2_000) {
+        let to = stage.master();
+        let by_ms = stage.range(300, 600);
+        for from in stage.masters().filter(|from| *from != to) {
+            stage.fault(at_ms, 60, FaultKind::SlowLink { from, to, by_ms });
+        }
+        let master = stage.other_master(to);
+        stage.fault(at_ms, 60, FaultKind::CutClients { master });
+        stage.fault(at_ms + by_ms - 10, 400, FaultKind::SlowDisk { master: to, sync_ms: 500 });
+
+        for _ in 0..7 {
+            stage.ask(0, at_ms + 1, Operation::Put { key: "overtakes".into() });
+        }
+    }
 }
 
 /// A follower falls behind, and its disk fills before the snapshot arrives.

@@ -121,7 +121,7 @@ pub(super) fn submitted(stage: &mut Stage) {
     }
 }
 
-/// A job that fills all executors is canceled by force, deleted and submitted again, while its processes are slow to end. A cluster of
+/// A job that fills all executors is canceled by force, deleted and replaced, while its processes are slow to end. A cluster of
 /// an early feature level reserves nothing for them, so only the executors keep the old and the new ones apart.
 pub(super) fn resubmitted(stage: &mut Stage) {
     stage.plan.masters.programs = vec![stage.pick(&[KEYS_LEVEL, JOBS_LEVEL]); stage.masters().len()];
@@ -129,11 +129,15 @@ pub(super) fn resubmitted(stage: &mut Stage) {
         stage.throughout(FaultKind::SlowDrain { executor, by_ms: 500 });
     }
 
-    let id = || "again".to_owned();
     let slots = stage.plan.executors.slots;
+    let mut id = "again";
     for at_ms in stage.times(600, 1_500) {
+        stage.ask(0, at_ms, Operation::Cancel { id: id.into(), timeout_ms: 1 });
+        stage.ask(0, at_ms + 30, Operation::DeleteJob { id: id.into() });
+
+        id = stage.pick(&["again", "another"]);
         let job = JobPlan {
-            id: id(),
+            id: id.into(),
             tasks: stage.pick(&[slots, 2 * slots]),
             slots: 1,
             run_ms: [2_000, 4_000],
@@ -141,8 +145,6 @@ pub(super) fn resubmitted(stage: &mut Stage) {
             stop_timeout_ms: 1_000,
             ..JobPlan::default()
         };
-        stage.ask(0, at_ms, Operation::Cancel { id: id(), timeout_ms: 1 });
-        stage.ask(0, at_ms + 30, Operation::DeleteJob { id: id() });
         stage.ask(0, at_ms + 30, Operation::Submit { job });
     }
 }
@@ -172,6 +174,10 @@ pub(super) fn ports(stage: &mut Stage) {
 pub(super) fn placement(stage: &mut Stage) {
     let projects = stage.in_turn(&[Step::Roomy, Step::Project]);
     fleet(stage, 4, projects);
+
+    // An executor then hears of a task only from a desired set, when the job may have its next version.
+    stage.plan.network.call_ppm = 700_000;
+    stage.plan.network.call_late_ms = 1_500;
     steps(stage, &[Step::Batch, Step::Batch, Step::Service, Step::Delete, Step::Delete, Step::Delete], 100);
 }
 
@@ -248,7 +254,10 @@ pub(super) fn engines(stage: &mut Stage) {
         &[Step::Engine, Step::Engine, Step::Engine, Step::Delete, Step::Delete, Step::Delete, Step::Cancel],
         200,
     );
-    stage.rare_requests(&[Rare::Engine, Rare::Forged, Rare::Registry, Rare::ReadJobs], 400);
+    for executor in 0..3 {
+        stage.throughout(FaultKind::SlowDrain { executor, by_ms: 5_000 });
+    }
+    stage.rare_requests(&[Rare::Engine, Rare::Engine, Rare::Forged, Rare::Registry, Rare::ReadJobs], 400);
 }
 
 /// Services whose executors are drained.

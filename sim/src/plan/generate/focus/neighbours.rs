@@ -5,18 +5,22 @@ use super::{
     Stage,
     stage::READY_MS,
 };
-use crate::plan::{ElectionStep, FaultKind, MigrationStep, Operation, RareRequest as Rare, Step};
+use crate::{
+    agreed::GUESTS,
+    plan::{ElectionStep, FaultKind, MigrationStep, Operation, RareRequest as Rare, Step, UserStep},
+};
 
 pub(super) fn election(stage: &mut Stage) {
     stage.put(election::election);
 }
 
-/// Many members race for a key that its holders keep giving up. Or one member, whom no watch warns, stands still for longer than its lease.
+/// Members race for a key that its holders keep giving up. Or one member, whom no watch warns, stands still for longer than its lease.
 pub(super) fn contested_election(stage: &mut Stage) {
     let stands_still = ElectionStep::Pause { ms: 3_300, stops_clock: true };
     let (members, rare, one_in) = stage.in_turn(&[
         (5, [ElectionStep::Resign, ElectionStep::Stop], 6),
         (1, [stands_still, ElectionStep::Stop], 25),
+        (2, [ElectionStep::Resign; 2], 6),
     ]);
 
     for client in stage.clients(members) {
@@ -46,6 +50,7 @@ pub(super) fn catalog(stage: &mut Stage) {
     stage.piece_items = Some(1);
     stage.play(participants::participants);
     stage.play(client_scenes::rows);
+    last_moment_rows(stage);
 
     let author = stage.clients(1).start;
     for at_ms in stage.times(30, 200) {
@@ -54,6 +59,21 @@ pub(super) fn catalog(stage: &mut Stage) {
         {
             stage.ask(author, at_ms, Operation::Participate { step });
         }
+    }
+}
+
+/// A proxy uses its room just before that expires. Its segment is sealed by then, and the writer has read all that came earlier.
+fn last_moment_rows(stage: &mut Stage) {
+    let proxy = stage.clients(2).start;
+    let writer = proxy + 1;
+
+    for at_ms in stage.times(2_200, 3_000) {
+        stage.ask(proxy, at_ms, Operation::AssignRows { rows: 10 });
+        stage.ask(writer, at_ms + 100, Operation::SealSegments { collection: "rows".into() });
+
+        stage.ask(writer, at_ms + 1_400, Operation::AllocateTimestamps { count: 1 });
+        stage.ask(writer, at_ms + 1_400, Operation::ReportRows {});
+        stage.ask(proxy, at_ms + 1_800, Operation::AllocateTimestamps { count: 1 });
     }
 }
 
@@ -85,12 +105,15 @@ pub(super) fn migration(stage: &mut Stage) {
     stage.rare_requests(&[Rare::Source, Rare::ReadSources, Rare::ReadSources], 300);
 }
 
-/// An operator stops and starts tasks faster than their workers hear of it. Or the tasks stay, and the workers stand still in turn.
+/// An operator stops and starts tasks faster than their workers hear of it. Or the tasks stay, and the workers stand still in turn, and may be removed meanwhile.
 pub(super) fn restless_migration(stage: &mut Stage) {
-    use MigrationStep::{Control, Source, Task, Work};
+    use MigrationStep::{Control, Remove, Source, Task, Work};
 
-    let (mix, gap_ms, stalls_ms) =
-        stage.in_turn(&[([Task, Control], 30, 20_000), ([Task, Task], 1_000, 3_000)]);
+    let (mix, gap_ms, stalls_ms) = stage.in_turn(&[
+        ([Task, Control], 30, 20_000),
+        ([Task, Task], 1_000, 3_000),
+        ([Task, Remove], 100, 1_500),
+    ]);
     let operator = stage.clients(1).start;
     for (number, at_ms) in stage.times(1, 2 * gap_ms).into_iter().enumerate() {
         for step in if number < 4 { [Source, Task] } else { mix } {
@@ -119,5 +142,33 @@ pub(super) fn users(stage: &mut Stage) {
     // A right must be able to go while a change is on its way to the log.
     stage.plan.disk.sync_max_us = 15_000;
     stage.play(users::users);
+    roles_come_and_go(stage);
     stage.rare_requests(&[Rare::Users], 1_000);
+}
+
+/// Both roles are deleted just as their users write. They are made anew with the right to those keys, and only later granted again.
+fn roles_come_and_go(stage: &mut Stage) {
+    use UserStep::{AddRole, DeleteRole, Grant, GrantRole};
+    const ROUND: [(u64, UserStep, &[u32]); 4] = [
+        (0, DeleteRole, &[0, 2]),
+        (100, AddRole, &[0, 2]),
+        (100, Grant, &[12, 14]),
+        (400, GrantRole, &[0, 1, 2, 3]),
+    ];
+
+    let guests = stage.plan.clients.len() - GUESTS.len()..stage.plan.clients.len();
+    let admin = stage.clients(1).start;
+    for at_ms in stage.times(4_000, 5_000) {
+        for (later_ms, step, lucks) in ROUND {
+            for &luck in lucks {
+                stage.ask(admin, at_ms + later_ms, Operation::ChangeUsers { step, luck });
+            }
+        }
+
+        for guest in guests.clone() {
+            for later_ms in [1, 2, 3, 4, 300] {
+                stage.ask(guest, at_ms + later_ms, Operation::Put { key: "guest/key".into() });
+            }
+        }
+    }
 }

@@ -32,3 +32,8 @@ pub(crate) const DATABASE_CONFIGS: [&str; 2] = [
     r#"{"name":"d0","task_mode":"all","target_config":{"host":"target","port":3306,"user":"root"}}"#,
     r#"{"migration":{"target":{"host":"target","port":3306,"user":"root"}}}"#,
 ];
+
+/// The ids of the services that users apply.
+pub(crate) const SERVICES: [&str; 2] = ["web", "api"];
+/// The ids of their jobs with a JobMaster.
+pub(crate) const ENGINES: [&str; 2] = ["flow-0", "flow-1"];

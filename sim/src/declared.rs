@@ -1,7 +1,7 @@
 //! The jobs with options that simulated users apply, what executors offer them, and what their JobMasters ask for.
 
 use crate::{
-    agreed::{SECRET_KEY, SPOT},
+    agreed::{ENGINES, SECRET_KEY, SERVICES, SPOT},
     plan::{JobPlan, JobStep},
 };
 use pb::{
@@ -13,10 +13,8 @@ use quorate_proto::v1 as pb;
 
 /// The time between two runs of every schedule.
 pub(crate) const PERIOD_MS: u64 = 2_000;
-pub(crate) const SERVICES: [&str; 2] = ["web", "api"];
 const BATCHES: [&str; 6] = ["load-0", "load-1", "load-2", "load-3", "load-4", "load-5"];
 pub(crate) const SYSTEM_JOBS: [&str; 2] = ["logs", "probe"];
-const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
 pub(crate) const SCHEDULES: [&str; 2] = ["nightly", "hourly"];
 
 pub(crate) fn pick<T: Copy>(draws: &mut Rng, from: &[T]) -> T {
@@ -269,7 +267,8 @@ fn engine(id: &str, draws: &mut Rng, schedule: Option<pb::Schedule>) -> Ask {
 fn apply(id: &str, draws: &mut Rng, plan: &JobPlan, options: pb::JobOptions) -> Ask {
     let mut job = pb::JobSpecification { stop_timeout_ms: 300, ..plan.specification() };
     if options.engine.is_some() || !options.steps.is_empty() {
-        (job.argv, job.tasks) = (Vec::new(), 0);
+        job.argv = Vec::new();
+        job.tasks = 0;
     }
 
     let secret = pb::Secret { variable: "TOKEN".into(), key: SECRET_KEY.into(), ..Default::default() };
@@ -358,7 +357,8 @@ fn steady() -> Ask {
 }
 
 fn batch(id: &str, draws: &mut Rng, schedule: Option<pb::Schedule>) -> Ask {
-    let (run_ms, tasks) = ([20, pick(draws, &[300, 300, 3_000])], draws.range(1, 5) as u32);
+    let run_ms = [20, pick(draws, &[300, 300, 3_000])];
+    let tasks = draws.range(1, 5) as u32;
     let plan = JobPlan {
         tasks,
         run_ms,

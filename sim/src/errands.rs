@@ -1,8 +1,8 @@
 //! The requests of the actions that clients carry out, for both levels. Some read first, and make a second request of the answer.
 
 use crate::{
-    agreed::SPOT,
-    declared::{self, SERVICES, one_in, pick},
+    agreed::{SERVICES, SPOT},
+    declared::{self, one_in, pick},
     migration::operator,
     plan::{ActionKind, JobEdit},
     rare_requests,

@@ -1,8 +1,8 @@
 //! The requests and options that no other workload uses. `cargo sim options` lists those that are still missing here.
 
 use crate::{
-    agreed::{GUESTS, SECRET_KEY},
-    declared::{self, SERVICES, one_in, pick},
+    agreed::{GUESTS, SECRET_KEY, SERVICES},
+    declared::{self, one_in, pick},
     migration::operator,
     plan::{JobStep, RareRequest},
     wire::Request,

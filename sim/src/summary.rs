@@ -109,7 +109,8 @@ impl Summary {
             self.diverged.insert(seed, (outcome.hash, second));
         }
         if let Some(violation) = outcome.violation {
-            let (events, machines) = (outcome.events, outcome.machines);
+            let events = outcome.events;
+            let machines = outcome.machines;
             self.failures.insert(seed, Failure { violation, events, machines });
         }
     }
@@ -160,7 +161,8 @@ impl Summary {
             let group = groups.entry(rule_of(seed, failure)).or_insert(first);
             group.seeds.push(seed);
             if failure.events < group.failure.events {
-                (group.fastest, group.failure) = (seed, failure);
+                group.fastest = seed;
+                group.failure = failure;
             }
         }
         groups

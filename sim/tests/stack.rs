@@ -174,7 +174,8 @@ fn without_faults_no_leader_falls_and_no_answer_is_lost() {
         // If a leader accepts only one proposal at a time, some clients wait beyond their timeout.
         plan.masters.flow.clear();
         for client in &mut plan.clients {
-            (client.timeout_ms, client.give_up_ms) = (6_000, 8_000);
+            client.timeout_ms = 6_000;
+            client.give_up_ms = 8_000;
         }
         let outcome = Level::Stack.run(&plan, true, None);
         assert_eq!((outcome.violation, outcome.excused), (None, None), "seed {seed}");

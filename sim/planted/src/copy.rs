@@ -132,7 +132,8 @@ fn list(root: &Path, below: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
 }
 
 fn write(root: &Path, copy: &Path, file: &Path, bytes: &[u8]) -> io::Result<()> {
-    let (from, to) = (root.join(file), copy.join(file));
+    let from = root.join(file);
+    let to = copy.join(file);
     if fs::read(&to).is_ok_and(|there| there == bytes) {
         return Ok(());
     }

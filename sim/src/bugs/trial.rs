@@ -162,7 +162,8 @@ impl Trial {
             let needed = |probability| mean * tries_until(share.value(), probability);
             return Found { median: needed(0.5), late: needed(0.95) };
         }
-        let (mut gaps, mut since) = (Vec::new(), 0.0);
+        let mut gaps = Vec::new();
+        let mut since = 0.0;
         for seed in &self.seeds {
             since += cost(seed);
             if seed.rule.is_some() {
@@ -179,9 +180,11 @@ impl Trial {
     pub fn influences(&self) -> (Vec<Influence>, Vec<Influence>) {
         let kinds: BTreeSet<&'static str> =
             self.seeds.iter().flat_map(|seed| seed.faults.iter().copied()).collect();
-        let (mut triggers, mut suppressors) = (Vec::new(), Vec::new());
+        let mut triggers = Vec::new();
+        let mut suppressors = Vec::new();
         for fault in kinds {
-            let (mut with, mut without) = (Share::default(), Share::default());
+            let mut with = Share::default();
+            let mut without = Share::default();
             for seed in &self.seeds {
                 let group = if seed.faults.contains(fault) { &mut with } else { &mut without };
                 group.add(seed.rule.is_some());

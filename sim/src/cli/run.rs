@@ -151,8 +151,12 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
         let replay = |seed| report::replay(level, seed, &args.limits);
         let check_again = |seed, check: &str| report::check_again(level, seed, check, &args.limits);
         let groups = summary.groups();
-        let (job, summary, commit) = (&job, &summary.released, &commit);
-        let (at, replay, check_again) = (Timestamp::now(), &replay, &check_again);
+        let job = &job;
+        let summary = &summary.released;
+        let commit = &commit;
+        let at = Timestamp::now();
+        let replay = &replay;
+        let check_again = &check_again;
         let search =
             FinishedSearch { job, summary, commit, at, plans: &BTreeMap::new(), replay, check_again };
         file.append(&records_by_rule(&search, &groups, &plans))

@@ -73,7 +73,11 @@ impl Conduct {
     }
 
     fn holder(&self) -> Option<(&KeyValue, Member)> {
-        let key = self.key().filter(|_| self.is_current)?;
+        if !self.is_current {
+            return None;
+        }
+
+        let key = self.key()?;
         Some((key, Member::decode(key.value.clone()).ok()?))
     }
 
@@ -123,7 +127,9 @@ impl Conduct {
                 }
             }
             Input::Changed { revision, deleted } if *revision > self.read.0 => {
-                (self.is_current, self.has_lost, self.asks_by) = (false, true, now);
+                self.is_current = false;
+                self.has_lost = true;
+                self.asks_by = now;
                 self.open.take_if(|open| matches!(&open.1, Request::Txn(txn) if txn.compare.is_empty()));
                 if *deleted && self.reign.is_some() {
                     self.confirmed = self.confirmed.min(now);
@@ -131,7 +137,10 @@ impl Conduct {
             }
             Input::Doubt => (self.is_current, self.asks_by) = (false, self.asks_by.min(now + RETRY)),
             Input::Released if self.reign.take().is_some() => {
-                (self.is_told, self.open, self.asks_by, self.rests_until) = (false, None, now, now + RETRY);
+                self.is_told = false;
+                self.open = None;
+                self.asks_by = now;
+                self.rests_until = now + RETRY;
             }
             _ => {}
         }
@@ -141,13 +150,15 @@ impl Conduct {
         self.asks_by = self.now;
         match (request, answer) {
             (_, Ok(Answer::Lease { id, ttl: ttl @ 1.. })) => {
-                (self.lease, self.promised) = (*id, sent + self.sure_second() * *ttl as u32);
+                self.lease = *id;
+                self.promised = sent + self.sure_second() * *ttl as u32;
             }
             (_, Ok(Answer::Lease { .. })) => self.confirmed = self.confirmed.min(self.now),
             (_, Ok(Answer::Txn(txn))) => {
                 let revision = txn.header.unwrap_or_default().revision;
-                (self.read, self.is_current, self.fresh) =
-                    ((revision, txn.found().cloned()), true, Some(revision));
+                self.read = (revision, txn.found().cloned());
+                self.is_current = true;
+                self.fresh = Some(revision);
                 self.asks_by = self.now + (self.sure_second() * self.config.ttl - self.config.grace) / 3;
                 if self.has_key() {
                     self.confirmed = self.promised;
@@ -196,18 +207,23 @@ impl Conduct {
                 hold(Rule::ReignFenced, self.key().is_some_and(|key| key.mod_revision == reign.token), self);
                 hold(Rule::CallbacksInOrder, self.reign.is_none() && self.wants(checker), self);
                 hold(Rule::ReignsCalm, self.calm() <= self.now, self);
-                (self.reign, self.is_told, self.has_lost) = (Some(reign.token), false, false);
+                self.reign = Some(reign.token);
+                self.is_told = false;
+                self.has_lost = false;
                 self.began.push(self.now);
             }
             Output::BeforeTransfer => {
                 // Its work may have stopped by itself in the same step.
                 hold(Rule::CallbacksInOrder, !self.is_told, self);
                 hold(Rule::SomebodyLeads, self.has_lost || !self.has_time() || !self.wants(checker), self);
-                (self.is_told, self.open) = (self.reign.is_some(), None);
+                self.is_told = self.reign.is_some();
+                self.open = None;
             }
             Output::Failed(Error::CloseLease(_)) => {}
             Output::Failed(error) => {
-                (self.open, self.is_current, self.asks_by) = (None, false, self.now + RETRY);
+                self.open = None;
+                self.is_current = false;
+                self.asks_by = self.now + RETRY;
                 if matches!(error, Error::TxnPutLeader(_)) {
                     self.rests_until = self.asks_by;
                 }

@@ -208,7 +208,7 @@ impl Migration {
         let Some(number) = process.carried.take() else { return };
         let Some(body) = &answer.reply.body else { return };
 
-        let tail = answer.tail.as_ref().filter(|_| process.takes_orders);
+        let tail = if process.takes_orders { answer.tail.as_ref() } else { None };
         process.obedience.answered(number, body, tail.map_or(&[], |tail| &tail.orders));
         let input = if process.takes_orders {
             FullWorkerInput::Answer(number, Some(Box::new(answer.clone().into_full())))
@@ -245,9 +245,11 @@ impl Migration {
 
     /// A unit writes a line, and may end.
     fn work(&mut self, ledger: &mut Ledger, client: u8, id: UnitId) -> Option<FullWorkerInput> {
-        let (now, fate) = (self.now, self.draw(59));
+        let now = self.now;
+        let fate = self.draw(59);
         let process = self.processes.get_mut(&client)?;
-        let (leased_until, unit) = (process.obedience.leased_until, process.units.get_mut(&id)?);
+        let leased_until = process.obedience.leased_until;
+        let unit = process.units.get_mut(&id)?;
         ledger.hold(Rule::WorkerFenced, now.0 <= leased_until.0 + WORKER_STOP_MS * MILLISECOND, || {
             format!(
                 "client {client} runs {:?} at {now:?}, and its lease has ended at {leased_until:?}",
@@ -264,11 +266,12 @@ impl Migration {
             });
             lines.push(unit.line);
         }
-        (unit.line, unit.at, unit.load) =
-            (unit.line + 1, Time(now.0 + WRITE_MS * MILLISECOND), unit.load.saturating_sub(1));
-        self.loaded.extend(
-            unit.work.subtask.iter().filter(|_| unit.load == 0).map(|it| (it.source.clone(), it.serial)),
-        );
+        unit.line = unit.line + 1;
+        unit.at = Time(now.0 + WRITE_MS * MILLISECOND);
+        unit.load = unit.load.saturating_sub(1);
+        if unit.load == 0 {
+            self.loaded.extend(unit.work.subtask.iter().map(|it| (it.source.clone(), it.serial)));
+        }
 
         let end = match fate {
             _ if unit.ends.is_some_and(|end| end <= now) => UnitEnd::Stopped,
@@ -386,7 +389,8 @@ impl Migration {
         ledger.hold(Rule::OneWriter, rival.is_none() && *epoch <= unit.work.epoch, || {
             format!("{:?} begins after epoch {epoch}, and beside {rival:?}", unit.work)
         });
-        (*epoch, unit.line) = (unit.work.epoch, self.targets.get(&target).map_or(0, Vec::len));
+        *epoch = unit.work.epoch;
+        unit.line = self.targets.get(&target).map_or(0, Vec::len);
         unit
     }
 }

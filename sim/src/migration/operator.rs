@@ -21,8 +21,11 @@ pub(crate) fn password(config: &str) -> String {
 
 pub(crate) fn request(step: Step, luck: u32) -> Option<Ask> {
     let draws = &mut Rng::new(luck.into(), 1);
-    let (name, worker) = (format!("s{}", draws.range(0, 2)), worker(draws.range(0, 3)));
-    let (task, which, seldom) = (draws.range(0, 2), draws.range(0, 9), draws.range(0, 3) == 0);
+    let name = format!("s{}", draws.range(0, 2));
+    let worker = worker(draws.range(0, 3));
+    let task = draws.range(0, 2);
+    let which = draws.range(0, 9);
+    let seldom = draws.range(0, 3) == 0;
     let workers = Vec::from_iter((which % 2 == 0).then(|| worker.clone()));
     let config = |name: &String| {
         let upstream = Some(Upstream::File(pb::FileUpstream { path: format!("{}", luck % 2) }));

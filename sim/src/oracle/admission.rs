@@ -25,9 +25,11 @@ impl Reference {
         proposal: &Proposal,
         reply: &pb::ClientReply,
     ) -> bool {
-        let (index, session, command) =
-            (self.state.index(), proposal.request.map(|it| it.session.0), &proposal.command);
-        let (model, caller) = (self.rights.at(index), named.unwrap_or(&NOBODY));
+        let index = self.state.index();
+        let session = proposal.request.map(|it| it.session.0);
+        let command = &proposal.command;
+        let model = self.rights.at(index);
+        let caller = named.unwrap_or(&NOBODY);
         let told = || {
             format!(
                 "entry {index} of {caller:?}, {}, is answered {}; {model:?}",
@@ -86,7 +88,8 @@ impl Reference {
         reply: &pb::ClientReply,
     ) {
         let (index @ Index(1..), Some(ask)) = (Index(reply.index), &request.body) else { return };
-        let (model, id) = (self.rights.at(index), request_id(request));
+        let model = self.rights.at(index);
+        let id = request_id(request);
         let told = || format!("{} of {caller:?} is answered {}; {model:?}", brief(request), short(reply));
         if let Some(Body::ListJobs(list)) = &reply.body {
             let may_read = |id: &&str| {

@@ -277,7 +277,7 @@ impl Answers {
             format!("{}; committed is {}", told(), consensus.frontier())
         });
         // A denial need not be an entry of the log.
-        let id = request_id(request).filter(|_| !is_denial(reply));
+        let id = if is_denial(reply) { None } else { request_id(request) };
         if !is_stale_read(request) {
             let holds = in_real_time(index, floor, id.is_some(), consensus.inherited());
             ledger.hold(Rule::RealTime, holds, || {

@@ -203,7 +203,11 @@ pub fn refused_for(state: &State) -> Option<NodeId> {
 
 /// Checks a leader after each step: if it already refused new data before, and still does, it must not have accepted any.
 pub fn stepped(ledger: &mut Ledger, master: &Master) {
-    let Some(node) = master.node.as_ref().filter(|_| master.led && master.short) else { return };
+    if !master.led || !master.short {
+        return;
+    }
+
+    let Some(node) = master.node.as_ref() else { return };
     let Some(short) = refused_for(node.state()) else { return };
     let raft = node.raft();
     if raft.role() != Role::Leader {

@@ -46,7 +46,9 @@ impl Promises {
     /// A node takes an input.
     pub fn takes(&mut self, master: &Master, input: &Input) {
         let (Input::Peer(envelope), Some(node)) = (input, &master.node) else { return };
-        let (from, term, raft) = (NodeId(envelope.from), Term(envelope.term), node.raft());
+        let from = NodeId(envelope.from);
+        let term = Term(envelope.term);
+        let raft = node.raft();
         let follows = raft.role() == Role::Follower && raft.leader() == Some(from) && raft.term() == term;
         let promise = self.promise(master);
         match &envelope.body {
@@ -74,15 +76,18 @@ impl Promises {
         envelope: &pb::Envelope,
         timing: &Timing,
     ) {
-        let (to, term) = (NodeId(envelope.to), Term(envelope.term));
+        let to = NodeId(envelope.to);
+        let term = Term(envelope.term);
         // A directory that was lost, or went back in time, has forgotten its promises.
         let forgot = master.wiped || master.rolled;
         let promise = self.promise(master);
-        let (until, promised) = (promise.until, promise.term);
+        let until = promise.until;
+        let promised = promise.term;
         let free = now >= until || term <= promised || forgot;
         match &envelope.body {
             Some(Body::HeartbeatAnswer(answer)) if answer.lease > 0 => {
-                (promise.until, promise.term) = (until.max(now + timing.election_min), term);
+                promise.until = until.max(now + timing.election_min);
+                promise.term = term;
             }
             Some(Body::TimeoutNow(_)) => promise.told = Some((master.run, term)),
             Some(Body::VoteReply(reply)) if reply.granted => {
@@ -112,7 +117,8 @@ impl Promises {
     #[must_use]
     pub fn asked(&self, masters: &[Master], at: usize, time: u64) -> Asked {
         let Some(node) = &masters[at].node else { return Asked::default() };
-        let (own, term) = (self.promises.get(at).copied().unwrap_or_default(), node.raft().term());
+        let own = self.promises.get(at).copied().unwrap_or_default();
+        let term = node.raft().term();
         // A hand-over ends the promises of the others. The only voter needs none.
         let told = own.told == Some((masters[at].run, term));
         let promises = |place: usize| {
@@ -164,7 +170,8 @@ mod tests {
     /// What comes of a vote in term 6, so many seconds after a promise to the leader of term 5 that lasts for two.
     fn votes(after: u64, handed: Option<(u64, u64)>) -> bool {
         let master = Master::new(0, &generate(1, &Limits::default()).masters);
-        let (mut promises, mut ledger) = (Promises::default(), Ledger::default());
+        let mut promises = Promises::default();
+        let mut ledger = Ledger::default();
         let timing = Timing { election_min: Duration::from_secs(2), ..Timing::default() };
         let promise = pb::HeartbeatAnswer { lease: 7, ..pb::HeartbeatAnswer::default() };
         let promise = envelope(2, 5, Body::HeartbeatAnswer(promise));

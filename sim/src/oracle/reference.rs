@@ -189,7 +189,8 @@ impl Reference {
     /// Applies a whole log from its first entry on, without checking rules.
     #[must_use]
     pub fn of(log: &[Entry]) -> Self {
-        let (mut reference, mut ledger) = (Self::default(), Ledger::default());
+        let mut reference = Self::default();
+        let mut ledger = Ledger::default();
         for entry in log {
             reference.apply(&mut ledger, entry, None);
         }
@@ -213,8 +214,9 @@ impl Reference {
         self.rights.follow_sessions(&state);
         self.segments.inherit();
         self.members = Roster::of(&state);
-        (self.alarms, self.base, self.hashes) =
-            (Alarms::inherited(&state), state.index().0, vec![state.hash()]);
+        self.alarms = Alarms::inherited(&state);
+        self.base = state.index().0;
+        self.hashes = vec![state.hash()];
         self.news.clear();
         self.state = state;
     }
@@ -230,7 +232,8 @@ impl Reference {
             self.hashes.push(self.state.hash());
             return;
         }
-        let (version, level) = (entry.data[0], self.state.feature_level());
+        let version = entry.data[0];
+        let level = self.state.feature_level();
         ledger.hold(Rule::LevelWritten, version <= level::version(level), || {
             format!("entry {} of version {version} is committed at feature level {level}", entry.index)
         });
@@ -332,7 +335,8 @@ impl Reference {
                     id.sequence, applied.reply.body
                 )
             });
-            if let Some(open) = open.filter(|_| !expired)
+            if let Some(open) = open
+                && !expired
                 && !open.kept.contains_key(&id.sequence)
             {
                 open.keep_from(id.lowest_open.min(id.sequence));
@@ -367,7 +371,8 @@ impl Reference {
         let of = if let Command::ReportAttempts { executor, .. } = command { executor.0 } else { 0 };
         let (term, in_vain) = self.idle.entry((errand, of)).or_default();
         if *term != entry.term || !applied.touched.is_empty() {
-            (*term, *in_vain) = (entry.term, 0);
+            *term = entry.term;
+            *in_vain = 0;
         }
         *in_vain += u32::from(applied.touched.is_empty());
         ledger.hold(Rule::Useful, *in_vain <= IN_VAIN, || {
@@ -439,7 +444,8 @@ impl Reference {
         let history = self.keys.get(key)?;
         let place = history.partition_point(|(from, _)| *from <= index);
         let life: Vec<&Item> = history[..place].iter().rev().map_while(|(_, item)| item.as_ref()).collect();
-        let (newest, first) = (life.first()?, life.last()?);
+        let newest = life.first()?;
+        let first = life.last()?;
         Some(pb::KeyValue {
             key: key.clone(),
             value: newest.0.clone(),
@@ -487,7 +493,8 @@ impl Reference {
             )
         });
         if let Some(change) = change {
-            let (before, after) = (self.revision, revision_of(reply).unwrap_or(0));
+            let before = self.revision;
+            let after = revision_of(reply).unwrap_or(0);
             ledger.hold(Rule::RevisionGrows, after > before, || {
                 format!("entry {index}, {:?}, changes revision {before} to {after}", proposal.command)
             });
@@ -515,7 +522,8 @@ impl Reference {
     /// Checks that the state of a node is that of the log at the same index.
     pub fn same_state(&self, ledger: &mut Ledger, master: &Master) {
         let Some(node) = &master.node else { return };
-        let (index, hash) = (node.state().index(), node.state().hash());
+        let index = node.state().index();
+        let hash = node.state().hash();
         let known = self.hash_at(index);
         ledger.hold(Rule::SameState, known == Some(hash), || {
             format!("node {} at {index} has state {hash:x?}; the committed log gives {known:x?}", master.id)

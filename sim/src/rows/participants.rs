@@ -97,7 +97,8 @@ impl Participants {
             (Step::Leave, process) => remove(&process.take()?, true).into(),
             (Step::Evict(which), _) => remove(self.processes().cycle().nth(which.into())?, false).into(),
             (Step::Follow(which), _) => {
-                let (feed, limit) = (i32::from(which % 4 + 1), u32::from(which / 4 % 3));
+                let feed = i32::from(which % 4 + 1);
+                let limit = u32::from(which / 4 % 3);
                 let after = agent.positions.get(&feed).copied().unwrap_or(0);
                 pb::ReadFeedRequest { feed, after, from_now: false, limit }.into()
             }

@@ -271,9 +271,12 @@ impl Commits {
             for change in changes {
                 let Some(Change::Promote(id)) = change.change else { continue };
                 let named = members.get(NodeId(id)).map(|it| StorageId(it.storage));
-                let learns = !members.membership().is_voter(NodeId(id));
+                if members.membership().is_voter(NodeId(id)) {
+                    continue;
+                }
+
                 // A directory that was lost meanwhile is skipped, because the leader cannot know that.
-                let place = self.directories.iter().position(|it| Some(*it) == named).filter(|_| learns);
+                let place = self.directories.iter().position(|it| Some(*it) == named);
                 let Some(place) = place else { continue };
                 let held = self.images[place].last().index;
                 let most = (held.0 + 1) * 100 >= entry.index.0 * PROMOTED_PERCENT;
@@ -286,7 +289,8 @@ impl Commits {
 
     fn vote(&mut self, ledger: &mut Ledger, place: usize, hard_state: HardState) {
         let Some(vote) = hard_state.vote else { return };
-        let (own, term) = (self.directories[place], hard_state.term);
+        let own = self.directories[place];
+        let term = hard_state.term;
         self.votes.entry((term, vote)).or_default().insert(own);
         self.voted.entry(term).or_insert_with(|| self.configurations.changes());
         let first = *self.given.entry((own, term)).or_insert(vote);
@@ -303,7 +307,8 @@ impl Commits {
 
     fn acknowledges(&mut self, place: usize) {
         let image = &self.images[place];
-        let (term, last) = (image.hard_state.term, image.last());
+        let term = image.hard_state.term;
+        let last = image.last();
         if last.term == term && !image.entries.is_empty() {
             let own = self.directories[place];
             let known = self.durable.entry(term).or_default().entry(own).or_default();
@@ -508,7 +513,8 @@ impl Commits {
 
     /// Checks what a master says about itself against the log.
     pub(super) fn status(&self, ledger: &mut Ledger, place: usize, status: &pb::StatusReply) {
-        let (commit, applied) = (Index(status.commit_index), Index(status.applied_index));
+        let commit = Index(status.commit_index);
+        let applied = Index(status.applied_index);
         ledger.hold(Rule::CommitDurable, commit <= self.frontier(), || {
             format!(
                 "node {} says {commit} is committed; on the disks of a quorum is {}",

@@ -224,7 +224,8 @@ impl Judge<'_> {
     /// Checks the answer to a change that took effect: `now` is what the key has since.
     fn changed(&mut self, revision: u64, key: &Bytes, now: Option<(&Bytes, u64)>) {
         let Some((first, _)) = self.revision(revision) else { return };
-        let (told, floor) = (self.told(), self.asked.floor);
+        let told = self.told();
+        let floor = self.asked.floor;
         self.ledger.hold(Rule::RealTime, first > floor, || {
             format!("{told} took effect at {first}; when it was asked, {floor} had been answered")
         });
@@ -239,7 +240,8 @@ impl Judge<'_> {
     }
 
     fn not_older(&mut self, last: Index) {
-        let (told, floor) = (self.told(), self.asked.floor);
+        let told = self.told();
+        let floor = self.asked.floor;
         let fresh = is_stale(&self.asked.request) || last >= floor;
         self.ledger.hold(Rule::RealTime, fresh, || {
             format!("{told} is answered as of at most {last}; when it was asked, {floor} had been answered")
@@ -265,7 +267,9 @@ impl Judge<'_> {
 
     fn job(&mut self, status: &pb::JobStatus, change: bool) {
         let Some(job) = &status.job else { return };
-        let (index, floor, told) = (Index(status.index), self.asked.floor, self.told());
+        let index = Index(status.index);
+        let floor = self.asked.floor;
+        let told = self.told();
         let frontier = self.commits.frontier();
         self.ledger.hold(Rule::AnswerCommitted, index <= frontier, || {
             format!("{told} is answered as of {index}; committed is {frontier}")
@@ -284,7 +288,8 @@ impl Judge<'_> {
 
     /// Checks the answer that a job does not exist: it must have been missing at some time since the request.
     fn missing(&mut self, id: &str) {
-        let (floor, told) = (self.asked.floor, self.told());
+        let floor = self.asked.floor;
+        let told = self.told();
         let jobs = &self.commits.reference.jobs;
         let history = jobs.history.get(id).map_or(&[][..], Vec::as_slice);
         let deleted = history.iter().any(|(index, state)| *index > floor && state.is_none());

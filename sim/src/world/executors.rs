@@ -105,7 +105,11 @@ impl World {
         let executor = &self.executors[at];
         let local = executor.clock.local(self.time);
         let serving = executor.agent.as_ref().filter(|agent| agent.deadline().is_some());
-        let Some(agent) = serving.filter(|_| executor.lease_until <= local) else { return };
+        let Some(agent) = serving else { return };
+        if local < executor.lease_until {
+            return;
+        }
+
         let runs = agent.attempts().find(|(_, phase)| *phase == pb::AttemptPhase::Running);
         let until = executor.lease_until;
         self.ledger.hold(Rule::OwnLease, runs.is_none(), || {
@@ -131,7 +135,11 @@ impl World {
             return;
         }
         executor.wake = u64::MAX;
-        let Some(agent) = executor.agent.as_ref().filter(|_| executor.pauses == 0) else { return };
+        if executor.pauses > 0 {
+            return;
+        }
+
+        let Some(agent) = executor.agent.as_ref() else { return };
         if agent.next_deadline().is_some_and(|time| time <= executor.clock.local(self.time)) {
             self.mark(22, place, 0, &[]);
             self.line(Endpoint::Executor(place), "deadline", String::new);
@@ -239,9 +247,10 @@ impl World {
     fn check_grace(&mut self, at: usize, serial: u64) {
         let executor = &self.executors[at];
         let has_lease = executor.agent.as_ref().is_some_and(|agent| agent.deadline().is_some());
-        let Some(kill_from) = executor.graces[&serial].ends.filter(|_| executor.woke && has_lease) else {
+        let Some(kill_from) = executor.graces[&serial].ends else { return };
+        if !executor.woke || !has_lease {
             return;
-        };
+        }
 
         let now = executor.clock.local(self.time);
         self.ledger.hold(Rule::GraceKept, now >= kill_from, || {
@@ -265,7 +274,8 @@ impl World {
     ) {
         let place = at as u8;
         let executor = &mut self.executors[at];
-        let (run, to) = (executor.run, executor.target);
+        let run = executor.run;
+        let to = executor.target;
         let bytes = wire::encode(&*request, added);
         let sent = executor.clock.local(self.time);
         let limit = executor.clock.true_time(sent + timeout).max(self.time + 1);
@@ -276,7 +286,8 @@ impl World {
             _ => MessageKind::Other,
         };
         if kind == MessageKind::AgentHeartbeat {
-            let (waited, most) = (self.executors[at].beats(sent), self.plan.executors.heartbeat_ms + LATE_MS);
+            let waited = self.executors[at].beats(sent);
+            let most = self.plan.executors.heartbeat_ms + LATE_MS;
             self.ledger.hold(Rule::BeatsOn, waited <= Duration::from_millis(most), || {
                 format!("machine {at} sends a heartbeat {waited:?} after the last one; {most} ms is the most")
             });
@@ -288,7 +299,8 @@ impl World {
         if kind == MessageKind::AgentHeartbeat && self.executors[at].heartbeat_holds > 0 {
             return self.executors[at].held_heartbeats.push((origin, bytes));
         }
-        let (from, to_end) = (Endpoint::Executor(place), Endpoint::Master(to));
+        let from = Endpoint::Executor(place);
+        let to_end = Endpoint::Master(to);
         for time in self.network.send(self.time, from, to_end, 1, kind).into_iter().flatten() {
             self.queue.push(time, Event::Request { to, origin, bytes: bytes.clone() });
         }

@@ -75,7 +75,11 @@ impl World {
         attempt: &AttemptId,
         specification: &pb::JobSpecification,
     ) {
-        let Some(oracles) = self.oracles.as_ref().filter(|_| specification.options.is_some()) else { return };
+        if specification.options.is_none() {
+            return;
+        }
+
+        let Some(oracles) = self.oracles.as_ref() else { return };
         let executor = &self.executors[usize::from(place)];
         let machine = pb::Executor { labels: labels(place), ..Default::default() };
 
@@ -88,13 +92,17 @@ impl World {
 
         // Below the feature level of ports, a cluster may give away the room of attempts that still end.
         let counts = |attempt| oracles.reference.launches.has_own_ports(attempt);
+        if !counts(attempt) {
+            return;
+        }
+
         let living = executor
             .processes
             .values()
             .filter(|it| it.run == executor.run && !it.killed && counts(&it.attempt));
         let taken = living.filter_map(|it| it.hosted.as_ref()).flat_map(|it| &it.resources);
         let taken = taken.chain(&specification.options().placement().resources);
-        for (name, total) in offer::amounts(&machine).filter(|_| counts(attempt)) {
+        for (name, total) in offer::amounts(&machine) {
             let used: u64 = taken.clone().filter(|it| it.name == name).map(|it| it.amount).sum();
             self.ledger.hold(Rule::RightMachine, used <= total, || {
                 format!("with {attempt}, the processes of machine {place} take {used} of {total} {name}")
@@ -214,7 +222,11 @@ impl World {
 
     /// Deletes what an answer names as garbage.
     pub(super) fn broker_answered(&mut self, place: u8, key: RequestKey, reply: Option<Bytes>) {
-        let reply = reply.filter(|_| key.0 > BROKER).and_then(|bytes| Answer::decode(bytes).ok()?.reply.body);
+        if key.0 <= BROKER {
+            return;
+        }
+
+        let reply = reply.and_then(|bytes| Answer::decode(bytes).ok()?.reply.body);
         let Some(Body::Engine(reply)) = reply else { return };
         if self.has_due_garbage_in_use() {
             self.ledger.reach(Situation::GarbageWaitsForCreator);
@@ -253,7 +265,11 @@ impl World {
 
     /// Garbage that a repaired executor can reach.
     pub(super) fn uncollected(&self) -> Option<String> {
-        let state = self.newest().filter(|_| self.plan.executors.offers)?.state();
+        if !self.plan.executors.offers {
+            return None;
+        }
+
+        let state = self.newest()?.state();
         self.executors.iter().filter(|it| !it.outside).find_map(|executor| {
             let request =
                 pb::ClientRequest { body: Some(garbage_of(executor, Call::GarbageAfter(0)).into()) };

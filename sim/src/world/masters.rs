@@ -76,7 +76,7 @@ impl World {
         let run = master.run;
         let start = StartRef { config: &config, recovered: &recovered, seed, now };
         // A master with a tape keeps its values in memory, which would be another run.
-        let tapes = self.tapes.as_ref().filter(|_| !self.has_value_files);
+        let tapes = if self.has_value_files { None } else { self.tapes.as_ref() };
         master.tape = tapes.map(|tapes| TapeWriter::begin_full(tapes.sink(place, run), &start));
 
         recovered.snapshot =
@@ -107,7 +107,8 @@ impl World {
 
     /// Reports the connection to both masters, if their link is open.
     pub(super) fn connect(&mut self, one: u8, other: u8) {
-        let (a, b) = (Endpoint::Master(one), Endpoint::Master(other));
+        let a = Endpoint::Master(one);
+        let b = Endpoint::Master(other);
         if self.network.open(a, b) && self.network.open(b, a) {
             let at = self.time + 2 * MILLISECOND;
             self.queue.push(at, Event::Link { at: one, peer: other, up: true });
@@ -154,7 +155,8 @@ impl World {
         let mut parts =
             if power { within(again(luck, 2), 0, master.disk.parts(survivors) as u64) as usize } else { 0 };
         if power && self.lose_false_syncs(at, luck) {
-            (survivors, parts) = (0, 0);
+            survivors = 0;
+            parts = 0;
         }
         self.marks.hit(SimMark::CrashKilled);
         self.marks.hit_if(survivors < writes, SimMark::CrashUnsyncedLost);
@@ -225,7 +227,8 @@ impl World {
             Output::SaveSnapshot(snapshot) => {
                 let master = &self.masters[at];
                 if let Some(oracles) = &mut self.oracles {
-                    let (now, patience) = (master.clock.local(self.time), self.timing.election_max);
+                    let now = master.clock.local(self.time);
+                    let patience = self.timing.election_max;
                     oracles.logs.saves(at);
                     oracles.retained_log.saves(
                         &mut self.ledger,
@@ -260,7 +263,8 @@ impl World {
             Output::ReadSnapshotChunk { peer, at: position, number } => {
                 let master = &self.masters[at];
                 if let Some(oracles) = &mut self.oracles {
-                    let (now, timing) = (master.clock.local(self.time), self.timing);
+                    let now = master.clock.local(self.time);
+                    let timing = self.timing;
                     let chunk = (peer, position, number);
                     oracles.contact.reads(&mut self.ledger, master, now, chunk, &timing);
                     oracles.retained_log.reads(&mut self.ledger, master, now, &self.plan.masters.log);
@@ -286,7 +290,8 @@ impl World {
                 self.count("log compacted");
                 let master = &self.masters[usize::from(place)];
                 if let Some(oracles) = &mut self.oracles {
-                    let (now, patience) = (master.clock.local(self.time), self.timing.election_max);
+                    let now = master.clock.local(self.time);
+                    let patience = self.timing.election_max;
                     let log = &self.plan.masters.log;
                     oracles.retained_log.cuts(&mut self.ledger, master, (now, patience), *index, log);
                 }
@@ -296,7 +301,8 @@ impl World {
             TraceEvent::NoVote { message } => {
                 let diverged = self.check_divergence(usize::from(place));
                 let master = &self.masters[usize::from(place)];
-                let (wiped, rolled) = (master.wiped, master.rolled);
+                let wiped = master.wiped;
+                let rolled = master.rolled;
                 let stranger = !self.is_member(usize::from(place));
                 self.marks.hit_if(wiped, SimMark::WipeDenied);
                 self.marks.hit_if(rolled, SimMark::RestoreDenied);
@@ -330,7 +336,8 @@ impl World {
         let place = at as u8;
         if let Some(oracles) = &mut self.oracles {
             let master = &self.masters[at];
-            let (now, timing) = (master.clock.local(self.time), self.timing);
+            let now = master.clock.local(self.time);
+            let timing = self.timing;
             oracles.consensus.send(&mut self.ledger, master, envelope);
             oracles.contact.sends(
                 &mut self.ledger,
@@ -371,7 +378,8 @@ impl World {
         let Some(to) = u8::try_from(to.0).ok().and_then(|to| to.checked_sub(1)) else {
             return self.ledger.fail(Rule::Contract, format!("node {} sends to {to}", at + 1));
         };
-        let (from, kind) = (Endpoint::Master(place), describe::kind(envelope));
+        let from = Endpoint::Master(place);
+        let kind = describe::kind(envelope);
         let times = self.network.send(self.time, from, Endpoint::Master(to), lane_number(lane), kind);
         if let Some(time) = times[1] {
             self.queue.push(time, Event::Envelope { to, from: place, bytes: bytes.clone() });

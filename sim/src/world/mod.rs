@@ -358,7 +358,8 @@ impl World {
             Event::RequestGone { to, origin } => self.request_gone(to, origin),
             Event::Answer { origin, from, recoveries, reply } => {
                 // Answers of a cluster that was given up are ignored.
-                self.answer_arrives(origin, from, reply.filter(|_| recoveries == self.recoveries));
+                let reply = if recoveries == self.recoveries { reply } else { None };
+                self.answer_arrives(origin, from, reply);
             }
             Event::Wake { master } => self.master_wakes(master),
             Event::Disk { master, run, done } => self.disk_did(master, run, done),
@@ -507,7 +508,8 @@ impl World {
             if !late {
                 log::is_bounded(&mut self.ledger, node, master.id, &self.plan.masters);
             }
-            let (alarms, tolerated) = (node.alarms(), self.tolerated(master, node));
+            let alarms = node.alarms();
+            let tolerated = self.tolerated(master, node);
             // A joining master may still be waiting outside of the core.
             let waits = master.joins.is_some() && master.outside;
             let starves = self.let_off && self.starves(node);

@@ -136,7 +136,11 @@ impl World {
     /// Checks an acknowledged keep-alive: the leader's log must not contain the end of the lease, except after the
     /// acknowledgement in the same step.
     fn lost_leases_stay_lost(&mut self, at: usize, request: &pb::ClientRequest, reply: &pb::ClientReply) {
-        let Some(node) = self.masters[at].node.as_ref().filter(|_| self.oracles.is_some()) else { return };
+        if self.oracles.is_none() {
+            return;
+        }
+
+        let Some(node) = self.masters[at].node.as_ref() else { return };
         let state = node.state();
         let lease = match (&request.body, &reply.body) {
             (Some(Ask::Heartbeat(beat)), Some(Body::Heartbeat(_))) => {
@@ -177,7 +181,11 @@ impl World {
             None => return,
         };
         let (Some(header), Some(key)) = (header, key) else { return };
-        let Some(job) = JobId::parse(&key.job).filter(|_| header.index == state.index().0) else { return };
+        if header.index != state.index().0 {
+            return;
+        }
+
+        let Some(job) = JobId::parse(&key.job) else { return };
         let task = state.task(&TaskKey { job, number: key.number });
         let holds = task.is_some_and(|task| task.epoch == key.epoch && task.executor == header.executor);
         self.ledger.hold(Rule::CallCurrent, holds, || {
@@ -213,7 +221,8 @@ impl World {
         self.mark(12, place, key.0, &bytes);
         self.line(Endpoint::Master(place), "call", || format!("{address} {}", describe::call(call)));
         if let Some(to) = place_of(address).filter(|to| usize::from(*to) < self.executors.len()) {
-            let (from, to_end) = (Endpoint::Master(place), Endpoint::Executor(to));
+            let from = Endpoint::Master(place);
+            let to_end = Endpoint::Executor(to);
             let times = self.network.send(self.time, from, to_end, 1, MessageKind::Other);
             let late = self.call_late(place, run, key);
             for time in times.into_iter().flatten().map(|time| time + late) {

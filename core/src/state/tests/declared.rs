@@ -132,6 +132,15 @@ fn the_next_task_is_replaced_when_the_last_has_been_healthy_for_long_enough() {
 }
 
 #[test]
+fn an_attempt_keeps_its_version_while_the_job_has_the_next() {
+    let (mut world, executor) = World::serving();
+    world.declare("web", service("two", 2));
+
+    let launched = world.state.desired(executor, &[]).into_iter().filter_map(|it| it.specification);
+    assert_eq!(Vec::from_iter(launched.flat_map(|it| it.argv)), ["one"]);
+}
+
+#[test]
 fn a_version_that_fits_nowhere_costs_one_task_until_its_deadline() {
     let (mut world, executor) = World::serving();
     world.declare("web", pb::JobSpecification { slots_per_task: 3, ..service("one", 2) });

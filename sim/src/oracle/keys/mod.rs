@@ -215,7 +215,8 @@ impl Keys {
         let has_history = state.feature_level() >= KEYS_LEVEL;
         let model = &mut self.model;
         if !std::mem::replace(&mut self.has_history, has_history) || !has_history {
-            (model.compacted, unrecorded) = (model.revision, model.revision);
+            model.compacted = model.revision;
+            unrecorded = model.revision;
             model.revision = model.revision.max(has_history.into());
         }
         self.bounds.insert(
@@ -276,7 +277,7 @@ impl Keys {
             });
         }
         let writes = matches!(request.call, Some(Call::Txn(_))) && !request.only_reads();
-        self.last = known.ok().filter(|_| writes).map(|whole| (request.clone(), whole));
+        self.last = if writes { known.ok().map(|whole| (request.clone(), whole)) } else { None };
     }
 
     /// `drawn`: the id that the cluster has chosen for a lease.

@@ -95,7 +95,8 @@ fn job(id: String, run_ms: [u64; 2]) -> JobPlan {
 /// Requests that must be refused.
 pub(super) fn wrong(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for _ in 0..draws.range(2, 14) {
-        let (at_ms, which) = (sometime(draws, plan), *pick(draws, &InvalidRequest::ALL));
+        let at_ms = sometime(draws, plan);
+        let which = *pick(draws, &InvalidRequest::ALL);
         client(draws, plan).operations.push(planned(at_ms, Operation::Invalid { which }));
     }
     Vec::new()
@@ -105,7 +106,8 @@ pub(super) fn wrong(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 pub(super) fn operated(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for _ in 0..draws.range(1, 6) {
         let at_ms = sometime(draws, plan);
-        let (which, drain) = (draws.range(0, 5) as u8, *pick(draws, &[0, 1, 2, 2, 2, 3]));
+        let which = draws.range(0, 5) as u8;
+        let drain = *pick(draws, &[0, 1, 2, 2, 2, 3]);
         let deadline_ms = *pick(draws, &[50, 1_000, 5_000, 0]);
         let operations = &mut client(draws, plan).operations;
         operations
@@ -119,7 +121,8 @@ pub(super) fn operated(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     }
     // A full disk counts as the failure of one master.
     for _ in 0..draws.range(0, 2) {
-        let (at_ms, master) = (sometime(draws, plan), leader_changes::some_place(draws, plan));
+        let at_ms = sometime(draws, plan);
+        let master = leader_changes::some_place(draws, plan);
         let later = at_ms + draws.range(100, 3_000);
         let operations = &mut client(draws, plan).operations;
         operations.push(planned(at_ms, Operation::RaiseAlarm { master }));
@@ -127,7 +130,8 @@ pub(super) fn operated(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     }
     let many = draws.range(0, 2);
     let unable = |_| {
-        let (at_ms, for_ms) = (sometime(draws, plan), draws.range(200, 6_000));
+        let at_ms = sometime(draws, plan);
+        let for_ms = draws.range(200, 6_000);
         Fault { at_ms, for_ms, kind: FaultKind::Unable { executor: executor(draws, plan) } }
     };
     (0..many).map(unable).collect()
@@ -138,7 +142,8 @@ pub(super) fn pages(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     for _ in 0..draws.range(1, 4) {
         let at_ms = sometime(draws, plan);
         let prefix = (*pick(draws, &["", "k", "k1", "/_frame/", "/_frame/jobs/"])).to_owned();
-        let (limit, count) = (draws.range(1, 2) as u32, draws.range(2, 8));
+        let limit = draws.range(1, 2) as u32;
+        let count = draws.range(2, 8);
         let records = prefix.starts_with('/');
         let operations = &mut client(draws, plan).operations;
         for _ in 0..count {
@@ -376,7 +381,8 @@ pub(super) fn overtaken(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     plan.executors.lease_ms[0] = plan.executors.lease_ms[0].max(4_000);
     least_grace(&mut plan.executors);
     plan.executors.heartbeat_ms = 20;
-    (plan.network.call_ppm, plan.network.call_late_ms) = (400_000, 1_500);
+    plan.network.call_ppm = 400_000;
+    plan.network.call_late_ms = 1_500;
     let masters = plan.masters.clocks.len() as u8;
     let to = draws.range(0, u64::from(masters) - 1) as u8;
     let slow = |from| FaultKind::SlowLink { from, to, by_ms: 400 };
@@ -426,8 +432,10 @@ fn isolated_executor(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 pub(super) fn leaving(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     let mut faults = Vec::new();
     for _ in 0..draws.range(2, 5) {
-        let (executor, at_ms) = (executor(draws, plan), sometime(draws, plan));
-        let (before, for_ms) = (draws.range(0, 100), draws.range(500, 12_000));
+        let executor = executor(draws, plan);
+        let at_ms = sometime(draws, plan);
+        let before = draws.range(0, 100);
+        let for_ms = draws.range(500, 12_000);
         let cut = FaultKind::CutExecutor { executor };
         faults.push(Fault { at_ms: at_ms.saturating_sub(before), for_ms, kind: cut });
         faults.push(Fault { at_ms, for_ms: for_ms + 6_000, kind: FaultKind::AgentShutdown { executor } });
@@ -464,12 +472,14 @@ pub(super) fn transfers(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     let crashes = *pick(draws, &[0, 30, 90]);
     let mut at_ms = 1_500;
     while at_ms < plan.duration_ms {
-        let (master, for_ms) = (*pick(draws, &masters), draws.range(300, 1_500));
+        let master = *pick(draws, &masters);
+        let for_ms = draws.range(300, 1_500);
         faults.push(Fault { at_ms, for_ms, kind: FaultKind::Isolate { master, way: Way::Both } });
         at_ms += for_ms;
         // The follower restarts while it receives a snapshot, and answers messages that were sent before.
         if percent(draws, crashes) {
-            let (after, for_ms) = (draws.range(20, 300), draws.range(10, 60));
+            let after = draws.range(20, 300);
+            let for_ms = draws.range(10, 60);
             faults.push(Fault { at_ms: at_ms + after, for_ms, kind: FaultKind::Crash { master } });
         }
         at_ms += draws.range(300, 1_500);
@@ -488,14 +498,17 @@ fn overtaken_loads(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     plan.masters.trailing_entries = 0;
     plan.masters.log = LogPlan::default();
     plan.masters.flow.clear();
-    (plan.network.latency_min_us, plan.network.latency_max_us) = (100, 500);
+    plan.network.latency_min_us = 100;
+    plan.network.latency_max_us = 500;
     let load_ms = *pick(draws, &[200, 300, 500]);
     plan.disk = DiskPlan { sync_min_us: 500, sync_max_us: 5_000, load_us: load_ms * 1_000 };
     let masters = plan.masters.clocks.len() as u64;
-    let (mut faults, mut at_ms) = (Vec::new(), 2_000);
+    let mut faults = Vec::new();
+    let mut at_ms = 2_000;
     while at_ms < plan.duration_ms && masters > 1 {
         let to = draws.range(0, masters - 1) as u8;
-        let (by_ms, for_ms) = (draws.range(SENT_MS - 100, SENT_MS + load_ms), draws.range(60, 140));
+        let by_ms = draws.range(SENT_MS - 100, SENT_MS + load_ms);
+        let for_ms = draws.range(60, 140);
         for from in (0..masters as u8).filter(|from| *from != to) {
             faults.push(Fault { at_ms, for_ms, kind: FaultKind::SlowLink { from, to, by_ms } });
         }
@@ -515,10 +528,13 @@ fn overtaken_loads(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 /// Data on a disk is damaged repeatedly, and the background check finds it.
 pub(super) fn scrubbed(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     let damageable = Damageable::choose(&mut Rng::new(plan.seed, PART_DAMAGEABLE), plan.masters.clocks.len());
-    let Some(master) = damageable.one(draws).filter(|_| plan.masters.founders == 0) else {
+    let Some(master) = damageable.one(draws) else { return Vec::new() };
+    if plan.masters.founders > 0 {
         return Vec::new();
-    };
-    let (mut faults, mut at_ms) = (Vec::new(), draws.range(1_000, 3_000));
+    }
+
+    let mut faults = Vec::new();
+    let mut at_ms = draws.range(1_000, 3_000);
     for _ in 0..draws.range(3, 10) {
         let rot = FaultKind::Rot { master, snapshot: percent(draws, 40) };
         faults.push(Fault { at_ms, for_ms: 1, kind: rot });
@@ -540,8 +556,11 @@ pub(super) fn old_calls(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     least_grace(&mut plan.executors);
     plan.executors.heartbeat_ms = 100;
     plan.executors.slots = plan.executors.slots.max(8);
-    (plan.network.call_ppm, plan.network.call_late_ms) = (600_000, 2_500);
-    let (mut faults, mut at_ms, mut number) = (Vec::new(), 1_500, 0);
+    plan.network.call_ppm = 600_000;
+    plan.network.call_late_ms = 2_500;
+    let mut faults = Vec::new();
+    let mut at_ms = 1_500;
+    let mut number = 0;
     while at_ms < plan.duration_ms {
         number += 1;
         let job = JobPlan { tasks: 6, ..job(format!("old-{number}"), [200, draws.range(300, 3_000)]) };

@@ -89,7 +89,11 @@ pub(super) fn given_up(draws: &mut Rng, plan: &mut Plan) {
     read_by_lease(plan);
     let masters = plan.masters.clocks.len() as u64;
     let first = more_clients(plan, 5);
-    for at_ms in rounds(draws, plan, (2_500, 4_000)).into_iter().filter(|_| masters > 1) {
+    if masters < 2 {
+        return;
+    }
+
+    for at_ms in rounds(draws, plan, (2_500, 4_000)) {
         let from = some_place(draws, plan);
         let to = (u64::from(from) + draws.range(1, masters - 1)) as u8 % masters as u8;
         add(plan, first + 4, at_ms, Operation::TransferLeader { to: Some(from) });
@@ -128,7 +132,8 @@ pub(super) fn pieces(draws: &mut Rng, plan: &mut Plan) {
             add(plan, first + number % WRITERS, at_ms, Operation::Put { key });
         }
         for _ in 0..draws.range(1, 2) {
-            let (begins_ms, master) = (at_ms + draws.range(0, 60), some_place(draws, plan));
+            let begins_ms = at_ms + draws.range(0, 60);
+            let master = some_place(draws, plan);
             let (kind, for_ms) = match draws.range(0, 6) {
                 0 => (FaultKind::PowerLossAll {}, draws.range(5, 200)),
                 1 | 2 => (FaultKind::PowerLoss { master }, draws.range(5, 600)),
@@ -161,7 +166,8 @@ pub(super) fn orphans(draws: &mut Rng, plan: &mut Plan) {
     plan.masters.snapshot_entries = *pick(draws, &[5, 20, 50]);
     let master = some_place(draws, plan);
     plan.recovery = Some(RecoveryPlan { master, snapshot: percent(draws, 40) });
-    let (ends_ms, usable) = (plan.duration_ms, healed.len() as u64 * u64::from(plan.executors.slots));
+    let ends_ms = plan.duration_ms;
+    let usable = healed.len() as u64 * u64::from(plan.executors.slots);
     let first = more_clients(plan, 1);
     let many = plan.executors.clocks.len() as u32 * plan.executors.slots;
     for number in 0..draws.range(1, JOBS) {

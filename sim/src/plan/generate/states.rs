@@ -56,7 +56,8 @@ pub(super) fn more_clients(plan: &mut Plan, count: usize) -> usize {
 
 /// The times of the rounds, with a gap between them.
 pub(super) fn rounds(draws: &mut Rng, plan: &Plan, gap_ms: (u64, u64)) -> Vec<u64> {
-    let (mut times, mut at_ms) = (Vec::new(), draws.range(600, 2_000));
+    let mut times = Vec::new();
+    let mut at_ms = draws.range(600, 2_000);
     while at_ms < plan.duration_ms && times.len() < ROUNDS {
         times.push(at_ms);
         at_ms += draws.range(gap_ms.0, gap_ms.1);
@@ -98,16 +99,19 @@ pub(super) fn differing(draws: &mut Rng, plan: &mut Plan) {
             add(plan, first, at_ms - draws.range(250, 500), Operation::TransferLeader { to });
         }
         for master in wrong {
-            let (before, for_ms) = (draws.range(0, 200), draws.range(300, 3_000));
+            let before = draws.range(0, 200);
+            let for_ms = draws.range(300, 3_000);
             let kind = FaultKind::WrongState { master };
             plan.faults.push(Fault { at_ms: at_ms - before, for_ms, kind });
             if percent(draws, 20) {
-                let (after, for_ms) = (draws.range(50, 600), draws.range(300, 2_500));
+                let after = draws.range(50, 600);
+                let for_ms = draws.range(300, 2_500);
                 let kind = FaultKind::Isolate { master, way: Way::Both };
                 plan.faults.push(Fault { at_ms: at_ms + after, for_ms, kind });
             }
         }
-        let (after, for_ms) = (draws.range(0, 600), draws.range(20, 1_500));
+        let after = draws.range(0, 600);
+        let for_ms = draws.range(20, 1_500);
         let master = some_place(draws, plan);
         let kind = match draws.range(0, 7) {
             0 => FaultKind::Crash { master },
@@ -156,7 +160,7 @@ pub(super) fn short_of_room(draws: &mut Rng, plan: &mut Plan) {
         }
         let all = percent(draws, 70);
         if all || percent(draws, 50) {
-            let master = Some(master).filter(|_| !all);
+            let master = if all { None } else { Some(master) };
             add(plan, operator, at_ms + room_ms, Operation::DisarmAlarm { master });
         }
     }

@@ -239,7 +239,9 @@ impl Plan {
             return Err(wrong("masters.read_lease_drift_ppm", lease, right));
         }
         let suspended = |fault: &Fault| matches!(fault.kind, FaultKind::Suspend { .. });
-        if let Some(number) = self.faults.iter().position(suspended).filter(|_| lease > 0) {
+        if lease > 0
+            && let Some(number) = self.faults.iter().position(suspended)
+        {
             let right = "another kind: no lease is right where a clock may stand still";
             return Err(wrong(format!("faults[{number}]"), "suspend", right));
         }
@@ -264,7 +266,8 @@ impl Plan {
     }
 
     fn roads(&self) -> Checked {
-        let (network, disk) = (&self.network, &self.disk);
+        let network = &self.network;
+        let disk = &self.disk;
         let most = DELAY_MOST_MS * 1_000;
         range("network.latency_max_us", network.latency_max_us, 0, most)?;
         range("network.latency_min_us", network.latency_min_us, 0, network.latency_max_us)?;

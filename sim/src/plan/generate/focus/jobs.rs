@@ -2,7 +2,7 @@
 
 use super::{super::scenes, Stage, stage::READY_MS};
 use crate::{
-    agreed::SECRET_KEY,
+    agreed::{ENGINES, SECRET_KEY, SERVICES},
     plan::{FaultKind, JobPlan, JobStep as Step, Look, Operation, RareRequest as Rare, SeldomPlan},
 };
 use quorate_core::{
@@ -50,6 +50,21 @@ fn steps(stage: &mut Stage, mix: &[Step], gap_ms: u64) {
             luck = stage.luck();
         }
     }
+}
+
+/// Ends and deletes these jobs about once in `gap_ms`, which a user who picks any job seldom gets done. Returns the times at which their
+/// ids are free.
+fn clear_away(stage: &mut Stage, ids: &[&str], gap_ms: u64) -> Vec<u64> {
+    let client = stage.clients(1).start;
+    let times = stage.times(gap_ms, 2 * gap_ms);
+
+    for at_ms in times.iter().copied() {
+        for id in ids {
+            stage.ask(client, at_ms, Operation::Cancel { id: (*id).into(), timeout_ms: 1 });
+            stage.ask(client, at_ms + 100, Operation::DeleteJob { id: (*id).into() });
+        }
+    }
+    times.into_iter().map(|at_ms| at_ms + 150).collect()
 }
 
 /// An operator drains executors, often two at once, and lets them return.
@@ -178,6 +193,13 @@ pub(super) fn placement(stage: &mut Stage) {
     // An executor then hears of a task only from a desired set, when the job may have its next version.
     stage.plan.network.call_ppm = 700_000;
     stage.plan.network.call_late_ms = 1_500;
+    for at_ms in clear_away(stage, &SERVICES, 2_000) {
+        let luck = stage.luck();
+        for (later_ms, luck) in [(0, luck), (20, luck ^ 1)] {
+            stage.ask(0, at_ms + later_ms, Operation::Declare { step: Step::Service, luck });
+        }
+    }
+
     steps(stage, &[Step::Batch, Step::Batch, Step::Service, Step::Delete, Step::Delete, Step::Delete], 100);
 }
 
@@ -256,6 +278,11 @@ pub(super) fn engines(stage: &mut Stage) {
     );
     for executor in 0..3 {
         stage.throughout(FaultKind::SlowDrain { executor, by_ms: 5_000 });
+    }
+    for at_ms in clear_away(stage, &ENGINES, 4_000) {
+        for _ in 0..3 {
+            stage.ask_rare(0, at_ms, Rare::Engine);
+        }
     }
     stage.rare_requests(&[Rare::Engine, Rare::Engine, Rare::Forged, Rare::Registry, Rare::ReadJobs], 400);
 }

@@ -15,7 +15,11 @@ type Strike = fn(&mut Stage, u8) -> FaultKind;
 /// Some of these kinds, and at least two: a run with all of them would have few of each.
 fn some_kinds(stage: &mut Stage, all: &[Strike]) -> Vec<Strike> {
     let mut kinds = vec![stage.pick(all), stage.pick(all)];
-    kinds.extend(all.iter().filter(|_| stage.percent(30)));
+    for kind in all {
+        if stage.percent(30) {
+            kinds.push(*kind);
+        }
+    }
     kinds
 }
 

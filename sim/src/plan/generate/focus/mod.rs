@@ -58,7 +58,7 @@ const SUBJECTS: [Focus; 30] = [
     focus(THREE, &[marathons::stalls, neighbours::restless_migration]),
     focus(THREE, &[jobs::preemption, neighbours::election]),
     focus(THREE_OR_FIVE, &[consensus::priorities]),
-    focus(THREE, &[jobs::batches, neighbours::migration]),
+    focus(THREE, &[jobs::batches, neighbours::migration, neighbours::last_moment_rows]),
     focus(THREE, &[consensus::directories]),
     focus(THREE, &[jobs::schedules, neighbours::rows]),
     focus(FIVE, &[consensus::split_votes, neighbours::timestamps]),

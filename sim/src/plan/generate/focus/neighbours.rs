@@ -50,7 +50,6 @@ pub(super) fn catalog(stage: &mut Stage) {
     stage.piece_items = Some(1);
     stage.play(participants::participants);
     stage.play(client_scenes::rows);
-    last_moment_rows(stage);
 
     let author = stage.clients(1).start;
     for at_ms in stage.times(30, 200) {
@@ -63,9 +62,10 @@ pub(super) fn catalog(stage: &mut Stage) {
 }
 
 /// A proxy uses its room just before that expires. Its segment is sealed by then, and the writer has read all that came earlier.
-fn last_moment_rows(stage: &mut Stage) {
+pub(super) fn last_moment_rows(stage: &mut Stage) {
     let proxy = stage.clients(2).start;
     let writer = proxy + 1;
+    stage.ask(writer, READY_MS, Operation::CreateCollection { name: "rows".into() });
 
     for at_ms in stage.times(2_200, 3_000) {
         stage.ask(proxy, at_ms, Operation::AssignRows { rows: 10 });

@@ -18,6 +18,8 @@ use quorate_core::{
 use quorate_proto::v1::{self as pb, client_reply};
 use std::{
     collections::BTreeMap,
+    fmt::Debug,
+    ops::Deref,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -46,7 +48,30 @@ pub struct Identity {
 
 /// A handle to a running node. Clones are cheap.
 #[derive(Clone, Debug)]
-pub struct NodeHandle(Arc<Shared>);
+pub struct NodeHandle(Opaque);
+
+/// [`Shared`] behind a trait object. For each method of a service, the compiler proves anew that all which the handle reaches is
+/// `Send`. Through the queues that is the whole state, and it would take more than half of the time to check this crate.
+#[derive(Clone, Debug)]
+struct Opaque(Arc<dyn Lends>);
+
+trait Lends: Debug + Send + Sync {
+    fn shared(&self) -> &Shared;
+}
+
+impl Lends for Shared {
+    fn shared(&self) -> &Shared {
+        self
+    }
+}
+
+impl Deref for Opaque {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        self.0.shared()
+    }
+}
 
 #[derive(Debug)]
 struct Shared {
@@ -64,9 +89,15 @@ struct Shared {
     view: Arc<View>,
 }
 
+/// The same for a future that reaches the state: its callers learn from the signature that it is `Send`.
+fn opaque<T>(future: impl Future<Output = T> + Send) -> impl Future<Output = T> + Send {
+    future
+}
+
 /// Tells the node when a caller stops waiting before the answer.
 struct Waiting<'a> {
-    lanes: &'a Lanes,
+    /// Not its lanes, which would bypass [`Opaque`].
+    node: &'a NodeHandle,
     key: RequestKey,
     answered: bool,
 }
@@ -74,7 +105,7 @@ struct Waiting<'a> {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         if !self.answered {
-            self.lanes.gone(self.key);
+            self.node.0.lanes.gone(self.key);
         }
     }
 }
@@ -90,7 +121,7 @@ impl NodeHandle {
     ) -> Self {
         let keys = AtomicU64::new(1);
         let former = OnceLock::new();
-        Self(Arc::new(Shared {
+        Self(Opaque(Arc::new(Shared {
             lanes,
             keys,
             changes,
@@ -100,7 +131,7 @@ impl NodeHandle {
             leader,
             work,
             view: Arc::default(),
-        }))
+        })))
     }
 
     /// Sends a request of the master itself, which needs no right. Dropping the future gives up the answer; the request may
@@ -137,7 +168,7 @@ impl NodeHandle {
         let (reply, answer) = oneshot::channel();
         self.0.lanes.request(key, caller, request, ReplyTo::Call(reply))?;
 
-        let mut waiting = Waiting { lanes: &self.0.lanes, key, answered: false };
+        let mut waiting = Waiting { node: self, key, answered: false };
         let answer = answer.await;
         waiting.answered = true;
 
@@ -179,9 +210,12 @@ impl NodeHandle {
     /// # Errors
     /// `Unavailable` while the node serves nothing, or once it has stopped.
     pub async fn snapshot(&self) -> Result<Snapshot, pb::Refusal> {
-        let (reply, answer) = oneshot::channel();
-        self.0.lanes.snapshot(reply).await;
-        answer.await.unwrap_or_else(|_| Err(stopped()))
+        let copy = async {
+            let (reply, answer) = oneshot::channel();
+            self.0.lanes.snapshot(reply).await;
+            answer.await.unwrap_or_else(|_| Err(stopped()))
+        };
+        opaque(copy).await
     }
 
     /// From now on a fault point of the node fires once in `one_in` times; 0 = never. Returns false if the node has stopped.
@@ -226,7 +260,7 @@ impl NodeHandle {
 
     /// Resolves when the node has stopped.
     pub async fn stopped(&self) {
-        self.0.lanes.closed().await;
+        opaque(self.0.lanes.closed()).await;
     }
 
     /// Resolves once the node's data directory takes no part in its cluster: it was removed or replaced, or has lost data.

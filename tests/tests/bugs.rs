@@ -1,7 +1,7 @@
 //! Fault points exist only for the simulator: the shipped program contains none.
 
 use quorate_tests::{binary, simulator, sources};
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
 /// The warning of a program that was built with fault points.
 const CONFESSION: &str = "fault points are built in:";
@@ -18,18 +18,19 @@ fn keys() -> Vec<String> {
     keys
 }
 
+/// Whether a program contains a text. An unoptimised search of our own would take a minute.
+fn holds(program: &Path, text: &str) -> bool {
+    let mut grep = Command::new("grep");
+    grep.args(["--quiet", "--text", "--fixed-strings", "--regexp", text]).arg(program).env("LC_ALL", "C");
+
+    let status = grep.status().expect("grep can be started");
+    assert!(matches!(status.code(), Some(0 | 1)), "grep cannot search {}: {status}", program.display());
+    status.success()
+}
+
 /// Those of these texts that a program contains.
 fn held<'a>(program: &Path, texts: &[&'a str]) -> Vec<&'a str> {
-    let bytes = fs::read(program).expect("a program can be read");
-    // Compares the first two bytes first, because programs are large and there are many texts.
-    let start = |bytes: &[u8]| usize::from(bytes[0]) << 8 | usize::from(bytes[1]);
-    let mut starts = vec![false; 1 << 16];
-    texts.iter().for_each(|text| starts[start(text.as_bytes())] = true);
-    let mut found: BTreeSet<&str> = BTreeSet::new();
-    for at in (0..bytes.len() - 1).filter(|&at| starts[start(&bytes[at..])]) {
-        found.extend(texts.iter().filter(|text| bytes[at..].starts_with(text.as_bytes())).copied());
-    }
-    texts.iter().filter(|text| found.contains(**text)).copied().collect()
+    texts.iter().copied().filter(|text| holds(program, text)).collect()
 }
 
 #[test]

@@ -30,7 +30,7 @@ pub(crate) const WORKSPACE_TESTS: &str = "test --workspace --locked";
 /// Builds for madsim, in a directory of their own, because every crate is built anew for it.
 pub(crate) const SIMULATED: &str = "--locked --target-dir target-sim --config target.'cfg(all())'.rustflags=['--cfg=madsim','--cfg=tokio_unstable']";
 /// The crates that have a simulated build. Every command names the same ones, or cargo takes other features and builds again.
-const SIMULATED_CRATES: &str =
+pub(crate) const SIMULATED_CRATES: &str =
     "--profile seeds --package quorate-sim --package quorate-net --package quorate-client";
 
 const fn build(name: &'static str, load: Load, action: fn() -> Outcome) -> Step {

@@ -1,12 +1,12 @@
 //! Stages that only compute: linters, seeds, planted bugs and the fuzz corpus.
 
 use crate::{
-    builds::{self, SIMULATED, planted_simulator, simulator},
+    builds::{self, SIMULATED, SIMULATED_CRATES, planted_simulator, simulator},
     shell::{Outcome, Run as _, at, cargo, counted, root, target, words},
     suites::{self, TAPE_UNDER_A_BUG},
     tools,
 };
-use std::{env, fs, path::Path, time::SystemTime};
+use std::{env, fs, path::Path, process::Command, time::SystemTime};
 
 /// So many seeds from 0 on reach every mark.
 const SEEDS_FOR_ALL_MARKS: u64 = 20_000;
@@ -27,8 +27,19 @@ pub(crate) fn format() -> Outcome {
     ])
 }
 
+/// Clippy on all targets of the packages that the arguments select, and on the members that those depend on.
+fn clippy(arguments: &str) -> Command {
+    if env::var_os("LINT_ON_BUILDS").is_none() {
+        return cargo(&format!("clippy --all-targets {arguments} -- --deny warnings"));
+    }
+
+    // Cargo keeps what a wrapper makes apart from the real builds of the members.
+    let mut build = cargo(&format!("build --all-targets --keep-going {arguments}"));
+    build.env("RUSTC_WORKSPACE_WRAPPER", root().join(".ci/lint-only"));
+    build
+}
+
 pub(crate) fn lint() -> Outcome {
-    let clippy = |arguments: &str| cargo(&format!("clippy --all-targets {arguments} -- --deny warnings"));
     let python = |program: &str, arguments| words(tools::path("python/bin").join(program), arguments);
     let node =
         |program: &str, arguments| words(tools::path("node/node_modules/.bin").join(program), arguments);
@@ -46,6 +57,7 @@ pub(crate) fn lint() -> Outcome {
         clippy("--locked --manifest-path fuzz/Cargo.toml --features full")
             .env("CARGO_TARGET_DIR", target(""))
             .check("clippy of fuzz"),
+        // No stage builds this, so there is nothing to lint on.
         cargo("clippy --locked --manifest-path fuzz/Cargo.toml --bins -- --deny warnings")
             .env("CARGO_TARGET_DIR", target(""))
             .check("clippy of fuzz, with only the core"),
@@ -53,8 +65,7 @@ pub(crate) fn lint() -> Outcome {
 }
 
 pub(crate) fn lint_simulated() -> Outcome {
-    let arguments = "--profile seeds --package quorate-sim --package quorate-net --package quorate-client --all-targets --no-deps";
-    cargo(&format!("clippy {arguments} {SIMULATED} -- --deny warnings")).check("clippy on madsim")
+    clippy(&format!("{SIMULATED_CRATES} {SIMULATED}")).check("clippy on madsim")
 }
 
 pub(crate) fn fuzz(filter: &[String]) -> Outcome {

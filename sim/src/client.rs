@@ -222,6 +222,11 @@ impl Client {
         let key = || format!("last-{}", self.place);
         self.urgent.push_back(Operation::Put { key: key() });
         self.urgent.push_back(Operation::Get { key: key(), stale: false });
+
+        // A cluster that was recovered must not give a number again.
+        let allocates = |operation: &&Operation| matches!(operation, Operation::AllocateIds { .. });
+        let last = self.plan.operations.iter().map(|planned| &planned.operation).rfind(allocates);
+        self.urgent.extend(last.cloned());
     }
 
     fn id(&mut self) -> Option<pb::RequestId> {

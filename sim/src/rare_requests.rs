@@ -72,7 +72,13 @@ pub(crate) fn first(request: RareRequest, luck: u32) -> Request {
             }
         }),
         RareRequest::FreeKeys => {
-            let history = one_in(draws, 2).then_some(History::Everything(true));
+            let kept = [
+                History::Everything(true),
+                History::AgeMs(500),
+                History::AgeMs(1_500),
+                History::Revisions(3),
+            ];
+            let history = pick(draws, &kept.map(Some));
             keys(Call::Limits(pb::KeyLimits { quota_bytes: QUOTAS[1], txn_operations: 0, history }))
         }
     })

@@ -42,6 +42,7 @@ added_rules! {
     SkipAlone = "DS16 a skip changes no other subtask" within SourcesWhole,
     DatabaseFree = "DS17 a load into a database is tied to no worker" within LoadPinned,
     UnproposedTrue = "V10 a transaction that is said to be unproposed is not committed" within AppliedOnce,
+    HistoryKept = "V11 a leader compacts no history that the setting keeps" within KeysCounted,
     CertificateChecked = "U5 TLS lets nobody in whose certificate is bad" within LoginTrue,
     CertificateTaken = "U6 a good certificate is taken, also while the files change" within LoginTrue,
 }

@@ -104,7 +104,7 @@ pub(crate) enum RareRequest {
     KeyCall,
     /// Limit the keys: by a quota, by its alarm, or in the operations of a transaction.
     LimitKeys,
-    /// End all such limits.
+    /// End all such limits, and say how much history is kept.
     FreeKeys,
 }
 

@@ -4,6 +4,7 @@ mod job_keys;
 mod limits;
 mod model;
 mod published;
+mod retention;
 
 pub use super::watches::{Subscription, Watchers};
 pub(crate) use job_keys::unswept_key;
@@ -34,6 +35,7 @@ use quorate_proto::{
         self as pb, client_reply::Body, client_request::Body as Ask, keys_reply::Answer, keys_request::Call,
     },
 };
+use retention::Retention;
 use std::{collections::BTreeMap, fmt::Debug};
 
 /// What a second of a lease lasts at least, in true nanoseconds: clocks drift.
@@ -54,6 +56,7 @@ pub struct Keys {
     pub(super) model: Model,
     limits: Limits,
     published: Published,
+    retention: Retention,
     /// From which index on.
     bounds: BTreeMap<Index, Bounds>,
     has_history: bool,
@@ -166,6 +169,7 @@ impl Keys {
             (Command::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
             (Command::ExpireKeyLeases, _) => self.expire(ledger, state.time()),
             (Command::CompactKeys { revision }, _) => {
+                self.retention.compacts(ledger, state.time(), revision.signed(), self.model.compacted);
                 self.model.compacted = self.model.compacted.max(revision.signed());
             }
             (Command::Jobs { request }, Some(Body::Engine(_))) => {
@@ -223,6 +227,8 @@ impl Keys {
             state.index(),
             Bounds { revision: model.revision, compacted: model.compacted, unrecorded },
         );
+        self.retention.changed(state.time(), model.revision);
+
         let known = (model.revision, model.compacted, model.keys.len());
         let found = (state.revision().signed(), state.key_status().compacted.signed(), state.sizes().2);
         ledger.hold(Rule::KeysCounted, found == known || !has_history, || {
@@ -249,6 +255,10 @@ impl Keys {
         reply: &pb::ClientReply,
     ) {
         let Some(said) = said(reply) else { return };
+        if let (Some(Call::Limits(limits)), Ok(_)) = (&request.call, &said) {
+            self.retention.set(limits.history);
+        }
+
         let before = self.model.revision;
         self.used = true;
         let drawn = said.clone().map_or(0, |it| it.into_lease().id);

@@ -5,7 +5,7 @@ use super::{
     Stage, disks,
     stage::READY_MS,
 };
-use crate::plan::{FaultKind, MemberAction, MemberStep, MessageKind, Operation, Way};
+use crate::plan::{FaultKind, MemberAction, MemberStep, MessageKind, Operation, RecoveryPlan, Way};
 
 fn change(stage: &mut Stage, client: usize, at_ms: u64, steps: &[(MemberAction, u8)]) {
     let steps = steps.iter().map(|&(what, master)| MemberStep { what, master }).collect();
@@ -183,4 +183,10 @@ pub(super) fn levels_and_alarms(stage: &mut Stage) {
 pub(super) fn recovery(stage: &mut Stage) {
     stage.executors(3, 4_000);
     stage.put(single_fault_scenes::orphans);
+    let snapshot = stage.in_turn(&[true, false]);
+    stage.plan.recovery = stage.plan.recovery.map(|recovery| RecoveryPlan { snapshot, ..recovery });
+
+    // The first ids are given just before the end, so a snapshot hardly knows of them.
+    let client = stage.clients(1).start;
+    stage.ask(client, stage.plan.duration_ms.saturating_sub(40), Operation::AllocateIds { count: 3 });
 }

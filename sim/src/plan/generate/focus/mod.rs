@@ -60,7 +60,7 @@ const SUBJECTS: [Focus; 30] = [
     focus(THREE_OR_FIVE, &[consensus::priorities]),
     focus(THREE, &[jobs::batches, neighbours::migration, neighbours::last_moment_rows]),
     focus(THREE, &[consensus::directories]),
-    focus(THREE, &[jobs::schedules, neighbours::rows]),
+    focus(THREE, &[jobs::schedules, neighbours::rows, neighbours::history]),
     focus(FIVE, &[consensus::split_votes, neighbours::timestamps]),
     focus(THREE_OR_FIVE, &[consensus::differing_states]),
     focus(THREE, &[jobs::engines, neighbours::election]),

@@ -82,6 +82,12 @@ pub(super) fn keys(stage: &mut Stage) {
     etcd::clients(&mut stage.draws, &mut stage.plan, has_large_values);
 }
 
+/// Keys that only the leaders compact, each time under another setting.
+pub(super) fn history(stage: &mut Stage) {
+    stage.steady_writes(1, 200);
+    stage.rare_requests(&[Rare::FreeKeys], 2_000);
+}
+
 /// The same, while an operator limits the keys for moments.
 pub(super) fn limited_keys(stage: &mut Stage) {
     /// The last limit is lifted so long before the end, when every client must be able to write.

@@ -19,6 +19,9 @@ pub(crate) enum Situation {
     DefinedDuringDowngrade,
     ElectedWhileReading,
     SessionOwnedByLimit,
+    NamelessUnderLimit,
+    CompactedAfterRecovery,
+    HashOfReplaced,
 }
 
 impl Situation {
@@ -39,6 +42,9 @@ impl Situation {
             Self::DefinedDuringDowngrade => "a job of quorate.v2 is applied after a downgrade was asked for",
             Self::ElectedWhileReading => "a leader answers a read that it has taken as a follower",
             Self::SessionOwnedByLimit => "a limit gives a session its owner before authentication is enabled",
+            Self::NamelessUnderLimit => "a caller without a name opens a session under a limit",
+            Self::CompactedAfterRecovery => "the leader of a recovered cluster compacts its history",
+            Self::HashOfReplaced => "a leader gets the hash of a directory that was replaced since",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

@@ -62,7 +62,10 @@ impl Reference {
                 }
                 _ => (session, model.enabled),
             };
-            if let Some(session) = used
+            if gets_owner && !model.enabled && caller.user.is_empty() {
+                // It counts for its address, and belongs to its first user.
+                ledger.reach(Situation::NamelessUnderLimit);
+            } else if let Some(session) = used
                 && gets_owner
                 && !model.owners.contains_key(&session)
             {

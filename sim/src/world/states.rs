@@ -91,6 +91,11 @@ impl World {
             return;
         }
 
+        let is_replaced = |it: &Master| it.id.0 == envelope.from && it.storage.0 != envelope.storage;
+        if self.masters.iter().any(is_replaced) {
+            return self.ledger.reach(Situation::HashOfReplaced);
+        }
+
         // The leader counts only members, with the directories that it knows.
         let heard = self.masters.iter().find(|it| it.id.0 == envelope.from).is_some_and(|it| {
             it.intact()

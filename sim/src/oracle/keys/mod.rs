@@ -137,6 +137,7 @@ impl Keys {
 
         let known = self.model.events.len();
         self.published.withdraw_all(&mut self.model);
+        self.retention.inherited(state.time(), self.model.revision);
         self.bounds
             .insert(state.index(), Bounds { revision: self.model.revision, ..self.bounds_at(state.index()) });
         &self.model.events[known..]

@@ -1,6 +1,9 @@
 //! How much history a leader must leave when it compacts by itself, as `docs/keys.md` promises.
 
-use crate::oracle::{AddedRule, Ledger};
+use crate::{
+    oracle::{AddedRule, Ledger},
+    situation::Situation,
+};
 use quorate_core::types::ClusterTime;
 use quorate_proto::v1::key_limits::History;
 
@@ -16,11 +19,18 @@ pub(super) struct Retention {
     setting: Option<History>,
     /// The settings that were replaced since the last compaction. The leader may have proposed the next one under any of them.
     replaced: Vec<Option<History>>,
+    is_recovered: bool,
 }
 
 impl Retention {
     pub(super) fn changed(&mut self, time: ClusterTime, revision: i64) {
         self.revisions.push((time, revision));
+    }
+
+    /// A recovery has withdrawn the keys of services, in revisions of its own.
+    pub(super) fn inherited(&mut self, time: ClusterTime, revision: i64) {
+        self.is_recovered = true;
+        self.changed(time, revision);
     }
 
     pub(super) fn set(&mut self, setting: Option<History>) {
@@ -33,6 +43,10 @@ impl Retention {
         settings.push(self.setting);
         if revision <= compacted {
             return;
+        }
+
+        if self.is_recovered {
+            ledger.reach(Situation::CompactedAfterRecovery);
         }
 
         let is_allowed = settings.iter().any(|setting| revision <= self.most(*setting, now));

@@ -23,6 +23,8 @@ const LATENCY_US: u64 = 8_000;
 /// How many power losses are rehearsed after each call of a claim: of a target that no epoch has changed yet, and of others.
 const REHEARSALS_OF_NEW: usize = 6;
 const REHEARSALS: usize = 1;
+/// The same when a claim is done.
+const REHEARSALS_OF_CLAIMED: usize = 3;
 
 /// These bytes of the source: lines that each have their own number.
 pub(super) fn source_text(range: Range<u64>) -> Vec<u8> {
@@ -117,13 +119,18 @@ impl SharedFiles {
     /// Ends the rehearsals of power losses, and returns the files that each has left.
     pub(super) fn take_copies(&self) -> Vec<Self> {
         let copies = lock(&self.copies).take().unwrap_or_default();
-        let files_on = |server| Self {
-            server: Arc::new(Mutex::new(server)),
-            owner: Arc::default(),
-            copies: Arc::default(),
-            ..self.clone()
-        };
-        copies.into_iter().map(files_on).collect()
+        copies.into_iter().map(|server| self.on(server)).collect()
+    }
+
+    /// What power losses would leave of a directory now.
+    pub(super) fn copies_of(&self, directory: &Path) -> Vec<Self> {
+        let server = lock(&self.server);
+        (0..REHEARSALS_OF_CLAIMED).map(|_| self.on(server.after_power_loss(directory))).collect()
+    }
+
+    fn on(&self, server: FileServer) -> Self {
+        let server = Arc::new(Mutex::new(server));
+        Self { server, owner: Arc::default(), copies: Arc::default(), ..self.clone() }
     }
 
     /// Makes one call on a file, after some time in which its process may be paused or killed.

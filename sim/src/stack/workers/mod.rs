@@ -134,7 +134,11 @@ fn check_refusal(unit: &Unit, files: &SharedFiles, has_claimed: bool, why: &str)
 
 /// Lets a subtask claim each of the targets that power losses would have left of its own.
 fn claim_copies(unit: &Unit, subtask: &pb::Subtask, files: &SharedFiles) {
-    for copy in files.take_copies() {
+    // From now on, the cluster may say that the target exists.
+    let begun = pb::Subtask { begun: true, ..subtask.clone() };
+    let claimed = files.copies_of(Path::new(&subtask.target)).into_iter().map(|copy| (copy, &begun));
+
+    for (copy, subtask) in files.take_copies().into_iter().map(|copy| (copy, subtask)).chain(claimed) {
         let mut target = Target::new(copy.clone(), Path::new(""), subtask, unit);
         let unit = unit.clone();
 

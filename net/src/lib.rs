@@ -23,7 +23,8 @@
 //!
 //! Everything else is what the program `quorate` is built from: [`server`] runs a master, [`storage`] keeps its log, [`agent`]
 //! runs an executor, and [`worker`] a migration worker. The crate compiles for tokio, and with `--cfg madsim` for a simulated runtime.
-//! [`rt`] has what differs between the two. The simulated build has no real files and no real processes.
+//! [`rt`] has what differs between the two. The simulated build has no real files and no real processes, and TLS only with the
+//! feature `simulated-tls`.
 
 // The three programs, and the tools of the command line. None of them uses another.
 mod executor;
@@ -44,9 +45,14 @@ pub use released_paths::*;
 pub use shared::progress;
 
 use quorate_client::dial;
+#[cfg(all(madsim, not(feature = "simulated-tls")))]
+use shared::without_tls as tls;
 
+#[cfg(any(not(madsim), feature = "simulated-tls"))]
 #[doc(inline)]
-pub use quorate_client::{client, errors, tls};
+pub use quorate_client::tls;
+#[doc(inline)]
+pub use quorate_client::{client, errors};
 
 #[doc(inline)]
 pub use client::{Client, ClientError, ClientOptions, ClientStream, Expected};

@@ -31,11 +31,11 @@ pub mod rt;
 #[cfg(madsim)]
 #[doc(hidden)]
 pub mod simulated;
-#[cfg(feature = "tls")]
+#[cfg(all(feature = "tls", any(not(madsim), feature = "simulated-tls")))]
 pub mod tls;
 
 mod channels;
-#[cfg(not(feature = "tls"))]
+#[cfg(any(not(feature = "tls"), all(madsim, not(feature = "simulated-tls"))))]
 #[doc(hidden)]
 #[path = "without_tls.rs"]
 pub mod tls;

@@ -1,4 +1,4 @@
-//! Stands in for the module `tls` without its feature, so that [`Credentials`](crate::Credentials) has the same fields in every build.
+//! Stands in for the module `tls` in a build without TLS, so that [`Credentials`](crate::Credentials) has the same fields in every build.
 
 /// Without the feature `tls`, there is no connector.
 #[derive(Clone, Debug)]

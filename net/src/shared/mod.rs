@@ -7,3 +7,5 @@ pub mod progress;
 pub mod rt;
 pub(crate) mod serving;
 pub(crate) mod table_rules;
+#[cfg(all(madsim, not(feature = "simulated-tls")))]
+pub(crate) mod without_tls;

@@ -32,6 +32,9 @@ pub(crate) const BUILDS: [Build; 4] = [
     Build { name: "madsim", features: None, is_simulated: true, without: &["quorate_worker"] },
 ];
 
+/// No released program can have this feature. It gives the simulated build the items of TLS that the other builds are checked for.
+const SIMULATED_TLS: &str = "simulated-tls";
+
 /// Judges the conditions in the sources of one library.
 #[derive(Clone, Copy)]
 pub(crate) struct Conditions<'a> {
@@ -88,7 +91,7 @@ impl Conditions<'_> {
 
     fn has_feature(self, feature: &str) -> bool {
         let is_declared = self.library.features.iter().any(|declared| declared == feature);
-        is_declared && self.build.features.is_none_or(|on| on.contains(&feature))
+        is_declared && feature != SIMULATED_TLS && self.build.features.is_none_or(|on| on.contains(&feature))
     }
 }
 

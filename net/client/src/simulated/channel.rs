@@ -76,9 +76,9 @@ impl Shared {
 
     async fn socket(&self) -> Result<Box<dyn Socket>, StdError> {
         Ok(match &self.settings.tls {
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "simulated-tls")]
             Some(tls) => Box::new(tls.clone().call(self.uri("/")?).await?),
-            #[cfg(not(feature = "tls"))]
+            #[cfg(not(feature = "simulated-tls"))]
             Some(tls) => match *tls {},
             None => Box::new(TokioIo::new(TcpStream::connect(&self.settings.address).await?)),
         })

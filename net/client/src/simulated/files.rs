@@ -17,7 +17,7 @@ pub fn write_file(path: &Path, bytes: &[u8]) {
     FILES.with_borrow_mut(|files| files.insert(path.to_owned(), bytes.to_vec()));
 }
 
-#[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only TLS reads files"))]
+#[cfg_attr(not(feature = "simulated-tls"), expect(dead_code, reason = "only TLS reads files"))]
 pub(crate) fn open(path: &Path) -> io::Result<Cursor<Vec<u8>>> {
     let bytes = FILES.with_borrow(|files| files.get(path).cloned());
     bytes.map(Cursor::new).ok_or_else(|| io::ErrorKind::NotFound.into())

@@ -60,7 +60,10 @@ impl TcpStream {
         Ok(stream)
     }
 
-    #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only TLS opens its own connections"))]
+    #[cfg_attr(
+        not(feature = "simulated-tls"),
+        expect(dead_code, reason = "only TLS opens its own connections")
+    )]
     pub(crate) fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         self.stream.set_nodelay(nodelay)
     }

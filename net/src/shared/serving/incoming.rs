@@ -3,12 +3,11 @@
 //! The server checks regularly whether an HTTP/2 connection is alive, but only once HTTP/2 has begun on it. Without a deadline
 //! a client could open connections, send nothing, and hold their descriptors forever.
 
+use super::connection::{Incoming, Place, Ticket};
 #[cfg(not(madsim))]
 use super::descriptors::{connections, descriptors};
-use super::{
-    connection::{Incoming, Place, Ticket},
-    handshake::secure,
-};
+#[cfg(any(not(madsim), feature = "simulated-tls"))]
+use super::handshake::secure;
 use crate::shared::{
     listener::Accepted,
     rt::{Listener, Semaphore},
@@ -62,6 +61,7 @@ fn at_most(
             let place = Place { from, _permit, ticket };
             Ok(match tls {
                 None => Some(Incoming::new(stream, place)),
+                #[cfg(any(not(madsim), feature = "simulated-tls"))]
                 Some(tls) => secure(stream, place, &tls).await,
             })
         }

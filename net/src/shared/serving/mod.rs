@@ -5,6 +5,7 @@ pub(crate) mod connection;
 #[cfg(not(madsim))]
 pub(crate) mod descriptors;
 pub(crate) mod grpc_port;
+#[cfg(any(not(madsim), feature = "simulated-tls"))]
 mod handshake;
 pub(crate) mod http;
 pub(crate) mod incoming;

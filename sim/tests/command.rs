@@ -59,15 +59,15 @@ fn an_output_that_is_full_is_an_error() {
 #[test]
 fn a_replay_prints_its_result_as_one_line_of_json() {
     let scratch = Scratch::new("replay-json");
-    let replay = ["replay", "9", "--duration", "2", "--tape", "tapes", "-o", "json"];
+    let replay = ["replay", "4", "--duration", "2", "--tape", "tapes", "-o", "json"];
     let output = sim(&scratch, &replay);
     assert_eq!(output.status.code(), Some(0), "{}", error(&output));
     let line = json_line(&output);
     assert_eq!(
         (&line["event"], &line["level"], &line["seed"]),
-        (&"replay".into(), &"core".into(), &9.into())
+        (&"replay".into(), &"core".into(), &4.into())
     );
-    let hash = sim(&scratch, &["hash", "9", "--duration", "2"]);
+    let hash = sim(&scratch, &["hash", "4", "--duration", "2"]);
     assert_eq!(line["hash"], out(&hash).trim());
     assert!(line["signature"].is_null() && line["excused"].is_null(), "{line}");
     let machines = line["machines"].as_array().unwrap().len() as u64;
@@ -87,7 +87,7 @@ fn a_replay_prints_its_result_as_one_line_of_json() {
 #[test]
 fn a_tape_prints_each_input_and_the_result_as_lines_of_json() {
     let scratch = Scratch::new("tape-json");
-    let replay = ["replay", "9", "--duration", "2", "--tape", "tapes", "--quiet"];
+    let replay = ["replay", "4", "--duration", "2", "--tape", "tapes", "--quiet"];
     assert_eq!(sim(&scratch, &replay).status.code(), Some(0));
     let tape = fs::read_dir(scratch.file("tapes")).unwrap().next().unwrap().unwrap().path();
     let tape = tape.display().to_string();

@@ -56,7 +56,7 @@ fn what_few_seeds_leave_out_is_listed() {
     let scratch = Scratch::new("left-out");
     let listed = sim(&scratch, &["options", "--seeds", "0..1"]);
     assert_eq!(listed.status.code(), Some(1));
-    assert!(out(&listed).contains("quorate.v2.Container.entrypoint"), "{}", out(&listed));
+    assert!(out(&listed).contains("quorate.v1.ClientRequest.get_statistics"), "{}", out(&listed));
 
     let run = sim(&scratch, &["run", "--seeds", "0..2", "--duration", "1..2", "--all-rules"]);
     assert_eq!(run.status.code(), Some(1));

@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn every_plan_and_every_part_of_it_leaves_a_majority_of_disks_intact() {
         let mut hit = 0;
-        for seed in 0..5_000 {
+        // Any seeds, and then only such as have a mixed plan.
+        for seed in (0..500).chain((500..5_000).map(|number| 10 * number)) {
             let mut plan = generate(seed, &Limits::default());
             let masters = plan.masters.founding();
             let all = Damageable::of(&plan);

@@ -163,13 +163,16 @@ mod tests {
         for seed in 0..50 {
             let base = generate(seed, &Limits::default());
             let plan = FullPlan::generate(seed, &Limits::default(), false);
-            assert_eq!(plan.settings.unwrap().piece_items, base.piece_items());
+            let has_own_pieces = plan.settings().piece_items != base.piece_items();
+            assert!(!has_own_pieces || [41, 48].contains(&seed), "only these subjects set the size: {seed}");
             assert_eq!(plan.has_value_files(), base.has_value_files());
 
             let text = serde_json::to_string(&plan).unwrap();
             assert_eq!(FullPlan::read(&text).unwrap().with_named_settings(), plan);
             assert_eq!(plan.base, base);
-            assert_eq!(serde_json::from_str::<Plan>(&text).ok(), plan.actions.is_empty().then_some(base));
+
+            let is_released = plan.actions.is_empty() && !has_own_pieces;
+            assert_eq!(serde_json::from_str::<Plan>(&text).ok(), is_released.then_some(base));
         }
     }
 

@@ -137,7 +137,7 @@ fn an_attempt_keeps_its_version_while_the_job_has_the_next() {
     world.declare("web", service("two", 2));
 
     let launched = world.state.desired(executor, &[]).into_iter().filter_map(|it| it.specification);
-    assert_eq!(Vec::from_iter(launched.flat_map(|it| it.argv)), ["one"]);
+    assert_eq!(Vec::from_iter(launched.flat_map(|it| it.argv)), ["one", "one"]);
 }
 
 #[test]

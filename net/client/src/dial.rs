@@ -136,7 +136,13 @@ impl Credentials {
         Ok(Channel::lazy(crate::simulated::Settings {
             address: address.to_owned(),
             user_agent: USER_AGENT,
-            tls: self.tls.clone(),
+            tls: match &self.tls {
+                #[cfg(feature = "simulated-tls")]
+                Some(tls) => Some(Box::new(tls.clone())),
+                #[cfg(not(feature = "simulated-tls"))]
+                Some(tls) => match *tls {},
+                None => None,
+            },
             connect: self.patience(connect),
             ping_period: pings.period,
             pings_while_idle: pings.while_idle,

@@ -114,7 +114,7 @@ impl Election {
     pub(crate) fn request(&mut self, client: u8, step: ElectionStep, luck: u32) -> Option<Ask> {
         self.luck ^= u64::from(luck);
         let now = self.now;
-        let some_client = self.draw(3) + u64::from(client) - 1;
+        let some_client = (self.draw(3) + u64::from(client)).saturating_sub(1);
         if !self.processes.contains_key(&client) {
             self.start(client);
         }

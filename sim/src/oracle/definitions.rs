@@ -111,7 +111,7 @@ impl Definitions {
     ) {
         match command {
             Command::Jobs { request } if let Some(Ask::ApplyJob(apply)) = &request.body => {
-                if added.is_some() && state.write_level() < V2_LEVEL && refusal(&applied.reply).is_none() {
+                if added.is_some() && state.write_level() < V2_LEVEL {
                     ledger.reach(Situation::DefinedDuringDowngrade);
                 }
                 self.apply(ledger, state.index(), (apply, added), &applied.reply);

@@ -4,7 +4,6 @@ use super::{TcpStream, Timer};
 use crate::{
     limits::{CONNECTION_ALIVE, CONNECTION_WINDOW, STREAM_WINDOW},
     rt::{self, AsyncMutex, Duration},
-    tls::Connector,
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use hyper::{
@@ -14,7 +13,7 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use std::{
-    fmt::Display,
+    fmt::{Debug, Display},
     io,
     sync::Arc,
     task::{Context, Poll},
@@ -34,7 +33,7 @@ pub struct Channel(Arc<Shared>);
 pub(crate) struct Settings {
     pub(crate) address: String,
     pub(crate) user_agent: &'static str,
-    pub(crate) tls: Option<Connector>,
+    pub(crate) tls: Option<Box<dyn Secure>>,
     /// How long opening a connection may take.
     pub(crate) connect: Duration,
     pub(crate) ping_period: Duration,
@@ -64,9 +63,25 @@ impl Channel {
 }
 
 /// A connection with or without TLS.
-trait Socket: hyper::rt::Read + hyper::rt::Write + Send + Unpin {}
+pub(crate) trait Socket: hyper::rt::Read + hyper::rt::Write + Send + Unpin {}
 
 impl<T: hyper::rt::Read + hyper::rt::Write + Send + Unpin> Socket for T {}
+
+/// Opens connections with TLS.
+pub(crate) trait Secure: Debug + Send + Sync {
+    fn open(&self, uri: Uri) -> BoxFuture<'static, Result<Box<dyn Socket>, StdError>>;
+}
+
+impl<T> Secure for T
+where
+    T: Service<Uri, Response: Socket + 'static, Error = StdError, Future: Send + 'static>,
+    T: Clone + Debug + Send + Sync,
+{
+    fn open(&self, uri: Uri) -> BoxFuture<'static, Result<Box<dyn Socket>, StdError>> {
+        let opened = self.clone().call(uri);
+        async move { Ok(Box::new(opened.await?) as Box<dyn Socket>) }.boxed()
+    }
+}
 
 impl Shared {
     fn uri(&self, path: impl Display) -> Result<Uri, StdError> {
@@ -76,10 +91,7 @@ impl Shared {
 
     async fn socket(&self) -> Result<Box<dyn Socket>, StdError> {
         Ok(match &self.settings.tls {
-            #[cfg(feature = "simulated-tls")]
-            Some(tls) => Box::new(tls.clone().call(self.uri("/")?).await?),
-            #[cfg(not(feature = "simulated-tls"))]
-            Some(tls) => match *tls {},
+            Some(tls) => tls.open(self.uri("/")?).await?,
             None => Box::new(TokioIo::new(TcpStream::connect(&self.settings.address).await?)),
         })
     }

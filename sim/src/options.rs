@@ -90,7 +90,8 @@ impl Options {
                 Some(field) if field.r#type() == Type::Message => {
                     debug_assert_eq!(wire_type, WireType::LengthDelimited);
                     let length = decode_varint(&mut bytes).expect("prost has encoded it") as usize;
-                    self.add_message(&field.type_name().to_owned(), bytes.split_to(length));
+                    let nested = field.type_name().to_owned();
+                    self.add_message(&nested, bytes.split_to(length));
                 }
                 _ => skip_field(wire_type, number, &mut bytes, DecodeContext::default())
                     .expect("prost has encoded it"),

@@ -266,7 +266,7 @@ impl Migration {
             });
             lines.push(unit.line);
         }
-        unit.line = unit.line + 1;
+        unit.line += 1;
         unit.at = Time(now.0 + WRITE_MS * MILLISECOND);
         unit.load = unit.load.saturating_sub(1);
         if unit.load == 0 {

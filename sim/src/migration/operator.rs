@@ -26,7 +26,7 @@ pub(crate) fn request(step: Step, luck: u32) -> Option<Ask> {
     let task = draws.range(0, 2);
     let which = draws.range(0, 9);
     let seldom = draws.range(0, 3) == 0;
-    let workers = Vec::from_iter((which % 2 == 0).then(|| worker.clone()));
+    let workers = Vec::from_iter(which.is_multiple_of(2).then(|| worker.clone()));
     let config = |name: &String| {
         let upstream = Some(Upstream::File(pb::FileUpstream { path: format!("{}", luck % 2) }));
         Some(pb::SourceConfig { name: name.clone(), upstream })
@@ -63,13 +63,15 @@ pub(crate) fn request(step: Step, luck: u32) -> Option<Ask> {
             Change::Update(pb::PutSource { config: config(&name), ..Default::default() })
         }
         Step::Configure if which < 6 => Change::Enable(pb::EnableSource { name, enabled: which != 3 }),
-        Step::Configure => Change::Delete(pb::DeleteSource { name, force: which % 2 == 0 }),
+        Step::Configure => Change::Delete(pb::DeleteSource { name, force: which.is_multiple_of(2) }),
         Step::Task if which >= 8 => Change::UpdateTask(put_task(luck % 2)),
         Step::Task => Change::StartTask(put_task(0)),
         Step::Control => Change::ControlTask(pb::ControlTask {
             action: [2, 2, 3, 3, 3, 4][draws.range(0, 5) as usize],
             task: if seldom { String::new() } else { format!("t{task}") },
-            sources: Vec::from_iter((which % 3 == 0 || (seldom && workers.is_empty())).then_some(name)),
+            sources: Vec::from_iter(
+                (which.is_multiple_of(3) || (seldom && workers.is_empty())).then_some(name),
+            ),
             workers,
         }),
         Step::Relay => {

@@ -49,7 +49,7 @@ impl SimulatedClient {
             match action.kind {
                 ActionKind::Tls { step, luck, .. } => self.use_tls(step, &mut Rng::new(luck.into(), 0)).await,
                 ActionKind::BreakStreams { luck, .. } => {
-                    self.break_streams(&mut Rng::new(luck.into(), 0)).await
+                    self.break_streams(&mut Rng::new(luck.into(), 0)).await;
                 }
                 kind => self.run_errand(Errand::of(&kind)).await,
             }

@@ -202,7 +202,7 @@ impl Stage {
                 Failover::Transfer => self.ask(0, at_ms, Operation::TransferLeader { to: None }),
                 Failover::Crash => self.fault(at_ms, for_ms, FaultKind::Crash { master }),
                 Failover::Cut => {
-                    self.fault(at_ms, for_ms, FaultKind::IsolateLeader { one_way: false, deaf: false })
+                    self.fault(at_ms, for_ms, FaultKind::IsolateLeader { one_way: false, deaf: false });
                 }
             }
         }

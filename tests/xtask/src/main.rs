@@ -37,7 +37,7 @@ Environment:
   QUORATE_BIN      the program to test in the place of one that is built
   LINT_ON_BUILDS   if set, clippy reads built dependencies: faster where all is built once, as in CI
   SIM_SEEDS        seeds of the stage sim; from 20000 on they must reach all marks  [default: 20]
-  SIM_STACK_SEEDS  seeds of the stage sim-stack, behind the 100 of its tests  [default: 8]
+  SIM_STACK_SEEDS  seeds of the stage sim-stack, behind the 100 of its tests  [default: 20]
   ETCD_RELEASES    folders with the programs of more versions of etcd, by colons, for the stage etcd
   ETCD_SEEDS       random logs of each version of etcd that are replayed there  [default: 1]
   ETCD_TABLE       --write renews the table of docs/compatibility.md

@@ -33,7 +33,7 @@ pub(crate) struct EtcdClient {
 /// Whether such clients write this key. No others do.
 #[cfg(madsim)]
 pub(crate) fn writes(key: &[u8]) -> bool {
-    ["etcd/", "lock/", "queue/", "external/", "command/", "/_jobs/", FENCED]
+    ["etcd/", "lock/", "queue/", "external/", "command/", "import/", "/_jobs/", FENCED]
         .iter()
         .any(|own| key.starts_with(own.as_bytes()))
 }

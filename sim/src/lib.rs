@@ -6,6 +6,7 @@
 
 mod agreed;
 pub mod arguments;
+mod bug_search;
 pub mod bugs;
 mod ceilings;
 pub mod cli;

@@ -3,7 +3,6 @@
 pub mod gate;
 pub(crate) mod journal;
 pub mod planted;
-pub(crate) mod search;
 pub mod statistics;
 pub mod table;
 pub mod trial;

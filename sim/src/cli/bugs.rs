@@ -3,11 +3,11 @@
 use super::{ExitStatus, LimitArgs, level::LevelArg, threads};
 use crate::{
     arguments::{Shard, length_of_time, shard},
+    bug_search::{EARLY_SEEDS, Search, run_with},
     bugs::{
         STACK_LAYER, Stop, Trial, gate,
         journal::Journal,
         planted::{Bug, layer},
-        search::{EARLY_SEEDS, Search, run_with},
         table::{self, Row},
         trial::measure_full,
     },

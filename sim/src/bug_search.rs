@@ -3,11 +3,15 @@
 //! A run that never asks for a bug is the same with it. So each seed runs once without any bug and counts its questions. A bug is then
 //! tried only with the seeds that have asked for it, and first with those that have asked most.
 
-use super::{
-    Seed, Trial,
-    planted::{Bug, count_questions, plant},
+use crate::{
+    bugs::{
+        Seed, Trial,
+        planted::{Bug, count_questions, plant},
+    },
+    oracle::FullRule,
+    plan::Limits,
+    run::Level,
 };
-use crate::{oracle::FullRule, plan::Limits, run::Level};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
     ops::Range,

@@ -4,14 +4,14 @@ use crate::{
     limits::PENDING_REQUESTS,
     types::{NodeId, Term},
 };
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What is known of a forwarded change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
     First,
     Repeated,
-    /// It was sent to an earlier run of this node, which may have proposed it.
+    /// It may have been proposed: it was sent to an earlier run of this node, or is older than what this one remembers.
     Unknown,
 }
 
@@ -23,11 +23,18 @@ pub(super) struct Repeats {
     seen: BTreeSet<(NodeId, u64)>,
     /// The same, the oldest first.
     order: VecDeque<(NodeId, u64)>,
+    /// For each run of a sender, the highest number that has left `seen`.
+    forgotten: BTreeMap<(NodeId, u64), u64>,
+}
+
+/// The run of a node that has chosen a number. It draws the upper half when it starts, and counts in the lower one.
+const fn run_of(id: u64) -> u64 {
+    id >> u32::BITS
 }
 
 impl Repeats {
     pub(super) const fn new(began_in: Term) -> Self {
-        Self { began_in, seen: BTreeSet::new(), order: VecDeque::new() }
+        Self { began_in, seen: BTreeSet::new(), order: VecDeque::new(), forgotten: BTreeMap::new() }
     }
 
     /// Notes a change that a peer has sent to the leader of this term.
@@ -36,14 +43,21 @@ impl Repeats {
             return Arrival::Repeated;
         }
 
+        let is_forgotten = self.forgotten.get(&(from, run_of(id))).is_some_and(|highest| id <= *highest);
         self.order.push_back((from, id));
-        if self.order.len() > PENDING_REQUESTS
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.seen.remove(&oldest);
+        if self.order.len() > PENDING_REQUESTS {
+            self.forget_oldest();
         }
 
-        if term <= self.began_in { Arrival::Unknown } else { Arrival::First }
+        if term <= self.began_in || is_forgotten { Arrival::Unknown } else { Arrival::First }
+    }
+
+    fn forget_oldest(&mut self) {
+        let (from, id) = self.order.pop_front().expect("more are remembered than there is room for");
+        self.seen.remove(&(from, id));
+
+        let highest = self.forgotten.entry((from, run_of(id))).or_default();
+        *highest = id.max(*highest);
     }
 }
 
@@ -62,5 +76,19 @@ mod tests {
         }
         assert_eq!(repeats.note(NodeId(2), Term(4), 0), Arrival::Repeated);
         assert_eq!(repeats.seen.len(), PENDING_REQUESTS);
+    }
+
+    #[test]
+    fn a_change_that_was_forgotten_is_not_taken_for_a_new_one() {
+        let earlier_run = 7 << u32::BITS;
+        let later_run = 2 << u32::BITS;
+        let mut repeats = Repeats::new(Term(3));
+        for count in 1..=PENDING_REQUESTS as u64 + 1 {
+            assert_eq!(repeats.note(NodeId(1), Term(4), earlier_run + count), Arrival::First);
+        }
+
+        assert_eq!(repeats.note(NodeId(1), Term(4), earlier_run + 1), Arrival::Unknown);
+        assert_eq!(repeats.note(NodeId(1), Term(4), later_run + 1), Arrival::First);
+        assert_eq!(repeats.note(NodeId(2), Term(4), earlier_run + 1), Arrival::First);
     }
 }

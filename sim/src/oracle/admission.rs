@@ -50,11 +50,8 @@ impl Reference {
         if is_of_client && self.is_asked_anew(proposal, reply) {
             let closed = if let Command::CloseSession { session } = command { Some(session.0) } else { None };
             let allowed = model.allows(caller, closed, || Needs(&self.etcd, index).of_command(command));
-            ledger.hold(
-                if allowed { Rule::RightHonoured } else { Rule::RightNeeded },
-                allowed != is_denial(reply),
-                told,
-            );
+            let rule = if allowed { Rule::RightHonoured } else { Rule::RightNeeded };
+            ledger.hold_at_stake(rule, model.enabled, allowed != is_denial(reply), told);
 
             let (used, gets_owner) = match &reply.body {
                 Some(Body::OpenSession(open)) => {
@@ -102,7 +99,7 @@ impl Reference {
             };
             let listed =
                 BTreeSet::from_iter(list.jobs.iter().filter_map(|it| Some(it.job.as_ref()?.id.as_str())));
-            ledger.hold(Rule::RightNeeded, listed.iter().all(may_read), told);
+            ledger.hold_at_stake(Rule::RightNeeded, model.enabled, listed.iter().all(may_read), told);
 
             let is_whole = *ask == Ask::ListJobs(pb::ListJobsRequest::default()) && !list.more;
             let there = self
@@ -111,8 +108,9 @@ impl Reference {
                 .keys()
                 .map(String::as_str)
                 .filter(|id| self.jobs.job_at(id, index).is_some());
-            ledger.hold(
+            ledger.hold_at_stake(
                 Rule::RightHonoured,
+                model.enabled,
                 !is_whole || there.filter(may_read).all(|id| listed.contains(id)),
                 told,
             );

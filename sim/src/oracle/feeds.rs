@@ -49,7 +49,7 @@ impl Feeds {
             return;
         }
         let of = |feed| new.iter().filter(move |message| message.feed() == feed);
-        let mut ticks = Default::default();
+        let mut ticks: [Vec<u64>; 2] = Default::default();
         if let Command::ExpireLeases { leases } = command {
             ticks = self.barriers.expired(leases);
         } else if let Command::Catalog { request, at } = command
@@ -65,7 +65,8 @@ impl Feeds {
         }
         let told = [Feed::ProxyTicks, Feed::WriterTicks]
             .map(|feed| of(feed).map(|it| it.timestamp).collect::<Vec<_>>());
-        ledger.hold(Rule::TickDue, told == ticks, || {
+        let is_any_due = ticks.iter().any(|due| !due.is_empty());
+        ledger.hold_at_stake(Rule::TickDue, is_any_due, told == ticks, || {
             format!(
                 "entry {} puts out {told:?} for proxies and writers, and must put out {ticks:?}",
                 state.index()

@@ -287,7 +287,7 @@ impl Launches {
 
         let is_open = |step: &&String| job(state, step).is_some_and(|it| it.state() != JobState::Finished);
         let open = template.after_steps.iter().find(is_open);
-        ledger.hold(Rule::AfterKept, open.is_none(), || {
+        ledger.hold_at_stake(Rule::AfterKept, !template.after_steps.is_empty(), open.is_none(), || {
             format!("{attempt} is placed before {open:?} has finished")
         });
 

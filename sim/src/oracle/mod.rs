@@ -416,6 +416,20 @@ impl Ledger {
         holds
     }
 
+    /// Like [`hold`](Self::hold), for a check that is made in every run. It counts only if the rule has something to judge.
+    #[inline]
+    pub(crate) fn hold_at_stake(
+        &mut self,
+        rule: Rule,
+        is_at_stake: bool,
+        holds: bool,
+        message: impl FnOnce() -> String,
+    ) {
+        if is_at_stake || !holds {
+            self.hold(rule, holds, message);
+        }
+    }
+
     /// Keeps the first violation. It is out of line, so that the code of the messages does not lie between the checks.
     #[cold]
     #[inline(never)]

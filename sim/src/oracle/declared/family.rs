@@ -49,14 +49,10 @@ pub(super) fn check(
     let is_decided = |name: &String| {
         is_reached(state, state, name) || find(state, name).is_none_or(|it| job_ended(it.state()))
     };
-    ledger.hold(
-        Rule::AfterKept,
-        !(is_early
-            || (is_active(job)
-                && progress.awaits.iter().any(is_decided)
-                && !(step.is_full || progress.wake_ms != 0))),
-        says,
-    );
+    let will_look_again = step.is_full || progress.wake_ms != 0;
+    let is_late = is_active(job) && progress.awaits.iter().any(is_decided) && !will_look_again;
+    ledger.hold_at_stake(Rule::AfterKept, !job.options().after.is_empty(), !is_early && !is_late, says);
+
     if !progress.parent.is_empty() {
         let follows = find(state, &progress.parent).is_some_and(|parent| match parent.state() {
             JobState::Finished if !parent.options().steps.is_empty() => job.state() == JobState::Finished,

@@ -232,14 +232,20 @@ impl Keys {
 
         let known = (model.revision, model.compacted, model.keys.len());
         let found = (state.revision().signed(), state.key_status().compacted.signed(), state.sizes().2);
-        ledger.hold(Rule::KeysCounted, found == known || !has_history, || {
-            format!(
-                "after entry {}, revision, compaction and keys are {found:?}; the model says {known:?}",
-                state.index()
-            )
-        });
+        ledger.hold_at_stake(
+            Rule::KeysCounted,
+            has_history && !model.keys.is_empty(),
+            found == known || !has_history,
+            || {
+                format!(
+                    "after entry {}, revision, compaction and keys are {found:?}; the model says {known:?}",
+                    state.index()
+                )
+            },
+        );
         let leases: BTreeMap<_, _> = state.key_leases().map(|it| (it.id, (it.ttl, it.ends_ms))).collect();
-        ledger.hold(Rule::KeyLeaseKept, leases == model.leases && (has_history || leases.is_empty()), || {
+        let are_same = leases == model.leases && (has_history || leases.is_empty());
+        ledger.hold_at_stake(Rule::KeyLeaseKept, !leases.is_empty(), are_same, || {
             format!(
                 "after entry {}, the leases are {leases:?}; the model says {:?}",
                 state.index(),

@@ -24,7 +24,10 @@ impl Picture {
 
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     let Step { before, after, .. } = step;
-    step.hold(ledger, Rule::BoundOnce, after.bounds.len() == after.by_worker.len(), &"the two sides");
+    let has_both_sides = after.bounds.len() == after.by_worker.len();
+    ledger.hold_at_stake(Rule::BoundOnce, !after.bounds.is_empty(), has_both_sides, || {
+        step.says(&"the two sides")
+    });
     for bound in after.bounds.values() {
         let mirror = pb::WorkerBound { source: bound.source.clone(), epoch: bound.epoch };
         step.hold(ledger, Rule::BoundOnce, after.by_worker.get(&bound.worker) == Some(&mirror), bound);

@@ -175,12 +175,9 @@ impl Sources {
             level: state.feature_level(),
         };
         let says_nothing = matches!(&applied.reply.body, Some(Body::ChangeSources(reply)) if !reply.changed);
-        step.hold(
-            ledger,
-            Rule::SourcesWhole,
-            (took_effect && !says_nothing) || before == self.0,
-            &applied.reply,
-        );
+        let is_whole = (took_effect && !says_nothing) || before == self.0;
+        ledger.hold_at_stake(Rule::SourcesWhole, ask.is_some(), is_whole, || step.says(&applied.reply));
+
         if took_effect {
             orders::check(ledger, &step);
             bounds::check(ledger, &step);

@@ -60,6 +60,16 @@ impl Search {
         seed - self.first >= EARLY_SEEDS
     }
 
+    /// Those of the seeds that have run which break a rule without any bug.
+    pub(crate) fn failing_seeds(&self) -> Vec<u64> {
+        let fails = |baseline: &OnceLock<Baseline>| baseline.get().is_some_and(|run| !run.is_clean);
+        (self.first..)
+            .zip(&self.baselines)
+            .filter(|(_, baseline)| fails(baseline))
+            .map(|(seed, _)| seed)
+            .collect()
+    }
+
     /// Tries the first `count` seeds until one notices the bug. `hint`: a seed that has noticed it in another build.
     pub(crate) fn find(&self, bug: Bug, count: u64, hint: Option<u64>) -> Trial {
         let end = self.first + count;

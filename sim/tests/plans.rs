@@ -11,7 +11,7 @@
 use quorate_sim::{
     oracle::FullRule,
     plan::FullPlan,
-    run::{FullOutcome, Level, Outcome, keep_panics},
+    run::{FullOutcome, Level, Outcome},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fs, path::PathBuf};
@@ -117,7 +117,6 @@ fn every_plan_is_in_the_index_once_and_holds_a_rule_of_the_simulator() {
 
 #[test]
 fn without_their_bugs_all_plans_are_clean() {
-    keep_panics();
     for known in index().iter().filter(|known| known.bug.is_some()) {
         clean(known, &plan(known));
     }
@@ -125,7 +124,6 @@ fn without_their_bugs_all_plans_are_clean() {
 
 #[test]
 fn the_plan_of_each_real_bug_still_gets_to_where_it_showed() {
-    keep_panics();
     for known in index().iter().filter(|known| known.reaches.is_some() || known.open) {
         let plan = plan(known);
         let number = (0..SEEDS).find(|number| gets_there(known, &reseeded(&plan, *number)));
@@ -172,7 +170,6 @@ mod planted {
     #[test]
     #[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
     fn each_plan_finds_its_bug_by_its_rule() {
-        keep_panics();
         let mut index = index();
         for known in &mut index {
             let Some(key) = &known.bug else { continue };

@@ -106,7 +106,13 @@ pub(super) fn bugs(args: &BugArgs) -> anyhow::Result<ExitStatus> {
 
     // Planted bugs may cause panics. They are counted instead of printed.
     keep_panics();
-    let rows = if args.gate { run_gate(args, level, &chosen, &gate) } else { measure(args, level, &chosen) };
+    let most = gate.values().copied().max().unwrap_or(0);
+    let search = Search::new(level, args.limits.limits(), args.first, most);
+    let rows = if args.gate {
+        run_gate(args, level, &chosen, &gate, &search)
+    } else {
+        measure(args, level, &chosen)
+    };
     let _ = std::panic::take_hook();
     let rows = rows?;
 
@@ -117,11 +123,15 @@ pub(super) fn bugs(args: &BugArgs) -> anyhow::Result<ExitStatus> {
     }
 
     let missed = Vec::from_iter(rows.iter().filter(|row| row.trial.first().is_none()).map(|row| row.key));
-    if missed.is_empty() {
-        return Ok(ExitStatus::Clean);
+    if !missed.is_empty() {
+        eprintln!("NOT NOTICED  {}", missed.join(" "));
     }
-    eprintln!("NOT NOTICED  {}", missed.join(" "));
-    Ok(ExitStatus::Violation)
+
+    let failing = search.failing_seeds();
+    if !failing.is_empty() {
+        eprintln!("FAILED  these seeds break a rule without any bug: {failing:?}");
+    }
+    Ok(if missed.is_empty() && failing.is_empty() { ExitStatus::Clean } else { ExitStatus::Violation })
 }
 
 fn list(args: &BugArgs) -> ExitStatus {
@@ -229,9 +239,8 @@ fn run_gate(
     level: Level,
     bugs: &[Bug],
     gate: &BTreeMap<Bug, u64>,
+    search: &Search,
 ) -> anyhow::Result<Vec<Row>> {
-    let most = gate.values().copied().max().unwrap_or(0);
-    let search = Search::new(level, args.limits.limits(), args.first, most);
     let journal = match &args.journal {
         Some(path) => Some(Journal::open(path, this_build(args)?)?),
         None => None,

@@ -53,7 +53,7 @@ impl Simulation {
         let follows_for = Duration::from_millis(draws.range(0, 4_000));
         let cut_over = async {
             timeout(follows_for, leave.notified()).await;
-            acknowledged.store(self.last_write().await, Relaxed);
+            acknowledged.store(self.overwrite().await, Relaxed);
         };
         let batch = Batch {
             keys: draws.range(1, 12) as usize,
@@ -119,8 +119,8 @@ impl Simulation {
         Ok(id)
     }
 
-    /// The last write of the source's clients before the cut-over. Returns its revision; 0 if it is not acknowledged.
-    async fn last_write(&self) -> i64 {
+    /// Gives one key of the source a new value. Returns the revision; 0 if the write is not acknowledged.
+    async fn overwrite(&self) -> i64 {
         let written = self.source_client().put("etcd/last", random().to_string()).await;
         written.map_or(0, |it| it.revision.cast_signed())
     }
@@ -145,7 +145,12 @@ impl Simulation {
         };
 
         let lease = if random().is_multiple_of(2) { self.write_leased().await.ok() } else { None };
+
+        // A key changes behind the revision that is copied, and before it is read.
+        self.overwrite().await;
         let (mut import, _) = Import::begin(connector, target, batch).await?;
+        self.overwrite().await;
+
         import.copy().await?;
         if let Some(cut_over) = cut_over {
             import.follow(cut_over, || ()).await?;

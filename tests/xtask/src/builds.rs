@@ -33,6 +33,11 @@ pub(crate) const SIMULATED: &str = "--locked --target-dir target-sim --config ta
 pub(crate) const SIMULATED_CRATES: &str =
     "--profile seeds --package quorate-sim --package quorate-net --package quorate-client";
 
+/// The integration tests that do more in an optimised build. The others would repeat the stage `unit`.
+pub(crate) const OPTIMISED_TESTS: [&str; 3] = ["determinism", "seeds", "tapes"];
+/// Those that only the simulated build has.
+pub(crate) const STACK_TESTS: [&str; 2] = ["simulated", "stack"];
+
 const fn build(name: &'static str, load: Load, action: fn() -> Outcome) -> Step {
     Step { name, load, needs: &[], after: &[], action: Action::Call(action) }
 }
@@ -63,7 +68,7 @@ pub(crate) static RELEASED: Step =
 
 /// The simulator on madsim, optimised. It runs the core level as well.
 pub(crate) static SIMULATOR: Step = build("build simulator", Load::Simulates, || {
-    simulated_tests("test").args(["--no-run", "--test", "*"]).run()
+    simulated_tests("test --no-run").args(only_tests(&OPTIMISED_TESTS)).args(only_tests(&STACK_TESTS)).run()
 });
 
 /// The same from the copy of the sources in which bugs can be planted.
@@ -86,6 +91,11 @@ pub(crate) fn shipped_program() -> PathBuf {
 
 pub(crate) fn simulated_tests(command: &str) -> Command {
     cargo(&format!("{command} {SIMULATED_CRATES} {SIMULATED}"))
+}
+
+/// Cargo's arguments that select these integration tests.
+pub(crate) fn only_tests<'a>(names: &[&'a str]) -> Vec<&'a str> {
+    names.iter().flat_map(|name| ["--test", name]).collect()
 }
 
 /// It runs in `target/planted`, so its programs are below that, and replace none of the real sources.
@@ -131,4 +141,28 @@ fn build_released() -> Outcome {
         build.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=0"));
     }
     build.env("CARGO_TARGET_DIR", &folder).current_dir(&sources).run()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shell::files_in;
+
+    #[test]
+    fn the_simulated_build_runs_each_test_that_differs_there() {
+        let mut differing = Vec::new();
+        for folder in ["sim/tests", "net/tests"] {
+            for file in files_in(&root().join(folder), |name| name.contains('.')).unwrap() {
+                let source = fs::read_to_string(&file).unwrap();
+                if source.contains("debug_assertions") || source.contains("cfg(madsim)") {
+                    differing.push(file.file_stem().unwrap().to_string_lossy().into_owned());
+                }
+            }
+        }
+
+        let mut listed = [&OPTIMISED_TESTS[..], &STACK_TESTS].concat();
+        listed.sort_unstable();
+        differing.sort_unstable();
+        assert_eq!(differing, listed);
+    }
 }

@@ -2,11 +2,11 @@
 
 use crate::{
     builds::{self, SIMULATED, SIMULATED_CRATES, planted_simulator, simulator},
-    shell::{Outcome, Run as _, at, cargo, counted, root, target, words},
+    shell::{Outcome, Run as _, cargo, counted, root, target, words},
     suites::{self, TAPE_UNDER_A_BUG},
     tools,
 };
-use std::{env, fs, path::Path, process::Command, time::SystemTime};
+use std::{env, path::Path, process::Command, time::SystemTime};
 
 /// So many seeds from 0 on reach every mark.
 const SEEDS_FOR_ALL_MARKS: u64 = 20_000;
@@ -100,22 +100,9 @@ fn stack_seeds(count: u64) -> Outcome {
     simulate(&simulator("quorate-sim-stack"), &format!("run --seeds 100..{} --check-tapes", 100 + count))
 }
 
-/// Runs those integration tests of the simulated build whose names fit.
-fn simulated_tests(fits: impl Fn(&str) -> bool) -> Outcome {
-    let mut tests = builds::simulated_tests("test --no-fail-fast");
-    for folder in ["sim/tests", "net/tests"].map(|folder| root().join(folder)) {
-        for file in fs::read_dir(&folder).map_err(at(&folder))? {
-            let name = file.map_err(at(&folder))?.file_name().to_string_lossy().into_owned();
-            if let Some(name) = name.strip_suffix(".rs").filter(|name| fits(name)) {
-                tests.args(["--test", name]);
-            }
-        }
-    }
-    tests.run()
-}
-
-fn is_on_madsim(test: &str) -> bool {
-    ["stack", "simulated"].contains(&test)
+/// Runs these integration tests of the simulated build.
+fn simulated_tests(names: &[&str]) -> Outcome {
+    builds::simulated_tests("test --no-fail-fast").args(builds::only_tests(names)).run()
 }
 
 pub(crate) fn sim() -> Outcome {
@@ -124,7 +111,7 @@ pub(crate) fn sim() -> Outcome {
     let program = simulator("quorate-sim");
 
     all([
-        simulated_tests(|name| !is_on_madsim(name)),
+        simulated_tests(&builds::OPTIMISED_TESTS),
         simulate(&program, "run --seeds 0..50 --check-determinism"),
         core_seeds(count),
         simulate(&program, "latency --ceilings --seeds 0..30"),
@@ -135,7 +122,7 @@ pub(crate) fn sim() -> Outcome {
 
 pub(crate) fn sim_stack() -> Outcome {
     let count = seeds("SIM_STACK_SEEDS", 20)?;
-    all([simulated_tests(is_on_madsim), stack_seeds(count)])
+    all([simulated_tests(&builds::STACK_TESTS), stack_seeds(count)])
 }
 
 pub(crate) fn long_seeds() -> Outcome {

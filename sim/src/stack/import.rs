@@ -28,7 +28,7 @@ use quorate_proto::{
         AuthenticateRequest, KeyValue, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
         TxnRequest,
     },
-    v1::KeysRequest,
+    v1::{KeysRequest, RefusalCode},
 };
 use std::sync::{
     Arc,
@@ -65,7 +65,11 @@ impl Simulation {
 
         match imported {
             Ok(imported) => _ = self.check_target(&target, imported, acknowledged.load(Relaxed)).await,
-            Err(error @ ImportError::CountsDiffer { .. }) => {
+            // Faults make a request fail, but none makes it invalid.
+            Err(
+                error @ (ImportError::CountsDiffer { .. }
+                | ImportError::Client(ClientError::Refused { code: RefusalCode::Invalid, .. })),
+            ) => {
                 self.world().fail(Rule::ImportWhole, error.to_string());
             }
             Err(_) => self.world().count("an import has failed"),

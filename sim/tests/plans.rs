@@ -197,8 +197,8 @@ mod planted {
         };
         let index = index();
         let mut there = layers(&mut index.iter().filter_map(|known| known.bug.as_deref()));
-        // The core level does not run the code of `net`, so no plan can find its bugs.
-        there.insert("net".to_owned());
+        // The core level runs neither `net` nor the rules of `core/migration`, so no plan can find their bugs.
+        there.extend(["net", "migration"].map(str::to_owned));
         assert_eq!(there, layers(&mut Bug::ALL.iter().map(|bug| bug.key())));
         assert!(index.iter().filter(|known| known.bug.is_some()).count() >= 12);
     }

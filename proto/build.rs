@@ -62,7 +62,10 @@ const BOXED: [&str; 7] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=proto");
+    // Not the folder: it is newer in the copy for planted bugs, and all that is built would be built again.
+    for file in FILES {
+        println!("cargo:rerun-if-changed={file}");
+    }
 
     let has_clients = env::var_os("CARGO_FEATURE_GRPC_CLIENT").is_some();
     let has_servers = env::var_os("CARGO_FEATURE_GRPC").is_some();

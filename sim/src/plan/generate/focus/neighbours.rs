@@ -77,6 +77,27 @@ pub(super) fn last_moment_rows(stage: &mut Stage) {
     }
 }
 
+/// A proxy ticks so late that the leader proposes the end of its lease while the tick is on its way through the log. Another one
+/// keeps the barrier moving.
+pub(super) fn last_moment_ticks(stage: &mut Stage) {
+    /// The leader ends a lease of one second so long after its renewal.
+    const LEASE_MS: u64 = 1_250;
+    /// The late proxy acts on its answer for longer than the barrier takes to move. Then it ticks or registers again.
+    const AGAIN_MS: u64 = 700;
+
+    let step = Step::Tick { role: participants::PROXY, ttl_ms: 1_000 };
+    let late = stage.clients(2).start;
+    let steady = late + 1;
+
+    for at_ms in stage.times(AGAIN_MS + LEASE_MS, AGAIN_MS + LEASE_MS + 3) {
+        stage.ask(late, at_ms, Operation::Participate { step });
+        stage.ask(late, at_ms + AGAIN_MS, Operation::Participate { step });
+    }
+    for at_ms in stage.times(80, 120) {
+        stage.ask(steady, at_ms, Operation::Participate { step });
+    }
+}
+
 pub(super) fn keys(stage: &mut Stage) {
     let has_large_values = stage.in_turn(&[true, false]);
     etcd::clients(&mut stage.draws, &mut stage.plan, has_large_values);

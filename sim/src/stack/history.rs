@@ -191,10 +191,7 @@ impl Judge<'_> {
             (Some(Ask::ListJobs(_)), Ok(Body::ListJobs(list))) => {
                 list.jobs.iter().for_each(|status| self.job(status, false));
             }
-            // A stale read may come from a master that has not applied the job yet.
-            (Some(Ask::GetJob(ask)), Err(ClientError::Refused { code: RefusalCode::NotFound, .. }))
-                if !ask.stale =>
-            {
+            (Some(Ask::GetJob(ask)), Err(ClientError::Refused { code: RefusalCode::NotFound, .. })) => {
                 self.missing(&ask.id);
             }
             _ => {}

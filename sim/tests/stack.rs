@@ -155,17 +155,15 @@ fn a_run_is_over_within_its_bound_or_gives_nothing() {
     assert!(Level::Stack.run_within(&plan, 2 * whole.events + 10_000).is_none());
 }
 
-/// The stage `sim-stack` checks the tapes of 20 more seeds.
 #[test]
-fn tapes_give_the_same_outputs_on_the_core_and_change_no_run() {
-    let with = run(&Job { check_tapes: true, ..job(0..8, true) }, |_| ());
-    assert!(with.clean(), "{:#?}", (&with.tapes_differ, &with.failures));
-
+fn tapes_of_twenty_seeds_give_the_same_outputs_on_the_core() {
+    let summary = run(&Job { check_tapes: true, ..job(0..20, true) }, |_| ());
+    assert!(summary.clean(), "{:#?}", (summary.tapes_differ, summary.failures));
+    let (tapes, inputs) = summary.tapes;
     // Each seed has at least one master with a tape, and each second some heartbeats and writes.
-    let (tapes, inputs) = with.tapes;
-    assert!(tapes >= 8 && inputs >= 8 * 1_000, "only {tapes} tapes with {inputs} inputs");
-
+    assert!(tapes >= 20 && inputs >= 20 * 1_000, "only {tapes} tapes with {inputs} inputs");
     let without = run(&job(0..8, true), |_| ());
+    let with = run(&Job { check_tapes: true, ..job(0..8, true) }, |_| ());
     assert_eq!((with.hash, with.events), (without.hash, without.events), "recording changes a run");
 }
 

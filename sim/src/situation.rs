@@ -22,6 +22,9 @@ pub(crate) enum Situation {
     NamelessUnderLimit,
     CompactedAfterRecovery,
     HashOfReplaced,
+    SpareRoomBesideClaim,
+    RelayedAsLeader,
+    VoteRightBehindMessage,
 }
 
 impl Situation {
@@ -45,6 +48,9 @@ impl Situation {
             Self::NamelessUnderLimit => "a caller without a name opens a session under a limit",
             Self::CompactedAfterRecovery => "the leader of a recovered cluster compacts its history",
             Self::HashOfReplaced => "a leader gets the hash of a directory that was replaced since",
+            Self::SpareRoomBesideClaim => "a task takes room that a reservation has left beside a claim",
+            Self::RelayedAsLeader => "a leader passes on the answer of the leader before it",
+            Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

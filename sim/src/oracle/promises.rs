@@ -26,6 +26,8 @@ struct Promise {
     told: Option<(u64, Term)>,
     /// Answers to heartbeats that it has taken, and those of leaders to what it has asked them.
     answers: u64,
+    /// The term in which it led when a former leader's answer came, to a request that it had passed on as a follower.
+    relayed: Option<Term>,
 }
 
 /// The rules' memory.
@@ -55,6 +57,7 @@ impl Promises {
             Some(Body::HeartbeatAnswer(_)) => promise.answers += 1,
             // It may be elected before it has answered a read that its leader has confirmed.
             Some(Body::ForwardReply(_)) if raft.role() != Role::Leader => promise.answers += 1,
+            Some(Body::ForwardReply(_)) => promise.relayed = Some(raft.term()),
             // A late request of an earlier term takes nothing back.
             Some(Body::Vote(vote))
                 if vote.handed && promise.handed.is_none_or(|(_, newest)| newest <= term) =>
@@ -143,8 +146,13 @@ impl Promises {
             ledger.reach(Situation::ElectedWhileReading);
         }
 
-        let answers = self.promises.get(at).map_or(0, |promise| promise.answers);
-        let holds = asked.alone || answers > asked.answers || self.asked(masters, at, time).alone;
+        let own = self.promises.get(at).copied().unwrap_or_default();
+        let term = masters[at].node.as_ref().map(|node| node.raft().term());
+        if asked.followed && own.relayed.is_some() && own.relayed == term {
+            return ledger.reach(Situation::RelayedAsLeader);
+        }
+
+        let holds = asked.alone || own.answers > asked.answers || self.asked(masters, at, time).alone;
         ledger.hold(Rule::LeaseTrue, holds, || {
             format!(
                 "leader {} answers {:?} without having asked anybody; no majority has promised to elect nobody else",

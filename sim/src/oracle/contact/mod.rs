@@ -87,6 +87,8 @@ struct NodeView {
     flow: Flow,
     /// The leader that sends a message in this step, and its term.
     speaks: Option<(NodeId, Term)>,
+    /// Whether it took part when the input of this step came. Until then it ignores all but handshakes.
+    had_vote: bool,
     /// The voters that have granted it their vote, and the term.
     votes: (Term, BTreeSet<NodeId>),
     /// The state before this step: its role, its term, and the last committed entry that it had not applied, if any.
@@ -153,6 +155,7 @@ impl Contact {
         let raft = node.raft();
         let owed = Some(raft.commit()).filter(|commit| *commit > node.state().index());
         view.before = (Some(raft.role()), raft.term(), owed);
+        view.had_vote = raft.has_vote();
         view.waits.takes(raft, now, input);
         view.flow.takes(master.batch.is_some());
         match input {
@@ -333,6 +336,10 @@ impl NodeView {
         if term != raft.term() || !raft.has_vote() {
             return;
         }
+        if !self.had_vote {
+            return ledger.reach(Situation::VoteRightBehindMessage);
+        }
+
         let knows = raft.role() == Role::Leader || raft.leader() == Some(leader);
         ledger.hold(Rule::LeaderKnown, knows, || {
             format!("node {} hears leader {leader} of term {term}, and knows {:?}", master.id, raft.leader())

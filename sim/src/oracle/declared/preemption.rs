@@ -4,10 +4,13 @@ use super::{
     Step, is_active,
     placement::{Contender, held, reserved, waiting},
 };
-use crate::oracle::{
-    Ledger, Rule,
-    pages::{records, reservations},
-    reading::record,
+use crate::{
+    oracle::{
+        Ledger, Rule,
+        pages::{records, reservations},
+        reading::record,
+    },
+    situation::Situation,
 };
 use pb::{change_registry_request::Change, client_request::Body as Ask};
 use quorate_core::{
@@ -23,6 +26,8 @@ use std::collections::BTreeSet;
 pub(super) struct Preemption {
     /// The projects that users have made preemptible, by their requests.
     preemptible: BTreeSet<String>,
+    /// The tasks during whose claims another reservation has ended. Claims grow early in an entry, so that room may have stayed free.
+    passed_by: BTreeSet<TaskKey>,
 }
 
 /// When a leader is to propose the next round.
@@ -64,7 +69,7 @@ impl Preemption {
             reservations(step.after).into_iter().partition(pb::Reservation::is_claim);
         let held = held(step.after, &others);
         self.check_victims(ledger, step, &held, &claims, &others);
-        check_claims(ledger, step, &held, &claims);
+        self.check_claims(ledger, step, &held, &claims);
         if step.has_tended && claims.is_empty() && next_round(step.after).is_none() {
             self.check_none_is_left(ledger, step, &held, &others);
         }
@@ -142,34 +147,51 @@ impl Preemption {
             });
         }
     }
-}
 
-/// Checks that each claim has something to wait for, and that the entry has given nothing that it lacks to a task from the queue.
-fn check_claims(ledger: &mut Ledger, step: &Step<'_>, held: &[Contender<'_>], claims: &[pb::Reservation]) {
-    for claim in claims {
-        let there = || held.iter().filter(|it| it.task.executor == claim.executor);
-        let claimant = key_of(claim).and_then(|key| Contender::waiting(step.after, &key, &[]));
-        let claimant = claimant.filter(|it| is_active(it.job) && !it.job.progress().paused);
-        let has_hope = claimant.is_some() && there().any(|it| !it.task.stopping.is_empty());
-        ledger.hold(Rule::ClaimKept, has_hope, || step.says(format_args!("{claim:?} waits for nothing")));
-
-        // A claim takes no more than its quota allows, and not the room of reservations that end later in the entry.
-        let Some(claimant) = claimant.filter(|it| it.project(step.after).quota.is_empty()) else { continue };
-        if step.touched.iter().any(|key| {
+    /// Checks that each claim has something to wait for, and that the entry has given nothing that it lacks to a task from the queue.
+    fn check_claims(
+        &mut self,
+        ledger: &mut Ledger,
+        step: &Step<'_>,
+        held: &[Contender<'_>],
+        claims: &[pb::Reservation],
+    ) {
+        let has_ended_reservation = step.touched.iter().any(|key| {
             matches!(key, RecordKey::Reservation(_)) && record::<pb::Reservation>(step.after, key).is_none()
-        }) {
-            continue;
-        }
+        });
+        let claimants = claims.iter().filter_map(key_of);
+        self.passed_by = claimants.filter(|key| has_ended_reservation || self.passed_by.contains(key)).collect();
 
-        for name in [offer::SLOTS, offer::CPU]
-            .into_iter()
-            .filter(|name| reserved([claim].into_iter(), name) < claimant.takes(name))
-        {
-            let thief =
-                there().find(|it| step.is_placed(it.key, it.task) && it.takes(name) > 0).map(|it| it.key);
-            ledger.hold(Rule::ClaimKept, thief.is_none(), || {
-                step.says(format_args!("{thief:?} takes the {name} of {claim:?}"))
-            });
+        for claim in claims {
+            let there = || held.iter().filter(|it| it.task.executor == claim.executor);
+            let stopping = || there().filter(|it| !it.task.stopping.is_empty());
+            let claimant = key_of(claim).and_then(|key| Contender::waiting(step.after, &key, &[]));
+            let claimant = claimant.filter(|it| is_active(it.job) && !it.job.progress().paused);
+            let has_hope = claimant.is_some() && stopping().next().is_some();
+            ledger.hold(Rule::ClaimKept, has_hope, || step.says(format_args!("{claim:?} waits for nothing")));
+
+            // A claim takes no more than its quota allows, and not the room of reservations that end later in the entry.
+            let Some(claimant) = claimant else { continue };
+            if has_ended_reservation || !claimant.project(step.after).quota.is_empty() {
+                continue;
+            }
+
+            for name in [offer::SLOTS, offer::CPU] {
+                let lacking = claimant.takes(name).saturating_sub(reserved([claim].into_iter(), name));
+                if lacking == 0 {
+                    continue;
+                }
+
+                let thief = there().find(|it| step.is_placed(it.key, it.task) && it.takes(name) > 0);
+                let coming: u64 = stopping().map(|it| it.takes(name)).sum();
+                if thief.is_some() && self.passed_by.contains(claimant.key) && coming >= lacking {
+                    ledger.reach(Situation::SpareRoomBesideClaim);
+                    continue;
+                }
+                ledger.hold(Rule::ClaimKept, thief.is_none(), || {
+                    step.says(format_args!("{:?} takes the {name} of {claim:?}", thief.map(|it| it.key)))
+                });
+            }
         }
     }
 }

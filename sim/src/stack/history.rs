@@ -191,7 +191,10 @@ impl Judge<'_> {
             (Some(Ask::ListJobs(_)), Ok(Body::ListJobs(list))) => {
                 list.jobs.iter().for_each(|status| self.job(status, false));
             }
-            (Some(Ask::GetJob(ask)), Err(ClientError::Refused { code: RefusalCode::NotFound, .. })) => {
+            // A stale read may come from a master that has not applied the job yet.
+            (Some(Ask::GetJob(ask)), Err(ClientError::Refused { code: RefusalCode::NotFound, .. }))
+                if !ask.stale =>
+            {
                 self.missing(&ask.id);
             }
             _ => {}

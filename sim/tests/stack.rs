@@ -7,7 +7,7 @@
 
 use quorate_sim::{
     oracle::{AddedRule, Rule},
-    plan::{CorePlan, Fault, FaultKind, Limits, Plan, generate},
+    plan::{CorePlan, Fault, FaultKind, FullPlan, Limits, Plan, generate},
     run::{Job, Level, run},
     stack::run::MEMORY_LEFT,
 };
@@ -104,6 +104,19 @@ fn seeds_are_clean_and_what_they_plan_happens() {
     for rule in shared.into_iter().chain(Rule::OF_THE_STACK).map(Rule::name).chain(added) {
         assert!(summary.looked[rule] > 0, "{rule} was never looked at");
     }
+}
+
+/// All masters lose power after one of two voters has applied its own replacement, and before the other has stored that commit.
+#[test]
+fn a_replaced_directory_is_kept_until_the_change_is_confirmed() {
+    let plan = FullPlan::read(include_str!("plans/stack-replaced-unconfirmed.json")).unwrap();
+
+    let gets_there = |number| {
+        let outcome = Level::Stack.run_full(&plan.clone().with_seed(plan.seed() + number), true, None);
+        assert_eq!((outcome.violation, outcome.released.excused), (None, None));
+        outcome.released.counts.contains_key("members: a replaced directory is still needed")
+    };
+    assert!((0..50).any(gets_there), "change the plan until one of its seeds gets there");
 }
 
 #[test]

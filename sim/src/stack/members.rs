@@ -165,6 +165,21 @@ impl World {
             || self.commits.holds_changes()
     }
 
+    /// Whether a master's directory was replaced, and the cluster would confirm that. Until then it may need the directory.
+    fn may_empty(&mut self, place: usize) -> bool {
+        let Some(members) = self.commits.configurations.members() else { return false };
+        let storage = self.masters[place].storage.0;
+        if !members.get(node(place)).is_some_and(|it| it.storage == 0 && it.given_up.contains(&storage)) {
+            return false;
+        }
+
+        let is_confirmed = !self.membership().is_joint() && self.commits.is_known(Index(members.index()));
+        if !is_confirmed {
+            self.count("members: a replaced directory is still needed");
+        }
+        is_confirmed
+    }
+
     /// Whether a majority of these voters has intact directories, not counting this master.
     fn enough_without(&self, place: Option<usize>, voters: &Membership) -> bool {
         is_quorum(voters, |other| Some(other) != place && self.is_whole(other))
@@ -400,14 +415,7 @@ impl Simulation {
 
         for &place in &core.masters {
             let place = usize::from(place);
-            let given_up = {
-                let world = self.world();
-                let record =
-                    world.commits.configurations.members().and_then(|members| members.get(node(place)));
-                let storage = world.masters[place].storage.0;
-                record.is_some_and(|it| it.storage == 0 && it.given_up.contains(&storage))
-            };
-            if given_up {
+            if self.world().may_empty(place) {
                 self.operator_replaces(place).await;
             }
             self.operator_moves(place).await;

@@ -118,12 +118,16 @@ fn behind(
     let held_by = *held_by.get_or_insert_with(|| all().map(|it| it.applied_index).max().unwrap_or(0));
     let late =
         all().find(|it| it.applied_index < held_by || it.feature_level > level || it.data_level > level)?;
+    let node = late.node;
+    if late.applied_index < held_by || late.feature_level > level {
+        return Some(format!(
+            "master {node} is at level {}, and has applied {} of {held_by} entries",
+            late.feature_level, late.applied_index
+        ));
+    }
     Some(format!(
-        "master {} is at level {}, its data needs level {}, and it has applied {} of {held_by}",
-        late.node,
-        late.feature_level,
-        late.data_level.max(late.feature_level),
-        late.applied_index
+        "master {node} keeps entries of level {} until it has written a snapshot, which takes long for a large state",
+        late.data_level
     ))
 }
 

@@ -53,8 +53,9 @@ def test_a_rolling_upgrade_and_downgrade_under_load_lose_nothing(monkeypatch):
         replace_programs(PROGRAM)
         assert json.loads(ask("kv list kept/"))["items"] == json.loads(kept)["items"]
 
-        ask(f"level hold {OLD_LEVEL}")
-        wait_until("the old level", lambda: all_at(OLD_LEVEL))
+        # The command waits until each master has written a snapshot of all values.
+        ask(f"level hold {OLD_LEVEL} --timeout 4m")
+        assert all_at(OLD_LEVEL)
         monkeypatch.delenv("QUORATE_VALUE_MEMORY")
         replace_programs(RELEASED)
         assert json.loads(ask("kv list kept/"))["items"] == json.loads(kept)["items"]

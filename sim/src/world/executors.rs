@@ -104,13 +104,14 @@ impl World {
     fn own_lease(&mut self, at: usize) {
         let executor = &self.executors[at];
         let local = executor.clock.local(self.time);
-        let serving = executor.agent.as_ref().filter(|agent| agent.deadline().is_some());
-        let Some(agent) = serving else { return };
-        if local < executor.lease_until {
+        let Some(agent) = &executor.agent else { return };
+        if local < executor.lease_until || agent.attempts().next().is_none() {
             return;
         }
 
-        let runs = agent.attempts().find(|(_, phase)| *phase == pb::AttemptPhase::Running);
+        // An agent without a deadline has given its lease up, and is killing what still runs.
+        let serves = agent.deadline().is_some();
+        let runs = agent.attempts().find(|(_, phase)| serves && *phase == pb::AttemptPhase::Running);
         let until = executor.lease_until;
         self.ledger.hold(Rule::OwnLease, runs.is_none(), || {
             format!("machine {at} keeps {runs:?} at {local:?}; its lease lasted until {until:?}")

@@ -160,7 +160,8 @@ impl Preemption {
             matches!(key, RecordKey::Reservation(_)) && record::<pb::Reservation>(step.after, key).is_none()
         });
         let claimants = claims.iter().filter_map(key_of);
-        self.passed_by = claimants.filter(|key| has_ended_reservation || self.passed_by.contains(key)).collect();
+        self.passed_by =
+            claimants.filter(|key| has_ended_reservation || self.passed_by.contains(key)).collect();
 
         for claim in claims {
             let there = || held.iter().filter(|it| it.task.executor == claim.executor);

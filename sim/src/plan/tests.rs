@@ -339,5 +339,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (30, 0x809a_e6ab_6ee1_4f2b), "{made:x?}");
+    assert_eq!(made, (31, 0xe148_d6b4_40a3_7db7), "{made:x?}");
 }

@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 30;
+pub const GENERATOR: u32 = 31;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -131,9 +131,9 @@ pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
 impl FullPlan {
     /// Generates the plan of a seed. `services`: for the stack level, with the clients of the services that only it runs.
     pub(crate) fn generate(seed: u64, limits: &Limits, services: bool) -> Self {
-        if let Some(focus) = focus::of(seed)
+        let focus = if services { focus::on_stack(seed, limits) } else { focus::of(seed) };
+        if let Some(focus) = focus
             && limits.faults
-            && !services
         {
             return focus.plan(seed, limits);
         }

@@ -10,7 +10,7 @@ use crate::{
 use quorate_core::random::Rng;
 
 /// Seeds in a hundred that have it, of those with a migration and with programs that know `quorate.v2`.
-const CASES: u64 = 50;
+const CASES: u64 = 80;
 /// The most rounds of the operators.
 const ROUNDS: usize = 50;
 

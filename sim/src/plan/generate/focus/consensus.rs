@@ -7,7 +7,7 @@ use super::{
 };
 use crate::plan::{FaultKind, MemberAction, MemberStep, MessageKind, Operation, RecoveryPlan, Way};
 
-fn change(stage: &mut Stage, client: usize, at_ms: u64, steps: &[(MemberAction, u8)]) {
+pub(super) fn change(stage: &mut Stage, client: usize, at_ms: u64, steps: &[(MemberAction, u8)]) {
     let steps = steps.iter().map(|&(what, master)| MemberStep { what, master }).collect();
     stage.ask(client, at_ms, Operation::ChangeMembers { steps });
 }

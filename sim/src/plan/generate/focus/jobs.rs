@@ -164,6 +164,29 @@ pub(super) fn resubmitted(stage: &mut Stage) {
     }
 }
 
+/// A job comes again many times a second, while its executors get calls and desired sets in any order. So a set may name an attempt
+/// whose successor has arrived already.
+pub(super) fn overtaken_sets(stage: &mut Stage) {
+    if !stage.in_turn(&[false, false, true]) {
+        return;
+    }
+
+    stage.plan.executors.slots += 2;
+    stage.plan.executors.heartbeat_ms = 300;
+    for executor in 0..2 {
+        stage.throughout(FaultKind::LateOrders { executor, ppm: 700_000, most_ms: 600 });
+    }
+
+    let client = stage.clients(1).start;
+    let id = "brief";
+    for at_ms in stage.times(60, 150) {
+        let job = JobPlan { id: id.into(), tasks: 4, slots: 1, run_ms: [2_000; 2], ..JobPlan::default() };
+        stage.ask(client, at_ms, Operation::Cancel { id: id.into(), timeout_ms: 1 });
+        stage.ask(client, at_ms + 30, Operation::DeleteJob { id: id.into() });
+        stage.ask(client, at_ms + 30, Operation::Submit { job });
+    }
+}
+
 pub(super) fn rollouts(stage: &mut Stage) {
     fleet(stage, 3, Step::Roomy);
     steps(

@@ -3,6 +3,7 @@
 //!
 //! Six seeds of ten take the subjects in turn, so any fifty seeds in a row have each subject once.
 
+mod absence;
 mod consensus;
 mod contention;
 mod disks;
@@ -49,7 +50,10 @@ const SUBJECTS: [Focus; 30] = [
     focus(THREE, &[jobs::submitted, neighbours::limited_keys]),
     focus(THREE_OR_FIVE, &[consensus::members]),
     focus(THREE_OR_FIVE, &[consensus::snapshots]),
-    focus(THREE, &[jobs::resubmitted, neighbours::contested_election, consensus::deaf_favourite]),
+    focus(
+        THREE,
+        &[jobs::resubmitted, neighbours::contested_election, consensus::deaf_favourite, jobs::overtaken_sets],
+    ),
     focus(THREE, &[jobs::placement, neighbours::migration]),
     focus(THREE, &[jobs::ports, neighbours::rows]),
     focus(THREE, &[contention::deposed_leaders]),
@@ -76,6 +80,13 @@ pub(super) fn of(seed: u64) -> Option<&'static Focus> {
     let digit = DIGITS.iter().position(|digit| *digit == seed % 10)?;
     let row = (seed / 10) as usize % (SUBJECTS.len() / DIGITS.len());
     Some(&SUBJECTS[row * DIGITS.len() + digit])
+}
+
+/// The subject of a seed on the stack level: one seed of fifty has it.
+pub(super) fn on_stack(seed: u64, limits: &Limits) -> Option<&'static Focus> {
+    const ABSENCE: Focus = focus(THREE, &[absence::all_others_exchanged]);
+
+    (seed % 50 == 49 && limits.duration_min_ms >= absence::LEAST_DURATION_MS).then_some(&ABSENCE)
 }
 
 impl Focus {

@@ -68,6 +68,8 @@ fn a_read_that_is_left_to_the_leader_keeps_its_deadline() {
     cluster.run(Timing::default().heartbeat);
 
     let node = cluster.nodes.get_mut(&follower).unwrap();
+    // No input has told the follower that time has passed, so a new deadline would equal the old one.
+    node.now = cluster.now;
     let (question, reads) = node.waiting.sharing.pop_first().unwrap();
     node.waiting.forwarded.remove(&question);
     let ahead = pb::ClientReply { index: node.state.index().next().0, body: None };

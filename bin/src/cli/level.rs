@@ -126,7 +126,7 @@ fn behind(
         ));
     }
     Some(format!(
-        "master {node} keeps entries of level {} until it has written a snapshot, which takes long for a large state",
+        "the data of master {node} needs level {} until it has written a snapshot, which takes long for a large state",
         late.data_level
     ))
 }

@@ -47,12 +47,19 @@ impl LevelArg {
 #[cfg_attr(madsim, allow(dead_code, reason = "this build has both levels"))]
 fn hand_over() -> anyhow::Result<ExitStatus> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = std::process::Command::new(cargo)
-        .arg("sim-stack")
-        .args(std::env::args_os().skip(1))
-        .status()
-        .context(
-            "the stack level is built by cargo, which cannot be run: install Rust, or use `--level core`",
-        )?;
+    let mut command = std::process::Command::new(cargo);
+    command.arg("sim-stack").args(std::env::args_os().skip(1));
+
+    // `cargo sim` has set these for this program. Build scripts watch some of them, so all would be built again.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
+
+    let status = command.status().context(
+        "the stack level is built by cargo, which cannot be run: install Rust, or use `--level core`",
+    )?;
     Ok(status.code().and_then(ExitStatus::from_code).unwrap_or(ExitStatus::Crash))
 }

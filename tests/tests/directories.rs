@@ -137,6 +137,9 @@ fn wal_commands_name_what_is_wrong_with_their_arguments() {
 fn a_damaged_byte_in_the_middle_of_the_log_is_refused_by_file_and_offset() {
     let (mut cluster, writer, damaged) = with_a_killed_follower();
     let data = cluster.data(damaged);
+    // The kill may have torn the last batch, which is no damage.
+    let undamaged = wal(&data, &["verify"]).ok();
+    assert!(undamaged.ends_with("whole\n") || undamaged.ends_with("torn\n"), "{undamaged}");
     let all = batches(&data);
     let (name, offset, size) = all[all.len() / 2].clone();
     let path = data.join(&name);
@@ -163,7 +166,7 @@ fn a_damaged_byte_in_the_middle_of_the_log_is_refused_by_file_and_offset() {
 
     bytes[middle] ^= 0x10;
     fs::write(&path, &bytes).expect("the log can be written");
-    assert!(wal(&data, &["verify"]).ok().ends_with("whole\n"));
+    assert_eq!(wal(&data, &["verify"]).ok(), undamaged);
     cluster.master(damaged).start();
     cluster.wait_caught_up(damaged);
     wal(&data, &["verify"]).refused(1, &["in use by another process", "stop the master"]);

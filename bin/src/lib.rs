@@ -14,7 +14,6 @@ mod failure;
 pub mod fuzzing;
 mod init;
 mod local;
-mod message;
 mod output;
 mod process;
 mod service_manager;

@@ -8,6 +8,24 @@ pub mod etcd;
 mod jobs;
 mod sources;
 
+/// A message with these fields, written like a literal. All other fields have their defaults. It is for the messages of [`v2`], which
+/// can grow and so have no literals outside this crate.
+///
+/// ```
+/// use quorate_proto::{message, v2};
+///
+/// let request = message!(v2::GetSegmentRequest { id: 7 });
+/// assert_eq!(request.id, 7);
+/// ```
+#[macro_export]
+macro_rules! message {
+    ($kind:ty { $($field:ident: $value:expr),* $(,)? }) => {{
+        let mut message = <$kind>::default();
+        $(message.$field = $value;)*
+        message
+    }};
+}
+
 macro_rules! package {
     ($name:literal) => {
         #[cfg(feature = "grpc-client")]

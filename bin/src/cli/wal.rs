@@ -291,11 +291,11 @@ impl RepairArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::message;
     use quorate_core::{
         command::{AddedCommand, FullProposal},
         types::ClusterTime,
     };
+    use quorate_proto::message;
     use quorate_proto::{v1 as pb, v2};
 
     #[test]

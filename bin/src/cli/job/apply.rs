@@ -10,13 +10,13 @@ use crate::{
     cluster::{self, Client},
     config::values::parse_pair,
     failure::Failure,
-    message::message,
     output::{self, Format, harmless, records, time},
 };
 use clap::{Args, Subcommand};
 use pb::{JobAction, JobEffect, RefusalCode};
 use quorate_core::{calendar::Calendar, limits::JOB_TASKS};
 use quorate_net::ClientError;
+use quorate_proto::message;
 use quorate_proto::{
     v1 as pb,
     v2::{self, JobDefinition},

@@ -9,7 +9,6 @@ use crate::{
         values::{one_of, parse_number, parse_size},
     },
     failure::Failure,
-    message::message,
     output::harmless,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -19,6 +18,7 @@ use quorate_core::{
         BACKOFF_GROWTH_PERCENT, EXECUTOR_SLOTS, JOB_TASKS, RETRY_FAILURES, RUN_HISTORY, SPECIFICATION_BYTES,
     },
 };
+use quorate_proto::message;
 use quorate_proto::{
     v1 as pb,
     v2::{self, JobDefinition, JobType, Overlap, PullPolicy},

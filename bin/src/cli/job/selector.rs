@@ -1,6 +1,6 @@
 //! Conditions on labels, as job files write them: Kubernetes' selectors, and `matches`.
 
-use crate::message::message;
+use quorate_proto::message;
 use quorate_proto::v2::{
     Comparison::{self, Absent, Exists, In, Matches, NotIn},
     Selector,

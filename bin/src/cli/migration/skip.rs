@@ -1,10 +1,11 @@
 //! `quorate task skip` and `replace`: give the migration worker of a subtask an order for what has paused that.
 
 use super::{Shared, Subtasks, compat, files, say};
-use crate::{cluster, failure::Failure, message::message};
+use crate::{cluster, failure::Failure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use pb::source_config::Upstream;
 use quorate_migration::statement::{Dialect, Effect, Statement};
+use quorate_proto::message;
 use quorate_proto::{v1 as pb, v2};
 use std::path::PathBuf;
 

@@ -1,7 +1,6 @@
 //! A job reads back as it was written, and applying what was read changes nothing: as a definition, and as a file.
 
 use super::*;
-use crate::message::message;
 use pb::{change_registry_request::Change, client_reply::Body as Reply};
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use quorate_core::{
@@ -12,6 +11,7 @@ use quorate_core::{
     state::{ApplyContext, State},
     types::ClusterTime,
 };
+use quorate_proto::message;
 use quorate_proto::{v1 as pb, v2};
 
 const ID: &str = "web";

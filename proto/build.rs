@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 42] = [
+const FILES: [&str; 45] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -43,6 +43,9 @@ const FILES: [&str; 42] = [
     "proto/quorate/v2/job_definition.proto",
     "proto/quorate/v2/jobs.proto",
     "proto/quorate/v2/sources.proto",
+    "proto/quorate/v2/channels.proto",
+    "proto/quorate/v2/participants.proto",
+    "proto/quorate/v2/collections.proto",
     "proto/quorate/v2/calls.proto",
     "proto/quorate/v2/peer.proto",
 ];
@@ -51,7 +54,7 @@ const FILES: [&str; 42] = [
 const GROWING: &str = ".quorate.v2";
 
 /// Large and often absent: inline they would make every request and reply larger.
-const BOXED: [&str; 7] = [
+const BOXED: [&str; 8] = [
     ".quorate.v1.SourceConfig.upstream.mysql_tls",
     ".quorate.v1.JobSpecification.options",
     ".quorate.v1.Job.progress",
@@ -59,6 +62,7 @@ const BOXED: [&str; 7] = [
     ".quorate.v1.PlanJobReply.wanted",
     ".quorate.v1.WorkerAssignment.source",
     ".quorate.v1.WorkerAssignment.bound",
+    ".quorate.v2.ReplyTail.catalog",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -37,9 +37,39 @@ pub(crate) fn of_request(request: &v2::AddedRequest) -> pb::ClientRequest {
         }
         Some(Added::Heartbeat(beat)) => beat.released.unwrap_or_default().into(),
         Some(Added::WorkerHeartbeat(beat)) => beat.released.unwrap_or_default().into(),
-        other => unreachable!("no oracle knows the request {other:?}"),
+        other => of_catalog_request(other),
     };
     pb::ClientRequest { body: Some(body) }
+}
+
+fn of_catalog_request(request: Option<Added>) -> Ask {
+    match request {
+        Some(Added::Join(join)) => join.registration().into(),
+        Some(Added::ParticipantHeartbeat(beat)) => {
+            pb::TickRequest { participant: beat.participant, tick: beat.tick }.into()
+        }
+        Some(Added::ReportChannel(report)) => {
+            let v2::Ownership { collection, channel, .. } = report.ownership.unwrap_or_default();
+            let flushed = report.stored.iter().map(|it| it.segment).collect();
+            pb::ReportRowsRequest {
+                collection,
+                channel,
+                read_below: report.tick,
+                segments: report.segments,
+                flushed,
+            }
+            .into()
+        }
+        // This one needs a session, and changes nothing that the released rules follow.
+        Some(Added::ConfigureTicks(v2::ConfigureTicksRequest { request_id, .. })) => {
+            pb::ConfigureRequest { request_id, ..Default::default() }.into()
+        }
+        // A linearizable read, whose answer has no released body.
+        Some(Added::ListChannels(_) | Added::GetTicks(_) | Added::Describe(_) | Added::GetSegment(_)) => {
+            pb::ListCollectionsRequest::default().into()
+        }
+        other => unreachable!("no oracle knows the request {other:?}"),
+    }
 }
 
 pub(crate) fn of_envelope(envelope: &v2::Envelope) -> pb::Envelope {
@@ -120,6 +150,11 @@ fn of_command(command: &AddedCommand) -> Command {
         AddedCommand::KnowExecutor { executor, incarnation, .. } => {
             Command::ReportAttempts { executor: *executor, incarnation: *incarnation, reports: Vec::new() }
         }
+        AddedCommand::Catalog { request, at, .. } => {
+            Command::Catalog { request: Box::new(of_request(request)), at: *at }
+        }
+        AddedCommand::PublishTicks { .. } => Command::RaiseTimestampBound { until_ms: 0 },
+        AddedCommand::TendCatalog => Command::CleanCatalog,
         other => unreachable!("no oracle knows the command {other:?}"),
     }
 }

@@ -294,7 +294,7 @@ pub const DEMANDS: usize = 50;
 pub const DEMANDED_SEGMENTS: u64 = 16;
 /// Segments that are looked at for one demand before another one is opened.
 pub const ROOM_SCANNED: usize = 64;
-/// How long assigned room may be used, in milliseconds.
+/// How long assigned room may be used unless an operator has set another time, in milliseconds.
 pub const ROOM_MS: u64 = 2_000;
 /// Room that is assigned within this time expires together, in milliseconds.
 pub const ROOM_STEP_MS: u64 = 100;
@@ -331,6 +331,20 @@ pub const RESULT_CHANNELS: usize = 16;
 pub const TICK_INTERVAL_MS: u64 = 500;
 /// Ticks that are remembered of a writer which is ahead of others: more than there are during the longest lease.
 pub const TICKS_AHEAD: usize = 256;
+/// The time between the heartbeats of a proxy or a writer, in milliseconds: the minimum, the maximum, and the default.
+pub const HEARTBEAT_INTERVAL_MS: (u64, u64, u64) = (10, 1_000, 50);
+/// The least step of the proxies' tick in its feed is so many of those intervals.
+pub const HEARTBEATS_OF_TICK: u64 = 10;
+/// How long room may be set to last, in milliseconds: the minimum, and the maximum.
+pub const RESERVATION_MS: (u64, u64) = (500, 60_000);
+/// A tick that lags by this much counts as stuck, in milliseconds.
+pub const STUCK_TICK_MS: u64 = 30_000;
+/// The channels that one writer owns.
+pub const CHANNELS_OF_WRITER: u32 = 4_096;
+/// Channels that one entry moves, and that one answer to a heartbeat hands over.
+pub const MOVED_CHANNELS: usize = 256;
+/// A position in a row log, in bytes.
+pub const POSITION_BYTES: usize = 256;
 /// Indexes of one query node, and in one reply.
 pub const INDEXES: usize = 1_000;
 /// Messages that a feed keeps.
@@ -348,6 +362,8 @@ pub const SETTING_PREFIXES: usize = 16;
 pub const TIMESTAMPS: u32 = 1 << 18;
 /// How far ahead of the clock a leader may give out timestamps before it writes a higher bound, in milliseconds.
 pub const TIMESTAMP_WINDOW_MS: u64 = 3_000;
+/// How far a new leader writes the bound ahead of timestamps that are ahead of its clock already, in milliseconds.
+pub const TIMESTAMP_WINDOW_LEAST_MS: u64 = 250;
 
 /// Operations of one transaction: the most that an operator may allow, and the default. The first also bounds all nested ones
 /// together, each counted by its depth.

@@ -13,6 +13,9 @@ mod tag {
     pub(super) const APPLY_JOB: u16 = 256;
     pub(super) const KNOW_EXECUTOR: u16 = 257;
     pub(super) const SKIP: u16 = 272;
+    pub(super) const CATALOG: u16 = 288;
+    pub(super) const PUBLISH_TICKS: u16 = 289;
+    pub(super) const TEND_CATALOG: u16 = 290;
 }
 
 /// Returns the tag and the payload of a command.
@@ -30,6 +33,11 @@ pub(super) fn encode(header: &Header, caller: Option<&pb::Caller>, command: &Add
             let heard = (report.as_ref().map(message), progress.as_ref().map(message));
             (tag::SKIP, pack(&(front, message(request), heard)))
         }
+        AddedCommand::Catalog { request, at } => (tag::CATALOG, pack(&(front, message(request), at))),
+        AddedCommand::PublishTicks { proxies, writers } => {
+            (tag::PUBLISH_TICKS, pack(&(front, proxies, writers)))
+        }
+        AddedCommand::TendCatalog => (tag::TEND_CATALOG, pack(&front)),
     }
 }
 
@@ -51,6 +59,15 @@ pub(super) fn decode(tag: u16, payload: &[u8]) -> Result<(Header, FullCommand), 
             let request = parse_message(request)?;
             Ok(AddedCommand::Skip { request, report: optional(report)?, progress: optional(progress)? })
         },
+        tag::CATALOG => |fields| {
+            let (request, at) = unpack(fields)?;
+            Ok(AddedCommand::Catalog { request: parse_message(request)?, at })
+        },
+        tag::PUBLISH_TICKS => |fields| {
+            let (proxies, writers) = unpack(fields)?;
+            Ok(AddedCommand::PublishTicks { proxies, writers })
+        },
+        tag::TEND_CATALOG => |fields| unpack(fields).map(|()| AddedCommand::TendCatalog),
         _ => return Err(super::unknown(tag)),
     };
 

@@ -4,14 +4,14 @@
 //! that a leader proposes by itself also needs a variant of [`FullKind`].
 
 use super::{
-    Command, Profile, Proposal, ProposalKind, RequestId, Sender, definition, field::Checked, jobs, sources,
-    validate,
+    Command, Profile, Proposal, ProposalKind, RequestId, Sender, definition, field::Checked, jobs,
+    participants, sources, validate,
 };
 use crate::{
     level::V2_LEVEL,
     limits::REQUEST_BYTES,
     refuse::invalid,
-    types::{ClusterTime, ExecutorId, Incarnation},
+    types::{ClusterTime, ExecutorId, Incarnation, Timestamp},
 };
 use prost::Message as _;
 use quorate_proto::{
@@ -53,6 +53,24 @@ pub enum AddedCommand {
         /// The newest feature level whose options it knows.
         level: u32,
     },
+    /// A request that changes the catalog.
+    #[non_exhaustive]
+    Catalog {
+        /// It is checked, and its id is in the entry's header.
+        request: v2::AddedRequest,
+        /// The leader's timestamp.
+        at: Timestamp,
+    },
+    /// Puts the ticks that the leader has gathered from heartbeats into their feeds.
+    #[non_exhaustive]
+    PublishTicks {
+        /// The lowest tick of all proxies.
+        proxies: u64,
+        /// The lowest tick of all writers and their channels; 0 if no writer has joined.
+        writers: u64,
+    },
+    /// Moves some of the channels that lack an owner or are spread unevenly, and forgets what departed query nodes have said.
+    TendCatalog,
 }
 
 impl AddedCommand {
@@ -73,7 +91,18 @@ impl AddedCommand {
             Some(Body::ApplyJob(it)) => apply_job(it)?,
             Some(Body::Skip(it)) => Self::Skip { request: sources::skip(it)?, report: None, progress: None },
             Some(Body::WorkerHeartbeat(it)) => return sources::heartbeat_with_progress(it).map(|()| None),
-            Some(Body::PlanJob(_) | Body::Heartbeat(_)) => return Ok(None),
+            Some(Body::Join(it)) => Self::catalog(participants::join(it)?),
+            Some(Body::ReportChannel(it)) => Self::catalog(participants::report_channel(it)?),
+            Some(Body::ConfigureTicks(it)) => Self::catalog(participants::configure_ticks(it)?),
+            Some(Body::ParticipantHeartbeat(it)) => return participants::heartbeat(it).map(|()| None),
+            Some(
+                Body::PlanJob(_)
+                | Body::Heartbeat(_)
+                | Body::ListChannels(_)
+                | Body::GetTicks(_)
+                | Body::Describe(_)
+                | Body::GetSegment(_),
+            ) => return Ok(None),
             Some(_) | None => {
                 return Err(invalid("body is missing, or newer than this master's program".to_owned()));
             }
@@ -81,6 +110,28 @@ impl AddedCommand {
 
         let id = request.id_field().map(|id| validate::request_id(id.as_ref())).transpose()?;
         Ok(Some((id, command)))
+    }
+
+    /// A checked request as it goes into the log. The leader sets the timestamp.
+    fn catalog(request: impl Into<v2::AddedRequest>) -> Self {
+        let mut request = request.into();
+        if let Some(id) = request.id_field_mut() {
+            *id = None;
+        }
+        Self::Catalog { request, at: Timestamp(0) }
+    }
+
+    /// Sets the timestamp of a request about the catalog, as a leader does. Other commands stay as they are.
+    pub fn stamp(&mut self, now: impl FnOnce() -> Timestamp) {
+        if let Self::Catalog { at, .. } = self {
+            *at = now();
+        }
+    }
+
+    /// The command by which a leader publishes the lowest ticks of proxies and writers.
+    #[must_use]
+    pub fn publish_ticks(proxies: u64, writers: u64) -> Self {
+        Self::PublishTicks { proxies, writers }
     }
 
     /// The command by which a leader records the level of an executor.
@@ -114,7 +165,13 @@ impl AddedCommand {
             Self::ApplyJob { .. } | Self::Skip { .. } => {
                 Profile { level: V2_LEVEL, sender: Sender::Session, grows: true }
             }
-            Self::KnowExecutor { .. } => Profile { level: V2_LEVEL, sender: Sender::Masters, grows: false },
+            Self::Catalog { request, .. } => {
+                let sender = if request.id_field().is_some() { Sender::Session } else { Sender::Client };
+                Profile { level: V2_LEVEL, sender, grows: false }
+            }
+            Self::KnowExecutor { .. } | Self::PublishTicks { .. } | Self::TendCatalog => {
+                Profile { level: V2_LEVEL, sender: Sender::Masters, grows: false }
+            }
         }
     }
 }
@@ -226,6 +283,8 @@ pub(crate) enum FullKind {
     Released(ProposalKind),
     /// Records which options of jobs one executor knows.
     ExecutorLevel(ExecutorId),
+    PublishTicks,
+    TendCatalog,
 }
 
 impl From<ProposalKind> for FullKind {

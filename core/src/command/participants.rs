@@ -3,15 +3,30 @@
 use super::{
     Command,
     catalog::{command, name},
-    field::{Checked, address, at_most, number},
+    field::{Checked, address, at_most, number, require},
 };
 use crate::{
-    limits::{CHANNELS, INDEXES, NAME_BYTES, PARTICIPANT_TTL_MS, REPORTED_SEGMENTS, RESULT_CHANNELS},
+    limits::{
+        CHANNELS, CHANNELS_OF_WRITER, HEARTBEAT_INTERVAL_MS, INDEXES, NAME_BYTES, PARTICIPANT_TTL_MS,
+        POSITION_BYTES, REPORTED_SEGMENTS, RESERVATION_MS, RESULT_CHANNELS,
+    },
     refuse::invalid,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 pub(super) fn register(request: &pb::RegisterParticipantRequest) -> Checked<Command> {
+    let ttl_ms = registration(request)?;
+    Ok(command(pb::RegisterParticipantRequest { ttl_ms, ..request.clone() }))
+}
+
+pub(super) fn join(request: &v2::JoinRequest) -> Checked<v2::JoinRequest> {
+    let mut request = request.clone();
+    request.ttl_ms = registration(&request.registration())?;
+    Ok(request)
+}
+
+/// Checks a registration, and returns its time to live.
+fn registration(request: &pb::RegisterParticipantRequest) -> Checked<u64> {
     if request.role() == pb::ParticipantRole::Unspecified {
         let role = request.role;
         return Err(invalid(format!("role is {role}: it must be 1 (proxy), 2 (writer) or 3 (query node)")));
@@ -23,8 +38,45 @@ pub(super) fn register(request: &pb::RegisterParticipantRequest) -> Checked<Comm
     channels("result_channels", &request.result_channels, RESULT_CHANNELS)?;
 
     let (least, most, default) = PARTICIPANT_TTL_MS;
-    let ttl_ms = number("ttl_ms", request.ttl_ms, least, most, default)?;
-    Ok(command(pb::RegisterParticipantRequest { ttl_ms, ..request.clone() }))
+    number("ttl_ms", request.ttl_ms, least, most, default)
+}
+
+pub(super) fn heartbeat(request: &v2::ParticipantHeartbeatRequest) -> Checked<()> {
+    // A writer also names the channels that it has yet to give up.
+    at_most("channels", &request.channels, 2 * CHANNELS_OF_WRITER as usize)?;
+    require(request.channels.iter().all(|it| it.ownership.is_some()), "channels: an ownership is missing")
+}
+
+pub(super) fn report_channel(request: &v2::ReportChannelRequest) -> Checked<v2::ReportChannelRequest> {
+    require(request.ownership.is_some(), "ownership is missing: it must be that of the assignment")?;
+    at_most("segments", &request.segments, REPORTED_SEGMENTS)?;
+    at_most("stored", &request.stored, REPORTED_SEGMENTS)?;
+
+    let bytes = request.position.len();
+    if bytes > POSITION_BYTES {
+        return Err(invalid(format!("position has {bytes} bytes: {POSITION_BYTES} is the limit")));
+    }
+    request.stored.iter().try_for_each(|it| text("stored: a location", &it.location))?;
+    Ok(request.clone())
+}
+
+pub(super) fn configure_ticks(request: &v2::ConfigureTicksRequest) -> Checked<v2::ConfigureTicksRequest> {
+    let settings = request.settings.unwrap_or_default();
+    require(settings != v2::TickSettings::default(), "settings is empty: it must have a field above 0")?;
+
+    let (least, most, _) = HEARTBEAT_INTERVAL_MS;
+    let fields = [
+        ("interval_ms", settings.interval_ms, (least, most)),
+        ("reservation_ms", settings.reservation_ms, RESERVATION_MS),
+    ];
+    for (field, value, (least, most)) in fields {
+        if value != 0 && !(least..=most).contains(&value) {
+            return Err(invalid(format!(
+                "{field} is {value}: it must be {least} to {most}, or 0 to leave it"
+            )));
+        }
+    }
+    Ok(*request)
 }
 
 pub(super) fn statistics(request: &pb::ReportStatisticsRequest) -> Checked<Command> {

@@ -4,12 +4,14 @@
 //! * [`lease`]: when leases were renewed, and when they expire.
 //! * [`dispatch`]: calls to executors, which only speed up what heartbeats bring anyway.
 //! * [`timestamps`]: timestamps for clients.
+//! * `ticks`: the ticks in the heartbeats of proxies and writers.
 //! * `keys`: the leases of keys, and the compaction of their history.
 
 pub mod clock;
 pub mod dispatch;
 mod keys;
 pub mod lease;
+mod ticks;
 pub mod timestamps;
 
 // `Errand` is its former name.
@@ -33,6 +35,7 @@ use keys::Keys;
 use lease::Leases;
 use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
+use ticks::Ticks;
 use timestamps::Timestamps;
 
 /// What a leader keeps in memory.
@@ -57,6 +60,7 @@ pub struct LeaderState {
     pub known_level: Option<u32>,
     /// What this leader knows of the timestamps that were given to clients.
     pub timestamps: Timestamps,
+    pub(crate) ticks: Ticks,
     /// The wall clock, Unix milliseconds: timestamps and schedules follow it.
     pub wall_ms: u64,
     /// The reports in the last heartbeat of each migration worker, by its lease.
@@ -85,6 +89,7 @@ impl LeaderState {
             founders: Vec::new(),
             known_level: None,
             timestamps: Timestamps::default(),
+            ticks: Ticks::default(),
             wall_ms: 0,
             worker_reports: BTreeMap::new(),
             worker_progress: BTreeMap::new(),
@@ -98,6 +103,10 @@ impl LeaderState {
         self.active = true;
         self.spare_keys(now, Duration::MAX);
         self.timestamps = Timestamps::after(state.timestamp_bound());
+        if let Some(reached) = state.catalog().timestamps_of_old_cluster(self.wall_ms) {
+            self.timestamps.skip_to(reached);
+        }
+        self.ticks.activate(state, self.timestamps.present(self.wall_ms));
 
         mark::hit_when(|| state.leases().next().is_some(), CoverageMark::LeasesInherited);
         for lease in state.leases() {
@@ -162,8 +171,10 @@ impl LeaderState {
             return;
         }
 
+        self.ticks.applied(state.index());
         for key in touched {
             match key {
+                RecordKey::Participant(id) => self.ticks.follow(state, *id),
                 RecordKey::Lease(id) => match state.lease(*id) {
                     Some(lease) => self.leases.grant(now, lease),
                     None => {
@@ -255,7 +266,15 @@ impl LeaderState {
         if state.write_level() < TIMESTAMPS_LEVEL || !self.is_free(ProposalKind::Timestamps) {
             return None;
         }
-        let until_ms = self.timestamps.due(self.wall_ms, state.timestamp_bound())?;
+
+        // A restore needs to know how far the timestamps are ahead of the clock, which each raise records.
+        let bound_ms = state.timestamp_bound().unix_ms();
+        let known_ms = state.catalog().timestamps_ahead_ms().saturating_add(limits::TIMESTAMP_WINDOW_MS);
+        let has_gone_back =
+            state.write_level() >= V2_LEVEL && bound_ms.saturating_sub(self.wall_ms) > known_ms;
+
+        let wanted = self.timestamps.due(self.wall_ms, state.timestamp_bound());
+        let until_ms = wanted.or(has_gone_back.then_some(bound_ms + 1))?;
         Some((ProposalKind::Timestamps, Command::RaiseTimestampBound { until_ms }))
     }
 
@@ -362,6 +381,13 @@ impl LeaderState {
 
         (is_news && !self.proposed.contains_key(&kind))
             .then_some((kind, AddedCommand::KnowExecutor { executor, incarnation, level }))
+    }
+
+    /// The command that puts the ticks of heartbeats into their feeds, if they have grown enough and none is in flight.
+    pub(crate) fn ticks_due(&self, state: &State, proxies: u64) -> Option<(FullKind, AddedCommand)> {
+        let kind = FullKind::PublishTicks;
+        let is_due = state.catalog().is_tick_due(proxies) && !self.proposed.contains_key(&kind);
+        is_due.then(|| (kind, AddedCommand::publish_ticks(proxies, self.ticks.of_channels(state))))
     }
 
     /// When the leader must act even if no input arrives.

@@ -7,7 +7,7 @@
 
 use crate::{
     fingerprint::Fingerprint,
-    limits::TIMESTAMP_WINDOW_MS,
+    limits::{TIMESTAMP_WINDOW_LEAST_MS, TIMESTAMP_WINDOW_MS},
     types::{Time, Timestamp},
 };
 use core::time::Duration;
@@ -21,13 +21,15 @@ pub struct Timestamps {
     wanted: bool,
     /// Up to when the monotonic clock has moved `next`.
     passed: Option<Time>,
+    /// For how long it has led, in milliseconds.
+    led_ms: u64,
 }
 
 impl Timestamps {
     /// The state of a new leader: earlier leaders may have given every timestamp below the bound.
     #[must_use]
     pub const fn after(bound: Timestamp) -> Self {
-        Self { next: bound, wanted: false, passed: None }
+        Self { next: bound, wanted: false, passed: None, led_ms: 0 }
     }
 
     /// Moves the timestamps on by half of the monotonic time that has passed.
@@ -35,6 +37,7 @@ impl Timestamps {
         let passed = self.passed.unwrap_or(now);
         let half_ms = now.since(passed).as_millis() as u64 / 2;
         self.passed = Some(passed + Duration::from_millis(2 * half_ms));
+        self.led_ms += 2 * half_ms;
 
         if half_ms > 0 && self.next > Timestamp(0) {
             self.next = self.next.max(Timestamp::at_ms(self.next.unix_ms() + half_ms));
@@ -45,6 +48,22 @@ impl Timestamps {
     pub fn now(&mut self, wall_ms: u64) -> Timestamp {
         self.next = self.next.max(Timestamp::at_ms(wall_ms));
         self.next
+    }
+
+    /// A timestamp below which none is given from now on, by this leader or by a later one.
+    pub(crate) fn floor(&mut self, wall_ms: u64, bound: Timestamp) -> Timestamp {
+        self.wanted = true;
+        self.now(wall_ms).min(bound)
+    }
+
+    /// Like [`floor`](Self::floor), for a report that keeps no bound rising.
+    pub(crate) fn present(&self, wall_ms: u64) -> Timestamp {
+        Timestamp::at_ms(wall_ms).max(self.next)
+    }
+
+    /// Leaves out all timestamps below this one.
+    pub(crate) fn skip_to(&mut self, first: Timestamp) {
+        self.next = first.max(self.next);
     }
 
     /// Gives out `count` timestamps in a row, and returns the first; `None` until the bound is higher.
@@ -61,7 +80,12 @@ impl Timestamps {
     pub fn due(&self, wall_ms: u64, bound: Timestamp) -> Option<u64> {
         let now = self.next.unix_ms().max(wall_ms);
         let left = bound.unix_ms().saturating_sub(now);
-        (self.wanted && left < TIMESTAMP_WINDOW_MS / 2).then(|| now.saturating_add(TIMESTAMP_WINDOW_MS))
+
+        // The next leader begins at the bound. So a window beyond that of the clock is earned only by leading for a while, or each
+        // change of leader would push the timestamps further ahead.
+        let earned = (TIMESTAMP_WINDOW_LEAST_MS + self.led_ms / 4).min(TIMESTAMP_WINDOW_MS);
+        let until = wall_ms.saturating_add(TIMESTAMP_WINDOW_MS).max(now.saturating_add(earned));
+        (self.wanted && left < (until - now) / 2).then_some(until)
     }
 
     /// A higher bound was proposed.
@@ -123,12 +147,39 @@ mod tests {
             None,
             "earlier leaders may have given them"
         );
-        assert_eq!(given.due(WALL, Timestamp::at_ms(WALL + 900)), Some(WALL + 3_900));
+        assert_eq!(given.due(WALL, Timestamp::at_ms(WALL + 900)), Some(WALL + 3_000));
         given.proposed();
-        let bound = Timestamp::at_ms(WALL + 3_900);
+        let bound = Timestamp::at_ms(WALL + 3_000);
         assert_eq!(given.due(WALL, bound), None);
         assert_eq!(given.allocate(WALL, bound, 1), Some(Timestamp::at_ms(WALL + 900)));
-        assert_eq!(given.due(WALL + 2_000, bound), None);
-        assert_eq!(given.due(WALL + 2_500, bound), Some(WALL + 5_500));
+        assert_eq!(given.due(WALL + 1_500, bound), None);
+        assert_eq!(given.due(WALL + 1_600, bound), Some(WALL + 4_600));
+    }
+
+    #[test]
+    fn changes_of_the_leader_do_not_push_the_timestamps_ahead() {
+        let mut bound = Timestamp::at_ms(WALL + TIMESTAMP_WINDOW_MS);
+
+        for second in 0..100 {
+            let mut given = Timestamps::after(bound);
+            for ms in (1_000 * second..1_000 * (second + 1)).step_by(10) {
+                given.pass(Time(0) + Duration::from_millis(ms));
+                let _first = given.allocate(WALL + ms, bound, 1);
+                bound = given.due(WALL + ms, bound).map_or(bound, Timestamp::at_ms);
+                assert!(bound.unix_ms() - (WALL + ms) <= 4_000, "{bound:?} after {ms} ms");
+            }
+        }
+    }
+
+    #[test]
+    fn a_leader_whose_clock_is_far_behind_comes_to_write_whole_windows() {
+        let bound = Timestamp::at_ms(WALL);
+        let mut given = Timestamps::after(bound);
+        assert_eq!(given.allocate(0, bound, 1), None);
+        assert_eq!(given.due(0, bound), Some(WALL + TIMESTAMP_WINDOW_LEAST_MS));
+
+        given.pass(Time(0));
+        given.pass(Time(0) + Duration::from_secs(20));
+        assert_eq!(given.due(0, bound), Some(WALL + 10_000 + TIMESTAMP_WINDOW_MS));
     }
 }

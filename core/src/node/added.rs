@@ -18,7 +18,7 @@ use crate::{
 use prost::Message as _;
 use quorate_proto::{
     v1::{self as pb, RefusalReason},
-    v2::{self, added_request::Body, envelope},
+    v2::{self, added_request::Body, catalog_answer::Answer, envelope},
 };
 
 impl Node {
@@ -36,7 +36,10 @@ impl Node {
     ) -> Result<(), Refused> {
         check_size(request.encoded_len(), REQUEST_BYTES)?;
         let command = AddedCommand::from_request(&request)?;
-        if !self.takes_added(command.is_some())? {
+
+        // Below the level, the heartbeat of a participant is a change.
+        let is_change = command.is_some() || matches!(request.body, Some(Body::ParticipantHeartbeat(_)));
+        if !self.takes_added(is_change)? {
             let released = request.to_released()?.ok_or_else(|| self.lacks_added_level())?;
             return self.route(requester, caller, released);
         }
@@ -132,8 +135,17 @@ impl Node {
                 self.answer_from_state(requester, reply);
                 Ok(())
             }
+            Some(Body::ParticipantHeartbeat(beat)) => self.participant_heartbeat(requester, beat, heard),
+            Some(Body::GetTicks(_)) => {
+                let status =
+                    self.ticks().ok_or_else(|| self.unavailable("this node has just been deposed"))?;
+                let reply = pb::ClientReply { index: self.state.index().0, body: None };
+                self.answer_with_tail(requester, reply, Answer::GetTicks(status).into());
+                Ok(())
+            }
             _ => {
-                let (reply, tail) = self.state.query_added(request);
+                let (reply, mut tail) = self.state.query_added(request);
+                self.add_channel_ticks(&mut tail);
                 self.answer_with_tail(requester, reply, tail);
                 Ok(())
             }
@@ -170,7 +182,9 @@ impl Node {
                 self.send_added(node, envelope::Body::ForwardReply(answer));
             }
             // Below this level, a tail has only the progress of subtasks, which the reply says in words as well.
-            Requester::Peer { .. } if self.state.feature_level() < V2_LEVEL => self.answer(requester, reply),
+            Requester::Peer { .. } if self.state.feature_level() < V2_LEVEL && tail.catalog.is_none() => {
+                self.answer(requester, reply)
+            }
             Requester::Peer { .. } => {
                 // Its client would take the missing tail for a fact, and might apply the job without it.
                 let refusal = self.unavailable("the master that was asked cannot pass the whole answer on");

@@ -142,6 +142,7 @@ impl Node {
         let first_of_term = self.raft.first_of_term();
         if let Some(lead) = &mut self.lead {
             if first_of_term == Some(index) {
+                lead.wall_ms = self.now.wall_ms;
                 lead.activate(self.now.time, &self.state);
             }
             lead.applied(self.now.time, &self.state, touched);

@@ -28,7 +28,10 @@ impl Question {
                 matches!(body, Body::Heartbeat(_) | Body::WorkerHeartbeat(_) | Body::KeepSession(_))
             }
             Self::Added(request) => {
-                matches!(request.body, Some(Added::Heartbeat(_) | Added::WorkerHeartbeat(_)))
+                matches!(
+                    request.body,
+                    Some(Added::Heartbeat(_) | Added::WorkerHeartbeat(_) | Added::ParticipantHeartbeat(_))
+                )
             }
             Self::Index | Self::Space(_) | Self::Right(..) => false,
         }

@@ -6,6 +6,7 @@ use super::{
     cold::Unproposed,
     question::Question,
     refuse::{refusal, refused},
+    ticks,
     waiting::{Read, Requester, WaitsFor},
 };
 use crate::{
@@ -157,13 +158,21 @@ impl Node {
             FullCommand::Released(command) => self.prepare(request, command)?.into(),
             FullCommand::Added(mut command, asked_by) => {
                 self.add_worker_report(&mut command)?;
+                if let Some(lead) = &mut self.lead {
+                    command.stamp(|| lead.timestamps.now(self.now.wall_ms));
+                }
                 FullCommand::Added(command, asked_by)
             }
         };
 
         let is_unrepeatable = matches!(command.released(), Some(Command::Keys { request, once: false }) if is_unrepeatable(request));
+        let registration = ticks::registration(&command);
         let command = self.with_caller(caller, command)?;
         let index = self.propose(request, command).map_err(|error| self.not_taken(error))?;
+        if let Some((lead, at)) = self.lead.as_mut().zip(registration) {
+            lead.ticks.proposed_registration(index, at);
+        }
+
         self.waiting.proposals.insert(index, (self.raft.term(), requester));
         self.waiting.unrepeatable.extend(is_unrepeatable.then_some(index));
         self.wait(WaitsFor::Proposal(index), requester);
@@ -276,7 +285,8 @@ impl Node {
                     let time =
                         self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
                     let request = pb::ClientRequest { body: Some(body) };
-                    let reply = self.with_positions(self.state.query_as(&read.caller, &request, time));
+                    let reply = self.state.query_as(&read.caller, &request, time);
+                    let reply = self.with_ticks(self.with_positions(reply));
                     self.answer_query(read.requester, reply, (read.caller, request, time));
                     continue;
                 }

@@ -1,14 +1,22 @@
-//! Renews the lease of a participant whose tick is applied.
+//! Answers the ticks and the heartbeats of participants, and adds the ticks that only the leader knows to what readers are told.
 
-use super::{Node, refuse::refused};
+use super::{Node, refuse::refused, waiting::Requester};
 use crate::{
-    command::Command,
+    command::{AddedCommand, Command, FullCommand},
+    level::V2_LEVEL,
     mark::{self, CoverageMark},
+    refuse::{invalid, precondition},
     state::participant_removed,
-    types::{LeaseId, ParticipantId},
+    types::{LeaseId, ParticipantId, Time, Timestamp},
 };
-use pb::{client_reply::Body as Reply, client_request::Body as Request};
-use quorate_proto::v1 as pb;
+use pb::{Feed, ParticipantRole as Role, client_reply::Body as Reply, client_request::Body as Request};
+use quorate_proto::{
+    message, v1 as pb,
+    v2::{self, added_request::Body as Added, catalog_answer::Answer},
+};
+
+/// A query node has no tick, so it sends a heartbeat so many times in its lease.
+const HEARTBEATS_OF_QUERY_NODE: u64 = 10;
 
 /// The participant that has sent a command, if the command is a tick.
 pub(super) fn sender(command: &Command) -> Option<ParticipantId> {
@@ -17,7 +25,108 @@ pub(super) fn sender(command: &Command) -> Option<ParticipantId> {
     Some(ParticipantId(tick.participant))
 }
 
+/// The timestamp of a command, if the command registers a participant.
+pub(super) fn registration(command: &FullCommand) -> Option<Timestamp> {
+    match command {
+        FullCommand::Released(Command::Catalog { request, at }) => {
+            matches!(request.body, Some(Request::RegisterParticipant(_))).then_some(*at)
+        }
+        FullCommand::Added(command, _) if let AddedCommand::Catalog { request, at } = &**command => {
+            matches!(request.body, Some(Added::Join(_))).then_some(*at)
+        }
+        FullCommand::Released(_) | FullCommand::Added(..) => None,
+    }
+}
+
 impl Node {
+    /// Answers a participant's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived.
+    pub(super) fn participant_heartbeat(
+        &mut self,
+        requester: Requester,
+        beat: &v2::ParticipantHeartbeatRequest,
+        heard: Time,
+    ) -> Result<(), pb::Refusal> {
+        let state = &self.state;
+        let Some(lead) = self.lead.as_mut().filter(|it| it.is_active() && state.write_level() >= V2_LEVEL)
+        else {
+            return Err(self.unavailable("the leader or the feature level has just changed"));
+        };
+
+        let catalog = state.catalog();
+        let participant = catalog.participants.heard(beat.participant)?;
+        let id = ParticipantId(participant.id);
+        let now = lead.timestamps.floor(self.now.wall_ms, state.timestamp_bound());
+        check_heartbeat(beat, participant, catalog.channels.writer(id).is_some(), now)?;
+        if !lead.renew(LeaseId(participant.lease), heard) {
+            return Err(participant_removed(id.0));
+        }
+
+        if participant.role() == Role::Proxy {
+            lead.ticks.hear_proxy(id, beat.tick);
+        }
+        let proxies_tick = lead.ticks.of_proxies(state, now);
+        let often_enough = participant.ttl_ms / HEARTBEATS_OF_QUERY_NODE;
+        let interval_ms = match participant.role() {
+            Role::QueryNode => often_enough,
+            Role::Proxy | Role::Writer | Role::Unspecified => {
+                catalog.tick_settings().interval_ms.min(2 * often_enough)
+            }
+        };
+
+        let mut answer = message!(v2::ParticipantHeartbeatReply {
+            proxies_tick: proxies_tick,
+            now: now.0,
+            interval_ms: interval_ms
+        });
+        if participant.role() == Role::Writer {
+            let channels = catalog.writer_duties(id, &beat.channels, &mut answer);
+            lead.ticks.hear_writer(id, state.index(), channels);
+        }
+
+        let tick =
+            pb::TickReply { proxies_tick, writers_tick: catalog.published(Feed::WriterTicks), now: now.0 };
+        let reply = pb::ClientReply { index: state.index().0, body: Some(Reply::Tick(tick)) };
+        if let Some((kind, command)) = lead.ticks_due(state, proxies_tick) {
+            self.propose_tracked(kind, command);
+        }
+        self.answer_with_tail(requester, reply, Answer::ParticipantHeartbeat(answer).into());
+        Ok(())
+    }
+
+    /// The ticks of proxies and writers, and whom they wait for. Only a leader knows them.
+    #[must_use]
+    pub fn ticks(&self) -> Option<v2::TickStatus> {
+        let lead = self.lead.as_ref().filter(|lead| lead.is_active())?;
+        Some(lead.ticks.status(&self.state, lead.timestamps.present(self.now.wall_ms)))
+    }
+
+    /// Fills the newest ticks into a list of channels. Other tails stay as they are.
+    pub(super) fn add_channel_ticks(&self, tail: &mut v2::ReplyTail) {
+        let answer = tail.catalog.as_mut().and_then(|catalog| catalog.answer.as_mut());
+        let (Some(Answer::ListChannels(list)), Some(lead)) = (answer, &self.lead) else { return };
+
+        for status in &mut list.channels {
+            status.tick =
+                lead.ticks.of_channel(ParticipantId(status.writer), status.ownership.unwrap_or_default());
+        }
+    }
+
+    /// Fills the newest ticks into a participant that was read, or a list of them. Other replies are returned unchanged.
+    pub(super) fn with_ticks(&self, mut reply: pb::ClientReply) -> pb::ClientReply {
+        let Some(lead) = self.lead.as_ref().filter(|lead| lead.is_active()) else { return reply };
+        let participants = match &mut reply.body {
+            Some(Reply::Participant(one)) => core::slice::from_mut(one),
+            Some(Reply::ListParticipants(list)) => &mut list.participants,
+            _ => return reply,
+        };
+
+        let proxies = self.state.catalog().published(Feed::ProxyTicks);
+        for participant in participants {
+            participant.tick = lead.ticks.of_participant(&self.state, participant, proxies);
+        }
+        reply
+    }
+
     /// Renews the lease for an applied tick, and returns the answer. An acknowledgement promises a lease, so the tick is refused
     /// if the end of the lease is in the log already, behind the tick.
     pub(super) fn renew_participant(&mut self, id: ParticipantId, reply: pb::ClientReply) -> pb::ClientReply {
@@ -31,4 +140,33 @@ impl Node {
         }
         reply
     }
+}
+
+/// Refuses what a participant cannot say in its role. `has_joined`: it is a writer that takes channels.
+fn check_heartbeat(
+    beat: &v2::ParticipantHeartbeatRequest,
+    participant: &pb::Participant,
+    has_joined: bool,
+    now: Timestamp,
+) -> Result<(), pb::Refusal> {
+    let id = participant.id;
+    if participant.role() == Role::Writer && !has_joined {
+        return Err(precondition(format!(
+            "writer {id} has registered in quorate.v1: it must send ticks there"
+        )));
+    }
+    if !beat.channels.is_empty() && !has_joined {
+        return Err(invalid(format!("channels is not empty: participant {id} is no writer")));
+    }
+
+    // A tick that nobody can have reached would stay in the barrier for ever.
+    let (most, why) = match participant.role() {
+        Role::Proxy => (now.0, "no higher timestamp was given yet"),
+        Role::Writer => (0, "a writer has a tick for each channel"),
+        Role::QueryNode | Role::Unspecified => (0, "a query node has no tick"),
+    };
+    if beat.tick > most {
+        return Err(invalid(format!("tick is {}: it must be at most {most}, because {why}", beat.tick)));
+    }
+    Ok(())
 }

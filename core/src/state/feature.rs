@@ -18,6 +18,9 @@ use quorate_proto::{
 /// How a request ended: the body of its reply, or why it was refused.
 pub(crate) type Outcome = Result<pb::client_reply::Body, pb::Refusal>;
 
+/// Like [`Outcome`], for a read of `quorate.v2`.
+pub(crate) type AddedOutcome = Result<Option<pb::client_reply::Body>, pb::Refusal>;
+
 /// What a feature has done with a command.
 #[allow(clippy::large_enum_variant, reason = "a box would cost each entry an allocation")]
 pub(crate) enum Handled<C = Command> {
@@ -83,13 +86,13 @@ pub(crate) trait Feature {
         Handled::Passed(command)
     }
 
-    /// See [`query`](Self::query). What the answer has no field for goes into `tail`.
+    /// See [`query`](Self::query). What the answer has no field for goes into `tail`. An answer that is all in there has no body.
     fn query_added(
         &self,
         view: &View<'_>,
         request: &AddedRequest,
         tail: &mut v2::ReplyTail,
-    ) -> Option<Outcome> {
+    ) -> Option<AddedOutcome> {
         None
     }
 

@@ -114,9 +114,9 @@ records::kinds! {
         /// `roles/<name>`
         Role(String) = "roles": pb::UserRole;
         /// `segments/<id>`
-        Segment(SegmentId) = "segments": pb::Segment;
+        Segment(SegmentId) = "segments": catalog::Segment;
         /// `statistics/<segment>`
-        Statistics(SegmentId) = "statistics": pb::SegmentStatistics;
+        Statistics(SegmentId) = "statistics": catalog::Statistics;
         /// `tasks/<job>/<number>`
         Task(TaskKey) = "tasks": jobs::Task;
         /// `tenants/<name>`
@@ -160,7 +160,7 @@ records::kinds! {
         /// `placement`
         Placement = "placement": pb::PlacementCursor;
         /// `timestamps`
-        Timestamps = "timestamps": pb::TimestampBound;
+        Timestamps = "timestamps": catalog::TimestampBound;
         /// `~access`
         Access = "~access": pb::AccessSettings;
         /// `source-fence`
@@ -173,6 +173,14 @@ records::kinds! {
         ExecutorLevel(ExecutorId) = "executor-levels": v2::ExecutorLevel;
         /// `orders/<source>/<task>`
         Order(SubtaskKey) = "orders": v2::Order;
+        /// `channels/<collection>/<channel>`
+        Channel((CollectionId, u32)) = "channels": v2::Channel;
+        /// `writers/<participant>`
+        Writer(ParticipantId) = "writers": v2::Writer;
+        /// `writer-loss/`
+        WriterLoss(()) = "writer-loss": v2::WriterLoss;
+        /// `tick-settings/`
+        TickSettings(()) = "tick-settings": v2::TickSettings;
     }
 }
 

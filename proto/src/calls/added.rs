@@ -21,6 +21,14 @@ added! {
     Skip(SkipRequest),
     Heartbeat(HeartbeatRequest),
     WorkerHeartbeat(WorkerHeartbeatRequest),
+    Join(JoinRequest),
+    ParticipantHeartbeat(ParticipantHeartbeatRequest),
+    ReportChannel(ReportChannelRequest),
+    ListChannels(ListChannelsRequest),
+    GetTicks(GetTicksRequest),
+    ConfigureTicks(ConfigureTicksRequest),
+    Describe(DescribePartitionRequest),
+    GetSegment(GetSegmentRequest),
 }
 
 impl AddedRequest {
@@ -30,7 +38,9 @@ impl AddedRequest {
         match self.body.as_ref()? {
             Body::ApplyJob(request) => Some(&request.request_id),
             Body::Skip(request) => Some(&request.request_id),
-            Body::PlanJob(_) | Body::Heartbeat(_) | Body::WorkerHeartbeat(_) => None,
+            Body::Join(request) => Some(&request.request_id),
+            Body::ConfigureTicks(request) => Some(&request.request_id),
+            _ => None,
         }
     }
 
@@ -39,7 +49,9 @@ impl AddedRequest {
         match self.body.as_mut()? {
             Body::ApplyJob(request) => Some(&mut request.request_id),
             Body::Skip(request) => Some(&mut request.request_id),
-            Body::PlanJob(_) | Body::Heartbeat(_) | Body::WorkerHeartbeat(_) => None,
+            Body::Join(request) => Some(&mut request.request_id),
+            Body::ConfigureTicks(request) => Some(&mut request.request_id),
+            _ => None,
         }
     }
 
@@ -62,7 +74,23 @@ impl AddedRequest {
             }
             Some(Body::Heartbeat(request)) => Some(request.released.unwrap_or_default().into()),
             Some(Body::WorkerHeartbeat(request)) => Some(request.released.unwrap_or_default().into()),
-            Some(Body::Skip(_)) => None,
+            Some(Body::Join(request)) => {
+                (request.role() == v1::ParticipantRole::Proxy).then(|| request.registration().into())
+            }
+            Some(Body::ParticipantHeartbeat(v2::ParticipantHeartbeatRequest {
+                participant,
+                tick,
+                channels,
+            })) => channels.is_empty().then(|| v1::TickRequest { participant, tick }.into()),
+            Some(
+                Body::Skip(_)
+                | Body::ReportChannel(_)
+                | Body::ListChannels(_)
+                | Body::GetTicks(_)
+                | Body::ConfigureTicks(_)
+                | Body::Describe(_)
+                | Body::GetSegment(_),
+            ) => None,
             // Every master refuses the empty request.
             None => return Ok(Some(v1::ClientRequest::default())),
         };
@@ -107,8 +135,9 @@ impl v2::ReplyTail {
     /// Whether the reply of `quorate.v1` says everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let Self { jobs, wanted, attempts, progress, orders } = self;
-        jobs.is_empty() && wanted.is_none() && attempts.is_empty() && progress.is_empty() && orders.is_empty()
+        let Self { jobs, wanted, attempts, progress, orders, catalog } = self;
+        let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty();
+        of_jobs && progress.is_empty() && orders.is_empty() && catalog.is_none()
     }
 
     /// The tail of a job in the reply, if it has one.

@@ -4,6 +4,9 @@
 //! [`AddedRequest`](crate::v2::AddedRequest).
 
 mod added;
+mod catalog;
+
+pub use catalog::{AddedCall, TICK_PERIOD_MS};
 
 use crate::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request};
 

@@ -2,18 +2,22 @@
 
 use super::{Ledger, Rule};
 use quorate_core::{
-    limits::TICK_INTERVAL_MS,
+    command::AddedCommand,
+    limits::{HEARTBEATS_OF_TICK, TICK_INTERVAL_MS},
     types::{LeaseId, Timestamp},
 };
 use quorate_proto::v1::{
     self as pb, ParticipantRole as Role, RefusalCode, client_reply::Body, client_request::Body as Ask,
 };
+use quorate_proto::v2::added_request::Body as Added;
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Peer {
     record: pb::Participant,
     /// All its ticks.
     sent: BTreeSet<u64>,
+    /// It has joined in `quorate.v2`, so the leader knows its tick.
+    has_joined: bool,
 }
 
 /// The state of these rules.
@@ -23,6 +27,14 @@ pub(super) struct Barriers {
     /// The last outputs.
     pub(super) soft: u64,
     hard: u64,
+    /// The least step of the proxies' tick, if an operator has set one, in milliseconds.
+    step_ms: Option<u64>,
+    /// Whether the cluster is at a feature level at which the writers' tick waits for the channels of a lost writer.
+    minds_losses: bool,
+    /// Since a writer was last lost: the channels on which a report of `quorate.v1` has come.
+    reported: Option<BTreeSet<(u64, u32)>>,
+    /// The channels with room that no writer has read yet.
+    with_room: Vec<(u64, u32)>,
 }
 
 impl Barriers {
@@ -31,14 +43,68 @@ impl Barriers {
         self.peers.values_mut().for_each(|peer| peer.record.removing = true);
     }
 
+    /// Takes what the state is like after the entry that is checked next.
+    pub(super) fn follow(&mut self, minds_losses: bool, with_room: Vec<(u64, u32)>) {
+        self.minds_losses = minds_losses;
+        self.with_room = with_room;
+        if !minds_losses {
+            self.reported = None;
+        }
+    }
+
+    /// Forgets a peer. Returns whether it was there.
+    fn remove(&mut self, id: u64) -> bool {
+        let Some(peer) = self.peers.remove(&id) else { return false };
+        if peer.record.role() == Role::Writer && self.minds_losses {
+            self.reported = Some(BTreeSet::new());
+        }
+        true
+    }
+
+    fn is_step(&self, tick: u64) -> bool {
+        tick >= self.soft + Timestamp::at_ms(self.step_ms.unwrap_or(TICK_INTERVAL_MS)).0
+    }
+
+    /// The leader has proposed the lowest ticks of heartbeats. Whether those are true is for the readers of rows to notice.
+    pub(super) fn published(&mut self, proxies: u64, writers: u64) -> [Vec<u64>; 2] {
+        let soft = self.is_step(proxies).then_some(proxies);
+        self.soft = soft.unwrap_or(self.soft);
+
+        let unjoined = self
+            .peers
+            .values()
+            .filter(|peer| peer.record.role() == Role::Writer && !peer.has_joined)
+            .filter(|peer| !peer.record.removing);
+        let lowest = unjoined.map(|peer| peer.record.tick).fold(writers.min(self.soft), u64::min);
+        let hard = (lowest > self.hard).then_some(lowest);
+        self.hard = hard.unwrap_or(self.hard);
+        [soft.into_iter().collect(), hard.into_iter().collect()]
+    }
+
     /// These leases have ended. Returns the ticks that must follow: of the proxies, and of the writers.
     pub(super) fn expired(&mut self, leases: &[LeaseId]) -> [Vec<u64>; 2] {
-        self.peers.retain(|_, peer| !leases.contains(&LeaseId(peer.record.lease)));
+        let ended = self.peers.values().filter(|peer| leases.contains(&LeaseId(peer.record.lease)));
+        for id in Vec::from_iter(ended.map(|peer| peer.record.id)) {
+            self.remove(id);
+        }
         self.outputs(None)
     }
 
     /// The same for a request that is applied for the first time.
-    pub(super) fn asked(&mut self, ledger: &mut Ledger, ask: &Ask, answer: &Body, now: u64) -> [Vec<u64>; 2] {
+    pub(super) fn asked(
+        &mut self,
+        ledger: &mut Ledger,
+        (ask, added): (&Ask, Option<&AddedCommand>),
+        answer: &Body,
+        now: u64,
+    ) -> [Vec<u64>; 2] {
+        if let Some(AddedCommand::Catalog { request, .. }) = added
+            && let (Some(Added::ConfigureTicks(ask)), Body::Configure(_)) = (&request.body, answer)
+            && let interval_ms @ 1.. = ask.settings.unwrap_or_default().interval_ms
+        {
+            self.step_ms = Some(interval_ms * HEARTBEATS_OF_TICK);
+        }
+
         let moves = match (ask, answer) {
             (_, Body::Participant(record)) => {
                 let least = match record.role() {
@@ -49,12 +115,21 @@ impl Barriers {
                 ledger.hold(Rule::TickTaken, record.tick >= least, || {
                     format!("{record:?} is admitted behind {least}")
                 });
-                self.peers.insert(record.id, Peer { record: record.clone(), sent: BTreeSet::new() });
+                self.peers.insert(
+                    record.id,
+                    Peer { record: record.clone(), sent: BTreeSet::new(), has_joined: added.is_some() },
+                );
                 true
             }
             (Ask::RemoveParticipant(ask), Body::RemoveParticipant(_)) => {
                 self.peers.entry(ask.id).and_modify(|peer| peer.record.removing = true);
-                ask.stopped && self.peers.remove(&ask.id).is_some()
+                ask.stopped && self.remove(ask.id)
+            }
+            (Ask::ReportRows(ask), Body::ReportRows(_)) if added.is_none() => {
+                if let Some(reported) = &mut self.reported {
+                    reported.insert((ask.collection, ask.channel));
+                }
+                false
             }
             (Ask::Tick(ask), _) => self.tick(ledger, ask, answer, now),
             _ => false,
@@ -65,6 +140,9 @@ impl Barriers {
     fn tick(&mut self, ledger: &mut Ledger, ask: &pb::TickRequest, answer: &Body, now: u64) -> bool {
         let right = match self.peers.get_mut(&ask.participant).filter(|peer| !peer.record.removing) {
             None => Some(RefusalCode::NotFound),
+            Some(peer) if peer.has_joined && peer.record.role() != Role::Proxy => {
+                Some(RefusalCode::Precondition)
+            }
             Some(peer) if ask.tick < peer.record.tick => Some(RefusalCode::Stale),
             Some(_) if ask.tick > now => Some(RefusalCode::Invalid),
             Some(peer) => {
@@ -83,13 +161,14 @@ impl Barriers {
     fn outputs(&mut self, now: Option<u64>) -> [Vec<u64>; 2] {
         let of = |role| self.peers.values().filter(move |peer| peer.record.role() == role);
         let lowest = |role| of(role).map(|peer| peer.record.tick).min();
-        let soft = lowest(Role::Proxy)
-            .or(now)
-            .filter(|tick| *tick >= self.soft + Timestamp::at_ms(TICK_INTERVAL_MS).0);
+        let soft = lowest(Role::Proxy).or(now).filter(|tick| self.is_step(*tick));
+
+        let is_abandoned = |reported: &BTreeSet<_>| self.with_room.iter().any(|it| !reported.contains(it));
+        let waits = self.reported.as_ref().is_some_and(is_abandoned);
         let sent = of(Role::Writer).flat_map(|peer| peer.sent.range(self.hard..)).copied();
         let common = sent.filter(|tick| of(Role::Writer).all(|peer| peer.sent.contains(tick)));
         let hard: BTreeSet<u64> =
-            common.chain(lowest(Role::Writer)).filter(|tick| *tick > self.hard).collect();
+            common.chain(lowest(Role::Writer)).filter(|tick| *tick > self.hard && !waits).collect();
         (self.soft, self.hard) = (soft.unwrap_or(self.soft), hard.last().copied().unwrap_or(self.hard));
         [soft.into_iter().collect(), hard.into_iter().collect()]
     }

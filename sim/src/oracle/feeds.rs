@@ -1,9 +1,9 @@
 //! Checks the messages that each committed entry puts into the feeds, and what readers get of them.
 
-use super::{Ledger, Rule, barriers::Barriers, reading::record};
+use super::{Ledger, Rule, barriers::Barriers, reading::record, segments::Segments};
 use quorate_core::{
-    command::Command,
-    level::TICKS_LEVEL,
+    command::{AddedCommand, Command},
+    level::{TICKS_LEVEL, V2_LEVEL},
     state::{Applied, RecordKey, State},
 };
 use quorate_proto::v1::{
@@ -35,8 +35,8 @@ impl Feeds {
     pub(super) fn applied(
         &mut self,
         ledger: &mut Ledger,
-        state: &State,
-        command: &Command,
+        (state, segments): (&State, &Segments),
+        (command, added): (&Command, Option<&AddedCommand>),
         applied: &Applied,
     ) {
         let keys = applied.touched.iter().filter(|key| matches!(key, RecordKey::Message(_)));
@@ -49,22 +49,29 @@ impl Feeds {
             return;
         }
         let of = |feed| new.iter().filter(move |message| message.feed() == feed);
+        let told = [Feed::ProxyTicks, Feed::WriterTicks]
+            .map(|feed| of(feed).map(|it| it.timestamp).collect::<Vec<_>>());
+        self.barriers.follow(state.feature_level() >= V2_LEVEL, segments.channels_with_room().collect());
+
         let mut ticks: [Vec<u64>; 2] = Default::default();
         if let Command::ExpireLeases { leases } = command {
             ticks = self.barriers.expired(leases);
+        } else if let Some(&AddedCommand::PublishTicks { proxies, writers, .. }) = added {
+            if state.write_level() >= V2_LEVEL {
+                ticks = self.barriers.published(proxies, writers);
+            }
         } else if let Command::Catalog { request, at } = command
             && let (Some(ask), Some(answer)) = (&request.body, &applied.reply.body)
         {
             self.definition(ledger, state, &applied.touched, &of(Feed::Definitions).collect::<Vec<_>>());
             if state.write_level() >= TICKS_LEVEL {
-                ticks = self.barriers.asked(ledger, ask, answer, at.0);
+                ticks = self.barriers.asked(ledger, (ask, added), answer, at.0);
             }
             if let (Ask::Configure(ask), Body::Configure(_)) = (ask, answer) {
                 self.configured(ledger, state, ask, of(Feed::Configuration).next());
             }
         }
-        let told = [Feed::ProxyTicks, Feed::WriterTicks]
-            .map(|feed| of(feed).map(|it| it.timestamp).collect::<Vec<_>>());
+
         let is_any_due = ticks.iter().any(|due| !due.is_empty());
         ledger.hold_at_stake(Rule::TickDue, is_any_due, told == ticks, || {
             format!(

@@ -17,7 +17,7 @@ use quorate_core::{
     contract::Entry,
     level,
     limits::{SESSION_REPLIES, SESSION_REPLY_BYTES},
-    state::{Applied, ApplyContext, RecordKey, State, StateHash},
+    state::{Applied, ApplyContext, FullApplied, RecordKey, State, StateHash},
     trace::TraceEvent,
     types::{AttemptId, Index, LeaseId, SessionId, Term},
 };
@@ -259,7 +259,7 @@ impl Reference {
         let checked = if whole { self.state.check() } else { Ok(()) };
         ledger.hold(Rule::Tables, checked.is_ok(), || format!("after entry {}: {checked:?}", entry.index));
         let (proposal, added) = outline::of_proposal(proposal);
-        self.check_entry(ledger, entry, (proposal, added.as_deref()), applied.released);
+        self.check_entry(ledger, entry, (proposal, added.as_deref()), applied);
     }
 
     /// Hands an entry that was just applied to all rules. With an added command, the proposal is its outline.
@@ -268,8 +268,10 @@ impl Reference {
         ledger: &mut Ledger,
         entry: &Entry,
         (proposal, added): (Proposal, Option<&AddedCommand>),
-        applied: Applied,
+        applied: FullApplied,
     ) {
+        let has_touched = applied.has_touched();
+        let applied = applied.released;
         let (caller, command) = proposal.command.split();
         let proposal = Proposal { command, ..proposal };
         if let Command::Keys { request, once: false } = &proposal.command {
@@ -283,8 +285,8 @@ impl Reference {
         let anew = self.is_asked_anew(&proposal, &applied.reply) && !is_denial(&applied.reply);
         if anew {
             self.alarms.applied_full(ledger, &self.state, (&proposal.command, added), &applied.reply);
-            self.feeds.applied(ledger, &self.state, &proposal.command, &applied);
             self.segments.applied(ledger, &self.state, &proposal.command, &applied);
+            self.feeds.applied(ledger, (&self.state, &self.segments), (&proposal.command, added), &applied);
         }
         let first = self.request(ledger, entry.index, &proposal, &applied.reply);
         if first {
@@ -293,7 +295,7 @@ impl Reference {
         if anew {
             self.etcd_keys(ledger, &proposal.command, &applied);
         }
-        self.useful(ledger, entry, &proposal.command, &applied);
+        self.useful(ledger, entry, &proposal.command, &applied, has_touched);
 
         self.members.applied(ledger, &self.state, entry.index, &proposal.command, first);
         self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);
@@ -359,7 +361,14 @@ impl Reference {
     }
 
     /// What a leader proposes by itself may come too late to change anything, but not for ever.
-    fn useful(&mut self, ledger: &mut Ledger, entry: &Entry, command: &Command, applied: &Applied) {
+    fn useful(
+        &mut self,
+        ledger: &mut Ledger,
+        entry: &Entry,
+        command: &Command,
+        applied: &Applied,
+        has_touched: bool,
+    ) {
         // Any entry places what is due, and so overtakes each `Place` for a backoff that is shorter than a commit.
         let is_placed = |key| self.state.task(key).is_some_and(|task| task.epoch == entry.index.0);
         if applied.touched.iter().any(|key| matches!(key, RecordKey::Task(key) if is_placed(key))) {
@@ -370,11 +379,11 @@ impl Reference {
         // The reports of all executors may be overtaken by one entry.
         let of = if let Command::ReportAttempts { executor, .. } = command { executor.0 } else { 0 };
         let (term, in_vain) = self.idle.entry((errand, of)).or_default();
-        if *term != entry.term || !applied.touched.is_empty() {
+        if *term != entry.term || has_touched {
             *term = entry.term;
             *in_vain = 0;
         }
-        *in_vain += u32::from(applied.touched.is_empty());
+        *in_vain += u32::from(!has_touched);
         ledger.hold(Rule::Useful, *in_vain <= IN_VAIN, || {
             format!(
                 "entry {}, {command:?}, changes nothing, and neither did the {in_vain} before it of this kind in term {term}",

@@ -26,6 +26,11 @@ impl Segments {
             .for_each(|segment| segment.set_state(segment.state().max(SegmentState::Sealed)));
     }
 
+    /// The collection and the channel of each segment with room that no writer has read yet.
+    pub(super) fn channels_with_room(&self) -> impl Iterator<Item = (u64, u32)> {
+        self.records.values().filter(|it| !it.rooms.is_empty()).map(|it| (it.collection, it.channel))
+    }
+
     /// Checks a committed entry.
     pub(super) fn applied(
         &mut self,

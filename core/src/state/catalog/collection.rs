@@ -1,8 +1,8 @@
 //! Creates and drops collections.
 
 use super::{
-    Txn, feeds, partition, statistics,
-    table::{ALL_PARTITIONS, ALL_SEGMENTS, IDS_OF_ENTRY, beside},
+    Txn, channels, feeds, partition, statistics,
+    table::{ALL_PARTITIONS, ALL_SEGMENTS, IDS_OF_ENTRY, Segment, beside},
 };
 use crate::{
     command::row_bytes,
@@ -95,10 +95,13 @@ pub(crate) fn clean(txn: &mut Txn<'_>) {
             match record {
                 Leftover::Segment(id) => {
                     statistics::delete(txn, id);
-                    txn.delete::<pb::Segment>(&id);
+                    txn.delete::<Segment>(&id);
                 }
                 Leftover::Partition(id) => txn.delete::<pb::Partition>(&id),
-                Leftover::Collection(id) => txn.delete::<pb::Collection>(&id),
+                Leftover::Collection(id) => {
+                    left = left.saturating_sub(channels::delete_all(txn, id));
+                    txn.delete::<pb::Collection>(&id);
+                }
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Hands each request that changes the catalog to its rule.
 
 use super::{
-    Txn, collection, configuration, definition, ids, participants, partition, report, segment, statistics,
-    tenants, ticks, timestamps,
+    Txn, channels, collection, configuration, definition, ids, participants, partition, report, segment,
+    statistics, tenants, ticks, timestamps,
 };
 use crate::{
     command::level_of,
@@ -12,7 +12,10 @@ use crate::{
     types::Timestamp,
 };
 use pb::client_request::Body as Request;
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body as Added},
+};
 
 /// Carries out the request of a [`Command::Catalog`](crate::command::Command::Catalog).
 pub(crate) fn change(txn: &mut Txn<'_>, request: pb::ClientRequest, at: Timestamp) -> Outcome {
@@ -41,10 +44,22 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::ClientRequest, at: Timestam
         Some(Request::RegisterParticipant(request)) => participants::register(txn, request, at),
         Some(Request::RemoveParticipant(request)) => participants::remove(txn, &request, at),
         Some(Request::Tick(request)) => ticks::tick(txn, &request, at),
-        Some(Request::ReportStatistics(request)) => statistics::report(txn, &request),
+        Some(Request::ReportStatistics(request)) => statistics::report(txn, &request, at),
         Some(Request::CreateTenant(request)) => tenants::create(txn, request, at),
         Some(Request::DropTenant(request)) => tenants::drop(txn, request.name),
         Some(Request::Configure(request)) => configuration::configure(txn, &request, at),
+        _ => Err(invalid("body is of no request that changes the catalog".to_owned())),
+    }
+}
+
+/// Like [`change`], for a request of `quorate.v2`.
+pub(crate) fn change_added(txn: &mut Txn<'_>, request: &v2::AddedRequest, now: Timestamp) -> Outcome {
+    timestamps::cover(txn, now);
+
+    match &request.body {
+        Some(Added::Join(request)) => participants::join(txn, request, now),
+        Some(Added::ReportChannel(request)) => channels::report(txn, request, now),
+        Some(Added::ConfigureTicks(request)) => Ok(ticks::configure(txn, request)),
         _ => Err(invalid("body is of no request that changes the catalog".to_owned())),
     }
 }

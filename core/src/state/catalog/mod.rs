@@ -1,10 +1,12 @@
 //! The coordinator of a vector database: its catalog of collections and segments, its processes with their ticks, and the
 //! timestamps, ids, tenants, settings and feeds that they share.
 
+mod channels;
 mod collection;
 mod commands;
 mod configuration;
 mod definition;
+mod describe;
 mod feeds;
 mod ids;
 mod participants;
@@ -20,22 +22,27 @@ mod ticks;
 mod timestamps;
 
 pub(crate) use participants::removed as participant_removed;
+pub(super) use table::{Segment, Statistics};
+pub(super) use timestamps::TimestampBound;
 
 use super::{
     RecordKey,
-    feature::{Feature, Handled, Outcome, Restore, RestoreStep, Timers},
+    feature::{AddedOutcome, Feature, Handled, Outcome, Restore, RestoreStep, Timers},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
 };
 use crate::{
-    command::{Command, ProposalKind},
-    level::{TICKS_LEVEL, TIMESTAMPS_LEVEL},
+    command::{AddedCommand, Command, FullKind, ProposalKind},
+    level::{TICKS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     refuse::precondition,
-    types::{ClusterTime, ParticipantId},
+    types::{ClusterTime, ParticipantId, Timestamp},
 };
 use pb::{client_request::Body as Request, lease::Holder};
-use quorate_proto::v1 as pb;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body as AddedRequest, catalog_answer::Answer},
+};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Tables {
@@ -43,6 +50,10 @@ pub(crate) struct Tables {
     pub(crate) catalog: table::Table,
     /// Proxies, writers and query nodes.
     pub(crate) participants: participants::Table,
+    /// The owners of channels.
+    pub(crate) channels: channels::Table,
+    /// What an operator has set; see [`tick_settings`](Self::tick_settings).
+    set_ticks: v2::TickSettings,
     pub(crate) tenants: tenants::Table,
     /// The settings that the participants share.
     pub(crate) configuration: configuration::Table,
@@ -51,7 +62,7 @@ pub(crate) struct Tables {
     /// The next id for clients.
     pub(crate) ids: pb::IdBound,
     /// The bound of the timestamps that were given out.
-    pub(crate) timestamps: pb::TimestampBound,
+    pub(crate) timestamps: TimestampBound,
 }
 
 /// An entry as this feature's rules see it.
@@ -103,14 +114,86 @@ impl Feature for Tables {
         permissions::audit_request(request.body.as_ref()?)
     }
 
-    fn poll_timers(&self, _: &View<'_>, timers: &mut Timers<'_>) {
+    fn apply_added(
+        &mut self,
+        txn: &mut ApplyTxn<'_>,
+        command: Box<AddedCommand>,
+    ) -> Handled<Box<AddedCommand>> {
+        let txn = &mut txn.with(self);
+
+        match *command {
+            AddedCommand::Catalog { ref request, at } => {
+                return Handled::Answered(commands::change_added(txn, request, at));
+            }
+            AddedCommand::PublishTicks { proxies, writers } => {
+                timestamps::cover(txn, Timestamp(proxies));
+                ticks::publish(txn, proxies, writers);
+            }
+            AddedCommand::TendCatalog => {
+                channels::balance(txn);
+                statistics::forget_departed(txn);
+            }
+            _ => return Handled::Passed(command),
+        }
+        Handled::Done
+    }
+
+    fn query_added(
+        &self,
+        _: &View<'_>,
+        request: &AddedRequest,
+        tail: &mut v2::ReplyTail,
+    ) -> Option<AddedOutcome> {
+        let answer = match request {
+            AddedRequest::ListChannels(request) => self.list_channels(request).map(Answer::ListChannels),
+            AddedRequest::Describe(request) => self.describe(request).map(Answer::Describe),
+            AddedRequest::GetSegment(request) => self.get_segment(request).map(Answer::GetSegment),
+            _ => return None,
+        };
+
+        Some(answer.map(|answer| {
+            *tail = answer.into();
+            None
+        }))
+    }
+
+    fn authorize_added_command(
+        &self,
+        _: &View<'_>,
+        rights: &Rights<'_>,
+        command: &AddedCommand,
+    ) -> Option<Verdict> {
+        permissions::authorize_added_command(rights, command)
+    }
+
+    fn authorize_added_request(
+        &self,
+        _: &View<'_>,
+        rights: &Rights<'_>,
+        request: &AddedRequest,
+    ) -> Option<Verdict> {
+        permissions::authorize_added_request(rights, request)
+    }
+
+    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
+        let AddedCommand::Catalog { request, .. } = command else { return None };
+        permissions::audit_added(request.body.as_ref()?)
+    }
+
+    fn poll_timers(&self, view: &View<'_>, timers: &mut Timers<'_>) {
+        if view.write_level() >= V2_LEVEL {
+            timers.poll(FullKind::TendCatalog, || {
+                let is_due = channels::is_due(&self.channels) || !self.catalog.departed.is_empty();
+                is_due.then_some(AddedCommand::TendCatalog)
+            });
+        }
         timers
             .poll(ProposalKind::CleanCatalog, || self.catalog.has_dropped().then_some(Command::CleanCatalog));
     }
 
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {
         if let Some(Holder::Participant(id)) = lease.holder {
-            txn.with(self).delete::<pb::Participant>(&ParticipantId(id));
+            participants::delete(&mut txn.with(self), ParticipantId(id));
         }
     }
 
@@ -128,6 +211,19 @@ impl Feature for Tables {
                     "{collections} collections need feature level {TIMESTAMPS_LEVEL}, and would be lost at level {level}: drop them first"
                 )
             }));
+        }
+
+        let of_v2_level = [
+            (self.channels.working() as u64, "writers that take channels", "stop them"),
+            (self.catalog.located, "segments with locations", "drop their collections"),
+            (u64::from(self.set_ticks != Default::default()), "settings of ticks", "set the defaults"),
+        ];
+        if let Some((count, what, remedy)) =
+            of_v2_level.into_iter().find(|(count, ..)| *count > 0 && level < V2_LEVEL)
+        {
+            return Some(precondition(format!(
+                "{count} {what} need feature level {V2_LEVEL}, and would be lost at level {level}: {remedy} first"
+            )));
         }
 
         let of_ticks_level = [
@@ -151,6 +247,12 @@ impl Feature for Tables {
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
         let txn = &mut txn.with(self);
 
+        if level == V2_LEVEL {
+            channels::forget(txn);
+            statistics::forget_tails(txn);
+            report::forget_tails(txn);
+            timestamps::forget_tail(txn);
+        }
         if level == TICKS_LEVEL {
             feeds::forget(txn);
             statistics::forget(txn);
@@ -167,6 +269,7 @@ impl Feature for Tables {
         if step == RestoreStep::Fence {
             report::seal_all(txn);
             ids::skip(txn);
+            timestamps::restore(txn);
         }
         if step == RestoreStep::Resume && txn.level() >= TICKS_LEVEL {
             feeds::begin(txn);
@@ -189,5 +292,9 @@ impl Feature for Tables {
             return Err(format!("lease {id}: participant {holder} does not know it"));
         }
         Ok(())
+    }
+
+    fn check(&self, _: &View<'_>) -> Result<(), String> {
+        self.check_channels()
     }
 }

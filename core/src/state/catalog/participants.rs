@@ -1,6 +1,6 @@
 //! The processes of a vector database: proxies, writers and query nodes. Each holds a lease, and is removed when that ends.
 
-use super::{Tables, Txn, ticks::advance};
+use super::{Tables, Txn, channels, ticks::advance};
 use crate::{
     limits::{PARTICIPANT_GRACE_SHARE, PARTICIPANTS},
     refuse::{exhausted, not_found},
@@ -13,7 +13,7 @@ use crate::{
 };
 use imbl::{OrdMap, OrdSet};
 use pb::{Feed, ParticipantRole as Role, client_reply::Body, lease::Holder};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// Participants by id, and by role and tick.
@@ -26,6 +26,10 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn len(&self) -> usize {
         self.all.len()
+    }
+
+    pub(crate) fn has(&self, id: ParticipantId) -> bool {
+        self.all.contains_key(&id)
     }
 
     /// The participants of a role, the one with the lowest tick first.
@@ -56,6 +60,8 @@ impl Record for pb::Participant {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &ParticipantId, new: Option<Self>) {
+        tables.catalog.follow_reporter(*id, new.is_some());
+
         let table = &mut tables.participants;
         if let Some(old) = table.all.remove(id) {
             index(&mut table.by_tick, (old.role(), old.tick, *id), Delta::Remove);
@@ -109,10 +115,27 @@ pub(crate) fn register(txn: &mut Txn<'_>, request: pb::RegisterParticipantReques
     Ok(Body::Participant(participant))
 }
 
+/// Like [`register`], for a process that takes its work from the masters.
+pub(crate) fn join(txn: &mut Txn<'_>, request: &v2::JoinRequest, at: Timestamp) -> Outcome {
+    let reply = register(txn, request.registration(), at)?;
+
+    if request.role() == Role::Writer {
+        channels::enlist(txn, ParticipantId(txn.index.0));
+    }
+    Ok(reply)
+}
+
+/// Deletes a participant whose process has stopped, or whose lease has ended.
+pub(crate) fn delete(txn: &mut Txn<'_>, id: ParticipantId) {
+    channels::lose(txn, id);
+    txn.delete::<pb::Participant>(&id);
+}
+
 /// Marks a participant as being removed, so that its ticks are refused. Its process may still write until the lease ends, so
 /// it holds its barrier until then.
 pub(crate) fn dismiss(txn: &mut Txn<'_>, id: ParticipantId) {
     if let Some(participant) = pb::Participant::stored(txn.tables(), &id) {
+        channels::discharge(txn, id);
         txn.put(&id, pb::Participant { removing: true, ..participant });
     }
 }
@@ -123,7 +146,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, request: &pb::RemoveParticipantRequest, 
     let id = ParticipantId(participant.id);
 
     if request.stopped {
-        txn.delete::<pb::Participant>(&id);
+        delete(txn, id);
         txn.release_lease(LeaseId(participant.lease));
         advance(txn, Some(at));
     } else {

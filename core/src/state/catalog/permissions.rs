@@ -1,7 +1,7 @@
 //! The right that each request about the catalog needs, and its line in the audit log.
 
 use crate::{
-    command::Command,
+    command::{AddedCommand, Command},
     state::{
         Area,
         rights::{
@@ -11,7 +11,7 @@ use crate::{
     },
 };
 use pb::{client_request::Body as Request, define_request::Definition};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2::added_request::Body as Added};
 
 pub(crate) fn authorize_command(rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
     let Command::Catalog { request, .. } = command else { return None };
@@ -41,6 +41,29 @@ pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Optio
         | Request::GetStatistics(_)
         | Request::GetTenant(_)
         | Request::ListTenants(_) => rights.area(Read, Area::Collections),
+        _ => return None,
+    })
+}
+
+pub(crate) fn authorize_added_command(rights: &Rights<'_>, command: &AddedCommand) -> Option<Verdict> {
+    matches!(command, AddedCommand::Catalog { .. }).then(|| rights.area(Write, Area::Collections))
+}
+
+pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &Added) -> Option<Verdict> {
+    Some(match request {
+        Added::ParticipantHeartbeat(_) => rights.area(Write, Area::Collections),
+        Added::ListChannels(_) | Added::GetTicks(_) | Added::Describe(_) | Added::GetSegment(_) => {
+            rights.area(Read, Area::Collections)
+        }
+        _ => return None,
+    })
+}
+
+/// Like [`audit_request`].
+pub(crate) fn audit_added(request: &Added) -> Option<String> {
+    Some(match request {
+        Added::Join(it) => format!("register participant {}", it.name),
+        Added::ConfigureTicks(_) => "configure ticks".to_owned(),
         _ => return None,
     })
 }

@@ -64,7 +64,8 @@ impl Tables {
             }
         };
 
-        let (mut segments, more) = page.fill(ids.filter_map(|id| catalog.segments.get(&id)).map(Arc::as_ref));
+        let (mut segments, more) =
+            page.fill(ids.filter_map(|id| catalog.segments.get(&id)).map(|it| &it.released));
         // A drop changes only the record of the collection or partition, so the segments still have their old state.
         for segment in segments.iter_mut().filter(|segment| catalog.is_dropped(segment)) {
             segment.set_state(pb::SegmentState::Dropped);

@@ -3,13 +3,20 @@
 //! The clock for these decisions is the timestamp up to which a writer has read its channel. While nothing is read, no segment
 //! is closed.
 
-use super::{Txn, segment::in_range, statistics, table::Table};
+use super::{
+    Txn,
+    segment::in_range,
+    statistics,
+    table::{Segment, Table},
+};
 use crate::{
+    level::V2_LEVEL,
     limits::{
         REPORTED_SEGMENTS, SEALED_AT_ONCE, SEALED_PERCENT, SEGMENT_AGE_MS, SEGMENT_IDLE_MS,
         SEGMENT_IDLE_SHARE, piece,
     },
     mark::{self, CoverageMark},
+    refuse::precondition,
     state::feature::Outcome,
     types::{CollectionId, SegmentId, Timestamp},
 };
@@ -20,14 +27,37 @@ use std::{
     sync::Arc,
 };
 
-/// Takes a writer's report that it has read a channel up to a timestamp, and moves segments on: from growing to sealed, to
-/// flushing, to flushed. The reply names the segments that the writer is to flush, and those that no longer exist.
+/// Takes the report of a writer that has chosen its channel by itself.
 pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportRowsRequest, at: Timestamp) -> Outcome {
-    let catalog = &txn.tables().catalog;
-    let collection = catalog.collection(request.collection)?;
-    in_range(request.channel, collection)?;
+    let tables = txn.tables();
+    in_range(request.channel, tables.catalog.collection(request.collection)?)?;
 
-    let segment_rows = collection.segment_rows;
+    let key = (CollectionId(request.collection), request.channel);
+    if let Some(owner) = tables.channels.owner(key) {
+        return Err(precondition(format!(
+            "channel {} of collection {} belongs to writer {owner}: join in quorate.v2 to be given channels",
+            request.channel, request.collection
+        )));
+    }
+
+    let reply = move_on(txn, request, &BTreeMap::new(), at)?;
+    if let Some(channel) = txn.tables().channels.heard_again(key, txn.index) {
+        txn.put(&key, channel);
+    }
+    Ok(Body::ReportRows(reply))
+}
+
+/// Takes a writer's word that it has read a channel up to a timestamp, and moves segments on: from growing to sealed, to
+/// flushing, to flushed. The reply names the segments that the writer is to flush, and those that no longer exist. `locations`: of
+/// the segments that it has flushed, as far as it names them.
+pub(crate) fn move_on(
+    txn: &mut Txn<'_>,
+    request: &pb::ReportRowsRequest,
+    locations: &BTreeMap<u64, &str>,
+    at: Timestamp,
+) -> Result<pb::ReportRowsReply, pb::Refusal> {
+    let catalog = &txn.tables().catalog;
+    let segment_rows = catalog.collection(request.collection)?.segment_rows;
     let read_below = request.read_below.min(written_below(txn, at));
     let rows: BTreeMap<u64, u64> = request.segments.iter().map(|it| (it.segment, it.rows)).collect();
     let flushed: BTreeSet<u64> = request.flushed.iter().copied().collect();
@@ -36,10 +66,17 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportRowsRequest, at: Tim
     let gone = rows.keys().chain(&flushed).filter(gone).copied().collect::<BTreeSet<u64>>();
     let mut reply = pb::ReportRowsReply { flush: Vec::new(), gone: gone.into_iter().collect() };
 
-    for old in open(catalog, request, &rows, &flushed) {
+    let open = open(catalog, request, &rows, &flushed);
+    let checks_rows = txn.level() >= V2_LEVEL;
+    if checks_rows {
+        open.iter().filter(|it| flushed.contains(&it.id)).try_for_each(|it| require_whole(it, &rows))?;
+    }
+
+    for old in open {
         let id = SegmentId(old.id);
         let mut segment = old.as_ref().clone();
-        read(&mut segment, rows.get(&id.0).copied().unwrap_or(0), read_below);
+        let rows_read = rows.get(&id.0).copied().unwrap_or(0);
+        read(&mut segment, rows_read, read_below);
 
         if segment.state() == SegmentState::Growing && is_done(&segment, segment_rows, read_below) {
             segment.set_state(SegmentState::Sealed);
@@ -48,18 +85,26 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportRowsRequest, at: Tim
         // All room that was given out has expired, so no row can come any more.
         if segment.state() == SegmentState::Sealed && segment.rooms.is_empty() {
             segment.set_state(SegmentState::Flushing);
+            segment.facts.closed = at.0;
             statistics::delete(txn, id);
         }
         mark::hit_if(segment.state() == SegmentState::Sealed, CoverageMark::SegmentWaits);
 
         if segment.state() == SegmentState::Flushing {
             if !flushed.contains(&id.0) {
-                reply.flush.push(id.0);
+                // It may be the successor of the writer that has read the rows, and still be reading them again.
+                let has_all = request.read_below >= segment.assigned_until && rows_read >= segment.rows;
+                if has_all || !checks_rows {
+                    reply.flush.push(id.0);
+                }
             } else if segment.rows == 0 {
-                txn.delete::<pb::Segment>(&id);
+                txn.delete::<Segment>(&id);
                 continue;
             } else {
                 segment.set_state(SegmentState::Flushed);
+                segment.facts.reserved = None;
+                segment.facts.start.clear();
+                segment.facts.location = locations.get(&id.0).map_or_else(String::new, |it| (*it).to_owned());
             }
         }
 
@@ -68,7 +113,18 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportRowsRequest, at: Tim
         }
     }
 
-    Ok(Body::ReportRows(reply))
+    Ok(reply)
+}
+
+/// Refuses the word that a segment is stored from a writer which has fewer of its rows than were reported before.
+fn require_whole(segment: &Segment, rows: &BTreeMap<u64, u64>) -> Result<(), pb::Refusal> {
+    match rows.get(&segment.id) {
+        Some(&read) if read < segment.rows => Err(precondition(format!(
+            "segment {} has {} rows, and is said to be stored with {read}: read the row log on, and store it when an answer names it",
+            segment.id, segment.rows
+        ))),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// The timestamp from which on rows may still come, whatever a writer says: the proxies' tick, or the present if no proxy is
@@ -87,7 +143,7 @@ fn open(
     request: &pb::ReportRowsRequest,
     rows: &BTreeMap<u64, u64>,
     flushed: &BTreeSet<u64>,
-) -> Vec<Arc<pb::Segment>> {
+) -> Vec<Arc<Segment>> {
     let collection = CollectionId(request.collection);
     let channel = request.channel;
     let named = rows.keys().chain(flushed).map(|id| SegmentId(*id));
@@ -114,7 +170,7 @@ fn read(segment: &mut pb::Segment, rows: u64, read_below: u64) {
 }
 
 /// Whether a segment is full, old, or left alone with enough rows to be worth a file.
-fn is_done(segment: &pb::Segment, segment_rows: u64, now: u64) -> bool {
+pub(crate) fn is_done(segment: &pb::Segment, segment_rows: u64, now: u64) -> bool {
     let since = |then: u64| Timestamp(now).unix_ms().saturating_sub(Timestamp(then).unix_ms());
     let full = segment.rows.saturating_mul(100) >= segment_rows.saturating_mul(SEALED_PERCENT);
     let idle = since(segment.assigned_until) >= SEGMENT_IDLE_MS;
@@ -122,7 +178,8 @@ fn is_done(segment: &pb::Segment, segment_rows: u64, now: u64) -> bool {
     full || since(segment.opened) >= SEGMENT_AGE_MS || (idle && worth_it)
 }
 
-/// Seals the growing segments of a collection or partition on request, so that their rows are flushed soon.
+/// Seals the growing segments of a collection or partition on request, so that their rows are flushed soon. The reply also names
+/// those that were sealed before and are not flushed yet, for a caller that waits for them.
 pub(crate) fn seal(txn: &mut Txn<'_>, request: &pb::SealSegmentsRequest) -> Outcome {
     let catalog = &txn.tables().catalog;
     let collection = catalog.named(&request.collection)?;
@@ -132,16 +189,22 @@ pub(crate) fn seal(txn: &mut Txn<'_>, request: &pb::SealSegmentsRequest) -> Outc
     };
 
     let id = CollectionId(collection.id);
-    let open = catalog.open.range((id, 0, SegmentId(0))..=(id, u32::MAX, SegmentId(u64::MAX)));
-    let open = open.filter_map(|(_, _, id)| catalog.segments.get(id));
-    let growing = open.filter(|segment| {
-        segment.state() == SegmentState::Growing && partition.is_none_or(|only| segment.partition == only)
-    });
+    let open = || {
+        let ids = catalog.open.range((id, 0, SegmentId(0))..=(id, u32::MAX, SegmentId(u64::MAX)));
+        let segments = ids.filter_map(|(_, _, id)| catalog.segments.get(id));
+        segments.filter(|segment| partition.is_none_or(|only| segment.partition == only))
+    };
+    let growing = open().filter(|segment| segment.state() == SegmentState::Growing);
 
-    let mut growing: Vec<Arc<pb::Segment>> = growing.take(piece(SEALED_AT_ONCE) + 1).cloned().collect();
+    let mut growing: Vec<Arc<Segment>> = growing.take(piece(SEALED_AT_ONCE) + 1).cloned().collect();
     let more = growing.len() > piece(SEALED_AT_ONCE);
     growing.truncate(piece(SEALED_AT_ONCE));
-    let sealed = growing.iter().map(|segment| segment.id).collect();
+
+    let mut sealed: Vec<u64> = growing.iter().map(|segment| segment.id).collect();
+    if txn.level() >= V2_LEVEL {
+        let earlier = open().filter(|segment| segment.state() != SegmentState::Growing);
+        sealed.extend(earlier.take(SEALED_AT_ONCE - sealed.len()).map(|segment| segment.id));
+    }
 
     seal_these(txn, growing);
     Ok(Body::SealSegments(pb::SealSegmentsReply { sealed, more }))
@@ -155,10 +218,18 @@ pub(crate) fn seal_all(txn: &mut Txn<'_>) {
     seal_these(txn, growing);
 }
 
-fn seal_these(txn: &mut Txn<'_>, segments: Vec<Arc<pb::Segment>>) {
+fn seal_these(txn: &mut Txn<'_>, segments: Vec<Arc<Segment>>) {
     for segment in segments {
         let mut segment = segment.as_ref().clone();
         segment.set_state(SegmentState::Sealed);
         txn.put(&SegmentId(segment.id), segment);
+    }
+}
+
+/// Removes the tails of all segments, before a downgrade to a level whose programs do not know them.
+pub(crate) fn forget_tails(txn: &mut Txn<'_>) {
+    let all = txn.tables().catalog.segments.clone();
+    for (id, segment) in all.iter().filter(|(_, segment)| segment.facts != Default::default()) {
+        txn.put(id, Segment::from(segment.released.clone()));
     }
 }

@@ -5,16 +5,16 @@
 
 use super::{
     Txn,
-    table::{IDS_OF_ENTRY, Table, missing},
+    table::{IDS_OF_ENTRY, Segment, Table, missing},
 };
 use crate::{
-    limits::{DEMANDED_SEGMENTS, DEMANDS, ROOM_MS, ROOM_SCANNED, ROOM_STEP_MS, ROOMS, SEGMENTS},
+    limits::{DEMANDED_SEGMENTS, DEMANDS, ROOM_SCANNED, ROOM_STEP_MS, ROOMS, SEGMENTS},
     mark::{self, CoverageMark},
     refuse::{exhausted, invalid},
-    types::{PartitionId, SegmentId, Timestamp},
+    types::{CollectionId, PartitionId, SegmentId, Timestamp},
 };
 use pb::{SegmentState, client_reply::Body};
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 
 const _: () = assert!(
     DEMANDS as u64 * DEMANDED_SEGMENTS < IDS_OF_ENTRY,
@@ -23,7 +23,8 @@ const _: () = assert!(
 
 /// Gives out room for each demand of a request. Each demand succeeds or fails independently.
 pub(crate) fn assign(txn: &mut Txn<'_>, request: &pb::AssignSegmentsRequest, at: Timestamp) -> Body {
-    let expires = Timestamp::at_ms((at.unix_ms() + ROOM_MS).next_multiple_of(ROOM_STEP_MS));
+    let lasts_ms = txn.tables().tick_settings().reservation_ms;
+    let expires = Timestamp::at_ms((at.unix_ms() + lasts_ms).next_multiple_of(ROOM_STEP_MS));
     let mut opened = 0;
 
     let assignments =
@@ -76,18 +77,20 @@ fn assign_one(
     for rows in new.chain((rest > 0 && old.is_none()).then_some(rest)) {
         *opened += 1;
         let segment = SegmentId(txn.index.0.saturating_mul(IDS_OF_ENTRY).saturating_add(*opened));
-        txn.put(
-            &segment,
-            pb::Segment {
-                id: segment.0,
-                collection: demand.collection,
-                partition: partition.0,
-                channel: demand.channel,
-                state: SegmentState::Growing.into(),
-                opened: at.0,
-                ..Default::default()
-            },
-        );
+        let released = pb::Segment {
+            id: segment.0,
+            collection: demand.collection,
+            partition: partition.0,
+            channel: demand.channel,
+            state: SegmentState::Growing.into(),
+            opened: at.0,
+            ..Default::default()
+        };
+
+        // What a writer has read by now was in the row log before any row of this segment.
+        let start = txn.tables().channels.position((CollectionId(demand.collection), demand.channel));
+        let facts = message!(v2::SegmentTail { reserved: Some(0), start: start });
+        txn.put(&segment, Segment { released, facts });
         rooms.push((segment, rows));
     }
 
@@ -157,5 +160,6 @@ fn reserve(txn: &mut Txn<'_>, id: SegmentId, rows: u64, expires: Timestamp) {
     }
 
     segment.assigned_until = segment.assigned_until.max(expires.0);
+    segment.facts.reserved = segment.facts.reserved.map(|before| before.saturating_add(rows));
     txn.put(&id, segment);
 }

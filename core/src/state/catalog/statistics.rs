@@ -5,37 +5,46 @@
 
 use super::{
     Tables, Txn,
-    table::{ALL_SEGMENTS, Table, beside, missing},
+    table::{ALL_SEGMENTS, Segment, Statistics, Table, beside, missing},
 };
 use crate::{
     command::row_bytes,
-    level::SAFEGUARDS_LEVEL,
-    limits::{INDEXES, SEALED_PERCENT},
+    level::{SAFEGUARDS_LEVEL, V2_LEVEL},
+    limits::{CLEANED_RECORDS, INDEXES, SEALED_PERCENT, piece},
     mark::{self, CoverageMark},
     refuse::{exhausted, invalid, not_found, precondition},
     state::{
         feature::Outcome,
         page::Page,
-        records::{Record, require_own_id},
+        records::{Record, Stamp, index, replacement, require_own_id},
     },
-    types::{CollectionId, ParticipantId, SegmentId},
+    types::{CollectionId, ParticipantId, PartitionId, SegmentId, Timestamp},
 };
 use pb::{ParticipantRole, SegmentState, client_reply::Body};
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 use std::collections::BTreeMap;
 
-impl Record for pb::SegmentStatistics {
+impl Record for Statistics {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &SegmentId, new: Option<Self>) {
         let catalog = &mut tables.catalog;
-        if let Some(old) = catalog.statistics.remove(id) {
-            catalog.statistics_of.remove(&(CollectionId(old.collection), *id));
-        }
+        let old = match new {
+            Some(new) => catalog.statistics.insert(*id, new),
+            None => catalog.statistics.remove(id),
+        };
 
-        let Some(new) = new else { return };
-        catalog.statistics_of.insert((CollectionId(new.collection), *id));
-        catalog.statistics.insert(*id, new);
+        // The segment is written before its statistics, and deleted after them.
+        let partition = PartitionId(catalog.segments.get(id).map_or(0, |segment| segment.partition));
+        for (statistics, delta) in replacement(old, new) {
+            let node = ParticipantId(statistics.participant);
+            index(&mut catalog.statistics_of, (CollectionId(statistics.collection), *id), delta);
+            index(&mut catalog.statistics_by, (node, *id), delta);
+            catalog.follow_reporter(node, tables.participants.has(node));
+            catalog.count(partition, |totals| {
+                totals.memory_bytes = delta.applied_to(totals.memory_bytes, statistics.memory_bytes);
+            });
+        }
     }
 
     fn stored(tables: &Tables, id: &SegmentId) -> Option<Self> {
@@ -44,10 +53,19 @@ impl Record for pb::SegmentStatistics {
 
     fn validate(&self, tables: &Tables, id: &SegmentId) -> Result<(), String> {
         require_own_id(self.segment == id.0)?;
-        match tables.catalog.segments.get(id).is_some_and(|segment| takes_rows(segment)) {
+        let is_current = |segment: &Segment| {
+            let came_later = self.facts.at >= segment.facts.closed.max(1);
+            takes_rows(segment) || (segment.state() == SegmentState::Flushed && came_later)
+        };
+
+        match tables.catalog.segments.get(id).is_some_and(|segment| is_current(segment)) {
             true => Ok(()),
-            false => Err(format!("segment {id} is not there, or closed")),
+            false => Err(format!("segment {id} is not there, or was closed since")),
         }
+    }
+
+    fn written_in(self, _: &Tables, _: &SegmentId, stamp: &Stamp<'_>) -> Self {
+        if stamp.level < V2_LEVEL { self.released.into() } else { self }
     }
 }
 
@@ -56,7 +74,7 @@ fn takes_rows(segment: &pb::Segment) -> bool {
 }
 
 /// Takes a query node's report. The usage of each segment is accepted or refused independently.
-pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportStatisticsRequest) -> Outcome {
+pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportStatisticsRequest, at: Timestamp) -> Outcome {
     let &pb::ReportStatisticsRequest { participant, collection, .. } = request;
     let tables = txn.tables();
     let node = tables.participants.heard(participant)?;
@@ -77,18 +95,22 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportStatisticsRequest) -
     for usage in request.segments.iter().filter(|usage| usage.recently_modified) {
         let &pb::SegmentUsage { segment, memory_bytes, rows, .. } = usage;
         let id = SegmentId(segment);
-        match reported(&txn.tables().catalog, collection, id) {
+        match reported(&txn.tables().catalog, collection, id, txn.level()) {
             Ok(_) if rows > most_rows => {
                 let refusal = invalid(format!("rows is {rows}: segment {segment} holds at most {most_rows}"));
                 reply.refused.push(pb::RefusedSegment { segment, refusal: Some(refusal) });
             }
             Ok(old) => {
+                let closed = old.facts.closed;
                 if memory_bytes > full && old.state() == SegmentState::Growing {
                     mark::hit(CoverageMark::SegmentOutgrown);
-                    txn.put(&id, pb::Segment { state: SegmentState::Sealed.into(), ..old.clone() });
+                    txn.edit(&id, |segment: &mut Segment| segment.set_state(SegmentState::Sealed));
                     reply.sealed.push(segment);
                 }
-                txn.put(&id, pb::SegmentStatistics { segment, collection, participant, memory_bytes, rows });
+
+                let facts = message!(v2::StatisticsTail { at: at.0.max(closed).max(1) });
+                let released = pb::SegmentStatistics { segment, collection, participant, memory_bytes, rows };
+                txn.put(&id, Statistics { released, facts });
             }
             Err(refusal) => reply.refused.push(pb::RefusedSegment { segment, refusal: Some(refusal) }),
         }
@@ -96,8 +118,8 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportStatisticsRequest) -
     Ok(Body::ReportStatistics(reply))
 }
 
-/// The segment that a reported usage is about. Refuses one that is gone, closed, or of another collection.
-fn reported(catalog: &Table, collection: u64, id: SegmentId) -> Result<&pb::Segment, pb::Refusal> {
+/// The segment that a reported usage is about. Refuses one that is gone, being flushed, or of another collection.
+fn reported(catalog: &Table, collection: u64, id: SegmentId, level: u32) -> Result<&Segment, pb::Refusal> {
     let found = catalog.segments.get(&id).filter(|segment| !catalog.is_dropped(segment));
     let segment = found.ok_or_else(|| missing("segment", id))?;
     if segment.collection != collection {
@@ -106,7 +128,9 @@ fn reported(catalog: &Table, collection: u64, id: SegmentId) -> Result<&pb::Segm
             "segment is {id}: it is of collection {other}, and must be of {collection}"
         )));
     }
-    if !takes_rows(segment) {
+
+    let is_served = segment.state() == SegmentState::Flushed && level >= V2_LEVEL;
+    if !takes_rows(segment) && !is_served {
         return Err(precondition(format!("segment {id} is closed: it does not change any more")));
     }
     Ok(segment)
@@ -146,7 +170,28 @@ fn merged(
 /// Deletes the statistics of a segment that is closed or deleted.
 pub(crate) fn delete(txn: &mut Txn<'_>, id: SegmentId) {
     if txn.tables().catalog.statistics.contains_key(&id) {
-        txn.delete::<pb::SegmentStatistics>(&id);
+        txn.delete::<Statistics>(&id);
+    }
+}
+
+/// Deletes some of what query nodes have said that are gone.
+pub(crate) fn forget_departed(txn: &mut Txn<'_>) {
+    let catalog = &txn.tables().catalog;
+    let left = catalog.departed.iter().flat_map(|node| beside(&catalog.statistics_by, *node, ALL_SEGMENTS));
+
+    for id in left.take(piece(CLEANED_RECORDS)).collect::<Vec<_>>() {
+        delete(txn, id);
+    }
+}
+
+/// Leaves only the statistics that programs below feature level 10 know: those of segments that take rows, without their times.
+pub(crate) fn forget_tails(txn: &mut Txn<'_>) {
+    let all = txn.tables().catalog.statistics.clone();
+    for (id, statistics) in all.iter().filter(|(_, statistics)| statistics.facts.at > 0) {
+        match txn.tables().catalog.segments.get(id).is_some_and(|segment| takes_rows(segment)) {
+            true => txn.put(id, Statistics::from(statistics.released)),
+            false => delete(txn, *id),
+        }
     }
 }
 
@@ -162,8 +207,8 @@ impl Tables {
         let collection = self.catalog.collection(request.collection)?.id;
         let after = SegmentId(request.after).next()..=*ALL_SEGMENTS.end();
         let ids = beside(&self.catalog.statistics_of, CollectionId(collection), after);
-        let (segments, more) =
-            Page::new(request.limit)?.fill(ids.filter_map(|id| self.catalog.statistics.get(&id)));
+        let (segments, more) = Page::new(request.limit)?
+            .fill(ids.filter_map(|id| Some(&self.catalog.statistics.get(&id)?.released)));
 
         let mut sums: BTreeMap<_, pb::IndexStatistics> = BTreeMap::new();
         for node in self.participants.of_role(ParticipantRole::QueryNode) {

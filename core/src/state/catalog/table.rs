@@ -2,13 +2,14 @@
 
 use super::Tables;
 use crate::{
+    level::V2_LEVEL,
     refuse::not_found,
-    state::records::{Record, index, replacement, require_own_id},
-    types::{CollectionId, PartitionId, SegmentId},
+    state::records::{Delta, Facts, Record, Stamp, Stored, index, replacement, require_own_id},
+    types::{CollectionId, ParticipantId, PartitionId, SegmentId},
 };
 use imbl::{OrdMap, OrdSet};
 use pb::SegmentState;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// How many ids one entry may assign: each is the entry's index times this, plus a smaller number.
@@ -22,10 +23,56 @@ pub(crate) const ALL_SEGMENTS: core::ops::RangeInclusive<SegmentId> = SegmentId(
 pub(crate) const ALL_PARTITIONS: core::ops::RangeInclusive<PartitionId> =
     PartitionId(0)..=PartitionId(u64::MAX);
 
+/// A segment with its tail.
+pub(crate) type Segment = Stored<pb::Segment, v2::SegmentTail>;
+
+/// What a query node last said of a segment, and when.
+pub(crate) type Statistics = Stored<pb::SegmentStatistics, v2::StatisticsTail>;
+
+/// Declares tails that say all that is new about their messages.
+macro_rules! whole_tails {
+    ($($released:ty: $tail:ty;)*) => {$(
+        impl Facts<$released> for $tail {
+            type Tail = Self;
+
+            fn read(_: &$released) -> Self {
+                Self::default()
+            }
+
+            fn tail(&self) -> Self {
+                self.clone()
+            }
+
+            fn with_tail(self, tail: Self) -> Self {
+                tail
+            }
+        }
+    )*};
+}
+
+whole_tails! {
+    pb::Segment: v2::SegmentTail;
+    pb::SegmentStatistics: v2::StatisticsTail;
+    pb::TimestampBound: v2::TimestampBoundTail;
+}
+
+/// Sums over the segments of one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Totals {
+    pub(crate) rows: u64,
+    pub(crate) stored_rows: u64,
+    /// How many there are, by the number of their state.
+    pub(crate) segments: [u64; 6],
+    pub(crate) memory_bytes: u64,
+}
+
 impl Record for pb::Collection {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &CollectionId, new: Option<Self>) {
+        let live = new.as_ref().filter(|collection| !collection.dropped);
+        tables.channels.collection_changed(*id, live.map_or(0, |collection| collection.channels));
+
         let catalog = &mut tables.catalog;
         if let Some(old) = catalog.collections.remove(id) {
             catalog.dropped.remove(id);
@@ -57,7 +104,7 @@ impl Record for pb::Collection {
 pub(crate) struct Table {
     pub(crate) collections: OrdMap<CollectionId, Arc<pb::Collection>>,
     pub(crate) partitions: OrdMap<PartitionId, Arc<pb::Partition>>,
-    pub(crate) segments: OrdMap<SegmentId, Arc<pb::Segment>>,
+    pub(crate) segments: OrdMap<SegmentId, Arc<Segment>>,
     /// The collections that are not dropped, by name.
     pub(crate) names: OrdMap<String, CollectionId>,
     /// The partitions that are not dropped, by collection and name.
@@ -72,11 +119,44 @@ pub(crate) struct Table {
     pub(crate) open: OrdSet<(CollectionId, u32, SegmentId)>,
     /// Segments that may get more rows, by partition and channel.
     pub(crate) growing: OrdSet<(PartitionId, u32, SegmentId)>,
-    pub(crate) statistics: OrdMap<SegmentId, pb::SegmentStatistics>,
+    /// Segments with room that has not been read yet, by channel.
+    pub(crate) reserving: OrdSet<(CollectionId, u32, SegmentId)>,
+    /// How many segments have a location.
+    pub(crate) located: u64,
+    pub(crate) totals: OrdMap<PartitionId, Totals>,
+    pub(crate) statistics: OrdMap<SegmentId, Statistics>,
     pub(crate) statistics_of: OrdSet<(CollectionId, SegmentId)>,
+    pub(crate) statistics_by: OrdSet<(ParticipantId, SegmentId)>,
+    /// The query nodes that are gone, and have left statistics behind.
+    pub(crate) departed: OrdSet<ParticipantId>,
 }
 
 impl Table {
+    /// Changes the sums of a partition. Only those of partitions with segments are kept.
+    pub(crate) fn count(&mut self, partition: PartitionId, change: impl FnOnce(&mut Totals)) {
+        let totals = self.totals.entry(partition).or_default();
+        change(totals);
+
+        if *totals == Totals::default() {
+            self.totals.remove(&partition);
+        }
+    }
+
+    /// The segments of a channel that are not flushed, the oldest first.
+    pub(crate) fn open_in(
+        &self,
+        (collection, channel): (CollectionId, u32),
+    ) -> impl DoubleEndedIterator<Item = &Segment> {
+        let all = (collection, channel, SegmentId(0))..=(collection, channel, SegmentId(u64::MAX));
+        self.open.range(all).filter_map(|(_, _, id)| self.segments.get(id)).map(AsRef::as_ref)
+    }
+
+    /// Notes whether a query node is still there, after it or its statistics have changed.
+    pub(crate) fn follow_reporter(&mut self, id: ParticipantId, is_registered: bool) {
+        let has_departed = !is_registered && beside(&self.statistics_by, id, ALL_SEGMENTS).next().is_some();
+        index(&mut self.departed, id, Delta::add_if(has_departed));
+    }
+
     /// How many collections there are, with those that are not cleaned up yet.
     pub(crate) fn collections(&self) -> usize {
         self.collections.len()
@@ -190,7 +270,7 @@ impl Record for pb::Partition {
     }
 }
 
-impl Record for pb::Segment {
+impl Record for Segment {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &SegmentId, new: Option<Self>) {
@@ -207,6 +287,19 @@ impl Record for pb::Segment {
             if segment.state() == SegmentState::Growing {
                 index(&mut catalog.growing, (partition, segment.channel, *id), delta);
             }
+            if !segment.rooms.is_empty() {
+                index(&mut catalog.reserving, (collection, segment.channel, *id), delta);
+            }
+
+            catalog.located = delta.applied_to(catalog.located, (!segment.facts.location.is_empty()).into());
+            catalog.count(partition, |totals| {
+                let stored = if segment.state() == SegmentState::Flushed { segment.rows } else { 0 };
+                totals.rows = delta.applied_to(totals.rows, segment.rows);
+                totals.stored_rows = delta.applied_to(totals.stored_rows, stored);
+
+                let count = &mut totals.segments[segment.state() as usize];
+                *count = delta.applied_to(*count, 1);
+            });
         }
 
         match new {
@@ -225,5 +318,9 @@ impl Record for pb::Segment {
             Some(partition) if partition.collection == self.collection => Ok(()),
             _ => Err(format!("partition {} of collection {} is not there", self.partition, self.collection)),
         }
+    }
+
+    fn written_in(self, _: &Tables, _: &SegmentId, stamp: &Stamp<'_>) -> Self {
+        if stamp.level < V2_LEVEL { self.released.into() } else { self }
     }
 }

@@ -47,7 +47,7 @@ pub(crate) use tables::Tables;
 
 use super::{
     RecordKey,
-    feature::{Feature, Handled, LeaseClaim, Outcome, Restore, RestoreStep, Timers},
+    feature::{AddedOutcome, Feature, Handled, LeaseClaim, Outcome, Restore, RestoreStep, Timers},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
@@ -130,9 +130,9 @@ impl Feature for Tables {
         view: &View<'_>,
         request: &AddedRequest,
         tail: &mut v2::ReplyTail,
-    ) -> Option<Outcome> {
+    ) -> Option<AddedOutcome> {
         let AddedRequest::PlanJob(request) = request else { return None };
-        Some(self.plan_definition(view, request, tail))
+        Some(self.plan_definition(view, request, tail).map(Some))
     }
 
     fn add_tail(&self, reply: &Reply, tail: &mut v2::ReplyTail) {

@@ -49,6 +49,12 @@ pub struct FullApplied {
 }
 
 impl FullApplied {
+    /// Whether a record of any kind was put or deleted.
+    #[must_use]
+    pub fn has_touched(&self) -> bool {
+        !self.released.touched.is_empty() || !self.touched_added.is_empty()
+    }
+
     /// An entry that has changed nothing.
     const fn only(reply: pb::ClientReply) -> Self {
         let released = Applied { reply, touched: Vec::new(), trace: Vec::new() };

@@ -396,7 +396,12 @@ impl State {
     /// Every timestamp that a leader has given is below this one.
     #[must_use]
     pub const fn timestamp_bound(&self) -> Timestamp {
-        Timestamp::at_ms(self.tables.catalog.timestamps.until_ms)
+        Timestamp::at_ms(self.tables.catalog.timestamps.released.until_ms)
+    }
+
+    /// The tables of the catalog, for what a leader adds to them from its memory.
+    pub(crate) const fn catalog(&self) -> &crate::state::catalog::Tables {
+        &self.tables.catalog
     }
 
     /// All collections, dropped ones included until they are cleaned up, in order of their ids.

@@ -65,9 +65,10 @@ impl State {
 
         let features = self.tables.features();
         let outcome = features.iter().find_map(|it| it.query_added(&view, request.body.as_ref()?, &mut tail));
-        let reply = self.reply(
-            outcome.unwrap_or_else(|| Err(invalid("body is of no request that only reads".to_owned()))),
-        );
+        let outcome =
+            outcome.unwrap_or_else(|| Err(invalid("body is of no request that only reads".to_owned())));
+        let body = outcome.unwrap_or_else(|refusal| Some(pb::client_reply::Body::Refusal(refusal)));
+        let reply = pb::ClientReply { index: self.index().0, body };
 
         self.add_tail(&reply, &mut tail);
         (reply, tail)

@@ -126,6 +126,37 @@ impl Name for (JobId, u32) {
     }
 }
 
+/// A channel of a collection.
+impl Name for (CollectionId, u32) {
+    fn length(&self) -> usize {
+        24
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        write!(key, "{:020}/{:03}", self.0.0, self.1)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (collection, channel) = text.split_once('/')?;
+        Some((CollectionId::parse(collection)?, channel.parse().ok()?))
+    }
+}
+
+/// The only record of an added kind.
+impl Name for () {
+    fn length(&self) -> usize {
+        0
+    }
+
+    fn write(&self, _: &mut String) -> fmt::Result {
+        Ok(())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        text.is_empty().then_some(())
+    }
+}
+
 /// A source, and a task of a migration.
 impl Name for (String, String) {
     fn length(&self) -> usize {

@@ -1,0 +1,75 @@
+//! Describes collections, partitions and segments with all that is known of them.
+
+use super::{
+    Tables,
+    table::{ALL_PARTITIONS, Table, beside, missing},
+};
+use crate::types::{CollectionId, PartitionId, SegmentId};
+use pb::SegmentState;
+use quorate_proto::{message, v1 as pb, v2};
+
+impl Tables {
+    /// A collection, or one of its partitions, with the sums over its segments.
+    pub(super) fn describe(
+        &self,
+        request: &v2::DescribePartitionRequest,
+    ) -> Result<v2::Description, pb::Refusal> {
+        let catalog = &self.catalog;
+        let collection = catalog.named(&request.collection)?;
+        let partition = match request.name.as_str() {
+            "" => None,
+            name => Some(catalog.partition_named(collection, name)?),
+        };
+
+        Ok(message!(v2::Description {
+            collection: Some(collection.clone()),
+            partition: partition.and_then(|id| catalog.partitions.get(&id)).map(|it| it.as_ref().clone()),
+            statistics: Some(statistics(catalog, CollectionId(collection.id), partition)),
+        }))
+    }
+
+    pub(super) fn get_segment(&self, request: &v2::GetSegmentRequest) -> Result<v2::Segment, pb::Refusal> {
+        let catalog = &self.catalog;
+        let id = SegmentId(request.id);
+        let found = catalog.segments.get(&id).filter(|segment| !catalog.is_dropped(segment));
+        let segment = found.ok_or_else(|| missing("segment", id))?;
+        let statistics = catalog.statistics.get(&id);
+
+        Ok(message!(v2::Segment {
+            segment: Some(segment.released.clone()),
+            closed: segment.facts.closed,
+            location: segment.facts.location.clone(),
+            statistics: statistics.map(|it| it.released),
+            statistics_at: statistics.map_or(0, |it| it.facts.at),
+        }))
+    }
+}
+
+fn statistics(catalog: &Table, collection: CollectionId, only: Option<PartitionId>) -> v2::Statistics {
+    let counts =
+        |id: &PartitionId| only.is_none_or(|only| only == *id) && !catalog.dropped_partitions.contains(id);
+    let partitions =
+        beside(&catalog.partitions_of, collection, only.map_or(ALL_PARTITIONS, |only| only..=only));
+    let mut sums = v2::Statistics::default();
+
+    for totals in partitions.filter(counts).filter_map(|id| catalog.totals.get(&id)) {
+        sums.rows = sums.rows.saturating_add(totals.rows);
+        sums.stored_rows = sums.stored_rows.saturating_add(totals.stored_rows);
+        sums.memory_bytes = sums.memory_bytes.saturating_add(totals.memory_bytes);
+        sums.growing += totals.segments[SegmentState::Growing as usize];
+        sums.sealed += totals.segments[SegmentState::Sealed as usize];
+        sums.flushing += totals.segments[SegmentState::Flushing as usize];
+        sums.flushed += totals.segments[SegmentState::Flushed as usize];
+    }
+
+    let open =
+        catalog.open.range((collection, 0, SegmentId(0))..=(collection, u32::MAX, SegmentId(u64::MAX)));
+    for segment in open.filter_map(|(_, _, id)| catalog.segments.get(id)) {
+        if counts(&PartitionId(segment.partition)) {
+            let is_oldest = sums.oldest_unflushed == 0 || segment.id < sums.oldest_unflushed;
+            sums.oldest_unflushed = if is_oldest { segment.id } else { sums.oldest_unflushed };
+            sums.newest_unflushed = sums.newest_unflushed.max(segment.id);
+        }
+    }
+    sums
+}

@@ -1,0 +1,110 @@
+//! The requests of `quorate.v2` about the catalog, each with its reply.
+
+use crate::{
+    v1::{self, client_reply::Body},
+    v2::{self, AddedRequest, FullReply, catalog_answer::Answer},
+};
+
+/// How often a participant sends `Tick` of `quorate.v1`, in milliseconds.
+pub const TICK_PERIOD_MS: u64 = 200;
+
+/// A request of `quorate.v2` with the reply that its service gives.
+pub trait AddedCall: Into<AddedRequest> {
+    /// The reply message.
+    type Reply;
+
+    /// Takes the message out of a reply. `None` if it is the reply to another kind of request.
+    fn reply(reply: FullReply) -> Option<Self::Reply>;
+}
+
+/// Declares the calls whose answer is in the tail.
+macro_rules! reads {
+    ($($variant:ident($request:ident) => $reply:ident,)*) => {$(
+        impl AddedCall for v2::$request {
+            type Reply = v2::$reply;
+
+            fn reply(reply: FullReply) -> Option<v2::$reply> {
+                if let Answer::$variant(answer) = reply.tail?.catalog?.answer? { Some(answer) } else { None }
+            }
+        }
+    )*};
+}
+
+/// Declares the calls that are answered with a message of `quorate.v1`.
+macro_rules! changes {
+    ($($request:ident => $variant:ident($reply:ident),)*) => {$(
+        impl AddedCall for v2::$request {
+            type Reply = v1::$reply;
+
+            fn reply(reply: FullReply) -> Option<v1::$reply> {
+                if let Body::$variant(answer) = reply.released?.body? { Some(answer) } else { None }
+            }
+        }
+    )*};
+}
+
+reads! {
+    ListChannels(ListChannelsRequest) => ListChannelsReply,
+    GetTicks(GetTicksRequest) => TickStatus,
+    Describe(DescribePartitionRequest) => Description,
+    GetSegment(GetSegmentRequest) => Segment,
+}
+
+changes! {
+    JoinRequest => Participant(Participant),
+    ReportChannelRequest => ReportRows(ReportRowsReply),
+}
+
+impl AddedCall for v2::ConfigureTicksRequest {
+    type Reply = v2::ConfigureTicksReply;
+
+    fn reply(reply: FullReply) -> Option<Self::Reply> {
+        matches!(reply.released?.body?, Body::Configure(_)).then_some(v2::ConfigureTicksReply {})
+    }
+}
+
+impl AddedCall for v2::ParticipantHeartbeatRequest {
+    type Reply = v2::ParticipantHeartbeatReply;
+
+    fn reply(reply: FullReply) -> Option<Self::Reply> {
+        let answer = reply.tail.and_then(|tail| tail.catalog?.answer);
+
+        match (answer, reply.released?.body?) {
+            (Some(Answer::ParticipantHeartbeat(answer)), _) => Some(answer),
+            // Below feature level 10, a heartbeat is carried out as a tick.
+            (None, Body::Tick(v1::TickReply { proxies_tick, now, .. })) => {
+                Some(Self::Reply { proxies_tick, now, interval_ms: TICK_PERIOD_MS, ..Default::default() })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl From<Answer> for v2::ReplyTail {
+    fn from(answer: Answer) -> Self {
+        Self { catalog: Some(Box::new(v2::CatalogAnswer { answer: Some(answer) })), ..Self::default() }
+    }
+}
+
+impl v2::JoinRequest {
+    /// The request of `quorate.v1` that registers the same participant.
+    #[must_use]
+    pub fn registration(&self) -> v1::RegisterParticipantRequest {
+        v1::RegisterParticipantRequest {
+            request_id: self.request_id,
+            role: self.role,
+            name: self.name.clone(),
+            address: self.address.clone(),
+            result_channels: Vec::new(),
+            ttl_ms: self.ttl_ms,
+        }
+    }
+}
+
+impl v2::Statistics {
+    /// Whether all segments are flushed, or gone, that were not when `earlier` was read.
+    #[must_use]
+    pub fn has_flushed(&self, earlier: &Self) -> bool {
+        self.oldest_unflushed == 0 || self.oldest_unflushed > earlier.newest_unflushed
+    }
+}

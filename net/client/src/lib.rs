@@ -47,7 +47,7 @@ pub use client::{Client, ClientError, ClientOptions, ClientStream, Expected};
 #[doc(inline)]
 pub use dial::{Connection, Credentials, Login};
 #[doc(inline)]
-pub use quorate_proto::calls::Call;
+pub use quorate_proto::calls::{AddedCall, Call};
 /// The messages of etcd's API: ranges, transactions, watches and leases.
 #[doc(inline)]
 pub use quorate_proto::etcd;

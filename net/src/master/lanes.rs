@@ -315,7 +315,10 @@ pub(crate) fn request_lane(request: &Asked) -> InputLane {
 
 fn added_lane(request: &v2::AddedRequest) -> InputLane {
     use v2::added_request::Body;
-    let renews = matches!(request.body, Some(Body::Heartbeat(_) | Body::WorkerHeartbeat(_)));
+    let renews = matches!(
+        request.body,
+        Some(Body::Heartbeat(_) | Body::WorkerHeartbeat(_) | Body::ParticipantHeartbeat(_))
+    );
     if renews { InputLane::KeepAlive } else { InputLane::Request }
 }
 

@@ -1,7 +1,7 @@
 //! What the driver publishes after each turn, for services that read beside its loop.
 
 use crate::shared::{
-    limits::MIGRATION_GAUGES_PERIOD,
+    limits::{MIGRATION_GAUGES_PERIOD, TICK_GAUGES_PERIOD},
     progress,
     rt::{Instant, Notify, lock, watch},
 };
@@ -11,6 +11,7 @@ use quorate_core::{
     types::NodeId,
     watch::{StreamId, Watches},
 };
+use quorate_proto::v2;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -61,6 +62,7 @@ pub(crate) struct Gauges {
     /// At a leader: how many entries each other member lacks.
     pub(crate) lags: Vec<(NodeId, u64)>,
     pub(crate) migration: MigrationGauges,
+    pub(crate) ticks: TickGauges,
     /// Measured outside the loop.
     pub(crate) disk_bytes: Option<DiskBytes>,
 }
@@ -98,6 +100,47 @@ impl MigrationGauges {
     }
 }
 
+/// At a leader: how far the ticks of proxies and writers are behind.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TickGauges {
+    /// In the order of [`OF`](Self::OF).
+    pub(crate) lag_seconds: [u64; 2],
+    /// At how many looks in a row each was stuck.
+    stuck_for: [u64; 2],
+    read_at: Option<Instant>,
+}
+
+impl TickGauges {
+    pub(crate) const OF: [&str; 2] = ["proxies", "writers"];
+
+    /// Reads the ticks, unless that was just done, and warns once of each that is stuck.
+    fn follow(&mut self, node: &Node) {
+        if self.read_at.is_some_and(|at| at.elapsed() < TICK_GAUGES_PERIOD) {
+            return;
+        }
+        self.read_at = Some(Instant::now());
+
+        let v2::TickStatus { proxies, writers, .. } = node.ticks().unwrap_or_default();
+        for (place, barrier) in [proxies, writers].into_iter().map(Option::unwrap_or_default).enumerate() {
+            self.lag_seconds[place] = barrier.lag_ms / 1_000;
+            self.stuck_for[place] = if barrier.stuck { self.stuck_for[place] + 1 } else { 0 };
+
+            // The first writer after a pause begins far behind, and has caught up at the next look.
+            if self.stuck_for[place] == 2 {
+                let unread = barrier.unread.map(|it| format!("{}/{}", it.collection, it.channel));
+                tracing::warn!(
+                    of = Self::OF[place],
+                    lag_s = self.lag_seconds[place],
+                    slowest = barrier.slowest_name,
+                    participant = barrier.slowest,
+                    unread_channel = unread,
+                    "a tick is stuck, so reads wait and no segment is flushed: see `quorate tick show`"
+                );
+            }
+        }
+    }
+}
+
 impl Gauges {
     /// Updates the gauges of the consensus from the node.
     fn follow(&mut self, node: &Node, me: NodeId) {
@@ -110,6 +153,7 @@ impl Gauges {
         self.log_bytes = raft.log_bytes();
         self.is_learner = membership.part(me) == MemberRole::Learner;
         self.migration.follow(node);
+        self.ticks.follow(node);
 
         self.voters = 0;
         self.lags.clear();

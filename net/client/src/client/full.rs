@@ -4,6 +4,7 @@ use super::{
     Client, ClientError, Inner,
     call::Question,
     compat,
+    methods::unexpected_reply,
     request_stream::{Answer, Outgoing},
     retry::Failure,
 };
@@ -13,6 +14,7 @@ use crate::{
 };
 use prost::Message as _;
 use quorate_proto::{
+    calls::AddedCall,
     v1::{self as pb, client_request::Body as Ask},
     v2::{self, added_request::Body, full_request::Request},
 };
@@ -27,6 +29,14 @@ impl Client {
     pub async fn call_full(&self, request: impl Into<v2::FullRequest>) -> Result<v2::FullReply, ClientError> {
         let answer = self.inner.call(Question::Full(Box::new(request.into()))).await?;
         Ok(answer.into())
+    }
+
+    /// Like [`call`](Self::call), for a request of `quorate.v2` about collections, channels or segments.
+    ///
+    /// # Errors
+    /// See [`call_full`](Self::call_full).
+    pub async fn call_added<C: AddedCall>(&self, request: C) -> Result<C::Reply, ClientError> {
+        C::reply(self.call_full(request.into()).await?).ok_or_else(unexpected_reply)
     }
 
     /// Like [`request`](Self::request), for a request of either package: one try, and a refusal is a reply.

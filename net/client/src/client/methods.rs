@@ -30,7 +30,7 @@ pub enum Expected {
     Revision(u64),
 }
 
-fn unexpected_reply() -> ClientError {
+pub(super) fn unexpected_reply() -> ClientError {
     let message = "a master answered something else than was asked: is its version older?".to_owned();
     ClientError::Refused { code: pb::RefusalCode::Unspecified, message }
 }

@@ -4,10 +4,10 @@ use super::{Client, ClientError};
 use crate::{
     clock::time,
     limits::TICK_PERIOD,
-    rt::{self, Tasks, lock},
+    rt::{self, Duration, Tasks, lock},
 };
 use quorate_base::ticker::{Hold, Ticker};
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 use std::sync::{Arc, Mutex};
 
 /// A registered process of a vector database. It sends its ticks until it [leaves](Self::leave) or is dropped; a dropped one
@@ -37,7 +37,8 @@ impl Drop for Holding<'_> {
 }
 
 impl Client {
-    /// Registers this process as a proxy, a writer or a query node.
+    /// Registers this process as a proxy, or as a writer or a query node that chooses its work by itself. One that is to be given
+    /// its work joins with [`call_added`](Self::call_added), and sends its heartbeats with that.
     ///
     /// ```no_run
     /// # async fn append(_: u64) {}
@@ -62,18 +63,22 @@ impl Client {
 
         let shared = Arc::new(Mutex::new(Shared { ticker: Ticker::new(&registered, sent), refused: None }));
         let mut ticks = Tasks::default();
-        ticks.spawn(send_ticks(self.clone(), Arc::clone(&shared)));
+        ticks.spawn(send_ticks(self.clone(), registered.role(), Arc::clone(&shared)));
         Ok(Participant { client: self.clone(), id: registered.id, shared, _ticks: ticks })
     }
 }
 
 /// The task that sends a tick in each period, until the cluster refuses one for good.
-async fn send_ticks(client: Client, shared: Arc<Mutex<Shared>>) {
+async fn send_ticks(client: Client, role: pb::ParticipantRole, shared: Arc<Mutex<Shared>>) {
+    let mut period = TICK_PERIOD;
     loop {
         let request = lock(&shared).ticker.request();
         let sent = time();
-        match client.call(request).await {
-            Ok(reply) => lock(&shared).ticker.acknowledged(&reply, sent),
+        match send_tick(&client, role, request).await {
+            Ok((reply, next)) => {
+                lock(&shared).ticker.acknowledged(&reply, sent);
+                period = next;
+            }
             // A participant stays registered while the masters are away.
             Err(error) if error.retryable() => {}
             Err(error) => {
@@ -82,8 +87,25 @@ async fn send_ticks(client: Client, shared: Arc<Mutex<Shared>>) {
             }
         }
 
-        rt::sleep(TICK_PERIOD.saturating_sub(time().since(sent))).await;
+        rt::sleep(period.saturating_sub(time().since(sent))).await;
     }
+}
+
+/// Sends one tick, and returns its reply with the period until the next. Only that of a writer needs an entry of the log.
+async fn send_tick(
+    client: &Client,
+    role: pb::ParticipantRole,
+    request: pb::TickRequest,
+) -> Result<(pb::TickReply, Duration), ClientError> {
+    if role == pb::ParticipantRole::Writer {
+        return Ok((client.call(request).await?, TICK_PERIOD));
+    }
+
+    let beat =
+        message!(v2::ParticipantHeartbeatRequest { participant: request.participant, tick: request.tick });
+    let reply = client.call_added(beat).await?;
+    let tick = pb::TickReply { proxies_tick: reply.proxies_tick, writers_tick: 0, now: reply.now };
+    Ok((tick, Duration::from_millis(reply.interval_ms)))
 }
 
 impl Participant {

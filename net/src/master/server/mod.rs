@@ -464,6 +464,11 @@ fn services(api: Api) -> Routes {
         .add_service(
             v2::sources_server::SourcesServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES),
         )
+        .add_service(v2::participants_server::ParticipantsServer::new(api.clone()))
+        .add_service(v2::ticks_server::TicksServer::new(api.clone()))
+        .add_service(v2::channels_server::ChannelsServer::new(api.clone()))
+        .add_service(v2::collections_server::CollectionsServer::new(api.clone()))
+        .add_service(v2::segments_server::SegmentsServer::new(api.clone()))
         .add_service(Readable(WorkersServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(FeedsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(TenantsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))

@@ -1,6 +1,7 @@
 //! The services on the client port: each call becomes a request to the node, or a few.
 
 mod backup;
+mod catalog;
 mod cluster;
 mod collections;
 mod etcd;
@@ -48,7 +49,10 @@ use crate::{
 };
 use futures::Stream;
 use quorate_core::{node::Refused, state::NOBODY, throttle::Traffic};
-use quorate_proto::{calls::Call, v1 as pb, v2};
+use quorate_proto::{
+    calls::{AddedCall, Call},
+    v1 as pb, v2,
+};
 use std::{pin::Pin, sync::Arc};
 use tonic::{Request, Response, Status};
 
@@ -136,6 +140,27 @@ impl Api {
         }
     }
 
+    /// Like [`ask`](Self::ask), for a request of `quorate.v2` with a reply of its own.
+    async fn ask_added<C: AddedCall>(&self, request: C) -> Result<(u64, C::Reply), Status> {
+        let request = Asked::added(request);
+        let id = request.request_id();
+        let answer = self.node.request_full(self.caller.clone(), request).await;
+        let (reply, tail) = answer.map_err(|refused| status_of(&refused.refusal))?;
+
+        let index = reply.index;
+        match (C::reply(v2::FullReply::new(reply, *tail.unwrap_or_default())), id) {
+            (Some(answer), _) => Ok((index, answer)),
+            (None, Some(id)) => Err(reused_sequence(id)),
+            (None, None) => Err(Status::internal("the node answered something else")),
+        }
+    }
+
+    /// Like [`answer`](Self::answer), by [`ask_added`](Self::ask_added).
+    async fn answer_added<C: AddedCall>(&self, request: Request<C>) -> Result<Response<C::Reply>, Status> {
+        let (index, answer) = self.of(&request).ask_added(request.into_inner()).await?;
+        Ok(response_at(index, answer))
+    }
+
     /// Like [`ask`](Self::ask), for a method that only forwards its request.
     async fn answer<C: Call>(&self, request: Request<C>) -> Result<Response<C::Reply>, Status> {
         let (index, answer) = self.of(&request).ask(request.into_inner()).await?;
@@ -181,18 +206,24 @@ fn is_not_found(status: &Status) -> bool {
 /// Declares a service method that forwards one request to the node, in the form that `async_trait` expands to.
 macro_rules! unary {
     ($name:ident, $request:ty) => {
+        unary!($name, $request, Call, answer);
+    };
+    (added $name:ident, $request:ty) => {
+        unary!($name, $request, AddedCall, answer_added);
+    };
+    ($name:ident, $request:ty, $call:ident, $answer:ident) => {
         fn $name<'life0, 'async_trait>(
             &'life0 self,
             request: tonic::Request<$request>,
         ) -> futures::future::BoxFuture<
             'async_trait,
-            Result<tonic::Response<<$request as quorate_proto::calls::Call>::Reply>, tonic::Status>,
+            Result<tonic::Response<<$request as quorate_proto::calls::$call>::Reply>, tonic::Status>,
         >
         where
             'life0: 'async_trait,
             Self: 'async_trait,
         {
-            Box::pin(self.answer(request))
+            Box::pin(self.$answer(request))
         }
     };
 }

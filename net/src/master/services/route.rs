@@ -33,8 +33,15 @@ const OPEN: [&str; 4] = [
 ];
 
 /// The unary calls that renew a lease, and so count against the rate of keep-alives.
-const KEEP_ALIVES: [&str; 3] =
-    ["quorate.v1.Sessions.Keep", "quorate.v1.Participants.Tick", "quorate.v1.Workers.Heartbeat"];
+const KEEP_ALIVES: [&str; 4] = [
+    "quorate.v1.Sessions.Keep",
+    "quorate.v1.Participants.Tick",
+    "quorate.v2.Participants.Heartbeat",
+    "quorate.v1.Workers.Heartbeat",
+];
+
+/// The calls of `quorate.v2` that are also at a path of `/v1`, beside the calls that create and drop what they describe.
+const ALSO_IN_V1: [&str; 2] = ["quorate.v2.Collections.Describe", "quorate.v2.Collections.DescribePartition"];
 
 pub(super) const DESCRIPTORS: [&[u8]; 3] =
     [FILE_DESCRIPTOR_SET, reflection::v1::FILE_DESCRIPTOR_SET, reflection::v1alpha::FILE_DESCRIPTOR_SET];
@@ -84,7 +91,11 @@ impl Route {
                 .collect(),
             None if service.full_name() == CALLS => Vec::new(),
             None if let Some(version) = service.package_name().strip_prefix("quorate.") => {
-                vec![format!("/{version}/{}/{}", kebab(service.name()), kebab(name))]
+                let versions =
+                    [version].into_iter().chain(ALSO_IN_V1.contains(&method.full_name()).then_some("v1"));
+                versions
+                    .map(|version| format!("/{version}/{}/{}", kebab(service.name()), kebab(name)))
+                    .collect()
             }
             None => Vec::new(),
         };

@@ -5,7 +5,7 @@ use crate::{
     master::{
         driver::NodeHandle,
         services::{ETCD_VERSION, route::kebab},
-        view::DiskBytes,
+        view::{DiskBytes, TickGauges},
         work::WorkDone,
     },
     shared::rt::lock,
@@ -52,6 +52,7 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_migration_lag_seconds", "At the leader: the lag of the subtask that is furthest behind", gauges.migration.lag_seconds);
     page.gauge("quorate_migration_rows_left", "At the leader: about how many rows all loads have yet to write", gauges.migration.rows_left);
     page.gauge("quorate_migration_errors", "At the leader: subtasks and relays that an error has paused", gauges.migration.errors);
+    page.gauges("quorate_tick_lag_seconds", "At the leader: how far each tick is behind", "of", TickGauges::OF.into_iter().zip(gauges.ticks.lag_seconds));
     page.gauge("quorate_schedules_failing", "Schedules with a run that has failed or was left out, since the last one finished", gauges.failing_schedules);
     page.gauge("quorate_log_bytes", "The log that this master keeps", gauges.log_bytes);
     page.gauge("quorate_feature_level", "The feature level of the cluster", standing.level);

@@ -1,0 +1,143 @@
+//! The services of `quorate.v2` for a vector database. Those that wait or stream only repeat a read, so they hold up nobody.
+
+use super::{Api, BoxStream, is_not_found, refuse, response_at, unary};
+use crate::shared::{
+    limits::{CATALOG_POLL, FLUSH_WAIT_MS, STATISTICS_POLL, STATISTICS_REFRESH},
+    rt::{self, Duration, Instant},
+};
+use futures::{StreamExt as _, stream};
+use quorate_proto::{
+    message, v1 as pb,
+    v2::{
+        self, channels_server::Channels, collections_server::Collections, participants_server::Participants,
+        segments_server::Segments, ticks_server::Ticks,
+    },
+};
+use tonic::{Request, Response, Status};
+
+#[tonic::async_trait]
+impl Participants for Api {
+    unary!(added join, v2::JoinRequest);
+    unary!(added heartbeat, v2::ParticipantHeartbeatRequest);
+}
+
+#[tonic::async_trait]
+impl Ticks for Api {
+    unary!(added get, v2::GetTicksRequest);
+    unary!(added configure, v2::ConfigureTicksRequest);
+}
+
+#[tonic::async_trait]
+impl Channels for Api {
+    unary!(added report, v2::ReportChannelRequest);
+    unary!(added list, v2::ListChannelsRequest);
+}
+
+/// The request that describes a whole collection.
+fn whole(request: v2::DescribeRequest) -> v2::DescribePartitionRequest {
+    message!(v2::DescribePartitionRequest { collection: request.name })
+}
+
+#[tonic::async_trait]
+impl Collections for Api {
+    type WatchStream = BoxStream<v2::Description>;
+
+    async fn has(&self, request: Request<v2::HasRequest>) -> Result<Response<v2::HasReply>, Status> {
+        let api = self.of(&request);
+        let v2::HasRequest { collection, partition, .. } = request.into_inner();
+        if collection.is_empty() {
+            return Err(refuse(pb::RefusalCode::Invalid, "collection is missing: it must be a name"));
+        }
+
+        let found = match partition.is_empty() {
+            true => api.ask(pb::GetCollectionRequest { name: collection, id: 0 }).await.map(drop),
+            false => api.ask(pb::GetPartitionRequest { collection, name: partition }).await.map(drop),
+        };
+        match found {
+            Err(status) if !is_not_found(&status) => Err(status),
+            found => Ok(Response::new(message!(v2::HasReply { exists: found.is_ok() }))),
+        }
+    }
+
+    async fn describe(
+        &self,
+        request: Request<v2::DescribeRequest>,
+    ) -> Result<Response<v2::Description>, Status> {
+        self.answer_added(request.map(whole)).await
+    }
+
+    unary!(added describe_partition, v2::DescribePartitionRequest);
+
+    async fn watch(
+        &self,
+        request: Request<v2::DescribeRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let api = self.of(&request);
+        let request = whole(request.into_inner());
+        let (_, first) = api.ask_added(request.clone()).await?;
+
+        let later = stream::try_unfold((api, request, first.clone()), |(api, request, last)| async move {
+            let next = next_description(&api, &request, &last).await?;
+            Ok(Some((next.clone(), (api, request, next))))
+        });
+        Ok(Response::new(stream::iter([Ok(first)]).chain(later).boxed()))
+    }
+}
+
+/// The next description that differs from the last; after [`STATISTICS_REFRESH`], the same one as a sign of life.
+async fn next_description(
+    api: &Api,
+    request: &v2::DescribePartitionRequest,
+    last: &v2::Description,
+) -> Result<v2::Description, Status> {
+    let refresh = Instant::now() + STATISTICS_REFRESH;
+    loop {
+        rt::sleep(STATISTICS_POLL).await;
+        let (_, next) = api.ask_added(request.clone()).await?;
+        if next != *last || Instant::now() >= refresh {
+            return Ok(next);
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Segments for Api {
+    unary!(added get, v2::GetSegmentRequest);
+
+    async fn flush(&self, request: Request<v2::FlushRequest>) -> Result<Response<v2::Description>, Status> {
+        let api = self.of(&request);
+        let v2::FlushRequest { collection, partition, timeout_ms, .. } = request.into_inner();
+        let (most, default) = FLUSH_WAIT_MS;
+        if timeout_ms > most {
+            let why = format!("timeout_ms is {timeout_ms}: it must be at most {most}, or 0 for {default}");
+            return Err(refuse(pb::RefusalCode::Invalid, why));
+        }
+        let timeout_ms = if timeout_ms == 0 { default } else { timeout_ms };
+        let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+
+        let describe = message!(v2::DescribePartitionRequest {
+            collection: collection.clone(),
+            name: partition.clone()
+        });
+        let before = api.ask_added(describe.clone()).await?.1.statistics.unwrap_or_default();
+        let seal = pb::SealSegmentsRequest { collection, partition };
+        while api.ask(seal.clone()).await?.1.more {}
+
+        loop {
+            let (index, description) = api.ask_added(describe.clone()).await?;
+            let now = description.statistics.unwrap_or_default();
+            if now.has_flushed(&before) {
+                return Ok(response_at(index, description));
+            }
+
+            if Instant::now() >= deadline {
+                let why = format!(
+                    "segment {} is not flushed after {timeout_ms} ms: `quorate tick show` says whom the ticks wait for",
+                    now.oldest_unflushed
+                );
+                return Err(refuse(pb::RefusalCode::Unavailable, why));
+            }
+            rt::sleep(CATALOG_POLL).await;
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 45] = [
+const FILES: [&str; 46] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -44,6 +44,7 @@ const FILES: [&str; 45] = [
     "proto/quorate/v2/jobs.proto",
     "proto/quorate/v2/sources.proto",
     "proto/quorate/v2/channels.proto",
+    "proto/quorate/v2/places.proto",
     "proto/quorate/v2/participants.proto",
     "proto/quorate/v2/collections.proto",
     "proto/quorate/v2/calls.proto",

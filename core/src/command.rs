@@ -38,6 +38,7 @@ pub(crate) mod keys;
 mod members;
 mod options;
 mod participants;
+mod places;
 pub(crate) mod sources;
 mod specification;
 mod users;

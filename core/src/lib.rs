@@ -78,7 +78,7 @@
 //! [`raft`] is consensus over opaque bytes and knows no command. [`state`] is the replicated state machine; only
 //! [`state::State::apply`] changes it. [`lead`] is what only a leader does, and forgets when it is deposed. [`identity`] keeps
 //! a data directory that has lost data from voting. [`node`] puts these together: it decides who answers a request, when a
-//! snapshot is written, and how much of the log is kept. [`agent`] is the executor's side, [`ticker`] that of a
+//! snapshot is written, and how much of the log is kept. [`agent`] is the executor's side, [`ticker`] and [`routes`] that of a
 //! vector database's processes. [`tape`] records the inputs of a node, and replays them. [`watch`] turns the history of keys
 //! into the events of etcd's watches. [`election`] stands alone: leadership for other programs, on any etcd.
 //!
@@ -103,7 +103,7 @@ pub mod watch;
 
 #[doc(inline)]
 pub use quorate_base::{
-    config, entry, fingerprint, key_error, level, limits, mark, point, random, ticker, trace, types,
+    config, entry, fingerprint, key_error, level, limits, mark, point, random, routes, ticker, trace, types,
 };
 #[doc(inline)]
 pub use quorate_election_core as election;

@@ -12,6 +12,7 @@ pub mod limits;
 pub mod mark;
 pub mod point;
 pub mod random;
+pub mod routes;
 pub mod ticker;
 pub mod trace;
 pub mod types;

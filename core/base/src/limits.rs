@@ -343,6 +343,22 @@ pub const STUCK_TICK_MS: u64 = 30_000;
 pub const CHANNELS_OF_WRITER: u32 = 4_096;
 /// Channels that one entry moves, and that one answer to a heartbeat hands over.
 pub const MOVED_CHANNELS: usize = 256;
+/// The copies of one segment: the maximum, and what 0 stands for.
+pub const REPLICAS: (u32, u32) = (16, 1);
+/// Segments whose places one entry looks at or changes.
+pub const PLACED_SEGMENTS: usize = 1_000;
+/// Segments that one answer to a heartbeat tells a query node to load, and to release.
+pub const HEARTBEAT_COPIES: usize = 256;
+/// Segments move between query nodes while the share of memory in use differs by more than this part of the higher one, in percent.
+pub const IMBALANCE_PERCENT: u64 = 10;
+/// A query node that has yet to load so many segments is given none for the sake of balance.
+pub const BALANCING_LOADS: u64 = 64;
+/// The flushed segments of one channel that its writer serves until they are loaded. Reads wait for further ones.
+pub const HANDED_OVER_SEGMENTS: usize = 16;
+/// Segments that one compaction replaces.
+pub const REPLACED_SEGMENTS: usize = 64;
+/// The segments of one collection that its writers serve, in the answer about its routes.
+pub const ROUTED_OPEN_SEGMENTS: usize = 100_000;
 /// A position in a row log, in bytes.
 pub const POSITION_BYTES: usize = 256;
 /// Indexes of one query node, and in one reply.

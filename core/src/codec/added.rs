@@ -16,6 +16,7 @@ mod tag {
     pub(super) const CATALOG: u16 = 288;
     pub(super) const PUBLISH_TICKS: u16 = 289;
     pub(super) const TEND_CATALOG: u16 = 290;
+    pub(super) const PLACE_SEGMENTS: u16 = 291;
 }
 
 /// Returns the tag and the payload of a command.
@@ -38,6 +39,7 @@ pub(super) fn encode(header: &Header, caller: Option<&pb::Caller>, command: &Add
             (tag::PUBLISH_TICKS, pack(&(front, proxies, writers)))
         }
         AddedCommand::TendCatalog => (tag::TEND_CATALOG, pack(&front)),
+        AddedCommand::PlaceSegments => (tag::PLACE_SEGMENTS, pack(&front)),
     }
 }
 
@@ -68,6 +70,7 @@ pub(super) fn decode(tag: u16, payload: &[u8]) -> Result<(Header, FullCommand), 
             Ok(AddedCommand::PublishTicks { proxies, writers })
         },
         tag::TEND_CATALOG => |fields| unpack(fields).map(|()| AddedCommand::TendCatalog),
+        tag::PLACE_SEGMENTS => |fields| unpack(fields).map(|()| AddedCommand::PlaceSegments),
         _ => return Err(super::unknown(tag)),
     };
 

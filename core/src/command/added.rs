@@ -5,7 +5,7 @@
 
 use super::{
     Command, Profile, Proposal, ProposalKind, RequestId, Sender, definition, field::Checked, jobs,
-    participants, sources, validate,
+    participants, places, sources, validate,
 };
 use crate::{
     level::V2_LEVEL,
@@ -71,6 +71,8 @@ pub enum AddedCommand {
     },
     /// Moves some of the channels that lack an owner or are spread unevenly, and forgets what departed query nodes have said.
     TendCatalog,
+    /// Gives some segments places on query nodes, or better ones.
+    PlaceSegments,
 }
 
 impl AddedCommand {
@@ -94,6 +96,13 @@ impl AddedCommand {
             Some(Body::Join(it)) => Self::catalog(participants::join(it)?),
             Some(Body::ReportChannel(it)) => Self::catalog(participants::report_channel(it)?),
             Some(Body::ConfigureTicks(it)) => Self::catalog(participants::configure_ticks(it)?),
+            Some(Body::Load(it)) => Self::catalog(places::load(it)?),
+            Some(Body::Release(it)) => Self::catalog(places::release(it)?),
+            Some(Body::ReportCopies(it)) => Self::catalog(places::report_copies(it)?),
+            Some(Body::DrainQueryNode(it)) => Self::catalog(*it),
+            Some(Body::ReplaceSegments(it)) => Self::catalog(places::replace(it)?),
+            Some(Body::DeleteSegment(it)) => Self::catalog(*it),
+            Some(Body::ForgetGarbage(it)) => Self::catalog(places::forget_garbage(it)?),
             Some(Body::ParticipantHeartbeat(it)) => return participants::heartbeat(it).map(|()| None),
             Some(
                 Body::PlanJob(_)
@@ -101,7 +110,10 @@ impl AddedCommand {
                 | Body::ListChannels(_)
                 | Body::GetTicks(_)
                 | Body::Describe(_)
-                | Body::GetSegment(_),
+                | Body::GetSegment(_)
+                | Body::ListQueryNodes(_)
+                | Body::GetRoutes(_)
+                | Body::ListGarbage(_),
             ) => return Ok(None),
             Some(_) | None => {
                 return Err(invalid("body is missing, or newer than this master's program".to_owned()));
@@ -167,11 +179,12 @@ impl AddedCommand {
             }
             Self::Catalog { request, .. } => {
                 let sender = if request.id_field().is_some() { Sender::Session } else { Sender::Client };
-                Profile { level: V2_LEVEL, sender, grows: false }
+                Profile { level: V2_LEVEL, sender, grows: matches!(request.body, Some(Body::Load(_))) }
             }
-            Self::KnowExecutor { .. } | Self::PublishTicks { .. } | Self::TendCatalog => {
-                Profile { level: V2_LEVEL, sender: Sender::Masters, grows: false }
-            }
+            Self::KnowExecutor { .. }
+            | Self::PublishTicks { .. }
+            | Self::TendCatalog
+            | Self::PlaceSegments => Profile { level: V2_LEVEL, sender: Sender::Masters, grows: false },
         }
     }
 }
@@ -285,6 +298,7 @@ pub(crate) enum FullKind {
     ExecutorLevel(ExecutorId),
     PublishTicks,
     TendCatalog,
+    PlaceSegments,
 }
 
 impl From<ProposalKind> for FullKind {

@@ -20,6 +20,13 @@ pub(super) fn register(request: &pb::RegisterParticipantRequest) -> Checked<Comm
 }
 
 pub(super) fn join(request: &v2::JoinRequest) -> Checked<v2::JoinRequest> {
+    let bytes = request.memory_bytes;
+    if (request.role() == pb::ParticipantRole::QueryNode) != (bytes > 0) {
+        return Err(invalid(format!(
+            "memory_bytes is {bytes}: it must be above 0 for a query node, and 0 for others"
+        )));
+    }
+
     let mut request = request.clone();
     request.ttl_ms = registration(&request.registration())?;
     Ok(request)
@@ -111,7 +118,7 @@ fn channels(field: &str, names: &[String], most: usize) -> Checked<()> {
     names.iter().try_for_each(|name| text(&format!("{field}: a name"), name))
 }
 
-fn text(field: &str, text: &str) -> Checked<()> {
+pub(super) fn text(field: &str, text: &str) -> Checked<()> {
     if (1..=NAME_BYTES).contains(&text.len()) {
         return Ok(());
     }

@@ -81,6 +81,8 @@ impl Node {
         if participant.role() == Role::Writer {
             let channels = catalog.writer_duties(id, &beat.channels, &mut answer);
             lead.ticks.hear_writer(id, state.index(), channels);
+        } else {
+            catalog.query_node_duties(id, &mut answer);
         }
 
         let tick =
@@ -100,12 +102,19 @@ impl Node {
         Some(lead.ticks.status(&self.state, lead.timestamps.present(self.now.wall_ms)))
     }
 
-    /// Fills the newest ticks into a list of channels. Other tails stay as they are.
+    /// Fills the newest ticks into a list of channels, or into routes. Other tails stay as they are.
     pub(super) fn add_channel_ticks(&self, tail: &mut v2::ReplyTail) {
         let answer = tail.catalog.as_mut().and_then(|catalog| catalog.answer.as_mut());
-        let (Some(Answer::ListChannels(list)), Some(lead)) = (answer, &self.lead) else { return };
+        let (Some(answer), Some(lead)) = (answer, &self.lead) else { return };
+        let channels: Vec<&mut v2::ChannelStatus> = match answer {
+            Answer::ListChannels(list) => list.channels.iter_mut().collect(),
+            Answer::GetRoutes(routes) => {
+                routes.channels.iter_mut().filter_map(|it| it.status.as_mut()).collect()
+            }
+            _ => return,
+        };
 
-        for status in &mut list.channels {
+        for status in channels {
             status.tick =
                 lead.ticks.of_channel(ParticipantId(status.writer), status.ownership.unwrap_or_default());
         }

@@ -181,6 +181,16 @@ records::kinds! {
         WriterLoss(()) = "writer-loss": v2::WriterLoss;
         /// `tick-settings/`
         TickSettings(()) = "tick-settings": v2::TickSettings;
+        /// `loads/<collection>`
+        Load(CollectionId) = "loads": v2::CollectionLoad;
+        /// `places/<segment>`
+        Place(SegmentId) = "places": v2::Place;
+        /// `query-nodes/<participant>`
+        QueryNode(ParticipantId) = "query-nodes": v2::QueryNode;
+        /// `tenant-nodes/<tenant>`
+        TenantNodes(String) = "tenant-nodes": v2::TenantNodes;
+        /// `place-search/`
+        PlaceSearch(()) = "place-search": v2::PlaceSearch;
     }
 }
 

@@ -29,6 +29,16 @@ added! {
     ConfigureTicks(ConfigureTicksRequest),
     Describe(DescribePartitionRequest),
     GetSegment(GetSegmentRequest),
+    Load(LoadRequest),
+    Release(ReleaseRequest),
+    ReportCopies(ReportCopiesRequest),
+    ListQueryNodes(ListQueryNodesRequest),
+    DrainQueryNode(DrainQueryNodeRequest),
+    GetRoutes(GetRoutesRequest),
+    ReplaceSegments(ReplaceSegmentsRequest),
+    DeleteSegment(DeleteSegmentRequest),
+    ListGarbage(ListGarbageRequest),
+    ForgetGarbage(ForgetGarbageRequest),
 }
 
 impl AddedRequest {
@@ -40,6 +50,11 @@ impl AddedRequest {
             Body::Skip(request) => Some(&request.request_id),
             Body::Join(request) => Some(&request.request_id),
             Body::ConfigureTicks(request) => Some(&request.request_id),
+            Body::Load(request) => Some(&request.request_id),
+            Body::Release(request) => Some(&request.request_id),
+            Body::DrainQueryNode(request) => Some(&request.request_id),
+            Body::ReplaceSegments(request) => Some(&request.request_id),
+            Body::DeleteSegment(request) => Some(&request.request_id),
             _ => None,
         }
     }
@@ -51,6 +66,11 @@ impl AddedRequest {
             Body::Skip(request) => Some(&mut request.request_id),
             Body::Join(request) => Some(&mut request.request_id),
             Body::ConfigureTicks(request) => Some(&mut request.request_id),
+            Body::Load(request) => Some(&mut request.request_id),
+            Body::Release(request) => Some(&mut request.request_id),
+            Body::DrainQueryNode(request) => Some(&mut request.request_id),
+            Body::ReplaceSegments(request) => Some(&mut request.request_id),
+            Body::DeleteSegment(request) => Some(&mut request.request_id),
             _ => None,
         }
     }
@@ -89,7 +109,17 @@ impl AddedRequest {
                 | Body::GetTicks(_)
                 | Body::ConfigureTicks(_)
                 | Body::Describe(_)
-                | Body::GetSegment(_),
+                | Body::GetSegment(_)
+                | Body::Load(_)
+                | Body::Release(_)
+                | Body::ReportCopies(_)
+                | Body::ListQueryNodes(_)
+                | Body::DrainQueryNode(_)
+                | Body::GetRoutes(_)
+                | Body::ReplaceSegments(_)
+                | Body::DeleteSegment(_)
+                | Body::ListGarbage(_)
+                | Body::ForgetGarbage(_),
             ) => None,
             // Every master refuses the empty request.
             None => return Ok(Some(v1::ClientRequest::default())),

@@ -30,14 +30,14 @@ macro_rules! reads {
     )*};
 }
 
-/// Declares the calls that are answered with a message of `quorate.v1`.
-macro_rules! changes {
-    ($($request:ident => $variant:ident($reply:ident),)*) => {$(
+/// Declares the changes whose answer says nothing. A session keeps only replies of `quorate.v1`, so an empty one stands for it.
+macro_rules! done {
+    ($($request:ident,)*) => {$(
         impl AddedCall for v2::$request {
-            type Reply = v1::$reply;
+            type Reply = v2::Done;
 
-            fn reply(reply: FullReply) -> Option<v1::$reply> {
-                if let Body::$variant(answer) = reply.released?.body? { Some(answer) } else { None }
+            fn reply(reply: FullReply) -> Option<v2::Done> {
+                matches!(reply.released?.body?, Body::Configure(_)).then_some(v2::Done {})
             }
         }
     )*};
@@ -48,18 +48,44 @@ reads! {
     GetTicks(GetTicksRequest) => TickStatus,
     Describe(DescribePartitionRequest) => Description,
     GetSegment(GetSegmentRequest) => Segment,
+    ListQueryNodes(ListQueryNodesRequest) => ListQueryNodesReply,
+    GetRoutes(GetRoutesRequest) => RoutesReply,
+    ListGarbage(ListGarbageRequest) => ListGarbageReply,
 }
 
-changes! {
-    JoinRequest => Participant(Participant),
-    ReportChannelRequest => ReportRows(ReportRowsReply),
+done! {
+    ConfigureTicksRequest,
+    LoadRequest,
+    ReleaseRequest,
+    ReportCopiesRequest,
+    DrainQueryNodeRequest,
+    DeleteSegmentRequest,
+    ForgetGarbageRequest,
 }
 
-impl AddedCall for v2::ConfigureTicksRequest {
-    type Reply = v2::ConfigureTicksReply;
+impl AddedCall for v2::JoinRequest {
+    type Reply = v1::Participant;
 
     fn reply(reply: FullReply) -> Option<Self::Reply> {
-        matches!(reply.released?.body?, Body::Configure(_)).then_some(v2::ConfigureTicksReply {})
+        if let Body::Participant(participant) = reply.released?.body? { Some(participant) } else { None }
+    }
+}
+
+impl AddedCall for v2::ReportChannelRequest {
+    type Reply = v2::ReportChannelReply;
+
+    fn reply(reply: FullReply) -> Option<Self::Reply> {
+        let v1::ClientReply { index, body } = reply.released?;
+        let Body::ReportRows(v1::ReportRowsReply { flush, gone }) = body? else { return None };
+        Some(Self::Reply { store: flush, forget: gone, version: index })
+    }
+}
+
+impl AddedCall for v2::ReplaceSegmentsRequest {
+    type Reply = v1::Segment;
+
+    fn reply(reply: FullReply) -> Option<Self::Reply> {
+        if let Body::ListSegments(mut list) = reply.released?.body? { list.segments.pop() } else { None }
     }
 }
 

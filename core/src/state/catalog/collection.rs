@@ -1,8 +1,8 @@
 //! Creates and drops collections.
 
 use super::{
-    Txn, channels, feeds, partition, statistics,
-    table::{ALL_PARTITIONS, ALL_SEGMENTS, IDS_OF_ENTRY, Segment, beside},
+    Txn, channels, feeds, partition, places,
+    table::{ALL_PARTITIONS, ALL_SEGMENTS, IDS_OF_ENTRY, beside},
 };
 use crate::{
     command::row_bytes,
@@ -93,13 +93,11 @@ pub(crate) fn clean(txn: &mut Txn<'_>) {
         left -= records.len();
         for record in records {
             match record {
-                Leftover::Segment(id) => {
-                    statistics::delete(txn, id);
-                    txn.delete::<Segment>(&id);
-                }
+                Leftover::Segment(id) => places::end(txn, id),
                 Leftover::Partition(id) => txn.delete::<pb::Partition>(&id),
                 Leftover::Collection(id) => {
                     left = left.saturating_sub(channels::delete_all(txn, id));
+                    places::drop_load(txn, id);
                     txn.delete::<pb::Collection>(&id);
                 }
             }

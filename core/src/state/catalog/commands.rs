@@ -1,8 +1,8 @@
 //! Hands each request that changes the catalog to its rule.
 
 use super::{
-    Txn, channels, collection, configuration, definition, ids, participants, partition, report, segment,
-    statistics, tenants, ticks, timestamps,
+    Txn, channels, collection, configuration, definition, ids, participants, partition, places, report,
+    segment, statistics, tenants, ticks, timestamps,
 };
 use crate::{
     command::level_of,
@@ -11,7 +11,7 @@ use crate::{
     state::feature::Outcome,
     types::Timestamp,
 };
-use pb::client_request::Body as Request;
+use pb::{client_reply::Body, client_request::Body as Request};
 use quorate_proto::{
     v1 as pb,
     v2::{self, added_request::Body as Added},
@@ -57,9 +57,22 @@ pub(crate) fn change_added(txn: &mut Txn<'_>, request: &v2::AddedRequest, now: T
     timestamps::cover(txn, now);
 
     match &request.body {
-        Some(Added::Join(request)) => participants::join(txn, request, now),
-        Some(Added::ReportChannel(request)) => channels::report(txn, request, now),
-        Some(Added::ConfigureTicks(request)) => Ok(ticks::configure(txn, request)),
-        _ => Err(invalid("body is of no request that changes the catalog".to_owned())),
+        Some(Added::Join(request)) => return participants::join(txn, request, now),
+        Some(Added::ReportChannel(request)) => return channels::report(txn, request, now),
+        Some(Added::ReplaceSegments(request)) => {
+            let segments = vec![places::replace(txn, request)?];
+            return Ok(Body::ListSegments(pb::ListSegmentsReply { segments, more: false }));
+        }
+        Some(Added::ConfigureTicks(request)) => ticks::configure(txn, request),
+        Some(Added::Load(request)) => places::load(txn, request)?,
+        Some(Added::Release(request)) => places::release(txn, request)?,
+        Some(Added::ReportCopies(request)) => places::report(txn, request)?,
+        Some(Added::DrainQueryNode(request)) => places::drain(txn, request)?,
+        Some(Added::DeleteSegment(request)) => places::delete(txn, request)?,
+        Some(Added::ForgetGarbage(request)) => places::forget_garbage(txn, request)?,
+        _ => return Err(invalid("body is of no request that changes the catalog".to_owned())),
     }
+
+    // It stands for `v2::Done`.
+    Ok(Body::Configure(pb::ConfigureReply::default()))
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Tables,
-    table::{ALL_PARTITIONS, Table, beside, missing},
+    table::{ALL_PARTITIONS, beside, missing},
 };
 use crate::types::{CollectionId, PartitionId, SegmentId};
 use pb::SegmentState;
@@ -21,10 +21,13 @@ impl Tables {
             name => Some(catalog.partition_named(collection, name)?),
         };
 
+        let load = self.places.load(CollectionId(collection.id));
         Ok(message!(v2::Description {
+            replicas: load.map_or(0, |load| load.replicas),
+            tenant: load.map(|load| load.tenant.clone()).unwrap_or_default(),
             collection: Some(collection.clone()),
             partition: partition.and_then(|id| catalog.partitions.get(&id)).map(|it| it.as_ref().clone()),
-            statistics: Some(statistics(catalog, CollectionId(collection.id), partition)),
+            statistics: Some(statistics(self, CollectionId(collection.id), partition)),
         }))
     }
 
@@ -41,18 +44,22 @@ impl Tables {
             location: segment.facts.location.clone(),
             statistics: statistics.map(|it| it.released),
             statistics_at: statistics.map_or(0, |it| it.facts.at),
+            copies: self.places.place(id).map(|place| place.copies.clone()).unwrap_or_default(),
         }))
     }
 }
 
-fn statistics(catalog: &Table, collection: CollectionId, only: Option<PartitionId>) -> v2::Statistics {
+fn statistics(tables: &Tables, collection: CollectionId, only: Option<PartitionId>) -> v2::Statistics {
+    let catalog = &tables.catalog;
     let counts =
         |id: &PartitionId| only.is_none_or(|only| only == *id) && !catalog.dropped_partitions.contains(id);
     let partitions =
         beside(&catalog.partitions_of, collection, only.map_or(ALL_PARTITIONS, |only| only..=only));
     let mut sums = v2::Statistics::default();
 
-    for totals in partitions.filter(counts).filter_map(|id| catalog.totals.get(&id)) {
+    for id in partitions.filter(counts) {
+        let Some(totals) = catalog.totals.get(&id) else { continue };
+        sums.served += tables.places.served(id);
         sums.rows = sums.rows.saturating_add(totals.rows);
         sums.stored_rows = sums.stored_rows.saturating_add(totals.stored_rows);
         sums.memory_bytes = sums.memory_bytes.saturating_add(totals.memory_bytes);

@@ -12,6 +12,7 @@ mod ids;
 mod participants;
 mod partition;
 mod permissions;
+mod places;
 mod query;
 mod report;
 mod segment;
@@ -52,6 +53,8 @@ pub(crate) struct Tables {
     pub(crate) participants: participants::Table,
     /// The owners of channels.
     pub(crate) channels: channels::Table,
+    /// The segments of query nodes.
+    pub(crate) places: places::Table,
     /// What an operator has set; see [`tick_settings`](Self::tick_settings).
     set_ticks: v2::TickSettings,
     pub(crate) tenants: tenants::Table,
@@ -133,6 +136,7 @@ impl Feature for Tables {
                 channels::balance(txn);
                 statistics::forget_departed(txn);
             }
+            AddedCommand::PlaceSegments => places::search(txn),
             _ => return Handled::Passed(command),
         }
         Handled::Done
@@ -140,7 +144,7 @@ impl Feature for Tables {
 
     fn query_added(
         &self,
-        _: &View<'_>,
+        view: &View<'_>,
         request: &AddedRequest,
         tail: &mut v2::ReplyTail,
     ) -> Option<AddedOutcome> {
@@ -148,6 +152,9 @@ impl Feature for Tables {
             AddedRequest::ListChannels(request) => self.list_channels(request).map(Answer::ListChannels),
             AddedRequest::Describe(request) => self.describe(request).map(Answer::Describe),
             AddedRequest::GetSegment(request) => self.get_segment(request).map(Answer::GetSegment),
+            AddedRequest::ListQueryNodes(_) => Ok(Answer::ListQueryNodes(self.list_query_nodes())),
+            AddedRequest::GetRoutes(request) => self.get_routes(request, view.index).map(Answer::GetRoutes),
+            AddedRequest::ListGarbage(request) => self.list_garbage(request).map(Answer::ListGarbage),
             _ => return None,
         };
 
@@ -186,6 +193,9 @@ impl Feature for Tables {
                 let is_due = channels::is_due(&self.channels) || !self.catalog.departed.is_empty();
                 is_due.then_some(AddedCommand::TendCatalog)
             });
+            timers.poll(FullKind::PlaceSegments, || {
+                places::is_due(&self.places).then_some(AddedCommand::PlaceSegments)
+            });
         }
         timers
             .poll(ProposalKind::CleanCatalog, || self.catalog.has_dropped().then_some(Command::CleanCatalog));
@@ -213,9 +223,13 @@ impl Feature for Tables {
             }));
         }
 
+        let [query_nodes, loads, _] = self.places.counts();
         let of_v2_level = [
+            (query_nodes as u64, "query nodes that take segments", "stop them"),
+            (loads as u64, "loaded collections", "release them"),
             (self.channels.working() as u64, "writers that take channels", "stop them"),
             (self.catalog.located, "segments with locations", "drop their collections"),
+            (self.places.len() as u64, "ended segments", "forget them as garbage"),
             (u64::from(self.set_ticks != Default::default()), "settings of ticks", "set the defaults"),
         ];
         if let Some((count, what, remedy)) =
@@ -249,6 +263,7 @@ impl Feature for Tables {
 
         if level == V2_LEVEL {
             channels::forget(txn);
+            places::forget(txn);
             statistics::forget_tails(txn);
             report::forget_tails(txn);
             timestamps::forget_tail(txn);
@@ -270,6 +285,7 @@ impl Feature for Tables {
             report::seal_all(txn);
             ids::skip(txn);
             timestamps::restore(txn);
+            places::restore(txn);
         }
         if step == RestoreStep::Resume && txn.level() >= TICKS_LEVEL {
             feeds::begin(txn);
@@ -295,6 +311,7 @@ impl Feature for Tables {
     }
 
     fn check(&self, _: &View<'_>) -> Result<(), String> {
-        self.check_channels()
+        self.check_channels()?;
+        self.check_places()
     }
 }

@@ -1,6 +1,6 @@
 //! The processes of a vector database: proxies, writers and query nodes. Each holds a lease, and is removed when that ends.
 
-use super::{Tables, Txn, channels, ticks::advance};
+use super::{Tables, Txn, channels, places, ticks::advance};
 use crate::{
     limits::{PARTICIPANT_GRACE_SHARE, PARTICIPANTS},
     refuse::{exhausted, not_found},
@@ -119,8 +119,11 @@ pub(crate) fn register(txn: &mut Txn<'_>, request: pb::RegisterParticipantReques
 pub(crate) fn join(txn: &mut Txn<'_>, request: &v2::JoinRequest, at: Timestamp) -> Outcome {
     let reply = register(txn, request.registration(), at)?;
 
-    if request.role() == Role::Writer {
-        channels::enlist(txn, ParticipantId(txn.index.0));
+    let id = ParticipantId(txn.index.0);
+    match request.role() {
+        Role::Writer => channels::enlist(txn, id),
+        Role::QueryNode => places::enlist(txn, id, request.memory_bytes),
+        Role::Proxy | Role::Unspecified => {}
     }
     Ok(reply)
 }
@@ -128,6 +131,7 @@ pub(crate) fn join(txn: &mut Txn<'_>, request: &v2::JoinRequest, at: Timestamp) 
 /// Deletes a participant whose process has stopped, or whose lease has ended.
 pub(crate) fn delete(txn: &mut Txn<'_>, id: ParticipantId) {
     channels::lose(txn, id);
+    places::discharge(txn, id);
     txn.delete::<pb::Participant>(&id);
 }
 
@@ -136,6 +140,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, id: ParticipantId) {
 pub(crate) fn dismiss(txn: &mut Txn<'_>, id: ParticipantId) {
     if let Some(participant) = pb::Participant::stored(txn.tables(), &id) {
         channels::discharge(txn, id);
+        places::discharge(txn, id);
         txn.put(&id, pb::Participant { removing: true, ..participant });
     }
 }

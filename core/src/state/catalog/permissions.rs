@@ -52,9 +52,13 @@ pub(crate) fn authorize_added_command(rights: &Rights<'_>, command: &AddedComman
 pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &Added) -> Option<Verdict> {
     Some(match request {
         Added::ParticipantHeartbeat(_) => rights.area(Write, Area::Collections),
-        Added::ListChannels(_) | Added::GetTicks(_) | Added::Describe(_) | Added::GetSegment(_) => {
-            rights.area(Read, Area::Collections)
-        }
+        Added::ListChannels(_)
+        | Added::GetTicks(_)
+        | Added::Describe(_)
+        | Added::GetSegment(_)
+        | Added::ListQueryNodes(_)
+        | Added::GetRoutes(_)
+        | Added::ListGarbage(_) => rights.area(Read, Area::Collections),
         _ => return None,
     })
 }
@@ -64,6 +68,13 @@ pub(crate) fn audit_added(request: &Added) -> Option<String> {
     Some(match request {
         Added::Join(it) => format!("register participant {}", it.name),
         Added::ConfigureTicks(_) => "configure ticks".to_owned(),
+        Added::Load(it) => format!("load collection {}", it.collection),
+        Added::Release(it) => format!("release collection {}", it.collection),
+        Added::DrainQueryNode(it) => {
+            format!("{} query node {}", if it.undo { "open" } else { "drain" }, it.participant)
+        }
+        Added::ReplaceSegments(it) => format!("replace segments {:?}", it.segments),
+        Added::DeleteSegment(it) => format!("delete segment {}", it.id),
         _ => return None,
     })
 }

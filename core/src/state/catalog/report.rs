@@ -4,7 +4,7 @@
 //! is closed.
 
 use super::{
-    Txn,
+    Txn, places,
     segment::in_range,
     statistics,
     table::{Segment, Table},
@@ -103,8 +103,11 @@ pub(crate) fn move_on(
             } else {
                 segment.set_state(SegmentState::Flushed);
                 segment.facts.reserved = None;
-                segment.facts.start.clear();
                 segment.facts.location = locations.get(&id.0).map_or_else(String::new, |it| (*it).to_owned());
+                segment.facts.handing_over = places::flushed(txn, &segment, locations.contains_key(&id.0));
+                if !segment.facts.handing_over {
+                    segment.facts.start.clear();
+                }
             }
         }
 

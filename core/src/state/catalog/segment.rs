@@ -61,6 +61,12 @@ fn assign_one(
     let rest = demand.rows % segment_rows;
     let old = with_room(catalog, (partition, demand.channel), rest, segment_rows);
     let opens = full > 0 || old.is_none();
+    let [_, _, garbage] = txn.tables().places.counts();
+    if opens && garbage >= SEGMENTS {
+        return Err(exhausted(format!(
+            "{garbage} segments are garbage: that is the limit; delete their files, and forget them"
+        )));
+    }
     if opens && catalog.segments.len() + DEMANDED_SEGMENTS as usize > SEGMENTS {
         return Err(exhausted(format!(
             "{SEGMENTS} segments are kept: that is the limit; drop collections or partitions"

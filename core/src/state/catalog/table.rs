@@ -121,6 +121,8 @@ pub(crate) struct Table {
     pub(crate) growing: OrdSet<(PartitionId, u32, SegmentId)>,
     /// Segments with room that has not been read yet, by channel.
     pub(crate) reserving: OrdSet<(CollectionId, u32, SegmentId)>,
+    /// Flushed segments that their writers still serve, by channel.
+    pub(crate) handing_over: OrdSet<(CollectionId, u32, SegmentId)>,
     /// How many segments have a location.
     pub(crate) located: u64,
     pub(crate) totals: OrdMap<PartitionId, Totals>,
@@ -143,12 +145,22 @@ impl Table {
     }
 
     /// The segments of a channel that are not flushed, the oldest first.
-    pub(crate) fn open_in(
-        &self,
+    pub(crate) fn open_in(&self, channel: (CollectionId, u32)) -> impl Iterator<Item = &Segment> {
+        self.in_channel(&self.open, channel)
+    }
+
+    /// The flushed segments of a channel that its writer still serves, the oldest first.
+    pub(crate) fn handing_over_in(&self, channel: (CollectionId, u32)) -> impl Iterator<Item = &Segment> {
+        self.in_channel(&self.handing_over, channel)
+    }
+
+    fn in_channel<'a>(
+        &'a self,
+        index: &'a OrdSet<(CollectionId, u32, SegmentId)>,
         (collection, channel): (CollectionId, u32),
-    ) -> impl DoubleEndedIterator<Item = &Segment> {
+    ) -> impl Iterator<Item = &'a Segment> {
         let all = (collection, channel, SegmentId(0))..=(collection, channel, SegmentId(u64::MAX));
-        self.open.range(all).filter_map(|(_, _, id)| self.segments.get(id)).map(AsRef::as_ref)
+        index.range(all).filter_map(|(_, _, id)| self.segments.get(id)).map(AsRef::as_ref)
     }
 
     /// Notes whether a query node is still there, after it or its statistics have changed.
@@ -286,6 +298,9 @@ impl Record for Segment {
             }
             if segment.state() == SegmentState::Growing {
                 index(&mut catalog.growing, (partition, segment.channel, *id), delta);
+            }
+            if segment.facts.handing_over {
+                index(&mut catalog.handing_over, (collection, segment.channel, *id), delta);
             }
             if !segment.rooms.is_empty() {
                 index(&mut catalog.reserving, (collection, segment.channel, *id), delta);

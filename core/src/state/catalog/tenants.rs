@@ -1,6 +1,6 @@
-//! The tenants of a vector database: kept for its processes, which decide by them.
+//! The tenants of a vector database: kept for its processes, and as a bound on the query nodes of their collections.
 
-use super::{Tables, Txn};
+use super::{Tables, Txn, places};
 use crate::{
     limits::TENANTS,
     refuse::{already_exists, exhausted, not_found},
@@ -64,6 +64,7 @@ pub(crate) fn create(txn: &mut Txn<'_>, request: pb::CreateTenantRequest, at: Ti
 
 pub(crate) fn drop(txn: &mut Txn<'_>, name: String) -> Outcome {
     let tenant = named(txn.tables(), &name)?;
+    places::drop_tenant(txn, &name)?;
     txn.delete::<pb::Tenant>(&name);
     Ok(Body::Tenant(tenant))
 }

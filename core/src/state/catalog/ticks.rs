@@ -63,7 +63,7 @@ fn filled(settings: v2::TickSettings, others: v2::TickSettings) -> v2::TickSetti
 }
 
 /// Changes the settings. The defaults have no record, so that they do not stand in the way of a downgrade.
-pub(crate) fn configure(txn: &mut Txn<'_>, request: &v2::ConfigureTicksRequest) -> Body {
+pub(crate) fn configure(txn: &mut Txn<'_>, request: &v2::ConfigureTicksRequest) {
     let settings = filled(request.settings.unwrap_or_default(), txn.tables().tick_settings());
 
     if settings == default_settings() {
@@ -71,7 +71,6 @@ pub(crate) fn configure(txn: &mut Txn<'_>, request: &v2::ConfigureTicksRequest) 
     } else {
         txn.put(&(), settings);
     }
-    Body::Configure(pb::ConfigureReply::default())
 }
 
 /// Publishes the lowest ticks that the leader has gathered from heartbeats.
@@ -97,9 +96,10 @@ pub(crate) fn tick(txn: &mut Txn<'_>, request: &pb::TickRequest, at: Timestamp) 
     let last = participant.tick;
     let tick = request.tick;
 
-    if tables.channels.writer(ParticipantId(id)).is_some() {
+    if tables.channels.writer(ParticipantId(id)).is_some() || tables.places.node(ParticipantId(id)).is_some()
+    {
         return Err(precondition(format!(
-            "writer {id} has joined in quorate.v2: it must send heartbeats there"
+            "participant {id} has joined in quorate.v2: it must send heartbeats there"
         )));
     }
     if tick < last {

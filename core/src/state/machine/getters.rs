@@ -399,6 +399,13 @@ impl State {
         Timestamp::at_ms(self.tables.catalog.timestamps.released.until_ms)
     }
 
+    /// How many segments have fewer copies on query nodes than they should, and how many are garbage.
+    #[must_use]
+    pub fn unsettled_segments(&self) -> (usize, usize) {
+        let places = &self.tables.catalog.places;
+        (places.lacking(), places.counts()[2])
+    }
+
     /// The tables of the catalog, for what a leader adds to them from its memory.
     pub(crate) const fn catalog(&self) -> &crate::state::catalog::Tables {
         &self.tables.catalog

@@ -69,9 +69,10 @@ impl Tables {
         message!(v2::Ownership { collection: key.0.0, channel: key.1, epoch: owned.map_or(0, |it| it.epoch) })
     }
 
-    /// A position in the row log before every row that is not stored.
+    /// A position in the row log before every row that the channel's owner has to hold.
     fn checkpoint(&self, key: ChannelKey) -> Bytes {
-        match self.catalog.open_in(key).next() {
+        let held = self.catalog.open_in(key).take(1).chain(self.catalog.handing_over_in(key).take(1));
+        match held.min_by_key(|segment| segment.id) {
             Some(oldest) => oldest.facts.start.clone(),
             None => self.channels.position(key),
         }
@@ -81,7 +82,7 @@ impl Tables {
     fn is_report_due(&self, key: ChannelKey, progress: &v2::ChannelProgress) -> bool {
         let Ok(collection) = self.catalog.collection(key.0.0) else { return false };
         let read_below = progress.tick.min(self.published(Feed::ProxyTicks));
-        let mut with_rows = 0;
+        let mut with_rows = self.catalog.handing_over_in(key).count() as u32;
         let mut to_store = 0;
 
         for segment in self.catalog.open_in(key).take(REPORTED_SEGMENTS) {
@@ -102,7 +103,7 @@ impl Tables {
             to_store += u32::from(segment.state() == SegmentState::Flushing && is_read);
         }
 
-        // It has rows of a segment that is new, dropped or flushed; or it has not heard that one is to be stored.
+        // It has rows of a segment that is new, dropped or handed over; or it has not heard that one is to be stored.
         progress.segments.min(REPORTED_SEGMENTS as u32) > with_rows || progress.storing < to_store
     }
 
@@ -133,7 +134,7 @@ impl Tables {
         Ok(reply)
     }
 
-    fn channel_status(&self, key: ChannelKey, collection: &str) -> v2::ChannelStatus {
+    pub(crate) fn channel_status(&self, key: ChannelKey, collection: &str) -> v2::ChannelStatus {
         let mut status = message!(v2::ChannelStatus {
             ownership: Some(self.ownership(key)),
             checkpoint: self.checkpoint(key),

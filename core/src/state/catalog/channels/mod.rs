@@ -2,7 +2,7 @@
 //!
 //! Safety rests on the epoch alone: the report of a former owner is refused, and only a report can have a segment stored. So a channel
 //! moves at once, whether its last owner is dead, frozen or merely has too many. The new owner reads the row log again from the
-//! checkpoint, which the masters work out themselves: the position that was known when the oldest unflushed segment was opened.
+//! checkpoint, which the masters work out themselves: the position that was known when the oldest segment that it holds was opened.
 
 mod balance;
 mod duties;

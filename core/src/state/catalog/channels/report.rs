@@ -57,7 +57,10 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
     }
 
     let catalog = &txn.tables().catalog;
-    let is_needed = |id: &u64| open(catalog, key, *id).is_some_and(|segment| !catalog.is_dropped(segment));
+    let is_needed = |id: &u64| {
+        let held = open(catalog, key, *id).or_else(|| catalog.handing_over_in(key).find(|it| it.id == *id));
+        held.is_some_and(|segment| !catalog.is_dropped(segment))
+    };
     reply.flush.retain(is_needed);
     reply.gone = rows.keys().copied().filter(|id| !is_needed(id)).collect();
     Ok(Body::ReportRows(reply))

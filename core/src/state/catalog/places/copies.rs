@@ -1,0 +1,211 @@
+//! The steps of one place: copies are made, loaded and released, and it enters and leaves the routes.
+
+use super::{
+    super::{Tables, Txn, table::Segment},
+    table::{serves, staying, stays},
+};
+use crate::{
+    command::row_bytes,
+    limits::HANDED_OVER_SEGMENTS,
+    types::{CollectionId, ParticipantId, SegmentId},
+};
+use quorate_proto::{
+    message,
+    v2::{self, CopyState, PlaceStage},
+};
+
+/// The place of a flushed segment that has none yet. Until a node reports on it, each row counts with its largest size.
+pub(super) fn new_place(tables: &Tables, segment: &Segment, stage: PlaceStage) -> v2::Place {
+    let collection = CollectionId(segment.collection);
+    let row = tables.catalog.collections.get(&collection).map_or(1, |it| row_bytes(&it.fields));
+
+    message!(v2::Place {
+        segment: segment.id,
+        collection: segment.collection,
+        partition: segment.partition,
+        rows: segment.rows,
+        memory_bytes: segment.rows.saturating_mul(row),
+        stage: stage.into(),
+        replicas: tables.places.load(collection).map_or(0, |load| load.replicas),
+    })
+}
+
+/// Gives a segment that was just flushed its place, if its collection is loaded. `is_served`: its writer can serve it until it is
+/// loaded. Returns whether the writer is to do so.
+pub(crate) fn flushed(txn: &mut Txn<'_>, segment: &Segment, is_served: bool) -> bool {
+    let tables = txn.tables();
+    let collection = CollectionId(segment.collection);
+    if tables.places.load(collection).is_none() {
+        return false;
+    }
+
+    // While no query node has room, a writer must not have to keep ever more.
+    let waiting = tables.catalog.handing_over_in((collection, segment.channel)).count();
+    let hands_over = is_served && waiting < HANDED_OVER_SEGMENTS;
+    let stage = if hands_over { PlaceStage::Standby } else { PlaceStage::Routed };
+
+    let mut place = new_place(tables, segment, stage);
+    fill_up(txn, &mut place);
+    save(txn, place);
+    hands_over
+}
+
+/// Whether a node can take a copy: it has none, and has room.
+pub(super) fn can_take(tables: &Tables, id: ParticipantId, place: &v2::Place) -> bool {
+    let used = tables.places.usage(id).bytes.saturating_add(place.memory_bytes);
+    let has_room = tables.places.node(id).is_some_and(|node| used <= node.memory_bytes);
+    has_room && place.copies.iter().all(|copy| copy.node != id.0)
+}
+
+/// The nodes to which a place is bound, if its collection belongs to a tenant.
+pub(super) fn tenant_nodes<'a>(tables: &'a Tables, place: &v2::Place) -> Option<&'a [u64]> {
+    let load =
+        tables.places.loads.get(&CollectionId(place.collection)).filter(|load| !load.tenant.is_empty())?;
+    Some(tables.places.tenant_nodes.get(&load.tenant).map_or(&[], |it| &it.nodes))
+}
+
+/// The emptiest node that can take a copy.
+fn choose_node(tables: &Tables, place: &v2::Place) -> Option<ParticipantId> {
+    let fits = |(_, id): &(u64, ParticipantId)| can_take(tables, *id, place);
+
+    let emptiest = match tenant_nodes(tables, place) {
+        Some(nodes) => {
+            nodes.iter().filter_map(|id| tables.places.fill_of(ParticipantId(*id))).filter(fits).min()
+        }
+        None => tables.places.by_fill.iter().copied().find(fits),
+    };
+    emptiest.map(|(_, id)| id)
+}
+
+pub(super) fn add_copy(txn: &Txn<'_>, place: &mut v2::Place, node: ParticipantId) {
+    place.copies.push(message!(v2::Copy {
+        node: node.0,
+        state: CopyState::Loading.into(),
+        epoch: txn.index.0
+    }));
+}
+
+/// Adds copies until a place has its replicas, or no node has room. Returns whether it has added any.
+pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
+    let tables = txn.tables();
+    let before = staying(place);
+
+    while staying(place) < place.replicas {
+        // A copy whose successor has failed, or whose node is no longer drained, is cheaper than a new one.
+        let bound = tenant_nodes(tables, place);
+        let may_stay = |copy: &&mut v2::Copy| {
+            let is_open = tables.places.fill_of(ParticipantId(copy.node)).is_some();
+            copy.state() == CopyState::Leaving
+                && is_open
+                && bound.is_none_or(|nodes| nodes.contains(&copy.node))
+        };
+
+        if let Some(copy) = place.copies.iter_mut().find(may_stay) {
+            copy.set_state(CopyState::Loaded);
+        } else if let Some(node) = choose_node(tables, place) {
+            add_copy(txn, place, node);
+        } else {
+            break;
+        }
+    }
+    staying(place) > before
+}
+
+/// Releases the copies that a place has too many. One that is leaving goes only when enough others are loaded.
+fn release_surplus(place: &mut v2::Place) {
+    for state in [CopyState::Loading, CopyState::Loaded] {
+        while staying(place) > place.replicas
+            && let Some(copy) = place.copies.iter_mut().rfind(|copy| copy.state() == state)
+        {
+            copy.set_state(CopyState::Releasing);
+        }
+    }
+
+    while place.copies.iter().filter(|copy| serves(copy)).count() > place.replicas as usize
+        && let Some(copy) = place.copies.iter_mut().find(|copy| copy.state() == CopyState::Leaving)
+    {
+        copy.set_state(CopyState::Releasing);
+    }
+}
+
+/// What a reader is told of a place. `None`: nothing.
+pub(super) fn route(place: &v2::Place) -> Option<v2::Route> {
+    (place.stage() != PlaceStage::Standby).then(|| {
+        message!(v2::Route {
+            segment: place.segment,
+            partition: place.partition,
+            nodes: place.copies.iter().filter(|copy| serves(copy)).map(|copy| copy.node).collect(),
+            ended: place.stage() == PlaceStage::Ended,
+        })
+    })
+}
+
+/// Writes a place, with all that follows from its copies and its replicas.
+pub(super) fn save(txn: &mut Txn<'_>, mut place: v2::Place) {
+    let id = SegmentId(place.segment);
+    release_surplus(&mut place);
+
+    if place.stage() == PlaceStage::Standby && (place.replicas == 0 || place.copies.iter().any(serves)) {
+        take_over(txn, &mut place);
+        place.set_stage(PlaceStage::Routed);
+    }
+
+    let old = txn.tables().places.place(id);
+    if old.and_then(route) != route(&place) {
+        place.changed = txn.index.0;
+    }
+
+    if place.stage() == PlaceStage::Routed && place.replicas == 0 && place.copies.is_empty() {
+        if old.is_some() {
+            txn.delete::<v2::Place>(&id);
+        }
+    } else if old != Some(&place) {
+        txn.put(&id, place);
+    }
+}
+
+/// Takes out of the routes what has served the rows of a place that stood by.
+fn take_over(txn: &mut Txn<'_>, place: &mut v2::Place) {
+    txn.edit(&SegmentId(place.segment), |segment: &mut Segment| {
+        segment.facts.handing_over = false;
+        segment.facts.start.clear();
+    });
+
+    for id in core::mem::take(&mut place.replaces) {
+        if let Some(replaced) = txn.tables().places.place(SegmentId(id)).cloned() {
+            retire(txn, replaced);
+        }
+    }
+}
+
+/// Takes a place out of the routes for good, and has its copies released.
+pub(super) fn retire(txn: &mut Txn<'_>, mut place: v2::Place) {
+    if place.stage() == PlaceStage::Standby {
+        take_over(txn, &mut place);
+    }
+
+    place.set_stage(PlaceStage::Ended);
+    place.replicas = 0;
+    save(txn, place);
+}
+
+/// Has the copy on a node replaced: one that is loaded serves until then.
+pub(super) fn vacate(place: &mut v2::Place, node: ParticipantId) {
+    for copy in place.copies.iter_mut().filter(|copy| copy.node == node.0 && stays(copy)) {
+        copy.set_state(if serves(copy) { CopyState::Leaving } else { CopyState::Releasing });
+    }
+}
+
+/// Has the leader search for places, because there may be more room or more need than at its last search.
+pub(super) fn wake(txn: &mut Txn<'_>) {
+    if txn.tables().places.loads.is_empty() {
+        return;
+    }
+
+    let mut search = txn.tables().places.search;
+    search.again = (search.copies, search.collection) != (0, 0);
+    search.due = true;
+    if search != txn.tables().places.search {
+        txn.put(&(), search);
+    }
+}

@@ -1,0 +1,196 @@
+//! Deletes and replaces flushed segments. What is left of one is garbage once no query node holds or loads it.
+
+use super::{
+    super::{
+        Tables, Txn, statistics,
+        table::{IDS_OF_ENTRY, Segment, missing},
+    },
+    copies::{fill_up, new_place, retire, save},
+};
+use crate::{
+    refuse::{invalid, precondition},
+    state::page::Page,
+    types::{CollectionId, SegmentId},
+};
+use pb::SegmentState;
+use quorate_proto::{
+    message, v1 as pb,
+    v2::{self, PlaceStage},
+};
+
+/// A flushed segment that is not dropped.
+fn flushed(tables: &Tables, id: u64) -> Result<&Segment, pb::Refusal> {
+    let catalog = &tables.catalog;
+    let found = catalog.segments.get(&SegmentId(id)).filter(|segment| !catalog.is_dropped(segment));
+    let segment = found.ok_or_else(|| missing("segment", id))?;
+
+    if segment.state() != SegmentState::Flushed {
+        return Err(precondition(format!(
+            "segment {id} is not flushed: its writer may still add rows; flush it first"
+        )));
+    }
+    Ok(segment)
+}
+
+/// Takes a segment out of the catalog, and returns its place, which is all that is left of it.
+fn unlist(txn: &mut Txn<'_>, segment: &Segment) -> v2::Place {
+    let id = SegmentId(segment.id);
+    let known = txn.tables().places.place(id).cloned();
+    let mut place = known.unwrap_or_else(|| new_place(txn.tables(), segment, PlaceStage::Routed));
+    place.location.clone_from(&segment.facts.location);
+
+    statistics::delete(txn, id);
+    txn.delete::<Segment>(&id);
+    place
+}
+
+/// Deletes a segment of a dropped collection or partition. One whose file the masters know of becomes garbage.
+pub(crate) fn end(txn: &mut Txn<'_>, id: SegmentId) {
+    let Some(segment) = txn.tables().catalog.segments.get(&id).cloned() else { return };
+    let is_known = !segment.facts.location.is_empty() || txn.tables().places.place(id).is_some();
+
+    let place = unlist(txn, &segment);
+    if is_known {
+        retire(txn, place);
+    }
+}
+
+/// Deletes a flushed segment with its rows.
+pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteSegmentRequest) -> Result<(), pb::Refusal> {
+    let segment = flushed(txn.tables(), request.id)?.clone();
+
+    let place = unlist(txn, &segment);
+    retire(txn, place);
+    Ok(())
+}
+
+/// Replaces flushed segments by a new one. In a loaded collection they stay in the routes until it is loaded.
+pub(crate) fn replace(
+    txn: &mut Txn<'_>,
+    request: &v2::ReplaceSegmentsRequest,
+) -> Result<pb::Segment, pb::Refusal> {
+    let old = replaced(txn.tables(), request)?;
+    let id = SegmentId(txn.index.0.saturating_mul(IDS_OF_ENTRY).saturating_add(1));
+    let released = pb::Segment {
+        id: id.0,
+        rows: request.rows,
+        opened: old.iter().map(|it| it.opened).min().unwrap_or(0),
+        assigned_until: old.iter().map(|it| it.assigned_until).max().unwrap_or(0),
+        ..old[0].released.clone()
+    };
+    let closed = old.iter().map(|it| it.facts.closed).max().unwrap_or(0);
+    let new = Segment {
+        released,
+        facts: message!(v2::SegmentTail { closed: closed, location: request.location.clone() }),
+    };
+    txn.put(&id, new.clone());
+
+    for segment in &old {
+        let mut place = unlist(txn, segment);
+        place.set_stage(PlaceStage::Replaced);
+        place.replicas =
+            txn.tables().places.load(CollectionId(place.collection)).map_or(0, |load| load.replicas);
+        fill_up(txn, &mut place);
+        save(txn, place);
+    }
+
+    let mut place = new_place(txn.tables(), &new, PlaceStage::Standby);
+    place.replaces.clone_from(&request.segments);
+    fill_up(txn, &mut place);
+    save(txn, place);
+    Ok(new.released)
+}
+
+/// The segments that a request replaces, if they can be replaced by the one that it describes. There is at least one.
+fn replaced(tables: &Tables, request: &v2::ReplaceSegmentsRequest) -> Result<Vec<Segment>, pb::Refusal> {
+    let mut old: Vec<Segment> = Vec::new();
+
+    for &id in &request.segments {
+        let segment = flushed(tables, id)?;
+        if tables.places.place(SegmentId(id)).is_some_and(|place| place.stage() == PlaceStage::Standby) {
+            return Err(precondition(format!(
+                "segment {id} is not loaded yet: try again when a query node serves it"
+            )));
+        }
+        if let Some(first) =
+            old.first().filter(|it| (it.partition, it.channel) != (segment.partition, segment.channel))
+        {
+            return Err(invalid(format!(
+                "segments: {} and {id} must be of one partition and one channel",
+                first.id
+            )));
+        }
+        if segment.facts.location == request.location {
+            return Err(invalid(format!(
+                "location is that of segment {id}, which becomes garbage: it must be a new one"
+            )));
+        }
+        old.push(segment.clone());
+    }
+
+    let first = old.first().ok_or_else(|| invalid("segments is empty".to_owned()))?;
+    let there = old.iter().fold(0, |sum: u64, it| sum.saturating_add(it.rows));
+    let fitting = tables.catalog.collection(first.collection)?.segment_rows;
+    if request.rows > there.min(fitting) {
+        return Err(invalid(format!(
+            "rows is {}: the segments have {there}, and {fitting} fit into one; it must be at most both",
+            request.rows
+        )));
+    }
+    Ok(old)
+}
+
+/// Deletes the records of garbage whose files are deleted. Those that are gone already are skipped.
+pub(crate) fn forget_garbage(
+    txn: &mut Txn<'_>,
+    request: &v2::ForgetGarbageRequest,
+) -> Result<(), pb::Refusal> {
+    let tables = txn.tables();
+    let ids = || request.segments.iter().map(|id| SegmentId(*id));
+
+    let is_known =
+        |id: &SegmentId| tables.places.place(*id).is_some() || tables.catalog.segments.contains_key(id);
+    if let Some(id) = ids().filter(is_known).find(|id| !tables.places.garbage.contains(id)) {
+        return Err(precondition(format!("segment {id} is no garbage: its file is still needed")));
+    }
+
+    for id in ids() {
+        let Some(&v2::Place { collection, changed, .. }) = txn.tables().places.place(id) else { continue };
+
+        // A reader that has not yet heard of its end never will.
+        txn.edit(&CollectionId(collection), |load: &mut v2::CollectionLoad| {
+            load.kept_after = load.kept_after.max(changed)
+        });
+        txn.delete::<v2::Place>(&id);
+    }
+    Ok(())
+}
+
+impl Tables {
+    pub(crate) fn list_garbage(
+        &self,
+        request: &v2::ListGarbageRequest,
+    ) -> Result<v2::ListGarbageReply, pb::Refusal> {
+        let mut page = Page::new(request.limit)?;
+        let mut reply = v2::ListGarbageReply::default();
+
+        for place in self
+            .places
+            .garbage
+            .range(SegmentId(request.after).next()..)
+            .filter_map(|id| self.places.place(*id))
+        {
+            let garbage = message!(v2::Garbage {
+                segment: place.segment,
+                collection: place.collection,
+                location: place.location.clone()
+            });
+            if !page.takes(&garbage) {
+                reply.more = true;
+                break;
+            }
+            reply.garbage.push(garbage);
+        }
+        Ok(reply)
+    }
+}

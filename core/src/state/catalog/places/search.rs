@@ -1,0 +1,240 @@
+//! What the leader has done by itself, a piece in each entry. The most urgent comes first: the segments of nodes that are gone,
+//! then those of collections that were loaded or released, of drained nodes, and that lack copies. Balance comes last.
+
+use super::{
+    super::{
+        Tables, Txn,
+        table::{ALL_SEGMENTS, beside},
+    },
+    copies::{add_copy, can_take, fill_up, new_place, save, tenant_nodes, vacate, wake},
+    table::{Table, fill, staying},
+};
+use crate::{
+    limits::{BALANCING_LOADS, IMBALANCE_PERCENT, PLACED_SEGMENTS, piece},
+    types::{CollectionId, ParticipantId, SegmentId},
+};
+use pb::SegmentState;
+use quorate_proto::{
+    message, v1 as pb,
+    v2::{self, CopyState, PlaceStage},
+};
+
+/// After so many segments of a collection that find no room, its others are not tried.
+const MISSES: usize = 16;
+/// So many of the fullest nodes, of the emptiest ones, and of a node's segments, are looked at for one move.
+const CANDIDATES: usize = 8;
+
+const STATES: [CopyState; 4] =
+    [CopyState::Loaded, CopyState::Leaving, CopyState::Loading, CopyState::Releasing];
+
+/// Whether [`search`] has anything to do.
+pub(crate) fn is_due(table: &Table) -> bool {
+    table.search.due || !table.gone.is_empty() || !table.scanning.is_empty()
+}
+
+/// Does the next piece of the work.
+pub(crate) fn search(txn: &mut Txn<'_>) {
+    let mut left = piece(PLACED_SEGMENTS);
+
+    while left > 0 {
+        let table = &txn.tables().places;
+        let spent = if let Some(&node) = table.gone.get_min() {
+            clear_node(txn, node, left)
+        } else if let Some(&collection) = table.scanning.get_min() {
+            scan(txn, collection, left)
+        } else if table.search.due {
+            go_on(txn, left)
+        } else {
+            return;
+        };
+        left = left.saturating_sub(spent.max(1));
+    }
+}
+
+/// Changes some places. Returns how many.
+fn change_each(txn: &mut Txn<'_>, ids: Vec<SegmentId>, change: impl Fn(&mut v2::Place)) -> usize {
+    for id in &ids {
+        let Some(mut place) = txn.tables().places.place(*id).cloned() else { continue };
+        change(&mut place);
+        fill_up(txn, &mut place);
+        save(txn, place);
+    }
+    ids.len()
+}
+
+/// Gives the segments of a node that is gone other places, and at last deletes its record.
+fn clear_node(txn: &mut Txn<'_>, node: ParticipantId, most: usize) -> usize {
+    let table = &txn.tables().places;
+    let ids: Vec<SegmentId> = STATES.into_iter().flat_map(|state| table.on(node, state)).take(most).collect();
+
+    if ids.is_empty() {
+        txn.delete::<v2::QueryNode>(&node);
+        wake(txn);
+    }
+    change_each(txn, ids, |place| place.copies.retain(|copy| copy.node != node.0))
+}
+
+/// Brings the next segments of a collection into line with its load.
+fn scan(txn: &mut Txn<'_>, collection: CollectionId, most: usize) -> usize {
+    let Some(mut load) = txn.tables().places.loads.get(&collection).cloned() else { return 0 };
+    renew_tenant_nodes(txn, collection);
+
+    let after = SegmentId(load.scanned.unwrap_or(0)).next()..=*ALL_SEGMENTS.end();
+    let ids: Vec<SegmentId> =
+        beside(&txn.tables().catalog.segments_of, collection, after).take(most).collect();
+    let mut spent = 0;
+    for id in &ids {
+        spent += follow_load(txn, *id, load.replicas);
+        load.scanned = Some(id.0);
+        if spent >= most {
+            break;
+        }
+    }
+
+    if ids.is_empty() {
+        load.scanned = None;
+        if !load.complete {
+            load.complete = true;
+            load.kept_after = txn.index.0;
+        }
+        wake(txn);
+    }
+    match (load.replicas, load.scanned) {
+        (0, None) => txn.delete::<v2::CollectionLoad>(&collection),
+        _ => txn.put(&collection, load),
+    }
+    spent
+}
+
+/// Gives a segment, and those that serve in its stead, so many copies. Returns how many places that were.
+fn follow_load(txn: &mut Txn<'_>, id: SegmentId, replicas: u32) -> usize {
+    let tables = txn.tables();
+    if let Some(place) = tables.places.place(id) {
+        let ids = place.replaces.iter().map(|it| SegmentId(*it)).chain([id]).collect();
+        return change_each(txn, ids, |place| place.replicas = replicas);
+    }
+
+    if let Some(segment) = tables.catalog.segments.get(&id).filter(|it| it.state() == SegmentState::Flushed) {
+        let mut place = new_place(tables, segment, PlaceStage::Routed);
+        fill_up(txn, &mut place);
+        save(txn, place);
+    }
+    1
+}
+
+/// Gives the tenant of a collection as many query nodes as it may have: it keeps those that take segments, and gets the emptiest.
+fn renew_tenant_nodes(txn: &mut Txn<'_>, collection: CollectionId) {
+    let tables = txn.tables();
+    let Some(tenant) = tables.places.loads.get(&collection).and_then(|load| tables.tenants.get(&load.tenant))
+    else {
+        return;
+    };
+
+    let before = tables.places.tenant_nodes.get(&tenant.name).map_or(&[][..], |it| &it.nodes);
+    let kept = before.iter().copied().filter(|id| tables.places.fill_of(ParticipantId(*id)).is_some());
+    let others = tables.places.by_fill.iter().map(|(_, id)| id.0).filter(|id| !before.contains(id));
+    let nodes: Vec<u64> = kept.chain(others).take(tenant.query_nodes as usize).collect();
+
+    if nodes != before {
+        txn.put(&tenant.name.clone(), message!(v2::TenantNodes { nodes: nodes }));
+    }
+}
+
+/// Takes the next step of a search. Returns how many places it has looked at.
+fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
+    let table = &txn.tables().places;
+    let mut search = table.search;
+
+    for &node in &table.draining {
+        let staying = table.on(node, CopyState::Loading).chain(table.on(node, CopyState::Loaded));
+        let ids: Vec<SegmentId> = staying.take(most).collect();
+        if !ids.is_empty() {
+            // What finds no place at once is tried again, when its tenant has another node.
+            wake(txn);
+            return change_each(txn, ids, |place| vacate(place, node));
+        }
+    }
+
+    let from = (search.copies, CollectionId(search.collection), SegmentId(0));
+    if let Some(&(copies, collection, _)) = table.lacking.get_next(&from) {
+        let (spent, is_through) = place_lacking(txn, (copies, collection), most);
+        search.copies = copies;
+        search.collection = collection.0 + u64::from(is_through);
+        txn.put(&(), search);
+        return spent;
+    }
+
+    if search.again {
+        txn.put(&(), message!(v2::PlaceSearch { due: true }));
+    } else if let Some((id, from, to)) = next_move(txn.tables()) {
+        move_copy(txn, id, from, to);
+    } else {
+        txn.delete::<v2::PlaceSearch>(&());
+    }
+    1
+}
+
+/// Looks for room for the segments of a collection that have so many copies. Returns how many it has tried, and whether no more of
+/// them can be placed.
+fn place_lacking(txn: &mut Txn<'_>, (copies, collection): (u32, CollectionId), most: usize) -> (usize, bool) {
+    renew_tenant_nodes(txn, collection);
+
+    let all = (copies, collection, SegmentId(0))..=(copies, collection, SegmentId(u64::MAX));
+    let ids: Vec<SegmentId> =
+        txn.tables().places.lacking.range(all).map(|(.., id)| *id).take(most + MISSES).collect();
+    let mut placed = 0;
+    let mut missed = 0;
+
+    for id in ids {
+        let Some(mut place) = txn.tables().places.place(id).cloned() else { continue };
+        if fill_up(txn, &mut place) {
+            save(txn, place);
+            placed += 1;
+        } else {
+            missed += 1;
+        }
+
+        if placed == most || missed == MISSES {
+            break;
+        }
+    }
+    (placed + missed, placed < most)
+}
+
+/// A segment to move from a full node to an empty one. The move leaves both emptier than the full one was, so none is undone.
+fn next_move(tables: &Tables) -> Option<(SegmentId, ParticipantId, ParticipantId)> {
+    let table = &tables.places;
+    let emptiest =
+        table.by_fill.iter().take(CANDIDATES).filter(|(_, id)| table.usage(*id).loading < BALANCING_LOADS);
+
+    for &(least, to) in emptiest {
+        let node = table.node(to)?;
+        let is_fuller = |(most, _): &&(u64, _)| most.saturating_sub(least) > most / 100 * IMBALANCE_PERCENT;
+
+        for &(most, from) in table.by_fill.iter().rev().take(CANDIDATES).take_while(is_fuller) {
+            let is_worth_it = |place: &&v2::Place| {
+                let is_settled =
+                    staying(place) == place.replicas && place.copies.len() == place.replicas as usize;
+                let is_allowed = tenant_nodes(tables, place).is_none_or(|nodes| nodes.contains(&to.0));
+                let after = fill(table.usage(to).staying_bytes.saturating_add(place.memory_bytes), node);
+                is_settled && is_allowed && after < most && can_take(tables, to, place)
+            };
+
+            // The oldest and the newest segments are likely to be of different collections, and of different sizes.
+            let loaded = || table.on(from, CopyState::Loaded);
+            let ends = loaded().take(CANDIDATES).chain(loaded().rev().take(CANDIDATES));
+            if let Some(place) = ends.filter_map(|id| table.place(id)).find(is_worth_it) {
+                return Some((SegmentId(place.segment), from, to));
+            }
+        }
+    }
+    None
+}
+
+fn move_copy(txn: &mut Txn<'_>, id: SegmentId, from: ParticipantId, to: ParticipantId) {
+    let Some(mut place) = txn.tables().places.place(id).cloned() else { return };
+
+    vacate(&mut place, from);
+    add_copy(txn, &mut place, to);
+    save(txn, place);
+}

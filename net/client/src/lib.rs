@@ -47,6 +47,8 @@ pub use client::{Client, ClientError, ClientOptions, ClientStream, Expected};
 #[doc(inline)]
 pub use dial::{Connection, Credentials, Login};
 #[doc(inline)]
+pub use quorate_base::routes::Routes;
+#[doc(inline)]
 pub use quorate_proto::calls::{AddedCall, Call};
 /// The messages of etcd's API: ranges, transactions, watches and leases.
 #[doc(inline)]
@@ -54,3 +56,6 @@ pub use quorate_proto::etcd;
 /// The messages of Quorate's own requests and replies.
 #[doc(inline)]
 pub use quorate_proto::v1 as api;
+/// The requests and replies that were added since those were closed, and the macro that makes them.
+#[doc(inline)]
+pub use quorate_proto::{message, v2};

@@ -17,7 +17,9 @@ pub const WATCH_PERIOD: Duration = Duration::from_millis(50);
 pub const WATCH_REFRESH: Duration = Duration::from_secs(5);
 /// How often the watch of a feed replies even if nothing is new.
 pub const FEED_REFRESH: Duration = Duration::from_secs(1);
-/// How often a participant sends its tick.
+/// How often a call that waits for a change of the catalog looks again.
+pub const CATALOG_POLL: Duration = Duration::from_millis(100);
+/// How often a participant sends its tick, until the masters name another period.
 pub const TICK_PERIOD: Duration = Duration::from_millis(200);
 /// The text of a refusal in the headers of a reply, in bytes. Escaping may triple it, and the details repeat it; many clients
 /// accept 8 KiB of headers.

@@ -54,6 +54,8 @@ pub(crate) struct DiskBytes {
 pub(crate) struct Gauges {
     pub(crate) state: Stats,
     pub(crate) failing_schedules: u64,
+    /// How many segments lack copies, and how many are garbage.
+    pub(crate) unsettled_segments: (usize, usize),
     pub(crate) committed: u64,
     pub(crate) pending: u64,
     pub(crate) log_bytes: u64,
@@ -189,6 +191,7 @@ impl View {
             let mut gauges = lock(&self.gauges);
             gauges.state = state.stats();
             gauges.failing_schedules = state.failing_schedules();
+            gauges.unsettled_segments = state.unsettled_segments();
             drop(gauges);
 
             let Watching { watches, wakers } = &mut *lock(&self.watching);

@@ -229,8 +229,6 @@ pub const CLIENTS_MEMORY: (usize, usize) = (1024 * 1024 * 1024, 1024 * 1024);
 pub const CALL_BYTES: (usize, usize) = (8 * 1024, 512);
 /// How often a stream that waits for memory checks again.
 pub const MEMORY_POLL: Duration = Duration::from_millis(100);
-/// How often a call that waits for a change of the catalog looks again.
-pub const CATALOG_POLL: Duration = Duration::from_millis(100);
 /// How long a call waits for a flush, in milliseconds: the maximum, and what 0 stands for.
 pub const FLUSH_WAIT_MS: (u64, u64) = (600_000, 60_000);
 /// How often a watch of a collection's statistics looks again.

@@ -4,6 +4,7 @@
 //! [`ClientError::SessionExpired`] and [`ClientError::Deadline`].
 
 mod call;
+mod catalog;
 mod compat;
 mod connect;
 mod endpoints;

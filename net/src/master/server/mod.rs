@@ -465,6 +465,8 @@ fn services(api: Api) -> Routes {
             v2::sources_server::SourcesServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES),
         )
         .add_service(v2::participants_server::ParticipantsServer::new(api.clone()))
+        .add_service(v2::query_nodes_server::QueryNodesServer::new(api.clone()))
+        .add_service(v2::routes_server::RoutesServer::new(api.clone()))
         .add_service(v2::ticks_server::TicksServer::new(api.clone()))
         .add_service(v2::channels_server::ChannelsServer::new(api.clone()))
         .add_service(v2::collections_server::CollectionsServer::new(api.clone()))

@@ -2,7 +2,7 @@
 
 use super::{Api, BoxStream, is_not_found, refuse, response_at, unary};
 use crate::shared::{
-    limits::{CATALOG_POLL, FLUSH_WAIT_MS, STATISTICS_POLL, STATISTICS_REFRESH},
+    limits::{CATALOG_POLL, FEED_REFRESH, FLUSH_WAIT_MS, STATISTICS_POLL, STATISTICS_REFRESH},
     rt::{self, Duration, Instant},
 };
 use futures::{StreamExt as _, stream};
@@ -10,7 +10,8 @@ use quorate_proto::{
     message, v1 as pb,
     v2::{
         self, channels_server::Channels, collections_server::Collections, participants_server::Participants,
-        segments_server::Segments, ticks_server::Ticks,
+        query_nodes_server::QueryNodes, routes_server::Routes, segments_server::Segments,
+        ticks_server::Ticks,
     },
 };
 use tonic::{Request, Response, Status};
@@ -31,6 +32,62 @@ impl Ticks for Api {
 impl Channels for Api {
     unary!(added report, v2::ReportChannelRequest);
     unary!(added list, v2::ListChannelsRequest);
+}
+
+#[tonic::async_trait]
+impl QueryNodes for Api {
+    unary!(added report, v2::ReportCopiesRequest);
+    unary!(added list, v2::ListQueryNodesRequest);
+    unary!(added drain, v2::DrainQueryNodeRequest);
+}
+
+#[tonic::async_trait]
+impl Routes for Api {
+    type WatchStream = BoxStream<v2::RoutesReply>;
+
+    unary!(added get, v2::GetRoutesRequest);
+
+    async fn watch(
+        &self,
+        request: Request<v2::GetRoutesRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let api = self.of(&request);
+        let request = request.into_inner();
+        let (_, first) = api.ask_added(request.clone()).await?;
+
+        let later =
+            stream::try_unfold((api, request, first.clone()), |(api, mut request, last)| async move {
+                request.after = last.position;
+                let next = next_routes(&api, &request, &last).await?;
+                Ok(Some((next.clone(), (api, request, next))))
+            });
+        Ok(Response::new(stream::iter([Ok(first)]).chain(later).boxed()))
+    }
+}
+
+/// The next reply in which a route or an owner has changed; after [`FEED_REFRESH`], one without news as a sign of life.
+async fn next_routes(
+    api: &Api,
+    request: &v2::GetRoutesRequest,
+    last: &v2::RoutesReply,
+) -> Result<v2::RoutesReply, Status> {
+    let owners = |reply: &v2::RoutesReply| {
+        Vec::from_iter(reply.channels.iter().map(|it| it.status.as_ref()?.ownership))
+    };
+    let refresh = Instant::now() + FEED_REFRESH;
+
+    loop {
+        if !last.more {
+            rt::sleep(CATALOG_POLL).await;
+        }
+
+        let (_, next) = api.ask_added(request.clone()).await?;
+        let has_news =
+            !next.routes.is_empty() || (next.reset && next.complete) || owners(&next) != owners(last);
+        if has_news || last.more || Instant::now() >= refresh {
+            return Ok(next);
+        }
+    }
 }
 
 /// The request that describes a whole collection.
@@ -67,6 +124,8 @@ impl Collections for Api {
     }
 
     unary!(added describe_partition, v2::DescribePartitionRequest);
+    unary!(added load, v2::LoadRequest);
+    unary!(added release, v2::ReleaseRequest);
 
     async fn watch(
         &self,
@@ -103,6 +162,10 @@ async fn next_description(
 #[tonic::async_trait]
 impl Segments for Api {
     unary!(added get, v2::GetSegmentRequest);
+    unary!(added replace, v2::ReplaceSegmentsRequest);
+    unary!(added delete, v2::DeleteSegmentRequest);
+    unary!(added list_garbage, v2::ListGarbageRequest);
+    unary!(added forget_garbage, v2::ForgetGarbageRequest);
 
     async fn flush(&self, request: Request<v2::FlushRequest>) -> Result<Response<v2::Description>, Status> {
         let api = self.of(&request);

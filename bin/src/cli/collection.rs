@@ -3,6 +3,7 @@
 use super::{
     Shared,
     feed::WatchArgs,
+    load::{self, LoadArgs, StatisticsArgs},
     pages::{self, PAGE},
 };
 use crate::{
@@ -31,6 +32,9 @@ Examples:
   Divide it, and have what is written flushed soon:
     quorate partition create photos y2026
     quorate segment seal photos
+  Have two query nodes hold each flushed segment, and see which:
+    quorate collection load photos --replicas 2
+    quorate collection routes photos
   Drop it, with all its segments:
     quorate collection drop photos";
 
@@ -47,6 +51,24 @@ pub(super) enum CollectionCommand {
     /// Show a collection, its fields, and how many segments and rows it has
     #[command(after_help = EXAMPLES)]
     Show {
+        /// Its name
+        name: String,
+    },
+    /// Show the sums over a collection's segments
+    #[command(after_help = EXAMPLES)]
+    Statistics(StatisticsArgs),
+    /// Have query nodes hold a collection's flushed segments, or change the number of replicas
+    #[command(after_help = EXAMPLES)]
+    Load(LoadArgs),
+    /// Have the query nodes release a collection's segments
+    #[command(after_help = EXAMPLES)]
+    Release {
+        /// Its name
+        name: String,
+    },
+    /// Show who serves each segment of a loaded collection
+    #[command(after_help = EXAMPLES)]
+    Routes {
         /// Its name
         name: String,
     },
@@ -122,6 +144,10 @@ impl CollectionCommand {
                 ))
             }
             Self::List => list(&cluster, shared.output).await,
+            Self::Statistics(args) => args.run(&cluster, shared.output).await,
+            Self::Load(args) => args.run(&cluster, shared.output).await,
+            Self::Release { name } => load::release(&cluster, name, shared.output).await,
+            Self::Routes { name } => load::routes(&cluster, name, shared.output).await,
             Self::Watch(watch) => watch.run(&cluster, pb::Feed::Definitions, shared.output, definition).await,
             Self::Show { name } => {
                 let collection = cluster.call(pb::GetCollectionRequest { name, id: 0 }).await?;

@@ -5,6 +5,7 @@ mod alarm;
 mod arguments;
 mod bench;
 mod certs;
+mod channel;
 mod collection;
 pub(crate) mod configuration;
 pub(crate) mod credentials;
@@ -24,6 +25,7 @@ mod kv;
 mod lease;
 mod level;
 mod limit;
+mod load;
 mod lock;
 mod manual;
 mod member;
@@ -32,6 +34,7 @@ mod pages;
 mod participant;
 mod partition;
 mod project;
+mod query_node;
 mod recover;
 mod role;
 mod segment;
@@ -242,6 +245,12 @@ enum Command {
     /// See how full the segments of collections are, and seal them
     #[command(subcommand)]
     Segment(segment::SegmentCommand),
+    /// See which writer owns each channel, and how far it has read
+    #[command(subcommand)]
+    Channel(channel::ChannelCommand),
+    /// See how full the query nodes are, and drain them
+    #[command(subcommand)]
+    QueryNode(query_node::QueryNodeCommand),
     /// List and remove the proxies, writers and query nodes of a vector database
     #[command(subcommand)]
     Participant(participant::ParticipantCommand),
@@ -386,6 +395,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Partition(command) => block(shared.closing(command.run(&shared)), false),
         Command::Id(command) => block(shared.closing(command.run(&shared)), false),
         Command::Segment(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Channel(command) => block(shared.closing(command.run(&shared)), false),
+        Command::QueryNode(command) => block(shared.closing(command.run(&shared)), false),
         Command::Participant(command) => block(shared.closing(command.run(&shared)), false),
         Command::Tick(command) => block(shared.closing(command.run(&shared)), false),
         Command::JobType(command) => block(shared.closing(command.run(&shared)), false),

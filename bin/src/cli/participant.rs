@@ -6,15 +6,16 @@ use super::{
     pages::{self, PAGE},
 };
 use crate::{
-    cluster::Client,
+    cluster::{Client, ClientError},
+    config::values::parse_duration,
     failure::Failure,
-    output::{self, Format, Table, time},
+    output::{self, Format, Table, catalog::time_of, time},
 };
 use clap::Subcommand;
 use pb::ParticipantRole as Role;
-use quorate_core::types::Timestamp;
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Proxies, writers and query nodes register themselves. Below the proxies' tick all rows are written; below the writers' tick all are read.
@@ -65,6 +66,16 @@ pub(super) enum TickCommand {
         #[command(flatten)]
         watch: WatchArgs,
     },
+    /// Show or change how often ticks are sent, and how long room in a segment lasts
+    #[command(after_help = EXAMPLES)]
+    Configure {
+        /// The time between the heartbeats of a proxy or a writer: 10ms to 1s; 50ms at first
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        interval: Option<Duration>,
+        /// How long a proxy may use the room that it was given: 500ms to 1m; 2s at first
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        reservation: Option<Duration>,
+    },
 }
 
 impl ParticipantCommand {
@@ -100,7 +111,13 @@ impl ParticipantCommand {
 impl TickCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         let cluster = shared.cluster()?;
-        let Self::Watch { writers, watch } = self else { return show_ticks(&cluster, shared.output).await };
+        let (writers, watch) = match self {
+            Self::Show => return show_ticks(&cluster, shared.output).await,
+            Self::Configure { interval, reservation } => {
+                return configure(&cluster, [interval, reservation], shared.output).await;
+            }
+            Self::Watch { writers, watch } => (writers, watch),
+        };
 
         let (feed, of) =
             if writers { (pb::Feed::WriterTicks, "writers") } else { (pb::Feed::ProxyTicks, "proxies") };
@@ -136,7 +153,14 @@ async fn show_ticks(cluster: &Client, format: Format) -> Result<(), Failure> {
 
     let mut table = Table::new(["OF", "TICK", "TIME", "REGISTERED", "SLOWEST"]);
     let mut json = json!({});
-    for (of, role, tick) in [("proxies", Role::Proxy, proxies), ("writers", Role::Writer, writers)] {
+    let mut remarks = Vec::new();
+    let status = status(cluster).await?.unwrap_or_default();
+
+    let barriers = [
+        ("proxies", Role::Proxy, proxies, status.proxies),
+        ("writers", Role::Writer, writers, status.writers),
+    ];
+    for (of, role, tick, barrier) in barriers {
         let own = || all.iter().filter(|participant| participant.role() == role);
         let count = own().count();
         let slowest = own().min_by_key(|participant| participant.tick);
@@ -147,15 +171,63 @@ async fn show_ticks(cluster: &Client, format: Format) -> Result<(), Failure> {
             "registered": count,
             "slowest": slowest.map(|it| it.id),
         });
+        if let Some(barrier) = barrier {
+            json[of]["lag_ms"] = barrier.lag_ms.into();
+            json[of]["stuck"] = barrier.stuck.into();
+            remarks.extend(remark(of, &barrier));
+        }
+
         let slowest = slowest.map_or_else(|| "-".to_owned(), |it| format!("{} ({})", it.name, it.id));
         table.row([of.to_owned(), tick.to_string(), time_of(tick), count.to_string(), slowest]);
     }
 
-    if format == Format::Json { output::json(&json) } else { table.print() }
+    if format == Format::Json {
+        return output::json(&json);
+    }
+    table.print()?;
+    remarks.iter().try_for_each(|remark| output::line(remark))
 }
 
-fn time_of(tick: u64) -> String {
-    if tick == 0 { "-".to_owned() } else { time::utc(Timestamp(tick).unix_ms()) }
+/// What a leader of feature level 10 knows beyond the feeds. `None`: it is older.
+async fn status(cluster: &Client) -> Result<Option<v2::TickStatus>, Failure> {
+    match cluster.call_added(v2::GetTicksRequest::default()).await {
+        Err(ClientError::Refused { code: pb::RefusalCode::Invalid, .. }) => Ok(None),
+        answer => Ok(Some(answer?)),
+    }
+}
+
+/// What an operator has to know about a barrier, if anything.
+fn remark(of: &str, barrier: &v2::Barrier) -> Option<String> {
+    let lag = time::length(barrier.lag_ms);
+    match barrier.unread {
+        Some(it) => Some(format!("no writer reads channel {} of collection {}: the tick of the {of} is {lag} behind", it.channel, it.collection)),
+        None => barrier.stuck.then(|| {
+            let name = output::harmless(&barrier.slowest_name);
+            format!("the tick of the {of} is stuck, {lag} behind: mend {name}, or run `quorate participant remove {}`", barrier.slowest)
+        }),
+    }
+}
+
+async fn configure(
+    cluster: &Client,
+    [interval, reservation]: [Option<Duration>; 2],
+    format: Format,
+) -> Result<(), Failure> {
+    // A time that is given must not become 0, which leaves a setting as it is.
+    let ms = |time: Option<Duration>| {
+        time.map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1))
+    };
+    let settings = message!(v2::TickSettings { interval_ms: ms(interval), reservation_ms: ms(reservation) });
+    if settings != v2::TickSettings::default() {
+        cluster.call_added(message!(v2::ConfigureTicksRequest { settings: Some(settings) })).await?;
+    }
+
+    let status = cluster.call_added(v2::GetTicksRequest::default()).await?;
+    let v2::TickSettings { interval_ms, reservation_ms, .. } = status.settings.unwrap_or_default();
+    if format == Format::Json {
+        return output::json(&json!({ "interval_ms": interval_ms, "reservation_ms": reservation_ms }));
+    }
+    output::line(&format!("a heartbeat every {interval_ms} ms; room in a segment lasts {reservation_ms} ms"))
 }
 
 fn role(participant: &pb::Participant) -> &'static str {

@@ -7,14 +7,15 @@ use super::{
 };
 use crate::{
     cluster::Client,
+    config::values::parse_duration,
     failure::Failure,
     output::{self, Format, Table, catalog, time},
 };
 use clap::Subcommand;
 use quorate_core::types::Timestamp;
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 /// What can be asked about segments.
 #[derive(Debug, Subcommand)]
@@ -26,7 +27,7 @@ pub(super) enum SegmentCommand {
         /// Only those of this collection
         collection: Option<String>,
     },
-    /// Show what query nodes say of a collection's open segments, and of its indexes
+    /// Show what query nodes say of a collection's segments, and of its indexes
     #[command(after_help = EXAMPLES)]
     Statistics {
         /// Its name
@@ -40,6 +41,31 @@ pub(super) enum SegmentCommand {
         /// Only those of this partition
         #[arg(long, value_name = "NAME", default_value_t)]
         partition: String,
+        /// Wait so long for their rows to be stored, and fail if they are not
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        wait: Option<Duration>,
+    },
+    /// Show one segment: its times, where it is stored, and which query nodes have it
+    #[command(after_help = EXAMPLES)]
+    Show {
+        /// Its id
+        id: u64,
+    },
+    /// Delete a flushed segment with its rows
+    #[command(after_help = EXAMPLES)]
+    Delete {
+        /// Its id
+        id: u64,
+    },
+    /// List the segments that have ended, and whose files no reader needs any more
+    #[command(after_help = EXAMPLES)]
+    Garbage,
+    /// Take segments off that list, once their files are deleted
+    #[command(after_help = EXAMPLES)]
+    Forget {
+        /// Their ids
+        #[arg(required = true)]
+        ids: Vec<u64>,
     },
 }
 
@@ -49,8 +75,30 @@ impl SegmentCommand {
         match self {
             Self::List { collection } => list(&cluster, collection, shared.output).await,
             Self::Statistics { collection } => statistics(&cluster, collection, shared.output).await,
-            Self::Seal { collection, partition } => {
-                seal(&cluster, collection, partition, shared.output).await
+            Self::Seal { collection, partition, wait } => {
+                seal(&cluster, pb::SealSegmentsRequest { collection, partition }, wait, shared.output).await
+            }
+            Self::Show { id } => show(&cluster, id, shared.output).await,
+            Self::Delete { id } => {
+                cluster.call_added(message!(v2::DeleteSegmentRequest { id: id })).await?;
+                if shared.output == Format::Json {
+                    return output::json(&json!({ "id": id, "deleted": true }));
+                }
+                output::line(&format!(
+                    "segment {id} is deleted; `quorate segment garbage` lists it when its file can go"
+                ))
+            }
+            Self::Garbage => garbage(&cluster, shared.output).await,
+            Self::Forget { ids } => {
+                for some in ids.chunks(PAGE as usize) {
+                    cluster
+                        .call_added(message!(v2::ForgetGarbageRequest { segments: some.to_vec() }))
+                        .await?;
+                }
+                if shared.output == Format::Json {
+                    return output::json(&json!({ "forgotten": ids }));
+                }
+                output::line(&format!("{} segments are forgotten", ids.len()))
             }
         }
     }
@@ -133,13 +181,66 @@ async fn statistics(cluster: &Client, name: String, format: Format) -> Result<()
     })
 }
 
+async fn show(cluster: &Client, id: u64, format: Format) -> Result<(), Failure> {
+    let found = cluster.call_added(message!(v2::GetSegmentRequest { id: id })).await?;
+    if format == Format::Json {
+        return output::json(&catalog::whole_segment(&found));
+    }
+
+    let segment = found.segment.unwrap_or_default();
+    let pb::Segment { collection, partition, channel, rows, .. } = segment;
+    let state = catalog::segment_state(&segment);
+    output::line(&format!(
+        "segment {id} of collection {collection}, partition {partition}, channel {channel}: {state}, {rows} rows"
+    ))?;
+    output::line(&format!(
+        "opened {}; closed {}",
+        catalog::time_of(segment.opened),
+        catalog::time_of(found.closed)
+    ))?;
+
+    if !found.location.is_empty() {
+        output::line(&format!("stored at {}", output::word(found.location.as_bytes())))?;
+    }
+    if let Some(pb::SegmentStatistics { participant, memory_bytes, .. }) = found.statistics {
+        let at = catalog::time_of(found.statistics_at);
+        output::line(&format!("{memory_bytes} bytes in memory, as query node {participant} said at {at}"))?;
+    }
+    found.copies.iter().try_for_each(|copy| {
+        output::line(&format!("query node {}: {}", copy.node, catalog::copy_state(copy)))
+    })
+}
+
+async fn garbage(cluster: &Client, format: Format) -> Result<(), Failure> {
+    let mut request = message!(v2::ListGarbageRequest { limit: PAGE });
+    let mut all = Vec::new();
+    loop {
+        let reply = cluster.call_added(request).await?;
+        all.extend(reply.garbage);
+        match all.last() {
+            Some(last) if reply.more => request.after = last.segment,
+            Some(_) | None => break,
+        }
+    }
+
+    if format == Format::Json {
+        let one = |it: &v2::Garbage| json!({ "segment": it.segment, "collection": it.collection, "location": it.location });
+        return output::json(&json!({ "garbage": all.iter().map(one).collect::<Value>() }));
+    }
+
+    let mut table = Table::new(["SEGMENT", "COLLECTION", "LOCATION"]);
+    for it in all {
+        table.row([it.segment.to_string(), it.collection.to_string(), output::word(it.location.as_bytes())]);
+    }
+    table.print()
+}
+
 async fn seal(
     cluster: &Client,
-    collection: String,
-    partition: String,
+    request: pb::SealSegmentsRequest,
+    wait: Option<Duration>,
     format: Format,
 ) -> Result<(), Failure> {
-    let request = pb::SealSegmentsRequest { collection, partition };
     let mut sealed = Vec::new();
     loop {
         let reply = cluster.call(request.clone()).await?;
@@ -149,8 +250,22 @@ async fn seal(
         }
     }
 
+    // A later page names those of earlier pages again, as long as they are not flushed.
+    sealed.sort_unstable();
+    sealed.dedup();
+
+    if let Some(wait) = wait {
+        let flushed = cluster.flush(request.clone(), wait).await;
+        flushed.map_err(|error| {
+            Failure::from(error).with_next("`quorate tick show` says whom the ticks wait for")
+        })?;
+    }
+
     if format == Format::Json {
         return output::json(&json!({ "sealed": sealed }));
+    }
+    if wait.is_some() {
+        return output::line(&format!("{} segments of {} are flushed", sealed.len(), request.collection));
     }
     output::line(&format!(
         "{} segments of {} get no more room, and are flushed when no row can come",

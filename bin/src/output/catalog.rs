@@ -4,7 +4,7 @@
 
 use super::time;
 use quorate_core::types::Timestamp;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use serde_json::{Value, json};
 
 /// The length of a bar that shows how full a segment is.
@@ -105,6 +105,78 @@ pub(crate) fn segment(segment: &pb::Segment) -> Value {
         "opened_text": segment.opened.to_string(),
         "opened_at": time::utc(Timestamp(segment.opened).unix_ms()),
     })
+}
+
+/// A segment with all that is known of it, as JSON.
+pub(crate) fn whole_segment(found: &v2::Segment) -> Value {
+    let mut json = found.segment.as_ref().map_or_else(|| json!({}), segment);
+    json["closed"] = found.closed.into();
+    json["closed_text"] = found.closed.to_string().into();
+    json["location"] = found.location.as_str().into();
+    json["copies"] =
+        found.copies.iter().map(|it| json!({ "node": it.node, "state": copy_state(it) })).collect();
+
+    if let Some(reported) = &found.statistics {
+        json["statistics"] = statistics(reported);
+        json["statistics"]["at"] = found.statistics_at.into();
+        json["statistics"]["at_text"] = found.statistics_at.to_string().into();
+    }
+    json
+}
+
+/// The name of a copy's state.
+pub(crate) fn copy_state(copy: &v2::Copy) -> &'static str {
+    match copy.state() {
+        v2::CopyState::Loading => "loading",
+        v2::CopyState::Loaded => "loaded",
+        v2::CopyState::Leaving => "leaving",
+        v2::CopyState::Releasing => "releasing",
+        _ => "unknown",
+    }
+}
+
+/// The sums over the segments of a collection or partition, as JSON.
+pub(crate) fn description(of: &v2::Description) -> Value {
+    let sums = of.statistics.unwrap_or_default();
+    json!({
+        "rows": sums.rows,
+        "stored_rows": sums.stored_rows,
+        "growing": sums.growing,
+        "sealed": sums.sealed,
+        "flushing": sums.flushing,
+        "flushed": sums.flushed,
+        "served": sums.served,
+        "memory_bytes": sums.memory_bytes,
+        "replicas": of.replicas,
+        "tenant": of.tenant,
+    })
+}
+
+/// A channel as JSON.
+pub(crate) fn channel(status: &v2::ChannelStatus) -> Value {
+    let ownership = status.ownership.unwrap_or_default();
+    json!({
+        "collection": ownership.collection,
+        "collection_name": status.collection_name,
+        "channel": ownership.channel,
+        "epoch": ownership.epoch,
+        "writer": (status.writer != 0).then_some(status.writer),
+        "writer_name": status.writer_name,
+        "writer_address": status.writer_address,
+        "tick": status.tick,
+        "tick_text": status.tick.to_string(),
+        "checkpoint": super::word(&status.checkpoint),
+    })
+}
+
+/// The owner of a channel, for people.
+pub(crate) fn owner(status: &v2::ChannelStatus) -> String {
+    if status.writer == 0 { "-".to_owned() } else { format!("{} ({})", status.writer_name, status.writer) }
+}
+
+/// The time of a timestamp; 0 stands for none.
+pub(crate) fn time_of(timestamp: u64) -> String {
+    if timestamp == 0 { "-".to_owned() } else { time::utc(Timestamp(timestamp).unix_ms()) }
 }
 
 /// A query node's statistics of a segment, as JSON.

@@ -21,6 +21,10 @@ pub(super) struct Facts {
     pub(super) leader: String,
     pub(super) killed: Instant,
     pub(super) proxies: usize,
+    /// How long after a writer and a query node were stopped every channel had an owner and every segment a place again.
+    pub(super) moved: Duration,
+    /// The segments in the routes at the end: those of query nodes, and those of writers.
+    pub(super) routed: Vec<u64>,
 }
 
 /// How long after `moment` the last proxy completed a write that it had begun since. `None`: some proxy has not yet.
@@ -34,7 +38,7 @@ pub(super) fn outage(log: &Log, moment: Instant, proxies: usize) -> Option<Durat
 }
 
 pub(super) fn summary(facts: &Facts, log: &Log, seconds: f64) -> Summary {
-    let rows = log.rows(u64::MAX);
+    let rows = log.rows();
     let all: u64 = rows.values().sum();
     let limit = facts.collection.segment_rows;
     let over: Vec<_> = rows.iter().filter(|(_, rows)| **rows > limit).collect();
@@ -45,6 +49,8 @@ pub(super) fn summary(facts: &Facts, log: &Log, seconds: f64) -> Summary {
         .filter(|segment| rows.get(&segment.id) != Some(&segment.rows))
         .map(|segment| (segment.id, segment.rows, rows.get(&segment.id)))
         .collect();
+    let is_routed_once = |id: &&u64| facts.routed.iter().filter(|routed| routed == id).count() == 1;
+    let unrouted: Vec<_> = rows.keys().filter(|id| !is_routed_once(id)).collect();
     let outage = outage(log, facts.killed, facts.proxies);
 
     let more = |list: String, empty: bool| if empty { String::new() } else { format!(": {list}") };
@@ -83,6 +89,15 @@ pub(super) fn summary(facts: &Facts, log: &Log, seconds: f64) -> Summary {
                 "{} segments were filled, sealed and flushed, each with the rows that were written{}",
                 flushed.len(),
                 more(format!("{wrong:?}"), wrong.is_empty())
+            ),
+        ),
+        check(
+            "routed_once",
+            unrouted.is_empty(),
+            format!(
+                "each segment has one route; the work of a dead writer and query node had moved after {} ms{}",
+                ms(facts.moved),
+                more(format!("{unrouted:?}"), unrouted.is_empty())
             ),
         ),
         check(

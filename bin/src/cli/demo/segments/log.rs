@@ -1,4 +1,4 @@
-//! The log of one channel: the rows that proxies wrote, which are the truth about its segments.
+//! The row log: the rows that proxies wrote, which are the truth about the segments.
 
 use quorate_proto::v1 as pb;
 use std::{
@@ -6,10 +6,10 @@ use std::{
     time::Instant,
 };
 
-/// Some rows with one timestamp.
+/// Some rows of one segment.
 #[derive(Clone, Copy, Debug)]
 struct Batch {
-    timestamp: u64,
+    channel: u32,
     segment: u64,
     rows: u64,
 }
@@ -28,7 +28,7 @@ pub(super) struct ProxyWrite {
 #[derive(Debug, Default)]
 pub(super) struct Log {
     batches: Vec<Batch>,
-    /// The newest tick of the proxies, up to which the writer has read.
+    /// The newest tick in the feed of the proxies.
     pub(super) tick: u64,
     /// How many ticks there were.
     pub(super) ticks: u64,
@@ -54,7 +54,8 @@ impl Log {
         self.ticks += 1;
     }
 
-    /// Writes a proxy's rows at `timestamp`, unless their room has expired. `began`: when the proxy asked for the room.
+    /// Writes a proxy's rows at `timestamp`, unless their room has expired. Each proxy writes to the channel of its own number.
+    /// `began`: when the proxy asked for the room.
     pub(super) fn append(
         &mut self,
         proxy: usize,
@@ -64,7 +65,7 @@ impl Log {
     ) {
         let rooms = assigned.assignments.iter().flat_map(|assignment| &assignment.rooms);
         if timestamp < assigned.expires {
-            rooms.for_each(|room| self.write(timestamp, room.segment, room.rows));
+            rooms.for_each(|room| self.write(proxy as u32, timestamp, room.segment, room.rows));
             self.writes.push(ProxyWrite { proxy, began, ended: Instant::now() });
         } else {
             self.unused += rooms.map(|room| room.rows).sum::<u64>();
@@ -72,7 +73,7 @@ impl Log {
     }
 
     /// Appends a batch, and notes if it is late for its segment or behind a tick.
-    fn write(&mut self, timestamp: u64, segment: u64, rows: u64) {
+    fn write(&mut self, channel: u32, timestamp: u64, segment: u64, rows: u64) {
         if self.flushed.contains(&segment) {
             self.late.push(format!("{rows} rows of segment {segment} at {timestamp}"));
         }
@@ -80,26 +81,29 @@ impl Log {
             self.behind.push(format!("{rows} rows at {timestamp} behind {}", self.tick));
         }
 
-        self.batches.push(Batch { timestamp, segment, rows });
+        self.batches.push(Batch { channel, segment, rows });
     }
 
-    /// The rows of each segment below a timestamp.
-    pub(super) fn rows(&self, below: u64) -> BTreeMap<u64, u64> {
+    /// Adds the rows of a channel from a position on to those of their segments. Returns the position of the log's end.
+    pub(super) fn read(&self, channel: u32, from: usize, rows: &mut BTreeMap<u64, u64>) -> usize {
+        for batch in self.batches.iter().skip(from).filter(|batch| batch.channel == channel) {
+            *rows.entry(batch.segment).or_default() += batch.rows;
+        }
+        self.batches.len()
+    }
+
+    /// The rows of each segment.
+    pub(super) fn rows(&self) -> BTreeMap<u64, u64> {
         let mut rows = BTreeMap::new();
-        for batch in self.batches.iter().filter(|batch| batch.timestamp < below) {
+        for batch in &self.batches {
             *rows.entry(batch.segment).or_default() += batch.rows;
         }
         rows
     }
 
-    /// Records that the writer was told to flush a segment. Returns whether it was told for the first time.
-    pub(super) fn flush(&mut self, segment: u64) -> bool {
-        self.flushed.insert(segment)
-    }
-
-    /// The segments that were flushed.
-    pub(super) fn flushed(&self) -> Vec<u64> {
-        self.flushed.iter().copied().collect()
+    /// Records that a writer was told to flush a segment.
+    pub(super) fn flush(&mut self, segment: u64) {
+        self.flushed.insert(segment);
     }
 }
 
@@ -111,9 +115,9 @@ mod tests {
     fn rows_and_ticks_behind_a_tick_are_noticed() {
         let mut log = Log::default();
         log.ticked(10);
-        log.write(10, 7, 3);
+        log.write(0, 10, 7, 3);
         assert!(log.behind.is_empty());
-        log.write(9, 7, 2);
+        log.write(0, 9, 7, 2);
         log.ticked(10);
         assert_eq!(log.behind.len(), 2);
     }
@@ -121,11 +125,11 @@ mod tests {
     #[test]
     fn rows_after_the_flush_of_their_segment_are_noticed() {
         let mut log = Log::default();
-        log.write(1, 7, 3);
-        assert!(log.flush(7) && !log.flush(7));
-        log.write(2, 8, 3);
+        log.write(0, 1, 7, 3);
+        log.flush(7);
+        log.write(0, 2, 8, 3);
         assert!(log.late.is_empty());
-        log.write(3, 7, 3);
+        log.write(0, 3, 7, 3);
         assert_eq!(log.late.len(), 1);
     }
 }

@@ -1,0 +1,67 @@
+//! `quorate channel`: the owners of channels.
+
+use super::Shared;
+use crate::{
+    failure::Failure,
+    output::{self, Format, Table, catalog},
+};
+use clap::Subcommand;
+use quorate_proto::{message, v2};
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "\
+The masters spread the channels evenly over the writers that have joined.
+
+Examples:
+  See the owners of a collection's channels:
+    quorate channel list photos";
+
+/// What can be asked about channels.
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum ChannelCommand {
+    /// List channels, each with its owner and the tick up to which that has read
+    #[command(after_help = EXAMPLES)]
+    List {
+        /// Only those of this collection
+        collection: Option<String>,
+    },
+}
+
+impl ChannelCommand {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let Self::List { collection } = self;
+        let cluster = shared.cluster()?;
+
+        let mut request = message!(v2::ListChannelsRequest { collection: collection.unwrap_or_default() });
+        let mut channels = Vec::new();
+        loop {
+            let reply = cluster.call_added(request.clone()).await?;
+            channels.extend(reply.channels);
+            match channels.last().and_then(|last| last.ownership) {
+                Some(last) if reply.more => request.after = last.collection,
+                Some(_) | None => break,
+            }
+        }
+
+        if shared.output == Format::Json {
+            return output::json(
+                &json!({ "channels": channels.iter().map(catalog::channel).collect::<Value>() }),
+            );
+        }
+
+        let mut table = Table::new(["COLLECTION", "CHANNEL", "WRITER", "EPOCH", "READ UP TO", "CHECKPOINT"]);
+        for status in channels {
+            let ownership = status.ownership.unwrap_or_default();
+            table.row([
+                status.collection_name.clone(),
+                ownership.channel.to_string(),
+                catalog::owner(&status),
+                ownership.epoch.to_string(),
+                catalog::time_of(status.tick),
+                if status.checkpoint.is_empty() { "-".to_owned() } else { output::word(&status.checkpoint) },
+            ]);
+        }
+        table.print()
+    }
+}

@@ -17,7 +17,7 @@ import jsonschema_rs
 import requests
 import schemathesis
 from masters import Secured, secured
-from members import SOON, b64
+from members import SOON, b64, wait_until
 from schemathesis import GenerationMode
 
 SEED = 1
@@ -26,6 +26,8 @@ CHECKS = ["not_a_server_error", "status_code_conformance", "content_type_conform
 NOT_RANDOM = {
     "jobs/watch": "its stream need not end",
     "feeds/watch": "its stream never ends",
+    "/v2/collections/watch": "its stream never ends",
+    "/v2/routes/watch": "its stream never ends",
     "cluster/change-members": "another voter would take the majority away",
     "cluster/hold-level": "a lower level would switch other routes off",
     "requests/exchange": "it carries every other request, the last two among them",
@@ -190,6 +192,58 @@ def collections(api: Api) -> None:
     api.call("tenants/drop", name="shop")
 
 
+def store_segment(api: Api, writer: str, ownership: Any) -> str:
+    """Takes one row through the life of a segment of `films`, as its proxy and its writer would."""
+    (assignment,) = api.call("segments/assign", demands=[{"collection": ownership["collection"], "rows": 1}])["assignments"]
+    segment = assignment["rooms"][0]["segment"]
+    api.call("segments/seal", collection="films")
+
+    def report(**more: Any) -> Any:
+        tick = api.call("/v2/participants/heartbeat", participant=writer)["proxies_tick"]
+        rows = [{"segment": segment, "rows": "1"}]
+        return api.call("/v2/channels/report", participant=writer, ownership=ownership, tick=tick, position=b64("1"), segments=rows, **more)
+
+    wait_until("the order to store", lambda: segment in report()["store"])
+    report(stored=[{"segment": segment, "location": f"films/{segment}"}])
+    return str(segment)
+
+
+def places(api: Api) -> None:
+    """Each list has an item when it is read, so that the schemas of items are checked too."""
+    api.call("/v2/ticks/configure", settings={"reservation_ms": "500"})
+    api.call("collections/create", name="films", fields=[{"name": "id", "type": "FIELD_TYPE_INT64", "primary_key": True}])
+    assert api.call("/v2/collections/has", collection="films")["exists"]
+    writer = api.call("/v2/participants/join", role="PARTICIPANT_ROLE_WRITER", name="writer", ttl_ms="60000")["id"]
+    (taken,) = wait_until("a channel", lambda: api.call("/v2/participants/heartbeat", participant=writer)["take"])
+    segment = store_segment(api, writer, taken["ownership"])
+    assert api.call("/v2/segments/flush", collection="films")["statistics"]["flushed"] == "1"
+    assert api.call("/v2/channels/list")["channels"][0]["writer"] == writer
+    assert api.call("/v2/ticks/get")["writers"]["slowest"] == writer
+
+    node = api.call("/v2/participants/join", role="PARTICIPANT_ROLE_QUERY_NODE", name="node", ttl_ms="60000", memory_bytes="1000000")["id"]
+    api.call("/v2/collections/load", collection="films")
+    (loading,) = wait_until("a segment to load", lambda: api.call("/v2/participants/heartbeat", participant=node)["load"])
+    api.call("/v2/query-nodes/report", participant=node, loaded=[{"copy": loading["copy"]}])
+    assert api.call("/v2/query-nodes/list")["nodes"][0]["segments"] == "1"
+    assert api.call("/v2/segments/get", id=segment)["copies"][0]["node"] == node
+    assert wait_until("routes", lambda: api.call("/v2/routes/get", collection="films")["routes"])[0]["nodes"] == [node]
+    api.stream("/v2/routes/watch", collection="films")
+    api.stream("/v2/collections/watch", name="films")
+    for prefix in ("", "/v2/"):
+        assert api.call(f"{prefix}collections/describe", name="films")["statistics"]["served"] == "1"
+        assert api.call(f"{prefix}collections/describe-partition", collection="films", name="_default")["partition"]
+
+    compacted = api.call("/v2/segments/replace", segments=[segment], rows="1", location="films/compacted")["id"]
+    api.call("/v2/segments/delete", id=compacted)
+    api.call("/v2/query-nodes/drain", participant=node)
+    api.call("/v2/collections/release", collection="films")
+    for participant in (writer, node):
+        api.call("participants/remove", id=participant)
+    wait_until("garbage", lambda: len(api.call("/v2/segments/list-garbage")["garbage"]) == 2)
+    api.call("/v2/segments/forget-garbage", segments=[segment, compacted])
+    api.call("collections/drop", name="films")
+
+
 def sources(api: Api) -> None:
     worker = {"name": "one", "incarnation": "1"}
     api.call("workers/register", ttl_ms="60000", **worker)
@@ -257,7 +311,7 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> Iterator[str]:
         api = Api(cluster, session, f"127.0.0.1:{closed.getsockname()[1]}")
         schemathesis.openapi.from_dict(api.description).validate()
         yield "the description is valid OpenAPI"
-        for tour in (keys, data, jobs, collections, sources, administration):
+        for tour in (keys, data, jobs, collections, places, sources, administration):
             tour(api)
         assert api.routes - api.done == set(NEVER_DONE), f"these need a request that succeeds: {api.routes - api.done}"
         yield f"{len(api.done)} of {len(api.routes)} routes succeed as described"

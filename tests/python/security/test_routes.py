@@ -27,9 +27,11 @@ NEEDS = {
     "write agents": "RegisterExecutor DeregisterExecutor Heartbeat Engine",
     "write members": "ChangeMembers TransferLeader DisarmAlarm HoldLevel MemberAdd MemberRemove MemberUpdate MemberPromote MoveLeader Alarm",
     "read collections": "GetCollection ListCollections GetPartition ListPartitions ListSegments GetParticipant ListParticipants GetStatistics "
-    "GetTenant ListTenants ReadFeed",
+    "GetTenant ListTenants ReadFeed Has Describe DescribePartition GetSegment ListChannels GetTicks ListQueryNodes GetRoutes ListGarbage",
     "write collections": "CreateCollection DropCollection CreatePartition DropPartition AssignSegments ReportRows SealSegments Define Tick "
-    "RegisterParticipant RemoveParticipant ReportStatistics CreateTenant DropTenant",
+    "RegisterParticipant RemoveParticipant ReportStatistics CreateTenant DropTenant Join ParticipantHeartbeat ReportChannel ConfigureTicks "
+    "Load Release ReportCopies DrainQueryNode ReplaceSegments DeleteSegment ForgetGarbage",
+    "readwrite collections": "Flush",
     "write timestamps": "AllocateTimestamps AllocateIds",
     "read configuration": "GetConfiguration",
     "write configuration": "Configure",
@@ -40,6 +42,11 @@ NEEDS = {
 NEED = collections.defaultdict(lambda: "root", {name: right for right, names in NEEDS.items() for name in names.split()})
 AREAS = {right.split()[1] for right in NEEDS if right.startswith(("read", "write"))}
 OF_MASTERS = ("RaiseAlarm", "ClearAlarm")
+# The methods that have a second path.
+ALIASES = {
+    "quorate.v2.Collections.Describe": "/v1/collections/describe",
+    "quorate.v2.Collections.DescribePartition": "/v1/collections/describe-partition",
+}
 
 KEY = {"key": b64("k/1")}
 TXN = {"success": [{"request_put": KEY}]}
@@ -78,6 +85,13 @@ VALID: dict[str, dict[str, Any]] = {
     "AssignSegments": {"demands": [{"collection": 1, "rows": 1}]},
     "Define": {"drop_collection": {"name": "x"}},
     "ReadFeed": {"feed": 1},
+    "Join": {"role": 1},
+    "ReportChannel": {"ownership": {"collection": 9, "epoch": 9}},
+    "ConfigureTicks": {"settings": {"interval_ms": 50}},
+    "ReplaceSegments": {"segments": [9], "rows": 1, "location": "x"},
+    "ForgetGarbage": {"segments": [9]},
+    # It reads before it seals, so only a collection that exists shows that it needs both rights.
+    "Flush": {"collection": "kept"},
     "Configure": {"delete_keys": ["x"]},
     "GetConfiguration": {"keys": ["x"]},
     "ChangeUsers": {"add_role": "x"},
@@ -99,6 +113,7 @@ class Trial:
         self.cluster, self.root, self.sequence = cluster, cluster.https("root"), 0
         self.channels, self.sessions = {"": cluster.channel("")}, {"": "1"}
         self.foreign = self.root("/v1/sessions/open", {"ttl_ms": 600_000})["session"]
+        self.root("/v1/collections/create", {"name": "kept", **VALID["CreateCollection"]})
         everything = {(mode, area) for mode in ("read", "write") for area in AREAS}
         self.add("a-user", set())
         self.add("not-root", everything)
@@ -141,8 +156,9 @@ class Trial:
 def cases(kind: Any) -> list[tuple[str, str]]:
     """Users, each with its refusal. Those that lack the right have all others."""
     need, nobody = NEED[short(kind)], ("", "user name is empty")
-    lacking = (f"not-{user_of(need)}", "permission denied")
-    return {"nothing": [("", "")], "a user": [nobody, ("a-user", "")], "root": [nobody, lacking]}.get(need, [nobody, lacking, (user_of(need), "")])
+    parts = [need, need.removeprefix("read")] if need.startswith("readwrite") else [need]
+    lacking = [(f"not-{user_of(part)}", "permission denied") for part in parts]
+    return {"nothing": [("", "")], "a user": [nobody, ("a-user", "")], "root": [nobody, *lacking]}.get(need, [nobody, *lacking, (user_of(need), "")])
 
 
 def test_every_method_and_route_needs_its_right_and_no_other() -> None:
@@ -155,10 +171,12 @@ def test_every_method_and_route_needs_its_right_and_no_other() -> None:
         paths = {path.replace("-", ""): path for path in json.loads(cluster.https().tries("/v1/openapi.json")[1])["paths"]}
         said = []
         for method in methods:
-            path = paths.pop(method.full_name.removeprefix("quorate").replace(".", "/").lower(), "")
+            own = method.full_name.removeprefix("quorate").replace(".", "/").lower()
+            routes = [paths.pop(own)] if own in paths else []
+            routes += [paths.pop(ALIASES[method.full_name].replace("-", ""))] if method.full_name in ALIASES else []
             for user, words in cases(method.input_type):
                 said.append((method.full_name, user, words, trial.grpc(method, trial.body(method.input_type, user), user)))
-                said += [(path, user, words, trial.json(path, trial.body(method.input_type, user), user))] if path else []
+                said += [(path, user, words, trial.json(path, trial.body(method.input_type, user), user)) for path in routes]
         for field in pool.FindMessageTypeByName("quorate.v1.ClientRequest").fields:
             for user, words in [("not-root", "by itself")] if short(field.message_type) in OF_MASTERS else cases(field.message_type):
                 batch = {"requests": [{"request": {field.name: trial.body(field.message_type, user)}}]}

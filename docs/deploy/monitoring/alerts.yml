@@ -201,6 +201,29 @@ groups:
             `quorate job list` shows the job as failing, and says why. If a run hangs, cancel it and give the job a time_limit.
             The alert ends when a run has finished.
 
+  - name: quorate-collections
+    rules:
+      - alert: QuorateTickStuck
+        expr: max by (job, of) (quorate_tick_lag_seconds{job=~"quorate.*"}) >= 30
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The tick of the {{ $labels.of }} of {{ $labels.job }} is {{ $value }} s behind."
+          description: >-
+            Reads wait, and no segment is flushed. `quorate tick show` names the participant or the channel that the tick waits
+            for. Restart that participant, or use `quorate participant remove`; the tick goes on when its lease has ended. If a
+            channel has no owner, start a writer.
+
+      - alert: QuorateSegmentsLackCopies
+        expr: max by (job) (quorate_segments_lacking{job=~"quorate.*"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} segments of {{ $labels.job }} have fewer copies on query nodes than they should."
+          description: >-
+            Reads wait for a segment that has none. Look for full, drained and missing nodes in `quorate query-node list`. Add
+            query nodes, ask for fewer replicas with `quorate collection load`, or use `quorate collection release`.
+
   - name: quorate-migration
     rules:
       - alert: QuorateMigrationPaused

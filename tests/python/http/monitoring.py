@@ -143,9 +143,50 @@ def queries_find_series(prometheus: Prometheus) -> int:
     return len(targets)
 
 
+def troubles_of_collections(cluster: Secured, prometheus: Prometheus) -> Iterator[str]:
+    # A participant that is removed counts until its lease has ended.
+    proxy = cluster.call("/v2/participants/join", role="PARTICIPANT_ROLE_PROXY", name="hung", ttl_ms=10_000)["id"]
+
+    def lag_reaches(seconds: int) -> bool:
+        """Meanwhile the proxy keeps its lease, and its tick stands still."""
+        cluster.call("/v2/participants/heartbeat", participant=proxy)
+        return bool(prometheus.series(f"quorate_tick_lag_seconds{{job='quorate', of='proxies'}} >= {seconds}"))
+
+    wait_until("a stuck tick", lambda: lag_reaches(30), pause=1)
+    becomes("alerts", prometheus.alerts, {"TickStuck"})
+    prometheus.gives("quorate_tick_lag_seconds{job='quorate', of='writers'}", 0, 0, 0)
+    cluster.quorate("participant", "remove", proxy)
+    becomes("alerts", prometheus.alerts, set())
+    yield "a proxy that hangs gives an alert, until it is removed"
+
+    cluster.quorate("collection", "create", "photos", "--field", "id:int64:key")
+    place = {"collection": cluster.call("/v1/collections/get", name="photos")["id"]}
+    (room,) = cluster.call("/v1/segments/assign", demands=[{**place, "rows": 1}])["assignments"][0]["rooms"]
+    cluster.quorate("segment", "seal", "photos")
+
+    def report(**more: object) -> Any:
+        now = cluster.call("/v1/timestamps/allocate", count=1)["first"]
+        return cluster.call("/v1/segments/report", **place, read_below=now, segments=[room], **more)
+
+    wait_until("the order to flush", lambda: report()["flush"])
+    report(flushed=[room["segment"]])
+    cluster.quorate("collection", "load", "photos")
+    prometheus.gives("quorate_segments_lacking{job='quorate'}", 1, 1, 1)
+    becomes("alerts", prometheus.alerts, {"SegmentsLackCopies"})
+
+    cluster.quorate("segment", "delete", room["segment"])
+    prometheus.gives("quorate_segments_garbage{job='quorate'}", 1, 1, 1)
+    cluster.quorate("segment", "forget", room["segment"])
+    prometheus.gives("quorate_segments_garbage{job='quorate'}", 0, 0, 0)
+    becomes("alerts", prometheus.alerts, set())
+    yield "a segment without a query node gives an alert; once it is deleted, it counts as garbage"
+
+
 def troubles(cluster: Secured, prometheus: Prometheus) -> Iterator[str]:
     becomes("alerts", prometheus.alerts, set())
     yield "a healthy cluster has no alert"
+
+    yield from troubles_of_collections(cluster, prometheus)
 
     first, second, _leader = sorted(cluster.masters, key=lambda master: master.probes.metric("etcd_server_is_leader"))
     first.running.kill()

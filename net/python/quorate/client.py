@@ -1,0 +1,177 @@
+"""Calls and streams that outlast the failure of a master."""
+
+import dataclasses
+import itertools
+import logging
+import random
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Self, TypeVar
+
+from . import limits
+from .endpoint import Endpoint, Failed
+from .errors import Code, Error, Refused, Unavailable
+from .messages import Message
+from .schema import Schema
+from .session import Session
+
+T = TypeVar("T")
+log = logging.getLogger("quorate")
+
+# A master gives these without looking for an earlier answer in the session, so they say nothing of earlier tries.
+BEFORE_THE_SESSION = {Code.SESSION_EXPIRED, Code.EXHAUSTED, Code.UNAUTHENTICATED, Code.DENIED}
+
+
+@dataclasses.dataclass(frozen=True)
+class Patience:
+    """How many seconds a call waits for one master, and for all of them together."""
+
+    each: float = limits.TRY_SECONDS
+    total: float = limits.CALL_SECONDS
+
+
+USUAL = Patience()
+FAREWELL = Patience(limits.FAREWELL_SECONDS, limits.FAREWELL_SECONDS)
+
+
+class Client:
+    """The masters of one cluster. Threads may share it. It connects at its first call."""
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str],
+        *,
+        tls: ssl.SSLContext | None = None,
+        login: tuple[str, str] | None = None,
+        patience: Patience = USUAL,
+    ) -> None:
+        """`endpoints`: each is host:port; a string has commas between them. `login`: a user and the password."""
+        addresses = endpoints.split(",") if isinstance(endpoints, str) else endpoints
+        if not addresses:
+            raise ValueError("endpoints is empty: give host:port of at least one master")
+
+        self.patience = patience
+        self._endpoints = [Endpoint(address.strip(), tls, login) for address in addresses]
+        self._current = 0
+        self._schema: Schema | None = None
+        self._session: Session | None = None
+        self._opening = threading.Lock()
+
+    def call(self, route: str, patience: Patience | None = None, /, **request: object) -> Message:
+        """Calls a route such as "v1/jobs/get" until a leader answers. A change is applied at most once."""
+        patience = patience or self.patience
+        schema = self._described(patience)
+        if schema.is_stream(route):
+            raise ValueError(f"route is {route!r}, a stream: `watch` follows those")
+
+        send = self._change if schema.is_change(route) else self._ask
+        return schema.decode(route, send(route, request, patience))
+
+    def timestamp(self) -> int:
+        """A timestamp above all that were given out before."""
+        return int(self.call("v1/timestamps/allocate", count=1)["first"])
+
+    def watch(self, route: str, /, **request: object) -> Iterator[Message]:
+        """Yields the replies of a stream without end. If its master fails, it goes on at another, where it was."""
+        if route not in limits.SILENCE_SECONDS:
+            raise ValueError(f"route is {route!r}: it must be one of {', '.join(limits.SILENCE_SECONDS)}")
+
+        schema = self._described(self.patience)
+        silence = limits.SILENCE_SECONDS[route]
+        # A frozen master takes a whole silence, and must not leave the others without time.
+        patience = Patience(silence, silence + self.patience.total)
+
+        def begin(endpoint: Endpoint, _: float) -> Iterator[Message]:
+            # A master replies at once, so one that does not has failed this try.
+            lines = endpoint.stream(route, request, silence)
+            return itertools.chain([next(lines)], lines)
+
+        # Each round yields a reply, or else ends the watch when the patience is used up.
+        while True:
+            try:
+                for line in self._anywhere(begin, patience):
+                    reply = schema.decode(route, line)["result"]
+                    if "position" in reply:
+                        request.pop("from_now", None)
+                        request["after"] = reply["position"]
+                    yield reply
+            except Failed as failure:
+                log.info("%s goes on at another master: %s", route, failure)
+
+    def close(self) -> None:
+        if session := self._session:
+            self._session = None
+            try:
+                self.call("v1/sessions/close", FAREWELL, session=session.id)
+            except Error as error:
+                log.info("session %d is left to expire: %s", session.id, error)
+
+        for endpoint in self._endpoints:
+            endpoint.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _described(self, patience: Patience) -> Schema:
+        if self._schema is None:
+            self._schema = Schema(self._ask("v1/openapi.json", None, patience))
+        return self._schema
+
+    def _ask(self, route: str, request: Message | None, patience: Patience) -> Message:
+        is_change = "request_id" in (request or {})
+        return self._anywhere(lambda endpoint, seconds: endpoint.ask(route, request, seconds), patience, is_change)
+
+    def _change(self, route: str, request: Message, patience: Patience) -> Message:
+        ended = None
+
+        for _ in range(limits.SESSIONS_PER_CHANGE):
+            session = self._session_after(ended, patience)
+            try:
+                with session.request_id(patience.total) as request_id:
+                    return self._ask(route, {**request, "request_id": request_id}, patience)
+            except Refused as refusal:
+                if refusal.code is not Code.SESSION_EXPIRED:
+                    raise
+                ended = session
+
+        raise Refused(Code.SESSION_EXPIRED, f"{limits.SESSIONS_PER_CHANGE} sessions in a row have ended")
+
+    def _session_after(self, ended: Session | None, patience: Patience) -> Session:
+        with self._opening:
+            if self._session is None or self._session is ended or not self._session.is_fresh():
+                opened = self.call("v1/sessions/open", patience, ttl_ms=round(limits.SESSION_SECONDS * 1000))
+                self._session = Session(opened["session"])
+            return self._session
+
+    def _anywhere(self, attempt: Callable[[Endpoint, float], T], patience: Patience, is_change: bool = False) -> T:
+        """Tries the masters in turn, from the one that has answered last. Each passes a request on to the leader."""
+        deadline = time.monotonic() + patience.total
+        pause = limits.FIRST_PAUSE_SECONDS
+        index = self._current
+        failures: dict[str, Failed] = {}
+        may_be_applied = False
+
+        while (left := deadline - time.monotonic()) > 0:
+            endpoint = self._endpoints[index]
+            try:
+                return attempt(endpoint, min(left, patience.each))
+            except Refused as refusal:
+                if may_be_applied and refusal.code in BEFORE_THE_SESSION:
+                    raise Unavailable(f"an earlier try may have been applied, and now: {refusal}") from refusal
+                raise
+            except Failed as failure:
+                failures[endpoint.address] = failure
+                may_be_applied |= is_change and failure.sent
+
+            index = self._current = (index + 1) % len(self._endpoints)
+            # At random, so that the clients of a lost master do not all come at once.
+            time.sleep(random.uniform(pause / 2, pause))
+            pause = min(2 * pause, limits.LAST_PAUSE_SECONDS)
+
+        said = "; ".join(f"{address}: {failure}" for address, failure in failures.items())
+        raise Unavailable(f"no leader has answered within {patience.total:g} s: {said}")

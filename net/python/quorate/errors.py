@@ -1,0 +1,43 @@
+"""What a call can end in."""
+
+import enum
+
+
+class Code(enum.Enum):
+    """Why the cluster has refused a request; see `RefusalCode` in refusal.proto."""
+
+    UNSPECIFIED = 0
+    INVALID = 1
+    NOT_FOUND = 2
+    ALREADY_EXISTS = 3
+    PRECONDITION = 4
+    EXHAUSTED = 5
+    UNAVAILABLE = 6
+    SESSION_EXPIRED = 7
+    STALE = 8
+    UNAUTHENTICATED = 9
+    DENIED = 10
+
+
+class Error(Exception):
+    """Any of the errors below."""
+
+
+class Refused(Error):
+    """The cluster has said no. A change with a request id was not applied."""
+
+    def __init__(self, code: Code, message: str) -> None:
+        super().__init__(code, message)
+        self.code = code
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"{self.code.name}: {self.message}"
+
+
+class Unavailable(Error):
+    """No leader has answered in time. A change may have been applied, but at most once."""
+
+
+class LeaseLost(Error):
+    """The cluster may have gone on without this participant."""

@@ -1,0 +1,83 @@
+"""A process of a vector database that has joined the cluster: its heartbeats and its lease."""
+
+import enum
+import time
+from collections.abc import Sequence
+from typing import Self, cast
+
+from . import limits
+from .client import FAREWELL, Client, Patience, log
+from .errors import Error, LeaseLost
+from .messages import ChannelProgress, HeartbeatReply
+
+
+class Role(enum.StrEnum):
+    PROXY = "PARTICIPANT_ROLE_PROXY"
+    WRITER = "PARTICIPANT_ROLE_WRITER"
+    QUERY_NODE = "PARTICIPANT_ROLE_QUERY_NODE"
+
+
+class Participant:
+    """It joins when it is made. Its owner calls `heartbeat` again and again, from one thread."""
+
+    def __init__(
+        self,
+        client: Client,
+        role: Role,
+        name: str,
+        *,
+        address: str = "",
+        lease: float = limits.LEASE_SECONDS,
+        memory_bytes: int = 0,
+    ) -> None:
+        """`address`: where readers reach it. `lease`: 1 to 60 seconds. `memory_bytes`: of a query node."""
+        sent = time.monotonic()
+        request = {"role": role, "name": name, "address": address, "memory_bytes": memory_bytes}
+        joined = client.call("v2/participants/join", ttl_ms=round(lease * 1000), **request)
+
+        self.id: int = joined["id"]
+        # The tick with which a proxy begins.
+        self.first_tick: int = joined["tick"]
+        self._client = client
+        self._lease: float = joined["ttl_ms"] / 1000
+        # The leader counts from when a request arrives, which is later. So the participant stops first.
+        self._leased_until = sent + self._lease
+        self._interval = limits.FIRST_PAUSE_SECONDS
+        self._last_sent = sent
+        self._proxies_tick = 0
+
+    def heartbeat(self, *, tick: int = 0, channels: Sequence[ChannelProgress] = ()) -> HeartbeatReply:
+        """Renews the lease. NOT_FOUND: the participant was removed, and must join again with empty memory."""
+        sent = self._last_sent = time.monotonic()
+        patience = Patience(self._lease / limits.TRIES_PER_LEASE, self._lease)
+        request = {"participant": self.id, "tick": tick, "channels": list(channels)}
+        reply = cast(HeartbeatReply, self._client.call("v2/participants/heartbeat", patience, **request))
+
+        self._leased_until = sent + self._lease
+        self._interval = reply["interval_ms"] / 1000
+        # A new leader may know less than the last one.
+        reply["proxies_tick"] = self._proxies_tick = max(self._proxies_tick, reply["proxies_tick"])
+        return reply
+
+    def until_due(self) -> float:
+        """In how many seconds the masters want the next heartbeat."""
+        return max(0.0, self._last_sent + self._interval - time.monotonic())
+
+    def check(self) -> None:
+        """Raises `LeaseLost` unless the cluster is sure to have waited for the participant until now."""
+        if time.monotonic() >= self._leased_until:
+            raise LeaseLost(f"participant {self.id} has left, or had no heartbeat answered for {self._lease:g} s")
+
+    def leave(self) -> None:
+        """Lets the cluster go on at once, and not when the lease has ended."""
+        self._leased_until = 0.0
+        try:
+            self._client.call("v1/participants/remove", FAREWELL, id=self.id, stopped=True)
+        except Error as error:
+            log.info("participant %d ends with its lease, if it has not yet: %s", self.id, error)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.leave()

@@ -1,0 +1,41 @@
+"""Who serves each segment of a loaded collection."""
+
+from .messages import ChannelRoute, Message, Route
+
+
+class Routes:
+    """The sum of the replies of `v2/routes/get` or `v2/routes/watch`. One thread uses it at a time."""
+
+    def __init__(self) -> None:
+        # `after` for the next request.
+        self.position: Message | None = None
+        # Only then is each row in exactly one segment of `segments` or of `channels`.
+        self.complete = False
+
+        # The segments on query nodes, and the addresses of those, each by its id.
+        self.segments: dict[int, Route] = {}
+        self.addresses: dict[int, str] = {}
+
+        # The owner of a channel serves the segments that are listed with it, and all above `newest`.
+        self.channels: list[ChannelRoute] = []
+        self.newest = 0
+        # An owner refuses a read if it has forgotten rows at a later version.
+        self.version = 0
+
+    def apply(self, reply: Message) -> None:
+        if reply["reset"]:
+            self.segments.clear()
+            self.addresses.clear()
+
+        for route in reply["routes"]:
+            if route["ended"]:
+                self.segments.pop(route["segment"], None)
+            else:
+                self.segments[route["segment"]] = route
+        self.addresses.update((it["participant"], it["address"]) for it in reply["addresses"])
+
+        self.position = reply["position"]
+        self.complete = reply["complete"]
+        self.channels = reply["channels"]
+        self.newest = reply["newest"]
+        self.version = reply["version"]

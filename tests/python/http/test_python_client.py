@@ -1,0 +1,266 @@
+"""The promises of the client in net/python."""
+
+import concurrent.futures
+import contextlib
+import http.server
+import json
+import signal
+import ssl
+import sys
+import threading
+import time
+
+import pytest
+import quorate
+from cluster import Cluster, Master
+from members import run, wait_until
+from programs import PROGRAM, ROOT
+from quorate import Code
+from serving import PATIENT, serving
+
+FIELDS = [{"name": "id", "type": "FIELD_TYPE_INT64", "primary_key": True}]
+CREATE = "v1/collections/create"
+
+
+@pytest.fixture(scope="module")
+def alone():
+    """One master, which the tests leave running."""
+    with serving(1) as cluster:
+        yield cluster
+
+
+@contextlib.contextmanager
+def refused(code):
+    with pytest.raises(quorate.Refused) as caught:
+        yield
+    assert caught.value.code is code, caught.value
+
+
+class Relay(http.server.ThreadingHTTPServer):
+    """Passes requests on to a master. After each, `loses(route, request)` says whether the answer gets lost."""
+
+    def __init__(self, master, loses=lambda route, request: False):
+        super().__init__(("127.0.0.1", 0), Relayed)
+        self.master, self.loses = master, loses
+        self.connections = 0
+        self.requests = []
+        self.client = quorate.Client(f"127.0.0.1:{self.server_port}", patience=PATIENT)
+        threading.Thread(target=self.serve_forever, args=[0.01]).start()
+
+    def ids(self):
+        return [request["request_id"] for request in self.requests if "request_id" in request]
+
+    def __exit__(self, *_):
+        self.client.close()
+        self.shutdown()
+        self.server_close()
+
+
+class Relayed(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def setup(self):
+        super().setup()
+        self.server.connections += 1
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        status, answer = self.server.master.request(self.path, body or None)
+
+        request = json.loads(body or "{}")
+        self.server.requests.append(request)
+        if self.server.loses(self.path[1:], request):
+            self.close_connection = True
+            return
+
+        self.send_response_only(status)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(answer.encode())))
+        self.end_headers()
+        self.wfile.write(answer.encode())
+
+    do_GET = do_POST
+
+
+def test_pip_installs_it_with_its_types_and_it_needs_nothing_else(alone, tmp_path):
+    flags = ["--no-index", "--no-build-isolation", "--no-cache-dir", "--no-compile", "--target", tmp_path]
+    run(sys.executable, "-m", "pip", "install", *flags, ROOT / "net/python")
+    assert (tmp_path / "quorate/py.typed").exists()
+
+    version = run(PROGRAM, "--version").stdout.split()[1]
+    assert [it.name for it in tmp_path.glob("*.dist-info")] == [f"quorate-{version}.dist-info"]
+
+    # -S: without any other package.
+    program = f"import quorate; print(quorate.Client({alone.endpoints!r}).timestamp())"
+    assert int(run("env", f"PYTHONPATH={tmp_path}", sys.executable, "-S", "-c", program).stdout) > 0
+
+
+def test_numbers_and_bytes_come_back_as_they_went(alone):
+    revision = alone.client.call("v1/key-value-store/put", key=b"\xff", value=b"\x00\xfe")["revision"]
+    item = alone.client.call("v1/key-value-store/get", key=b"\xff")["item"]
+
+    assert item["value"] == b"\x00\xfe"
+    assert isinstance(revision, int)
+    with pytest.raises(quorate.Refused, match=str(2**63 + 1)):
+        alone.client.call("v1/participants/get", id=2**63 + 1)
+
+
+def test_a_refusal_has_its_code(alone):
+    client = alone.client
+    client.call(CREATE, name="taken", fields=FIELDS)
+
+    with refused(Code.ALREADY_EXISTS):
+        client.call(CREATE, name="taken", fields=FIELDS)
+    with refused(Code.NOT_FOUND):
+        client.call("v1/collections/get", name="missing")
+    with refused(Code.PRECONDITION):
+        next(client.watch("v2/routes/watch", collection="taken"))
+    with refused(Code.INVALID):
+        client.call("v1/collections/get", colour="green")
+    with refused(Code.INVALID):
+        client.call("v1/collections/fetch")
+
+
+def test_a_change_whose_answer_is_lost_is_applied_once(alone):
+    with Relay(alone.masters[0], lambda route, _: route == CREATE and len(relay.ids()) == 1) as relay:
+        # Applied twice, it would be refused.
+        created = relay.client.call(CREATE, name="once", fields=FIELDS)
+
+        assert created == alone.client.call("v1/collections/get", name="once")
+        assert len(relay.ids()) == 2
+        assert relay.connections == 2, "all calls before the loss share a connection"
+
+
+def test_a_change_goes_on_in_a_new_session_only_if_it_was_not_applied(alone):
+    def ends_the_session(route, request):
+        if request.get("name") != "unsure":
+            return False
+        alone.client.call("v1/sessions/close", session=request["request_id"]["session"])
+        return len(relay.ids()) == 4
+
+    with Relay(alone.masters[0], ends_the_session) as relay:
+        relay.client.call(CREATE, name="first", fields=FIELDS)
+        alone.client.call("v1/sessions/close", session=relay.ids()[0]["session"])
+        relay.client.call(CREATE, name="second", fields=FIELDS)
+
+        with pytest.raises(quorate.Unavailable, match="may have been applied"):
+            relay.client.call(CREATE, name="unsure", fields=FIELDS)
+
+
+def test_threads_share_a_client(alone):
+    def put(number):
+        return alone.client.call("v1/key-value-store/put", key=b"shared", value=b"%d" % number)["revision"]
+
+    with concurrent.futures.ThreadPoolExecutor(8) as threads:
+        revisions = sorted(threads.map(put, range(64)))
+    assert revisions == list(range(revisions[0], revisions[0] + 64))
+
+
+def test_a_call_that_nobody_answers_names_each_endpoint():
+    first, second = Master(1).client, Master(2).client
+    with pytest.raises(quorate.Unavailable, match=f"{first}: .*refused.*{second}: .*refused"):
+        quorate.Client([first, second], patience=quorate.Patience(total=0.5)).timestamp()
+
+
+def test_calls_and_a_feed_outlast_a_killed_leader_and_a_frozen_master():
+    with serving(3) as cluster:
+        leader = cluster.leader()
+        others = [master for master in cluster.masters if master is not leader]
+        endpoints = [master.client for master in [leader, *others]]
+        client = cluster.enter_context(quorate.Client(endpoints, patience=PATIENT))
+
+        client.call(CREATE, name="earlier", fields=FIELDS)
+        feed = client.watch("v1/feeds/watch", feed="FEED_DEFINITIONS", from_now=True)
+        names = (message["collection"]["name"] for reply in feed for message in reply["messages"])
+        assert next(feed)["messages"] == []
+        client.call(CREATE, name="before", fields=FIELDS)
+        assert next(names) == "before"
+
+        leader.running.kill()
+        client.call(CREATE, name="between", fields=FIELDS)
+        assert next(names) == "between"
+        client.call(CREATE, name="after", fields=FIELDS)
+        assert next(names) == "after"
+
+        # It accepts connections, and answers none.
+        cluster.start_master(leader).says("starts")
+        wait_until("the master is back", lambda: leader.request("/readyz")[0] == 200)
+        leader.running.process.send_signal(signal.SIGSTOP)
+        with quorate.Client(endpoints, patience=quorate.Patience(0.5, PATIENT.total)) as fresh:
+            assert fresh.call("v1/collections/get", name="after")["name"] == "after"
+        leader.running.process.send_signal(signal.SIGCONT)
+
+
+def proxies_tick(client):
+    return client.call("v2/ticks/get")["proxies"]["tick"]
+
+
+def test_no_tick_passes_a_write(alone):
+    with Relay(alone.masters[0]) as relay, quorate.Proxy(relay.client, "holds") as proxy:
+        with proxy.write() as timestamp:
+            # Without the hold, the third heartbeat from now would pass the timestamp.
+            enough = len(relay.requests) + 4
+            wait_until("heartbeats", lambda: len(relay.requests) >= enough)
+            assert proxies_tick(alone.client) <= timestamp
+
+        wait_until("the tick goes on", lambda: proxies_tick(alone.client) > timestamp)
+
+    with refused(Code.NOT_FOUND):
+        alone.client.call("v1/participants/get", id=proxy.id)
+
+
+def test_a_write_that_outlasts_the_lease_is_not_acknowledged(alone):
+    cut = threading.Event()
+    relay = Relay(alone.masters[0], lambda route, _: cut.is_set() and route == "v2/participants/heartbeat")
+
+    with relay, quorate.Proxy(relay.client, "cut off", lease=1) as proxy:
+        with pytest.raises(quorate.LeaseLost), proxy.write():
+            cut.set()
+            # The write takes as long as the lease.
+            time.sleep(1)
+
+        assert cut.is_set(), "the lease has held until the write began"
+        cut.clear()
+
+
+def test_a_removed_proxy_writes_no_more(alone):
+    with quorate.Proxy(alone.client, "removed") as proxy:
+        alone.client.call("v1/participants/remove", id=proxy.id)
+        with refused(Code.NOT_FOUND):
+            proxy.wait()
+
+        with pytest.raises(quorate.LeaseLost), proxy.write():
+            pytest.fail("it has given a timestamp")
+
+
+def test_certificates_and_passwords():
+    with Cluster(1, "--tls-ca", "ca.pem", "--tls-cert", "master.pem", "--tls-key", "master-key.pem") as cluster:
+        cluster.work_inside()
+        run(PROGRAM, "certs", "create", ".")
+        cluster.start_masters()
+
+        root = [PROGRAM, "--endpoints", cluster.endpoints, "--cacert", "ca.pem", "--cert", "root.pem"]
+        root += ["--key", "root-key.pem"]
+        run(*root, "user", "add", "root", "--role", "root", "--no-password")
+        run(*root, "user", "add", "ann", stdin="a long secret")
+        run(*root, "auth", "enable")
+
+        def connect(tls, login=None, patience=PATIENT):
+            return cluster.enter_context(quorate.Client(cluster.endpoints, tls=tls, login=login, patience=patience))
+
+        trusting, certified = ssl.create_default_context(cafile="ca.pem"), ssl.create_default_context(cafile="ca.pem")
+        certified.load_cert_chain("root.pem", "root-key.pem")
+        # The default from Python 3.13 on.
+        certified.verify_flags |= ssl.VERIFY_X509_STRICT
+        assert connect(certified).call("v1/users/list")["caller"] == "root"
+
+        ann = connect(trusting, ("ann", "a long secret"))
+        assert ann.call("v1/users/list")["caller"] == "ann"
+        with refused(Code.DENIED):
+            ann.call(CREATE, name="hers", fields=FIELDS)
+        with refused(Code.UNAUTHENTICATED):
+            connect(trusting, ("ann", "a guess")).call("v1/users/list")
+
+        with pytest.raises(quorate.Unavailable, match="CERTIFICATE_VERIFY_FAILED"):
+            connect(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), patience=quorate.Patience(total=0.5)).timestamp()

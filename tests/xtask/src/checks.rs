@@ -46,8 +46,9 @@ pub(crate) fn lint() -> Outcome {
 
     all([
         python("ruff", "check --no-cache").check("ruff"),
-        python("mypy", "--strict net/election/examples/plan.py --cache-dir")
+        python("mypy", "--strict --cache-dir")
             .arg(tools::path("python/mypy"))
+            .args(["net/election/examples/plan.py", "net/python/quorate", "net/python/examples/vector_store"])
             .check("mypy"),
         node("eslint", "--config tests/javascript/eslint.config.cjs --max-warnings 0")
             .env("NODE_PATH", tools::path("node/node_modules"))

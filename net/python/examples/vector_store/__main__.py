@@ -1,0 +1,76 @@
+"""A small vector store on Quorate. This runs one of its processes; docs/python.md shows how they work together."""
+
+import argparse
+import logging
+import os
+import pathlib
+import sys
+from collections.abc import Callable
+
+import limits
+import quorate
+import wire
+from compactor import Compactor
+from process import Process, log
+from proxy import Proxy
+from query_node import QueryNode
+from writer import Writer
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    parser.add_argument("role", choices=["proxy", "writer", "query-node", "compactor"])
+    parser.add_argument("--endpoints", default="127.0.0.1:7701", help="the masters, with commas between them")
+    parser.add_argument("--directory", type=pathlib.Path, default="vectors", help="for row logs and segments")
+    parser.add_argument("--collection", default="photos", help="of a proxy or the compactor")
+    parser.add_argument("--listen", default="127.0.0.1:0", help="where others reach this process; port 0 = any")
+    parser.add_argument("--name", help="in the lists of the cluster, in place of the role and the process id")
+    parser.add_argument("--lease", type=float, default=5, help="in seconds")
+    parser.add_argument("--memory-bytes", type=int, default=1 << 30, help="of a query node")
+    return parser.parse_args()
+
+
+def take_part(run: Callable[[str], None], listen: str, handlers: wire.Handlers) -> None:
+    address = wire.serve(listen, handlers)
+    log.info("listens at %s", address)
+
+    for _ in range(limits.JOINS):
+        try:
+            run(address)
+        except quorate.Refused as refusal:
+            if refusal.code is not quorate.Code.NOT_FOUND:
+                raise
+            log.warning("joins again: %s", refusal)
+
+    sys.exit(f"error: the cluster has removed this process {limits.JOINS} times")
+
+
+def main(flags: argparse.Namespace, client: quorate.Client) -> None:
+    name = flags.name or f"{flags.role}-{os.getpid()}"
+    logging.basicConfig(level=logging.INFO, format=f"%(asctime)s {name} %(message)s")
+    flags.directory.mkdir(parents=True, exist_ok=True)
+    process = Process(client, flags.directory, name, flags.lease)
+
+    match flags.role:
+        case "proxy":
+            proxy = Proxy(process, flags.collection)
+            take_part(proxy.run, flags.listen, {"/insert": proxy.insert, "/search": proxy.search})
+        case "writer":
+            writer = Writer(process)
+            take_part(writer.run, flags.listen, {"/search": writer.search})
+        case "query-node":
+            node = QueryNode(process, flags.memory_bytes)
+            take_part(node.run, flags.listen, {"/search": node.search})
+        case "compactor":
+            Compactor(process, flags.collection).run()
+
+
+if __name__ == "__main__":
+    given = arguments()
+    try:
+        with quorate.Client(given.endpoints) as masters:
+            main(given, masters)
+    except quorate.Error as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        log.info("has ended")

@@ -1,0 +1,134 @@
+"""A proxy: takes the inserts and searches of users, for one collection."""
+
+import collections
+import math
+import random
+import threading
+import time
+
+import limits
+import numpy as np
+import quorate
+import storage
+import wire
+from process import Process
+from quorate import Message
+from rows import row_type
+from wire import NotNow
+
+
+class Proxy:
+    def __init__(self, process: Process, collection: str) -> None:
+        self.process = process
+        self.client = process.client
+        self.collection = self.client.call("v1/collections/get", name=collection)
+        self.row_type = row_type(self.collection)
+        self.row_logs = [
+            storage.RowLog(process.directory, self.collection["id"], channel, self.row_type)
+            for channel in range(self.collection["channels"])
+        ]
+
+        self.me: quorate.Proxy | None = None
+        self.routes = quorate.Routes()
+        self.routes_lock = threading.Lock()
+
+    def run(self, address: str) -> None:
+        with quorate.Proxy(self.client, self.process.name, address=address, lease=self.process.lease) as self.me:
+            self.me.wait()
+
+    def insert(self, ids: list[int], vectors: list[list[float]]) -> Message:
+        """After the status 503, the rows may or may not be in the store."""
+        if not ids or len(ids) != len(vectors) or not all(isinstance(it, int) for it in ids):
+            raise ValueError("ids and vectors must be lists of the same length, with one integer for each vector")
+        if self.me is None:
+            raise NotNow("this proxy has not joined yet")
+
+        rows = np.zeros(len(ids), self.row_type)
+        rows["id"] = ids
+        rows["vector"] = [self.checked(vector) for vector in vectors]
+        channel = random.randrange(len(self.row_logs))
+
+        for _ in range(limits.ASSIGNMENTS):
+            rows["segment"], expires = self.assign(channel, len(rows))
+
+            with self.me.write() as timestamp:
+                if timestamp >= expires:
+                    continue
+                rows["timestamp"] = timestamp
+                self.row_logs[channel].append(rows)
+
+            # Only here is it sure that the lease has outlasted the append.
+            return {"timestamp": timestamp}
+
+        raise NotNow(f"the room has expired {limits.ASSIGNMENTS} times before it could be used")
+
+    def assign(self, channel: int, count: int) -> tuple[list[int], int]:
+        """The segment for each of so many rows, and the timestamp at which that room expires."""
+        demand = {"collection": self.collection["id"], "channel": channel, "rows": count}
+        reply = self.client.call("v1/segments/assign", demands=[demand])
+
+        (assignment,) = reply["assignments"]
+        if refusal := assignment.get("refusal"):
+            raise quorate.Refused(quorate.Code[refusal["code"].removeprefix("REFUSAL_CODE_")], refusal["message"])
+        return [room["segment"] for room in assignment["rooms"] for _ in range(room["rows"])], reply["expires"]
+
+    def search(self, vector: list[float], count: int = 10) -> list[Message]:
+        """The nearest rows among all that were acknowledged before the call."""
+        if not isinstance(count, int) or not 1 <= count <= limits.NEIGHBOURS:
+            raise ValueError(f"count is {count}: it must be 1 to {limits.NEIGHBOURS}")
+
+        query = {"vector": self.checked(vector), "count": count}
+        timestamp = self.client.timestamp()
+        deadline = time.monotonic() + limits.SEARCH_SECONDS
+        pause = 0.0
+
+        while True:
+            try:
+                parts = self.plan(timestamp)
+                hits = [hit for address, part in parts for hit in wire.ask(address, "/search", query | part)]
+                return [{"id": row, "distance": math.sqrt(square)} for square, row in sorted(hits)[:count]]
+            except NotNow:
+                if time.monotonic() >= deadline:
+                    raise
+
+            # Old routes are refused and never give a wrong answer, so they are kept until that happens.
+            time.sleep(pause)
+            pause = limits.SEARCH_PAUSE_SECONDS
+            self.refresh()
+
+    def plan(self, timestamp: int) -> list[tuple[str, Message]]:
+        """Whom to ask for what, so that each row is seen once. All of it is from one state of the routes."""
+        with self.routes_lock:
+            routes = self.routes
+            if not routes.complete:
+                raise NotNow("the routes are not complete")
+
+            by_node = collections.defaultdict(list)
+            for segment, route in routes.segments.items():
+                if not route["nodes"]:
+                    raise NotNow(f"no query node holds segment {segment}")
+                by_node[random.choice(route["nodes"])].append(segment)
+            parts: list[tuple[str, Message]] = [
+                (routes.addresses[node], {"segments": segments}) for node, segments in by_node.items()
+            ]
+
+            read = {"timestamp": timestamp, "version": routes.version, "newest": routes.newest}
+            for channel in routes.channels:
+                status = channel["status"]
+                if not status["writer"]:
+                    raise NotNow(f"no writer owns channel {status['ownership']['channel']}")
+                part = {**read, "ownership": status["ownership"], "segments": channel["segments"]}
+                parts.append((status["writer_address"], part))
+
+            return parts
+
+    def refresh(self) -> None:
+        with self.routes_lock:
+            reply = self.client.call("v2/routes/get", collection=self.collection["name"], after=self.routes.position)
+            self.routes.apply(reply)
+
+    def checked(self, vector: list[float]) -> list[float]:
+        numbers, shape = np.asarray(vector, dtype=np.float32), self.row_type["vector"].shape
+        if numbers.shape != shape or not np.isfinite(numbers).all():
+            raise ValueError(f"a vector must be a list of {shape[0]} finite numbers")
+        return list(numbers.tolist())

@@ -1,0 +1,69 @@
+"""How the processes of the store call each other, and how users call a proxy: JSON over HTTP."""
+
+import contextlib
+import http.client
+import http.server
+import json
+import threading
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import limits
+from quorate import Error, Message
+
+# Each takes the fields of a request as its arguments.
+Handlers = Mapping[str, Callable[..., object]]
+
+
+class NotNow(Exception):
+    """The process cannot answer this, or cannot be reached. Later, or by newer routes, there will be an answer."""
+
+
+def serve(listen: str, handlers: Handlers) -> str:
+    """Answers requests in the background, until the process ends. Returns its address."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        timeout = limits.ANSWER_SECONDS
+
+        def do_POST(self) -> None:
+            try:
+                status, reply = 200, self.answer()
+            except (NotNow, Error) as error:
+                status, reply = 503, {"error": str(error)}
+            except (ValueError, TypeError, OverflowError) as error:
+                status, reply = 400, {"error": str(error)}
+
+            body = json.dumps(reply).encode() + b"\n"
+            self.send_response_only(status)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def answer(self) -> object:
+            size = int(self.headers.get("Content-Length", 0))
+            if not 0 < size <= limits.REQUEST_BYTES:
+                raise ValueError(f"the body has {size} bytes: it must have 1 to {limits.REQUEST_BYTES}")
+
+            request = json.loads(self.rfile.read(size))
+            if self.path not in handlers:
+                raise ValueError(f"the path is {self.path}: it must be one of {', '.join(handlers)}")
+            return handlers[self.path](**request)
+
+    host, _, port = listen.rpartition(":")
+    server = http.server.ThreadingHTTPServer((host, int(port)), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"{host}:{server.server_port}"
+
+
+def ask(address: str, path: str, request: Message) -> Any:
+    try:
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=limits.ANSWER_SECONDS)) as connection:
+            connection.request("POST", path, json.dumps(request).encode())
+            response = connection.getresponse()
+            reply = json.loads(response.read())
+    except (OSError, http.client.HTTPException) as error:
+        raise NotNow(f"{address}: {error!r}") from error
+
+    if response.status != 200:
+        raise NotNow(f"{address}: {reply['error']}")
+    return reply

@@ -151,6 +151,19 @@ def test_an_operator_of_sources_begins_with_them(tab: Tab, cluster: Backend) -> 
     expect(tab.rows("Subtasks")).to_contain_text("paused")
 
 
+def test_a_reader_of_collections_sees_ticks_and_query_nodes(tab: Tab, cluster: Backend) -> None:
+    cluster.call("/v2/participants/join", role="PARTICIPANT_ROLE_QUERY_NODE", name="one", ttl_ms=60_000, memory_bytes=1)
+    cluster.call("/v2/participants/join", role="PARTICIPANT_ROLE_PROXY", name="front", ttl_ms=60_000)
+    log_in_with(tab, "read collections")
+
+    expect(tab.rows("Ticks", "proxies")).to_contain_text("(front)")
+    expect(names(tab, "Query nodes")).to_have_text(["one"])
+    expect(actions(tab.main)).to_have_count(0)
+
+    quorate(cluster, "role grant team readwrite collections", "root")
+    expect(actions(tab.main)).to_have_text(["Drain"])
+
+
 def test_a_reader_of_everything_is_offered_no_action(tab: Tab, cluster: Backend) -> None:
     cluster.start_executor("one", "zone=a")
     apply(cluster, "web", *SERVICE)

@@ -6,7 +6,9 @@ const PATIENCE_MS = 30_000;
 export const PAGE_ITEMS = 1000;
 export const BATCH_REQUESTS = 256;
 /** gRPC's codes, and one for no answer at all. */
-export const Code = { NO_ANSWER: -1, UNKNOWN: 2, INVALID: 3, DEADLINE: 4, NOT_FOUND: 5, DENIED: 7, EXHAUSTED: 8, UNAVAILABLE: 14, UNAUTHENTICATED: 16 };
+export const Code = {
+  NO_ANSWER: -1, UNKNOWN: 2, INVALID: 3, DEADLINE: 4, NOT_FOUND: 5, DENIED: 7, EXHAUSTED: 8, PRECONDITION: 9, UNAVAILABLE: 14, UNAUTHENTICATED: 16,
+};
 
 export class Failure extends Error {
   /** @param {number} code @param {string} message */
@@ -66,6 +68,15 @@ async function post(path, request, end) {
 export async function call(path, request = {}) {
   return (await post(path, request, PATIENCE_MS)).json().catch(noAnswer);
 }
+
+/** Catches the failures with these codes, and gives null for them. @param {number[]} codes */
+export const nullFor = (...codes) => (/** @type {unknown} */ error) => {
+  if (error instanceof Failure && codes.includes(error.code)) return null;
+  throw error;
+};
+
+/** A read that an older leader refuses; null then. @param {string} path @param {object} request @returns {Promise<any>} */
+export const callAdded = (path, request = {}) => call(path, request).catch(nullFor(Code.INVALID));
 
 /**
  * The messages of a stream. With a signal it may stay open for ever.

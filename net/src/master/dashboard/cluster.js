@@ -8,7 +8,8 @@ import { Table } from "./table.js";
 
 /**
  * @typedef {{role: string, term: string, leader: string, commit_index: string, applied_index: string, feature_level: number,
- *   executors: number, jobs: number, keys: string, alarms: string[], version: string, work?: {uptime_us: string}}} Status
+ *   program_level: number, executors: number, jobs: number, keys: string, alarms: string[], version: string,
+ *   work?: {uptime_us: string}}} Status
  * @typedef {{member: {id: string, client_address: string, part: string}, error: string, status?: Status, disk_used_bytes: string,
  *   disk_free_bytes: string, disk_quota_bytes: string, watches: string, watch_streams: string, certificate_ends_ms: string}} Master
  */
@@ -40,6 +41,9 @@ function leader() {
   const term = Math.max(...statuses().map((status) => Number(status.term)));
   return statuses().find((status) => Number(status.term) === term && status.leader !== "0")?.leader;
 }
+
+/** Whether there is a leader, and its program knows a feature level. @param {number} level */
+export const leaderKnows = (level) => overview.masters.some(({ member, status }) => member.id === leader() && status && status.program_level >= level);
 
 /** How many entries it is behind. @param {Master} master */
 function lag({ status }) {

@@ -5,6 +5,7 @@ import { loadOverview, overview, troubles } from "./cluster.js";
 import { badge, button, empty, h, heading, notice, part, patch, time } from "./dom.js";
 import { areRightsKnown, loadRights } from "./rights.js";
 import { ROUTES, home, mayOpen } from "./routes.js";
+import { loadTicks, stuckTicks } from "./ticks.js";
 /** @import { Child, View } from "./dom.js" */
 /** @import { Route } from "./routes.js" */
 
@@ -86,6 +87,8 @@ const access = new Poller(async () => {
   await loadRights();
   if (["", "#/"].includes(location.hash) && home()) location.replace(`#/${home()}`);
 }, PAUSE.mostMs);
+/** These need a leader too. */
+const ticks = new Poller(loadTicks, PAUSE.mostMs);
 /** The address of each list as it was left, with its search. @type {Map<string, string>} */
 const lists = new Map();
 let current = open();
@@ -118,7 +121,7 @@ function open() {
 }
 
 function startOrStop() {
-  for (const poller of new Set([frame, access, current.poller])) {
+  for (const poller of new Set([frame, access, ticks, current.poller])) {
     if (document.hidden || mustLogIn()) poller.stop();
     else poller.start();
   }
@@ -165,7 +168,7 @@ const age = ({ loadedAt }) => (loadedAt ? ` What you see is from ${time(loadedAt
 /** @returns {Child[]} */
 function banners() {
   const { failure, loadedAt } = frame;
-  if (!failure) return loadedAt ? troubles() : [];
+  if (!failure) return loadedAt ? [...troubles(), ...stuckTicks()] : [];
   if (failure.code === Code.DENIED || mustLogIn()) return [];
   const others = overview.masters.filter(({ member }) => member.id !== overview.node).map(({ member }) => member.client_address);
   const title = failure.code === Code.NO_ANSWER ? "Connection lost." : failure.title;

@@ -1,10 +1,14 @@
-// Collections, and how full their segments are.
+// Collections, how full their segments are, and who serves them.
 
 import { BATCH_REQUESTS, PAGE_ITEMS, call, readMany } from "./api.js";
+import { Channels } from "./channels.js";
 import { action, badge, count, gauge, heading, link, number, search, shorten, word } from "./dom.js";
 import { Participants, timeOf } from "./participants.js";
+import { Places } from "./places.js";
+import { QueryNodes } from "./query-nodes.js";
 import { area, may } from "./rights.js";
 import { Extent, Table } from "./table.js";
+import { Ticks } from "./ticks.js";
 /** @import { Tone, View } from "./dom.js" */
 
 /**
@@ -39,7 +43,8 @@ export function segmentsView(name) {
   /** By their ids, which are never reused; undefined for a dropped one. @type {Map<string, Collection | undefined>} */
   const known = new Map();
   const [collectionExtent, segmentExtent] = [new Extent(), new Extent()];
-  const participants = new Participants();
+  const [participants, ticks, channels, nodes] = [new Participants(), new Ticks(), new Channels(), new QueryNodes()];
+  const places = new Places(channels, nodes);
   const owner = (/** @type {Segment} */ segment) => known.get(segment.collection)?.name ?? segment.collection;
   const share = (/** @type {Segment} */ segment) => Number(segment.rows) / Number(known.get(segment.collection)?.segment_rows ?? Infinity);
   const tone = (/** @type {Segment} */ segment) => TONES[word(segment.state)] ?? "quiet";
@@ -64,11 +69,13 @@ export function segmentsView(name) {
     title: "Segments",
     none: "No segments. One is opened when somebody asks for room for rows.",
     key: (row) => row.id,
-    text: (row) => `${row.id} ${owner(row)} ${word(row.state)}`,
+    text: (row) => `${row.id} ${owner(row)} ${word(row.state)} ${places.servers(row).text}`,
     columns: [
       { title: "Segment", cell: (row) => row.id, order: (row) => Number(row.id) },
       { title: "State", cell: (row) => badge(tone(row), word(row.state)), order: (row) => row.state },
-      { title: "Collection", kind: "text", cell: owner, order: owner },
+      name
+        ? { title: "Served by", kind: "text", optional: true, cell: (row) => places.cell(row) }
+        : { title: "Collection", kind: "text", cell: owner, order: owner },
       { title: "Partition", cell: (row) => (row.partition === row.collection ? "_default" : row.partition) },
       { title: "Channel", kind: "number", cell: (row) => String(row.channel) },
       {
@@ -98,11 +105,20 @@ export function segmentsView(name) {
       const missing = [...new Set(segments.map((segment) => segment.collection))].filter((id) => !known.has(id)).slice(0, BATCH_REQUESTS);
       const replies = await readMany(missing.map((id) => ({ get_collection: { id } })));
       missing.forEach((id, place) => known.set(id, replies[place]?.collection));
-      if (!name) await participants.load();
+
+      await Promise.all([channels.load(name), nodes.load(), !name && participants.load()]);
+      if (!name) return;
+      segmentTable.select(segments);
+      await places.load(name, segmentTable.shown);
     },
-    head: () => heading(name ? `Segments of ${name}` : "Segments", search("Search collection, id, state")),
+    head: () => heading(name ? `Segments of ${name}` : "Segments", search("Search name, id, state")),
     body: () => [
+      !name && nodes.warning(),
       collectionTable.draw(collections, collectionExtent.draw(collections.length)),
+      places.draw(),
+      !name && ticks.draw(),
+      channels.draw(),
+      !name && nodes.draw(),
       participants.draw(),
       segmentTable.draw(segments, segmentExtent.draw(segments.length)),
     ],

@@ -153,7 +153,9 @@ class Client:
         deadline = time.monotonic() + patience.total
         pause = limits.FIRST_PAUSE_SECONDS
         index = self._current
-        failures: dict[str, Failed] = {}
+        # Each reason, not only the last: the last try has what is left of the time, so its silence says little.
+        reasons: list[str] = []
+        distrusted: set[Endpoint] = set()
         may_be_applied = False
 
         while (left := deadline - time.monotonic()) > 0:
@@ -165,13 +167,18 @@ class Client:
                     raise Unavailable(f"an earlier try may have been applied, and now: {refusal}") from refusal
                 raise
             except Failed as failure:
-                failures[endpoint.address] = failure
+                reasons.append(f"{endpoint.address}: {failure}")
                 may_be_applied |= is_change and failure.sent
+                if isinstance(failure.__cause__, ssl.SSLCertVerificationError):
+                    distrusted.add(endpoint)
+
+            # Waiting does not mend certificates.
+            if len(distrusted) == len(self._endpoints):
+                break
 
             index = self._current = (index + 1) % len(self._endpoints)
             # At random, so that the clients of a lost master do not all come at once.
             time.sleep(random.uniform(pause / 2, pause))
             pause = min(2 * pause, limits.LAST_PAUSE_SECONDS)
 
-        said = "; ".join(f"{address}: {failure}" for address, failure in failures.items())
-        raise Unavailable(f"no leader has answered within {patience.total:g} s: {said}")
+        raise Unavailable(f"no leader has answered: {'; '.join(dict.fromkeys(reasons))}")

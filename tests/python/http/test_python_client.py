@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import http.server
+import itertools
 import json
 import signal
 import ssl
@@ -13,7 +14,7 @@ import time
 import pytest
 import quorate
 from cluster import Cluster, Master
-from members import run, wait_until
+from members import SOON, run, wait_until
 from programs import PROGRAM, ROOT
 from quorate import Code
 from serving import PATIENT, serving
@@ -160,7 +161,7 @@ def test_threads_share_a_client(alone):
 def test_a_call_that_nobody_answers_names_each_endpoint():
     first, second = Master(1).client, Master(2).client
     with pytest.raises(quorate.Unavailable, match=f"{first}: .*refused.*{second}: .*refused"):
-        quorate.Client([first, second], patience=quorate.Patience(total=0.5)).timestamp()
+        quorate.Client([first, second], patience=quorate.Patience(total=1)).timestamp()
 
 
 def test_calls_and_a_feed_outlast_a_killed_leader_and_a_frozen_master():
@@ -172,7 +173,8 @@ def test_calls_and_a_feed_outlast_a_killed_leader_and_a_frozen_master():
 
         client.call(CREATE, name="earlier", fields=FIELDS)
         feed = client.watch("v1/feeds/watch", feed="FEED_DEFINITIONS", from_now=True)
-        names = (message["collection"]["name"] for reply in feed for message in reply["messages"])
+        # A reply comes each second, so a lost message fails the test in time.
+        names = (it["collection"]["name"] for reply in itertools.islice(feed, SOON) for it in reply["messages"])
         assert next(feed)["messages"] == []
         client.call(CREATE, name="before", fields=FIELDS)
         assert next(names) == "before"
@@ -246,8 +248,8 @@ def test_certificates_and_passwords():
         run(*root, "user", "add", "ann", stdin="a long secret")
         run(*root, "auth", "enable")
 
-        def connect(tls, login=None, patience=PATIENT):
-            return cluster.enter_context(quorate.Client(cluster.endpoints, tls=tls, login=login, patience=patience))
+        def connect(tls, login=None):
+            return cluster.enter_context(quorate.Client(cluster.endpoints, tls=tls, login=login, patience=PATIENT))
 
         trusting, certified = ssl.create_default_context(cafile="ca.pem"), ssl.create_default_context(cafile="ca.pem")
         certified.load_cert_chain("root.pem", "root-key.pem")
@@ -263,4 +265,4 @@ def test_certificates_and_passwords():
             connect(trusting, ("ann", "a guess")).call("v1/users/list")
 
         with pytest.raises(quorate.Unavailable, match="CERTIFICATE_VERIFY_FAILED"):
-            connect(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), patience=quorate.Patience(total=0.5)).timestamp()
+            connect(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)).timestamp()

@@ -141,7 +141,8 @@ def test_searches_are_exact_while_a_writer_a_query_node_and_the_leader_are_kille
     with serving(3) as cluster, concurrent.futures.ThreadPoolExecutor() as threads:
         cluster.client.call("v1/collections/create", name="photos", fields=FIELDS, channels=2, segment_bytes=64 << 10)
         cluster.client.call("v2/collections/load", collection="photos")
-        cluster.client.call("v2/ticks/configure", settings={"reservation_ms": 500})
+        # Sealed segments are stored sooner, and half as many heartbeats spare the machine.
+        cluster.client.call("v2/ticks/configure", settings={"reservation_ms": 500, "interval_ms": 100})
 
         store = Store(cluster)
         store.start("proxy", "proxy", "--listen", f"127.0.0.1:{store.proxy.port}")

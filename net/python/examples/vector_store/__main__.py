@@ -22,7 +22,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("role", choices=["proxy", "writer", "query-node", "compactor"])
     parser.add_argument("--endpoints", default="127.0.0.1:7701", help="the masters, with commas between them")
     parser.add_argument("--directory", type=pathlib.Path, default="vectors", help="for row logs and segments")
-    parser.add_argument("--collection", default="photos", help="of a proxy or the compactor")
+    parser.add_argument("--collection", default="photos", help="of a proxy")
     parser.add_argument("--listen", default="127.0.0.1:0", help="where others reach this process; port 0 = any")
     parser.add_argument("--name", help="in the lists of the cluster, in place of the role and the process id")
     parser.add_argument("--lease", type=float, default=5, help="in seconds")
@@ -62,7 +62,7 @@ def main(flags: argparse.Namespace, client: quorate.Client) -> None:
             node = QueryNode(process, flags.memory_bytes)
             take_part(node.run, flags.listen, {"/search": node.search})
         case "compactor":
-            Compactor(process, flags.collection).run()
+            Compactor(process).run()
 
 
 if __name__ == "__main__":

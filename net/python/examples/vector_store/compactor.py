@@ -1,4 +1,4 @@
-"""The compactor: merges small segments, and deletes the files that no reader needs. One runs for each collection."""
+"""The compactor: merges small segments, and deletes the files that no reader needs. One runs for the store."""
 
 import collections
 import uuid
@@ -12,10 +12,9 @@ from quorate import Message, Refused
 
 
 class Compactor:
-    def __init__(self, process: Process, collection: str) -> None:
+    def __init__(self, process: Process) -> None:
         self.client = process.client
         self.directory = process.directory
-        self.collection = self.client.call("v1/collections/get", name=collection)
 
     def run(self) -> None:
         repeat(self.step, lambda: limits.COMPACTION_SECONDS)
@@ -28,21 +27,29 @@ class Compactor:
                 groups[segment["partition"], segment["channel"]].append(segment)
 
         for group in groups.values():
-            smallest = sorted(group, key=lambda it: it["rows"])[: limits.MERGED_SEGMENTS]
-            fit = np.cumsum([it["rows"] for it in smallest]) <= self.collection["segment_rows"]
-            if fit.sum() > 1:
-                self.merge([it["id"] for it in smallest[: fit.sum()]])
+            try:
+                self.compact(group)
+            except Refused as refusal:
+                # A segment is not loaded yet, or its collection was just dropped.
+                log.info("cannot merge now: %s", refusal)
 
         self.collect_garbage()
 
     def segments(self) -> Iterator[Message]:
         after, more = 0, True
         while more:
-            page = self.client.call(
-                "v1/segments/list", collection=self.collection["id"], after=after, limit=limits.PAGE
-            )
+            page = self.client.call("v1/segments/list", after=after, limit=limits.PAGE)
             yield from page["segments"]
             after, more = max((it["id"] for it in page["segments"]), default=after), page["more"]
+
+    def compact(self, group: list[Message]) -> None:
+        """Merges as many of the smallest segments as fit into one."""
+        capacity = self.client.call("v1/collections/get", id=group[0]["collection"])["segment_rows"]
+        smallest = sorted(group, key=lambda it: it["rows"])[: limits.MERGED_SEGMENTS]
+        fitting = np.count_nonzero(np.cumsum([it["rows"] for it in smallest]) <= capacity)
+
+        if fitting > 1:
+            self.merge([it["id"] for it in smallest[:fitting]])
 
     def merge(self, segments: list[int]) -> None:
         sources = [self.client.call("v2/segments/get", id=segment)["location"] for segment in segments]
@@ -54,14 +61,14 @@ class Compactor:
 
         try:
             merged = self.client.call("v2/segments/replace", segments=segments, rows=len(rows), location=location)
-            log.info("has merged the segments %s into %d", segments, merged["id"])
-        except Refused as refusal:
+        except Refused:
             # Not after `Unavailable`: then the file may be in use.
             (self.directory / location).unlink()
-            log.info("cannot merge the segments %s now: %s", segments, refusal)
+            raise
+
+        log.info("has merged the segments %s into %d", segments, merged["id"])
 
     def collect_garbage(self) -> None:
-        # That of all collections, since a dropped one has no compactor.
         garbage = self.client.call("v2/segments/list-garbage", limit=limits.PAGE)["garbage"]
         if not garbage:
             return

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 import limits
+from process import log
 from quorate import Error, Message
 
 # Each takes the fields of a request as its arguments.
@@ -33,7 +34,12 @@ def serve(listen: str, handlers: Handlers) -> str:
             except (ValueError, TypeError, OverflowError) as error:
                 status, reply = 400, {"error": str(error)}
 
-            body = json.dumps(reply).encode() + b"\n"
+            try:
+                self.send(status, json.dumps(reply).encode() + b"\n")
+            except ConnectionError as error:
+                log.info("the caller of %s has not waited for its answer: %s", self.path, error)
+
+        def send(self, status: int, body: bytes) -> None:
             self.send_response_only(status)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()

@@ -8,6 +8,7 @@ use crate::{
     tree::{ItemId, ModuleId, Reach, Target, Tree, reach},
 };
 use anyhow::{Context as _, Result, bail, ensure};
+use proc_macro2::TokenTree;
 use std::collections::BTreeSet;
 use syn::{Fields, ImplItem, Item, Meta, TraitItem};
 
@@ -140,6 +141,7 @@ impl<'a> Entry<'a> {
             Item::Const(constant) => self.writer.of_type(&constant.ty),
             Item::Static(value) => self.writer.of_type(&value.ty),
             Item::Fn(function) => self.writer.of_function(&function.sig),
+            Item::Macro(definition) => self.add_rules(&definition.mac),
             Item::Type(alias) => {
                 join([self.writer.of_type(&alias.ty), self.writer.of_generics(&alias.generics)])
             }
@@ -153,6 +155,16 @@ impl<'a> Entry<'a> {
         };
         self.add(HEAD, head);
         self.add_derived(&item.attributes)
+    }
+
+    /// What each rule of a macro takes. Callers rely on that as on the signature of a function.
+    fn add_rules(&mut self, definition: &syn::Macro) -> String {
+        let sides =
+            definition.tokens.clone().into_iter().filter(|token| matches!(token, TokenTree::Group(_)));
+        for (number, takes) in sides.step_by(2).enumerate() {
+            self.add(format!("rule {}", number + 1), text(&takes));
+        }
+        String::new()
     }
 
     fn add_derived(&mut self, attributes: &[Meta]) -> Result<()> {

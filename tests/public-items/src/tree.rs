@@ -197,6 +197,7 @@ impl Reader<'_, '_> {
             Item::Const(item) => ("const", &item.ident, &item.vis),
             Item::Enum(item) => ("enum", &item.ident, &item.vis),
             Item::Fn(item) => ("fn", &item.sig.ident, &item.vis),
+            Item::Macro(syn::ItemMacro { ident: Some(name), .. }) => ("macro", name, &syn::parse_quote!(pub)),
             Item::Static(item) => ("static", &item.ident, &item.vis),
             Item::Struct(item) => ("struct", &item.ident, &item.vis),
             Item::Trait(item) => ("trait", &item.ident, &item.vis),
@@ -237,10 +238,11 @@ impl Reader<'_, '_> {
         let arguments = &call.mac.tokens;
 
         if let Some(defined) = &call.ident {
-            ensure!(
-                builds::find(attributes, "macro_export").is_none(),
-                "an exported macro cannot be checked"
-            );
+            if builds::find(attributes, "macro_export").is_some() {
+                // An exported macro is an item of the library's root, wherever it stands.
+                let root = self.tree.roots[&self.tree.module(place.module).conditions.library.name];
+                self.declare(root, &Item::Macro(call.clone()), attributes.to_vec());
+            }
             self.macros.insert(defined.to_string(), Macro::parse(arguments.clone())?);
         } else if let Some(own) = self.macros.get(name) {
             let expanded: syn::File = syn::parse2(own.expand(arguments)?)?;

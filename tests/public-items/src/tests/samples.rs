@@ -227,6 +227,15 @@ fn additions_that_can_grow_need_no_edit_of_the_list() {
 }
 
 #[test]
+fn an_exported_macro_goes_on_taking_what_it_took() {
+    let source = "mod inner { #[macro_export] macro_rules! m { ($a:expr) => { one() }; } }";
+
+    edit_refused(source, "#[macro_export]", "", "`macro a::m` is gone");
+    edit_refused(source, "$a:expr", "$a:ident", "has changed `rule 1`");
+    allowed(source, &source.replace("one() };", "two() }; () => {};"));
+}
+
+#[test]
 fn moving_and_rewording_is_no_break() {
     allowed(
         "pub mod m { pub struct Old; } pub fn f(x: m::Old, y: core::time::Duration) { one() }",
@@ -243,7 +252,6 @@ fn moving_and_rewording_is_no_break() {
 fn what_is_not_understood_is_an_error() {
     for (source, why) in [
         ("bitflags! { pub struct S: u8 {} }", "bitflags!: it may declare public items"),
-        ("#[macro_export] macro_rules! m { () => {} }", "an exported macro"),
         ("macro_rules! m { (a) => {} } m!(b);", "no rule fits"),
         ("pub struct S; impl S { methods!(); }", "among the methods of a public type"),
         ("thread_local! { pub static KEY: u8 = 0; }", "a public key"),

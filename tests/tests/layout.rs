@@ -115,7 +115,7 @@ fn callers_build_neither_the_core_nor_a_server() {
 }
 
 /// The modules of `quorate-base`. Each may use only those before it.
-const BASE_MODULES: [&str; 13] = [
+const BASE_MODULES: [&str; 14] = [
     "types",
     "lease",
     "limits",
@@ -129,6 +129,7 @@ const BASE_MODULES: [&str; 13] = [
     "config",
     "trace",
     "ticker",
+    "routes",
 ];
 
 /// The modules of the core. Each may use only those before it, and the crates below the core.

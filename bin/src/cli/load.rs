@@ -7,7 +7,7 @@ use crate::{
     output::{self, Format, Table, catalog},
 };
 use clap::Args;
-use quorate_core::routes::Routes;
+use quorate_core::{limits::REPLICAS, routes::Routes};
 use quorate_net::limits::{CATALOG_POLL, STATISTICS_POLL};
 use quorate_proto::{message, v2};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ pub(super) struct LoadArgs {
     /// Its name
     name: String,
     /// How many query nodes hold each segment
-    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(REPLICAS.0)))]
     replicas: u32,
     /// Use only the query nodes of this tenant
     #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]

@@ -200,7 +200,7 @@ async fn status(cluster: &Client) -> Result<Option<v2::TickStatus>, Failure> {
 fn remark(of: &str, barrier: &v2::Barrier) -> Option<String> {
     let lag = time::length(barrier.lag_ms);
     match barrier.unread {
-        Some(it) => Some(format!("no writer reads channel {} of collection {}: the tick of the {of} is {lag} behind", it.channel, it.collection)),
+        Some(it) => Some(format!("no writer reports on channel {} of collection {}: the {of} are {lag} behind", it.channel, it.collection)),
         None => barrier.stuck.then(|| {
             let name = output::harmless(&barrier.slowest_name);
             format!("the tick of the {of} is stuck, {lag} behind: mend {name}, or run `quorate participant remove {}`", barrier.slowest)
@@ -213,11 +213,17 @@ async fn configure(
     [interval, reservation]: [Option<Duration>; 2],
     format: Format,
 ) -> Result<(), Failure> {
-    // A time that is given must not become 0, which leaves a setting as it is.
-    let ms = |time: Option<Duration>| {
-        time.map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1))
+    // In the request, 0 leaves a setting as it is.
+    let ms = |flag: &str, time: Option<Duration>| match time.map(|time| time.as_millis()) {
+        Some(0) => Err(Failure::usage(format!(
+            "--{flag} is less than 1ms: see `quorate tick configure --help` for its range"
+        ))),
+        ms => Ok(u64::try_from(ms.unwrap_or(0)).unwrap_or(u64::MAX)),
     };
-    let settings = message!(v2::TickSettings { interval_ms: ms(interval), reservation_ms: ms(reservation) });
+    let settings = message!(v2::TickSettings {
+        interval_ms: ms("interval", interval)?,
+        reservation_ms: ms("reservation", reservation)?
+    });
     if settings != v2::TickSettings::default() {
         cluster.call_added(message!(v2::ConfigureTicksRequest { settings: Some(settings) })).await?;
     }

@@ -98,7 +98,7 @@ impl SegmentCommand {
                 if shared.output == Format::Json {
                     return output::json(&json!({ "forgotten": ids }));
                 }
-                output::line(&format!("{} segments are forgotten", ids.len()))
+                output::line("the list of garbage has none of those segments now")
             }
         }
     }
@@ -265,7 +265,7 @@ async fn seal(
         return output::json(&json!({ "sealed": sealed }));
     }
     if wait.is_some() {
-        return output::line(&format!("{} segments of {} are flushed", sealed.len(), request.collection));
+        return output::line(&format!("all rows that {} had are stored", request.collection));
     }
     output::line(&format!(
         "{} segments of {} get no more room, and are flushed when no row can come",

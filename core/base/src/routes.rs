@@ -1,7 +1,8 @@
 //! The side of a reader of a loaded collection: it follows the routes, which say who serves each segment.
 
+use crate::limits::PARTICIPANTS;
 use quorate_proto::{message, v2};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The routes of one collection, as far as they were followed.
 #[derive(Clone, Debug)]
@@ -48,11 +49,17 @@ impl Routes {
         self.addresses
             .extend(core::mem::take(&mut reply.addresses).into_iter().map(|it| (it.participant, it.address)));
         self.last = reply;
+
+        // Query nodes come and go, and each comes with a new id.
+        if self.addresses.len() > 2 * PARTICIPANTS {
+            let named: BTreeSet<&u64> = self.segments.values().flat_map(|route| &route.nodes).collect();
+            self.addresses.retain(|node, _| named.contains(node));
+        }
     }
 
     /// Whether each row is in exactly one segment of these routes. If not, a read must wait for further replies.
     #[must_use]
-    pub const fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.last.complete
     }
 
@@ -81,7 +88,7 @@ impl Routes {
 
     /// What a writer compares with the version after which it has forgotten rows.
     #[must_use]
-    pub const fn version(&self) -> u64 {
+    pub fn version(&self) -> u64 {
         self.last.version
     }
 }

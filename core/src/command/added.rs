@@ -4,7 +4,7 @@
 //! that a leader proposes by itself also needs a variant of [`FullKind`].
 
 use super::{
-    Command, Profile, Proposal, ProposalKind, RequestId, Sender, definition, field::Checked, jobs,
+    Command, Profile, Proposal, ProposalKind, RequestId, Sender, catalog, definition, field::Checked, jobs,
     participants, places, sources, validate,
 };
 use crate::{
@@ -103,13 +103,15 @@ impl AddedCommand {
             Some(Body::ReplaceSegments(it)) => Self::catalog(places::replace(it)?),
             Some(Body::DeleteSegment(it)) => Self::catalog(*it),
             Some(Body::ForgetGarbage(it)) => Self::catalog(places::forget_garbage(it)?),
+            Some(Body::Describe(it)) => {
+                return catalog::name("the collection's name", &it.collection).map(|()| None);
+            }
             Some(Body::ParticipantHeartbeat(it)) => return participants::heartbeat(it).map(|()| None),
             Some(
                 Body::PlanJob(_)
                 | Body::Heartbeat(_)
                 | Body::ListChannels(_)
                 | Body::GetTicks(_)
-                | Body::Describe(_)
                 | Body::GetSegment(_)
                 | Body::ListQueryNodes(_)
                 | Body::GetRoutes(_)

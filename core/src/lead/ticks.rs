@@ -133,16 +133,28 @@ impl Ticks {
         let mut proxies = message!(v2::Barrier { tick: tick });
         self.name_slowest(state, Role::Proxy, tick, &mut proxies);
         if proxies.registered > 0 {
-            self.set_lag(&mut proxies, now.0);
+            set_lag(&mut proxies, tick, now.0);
         }
 
-        let mut writers = message!(v2::Barrier { tick: catalog.published(Feed::WriterTicks) });
+        let read = self.of_channels(state).min(catalog.slowest_unjoined_writer().map_or(tick, |it| it.tick));
+        let mut writers = message!(v2::Barrier { tick: read.max(catalog.published(Feed::WriterTicks)) });
         self.name_slowest(state, Role::Writer, tick, &mut writers);
-        let has_owners = catalog.channels.working() > 0;
-        let unread = if has_owners { catalog.channels.unowned() } else { catalog.abandoned_channel() };
-        writers.unread = unread.map(|key| catalog.ownership(key));
-        if writers.registered > 0 || unread.is_some() {
-            self.set_lag(&mut writers, tick);
+
+        if writers.registered > 0 {
+            let has_owners = catalog.channels.working() > 0;
+            let unread = if has_owners { catalog.channels.unowned() } else { catalog.abandoned_channel() };
+            writers.unread = unread.map(|key| catalog.ownership(key));
+            let since = if writers.tick == 0 { self.since.0 } else { writers.tick };
+            set_lag(&mut writers, since, tick);
+        }
+
+        // Writers need not register, and one that reads may have its reports refused. Either way room stays long after it has expired.
+        if !writers.stuck
+            && let Some((expired, key)) = catalog.longest_unreported()
+            && lag_ms(expired, tick) >= STUCK_TICK_MS
+        {
+            writers.unread = Some(catalog.ownership(key));
+            set_lag(&mut writers, expired, tick);
         }
 
         message!(v2::TickStatus {
@@ -161,11 +173,14 @@ impl Ticks {
             barrier.slowest_name.clone_from(&slowest.name);
         }
     }
+}
 
-    /// Notes by how much a barrier is behind the timestamp that it follows.
-    fn set_lag(&self, barrier: &mut v2::Barrier, followed: u64) {
-        let tick = if barrier.tick == 0 { self.since } else { Timestamp(barrier.tick) };
-        barrier.lag_ms = Timestamp(followed).unix_ms().saturating_sub(tick.unix_ms());
-        barrier.stuck = barrier.lag_ms >= STUCK_TICK_MS;
-    }
+/// Notes that a barrier is behind by the time between two timestamps.
+fn set_lag(barrier: &mut v2::Barrier, reached: u64, followed: u64) {
+    barrier.lag_ms = lag_ms(reached, followed);
+    barrier.stuck = barrier.lag_ms >= STUCK_TICK_MS;
+}
+
+const fn lag_ms(reached: u64, followed: u64) -> u64 {
+    Timestamp(followed).unix_ms().saturating_sub(Timestamp(reached).unix_ms())
 }

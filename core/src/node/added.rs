@@ -183,7 +183,7 @@ impl Node {
             }
             // Below this level, a tail has only the progress of subtasks, which the reply says in words as well.
             Requester::Peer { .. } if self.state.feature_level() < V2_LEVEL && tail.catalog.is_none() => {
-                self.answer(requester, reply)
+                self.answer(requester, reply);
             }
             Requester::Peer { .. } => {
                 // Its client would take the missing tail for a fact, and might apply the job without it.

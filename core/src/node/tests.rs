@@ -3,6 +3,7 @@
 mod added;
 mod agreement;
 mod batch;
+mod channels;
 mod disk_space;
 mod follower_reads;
 mod keys;

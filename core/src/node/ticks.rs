@@ -80,6 +80,7 @@ impl Node {
         });
         if participant.role() == Role::Writer {
             let channels = catalog.writer_duties(id, &beat.channels, &mut answer);
+            answer.take.iter_mut().for_each(|assignment| assignment.version = state.index().0);
             lead.ticks.hear_writer(id, state.index(), channels);
         } else {
             catalog.query_node_duties(id, &mut answer);

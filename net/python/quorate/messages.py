@@ -15,6 +15,7 @@ class Ownership(TypedDict):
 class ChannelAssignment(TypedDict):
     ownership: Ownership
     checkpoint: bytes
+    version: int
 
 
 class ChannelProgress(TypedDict):

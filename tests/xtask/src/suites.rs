@@ -124,6 +124,8 @@ fn alone_with_pytest(stage: &str, folder: &str) -> Outcome<Command> {
         .env("QUORATE_BIN", shipped_program())
         .env("TMPDIR", memory)
         .env("PYTHONPYCACHEPREFIX", tools::path("python/cache"))
+        // Without that cache, each process of a test compiles all that it imports.
+        .env_remove("PYTHONDONTWRITEBYTECODE")
         .env("GRPC_VERBOSITY", "NONE");
     Ok(pytest)
 }

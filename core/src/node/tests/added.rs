@@ -12,32 +12,36 @@ use pb::{RefusalCode, change_sources_request::Change};
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// A cluster that has a leader, and a client with a session.
-struct Client {
-    cluster: Cluster,
+pub(super) struct Client {
+    pub(super) cluster: Cluster,
     session: u64,
     sequence: u64,
 }
 
 impl Client {
-    fn of(mut cluster: Cluster) -> Self {
+    pub(super) fn of(mut cluster: Cluster) -> Self {
         cluster.run(Duration::from_secs(1));
         let session = cluster.session(cluster.leader());
         Self { cluster, session, sequence: 0 }
     }
 
-    fn next_id(&mut self) -> Option<pb::RequestId> {
+    pub(super) fn next_id(&mut self) -> Option<pb::RequestId> {
         self.sequence += 1;
         Some(pb::RequestId { session: self.session, sequence: self.sequence, lowest_open: self.sequence })
     }
 
     /// The answer to a request of `quorate.v1`, and its tail.
-    fn released(&mut self, node: NodeId, request: impl Into<Request>) -> (Option<Reply>, v2::ReplyTail) {
+    pub(super) fn released(
+        &mut self,
+        node: NodeId,
+        request: impl Into<Request>,
+    ) -> (Option<Reply>, v2::ReplyTail) {
         let reply = self.cluster.ask(node, request.into());
         (reply, self.cluster.tails.remove(&RequestKey(self.cluster.next_key)).unwrap_or_default())
     }
 
     /// The same for a request of `quorate.v2`.
-    fn added(
+    pub(super) fn added(
         &mut self,
         node: NodeId,
         request: impl Into<v2::AddedRequest>,

@@ -236,7 +236,7 @@ impl Feature for Tables {
             of_v2_level.into_iter().find(|(count, ..)| *count > 0 && level < V2_LEVEL)
         {
             return Some(precondition(format!(
-                "{count} {what} need feature level {V2_LEVEL}, and would be lost at level {level}: {remedy} first"
+                "{what} need feature level {V2_LEVEL}, and level {level} would lose {count}: {remedy} first"
             )));
         }
 

@@ -40,20 +40,27 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportRowsRequest, at: Tim
         )));
     }
 
-    let reply = move_on(txn, request, &BTreeMap::new(), at)?;
+    let reply = move_on(txn, request, &Extras { locations: BTreeMap::new(), up_to: u64::MAX }, at)?;
     if let Some(channel) = txn.tables().channels.heard_again(key, txn.index) {
         txn.put(&key, channel);
     }
     Ok(Body::ReportRows(reply))
 }
 
+/// What only the report of a channel's owner says.
+pub(crate) struct Extras<'a> {
+    /// Of the segments that it has flushed.
+    pub(crate) locations: BTreeMap<u64, &'a str>,
+    /// It is about no segment with a higher id.
+    pub(crate) up_to: u64,
+}
+
 /// Takes a writer's word that it has read a channel up to a timestamp, and moves segments on: from growing to sealed, to
-/// flushing, to flushed. The reply names the segments that the writer is to flush, and those that no longer exist. `locations`: of
-/// the segments that it has flushed, as far as it names them.
+/// flushing, to flushed. The reply names the segments that the writer is to flush, and those that no longer exist.
 pub(crate) fn move_on(
     txn: &mut Txn<'_>,
     request: &pb::ReportRowsRequest,
-    locations: &BTreeMap<u64, &str>,
+    Extras { locations, up_to }: &Extras<'_>,
     at: Timestamp,
 ) -> Result<pb::ReportRowsReply, pb::Refusal> {
     let catalog = &txn.tables().catalog;
@@ -66,7 +73,8 @@ pub(crate) fn move_on(
     let gone = rows.keys().chain(&flushed).filter(gone).copied().collect::<BTreeSet<u64>>();
     let mut reply = pb::ReportRowsReply { flush: Vec::new(), gone: gone.into_iter().collect() };
 
-    let open = open(catalog, request, &rows, &flushed);
+    let mut open = open(catalog, request, &rows, &flushed);
+    open.retain(|segment| segment.id <= *up_to);
     let checks_rows = txn.level() >= V2_LEVEL;
     if checks_rows {
         open.iter().filter(|it| flushed.contains(&it.id)).try_for_each(|it| require_whole(it, &rows))?;
@@ -216,9 +224,14 @@ pub(crate) fn seal(txn: &mut Txn<'_>, request: &pb::SealSegmentsRequest) -> Outc
 /// Seals all growing segments in a restore, because the old cluster may have given out more of their room since this state.
 pub(crate) fn seal_all(txn: &mut Txn<'_>) {
     let catalog = &txn.tables().catalog;
-    let growing = catalog.growing.iter().filter_map(|(_, _, id)| catalog.segments.get(id));
-    let growing = growing.cloned().collect();
-    seal_these(txn, growing);
+    let growing = Vec::from_iter(catalog.growing.iter().map(|(_, _, id)| *id));
+
+    for id in growing {
+        txn.edit(&id, |segment: &mut Segment| {
+            segment.set_state(SegmentState::Sealed);
+            segment.facts.reserved = None;
+        });
+    }
 }
 
 fn seal_these(txn: &mut Txn<'_>, segments: Vec<Arc<Segment>>) {

@@ -3,6 +3,7 @@
 mod alarms;
 mod catalog;
 mod catalog_refusals;
+mod channels;
 mod configuration;
 mod declared;
 mod dedicated;
@@ -17,6 +18,7 @@ mod keyvalue;
 mod members;
 mod operated;
 mod orders;
+mod places;
 mod preemption;
 mod queries;
 mod random;

@@ -26,7 +26,7 @@ class Channel:
     position: int
     # It has all rows below this timestamp.
     tick: int = 0
-    # Routes below this version expect rows here that it has forgotten.
+    # Routes below this version expect rows here that it has forgotten, or that lie before its checkpoint.
     version: int = 0
     segments: dict[int, Rows] = dataclasses.field(default_factory=dict)
 
@@ -92,7 +92,7 @@ class Writer:
 
         collection = self.process.client.call("v1/collections/get", id=ownership["collection"])
         row_log = storage.RowLog(self.process.directory, collection["id"], ownership["channel"], row_type(collection))
-        return Channel(ownership, row_log, position)
+        return Channel(ownership, row_log, position, version=assignment["version"])
 
     def flush(self, me: Participant, channel: Channel) -> None:
         stored = []

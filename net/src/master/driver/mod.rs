@@ -92,7 +92,6 @@ pub(crate) struct Driver {
     own: VecDeque<Work>,
     cold_readers: ColdReaders,
     /// States that the node has given up in this turn. The watches share their data until the turn ends.
-    #[expect(clippy::vec_box, reason = "they come and go in their boxes")]
     given_up: Vec<Box<State>>,
     /// One permit for each call to an executor that may be in flight.
     calls: Arc<Semaphore>,

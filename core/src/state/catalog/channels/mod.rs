@@ -247,6 +247,14 @@ impl Tables {
         None
     }
 
+    /// The channel whose room has expired first without a report on it, and when that was.
+    pub(crate) fn longest_unreported(&self) -> Option<(u64, ChannelKey)> {
+        let segments = self.catalog.reserving.iter().filter_map(|(.., id)| self.catalog.segments.get(id));
+        segments
+            .filter_map(|it| Some((it.rooms.first()?.expires, (CollectionId(it.collection), it.channel))))
+            .min()
+    }
+
     /// Of the writers that choose their channels by themselves and are still heard, the one with the lowest tick.
     pub(crate) fn slowest_unjoined_writer(&self) -> Option<&pb::Participant> {
         let is_unjoined =

@@ -2,7 +2,7 @@
 
 use super::super::{
     Txn,
-    report::move_on,
+    report::{Extras, move_on},
     table::{Segment, Table},
 };
 use crate::{
@@ -33,9 +33,21 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
     let rows: BTreeMap<u64, u64> = request.segments.iter().map(|it| (it.segment, it.rows)).collect();
     let locations: BTreeMap<u64, &str> =
         request.stored.iter().map(|it| (it.segment, it.location.as_str())).collect();
+
+    // A full list may leave out later segments, whose rows must not count as none.
+    let is_full = request.segments.len() == REPORTED_SEGMENTS;
+    let up_to = rows.keys().next_back().copied().filter(|_| is_full).unwrap_or(u64::MAX);
+
     let named = rows.keys().chain(locations.keys()).filter_map(|id| open(&tables.catalog, key, *id));
-    for segment in named.chain(tables.catalog.open_in(key).take(REPORTED_SEGMENTS)) {
-        check(segment, request, rows.get(&segment.id).copied(), locations.contains_key(&segment.id))?;
+    for segment in
+        named.chain(tables.catalog.open_in(key).take(REPORTED_SEGMENTS).filter(|it| it.id <= up_to))
+    {
+        check(
+            segment,
+            request,
+            rows.get(&segment.id).copied().unwrap_or(0),
+            locations.contains_key(&segment.id),
+        )?;
     }
 
     let read = pb::ReportRowsRequest {
@@ -45,7 +57,7 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
         segments: request.segments.clone(),
         flushed: locations.keys().copied().collect(),
     };
-    let mut reply = move_on(txn, &read, &locations, at)?;
+    let mut reply = move_on(txn, &read, &Extras { locations, up_to }, at)?;
     txn.edit(&key, |channel: &mut v2::Channel| channel.position = request.position.clone());
 
     // A segment without rows needs no file.
@@ -76,12 +88,10 @@ fn open(catalog: &Table, (collection, channel): super::ChannelKey, id: u64) -> O
 fn check(
     segment: &Segment,
     request: &v2::ReportChannelRequest,
-    rows: Option<u64>,
+    rows: u64,
     is_stored: bool,
 ) -> Result<(), pb::Refusal> {
     let id = segment.id;
-    let is_left_out = rows.is_none() && !is_stored && request.segments.len() == REPORTED_SEGMENTS;
-    let rows = rows.unwrap_or(0);
     let is_read = request.tick >= segment.assigned_until;
 
     if let Some(reserved) = segment.facts.reserved.filter(|reserved| rows > *reserved) {
@@ -89,7 +99,7 @@ fn check(
             "segments: {id} has {rows} rows: room was given out for {reserved}; a proxy has written without room, or rows are counted twice"
         )));
     }
-    if is_read && rows < segment.rows && !is_left_out {
+    if is_read && rows < segment.rows {
         return Err(precondition(format!(
             "segments: {id} has {rows} rows: {} were reported before; read from the checkpoint on, in a row log that keeps all rows behind it",
             segment.rows

@@ -51,30 +51,29 @@ pub(crate) fn flushed(txn: &mut Txn<'_>, segment: &Segment, is_served: bool) -> 
 }
 
 /// Whether a node can take a copy: it has none, and has room.
-pub(super) fn can_take(tables: &Tables, id: ParticipantId, place: &v2::Place) -> bool {
+fn can_take(tables: &Tables, id: ParticipantId, place: &v2::Place) -> bool {
     let used = tables.places.usage(id).bytes.saturating_add(place.memory_bytes);
     let has_room = tables.places.node(id).is_some_and(|node| used <= node.memory_bytes);
     has_room && place.copies.iter().all(|copy| copy.node != id.0)
 }
 
 /// The nodes to which a place is bound, if its collection belongs to a tenant.
-pub(super) fn tenant_nodes<'a>(tables: &'a Tables, place: &v2::Place) -> Option<&'a [u64]> {
+fn tenant_nodes<'a>(tables: &'a Tables, place: &v2::Place) -> Option<&'a [u64]> {
     let load =
         tables.places.loads.get(&CollectionId(place.collection)).filter(|load| !load.tenant.is_empty())?;
     Some(tables.places.tenant_nodes.get(&load.tenant).map_or(&[], |it| &it.nodes))
 }
 
-/// The emptiest node that can take a copy.
-fn choose_node(tables: &Tables, place: &v2::Place) -> Option<ParticipantId> {
+/// The emptiest node that can take a copy, behind the share of its memory that is in use.
+pub(super) fn choose_node(tables: &Tables, place: &v2::Place) -> Option<(u64, ParticipantId)> {
     let fits = |(_, id): &(u64, ParticipantId)| can_take(tables, *id, place);
 
-    let emptiest = match tenant_nodes(tables, place) {
+    match tenant_nodes(tables, place) {
         Some(nodes) => {
             nodes.iter().filter_map(|id| tables.places.fill_of(ParticipantId(*id))).filter(fits).min()
         }
         None => tables.places.by_fill.iter().copied().find(fits),
-    };
-    emptiest.map(|(_, id)| id)
+    }
 }
 
 pub(super) fn add_copy(txn: &Txn<'_>, place: &mut v2::Place, node: ParticipantId) {
@@ -102,7 +101,7 @@ pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
 
         if let Some(copy) = place.copies.iter_mut().find(may_stay) {
             copy.set_state(CopyState::Loaded);
-        } else if let Some(node) = choose_node(tables, place) {
+        } else if let Some((_, node)) = choose_node(tables, place) {
             add_copy(txn, place, node);
         } else {
             break;

@@ -159,7 +159,7 @@ pub(crate) fn forget_garbage(
 
         // A reader that has not yet heard of its end never will.
         txn.edit(&CollectionId(collection), |load: &mut v2::CollectionLoad| {
-            load.kept_after = load.kept_after.max(changed)
+            load.kept_after = load.kept_after.max(changed);
         });
         txn.delete::<v2::Place>(&id);
     }

@@ -54,7 +54,32 @@ pub(crate) fn load(txn: &mut Txn<'_>, request: &v2::LoadRequest) -> Result<(), p
     load.replicas = *replicas;
     load.scanned = Some(0);
     txn.put(&id, load);
+    renew_tenant(txn, tenant);
     Ok(())
+}
+
+/// Gives a tenant as many query nodes as it may have: it keeps those that take segments, and gets the emptiest others.
+fn renew_tenant(txn: &mut Txn<'_>, name: &String) {
+    let tables = txn.tables();
+    let Some(tenant) = tables.tenants.get(name) else { return };
+
+    let record = tables.places.tenant_nodes.get(name);
+    let before = record.map_or(&[][..], |it| &it.nodes);
+    let kept = before.iter().copied().filter(|id| tables.places.fill_of(ParticipantId(*id)).is_some());
+    let others = tables.places.by_fill.iter().map(|(_, id)| id.0).filter(|id| !before.contains(id));
+    let nodes: Vec<u64> = kept.chain(others).take(tenant.query_nodes as usize).collect();
+
+    if record.is_none() || nodes != before {
+        txn.put(name, message!(v2::TenantNodes { nodes: nodes }));
+    }
+}
+
+/// Follows a change of the query nodes that take segments.
+fn nodes_changed(txn: &mut Txn<'_>) {
+    for tenant in txn.tables().places.tenant_nodes.clone().keys() {
+        renew_tenant(txn, tenant);
+    }
+    wake(txn);
 }
 
 /// Has the query nodes release the segments of a collection. One that is not loaded stays as it is.
@@ -97,20 +122,26 @@ pub(crate) fn drop_tenant(txn: &mut Txn<'_>, tenant: &String) -> Result<(), pb::
 /// Lets a query node that was just registered take segments.
 pub(crate) fn enlist(txn: &mut Txn<'_>, id: ParticipantId, memory_bytes: u64) {
     txn.put(&id, message!(v2::QueryNode { participant: id.0, memory_bytes: memory_bytes }));
-    wake(txn);
+    nodes_changed(txn);
 }
 
 /// Has the segments of a participant placed elsewhere, if it is a query node that takes any.
 pub(crate) fn discharge(txn: &mut Txn<'_>, id: ParticipantId) {
-    txn.edit(&id, |node: &mut v2::QueryNode| node.gone = true);
+    if txn.tables().places.node(id).is_some_and(|node| !node.gone) {
+        txn.edit(&id, |node: &mut v2::QueryNode| node.gone = true);
+        nodes_changed(txn);
+    }
 }
 
 /// Has a query node's segments moved to others, or lets it take some again.
 pub(crate) fn drain(txn: &mut Txn<'_>, request: &v2::DrainQueryNodeRequest) -> Result<(), pb::Refusal> {
-    let id = joined(txn, request.participant)?;
+    let id = ParticipantId(request.participant);
+    if txn.tables().places.node(id).is_none_or(|node| node.gone) {
+        return Err(not_found(format!("query node {id}: there is none that takes segments")));
+    }
 
     txn.edit(&id, |node: &mut v2::QueryNode| node.draining = !request.undo);
-    wake(txn);
+    nodes_changed(txn);
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use super::{
         Tables, Txn,
         table::{ALL_SEGMENTS, beside},
     },
-    copies::{add_copy, can_take, fill_up, new_place, save, tenant_nodes, vacate, wake},
+    copies::{add_copy, choose_node, fill_up, new_place, save, vacate, wake},
     table::{Table, fill, staying},
 };
 use crate::{
@@ -19,9 +19,9 @@ use quorate_proto::{
     v2::{self, CopyState, PlaceStage},
 };
 
-/// After so many segments of a collection that find no room, its others are not tried.
+/// After so many segments of a collection that find no room, its larger ones are not tried.
 const MISSES: usize = 16;
-/// So many of the fullest nodes, of the emptiest ones, and of a node's segments, are looked at for one move.
+/// So many of the fullest nodes, and of the oldest and newest segments of each, are looked at for one move.
 const CANDIDATES: usize = 8;
 
 const STATES: [CopyState; 4] =
@@ -69,7 +69,6 @@ fn clear_node(txn: &mut Txn<'_>, node: ParticipantId, most: usize) -> usize {
 
     if ids.is_empty() {
         txn.delete::<v2::QueryNode>(&node);
-        wake(txn);
     }
     change_each(txn, ids, |place| place.copies.retain(|copy| copy.node != node.0))
 }
@@ -77,7 +76,6 @@ fn clear_node(txn: &mut Txn<'_>, node: ParticipantId, most: usize) -> usize {
 /// Brings the next segments of a collection into line with its load.
 fn scan(txn: &mut Txn<'_>, collection: CollectionId, most: usize) -> usize {
     let Some(mut load) = txn.tables().places.loads.get(&collection).cloned() else { return 0 };
-    renew_tenant_nodes(txn, collection);
 
     let after = SegmentId(load.scanned.unwrap_or(0)).next()..=*ALL_SEGMENTS.end();
     let ids: Vec<SegmentId> =
@@ -122,24 +120,6 @@ fn follow_load(txn: &mut Txn<'_>, id: SegmentId, replicas: u32) -> usize {
     1
 }
 
-/// Gives the tenant of a collection as many query nodes as it may have: it keeps those that take segments, and gets the emptiest.
-fn renew_tenant_nodes(txn: &mut Txn<'_>, collection: CollectionId) {
-    let tables = txn.tables();
-    let Some(tenant) = tables.places.loads.get(&collection).and_then(|load| tables.tenants.get(&load.tenant))
-    else {
-        return;
-    };
-
-    let before = tables.places.tenant_nodes.get(&tenant.name).map_or(&[][..], |it| &it.nodes);
-    let kept = before.iter().copied().filter(|id| tables.places.fill_of(ParticipantId(*id)).is_some());
-    let others = tables.places.by_fill.iter().map(|(_, id)| id.0).filter(|id| !before.contains(id));
-    let nodes: Vec<u64> = kept.chain(others).take(tenant.query_nodes as usize).collect();
-
-    if nodes != before {
-        txn.put(&tenant.name.clone(), message!(v2::TenantNodes { nodes: nodes }));
-    }
-}
-
 /// Takes the next step of a search. Returns how many places it has looked at.
 fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
     let table = &txn.tables().places;
@@ -149,14 +129,12 @@ fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
         let staying = table.on(node, CopyState::Loading).chain(table.on(node, CopyState::Loaded));
         let ids: Vec<SegmentId> = staying.take(most).collect();
         if !ids.is_empty() {
-            // What finds no place at once is tried again, when its tenant has another node.
-            wake(txn);
             return change_each(txn, ids, |place| vacate(place, node));
         }
     }
 
-    let from = (search.copies, CollectionId(search.collection), SegmentId(0));
-    if let Some(&(copies, collection, _)) = table.lacking.get_next(&from) {
+    let from = (search.copies, CollectionId(search.collection), 0, SegmentId(0));
+    if let Some(&(copies, collection, ..)) = table.lacking.get_next(&from) {
         let (spent, is_through) = place_lacking(txn, (copies, collection), most);
         search.copies = copies;
         search.collection = collection.0 + u64::from(is_through);
@@ -177,9 +155,7 @@ fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
 /// Looks for room for the segments of a collection that have so many copies. Returns how many it has tried, and whether no more of
 /// them can be placed.
 fn place_lacking(txn: &mut Txn<'_>, (copies, collection): (u32, CollectionId), most: usize) -> (usize, bool) {
-    renew_tenant_nodes(txn, collection);
-
-    let all = (copies, collection, SegmentId(0))..=(copies, collection, SegmentId(u64::MAX));
+    let all = (copies, collection, 0, SegmentId(0))..=(copies, collection, u64::MAX, SegmentId(u64::MAX));
     let ids: Vec<SegmentId> =
         txn.tables().places.lacking.range(all).map(|(.., id)| *id).take(most + MISSES).collect();
     let mut placed = 0;
@@ -204,26 +180,26 @@ fn place_lacking(txn: &mut Txn<'_>, (copies, collection): (u32, CollectionId), m
 /// A segment to move from a full node to an empty one. The move leaves both emptier than the full one was, so none is undone.
 fn next_move(tables: &Tables) -> Option<(SegmentId, ParticipantId, ParticipantId)> {
     let table = &tables.places;
-    let emptiest =
-        table.by_fill.iter().take(CANDIDATES).filter(|(_, id)| table.usage(*id).loading < BALANCING_LOADS);
+    let &(least, _) = table.by_fill.get_min()?;
+    let is_uneven = |most: u64, least: u64| most.saturating_sub(least) > most / 100 * IMBALANCE_PERCENT;
 
-    for &(least, to) in emptiest {
-        let node = table.node(to)?;
-        let is_fuller = |(most, _): &&(u64, _)| most.saturating_sub(least) > most / 100 * IMBALANCE_PERCENT;
+    for &(most, from) in
+        table.by_fill.iter().rev().take(CANDIDATES).take_while(|(most, _)| is_uneven(*most, least))
+    {
+        // The oldest and the newest segments are likely to be of different collections, and of different sizes.
+        let loaded = || table.on(from, CopyState::Loaded);
+        let ends = loaded().take(CANDIDATES).chain(loaded().rev().take(CANDIDATES));
 
-        for &(most, from) in table.by_fill.iter().rev().take(CANDIDATES).take_while(is_fuller) {
-            let is_worth_it = |place: &&v2::Place| {
-                let is_settled =
-                    staying(place) == place.replicas && place.copies.len() == place.replicas as usize;
-                let is_allowed = tenant_nodes(tables, place).is_none_or(|nodes| nodes.contains(&to.0));
-                let after = fill(table.usage(to).staying_bytes.saturating_add(place.memory_bytes), node);
-                is_settled && is_allowed && after < most && can_take(tables, to, place)
+        for place in ends.filter_map(|id| table.place(id)) {
+            let is_settled =
+                staying(place) == place.replicas && place.copies.len() == place.replicas as usize;
+            let Some((before, to)) = is_settled.then(|| choose_node(tables, place)).flatten() else {
+                continue;
             };
 
-            // The oldest and the newest segments are likely to be of different collections, and of different sizes.
-            let loaded = || table.on(from, CopyState::Loaded);
-            let ends = loaded().take(CANDIDATES).chain(loaded().rev().take(CANDIDATES));
-            if let Some(place) = ends.filter_map(|id| table.place(id)).find(is_worth_it) {
+            let usage = table.usage(to);
+            let after = fill(usage.staying_bytes.saturating_add(place.memory_bytes), table.node(to)?);
+            if is_uneven(most, before) && after < most && usage.loading < BALANCING_LOADS {
                 return Some((SegmentId(place.segment), from, to));
             }
         }

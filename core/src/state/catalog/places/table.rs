@@ -29,8 +29,8 @@ pub(crate) struct Table {
 
     pub(super) all: OrdMap<SegmentId, Arc<v2::Place>>,
     pub(super) by_node: OrdSet<(ParticipantId, CopyState, SegmentId)>,
-    /// The places that lack copies, by how many they have.
-    pub(super) lacking: OrdSet<(u32, CollectionId, SegmentId)>,
+    /// The places that lack copies, by how many they have, their collection, and their size.
+    pub(super) lacking: OrdSet<(u32, CollectionId, u64, SegmentId)>,
     /// The places that readers know of, by the last change of their route.
     pub(super) by_change: OrdSet<(CollectionId, u64, SegmentId)>,
     pub(super) garbage: OrdSet<SegmentId>,
@@ -161,7 +161,7 @@ impl Table {
         }
 
         if staying(place) < place.replicas {
-            index(&mut self.lacking, (staying(place), collection, id), delta);
+            index(&mut self.lacking, (staying(place), collection, place.memory_bytes, id), delta);
         }
         if place.stage() != PlaceStage::Standby {
             index(&mut self.by_change, (collection, place.changed, id), delta);

@@ -200,6 +200,11 @@ impl Client {
         }
     }
 
+    /// The run of a process of the vector store whose request is in progress.
+    pub(crate) fn store_run(&self) -> Option<u64> {
+        self.errand.as_ref()?.store_run
+    }
+
     /// The order in progress, if the request is one.
     pub(crate) fn order(&self) -> Option<&v2::SkipRequest> {
         if let v2::added_request::Body::Skip(skip) = self.added.as_ref()?.body.as_ref()? {

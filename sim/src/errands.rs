@@ -19,6 +19,8 @@ pub(crate) struct Errand {
     pub(crate) request: Request,
     /// The action, if the answer may lead to its second request.
     goes_on: Option<ActionKind>,
+    /// The run of a process of the vector store that has made the request, if one has.
+    pub(crate) store_run: Option<u64>,
 }
 
 impl Errand {
@@ -31,11 +33,18 @@ impl Errand {
             ActionKind::DatabaseTask { .. } => Request::Released(operator::database_source()),
             ActionKind::Skip { .. } => Request::Released(pb::ListSourcesRequest::default().into()),
             ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
-            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } => unreachable!("it is no request"),
+            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } | ActionKind::Store { .. } => {
+                unreachable!("it is no request")
+            }
             #[cfg(test)]
             ActionKind::Idle { .. } => unreachable!("no client carries this action out"),
         };
-        Self { request, goes_on: Some(action.clone()) }
+        Self { request, goes_on: Some(action.clone()), store_run: None }
+    }
+
+    /// A request of a process of the vector store.
+    pub(crate) const fn of_store(run: u64, request: Request) -> Self {
+        Self { request, goes_on: None, store_run: Some(run) }
     }
 
     /// Whether the request needs a session.
@@ -64,7 +73,7 @@ impl Errand {
             }
             _ => return None,
         };
-        Some(Self { request, goes_on: None })
+        Some(Self { request, goes_on: None, store_run: None })
     }
 }
 

@@ -53,6 +53,7 @@ pub mod shrink;
 mod situation;
 #[cfg(madsim)]
 pub mod stack;
+mod store;
 pub mod summary;
 pub mod tapes;
 mod time;

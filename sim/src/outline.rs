@@ -60,14 +60,29 @@ fn of_catalog_request(request: Option<Added>) -> Ask {
             }
             .into()
         }
-        // This one needs a session, and changes nothing that the released rules follow.
-        Some(Added::ConfigureTicks(v2::ConfigureTicksRequest { request_id, .. })) => {
-            pb::ConfigureRequest { request_id, ..Default::default() }.into()
+        // These need a session, and change nothing that the released rules follow.
+        Some(
+            Added::ConfigureTicks(v2::ConfigureTicksRequest { request_id, .. })
+            | Added::Load(v2::LoadRequest { request_id, .. })
+            | Added::Release(v2::ReleaseRequest { request_id, .. })
+            | Added::DrainQueryNode(v2::DrainQueryNodeRequest { request_id, .. })
+            | Added::ReplaceSegments(v2::ReplaceSegmentsRequest { request_id, .. })
+            | Added::DeleteSegment(v2::DeleteSegmentRequest { request_id, .. }),
+        ) => pb::ConfigureRequest { request_id, ..Default::default() }.into(),
+        // The same without a session.
+        Some(Added::ReportCopies(_) | Added::ForgetGarbage(_)) => {
+            pb::ReportStatisticsRequest::default().into()
         }
         // A linearizable read, whose answer has no released body.
-        Some(Added::ListChannels(_) | Added::GetTicks(_) | Added::Describe(_) | Added::GetSegment(_)) => {
-            pb::ListCollectionsRequest::default().into()
-        }
+        Some(
+            Added::ListChannels(_)
+            | Added::GetTicks(_)
+            | Added::Describe(_)
+            | Added::GetSegment(_)
+            | Added::ListQueryNodes(_)
+            | Added::GetRoutes(_)
+            | Added::ListGarbage(_),
+        ) => pb::ListCollectionsRequest::default().into(),
         other => unreachable!("no oracle knows the request {other:?}"),
     }
 }
@@ -154,7 +169,7 @@ fn of_command(command: &AddedCommand) -> Command {
             Command::Catalog { request: Box::new(of_request(request)), at: *at }
         }
         AddedCommand::PublishTicks { .. } => Command::RaiseTimestampBound { until_ms: 0 },
-        AddedCommand::TendCatalog => Command::CleanCatalog,
+        AddedCommand::TendCatalog | AddedCommand::PlaceSegments => Command::CleanCatalog,
         other => unreachable!("no oracle knows the command {other:?}"),
     }
 }

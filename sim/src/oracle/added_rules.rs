@@ -43,6 +43,11 @@ added_rules! {
     DatabaseFree = "DS17 a load into a database is tied to no worker" within LoadPinned,
     UnproposedTrue = "V10 a transaction that is said to be unproposed is not committed" within AppliedOnce,
     HistoryKept = "V11 a leader compacts no history that the setting keeps" within KeysCounted,
+    RowStored = "S10 every acknowledged row is stored exactly once" within RowsKept,
+    ReadWhole = "S11 a read sees each row once that was acknowledged before it, or waits" within TickTrue,
+    FileKept = "S12 no file is called garbage while it is needed" within RowsKept,
+    LoadedFirst = "S13 a segment is loaded elsewhere before it is released" within RowsKept,
+    MemoryKept = "S14 segments stay within the memory of a query node, and the nodes of a tenant" within SegmentFull,
     CertificateChecked = "U5 TLS lets nobody in whose certificate is bad" within LoginTrue,
     CertificateTaken = "U6 a good certificate is taken, also while the files change" within LoginTrue,
 }

@@ -212,11 +212,17 @@ impl Definitions {
         let orders = records::<v2::Order>(state, b"/_frame/orders/");
         let levels = records::<v2::ExecutorLevel>(state, b"/_frame/executor-levels/");
 
-        let is_clean = job.is_none() && tails.is_empty() && orders.is_empty() && levels.is_empty();
+        let of_catalog = catalog_left(state);
+
+        let is_clean = of_catalog.is_none()
+            && job.is_none()
+            && tails.is_empty()
+            && orders.is_empty()
+            && levels.is_empty();
         ledger.hold_added(AddedRule::LevelLeft, is_clean, || {
             let level = state.feature_level();
             format!(
-                "entry {} sets level {level}, and leaves {job:?}, {tails:?}, {orders:?}, {levels:?}",
+                "entry {} sets level {level}, and leaves {job:?}, {tails:?}, {orders:?}, {levels:?}, {of_catalog:?}",
                 state.index()
             )
         });
@@ -348,4 +354,27 @@ fn check_rest(ledger: &mut Ledger, state: &State, id: &JobId, job: &pb::Job) {
             "after entry {index}, job {id} was last applied with no tasks, and is {job:?} with {running:?}"
         )
     });
+}
+
+/// A record of the catalog, or a tail of one, that only feature level 10 has.
+fn catalog_left(state: &State) -> Option<&'static str> {
+    fn has_tail<Tail: prost::Message + Default + PartialEq>(state: &State, prefix: &'static str) -> bool {
+        records::<Tail>(state, prefix.as_bytes()).iter().any(|tail| *tail != Tail::default())
+    }
+
+    let tails = [
+        ("segments", has_tail::<v2::SegmentTail>(state, "/_frame/segments/")),
+        ("statistics", has_tail::<v2::StatisticsTail>(state, "/_frame/statistics/")),
+        ("timestamps", has_tail::<v2::TimestampBoundTail>(state, "/_frame/timestamps")),
+    ];
+    let kinds = [
+        "/_frame/channels/",
+        "/_frame/writer",
+        "/_frame/places/",
+        "/_frame/place-search/",
+        "/_frame/query-nodes/",
+    ];
+
+    let kind = kinds.into_iter().find(|prefix| !records::<()>(state, prefix.as_bytes()).is_empty());
+    kind.or_else(|| tails.into_iter().find(|(_, has_one)| *has_one).map(|(kind, _)| kind))
 }

@@ -231,6 +231,9 @@ fn is_member(state: &State, node: NodeId) -> bool {
 fn takes_room(command: &Command, added: Option<&AddedCommand>) -> bool {
     match command {
         _ if matches!(added, Some(AddedCommand::Skip { .. })) => true,
+        _ if let Some(AddedCommand::Catalog { request, .. }) = added => {
+            matches!(request.body, Some(quorate_proto::v2::added_request::Body::Load(_)))
+        }
         Command::Put { .. } | Command::CompareAndSet { .. } | Command::SubmitJob { .. } => true,
         Command::Jobs { request } => match &request.body {
             Some(Ask::ControlJob(it)) => it.action() == pb::JobAction::Run,

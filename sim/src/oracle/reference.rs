@@ -285,7 +285,7 @@ impl Reference {
         let anew = self.is_asked_anew(&proposal, &applied.reply) && !is_denial(&applied.reply);
         if anew {
             self.alarms.applied_full(ledger, &self.state, (&proposal.command, added), &applied.reply);
-            self.segments.applied(ledger, &self.state, &proposal.command, &applied);
+            self.segments.applied(ledger, &self.state, (&proposal.command, added), &applied);
             self.feeds.applied(ledger, (&self.state, &self.segments), (&proposal.command, added), &applied);
         }
         let first = self.request(ledger, entry.index, &proposal, &applied.reply);

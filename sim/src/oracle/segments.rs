@@ -3,11 +3,12 @@
 use super::{Ledger, Rule, reading::record};
 use crate::agreed::SEGMENT_BYTES;
 use quorate_core::{
-    command::Command,
+    command::{AddedCommand, Command},
     state::{Applied, RecordKey, State},
     types::SegmentId,
 };
 use quorate_proto::v1::{self as pb, SegmentState, client_reply::Body, client_request::Body as Ask};
+use quorate_proto::v2::added_request::Body as Added;
 use std::collections::BTreeMap;
 
 /// The segments as of the last entry.
@@ -36,7 +37,7 @@ impl Segments {
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        command: &Command,
+        (command, added): (&Command, Option<&AddedCommand>),
         applied: &Applied,
     ) {
         if let Command::Catalog { request, .. } = command
@@ -72,7 +73,9 @@ impl Segments {
             let old = self.records.remove(&id.0);
             let Some(new) = record::<pb::Segment>(state, key) else {
                 let rows = self.reported.remove(&id.0).unwrap_or(0);
-                let may_go = rows == 0 || old.as_ref().is_none_or(|old| is_dropped(state, old));
+                let may_go = rows == 0
+                    || is_ended_by(added, id.0)
+                    || old.as_ref().is_none_or(|old| is_dropped(state, old));
                 ledger.hold(Rule::RowsKept, may_go, || {
                     format!("entry {} deletes {old:?} with {rows} rows", state.index())
                 });
@@ -108,6 +111,17 @@ impl Segments {
 
 fn segment(state: &State, id: u64) -> Option<pb::Segment> {
     record(state, &RecordKey::Segment(SegmentId(id)))
+}
+
+/// Whether a command deletes or replaces a segment.
+fn is_ended_by(command: Option<&AddedCommand>, id: u64) -> bool {
+    let Some(AddedCommand::Catalog { request, .. }) = command else { return false };
+
+    match &request.body {
+        Some(Added::DeleteSegment(ask)) => ask.id == id,
+        Some(Added::ReplaceSegments(ask)) => ask.segments.contains(&id),
+        _ => false,
+    }
 }
 
 fn is_dropped(state: &State, segment: &pb::Segment) -> bool {

@@ -45,9 +45,23 @@ pub(crate) enum ActionKind {
     Tls { client: u8, step: TlsStep, luck: u32 },
     /// On the stack level, a client writes and follows keys and a feed, while its new connections break after a few bytes.
     BreakStreams { client: u8, luck: u32 },
+    /// On the core level, a client runs a process of a small vector store, which is killed when the action ends.
+    Store { client: u8, part: StorePart, luck: u32 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
+}
+
+/// The kinds of processes of a vector store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StorePart {
+    /// Creates and loads the collection, compacts it, and drains query nodes.
+    Keeper,
+    Proxy,
+    Writer,
+    QueryNode,
+    Reader,
 }
 
 /// What a user does with a service.
@@ -136,6 +150,7 @@ impl ActionKind {
             Self::Rare { .. } => "rare",
             Self::Tls { .. } => "tls",
             Self::BreakStreams { .. } => "break_streams",
+            Self::Store { .. } => "store",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

@@ -339,5 +339,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (31, 0xe148_d6b4_40a3_7db7), "{made:x?}");
+    assert_eq!(made, (32, 0xe30a_215e_fa87_b647), "{made:x?}");
 }

@@ -14,7 +14,7 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         // The workers of this level write to no database.
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
         // The oracles for these are those of the core level.
-        ActionKind::Rare { .. } => None,
+        ActionKind::Rare { .. } | ActionKind::Store { .. } => None,
         #[cfg(test)]
         ActionKind::Idle { .. } => None,
     }
@@ -49,6 +49,7 @@ impl Simulation {
             | ActionKind::DatabaseTask { .. }
             | ActionKind::Skip { .. }
             | ActionKind::Rare { .. }
+            | ActionKind::Store { .. }
             | ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. } => client_of(kind).is_some(),
             #[cfg(test)]
@@ -65,6 +66,7 @@ impl Simulation {
             | ActionKind::DatabaseTask { .. }
             | ActionKind::Skip { .. }
             | ActionKind::Rare { .. }
+            | ActionKind::Store { .. }
             | ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. } => {}
             #[cfg(test)]

@@ -33,7 +33,7 @@ impl World {
 
     pub(super) fn action_ends(&mut self, number: usize, action: &Action) {
         self.note("fault", || format!("{number} ends"));
-        Self::end_action(&action.kind);
+        self.end_action(action);
     }
 
     /// Returns whether the action had an effect.
@@ -50,6 +50,11 @@ impl World {
                 self.queue.push(self.time, Event::ClientNext { client });
                 true
             }
+            ActionKind::Store { client, part, luck } => {
+                self.store.start(client, part, luck);
+                self.queue.push(self.time, Event::ClientNext { client });
+                true
+            }
             // This level has no connections.
             ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } => false,
             #[cfg(test)]
@@ -58,8 +63,14 @@ impl World {
     }
 
     /// Reverts what the beginning did.
-    const fn end_action(kind: &ActionKind) {
-        match *kind {
+    fn end_action(&mut self, action: &Action) {
+        match action.kind {
+            // A process that runs to the end of the faults goes on, so that it must get over them with what it remembers.
+            ActionKind::Store { client, .. } => {
+                if action.end_ms(self.plan.duration_ms) < self.plan.duration_ms {
+                    self.store.kill(client);
+                }
+            }
             ActionKind::Define { .. }
             | ActionKind::PlanJob { .. }
             | ActionKind::EditJob { .. }

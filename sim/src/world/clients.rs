@@ -4,6 +4,7 @@ use super::{World, describe};
 use crate::{
     draw::{Purpose, again, chance, draw, within},
     endpoint::Endpoint,
+    errands::Errand,
     event::{Busy, Event, Origin},
     invalid_requests,
     marks::SimMark,
@@ -13,6 +14,7 @@ use crate::{
         reading::{brief, refusal, request_id},
     },
     plan::{MessageKind, Settings},
+    store::Turn,
     time::MILLISECOND,
     wire::{self, Answer},
 };
@@ -41,6 +43,7 @@ impl World {
         }
         self.rows.migration().advance(&mut self.ledger);
         self.rows.election().advance(&mut self.ledger);
+        self.run_store_process(place);
         let client = &mut self.clients[usize::from(place)];
         match client.take(now_ms) {
             Ok(request) => {
@@ -60,6 +63,22 @@ impl World {
             }
             Err(Some(at_ms)) => self.queue.push(at_ms * MILLISECOND, Event::ClientNext { client: place }),
             Err(None) => {}
+        }
+    }
+
+    /// Lets the process of the vector store go on that runs on a client, if it has one and nothing else to do.
+    fn run_store_process(&mut self, place: u8) {
+        let client = &mut self.clients[usize::from(place)];
+        if !client.errands.is_empty() || !client.urgent.is_empty() {
+            return;
+        }
+
+        match self.store.turn(&mut self.ledger, place) {
+            Some(Turn::Ask(run, request)) => {
+                client.errands.push_back((Errand::of_store(run, *request), client.target));
+            }
+            Some(Turn::Wait(until)) => self.queue.push(until, Event::ClientNext { client: place }),
+            None => {}
         }
     }
 
@@ -233,8 +252,9 @@ impl World {
         let reply = &answer.reply;
 
         self.check_answer(place, &answer);
-        if let Some(body) = &reply.body {
-            self.clients[usize::from(place)].answered(&mut self.ledger, body);
+        let client = &self.clients[usize::from(place)];
+        if let (Some(body), None) = (&reply.body, client.store_run()) {
+            client.answered(&mut self.ledger, body);
         }
         self.mark(41, place, attempt, &[]);
         self.line(Endpoint::Client(place), "answered", || describe::answer(&answer));
@@ -326,6 +346,9 @@ impl World {
             (Some(Ask::Keys(_)), Some(body)) => self.rows.election().answered(&mut self.ledger, place, body),
             _ => {}
         }
+        if let Some(run) = client.store_run() {
+            self.store.answered(&mut self.ledger, place, run, answer);
+        }
         if !self.settling {
             client.go_on_with_errand(answer, self.masters.len() as u8);
         }
@@ -345,6 +368,6 @@ fn has_no_released_form(request: &v2::AddedRequest) -> bool {
             Added::ApplyJob(v2::ApplyJobRequest { definition, .. })
             | Added::PlanJob(v2::PlanJobRequest { definition, .. }),
         ) => definition.as_ref().is_some_and(needs_v2),
-        other => matches!(other, Some(Added::Skip(_))),
+        _ => matches!(request.to_released(), Ok(None)),
     }
 }

@@ -49,6 +49,7 @@ use crate::{
     plan::{Action, CorePlan, Damageable, FullPlan, Plan, Settings},
     record::Shared,
     rows::SharedRows,
+    store::Store,
     tapes::Tapes,
 };
 use core::hash::Hasher;
@@ -80,6 +81,7 @@ pub struct World {
     executors: Vec<Executor>,
     clients: Vec<Client>,
     rows: SharedRows,
+    store: Store,
     oracles: Option<Box<Oracles>>,
     ledger: Ledger,
     chain: SipHasher13,
@@ -183,6 +185,7 @@ impl World {
             executors,
             clients,
             rows,
+            store: Store::new(plan.seed),
             oracles: oracles.then(|| Box::new(Oracles::of(&plan))),
             ledger: Ledger::default(),
             chain: SipHasher13::new(),

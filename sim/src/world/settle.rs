@@ -84,6 +84,7 @@ impl World {
                 self.heal_executor(at);
             }
         }
+        self.store.settle();
         for place in 0..self.clients.len() {
             let client = &mut self.clients[place];
             client.doubles.clear();
@@ -233,7 +234,8 @@ impl World {
             .or_else(|| self.unknown_level())
             .or_else(|| self.uncollected())
             .or_else(|| self.leftover(open.is_empty()));
-        let changing = self.changing().or_else(|| self.level_due()).or_else(|| self.uncleaned());
+        let changing = self.changing().or_else(|| self.level_due());
+        let changing = changing.or_else(|| self.store.unsettled()).or_else(|| self.uncleaned());
         let unsure = self
             .states_differ()
             .or_else(|| self.short_of_room())

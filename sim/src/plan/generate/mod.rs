@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 31;
+pub const GENERATOR: u32 = 32;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -131,7 +131,11 @@ pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
 impl FullPlan {
     /// Generates the plan of a seed. `services`: for the stack level, with the clients of the services that only it runs.
     pub(crate) fn generate(seed: u64, limits: &Limits, services: bool) -> Self {
-        let focus = if services { focus::on_stack(seed, limits) } else { focus::of(seed) };
+        let focus = if services {
+            focus::on_stack(seed, limits)
+        } else {
+            focus::of(seed).or_else(|| focus::of_store(seed))
+        };
         if let Some(focus) = focus
             && limits.faults
         {

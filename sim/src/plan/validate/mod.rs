@@ -127,7 +127,8 @@ impl ActionKind {
             | Self::Skip { .. }
             | Self::Rare { .. }
             | Self::Tls { .. }
-            | Self::BreakStreams { .. } => Ok(()),
+            | Self::BreakStreams { .. }
+            | Self::Store { .. } => Ok(()),
             #[cfg(test)]
             Self::Idle { .. } => Ok(()),
         }

@@ -12,6 +12,7 @@ mod levels;
 mod marathons;
 mod neighbours;
 mod stage;
+mod store;
 
 use super::Limits;
 use crate::plan::FullPlan;
@@ -80,6 +81,13 @@ pub(super) fn of(seed: u64) -> Option<&'static Focus> {
     let digit = DIGITS.iter().position(|digit| *digit == seed % 10)?;
     let row = (seed / 10) as usize % (SUBJECTS.len() / DIGITS.len());
     Some(&SUBJECTS[row * DIGITS.len() + digit])
+}
+
+/// The vector store needs most clients for itself, and is costly. Two seeds of fifty have it in the place of a mixed plan.
+pub(super) fn of_store(seed: u64) -> Option<&'static Focus> {
+    const STORE: Focus = focus(THREE, &[store::vector_store]);
+
+    matches!(seed % 50, 36 | 46).then_some(&STORE)
 }
 
 /// The subject of a seed on the stack level: one seed of fifty has it.

@@ -1,17 +1,19 @@
 //! `cargo sim fleet`: one real node leads a large fleet. It has no peers, disk or sockets, so the times are those of its loop.
 
+mod segments;
+
 use super::ExitStatus;
 use clap::Args;
 use pb::{client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    Config, Input, Node, Output,
+    Config, FullInput, FullOutput, Input, Node, Output,
     contract::{LeaseTimes, MemberAddress, Recovered},
     level::SHIPPED_LEVEL,
-    limits::{FLEET, PREEMPTION_DELAY_MS, SOURCES, TURN_INPUTS, WORKER_STOP_MS, WORKER_TTL_MS},
+    limits::{FLEET, PREEMPTION_DELAY_MS, SEGMENTS, SOURCES, TURN_INPUTS, WORKER_STOP_MS, WORKER_TTL_MS},
     offer,
     types::{ClusterId, ExecutorId, NodeId, Now, RequestKey, StorageId},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::time::{Duration, Instant};
 
 const JOB_TASKS: u64 = 1_000;
@@ -25,6 +27,9 @@ pub(super) struct FleetArgs {
     /// Instead: so many sources of a migration, each with a task and a worker. A tenth of the workers die, and as many stand by.
     #[arg(long, conflicts_with = "executors", value_parser = clap::value_parser!(u64).range(10..=SOURCES as u64 * 9 / 10))]
     sources: Option<u64>,
+    /// Instead: so many flushed segments, on a query node for each thousand. A tenth of the nodes die, and one joins.
+    #[arg(long, conflicts_with_all = ["executors", "sources"], value_parser = clap::value_parser!(u64).range(10_000..=SEGMENTS as u64 / 2))]
+    segments: Option<u64>,
 }
 
 struct Leader {
@@ -32,6 +37,9 @@ struct Leader {
     now: Now,
     session: u64,
     asked: u64,
+    /// The replies since they were last taken, in the order in which they came.
+    replies: Vec<(RequestKey, v2::FullReply)>,
+    keeps_replies: bool,
     /// In the node, during this phase: in all, and in its longest turn.
     busy: Duration,
     longest: Duration,
@@ -62,6 +70,8 @@ impl Leader {
             now,
             session: 0,
             asked: 0,
+            replies: Vec::new(),
+            keeps_replies: false,
             busy: none,
             longest: none,
         };
@@ -71,50 +81,66 @@ impl Leader {
     }
 
     /// Takes inputs as a driver does, and goes on until nothing is left to do at this time.
-    fn turn(&mut self, mut inputs: Vec<Input>) {
+    fn turn(&mut self, mut inputs: Vec<FullInput>) {
         while let Some(last) = inputs.pop() {
             let (start, fed) = (Instant::now(), std::mem::take(&mut inputs));
             for input in fed {
-                self.node.feed(self.now, input);
+                self.node.feed_full(self.now, input);
                 self.drain(&mut inputs);
             }
-            self.node.step(self.now, last);
+            self.node.step_full(self.now, last);
             self.drain(&mut inputs);
             (self.busy, self.longest) = (self.busy + start.elapsed(), self.longest.max(start.elapsed()));
             inputs.extend(
-                self.node.next_deadline().filter(|(at, _)| *at <= self.now.time).map(|_| Input::Deadline),
+                self.node
+                    .next_deadline()
+                    .filter(|(at, _)| *at <= self.now.time)
+                    .map(|_| Input::Deadline.into()),
             );
         }
     }
 
-    fn drain(&mut self, next: &mut Vec<Input>) {
-        while let Some(output) = self.node.poll_output() {
-            match output {
-                Output::Write(write) => next.push(Input::WriteDone { io: write.io }),
-                Output::Reply { reply, .. } => match reply.body {
-                    Some(Body::OpenSession(opened)) => self.session = opened.session,
-                    other => assert!(!matches!(other, Some(Body::Refusal(_))), "{other:?}"),
-                },
-                _ => {}
+    fn drain(&mut self, next: &mut Vec<FullInput>) {
+        while let Some(output) = self.node.poll_full() {
+            let (key, reply, tail) = match output {
+                FullOutput::Released(Output::Reply { key, reply }) => (key, reply, Box::default()),
+                FullOutput::Reply { key, reply, tail, .. } => (key, reply, tail),
+                FullOutput::Released(Output::Write(write)) => {
+                    next.push(Input::WriteDone { io: write.io }.into());
+                    continue;
+                }
+                _ => continue,
+            };
+
+            match &reply.body {
+                Some(Body::OpenSession(opened)) => self.session = opened.session,
+                other => assert!(!matches!(other, Some(Body::Refusal(_))), "{other:?}"),
+            }
+            if self.keeps_replies {
+                self.replies.push((key, v2::FullReply::new(*reply, *tail)));
             }
         }
     }
 
     fn ask(&mut self, requests: impl IntoIterator<Item = Ask>) {
+        self.send(requests, |key, id, mut body| {
+            body.id_field_mut().into_iter().for_each(|field| *field = Some(id));
+            Input::Request { key, request: Box::new(pb::ClientRequest { body: Some(body) }) }.into()
+        });
+    }
+
+    /// Feeds requests in batches. `input` makes each one's input, of its key and the request id that it has if it is a change.
+    fn send<R>(
+        &mut self,
+        requests: impl IntoIterator<Item = R>,
+        input: impl Fn(RequestKey, pb::RequestId, R) -> FullInput,
+    ) {
         let mut inputs = Vec::new();
-        for mut body in requests {
+        for request in requests {
             self.asked += 1;
-            body.id_field_mut().into_iter().for_each(|id| {
-                *id = Some(pb::RequestId {
-                    session: self.session,
-                    sequence: self.asked,
-                    lowest_open: self.asked,
-                });
-            });
-            inputs.push(Input::Request {
-                key: RequestKey(self.asked),
-                request: Box::new(pb::ClientRequest { body: Some(body) }),
-            });
+            let id = pb::RequestId { session: self.session, sequence: self.asked, lowest_open: self.asked };
+            inputs.push(input(RequestKey(self.asked), id, request));
+
             if inputs.len() == TURN_INPUTS {
                 self.turn(std::mem::take(&mut inputs));
             }
@@ -126,7 +152,7 @@ impl Leader {
         let end = self.now.time + time;
         while self.now.time < end {
             self.now.time = self.node.next_deadline().map_or(end, |(at, _)| at.clamp(self.now.time, end));
-            self.turn(vec![Input::Deadline]);
+            self.turn(vec![Input::Deadline.into()]);
         }
     }
 
@@ -324,7 +350,7 @@ fn migration(mut leader: Leader, sources: u64) -> ExitStatus {
     ExitStatus::Clean
 }
 
-pub(super) fn fleet(&FleetArgs { executors, sources }: &FleetArgs) -> ExitStatus {
+pub(super) fn fleet(&FleetArgs { executors, sources, segments }: &FleetArgs) -> ExitStatus {
     let (mut leader, lease, jobs) = (Leader::new(), LeaseTimes::default(), executors * 10 / JOB_TASKS);
     println!(
         "{:<26} {:>8} {:>8} {:>9} {:>13} {:>6}",
@@ -332,6 +358,9 @@ pub(super) fn fleet(&FleetArgs { executors, sources }: &FleetArgs) -> ExitStatus
     );
     if let Some(sources) = sources {
         return migration(leader, sources);
+    }
+    if let Some(segments) = segments {
+        return segments::run(leader, segments);
     }
     leader.ask(quota(0));
     leader.phase("executors register", executors, |it| it.ask((1..=executors).map(executor)));

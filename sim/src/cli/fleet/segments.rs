@@ -1,0 +1,196 @@
+//! `cargo sim fleet --segments`: a leader with very many flushed segments on its query nodes.
+
+use super::{ExitStatus, Leader};
+use crate::rows::Rows;
+use pb::{ParticipantRole, client_request::Body as Ask};
+use quorate_core::{
+    FullInput,
+    limits::{DEMANDED_SEGMENTS, DEMANDS, PARTICIPANT_TTL_MS, ROOM_MS},
+};
+use quorate_proto::{
+    calls::{AddedCall, Call},
+    message, v1 as pb, v2,
+};
+use std::time::Duration;
+
+const COLLECTION: &str = "large";
+const SEGMENTS_OF_NODE: u64 = 1_000;
+/// So many segments are opened by one request, and flushed by one report.
+const BATCH: u64 = DEMANDS as u64 * DEMANDED_SEGMENTS;
+/// So many query nodes report in one turn. Real ones load for seconds, and so do not all report at once.
+const REPORTS_OF_TURN: usize = 8;
+
+impl Leader {
+    /// Makes requests of `quorate.v2`, and returns their replies in their order.
+    fn call_added<C: AddedCall>(&mut self, requests: impl IntoIterator<Item = C>) -> Vec<C::Reply> {
+        self.send(requests, |key, id, request| {
+            let mut request: v2::AddedRequest = request.into();
+            request.id_field_mut().into_iter().for_each(|field| *field = Some(id));
+            FullInput::Request(key, None, Box::new(request))
+        });
+
+        self.replies.sort_by_key(|(key, _)| *key);
+        self.replies
+            .drain(..)
+            .map(|(_, reply)| C::reply(reply).expect("the reply fits its request"))
+            .collect()
+    }
+
+    fn call<C: Call>(&mut self, request: C) -> C::Reply {
+        self.ask([request.into()]);
+
+        let body = self.replies.pop().and_then(|(_, reply)| reply.released?.body);
+        body.and_then(C::reply).expect("the reply fits its request")
+    }
+
+    /// Lets time pass, on the wall clock too.
+    fn live(&mut self, time: Duration) {
+        self.now.wall_ms += time.as_millis() as u64;
+        self.pass(time);
+    }
+
+    fn join(&mut self, role: ParticipantRole, count: u64, memory_bytes: u64) -> Vec<u64> {
+        let join = |number| {
+            message!(v2::JoinRequest {
+                role: role.into(),
+                name: format!("p{number}"),
+                memory_bytes: memory_bytes
+            })
+        };
+        self.call_added((0..count).map(join)).into_iter().map(|participant| participant.id).collect()
+    }
+
+    /// Each sends a heartbeat with this tick.
+    fn beat(&mut self, participants: &[u64], tick: u64) -> Vec<v2::ParticipantHeartbeatReply> {
+        self.call_added(
+            participants
+                .iter()
+                .map(|id| message!(v2::ParticipantHeartbeatRequest { participant: *id, tick: tick })),
+        )
+    }
+
+    /// The query nodes load and release what they are told to, until nothing is left. Returns how many copies they have loaded.
+    fn obey(&mut self, nodes: &[u64]) -> u64 {
+        let mut loaded = 0;
+
+        loop {
+            let mut is_done = true;
+            for some in nodes.chunks(REPORTS_OF_TURN) {
+                let answers = some
+                    .iter()
+                    .zip(self.beat(some, 0))
+                    .filter(|(_, it)| it.load.len() + it.release.len() > 0);
+                let report = |(id, answer): (&u64, v2::ParticipantHeartbeatReply)| {
+                    let loaded =
+                        answer.load.iter().map(|it| message!(v2::LoadedCopy { copy: it.copy })).collect();
+                    message!(v2::ReportCopiesRequest {
+                        participant: *id,
+                        loaded: loaded,
+                        released: answer.release
+                    })
+                };
+
+                for report in answers.map(report).collect::<Vec<_>>() {
+                    is_done = false;
+                    loaded += report.loaded.len() as u64;
+                    self.call_added([report]);
+                }
+            }
+            if is_done {
+                return loaded;
+            }
+        }
+    }
+
+    /// Has so many full segments written and flushed.
+    fn fill(&mut self, collection: &pb::Collection, segments: u64) {
+        let rows = collection.segment_rows;
+
+        for _ in 0..segments.div_ceil(BATCH) {
+            let demand = pb::SegmentDemand {
+                collection: collection.id,
+                rows: rows * DEMANDED_SEGMENTS,
+                ..Default::default()
+            };
+            let assigned = self.call(pb::AssignSegmentsRequest { demands: vec![demand; DEMANDS] });
+            let ids: Vec<u64> =
+                assigned.assignments.iter().flat_map(|it| &it.rooms).map(|room| room.segment).collect();
+
+            self.now.wall_ms += 2 * ROOM_MS;
+            self.call(pb::ReportRowsRequest {
+                collection: collection.id,
+                channel: 0,
+                read_below: assigned.expires,
+                segments: ids.iter().map(|&segment| pb::SegmentRows { segment, rows }).collect(),
+                flushed: ids,
+            });
+        }
+    }
+
+    fn served(&mut self) -> u64 {
+        let describe = message!(v2::DescribePartitionRequest { collection: COLLECTION.to_owned() });
+        self.call_added([describe])[0].statistics.unwrap_or_default().served
+    }
+}
+
+pub(super) fn run(mut leader: Leader, segments: u64) -> ExitStatus {
+    let segments = segments.next_multiple_of(BATCH);
+    let lease = Duration::from_millis(PARTICIPANT_TTL_MS.2);
+    let Ask::CreateCollection(create) = Rows::create(COLLECTION) else {
+        unreachable!("it creates a collection")
+    };
+    let memory_bytes = 2 * SEGMENTS_OF_NODE * create.segment_bytes;
+
+    leader.keeps_replies = true;
+    let collection = leader.call(create);
+    leader.phase("segments are flushed", segments, |it| it.fill(&collection, segments));
+
+    let nodes = leader.join(ParticipantRole::QueryNode, segments / SEGMENTS_OF_NODE, memory_bytes);
+    let load = message!(v2::LoadRequest { collection: COLLECTION.to_owned() });
+    leader.phase("segments are placed", segments, |it| _ = it.call_added([load]));
+    leader.phase("segments are loaded", segments, |it| {
+        assert_eq!(it.obey(&nodes), segments, "each is loaded once");
+    });
+
+    let (dead, living) = nodes.split_at(nodes.len() / 10);
+    let orphans = leader.call_added([v2::ListQueryNodesRequest::default()])[0].nodes[..dead.len()]
+        .iter()
+        .map(|it| it.segments)
+        .sum();
+    leader.live(lease);
+    leader.phase("heartbeats", living.len() as u64, |it| _ = it.beat(living, 0));
+    leader.phase("nodes die, segments move", orphans, |it| it.live(lease / 2));
+    assert_eq!(leader.node.state().unsettled_segments(), (0, 0), "all have a place again");
+    leader.phase("those are loaded", orphans, |it| {
+        assert_eq!(it.obey(living), orphans, "no other segment moves");
+    });
+
+    let mut moved = 0;
+    let all = [living, &leader.join(ParticipantRole::QueryNode, 1, memory_bytes)].concat();
+    leader.phase("a node joins", 1, |it| moved = it.obey(&all));
+    assert_eq!(leader.served(), segments, "all are served");
+    println!("{moved} segments have moved to the node that joined");
+
+    idle(&mut leader, &all);
+    ExitStatus::Clean
+}
+
+/// Counts the entries of the log while the query nodes, and as many proxies, have nothing to do.
+fn idle(leader: &mut Leader, nodes: &[u64]) {
+    const SECONDS: u64 = 4;
+    const PERIOD: Duration = Duration::from_millis(50);
+    const BEATS: u64 = SECONDS * 1_000 / PERIOD.as_millis() as u64;
+
+    let proxies = leader.join(ParticipantRole::Proxy, nodes.len() as u64, 0);
+    let before = leader.node.state().index().0;
+    let mut tick = 0;
+
+    leader.phase("idle proxies' heartbeats", BEATS * proxies.len() as u64, |it| {
+        for _ in 0..BEATS {
+            tick = it.beat(&proxies, tick)[0].now;
+            it.live(PERIOD);
+        }
+    });
+    let entries = leader.node.state().index().0 - before;
+    println!("{} idle proxies have written {entries} entries in {SECONDS} s", proxies.len());
+}

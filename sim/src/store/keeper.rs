@@ -1,0 +1,313 @@
+//! The keeper of the store: it creates and loads the collection, and then seals, compacts, deletes, drains and collects garbage. After
+//! the faults it waits until everything is flushed and placed.
+
+use super::{
+    process::{Context, Next, Reply, added},
+    world::{CHANNELS, COLLECTION, TENANT, World},
+};
+use crate::{oracle::AddedRule, rows::Rows, wire::Request};
+use pb::{RefusalCode, SegmentState, client_request::Body as Ask};
+use quorate_proto::{
+    message, v1 as pb,
+    v2::{self, added_request::Body as Added},
+};
+use std::collections::{BTreeMap, VecDeque};
+
+const TENANT_NODES: u32 = 2;
+const SEGMENT_ROWS: u64 = 65;
+
+#[derive(Debug, Default)]
+pub(super) struct Keeper {
+    /// The requests that follow from its last answer.
+    queue: VecDeque<Next>,
+    is_set_up: bool,
+    /// It begins nothing before this time.
+    rests_until: u64,
+    /// The flushed segments, as it has last listed them.
+    flushed: Vec<pb::Segment>,
+    /// Whether query nodes served all of those when it last asked.
+    is_served: bool,
+}
+
+fn load(world: &World, replicas: u32) -> Next {
+    let tenant = if world.temper.has_tenant { TENANT } else { "" };
+    Next::added(message!(v2::LoadRequest {
+        collection: COLLECTION.to_owned(),
+        replicas: replicas,
+        tenant: tenant.to_owned()
+    }))
+}
+
+fn seal() -> Next {
+    Next::released(pb::SealSegmentsRequest { collection: COLLECTION.to_owned(), partition: String::new() })
+}
+
+fn drain(participant: u64, undo: bool) -> Next {
+    Next::added(message!(v2::DrainQueryNodeRequest { participant: participant, undo: undo }))
+}
+
+fn describe(partition: &str) -> Next {
+    Next::added(message!(v2::DescribePartitionRequest {
+        collection: COLLECTION.to_owned(),
+        name: partition.to_owned()
+    }))
+}
+
+impl Keeper {
+    pub(super) fn next(&mut self, context: &mut Context<'_>) -> Next {
+        if let Some(next) = self.queue.pop_front() {
+            return next;
+        }
+        if context.now() < self.rests_until {
+            return Next::Wait(self.rests_until);
+        }
+        self.rests_until = context.later(20, 160);
+
+        let Some(collection) = context.world.collection else {
+            let Ask::CreateCollection(create) = Rows::create(COLLECTION) else {
+                unreachable!("it creates a collection")
+            };
+            return Next::released(pb::CreateCollectionRequest { channels: CHANNELS, ..create });
+        };
+        if !self.is_set_up {
+            self.set_up(context);
+        } else if context.world.settled_at.is_some() {
+            self.rests_until = context.later(500, 500);
+        } else if context.world.is_closing {
+            self.queue.extend([
+                tenant(),
+                load(context.world, context.world.temper.replicas),
+                seal(),
+                describe(""),
+            ]);
+        } else {
+            let work = self.some_work(context, collection);
+            self.queue.extend(work);
+        }
+        self.queue.pop_front().unwrap_or(Next::Wait(self.rests_until))
+    }
+
+    fn set_up(&mut self, context: &mut Context<'_>) {
+        self.is_set_up = true;
+
+        // Short reservations let many segments be flushed in one run.
+        let interval_ms = *context.any_of(&[0, 30, 100]).unwrap_or(&0);
+        let settings = message!(v2::TickSettings {
+            interval_ms: interval_ms,
+            reservation_ms: context.draws.range(500, 800)
+        });
+        self.queue.push_back(Next::added(message!(v2::ConfigureTicksRequest { settings: Some(settings) })));
+        self.queue.push_back(tenant());
+
+        if !context.one_in(4) {
+            self.queue.push_back(load(context.world, context.world.temper.replicas));
+        }
+    }
+
+    fn some_work(&mut self, context: &mut Context<'_>, collection: u64) -> Option<Next> {
+        Some(match context.draws.range(0, 39) {
+            0..6 => seal(),
+            6..12 => Next::released(pb::ListSegmentsRequest { collection, after: 0, limit: 1_000 }),
+            12..20 => return self.compact(context),
+            20..26 => {
+                let after = context.draws.range(0, 1);
+                Next::added(message!(v2::ListGarbageRequest { after: after, limit: 2 }))
+            }
+            26..30 => Next::added(v2::ListQueryNodesRequest::default()),
+            30..33 => {
+                let replicas = if context.one_in(3) {
+                    context.draws.range(1, 2) as u32
+                } else {
+                    context.world.temper.replicas
+                };
+                load(context.world, replicas)
+            }
+            33 | 34 if context.world.temper.releases => {
+                context.world.was_released = true;
+                self.queue.push_back(Next::added(message!(v2::ReleaseRequest {
+                    collection: COLLECTION.to_owned()
+                })));
+                return context.one_in(2).then(|| load(context.world, context.world.temper.replicas));
+            }
+            35 => return self.delete(context),
+            36 if context.one_in(3) => {
+                let participants = context.world.participants.clone();
+                let id = *context.any_of(&participants)?;
+                context.world.removed.insert(id);
+                Next::released(pb::RemoveParticipantRequest { request_id: None, id, stopped: false })
+            }
+            37 => describe("_default"),
+            38 => Next::added(message!(v2::ListChannelsRequest { after: 1 })),
+            _ => Next::added(v2::GetTicksRequest::default()),
+        })
+    }
+
+    /// Writes the rows of one or two segments of a channel into a new file, and has them replaced by that.
+    fn compact(&mut self, context: &mut Context<'_>) -> Option<Next> {
+        let first = context.any_of(&self.flushed)?;
+        let fits = |it: &&pb::Segment| {
+            it.id != first.id && it.channel == first.channel && it.rows + first.rows <= SEGMENT_ROWS
+        };
+        let chosen: Vec<&pb::Segment> = [first].into_iter().chain(self.flushed.iter().find(fits)).collect();
+        let world = &mut *context.world;
+
+        let mut batches = Vec::new();
+        for segment in &chosen {
+            let Some(location) = world.locations.get(&segment.id) else {
+                return Some(Next::added(message!(v2::GetSegmentRequest { id: segment.id })));
+            };
+            batches.extend(world.storage.get(location)?);
+        }
+
+        let rows = chosen.iter().map(|segment| segment.rows).sum();
+        if rows > SEGMENT_ROWS {
+            return None;
+        }
+
+        let location = format!("merged-{}", context.ledger.time);
+        let segments: Vec<u64> = chosen.iter().map(|segment| segment.id).collect();
+        world.storage.insert(location.clone(), batches);
+        world.ended.extend(&segments);
+        self.flushed.retain(|segment| !segments.contains(&segment.id));
+        Some(Next::added(message!(v2::ReplaceSegmentsRequest {
+            segments: segments,
+            rows: rows,
+            location: location
+        })))
+    }
+
+    fn delete(&self, context: &mut Context<'_>) -> Option<Next> {
+        let id = context.any_of(&self.flushed)?.id;
+        let location = context.world.locations.get(&id)?.clone();
+
+        context.world.give_up(&location);
+        context.world.ended.insert(id);
+        Some(Next::added(message!(v2::DeleteSegmentRequest { id: id })))
+    }
+
+    pub(super) fn answered(&mut self, context: &mut Context<'_>, asked: &Request, reply: &Reply) {
+        let is_closing = context.world.is_closing;
+
+        match (asked, added(asked)) {
+            (Request::Released(Ask::CreateCollection(_)), _)
+                if reply.is_refused(RefusalCode::AlreadyExists) =>
+            {
+                self.queue.push_back(Next::released(pb::GetCollectionRequest {
+                    name: COLLECTION.to_owned(),
+                    id: 0,
+                }));
+            }
+            (Request::Released(Ask::CreateCollection(_) | Ask::GetCollection(_)), _) => {
+                context.world.collection = reply.to_released::<pb::GetCollectionRequest>().map(|it| it.id);
+            }
+            (Request::Released(Ask::ListSegments(_)), _) => {
+                self.flushed = reply.to_released::<pb::ListSegmentsRequest>().unwrap_or_default().segments;
+                self.flushed.retain(|segment| segment.state() == SegmentState::Flushed);
+            }
+            (_, Some(Added::GetSegment(ask))) => {
+                context
+                    .world
+                    .locations
+                    .extend(reply.to::<v2::GetSegmentRequest>().map(|it| (ask.id, it.location)));
+            }
+            (_, Some(Added::ListGarbage(_))) => {
+                self.collect(context.world, reply.to::<v2::ListGarbageRequest>().unwrap_or_default());
+            }
+            (_, Some(Added::ListQueryNodes(_))) => {
+                let Some(list) = reply.to::<v2::ListQueryNodesRequest>() else { return };
+                if is_closing {
+                    self.await_places(context, &list);
+                } else if let Some(node) =
+                    context.any_of(&list.nodes).filter(|node| node.draining || list.nodes.len() > 1)
+                {
+                    self.queue.push_back(drain(node.participant, node.draining));
+                }
+            }
+            (_, Some(Added::Describe(_))) if is_closing => {
+                if let Some(description) = reply.to::<v2::DescribePartitionRequest>() {
+                    self.await_flush(context.world, &description);
+                }
+            }
+            (_, Some(Added::ListChannels(_))) if is_closing => {
+                if let Some(list) = reply.to::<v2::ListChannelsRequest>() {
+                    self.await_owners(context.world, &list);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Deletes the files that nobody is said to need.
+    fn collect(&mut self, world: &mut World, list: v2::ListGarbageReply) {
+        let mut segments = Vec::new();
+        for garbage in list.garbage {
+            world.storage.remove(&garbage.location);
+            segments.push(garbage.segment);
+        }
+
+        if !segments.is_empty() {
+            self.queue.push_back(Next::added(message!(v2::ForgetGarbageRequest { segments: segments })));
+        }
+    }
+
+    fn await_flush(&mut self, world: &mut World, description: &v2::Description) {
+        let sums = description.statistics.unwrap_or_default();
+        world.awaited = format!("all segments to be flushed and served: {description:?}");
+
+        if description.partition.is_none()
+            && description.replicas == world.temper.replicas
+            && sums.oldest_unflushed == 0
+        {
+            self.queue.push_back(Next::added(v2::ListChannelsRequest::default()));
+        }
+        self.is_served = sums.served == sums.flushed;
+    }
+
+    fn await_owners(&mut self, world: &mut World, list: &v2::ListChannelsReply) {
+        let mut owned: BTreeMap<u64, usize> = BTreeMap::new();
+        for channel in &list.channels {
+            *owned.entry(channel.writer).or_default() += 1;
+        }
+        world.awaited = format!("the channels to be spread over {} writers: {owned:?}", world.writers);
+
+        let is_even = owned.len() == world.writers.min(CHANNELS as usize) && !owned.contains_key(&0);
+        if is_even && self.queue.is_empty() {
+            self.queue.push_back(Next::added(v2::ListQueryNodesRequest::default()));
+        }
+    }
+
+    /// Opens as many drained nodes as it needs, and then waits until each segment has its copies, and those nodes have none.
+    fn await_places(&mut self, context: &mut Context<'_>, list: &v2::ListQueryNodesReply) {
+        let world = &mut *context.world;
+        world.awaited = format!("all copies to be in their places: {list:?}");
+
+        let open = list.nodes.iter().filter(|node| !node.draining).count();
+        let replicas = world.temper.replicas as usize;
+        if let Some(node) =
+            list.nodes.iter().find(|node| node.draining && (world.temper.is_tight || open < replicas))
+        {
+            return self.queue.push_back(drain(node.participant, true));
+        }
+
+        let may_lack = world.temper.is_tight || open < replicas;
+        let is_busy = |node: &v2::QueryNodeStatus| node.loading > 0 || (node.draining && node.segments > 0);
+        if !self.is_served || list.nodes.iter().any(is_busy) || (list.lacking > 0 && !may_lack) {
+            return;
+        }
+
+        let holding = list.nodes.iter().filter(|node| node.segments > 0).count();
+        let is_bounded = !world.temper.has_tenant || holding <= TENANT_NODES as usize;
+        context.ledger.hold_added(AddedRule::MemoryKept, is_bounded, || {
+            format!("the tenant has {TENANT_NODES} query nodes: {list:?}")
+        });
+        world.settled_at = Some(context.ledger.time);
+    }
+}
+
+fn tenant() -> Next {
+    Next::released(pb::CreateTenantRequest {
+        name: TENANT.to_owned(),
+        query_nodes: TENANT_NODES,
+        ..Default::default()
+    })
+}

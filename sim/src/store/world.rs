@@ -1,0 +1,180 @@
+//! The row logs and the storage, and the rules that say what the store's users are promised.
+
+use crate::oracle::{AddedRule, Ledger};
+use quorate_core::random::Rng;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const COLLECTION: &str = "store";
+pub(super) const TENANT: &str = "acme";
+pub(super) const CHANNELS: u32 = 3;
+
+/// Rows that a proxy has written at once into one segment. Its number among all batches names it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Batch {
+    pub(super) number: u64,
+    pub(super) segment: u64,
+    pub(super) rows: u64,
+    pub(super) timestamp: u64,
+}
+
+/// How the store of one run is operated.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Temper {
+    pub(super) replicas: u32,
+    /// Its collection belongs to a tenant with two query nodes.
+    pub(super) has_tenant: bool,
+    /// All query nodes but one have room for only a few segments.
+    pub(super) is_tight: bool,
+    /// Its collection is released now and then.
+    pub(super) releases: bool,
+}
+
+impl Temper {
+    pub(super) fn drawn(draws: &mut Rng) -> Self {
+        let kind = draws.range(0, 3);
+        Self {
+            replicas: draws.range(1, 2) as u32,
+            has_tenant: kind == 0,
+            is_tight: kind == 1,
+            releases: draws.range(0, 2) == 0,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct World {
+    pub(super) temper: Temper,
+    /// The collection's id, once it is created.
+    pub(super) collection: Option<u64>,
+    /// The row log of each channel.
+    pub(super) logs: [Vec<Batch>; CHANNELS as usize],
+    batches: u64,
+    /// The files, by their locations.
+    pub(super) storage: BTreeMap<String, Vec<Batch>>,
+    /// The location of each segment that somebody has asked about. It never changes.
+    pub(super) locations: BTreeMap<u64, String>,
+    /// The ids that processes have joined with.
+    pub(super) participants: Vec<u64>,
+
+    /// When each batch was acknowledged, in nanoseconds. Those that the keeper has tried to delete are taken out.
+    acknowledged: BTreeMap<u64, u64>,
+    /// For each segment, the query nodes that have loaded it and were not told to release it.
+    holders: BTreeMap<u64, BTreeSet<u64>>,
+    /// The query nodes that have answered a read of a segment since they loaded it, each with that segment.
+    pub(super) served: BTreeSet<(u64, u64)>,
+    /// The segments that the keeper has tried to delete or to replace.
+    pub(super) ended: BTreeSet<u64>,
+    /// The participants that the keeper has tried to remove.
+    pub(super) removed: BTreeSet<u64>,
+    /// Whether the keeper has tried to release the collection.
+    pub(super) was_released: bool,
+
+    /// The faults are over.
+    pub(super) is_closing: bool,
+    /// How many writers run since then.
+    pub(super) writers: usize,
+    /// What the store waits for.
+    pub(super) awaited: String,
+    /// When the keeper found everything flushed and placed, in nanoseconds.
+    pub(super) settled_at: Option<u64>,
+    /// The last read is done.
+    pub(super) is_closed: bool,
+}
+
+impl World {
+    pub(super) fn new(temper: Temper) -> Self {
+        Self {
+            temper,
+            collection: None,
+            logs: Default::default(),
+            batches: 0,
+            storage: BTreeMap::new(),
+            locations: BTreeMap::new(),
+            participants: Vec::new(),
+            acknowledged: BTreeMap::new(),
+            holders: BTreeMap::new(),
+            served: BTreeSet::new(),
+            ended: BTreeSet::new(),
+            removed: BTreeSet::new(),
+            was_released: false,
+            is_closing: false,
+            writers: 0,
+            awaited: "its keeper".to_owned(),
+            settled_at: None,
+            is_closed: false,
+        }
+    }
+
+    /// Appends rows to the log of a channel. `acknowledged`: when their user is told that they are written, if ever.
+    pub(super) fn append(
+        &mut self,
+        channel: u32,
+        (segment, rows): (u64, u64),
+        timestamp: u64,
+        acknowledged: Option<u64>,
+    ) {
+        self.batches += 1;
+        self.logs[channel as usize].push(Batch { number: self.batches, segment, rows, timestamp });
+        self.acknowledged.extend(acknowledged.map(|time| (self.batches, time)));
+    }
+
+    /// The rows of a file may be gone from now on.
+    pub(super) fn give_up(&mut self, location: &str) {
+        for batch in self.storage.get(location).into_iter().flatten() {
+            self.acknowledged.remove(&batch.number);
+        }
+    }
+
+    /// Checks that some rows have each one once that was acknowledged before a time, and none twice.
+    pub(super) fn check_rows(&self, ledger: &mut Ledger, rule: AddedRule, before: u64, found: &[Batch]) {
+        let mut numbers = BTreeSet::new();
+        let twice = found.iter().find(|batch| !numbers.insert(batch.number));
+        ledger.hold_added(rule, twice.is_none(), || format!("{twice:?} is there twice"));
+
+        let missing =
+            self.acknowledged.iter().find(|(number, at)| **at < before && !numbers.contains(number));
+        ledger.hold_added(rule, missing.is_none(), || {
+            let batch = self
+                .logs
+                .iter()
+                .flatten()
+                .find(|batch| missing.is_some_and(|(number, _)| *number == batch.number));
+            format!("{batch:?} is missing; it was acknowledged before {before} ns")
+        });
+    }
+
+    /// The file that a query node is told to load. `is_member`: it holds its lease, so the masters must know that it may load.
+    pub(super) fn load(
+        &mut self,
+        ledger: &mut Ledger,
+        (node, is_member): (u64, bool),
+        segment: u64,
+        location: &str,
+    ) -> Option<Vec<Batch>> {
+        let file = self.storage.get(location).cloned();
+
+        let may_miss = !is_member || self.removed.contains(&node);
+        ledger.hold_added(AddedRule::FileKept, file.is_some() || may_miss, || {
+            format!("query node {node} is to load segment {segment} from {location:?}, which is not there")
+        });
+        if file.is_some() {
+            self.holders.entry(segment).or_default().insert(node);
+        }
+        file
+    }
+
+    /// A query node is told to release a segment that it has loaded. A copy that no reader was sent to may go at any time.
+    pub(super) fn release(&mut self, ledger: &mut Ledger, node: u64, segment: u64) {
+        let holders = self.holders.entry(segment).or_default();
+        holders.remove(&node);
+
+        if !self.served.remove(&(node, segment)) {
+            return;
+        }
+
+        let is_needless = self.was_released || self.ended.contains(&segment);
+        ledger.hold_added(AddedRule::LoadedFirst, is_needless || !holders.is_empty(), || {
+            format!("query node {node} is to release segment {segment}, which no other has loaded")
+        });
+    }
+}

@@ -26,30 +26,32 @@ use std::sync::{Arc, LazyLock};
 const WAITS: [u64; 6] = [100_000, 10, 1_000, 11_000, 3_600_000, 700_000_000];
 
 /// Makes a command that masters propose by themselves. `None`: the state gives no reason for it.
-type Propose = fn(&State, ClusterTime, &mut Variant) -> Option<Command>;
+type Propose = fn(&State, ClusterTime, &mut Variant) -> Option<FullCommand>;
 
 /// The commands of masters, by the names that seeds use.
 #[rustfmt::skip]
-pub(crate) const OF_MASTERS: [(&str, Propose); 15] = [
-    ("place", |_, _, _| Some(Command::Place)),
-    ("report", |state, _, it| report(state, it)),
+pub(crate) const OF_MASTERS: [(&str, Propose); 17] = [
+    ("place", |_, _, _| Some(Command::Place.into())),
+    ("report", |state, _, it| report(state, it).map(Into::into)),
     ("refuse-attempt", |state, _, it| {
         let (key, task) = it.of(state.jobs().flat_map(|(id, _)| state.tasks(id)))?;
         let attempt = AttemptId { task: TaskKey::clone(key), epoch: Epoch(task.epoch) };
-        Some(Command::AttemptRefused { executor: ExecutorId(task.executor), attempt })
+        Some(Command::AttemptRefused { executor: ExecutorId(task.executor), attempt }.into())
     }),
-    ("expire", |state, _, it| Some(Command::ExpireLeases { leases: vec![LeaseId(it.of(state.leases())?.id)] })),
-    ("force-cancel", |state, time, _| Some(Command::ForceCancel { jobs: state.overdue_cancels(time) })),
-    ("forget", |state, time, _| Some(Command::ForgetJobs { jobs: state.forgettable_jobs(time) })),
-    ("start-runs", |state, time, _| Some(Command::StartRuns { runs: state.due_runs(time.0) })),
-    ("know-member", |_, _, it| Some(Command::KnowMember { node: NodeId(it.node()), storage: StorageId(it.number(4) + 1) })),
-    ("leave-joint", |_, _, _| Some(Command::LeaveJoint)),
-    ("refuse-change", |_, _, _| Some(Command::RefuseChange { reason: "not now".to_owned() })),
-    ("set-level", |_, _, it| Some(Command::SetLevel { level: FEATURE_LEVEL - it.number(FEATURE_LEVEL.into()) as u32 })),
-    ("raise-bound", |_, time, _| Some(Command::RaiseTimestampBound { until_ms: time.0 + 3_000 })),
-    ("clean-catalog", |_, _, _| Some(Command::CleanCatalog)),
-    ("expire-keys", |_, _, _| Some(Command::ExpireKeyLeases)),
-    ("compact-keys", |_, _, it| Some(Command::CompactKeys { revision: Revision(it.number(16) + 1) })),
+    ("expire", |state, _, it| Some(Command::ExpireLeases { leases: vec![LeaseId(it.of(state.leases())?.id)] }.into())),
+    ("force-cancel", |state, time, _| Some(Command::ForceCancel { jobs: state.overdue_cancels(time) }.into())),
+    ("forget", |state, time, _| Some(Command::ForgetJobs { jobs: state.forgettable_jobs(time) }.into())),
+    ("start-runs", |state, time, _| Some(Command::StartRuns { runs: state.due_runs(time.0) }.into())),
+    ("know-member", |_, _, it| Some(Command::KnowMember { node: NodeId(it.node()), storage: StorageId(it.number(4) + 1) }.into())),
+    ("leave-joint", |_, _, _| Some(Command::LeaveJoint.into())),
+    ("refuse-change", |_, _, _| Some(Command::RefuseChange { reason: "not now".to_owned() }.into())),
+    ("set-level", |_, _, it| Some(Command::SetLevel { level: FEATURE_LEVEL - it.number(FEATURE_LEVEL.into()) as u32 }.into())),
+    ("raise-bound", |_, time, _| Some(Command::RaiseTimestampBound { until_ms: time.0 + 3_000 }.into())),
+    ("clean-catalog", |_, _, _| Some(Command::CleanCatalog.into())),
+    ("expire-keys", |_, _, _| Some(Command::ExpireKeyLeases.into())),
+    ("compact-keys", |_, _, it| Some(Command::CompactKeys { revision: Revision(it.number(16) + 1) }.into())),
+    ("tend-catalog", |_, _, _| Some(AddedCommand::TendCatalog.into())),
+    ("place-segments", |_, _, _| Some(AddedCommand::PlaceSegments.into())),
 ];
 
 /// What the first byte of a step chooses. All other values ask for a request.
@@ -188,6 +190,7 @@ impl Machine {
 
         if let Some((_, mut command)) = command {
             self.add_report(&mut command);
+            command.stamp(|| Timestamp::at_ms(self.time.0));
             self.propose(command, caller);
             return;
         }
@@ -203,6 +206,9 @@ impl Machine {
             Some(Added::WorkerHeartbeat(beat)) => {
                 self.heard = beat.clone();
                 self.ask(beat.released.clone().unwrap_or_default().into(), None);
+            }
+            Some(Added::ParticipantHeartbeat(beat)) => {
+                self.propose(AddedCommand::publish_ticks(Timestamp::at_ms(self.time.0).0, beat.tick), None);
             }
             _ => drop(self.state.query_added(&request)),
         }

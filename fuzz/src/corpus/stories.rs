@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-const STORIES: [(&str, &str); 15] = [
+const STORIES: [(&str, &str); 16] = [
     ("sessions-and-alarms", "put compare-and-set delete list raise-alarm put clear-alarm raise-alarm disarm-alarm open-session:1 \
         close-session:1 open-session hold-level:6 set-level:2 hold-level set-level expire"),
     ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
@@ -34,6 +34,9 @@ const STORIES: [(&str, &str); 15] = [
         clean-catalog list-collections create-tenant drop-tenant configure unconfigure"),
     ("participants", "register-participant:2 place define place define:1 place define:2 assign statistics place define:3 register-participant \
         place tick:1 remove-participant read-feed"),
+    ("channels-and-places", "configure-ticks create-collection join join:1 tend-catalog load place-segments assign seal +clock \
+        participant-heartbeat report-channel report-channel report-copies get-routes replace-segments report-copies report-copies \
+        forget-garbage describe drain-query-node place-segments delete-segment release place-segments"),
     ("migration", "register-worker create-source update-source relay start-task worker-heartbeat control-task:1 update-task \
         register-worker:1 transfer-source:2 rebalance enable-source list-sources list-workers delete-source:2 leave-worker:1 \
         remove-worker:1 remove-worker"),
@@ -45,7 +48,7 @@ const STORIES: [(&str, &str); 15] = [
 pub(crate) fn of_command() -> Vec<Seed> {
     seeds(CHOSEN, |name, variant| match OF_MASTERS.iter().position(|(known, _)| *known == name) {
         Some(place) => [&[step::PROPOSE, place as u8][..], &variant].concat(),
-        None if name == "+wait" => vec![step::WAIT, 0],
+        None if name == "+wait" || name == "+clock" => vec![step::WAIT, 0],
         None => request(name, variant).map(|bytes| [&[step::ASK][..], &bytes].concat()).unwrap_or_default(),
     })
 }
@@ -54,6 +57,7 @@ pub(crate) fn of_command() -> Vec<Seed> {
 pub(crate) fn of_cluster() -> Vec<Seed> {
     seeds(choice::WITH_TWO_EXECUTORS, |name, variant| match name {
         "+wait" => [&choice::WALL_CLOCK[..], &choice::PASS.repeat(8)].concat(),
+        "+clock" => choice::WALL_CLOCK.to_vec(),
         "+end" => [&choice::END[..], &choice::PASS].concat(),
         "+replace" => [&choice::START_REPLACED[..], &choice::PASS.repeat(4)].concat(),
         "+shutdown" => [&choice::SHUT_AGENT_DOWN[..], &choice::PASS.repeat(2)].concat(),

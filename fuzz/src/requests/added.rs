@@ -5,7 +5,7 @@ use quorate_core::{level::V2_LEVEL, state::State};
 use quorate_proto::{v1 as pb, v2};
 
 /// The name that seeds use for a kind of request, and how it is made.
-type Kind = (&'static str, fn(&State, &mut Variant) -> v2::AddedRequest);
+pub(super) type Kind = (&'static str, fn(&State, &mut Variant) -> v2::AddedRequest);
 
 pub(super) const KINDS: &[Kind] = &[
     ("apply-definition", |_, it| apply(it).into()),

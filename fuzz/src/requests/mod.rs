@@ -7,6 +7,7 @@ mod catalog;
 mod cluster;
 mod jobs;
 mod keys;
+mod places;
 mod sources;
 
 use crate::choices::Choices;
@@ -101,9 +102,13 @@ fn kinds() -> impl Iterator<Item = &'static Kind> {
     FEATURES.into_iter().flatten()
 }
 
+fn added_kinds() -> impl Iterator<Item = &'static added::Kind> {
+    added::KINDS.iter().chain(places::KINDS)
+}
+
 /// The byte that chooses the request of this name.
 pub(crate) fn byte_of(name: &str) -> u8 {
-    let mut names = kinds().map(|(name, _)| name).chain(added::KINDS.iter().map(|(name, _)| name));
+    let mut names = kinds().map(|(name, _)| name).chain(added_kinds().map(|(name, _)| name));
     let place = names.position(|known| *known == name).and_then(|place| place.try_into().ok());
     place.unwrap_or_else(|| panic!("there is no request {name}"))
 }
@@ -121,12 +126,15 @@ pub(crate) fn next(
     wall_ms: u64,
 ) -> (AnyRequest, Option<Arc<pb::Caller>>) {
     let released = kinds().count();
-    let place = choices.pick(released + added::KINDS.len());
+    let place = choices.pick(released + added_kinds().count());
     let variant = &mut Variant::next(choices);
 
     let request = match kinds().nth(place) {
         Some((_, make)) => catalog::dated(make(state, variant), wall_ms).into(),
-        None => AnyRequest::Added(Box::new(added::KINDS[place - released].1(state, variant))),
+        None => {
+            let (_, make) = added_kinds().nth(place - released).expect("the place was picked among them");
+            AnyRequest::Added(Box::new(make(state, variant)))
+        }
     };
 
     let manner = choices.byte();

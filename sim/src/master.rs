@@ -259,8 +259,17 @@ impl Master {
     /// Whether it has saved a snapshot but, because its processor is slow, does not know that yet. Until then it does not compact its log.
     #[must_use]
     pub fn learns_late_of_snapshot(&self, time: u64) -> bool {
+        self.busy_until > time && self.awaits_snapshot()
+    }
+
+    /// Whether it was frozen before it could learn that its snapshot is saved. It compacts its log only when it thaws.
+    pub(crate) fn is_frozen_while_saving(&self) -> bool {
+        self.pauses > 0 && self.awaits_snapshot()
+    }
+
+    fn awaits_snapshot(&self) -> bool {
         let known = self.node.as_ref().and_then(|node| node.raft().snapshot());
-        self.busy_until > time && self.saves > known.map_or(Index(0), |at| at.index)
+        self.saves > known.map_or(Index(0), |at| at.index)
     }
 
     /// The cluster knows its new directory, which is from now on as good as any.

@@ -25,6 +25,7 @@ pub(crate) enum Situation {
     SpareRoomBesideClaim,
     RelayedAsLeader,
     VoteRightBehindMessage,
+    FrozenWhileSaving,
 }
 
 impl Situation {
@@ -51,6 +52,7 @@ impl Situation {
             Self::SpareRoomBesideClaim => "a task takes room that a reservation has left beside a claim",
             Self::RelayedAsLeader => "a leader passes on the answer of the leader before it",
             Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",
+            Self::FrozenWhileSaving => "a master stays frozen while its snapshot is saved",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

@@ -49,6 +49,7 @@ use crate::{
     plan::{Action, CorePlan, Damageable, FullPlan, Plan, Settings},
     record::Shared,
     rows::SharedRows,
+    situation::Situation,
     store::Store,
     tapes::Tapes,
 };
@@ -508,7 +509,9 @@ impl World {
 
             // Entries that are not durable yet are compacted later.
             let late = !master.disk.waiting.is_empty() || master.learns_late_of_snapshot(self.time);
-            if !late {
+            if master.is_frozen_while_saving() {
+                self.ledger.reach(Situation::FrozenWhileSaving);
+            } else if !late {
                 log::is_bounded(&mut self.ledger, node, master.id, &self.plan.masters);
             }
             let alarms = node.alarms();

@@ -187,6 +187,37 @@ pub(super) fn overtaken_sets(stage: &mut Stage) {
     }
 }
 
+/// An executor starts anew, misses the answer to its registration, and asks again. None of its heartbeats arrives, so its tasks run on
+/// the lease of that registration alone.
+pub(super) fn unheard_registrations(stage: &mut Stage) {
+    const DOWN_MS: u64 = 50;
+    /// By then the executor has asked again, and its lease still lasts.
+    const REGISTERED_MS: u64 = 2_500;
+
+    if !stage.in_turn(&[true, false, false]) {
+        return;
+    }
+
+    let executor = 1;
+    stage.throughout(FaultKind::HeartbeatLoss { executor, ppm: 1_000_000 });
+
+    // The executor is to hear that its session is open, and nothing after that.
+    let two_changes_ms = (2 * stage.plan.disk.sync_max_us + 4 * stage.plan.network.latency_max_us) / 1_000;
+    for at_ms in stage.times(3_000, 3_200) {
+        if at_ms + REGISTERED_MS >= stage.plan.duration_ms {
+            break;
+        }
+
+        let deaf_at_ms = at_ms + DOWN_MS + stage.range(1, 1 + two_changes_ms);
+        stage.fault(at_ms, DOWN_MS, FaultKind::AgentCrash { executor });
+        stage.fault(deaf_at_ms, 200, FaultKind::CutExecutorOneWay { executor, deaf: true });
+
+        let id = format!("unheard-{at_ms}");
+        let job = JobPlan { id, tasks: 4, slots: 1, run_ms: [100; 2], ..JobPlan::default() };
+        stage.ask(0, at_ms + REGISTERED_MS, Operation::Submit { job });
+    }
+}
+
 pub(super) fn rollouts(stage: &mut Stage) {
     fleet(stage, 3, Step::Roomy);
     steps(

@@ -85,7 +85,7 @@ pub(super) fn of(seed: u64) -> Option<&'static Focus> {
 
 /// The vector store needs most clients for itself, and is costly. Two seeds of fifty have it in the place of a mixed plan.
 pub(super) fn of_store(seed: u64) -> Option<&'static Focus> {
-    const STORE: Focus = focus(THREE, &[store::vector_store]);
+    const STORE: Focus = focus(THREE, &[store::vector_store, jobs::unheard_registrations]);
 
     matches!(seed % 50, 36 | 46).then_some(&STORE)
 }

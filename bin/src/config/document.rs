@@ -1,22 +1,19 @@
 //! Parses YAML, TOML and JSON into one kind of tree, in which each value keeps its text as written and its line.
 //!
-//! A parser that loads typed values would turn `1.10` and `0755` into other numbers. Null is the empty text. YAML's `<<` merges
-//! as <https://yaml.org/type/merge.html> says.
+//! A parser that loads typed values would turn `1.10` and `0755` into other numbers. Null is the empty text.
+
+mod yaml;
+
+pub(crate) use yaml::yaml;
 
 use super::encoding;
-use quorate_core::limits::CONFIGURATION_BYTES;
 use serde::Deserializer as _;
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path};
 use toml::de::{DeTable, DeValue};
-use yaml_rust2::{Event, parser::Parser, scanner::TScalarStyle};
 
 /// The largest file, in bytes: many times what the cluster keeps, to leave room for comments and UTF-16.
 const FILE_BYTES: u64 = 16 * 1024 * 1024;
-/// How deeply mappings and lists may be nested.
-const DEPTH: usize = 64;
-/// What a file may grow to by its aliases, in bytes of memory.
-const EXPANDED_BYTES: usize = 16 * CONFIGURATION_BYTES;
 /// Characters that word processors and web pages put in place of spaces and quotes.
 const LOOKALIKES: [char; 8] =
     ['\u{a0}', '\u{200b}', '\u{202f}', '\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}', '\u{201e}'];
@@ -30,17 +27,19 @@ pub(crate) struct Node {
     pub(crate) line: usize,
     pub(crate) value: Value,
     #[serde(skip)]
-    pub(super) notation: Notation,
+    pub(crate) notation: Notation,
 }
 
-/// How a value is written in TOML, whose settings take only some notations. All of YAML and JSON is plain.
+/// How a value is written. Settings take only some of TOML's notations. All of JSON is plain.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Notation {
+pub(crate) enum Notation {
     /// A string, a decimal integer, a boolean, a list or a table.
     Plain,
     Float,
     /// A date or a time, or an integer that is not decimal.
     Other,
+    /// A scalar of YAML that nothing marks as a string, so that it may be a number, a boolean or null.
+    Bare,
 }
 
 #[derive(Clone, serde::Serialize)]
@@ -49,28 +48,6 @@ pub(crate) enum Value {
     Text(String),
     List(Vec<Node>),
     Map(BTreeMap<String, Node>),
-}
-
-impl Node {
-    fn depth(&self) -> usize {
-        let below = match &self.value {
-            Value::Text(_) => None,
-            Value::List(items) => items.iter().map(Self::depth).max(),
-            Value::Map(map) => map.values().map(Self::depth).max(),
-        };
-        below.map_or(0, |depth| depth + 1)
-    }
-}
-
-/// Builds nodes from the events of the YAML parser.
-struct Reader<'a> {
-    parser: Parser<std::str::Chars<'a>>,
-    /// The anchored nodes by anchor id, each with its size in bytes.
-    anchors: BTreeMap<usize, (Node, usize)>,
-    /// The memory of the nodes so far, with aliases expanded.
-    bytes: usize,
-    /// The line of the last event, for errors.
-    line: usize,
 }
 
 /// Reads the text of a file, in any encoding that [`encoding::decode`] knows.
@@ -110,14 +87,6 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<Vec<Node>, String> {
     let all: Vec<_> =
         all.into_iter().filter(|node| !matches!(&node.value, Value::Text(text) if text.is_empty())).collect();
     if all.is_empty() { Err("line 1: the file is empty".to_owned()) } else { Ok(all) }
-}
-
-/// Parses all documents of a YAML file. As with [`toml()`] and [`json`], an error begins with its line number.
-pub(crate) fn yaml(text: &str) -> Result<Vec<Node>, String> {
-    let mut reader =
-        Reader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), bytes: 0, line: 1 };
-    std::iter::from_fn(|| reader.node(0).map_err(|why| format!("line {}: {why}", reader.line)).transpose())
-        .collect()
 }
 
 pub(crate) fn toml(text: &str) -> Result<Node, String> {
@@ -234,89 +203,6 @@ fn of_json(text: &str, lines: &Lines, part: &str) -> Result<Node, String> {
     };
 
     Ok(Node { line: lines.at(part.as_ptr().addr() - text.as_ptr().addr()), value, notation: Notation::Plain })
-}
-
-impl Reader<'_> {
-    /// Returns the next event, skipping the start of the stream and the bounds of documents.
-    fn event(&mut self) -> Result<Event, String> {
-        loop {
-            let (event, at) = self.parser.next_token().map_err(|error| {
-                self.line = error.marker().line();
-                format!("this is not YAML: {}", error.info())
-            })?;
-            self.line = at.line();
-            if !matches!(event, Event::StreamStart | Event::DocumentStart | Event::DocumentEnd) {
-                return Ok(event);
-            }
-        }
-    }
-
-    /// Reads the next node. `None`: the enclosing list, mapping or file has ended.
-    fn node(&mut self, depth: usize) -> Result<Option<Node>, String> {
-        if depth > DEPTH || self.bytes > EXPANDED_BYTES {
-            return Err(format!("it is nested deeper than {DEPTH}, or grows over {EXPANDED_BYTES} bytes"));
-        }
-
-        let before = self.bytes;
-        self.bytes += size_of::<Node>();
-        let event = self.event()?;
-        let line = self.line;
-
-        let (value, anchor) = match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                self.bytes += text.len();
-                let plain = style == TScalarStyle::Plain && tag.is_none();
-                let null = plain && ["~", "null", "Null", "NULL"].contains(&text.as_str());
-                (Value::Text(if null { String::new() } else { text }), anchor)
-            }
-            Event::SequenceStart(anchor, _) => {
-                let items = std::iter::from_fn(|| self.node(depth + 1).transpose());
-                (Value::List(items.collect::<Result<_, _>>()?), anchor)
-            }
-            Event::MappingStart(anchor, _) => (self.mapping(depth + 1)?, anchor),
-            Event::Alias(anchor) => {
-                let (node, bytes) =
-                    self.anchors.get(&anchor).ok_or("an alias stands inside what it names")?;
-                if depth + node.depth() > DEPTH {
-                    return Err(format!("with this alias it is nested deeper than {DEPTH}"));
-                }
-                self.bytes += bytes;
-                (node.value.clone(), 0)
-            }
-            _ => return Ok(None),
-        };
-
-        let node = Node { line, value, notation: Notation::Plain };
-        if anchor > 0 {
-            self.anchors.insert(anchor, (node.clone(), self.bytes - before));
-        }
-        Ok(Some(node))
-    }
-
-    fn mapping(&mut self, depth: usize) -> Result<Value, String> {
-        let mut map = BTreeMap::new();
-        while let Some(key) = self.node(depth)? {
-            let Node { line, value: Value::Text(key), .. } = key else {
-                return Err("a key is a list or a mapping: it must be text".to_owned());
-            };
-            if key.is_empty() || map.contains_key(&key) {
-                return Err(format!("key {key:?} is empty, or there twice"));
-            }
-            map.extend(self.node(depth)?.map(|node| (key, Node { line, ..node })));
-        }
-
-        // In a merge the mapping's own keys win, and then those of the earlier mappings.
-        let merged = match map.remove("<<") {
-            Some(Node { value: Value::List(several), .. }) => several,
-            one => one.into_iter().collect(),
-        };
-        for other in merged {
-            let Value::Map(mut other) = other.value else { return Err("`<<` must name mappings".to_owned()) };
-            other.append(&mut map);
-            map = other;
-        }
-        Ok(Value::Map(map))
-    }
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 //!
 //! A list is one value, `[1 2]`, so that a shorter list replaces the whole of a longer one.
 
-use crate::config::document::{self, Node, Value};
+use crate::config::document::{self, Node, Notation, Value};
 use quorate_core::command::configuration::path;
+use serde_json::json;
 use std::collections::BTreeMap;
 
 /// The settings in all documents of a file, by their keys.
@@ -42,7 +43,26 @@ fn word(item: &Node) -> String {
     let special = |letter: char| letter.is_whitespace() || "\"[{".contains(letter);
     match &item.value {
         Value::Text(text) if !text.is_empty() && !text.contains(special) => text.clone(),
-        _ => serde_json::json!(item).to_string(),
+        Value::Text(text) => json!(text).to_string(),
+        Value::List(_) | Value::Map(_) => as_json(item),
+    }
+}
+
+/// A number keeps its digits. One that JSON cannot write so, such as `0755`, becomes a string.
+fn as_json(node: &Node) -> String {
+    match &node.value {
+        Value::Text(text) if node.notation == Notation::Bare => match text.as_str() {
+            "" => "null".to_owned(),
+            "true" | "True" | "TRUE" | "false" | "False" | "FALSE" => text.to_lowercase(),
+            _ if text.parse::<serde_json::Number>().is_ok() => text.clone(),
+            _ => json!(text).to_string(),
+        },
+        Value::Text(text) => json!(text).to_string(),
+        Value::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(as_json)).join(",")),
+        Value::Map(map) => {
+            let members = map.iter().map(|(key, value)| format!("{}:{}", json!(key), as_json(value)));
+            format!("{{{}}}", Vec::from_iter(members).join(","))
+        }
     }
 }
 
@@ -69,6 +89,24 @@ mod tests {
     }
 
     #[test]
+    fn the_json_in_a_list_keeps_the_types_of_its_values() {
+        assert_eq!(
+            read("a: [[&n 1.10, *n, '80', !!str 80, True, 'true', ~, '', 0755, x]]"),
+            r#"/a=[[1.10,1.10,"80","80",true,"true",null,"","0755","x"]]"#
+        );
+    }
+
+    #[test]
+    fn tabs_and_byte_order_marks_are_read_as_yaml_says() {
+        assert_eq!(
+            read("\u{e4}:\tx\r\nb:\t'y:\tz'\r\nc:\t|-\r\n  d:\te\r\nf:\tg"),
+            "/b=y:\tz; /c=d:\te; /f=g; /\u{e4}=x"
+        );
+        assert_eq!(read("a: 1\n---\n\u{feff}b: 2"), "/a=1; /b=2");
+        assert_eq!(read("a: 1\u{a0}km\nb: '\u{a0}'"), "/a=1\u{a0}km; /b=\u{a0}");
+    }
+
+    #[test]
     fn a_merge_gives_way_to_own_keys_and_to_earlier_merges() {
         let text = "a: &a {x: 1, y: 1}\nb: &b {y: 2, z: 2}\nc: {x: 3, <<: [*a, *b]}";
         assert!(read(text).ends_with("/c/x=3; /c/y=1; /c/z=2"));
@@ -82,6 +120,13 @@ mod tests {
             ("a: 1\na: 2", "line 2: key \"a\""),
             ("a: {b: 1}\nA.b: 2", "/a/b is there twice"),
             (&format!("a: &a {0}x{1}\nb: {0}*a{1}", "[".repeat(40), "]".repeat(40)), "with this alias"),
+            ("a: !include b.yaml", "line 1: the tag !include"),
+            ("a: !join [b, c]", "the tag !join"),
+            ("a: !!binary eA==", "the tag !!binary"),
+            ("a: 1\n\0\nb: 2", "line 2: it has a NUL"),
+            ("a:\n\u{a0}\u{a0}b: 1", "line 2: the letter \\u{a0}"),
+            ("a:\n  b:\u{a0}1", "line 2: the letter \\u{a0}"),
+            ("a:\n  -\u{a0}1", "line 2: the letter \\u{a0}"),
             ("port = 1", "it has no keys"),
             ("../a: 1", "without \"..\""),
             ("a: &a [*a]", "inside what it names"),

@@ -42,5 +42,6 @@ pub use runtime::{ExecutorParts, run_executor};
 #[cfg(not(madsim))]
 pub use system::{
     Account, AgentRuntimeConfig, CgroupChoice, ContainerEngine, GuardCommand, Guarded, HostConfig, Left,
-    ObjectStore, TaskUsers, own_address, remove_tree, run_agent, run_agent_on, run_agent_with, run_guard,
+    ObjectStore, TaskUsers, ignores_hangup, own_address, remove_tree, run_agent, run_agent_on,
+    run_agent_with, run_guard, run_guard_os,
 };

@@ -20,7 +20,7 @@ mod users;
 pub use address::own_address;
 pub use cgroups::CgroupChoice;
 pub use container::ContainerEngine;
-pub use guard::{GuardCommand, Guarded, run_guard};
+pub use guard::{GuardCommand, Guarded, ignores_hangup, run_guard, run_guard_os};
 pub use host::HostConfig;
 pub use object_store::ObjectStore;
 pub use remove::{Left, remove_tree};

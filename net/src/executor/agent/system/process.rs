@@ -6,7 +6,7 @@ use super::{
     data::{WorkDirectories, make_place, make_private},
     environment::{Environment, port},
     fault::{is_of_the_machine, not_started},
-    guard::{Adoption, GuardCommand, Report, Terms, enclosure, groups_in_session, user},
+    guard::{Adoption, GuardCommand, Mode, Report, Terms, enclosure, groups_in_session, user},
     health, inputs,
     users::{TaskUser, UserPool},
 };
@@ -331,7 +331,7 @@ impl Processes {
 
     /// Builds the command of a guard, without what it is to run, and with an empty environment.
     fn guard(&self, deadline: Time) -> Command {
-        let terms = Terms { deadline, files: self.open_files, is_attached: false };
+        let terms = Terms { deadline, files: self.open_files, mode: Mode::Task };
         let mut command = Command::new(&self.guard.program);
         // The name in process lists. It differs from the program's, so that killing by that name does not end guards.
         command.arg0("executor:");

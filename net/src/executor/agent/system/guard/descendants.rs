@@ -10,10 +10,12 @@ use rustix::{
         wait,
     },
 };
-use std::fs;
+use std::{fs, io::Write as _};
 
 /// Pause between two rounds of killing, in nanoseconds: a killed process needs a moment to die.
 const ROUND_NANOSECONDS: i64 = 1_000_000;
+/// The same while it waits for a process that it may not kill.
+const WAITING_ROUND_NANOSECONDS: i64 = 50_000_000;
 
 /// Reaps every child that is dead and passes it to `seen`. Returns whether any child is left.
 pub(super) fn reap(seen: &mut impl FnMut(Pid, WaitStatus)) -> bool {
@@ -41,6 +43,8 @@ pub(super) fn terminate_groups(asked: &mut Vec<Pid>) {
 /// Kills and reaps until no descendant is left. Blocks while the kernel cannot end a process: that one still counts as running.
 pub(super) fn kill_all(seen: &mut impl FnMut(Pid, WaitStatus)) {
     let own_group = getpgrp();
+    let mut is_denied = false;
+
     loop {
         for child in children() {
             // The whole group first, so that no member can escape by forking.
@@ -49,13 +53,21 @@ pub(super) fn kill_all(seen: &mut impl FnMut(Pid, WaitStatus)) {
             {
                 let _ = kill_process_group(group, Signal::KILL);
             }
-            let _ = kill_process(child, Signal::KILL);
+            if kill_process(child, Signal::KILL) == Err(rustix::io::Errno::PERM) && !is_denied {
+                is_denied = true;
+                let id = child.as_raw_nonzero();
+                _ = writeln!(
+                    std::io::stderr(),
+                    "warning: process {id} is another user's, and cannot be killed: waiting for its end"
+                );
+            }
         }
 
         if !reap(seen) {
             return;
         }
-        let _ = poll(&mut [], Some(&Timespec { tv_sec: 0, tv_nsec: ROUND_NANOSECONDS }));
+        let tv_nsec = if is_denied { WAITING_ROUND_NANOSECONDS } else { ROUND_NANOSECONDS };
+        let _ = poll(&mut [], Some(&Timespec { tv_sec: 0, tv_nsec }));
     }
 }
 

@@ -1,11 +1,15 @@
 //! A command of the user's own under a guard: it ends in time even if this process is stopped or killed.
 
-use super::{Report, Terms};
+use super::{Mode, Report, Terms, stdin};
 use crate::executor::agent::{GuardCommand, machine::Order};
 use quorate_core::types::Time;
 use std::{
+    ffi::OsStr,
     io,
-    os::{fd::OwnedFd, unix::process::ExitStatusExt as _},
+    os::{
+        fd::{BorrowedFd, OwnedFd},
+        unix::process::ExitStatusExt as _,
+    },
     process::ExitStatus,
 };
 use tokio::{
@@ -17,7 +21,7 @@ use tokio::{
     process::Command,
 };
 
-/// A running command with all its descendants. It has this process's stdout and stderr, and no stdin. Dropping it kills them.
+/// A running command with all its descendants. It has this process's stdout and stderr. Dropping it kills them.
 #[derive(Debug)]
 pub struct Guarded {
     orders: OwnedWriteHalf,
@@ -27,18 +31,37 @@ pub struct Guarded {
 }
 
 impl Guarded {
-    /// Starts the command. It is killed at `deadline`, on the clock of [`time`](crate::executor::agent::time).
+    /// Starts the command, without stdin. It is killed at `deadline`, on the clock of [`time`](crate::executor::agent::time).
     ///
     /// # Errors
     /// The guard cannot be started.
     pub fn start(argv: &[String], environment: &[(&str, String)], deadline: Time) -> io::Result<Self> {
+        Self::start_with(argv, environment, deadline, None)
+    }
+
+    /// Like [`start`](Self::start). With a `stdin`, the command runs as a child of this process would: it keeps the terminal, its
+    /// signals to its parent interrupt this process, and it may use `sudo`. A process that cannot be killed is then waited for.
+    ///
+    /// # Errors
+    /// The guard cannot be started.
+    pub fn start_with(
+        argv: &[impl AsRef<OsStr>],
+        environment: &[(&str, impl AsRef<OsStr>)],
+        deadline: Time,
+        stdin: Option<BorrowedFd<'_>>,
+    ) -> io::Result<Self> {
         let guard = GuardCommand::current()?;
         let (own, other) = std::os::unix::net::UnixStream::pair()?;
+        let mode = if stdin.is_some() { Mode::Transparent } else { Mode::Attached };
+        if let Some(stdin) = stdin {
+            stdin::send(&own, stdin)?;
+        }
+
         Command::new(guard.program)
             .args(guard.arguments)
-            .arg(Terms { deadline, files: None, is_attached: true }.text())
+            .arg(Terms { deadline, files: None, mode }.text())
             .args(argv)
-            .envs(environment.iter().cloned())
+            .envs(environment.iter().map(|(name, value)| (name, value)))
             .stdin(OwnedFd::from(other))
             .spawn()?;
 

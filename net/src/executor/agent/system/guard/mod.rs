@@ -6,6 +6,7 @@ pub(super) mod enclosure;
 mod guarded;
 mod protocol;
 mod signals;
+mod stdin;
 pub(super) mod user;
 mod wind_down;
 
@@ -13,7 +14,8 @@ pub use command::GuardCommand;
 pub(super) use descendants::groups_in_session;
 pub(super) use enclosure::Enclosure;
 pub use guarded::Guarded;
-pub(crate) use protocol::{Adoption, Report, Terms};
+pub(crate) use protocol::{Adoption, Mode, Report, Terms};
+pub use signals::ignores_hangup;
 pub(super) use wind_down::REMOVE;
 
 use super::{cgroups, fault::is_of_the_machine};
@@ -24,12 +26,14 @@ use rustix::{
     io::Errno,
     process::{
         Pid, Resource, Rlimit, Signal, WaitStatus, geteuid, getpid, getrlimit, kill_process_group,
-        set_child_subreaper, setrlimit, setsid,
+        set_child_subreaper, setpgid, setrlimit, setsid,
     },
     thread::{CapabilitySet, capabilities, set_name, set_no_new_privs},
     time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime},
 };
+use signals::Signals;
 use std::{
+    ffi::OsString,
     io::{self, Write as _},
     os::{
         fd::{AsFd as _, OwnedFd},
@@ -56,8 +60,15 @@ const REAP_SECONDS: i64 = 1;
 /// started, 1 if not, 2 if the arguments are wrong.
 #[must_use]
 pub fn run_guard(arguments: &[String]) -> ExitCode {
+    run_guard_os(&Vec::from_iter(arguments.iter().map(OsString::from)))
+}
+
+/// Like [`run_guard`], for a command whose words need not be UTF-8.
+#[must_use]
+pub fn run_guard_os(arguments: &[OsString]) -> ExitCode {
     let Some((terms, argv)) = arguments.split_first() else { return ExitCode::from(2) };
-    let (Some(terms), Some((program, rest))) = (Terms::parse(terms), argv.split_first()) else {
+    let (Some(terms), Some((program, rest))) = (terms.to_str().and_then(Terms::parse), argv.split_first())
+    else {
         return ExitCode::from(2);
     };
 
@@ -65,26 +76,26 @@ pub fn run_guard(arguments: &[String]) -> ExitCode {
     command.args(rest);
     match Guard::start(terms, command) {
         Ok(mut guard) => {
-            report(terms.is_attached, &Report::Started { process: guard.first.as_raw_nonzero().get() });
+            report(terms.mode, &Report::Started { process: guard.first.as_raw_nonzero().get() });
             guard.watch();
 
             let end = match guard.container.take() {
                 Some(container) => guard.finish_container(&container, program),
                 None => guard.finish(),
             };
-            report(terms.is_attached, &end);
+            report(terms.mode, &end);
             ExitCode::SUCCESS
         }
         Err(why) => {
-            report(terms.is_attached, &why);
+            report(terms.mode, &why);
             ExitCode::FAILURE
         }
     }
 }
 
 /// Sends one line to the agent. An error is ignored: if the agent is gone, nobody needs the report.
-fn report(is_attached: bool, report: &Report) {
-    if is_attached {
+fn report(mode: Mode, report: &Report) {
+    if mode != Mode::Task {
         _ = rustix::io::write(io::stdin(), report.line().as_bytes());
         return;
     }
@@ -98,8 +109,7 @@ struct Guard {
     first: Pid,
     /// How the first process ended.
     status: Option<WaitStatus>,
-    /// Readable when a child has ended.
-    ended: OwnedFd,
+    signals: Signals,
     /// Readable when the deadline has passed.
     timer: OwnedFd,
     deadline: Time,
@@ -115,7 +125,7 @@ impl Guard {
     fn start(terms: Terms, mut command: Command) -> Result<Self, Report> {
         let deadline = terms.deadline;
         let unable = |error| Report::Unable { message: format!("its guard: {error}") };
-        let (ended, timer) = prepare(terms).map_err(unable)?;
+        let (signals, timer) = prepare(terms).map_err(unable)?;
         if clock::time() >= deadline {
             return Err(Report::Unable {
                 message: "its deadline had passed before it could start".to_owned(),
@@ -126,7 +136,7 @@ impl Guard {
         let group = std::env::var_os(cgroups::VARIABLE).map(std::path::PathBuf::from);
         group.as_deref().map_or(Ok(()), cgroups::join).map_err(unable)?;
         user::switch(&mut command).map_err(unable)?;
-        let child = spawn(command.env_remove(cgroups::VARIABLE), terms.is_attached);
+        let child = spawn(command.env_remove(cgroups::VARIABLE), terms.mode);
         if let Some(Err(error)) = group.as_deref().map(cgroups::leave) {
             descendants::kill_all(&mut |_, _| {});
             return Err(unable(error));
@@ -146,7 +156,7 @@ impl Guard {
         Ok(Self {
             first: child,
             status: None,
-            ended,
+            signals,
             timer,
             deadline,
             terminated: Vec::new(),
@@ -175,7 +185,7 @@ impl Guard {
             let stdin = io::stdin();
             let mut ready = [
                 PollFd::new(&stdin, PollFlags::IN),
-                PollFd::new(&self.ended, PollFlags::IN),
+                PollFd::new(&self.signals.pipe, PollFlags::IN),
                 PollFd::new(&self.timer, PollFlags::IN),
             ];
             match poll(&mut ready, Some(&Timespec { tv_sec: REAP_SECONDS, tv_nsec: 0 })) {
@@ -184,7 +194,7 @@ impl Guard {
                 Err(_) => return,
             }
 
-            signals::clear(&self.ended);
+            self.signals.handle();
             if !ready[0].revents().is_empty() && !self.obey() {
                 return;
             }
@@ -256,16 +266,19 @@ impl Guard {
     }
 }
 
-/// Makes this process a guard. Returns two descriptors: one is readable when a child has ended, the other when the deadline has passed.
-fn prepare(terms: Terms) -> io::Result<(OwnedFd, OwnedFd)> {
-    // A new session, so that signals of a terminal or for the agent's process group do not reach the guard. Fails harmlessly if it already
-    // leads one.
-    let _ = setsid();
-    let ended = signals::take()?;
+/// Makes this process a guard. The descriptor is readable when the deadline has passed.
+fn prepare(terms: Terms) -> io::Result<(Signals, OwnedFd)> {
+    // Signals of a terminal, or for the parent's process group, must not reach the guard.
+    match terms.mode {
+        // This fails harmlessly if it already leads a session.
+        Mode::Task | Mode::Attached => _ = setsid(),
+        Mode::Transparent => setpgid(None, None)?,
+    }
+    let signals = Signals::take(terms.mode)?;
     set_name(NAME)?;
     set_child_subreaper(Some(getpid()))?;
 
-    if !may_kill_others() {
+    if terms.mode != Mode::Transparent && !may_kill_others() {
         // Without this a child could become another user, with `sudo` for instance, and this guard could not kill it.
         set_no_new_privs(true)?;
     }
@@ -276,7 +289,7 @@ fn prepare(terms: Terms) -> io::Result<(OwnedFd, OwnedFd)> {
 
     let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?;
     set_timer(&timer, terms.deadline)?;
-    Ok((ended, timer))
+    Ok((signals, timer))
 }
 
 /// Whether this process may kill processes of every user.
@@ -285,12 +298,12 @@ pub(super) fn may_kill_others() -> bool {
 }
 
 /// Starts the task's first process, in a process group of its own.
-fn spawn(command: &mut Command, is_attached: bool) -> io::Result<Pid> {
+fn spawn(command: &mut Command, mode: Mode) -> io::Result<Pid> {
     let output = || io::stderr().as_fd().try_clone_to_owned().map(Stdio::from);
     command
         .process_group(0)
-        .stdin(Stdio::null())
-        .stdout(if is_attached { Stdio::inherit() } else { output()? })
+        .stdin(if mode == Mode::Transparent { stdin::receive()?.into() } else { Stdio::null() })
+        .stdout(if mode == Mode::Task { output()? } else { Stdio::inherit() })
         .stderr(output()?);
     Ok(Pid::from_child(&command.spawn()?))
 }

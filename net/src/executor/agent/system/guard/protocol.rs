@@ -106,23 +106,42 @@ fn short(word: &str, message: &str) -> String {
 pub(crate) struct Terms {
     pub(crate) deadline: Time,
     pub(crate) files: Option<u64>,
-    /// Written as `@` in front: the task has the guard's stdout, so reports leave on stdin.
-    pub(crate) is_attached: bool,
+    pub(crate) mode: Mode,
+}
+
+/// What a command shares with the process that has started its guard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Nothing: it is a task of an executor.
+    Task,
+    /// Written as `@` in front. It has the guard's stdout, so reports leave on stdin, which is a socket.
+    Attached,
+    /// Written as `+` in front. It also keeps the terminal and the right to use `sudo`, and its stdin comes over that socket.
+    Transparent,
 }
 
 impl Terms {
     pub(crate) fn text(self) -> String {
         let files = self.files.map(|files| format!("/{files}")).unwrap_or_default();
-        format!("{}{}{files}", if self.is_attached { "@" } else { "" }, self.deadline.0)
+        let mode = match self.mode {
+            Mode::Task => "",
+            Mode::Attached => "@",
+            Mode::Transparent => "+",
+        };
+        format!("{mode}{}{files}", self.deadline.0)
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (is_attached, text) = text.strip_prefix('@').map_or((false, text), |rest| (true, rest));
+        let (mode, text) = match text.split_at_checked(1)? {
+            ("@", rest) => (Mode::Attached, rest),
+            ("+", rest) => (Mode::Transparent, rest),
+            _ => (Mode::Task, text),
+        };
         let (deadline, files) = match text.split_once('/') {
             Some((deadline, files)) => (deadline, Some(files.parse().ok()?)),
             None => (text, None),
         };
-        Some(Self { deadline: Time(deadline.parse().ok()?), files, is_attached })
+        Some(Self { deadline: Time(deadline.parse().ok()?), files, mode })
     }
 }
 
@@ -159,8 +178,9 @@ mod tests {
     #[test]
     fn terms_are_parsed_as_they_were_written() {
         for terms in [
-            Terms { deadline: Time(7), files: None, is_attached: true },
-            Terms { deadline: Time(8), files: Some(1_024), is_attached: false },
+            Terms { deadline: Time(7), files: None, mode: Mode::Attached },
+            Terms { deadline: Time(7), files: None, mode: Mode::Transparent },
+            Terms { deadline: Time(8), files: Some(1_024), mode: Mode::Task },
         ] {
             assert_eq!(Terms::parse(&terms.text()), Some(terms));
         }

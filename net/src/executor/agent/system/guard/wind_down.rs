@@ -7,6 +7,7 @@ use crate::{
 };
 use rustix::process::Signal;
 use std::{
+    ffi::OsStr,
     os::unix::process::CommandExt as _,
     process::{Command, Stdio},
     thread::sleep,
@@ -18,7 +19,7 @@ pub(in crate::executor::agent) const REMOVE: [&str; 3] = ["rm", "--force", "--vo
 
 impl Guard {
     /// Kills the container, and only then gives the engine's processes time to pass on the last output and to free the ports.
-    pub(super) fn finish_container(&mut self, container: &Enclosure, engine: &str) -> Report {
+    pub(super) fn finish_container(&mut self, container: &Enclosure, engine: &OsStr) -> Report {
         let is_cut_short = self.status.is_none() && !container.has_ended();
         let was_alive = container.kill();
 

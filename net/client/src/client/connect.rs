@@ -91,7 +91,7 @@ impl Client {
             full_streams: RequestStreams::new(Service::Calls),
             timestamp_callers: TimestampCallers::default(),
         });
-        Ok(Self { inner })
+        Ok(Self { inner, on_outage: None })
     }
 
     /// The endpoints as they were given.

@@ -158,7 +158,8 @@ impl Watch {
     async fn next(&mut self) -> Result<WatchResponse, ClientError> {
         loop {
             let Some((endpoint, responses)) = &mut self.open else {
-                let responses = self.client.call_etcd(|channel| open(channel, self.request.clone())).await?;
+                let call = || self.client.call_etcd(|channel| open(channel, self.request.clone()));
+                let responses = self.client.open_watch(self.begun, call).await?;
                 self.open = Some((self.client.inner.pick(), responses));
                 continue;
             };

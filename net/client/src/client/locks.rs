@@ -1,108 +1,167 @@
-//! Leases of keys, and locks that are held with one. Locks contend with etcd's clients that use the same name.
+//! Locks, which are held with a lease. They contend with etcd's clients that use the same name.
 
-use super::{Client, ClientError};
-use crate::rt::{Duration, Instant, select, sleep, sleep_until, timeout};
+use super::{Client, ClientError, LockError, leases::Lease, outages::RETRY};
+use crate::rt::{select, sleep, watch};
 use bytes::Bytes;
-use futures::TryStreamExt as _;
-use quorate_base::lease::LeaseDeadline;
-use quorate_proto::{
-    etcd::{
-        CampaignRequest, LeaderKey, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest,
-        LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, WatchCreateRequest,
-        lease_client::LeaseClient, watch_create_request::FilterType,
-    },
-    v1 as pb,
+use futures::{
+    FutureExt as _, TryStreamExt as _,
+    future::{BoxFuture, Fuse},
 };
-use std::pin::pin;
+use quorate_base::types::Time;
+use quorate_proto::{
+    etcd::{CampaignRequest, LeaderKey, WatchCreateRequest, watch_create_request::FilterType},
+    v1::RefusalCode,
+};
+use std::{fmt, pin::pin};
 
-/// The pause before a failed renewal, or a failed look at a lock's key, is tried again.
-const RETRY: Duration = Duration::from_secs(1);
-
-/// Why a lease or a lock is not held, or not any more.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum LockError {
-    /// A request has failed.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// The lease with this id has ended.
-    #[error("there is no lease {0:016x}: it has expired, or was revoked")]
-    LeaseGone(i64),
-    /// No master has renewed the lease with this id, so it may end at any moment.
-    #[error("lease {0:016x} could not be renewed in time")]
-    NotRenewed(i64),
-    /// Somebody has deleted this key, which held the lock.
-    #[error("{} was deleted: the lock is lost", String::from_utf8_lossy(.0))]
-    KeyDeleted(Bytes),
+/// A lock that was won. Its lease is renewed only while [`renewed`](Self::renewed) is awaited. Dropping it leaves the lock taken
+/// until the lease ends.
+pub struct HeldLock {
+    client: Client,
+    key: LeaderKey,
+    until: watch::Receiver<Time>,
+    /// Renews the lease and watches the key, until the lock is lost.
+    keeping: Fuse<BoxFuture<'static, LockError>>,
+    lost: Option<LockError>,
 }
 
-/// The time for which a holder relies on a lease. The last tenth is a margin for clock drift, and for the holder to stop its work.
-fn safe_time(seconds: i64) -> Duration {
-    Duration::from_secs(seconds.unsigned_abs()) / 10 * 9
+impl fmt::Debug for HeldLock {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("HeldLock").field("key", &self.key).finish_non_exhaustive()
+    }
 }
 
-impl Client {
-    /// The ids of all leases. It works with a real etcd as well.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn leases(&self) -> Result<Vec<i64>, ClientError> {
-        let list = |channel| async {
-            LeaseClient::new(channel)
-                .max_decoding_message_size(usize::MAX)
-                .lease_leases(LeaseLeasesRequest {})
-                .await
-        };
-        Ok(self.call_etcd(list).await?.leases.into_iter().map(|lease| lease.id).collect())
+impl HeldLock {
+    /// The key that holds the lock. Its [`rev`](LeaderKey::rev) is higher for each later holder.
+    #[must_use]
+    pub fn key(&self) -> &LeaderKey {
+        &self.key
     }
 
-    /// The time to live of a lease, which is -1 if it has ended, and its keys if the request asks for them. It works with a real
-    /// etcd as well.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn lease(
-        &self,
-        request: LeaseTimeToLiveRequest,
-    ) -> Result<LeaseTimeToLiveResponse, ClientError> {
-        let show = |channel| async {
-            LeaseClient::new(channel).max_decoding_message_size(usize::MAX).lease_time_to_live(request).await
-        };
-        self.call_etcd(show).await
-    }
-
-    /// Keeps renewing a lease that is known to last `seconds` from `since`. Returns only when the lease is gone, or may end at any
-    /// moment.
-    pub async fn keep_lease(&self, id: i64, since: Instant, seconds: i64) -> LockError {
-        let mut deadline = LeaseDeadline::new(since, safe_time(seconds));
-
-        loop {
-            let sent = Instant::now();
-            // After a stall of this process, nothing else may run first.
-            if !deadline.holds(sent) {
-                return LockError::NotRenewed(id);
-            }
-
-            let renewal = self.call(pb::KeysRequest::from(LeaseKeepAliveRequest { id }));
-
-            let next = match timeout(deadline.end().saturating_duration_since(sent), renewal).await {
-                Some(Ok(reply)) => match reply.into_lease().ttl {
-                    0 => return LockError::LeaseGone(id),
-                    ttl => {
-                        deadline = LeaseDeadline::new(sent, safe_time(ttl));
-                        sent + safe_time(ttl) / 3
-                    }
-                },
-                Some(Err(error)) if !error.retryable() => return error.into(),
-                Some(Err(_)) => deadline.end().min(sent + RETRY),
-                None => return LockError::NotRenewed(id),
-            };
-            sleep_until(next).await;
+    /// Nobody else gets the lock before this time of `CLOCK_BOOTTIME`, unless somebody deletes the key or
+    /// revokes its lease. Once that is noticed, the time is past.
+    #[must_use]
+    pub fn until(&self) -> Time {
+        match self.lost {
+            Some(LockError::KeyDeleted(_) | LockError::LeaseGone(_)) => Time::default(),
+            Some(LockError::NotRenewed(_) | LockError::Client(_)) | None => *self.until.borrow(),
         }
     }
 
-    /// Waits for the lock `name`, runs `work` while it is held, and releases it. `value` is what others read as the holder's.
-    /// If this process dies, the lock stays taken for `ttl_seconds`.
+    /// Resolves when [`until`](Self::until) has moved on. The call may be canceled, and made again.
+    ///
+    /// # Errors
+    /// The lock is lost, or only a tenth of its lease is left: the work must stop. Later calls never resolve.
+    pub async fn renewed(&mut self) -> Result<(), LockError> {
+        select! {
+            biased;
+            lost = &mut self.keeping => Err(self.lost.insert(lost).clone()),
+            Ok(()) = self.until.changed() => Ok(()),
+        }
+    }
+
+    /// Gives the lock up, so that the next holder begins at once.
+    ///
+    /// # Errors
+    /// It was lost before.
+    pub async fn release(self) -> Result<(), LockError> {
+        drop(self.keeping);
+
+        // A lease that could not be renewed can hardly be revoked, and is about to end.
+        if matches!(self.lost, None | Some(LockError::KeyDeleted(_))) {
+            self.client.revoke_lease(self.key.lease).await;
+        }
+        self.lost.map_or(Ok(()), Err)
+    }
+}
+
+/// Whether a contender that holds nothing yet tries again after this error.
+fn is_passing(error: &LockError) -> bool {
+    match error {
+        LockError::Client(ClientError::Refused { code: RefusalCode::NotFound, .. })
+        | LockError::LeaseGone(_)
+        | LockError::NotRenewed(_)
+        | LockError::KeyDeleted(_) => true,
+        LockError::Client(error) => error.retryable(),
+    }
+}
+
+impl Client {
+    /// Waits for the lock `name`. `value` is what others read as the holder's. If this process dies, the lock stays taken for
+    /// `ttl_seconds`. Returns `None` if `stop` has resolved first.
+    ///
+    /// The wait outlasts any outage. It keeps its place in the queue for as long as its lease lives, and otherwise queues again.
+    ///
+    /// # Errors
+    /// The first request has no answer, or one is refused.
+    pub async fn take_lock(
+        &self,
+        name: Bytes,
+        value: Bytes,
+        ttl_seconds: i64,
+        stop: impl Future<Output = ()>,
+    ) -> Result<Option<HeldLock>, LockError> {
+        let mut stop = pin!(stop);
+        let mut lease = select! {
+            biased;
+            // A lease that is granted all the same has no key, and expires by itself.
+            () = &mut stop => return Ok(None),
+            granted = self.grant_lease(ttl_seconds) => granted?,
+        };
+
+        let wait = async {
+            loop {
+                match self.contend(name.clone(), value.clone(), lease).await {
+                    Err(error) if is_passing(&error) => sleep(RETRY).await,
+                    ended => return ended,
+                }
+
+                let id = lease.id;
+                lease = self.until_answered(|| self.renew_lease(id)).await?;
+                if lease.seconds == 0 {
+                    lease = self.until_answered(|| self.grant_lease(ttl_seconds)).await?;
+                }
+            }
+        };
+        let ended = select! {
+            biased;
+            () = stop => Ok(None),
+            won = wait => won.map(Some),
+        };
+
+        if !matches!(ended, Ok(Some(_))) {
+            self.revoke_lease(lease.id).await;
+        }
+        ended
+    }
+
+    /// Waits for a lock for as long as this lease can be relied on.
+    async fn contend(&self, name: Bytes, value: Bytes, lease: Lease) -> Result<HeldLock, LockError> {
+        let (tell, until) = watch::channel(lease.until);
+        let client = self.clone();
+        let renewed = move |until| _ = tell.send(until);
+        let mut renewing =
+            async move { client.keep_renewing(lease.id, lease.sent, lease.seconds, renewed).await }.boxed();
+
+        let key = select! {
+            biased;
+            lost = &mut renewing => return Err(lost),
+            won = self.campaign(CampaignRequest { name, lease: lease.id, value }) => won?,
+        };
+
+        let client = self.clone();
+        let held = key.clone();
+        let keeping = async move {
+            select! {
+                biased;
+                lost = renewing => lost,
+                () = client.deleted(&held) => LockError::KeyDeleted(held.key.clone()),
+            }
+        };
+        Ok(HeldLock { client: self.clone(), key, until, keeping: keeping.boxed().fuse(), lost: None })
+    }
+
+    /// Waits for a lock as [`take_lock`](Self::take_lock) does, runs `work` while it is held, and releases it.
     ///
     /// `work` is dropped before the lease can end, unless this process stands still, its machine is suspended, or `work` blocks its
     /// thread. So let what it writes compare [`LeaderKey::rev`], which is higher for each later holder.
@@ -119,33 +178,21 @@ impl Client {
         stop: impl Future<Output = ()>,
         work: impl FnOnce(LeaderKey) -> F,
     ) -> Result<Option<F::Output>, LockError> {
-        let asked = Instant::now();
-        let grant = pb::KeysRequest::from(LeaseGrantRequest { ttl: ttl_seconds, id: 0 });
         let mut stop = pin!(stop);
-        let lease = select! {
-            biased;
-            // A lease that is granted all the same has no key, and expires by itself.
-            () = &mut stop => return Ok(None),
-            granted = self.call(grant.once()) => granted?.into_lease(),
+        let Some(mut held) = self.take_lock(name, value, ttl_seconds, &mut stop).await? else {
+            return Ok(None);
         };
 
-        let hold = async {
-            let held = self.campaign(CampaignRequest { name, lease: lease.id, value }).await?;
-            select! {
-                done = work(held.clone()) => Ok(Some(done)),
-                () = self.deleted(&held) => Err(LockError::KeyDeleted(held.key.clone())),
-            }
-        };
-        let ended = select! {
+        let key = held.key.clone();
+        let done = select! {
             biased;
-            lost = self.keep_lease(lease.id, asked, lease.ttl) => return Err(lost),
-            () = stop => Ok(None),
-            ended = hold => ended,
+            () = async { while held.renewed().await.is_ok() {} } => None,
+            () = stop => None,
+            done = work(key) => Some(done),
         };
 
-        // If the revocation fails, the lease expires by itself.
-        drop(self.call(pb::KeysRequest::from(LeaseRevokeRequest { id: lease.id }).once()).await);
-        ended
+        held.release().await?;
+        Ok(done)
     }
 
     /// Resolves when somebody has deleted the lock's key. While the cluster is unreachable, only the lease ends the lock.

@@ -13,8 +13,10 @@ mod feeds;
 mod full;
 mod heartbeats;
 mod keys;
+mod leases;
 mod locks;
 mod methods;
+mod outages;
 mod participant;
 mod request_stream;
 mod retry;
@@ -24,7 +26,8 @@ mod timestamps;
 
 pub use error::ClientError;
 pub use keys::{ask_peer, members_at_peer};
-pub use locks::LockError;
+pub use leases::LockError;
+pub use locks::HeldLock;
 pub use methods::Expected;
 pub use participant::Participant;
 pub use streams::ClientStream;
@@ -74,6 +77,8 @@ impl Default for ClientOptions {
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// See [`Client::outlasting_outages`].
+    on_outage: Option<fn(&ClientError)>,
 }
 
 #[derive(Debug)]

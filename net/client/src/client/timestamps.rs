@@ -97,7 +97,7 @@ impl Drop for Asking<'_> {
 
 /// Asks for timestamps as long as somebody waits for some.
 async fn ask(inner: Arc<Inner>) {
-    let client = Client { inner };
+    let client = Client { inner, on_outage: None };
     let mut asking = Asking { callers: &client.inner.timestamp_callers, done: false };
     loop {
         let callers = client.inner.timestamp_callers.take();

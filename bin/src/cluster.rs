@@ -357,8 +357,8 @@ impl From<AgentError> for Failure {
 }
 
 /// Runs the guard of one attempt.
-pub(crate) fn run_guard(arguments: &[String]) -> ExitCode {
-    quorate_net::agent::run_guard(arguments)
+pub(crate) fn run_guard(arguments: &[std::ffi::OsString]) -> ExitCode {
+    quorate_net::agent::run_guard_os(arguments)
 }
 
 #[cfg(test)]

@@ -1,6 +1,11 @@
 //! `quorate elect`: runs a command while this process leads, on Quorate or on any etcd.
 
-use super::{Shared, kv::done, lease, lock::interruption};
+use super::{
+    Shared,
+    kv::done,
+    lease,
+    leased::{End, Interruptions, Leased, Tenure},
+};
 use crate::{
     config::{logs::Logs, values::parse_duration},
     failure::Failure,
@@ -10,9 +15,12 @@ use clap::Args;
 use quorate_core::key_error::KeyError;
 use quorate_core::{election::RETRY, types::Time};
 use quorate_election::{Config, Election, Error, Etcd, Holder, Leadership, Member};
-use quorate_net::agent::{Guarded, time};
 use serde_json::json;
-use std::{pin::pin, process::ExitStatus, time::Duration};
+use std::{
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt as _,
+    time::Duration,
+};
 use tokio::time::{Instant, sleep, timeout_at};
 
 const EXAMPLES: &str = "\
@@ -26,9 +34,6 @@ Examples:
   See who leads, and make it step down:
     quorate elect --name scheduler --show
     quorate elect --name scheduler --reset";
-
-/// How long before the end of the lease the command is killed.
-const KILL_MARGIN: Duration = Duration::from_millis(100);
 
 /// Campaigns.
 #[derive(Debug, Args)]
@@ -63,7 +68,7 @@ pub(super) struct ElectArgs {
     child_exit_code: bool,
     /// What to run while it leads
     #[arg(last = true, value_name = "COMMAND", required_unless_present_any = ["show", "reset"])]
-    command: Vec<String>,
+    command: Vec<OsString>,
 }
 
 impl From<Error> for Failure {
@@ -82,6 +87,33 @@ impl From<Error> for Failure {
             Error::GetLeader(_) | Error::ResetLeader(_) => Self::unreachable(message)
                 .with_next("check that --endpoints names the client addresses of a cluster with a majority"),
             _ => Self::refused(message),
+        }
+    }
+}
+
+/// A leadership, and what of it was last passed on.
+struct Reign {
+    leadership: Leadership,
+    until: Time,
+    is_ending: bool,
+}
+
+impl Tenure for Reign {
+    fn until(&self) -> Time {
+        self.until
+    }
+
+    async fn goes_on(&mut self) -> bool {
+        tokio::select! {
+            biased;
+            until = self.leadership.renewed(self.until) => {
+                self.until = until;
+                true
+            }
+            () = self.leadership.ending(), if !self.is_ending => {
+                self.is_ending = true;
+                false
+            }
         }
     }
 }
@@ -107,31 +139,20 @@ impl ElectArgs {
         Logs { json: false, level: "info".to_owned() }.start();
         leader.inspect(|it| tracing::info!(leader = it.member.name, "waits"));
 
-        let mut interrupted = pin!(interruption()?);
-        let mut is_interrupted = false;
+        let mut interruptions = Interruptions::listen()?;
         let ended = loop {
             let leadership = tokio::select! {
-                () = &mut interrupted => break Ok(()),
+                () = interruptions.next() => break Ok(()),
                 leadership = election.elected() => leadership,
             };
-            tracing::info!(token = leadership.token(), "leads");
+            let token = leadership.token();
+            tracing::info!(token, "leads");
 
-            let stop = async {
-                tokio::select! {
-                    () = &mut interrupted => is_interrupted = true,
-                    () = leadership.ending() => {}
-                }
-            };
-            match self.lead(&config, &leadership, stop).await {
-                Ok(None) if is_interrupted => break Ok(()),
-                Ok(None) => {
-                    tracing::warn!(token = leadership.token(), "leads no more: the command has ended");
-                }
-                Ok(Some(status)) if status.success() => break Ok(()),
-                Ok(Some(status)) => {
-                    break Err(Failure::child(&self.command[0], status, self.child_exit_code));
-                }
-                Err(error) => break Err(Failure::refused(format!("the command cannot be run: {error}"))),
+            let mut reign = Reign { until: leadership.until(), leadership, is_ending: false };
+            match self.command(&config, token).run(&mut reign, &mut interruptions).await {
+                Ok(End::TenureLost) => tracing::warn!(token, "leads no more: the command has ended"),
+                Ok(End::Succeeded | End::Interrupted) => break Ok(()),
+                Err(failure) => break Err(failure),
             }
         };
 
@@ -140,40 +161,16 @@ impl ElectArgs {
         ended
     }
 
-    /// Runs the command under a guard for one leadership, and asks it to end when `stop` resolves.
-    ///
-    /// Returns when no process of the command is left, with its exit status if it has ended by itself.
-    async fn lead(
-        &self,
-        config: &Config,
-        leadership: &Leadership,
-        stop: impl Future<Output = ()>,
-    ) -> std::io::Result<Option<ExitStatus>> {
-        let environment = [
-            ("QUORATE_LEADER_KEY", String::from_utf8_lossy(&config.key).into_owned()),
-            ("QUORATE_LEADER_TOKEN", leadership.token().to_string()),
-        ];
-
-        let kill_time = |until: Time| Time::default() + until.since(Time::default() + KILL_MARGIN);
-        let mut until = leadership.until();
-        let mut stop = pin!(stop);
-        let mut grace_end = None;
-        let mut command = Guarded::start(&self.command, &environment, kill_time(until))?;
-
-        loop {
-            tokio::select! {
-                biased;
-                // The guard may have killed the command while this process was stopped: that is no end by itself either.
-                ended = command.ended() => {
-                    return if grace_end.is_some() || kill_time(until) <= time() { Ok(None) } else { ended.map(Some) };
-                }
-                renewed = leadership.renewed(until) => until = renewed,
-                () = &mut stop, if grace_end.is_none() => {
-                    grace_end = Some(time() + config.grace);
-                    command.terminate().await;
-                }
-            }
-            command.kill_at(kill_time(until).min(grace_end.unwrap_or(Time::FAR))).await;
+    fn command(&self, config: &Config, token: i64) -> Leased<'_> {
+        Leased {
+            words: &self.command,
+            environment: [
+                ("QUORATE_LEADER_KEY", OsStr::from_bytes(&config.key).into()),
+                ("QUORATE_LEADER_TOKEN", token.to_string().into()),
+            ],
+            stdin: None,
+            grace: config.grace,
+            passes_code: self.child_exit_code,
         }
     }
 

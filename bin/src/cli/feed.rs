@@ -1,5 +1,6 @@
 //! What all commands that watch a feed have in common.
 
+use super::outage::patient;
 use crate::{
     cluster::Client,
     failure::Failure,
@@ -34,7 +35,7 @@ impl WatchArgs {
         let after = self.after.unwrap_or(0);
         let from_now = self.after.is_none();
         let mut replies =
-            cluster.watch_feed(pb::ReadFeedRequest { feed: feed.into(), after, from_now, limit: 0 });
+            patient(cluster).watch_feed(pb::ReadFeedRequest { feed: feed.into(), after, from_now, limit: 0 });
 
         let mut printed = 0;
         while let Some(reply) = replies.try_next().await? {

@@ -4,33 +4,44 @@ use super::{
     Shared,
     kv::{bytes, done, print_value, range::plain},
     lease,
+    leased::{End, Interruptions, Leased, Tenure},
+    outage::patient,
 };
 use crate::{
     cluster::Client,
+    config::values::parse_duration,
     failure::Failure,
     output::{self, Format, records},
-    process,
 };
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use futures::TryStreamExt as _;
-use quorate_proto::etcd::{KeyValue, LeaderKey, RangeRequest, WatchCreateRequest};
-use rustix::process::{Pid, Signal, kill_process_group};
+use quorate_core::types::Time;
+use quorate_net::{
+    ClientError,
+    client::{HeldLock, LockError},
+};
+use quorate_proto::etcd::{KeyValue, RangeRequest, WatchCreateRequest};
 use serde_json::json;
 use std::{
+    convert::Infallible,
     ffi::{OsStr, OsString},
+    fs::File,
     io::IsTerminal as _,
-    os::unix::ffi::OsStrExt as _,
-    process::Stdio,
+    os::{fd::AsFd as _, unix::ffi::OsStrExt as _},
+    time::Duration,
 };
-use tokio::{
-    process::Command,
-    signal::unix::{SignalKind, signal},
-};
+use tokio::time::sleep;
+
+/// When a contender that waits first looks at the key that holds the lock.
+const FIRST_LOOK: Duration = Duration::from_millis(500);
+/// How often it looks again.
+const LOOK_PERIOD: Duration = Duration::from_secs(10);
 
 const EXAMPLES: &str = "\
-The command gets QUORATE_LOCK_KEY, and QUORATE_LOCK_REVISION, which is higher for each later holder. Its process group is killed when \
-the lock is lost, and at Ctrl-C. It does not read from the terminal.
+The command gets QUORATE_LOCK_KEY, and QUORATE_LOCK_REVISION, which is higher for each later holder. At Ctrl-C, and when the lock is about \
+to be lost, it gets SIGTERM. All that it has started is killed before another can hold the lock, even if this process is stopped. It does \
+not read from the terminal.
 
 Examples:
   Migrate on one machine at a time:
@@ -48,6 +59,12 @@ pub(super) struct LockArgs {
     /// How long it stays taken after this process has died
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = lease::parse_seconds)]
     ttl: i64,
+    /// Give up if the lock is not won in this time, a second at least [default: never]
+    #[arg(long, value_name = "DURATION", value_parser = parse_wait)]
+    wait: Option<Duration>,
+    /// The time between SIGTERM and SIGKILL, as far as the lock lasts
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration, requires = "command")]
+    grace: Duration,
     /// If the command fails, end with its exit code instead of 1; after a signal, with 128 plus its number
     #[arg(long, requires = "command")]
     child_exit_code: bool,
@@ -82,117 +99,196 @@ pub(super) enum ElectionCommand {
     },
 }
 
+fn parse_wait(text: &str) -> Result<Duration, String> {
+    let wait = parse_duration(text)?;
+    if wait < Duration::from_secs(1) {
+        return Err(format!("`{text}` may be too short even for a free lock: it must be at least 1s"));
+    }
+    Ok(wait)
+}
+
+impl Tenure for HeldLock {
+    fn until(&self) -> Time {
+        Self::until(self)
+    }
+
+    async fn goes_on(&mut self) -> bool {
+        self.renewed().await.is_ok()
+    }
+}
+
 impl LockArgs {
     pub(super) async fn run(self, shared: &Shared, value: Bytes) -> Result<(), Failure> {
-        let cluster = shared.cluster()?;
-        let work = async |held| while_held(&held, &self.command, self.child_exit_code, shared.output).await;
+        let cluster = patient(&shared.cluster()?);
+        let mut interruptions = Interruptions::listen()?;
+        let Some(mut held) = self.take(&cluster, value, &mut interruptions).await? else {
+            return self.interrupted();
+        };
 
-        match cluster.with_lock(bytes(self.name), value, self.ttl, interruption()?, work).await? {
-            Some(ended) => ended,
-            None if self.command.is_empty() => Ok(()),
-            None => Err(Failure::refused("interrupted")),
+        let lease = held.key().lease;
+        let ended = match self.command.is_empty() {
+            true => hold(&mut held, &mut interruptions, shared.output).await,
+            false => self.work(&mut held, &mut interruptions).await,
+        };
+        held.release().await?;
+
+        match ended? {
+            End::Succeeded => Ok(()),
+            End::Interrupted => self.interrupted(),
+            End::TenureLost => Err(LockError::NotRenewed(lease).into()),
         }
+    }
+
+    /// Without a command, an interruption is the usual end.
+    fn interrupted(&self) -> Result<(), Failure> {
+        if self.command.is_empty() { Ok(()) } else { Err(Failure::refused("interrupted")) }
+    }
+
+    /// Waits for the lock. `None`: this process was interrupted.
+    async fn take(
+        &self,
+        cluster: &Client,
+        value: Bytes,
+        interruptions: &mut Interruptions,
+    ) -> Result<Option<HeldLock>, Failure> {
+        let wait = self.wait.unwrap_or(Duration::MAX);
+        let mut is_late = false;
+        let stop = async {
+            tokio::select! {
+                () = interruptions.next() => {}
+                () = sleep(wait) => is_late = true,
+                never = name_strangers(cluster, &self.name) => match never {},
+            }
+        };
+
+        let held = cluster.take_lock(bytes(self.name.clone()), value, self.ttl, stop).await?;
+        if !is_late {
+            return Ok(held);
+        }
+
+        let mut message = format!("{} was not won within {wait:?}", output::word(self.name.as_bytes()));
+        if let Some(first) = first_key(cluster, &self.name).await? {
+            message = format!("{message}: {} holds it", output::word(&first.key));
+        }
+        Err(Failure::refused(message))
+    }
+
+    async fn work(&self, held: &mut HeldLock, interruptions: &mut Interruptions) -> Result<End, Failure> {
+        let stdin = std::io::stdin();
+        let nothing = File::open("/dev/null")?;
+
+        let command = Leased {
+            words: &self.command,
+            environment: [
+                ("QUORATE_LOCK_KEY", OsStr::from_bytes(&held.key().key).into()),
+                ("QUORATE_LOCK_REVISION", held.key().rev.to_string().into()),
+            ],
+            // The command is outside the terminal's foreground group, where a read from the terminal would stop it.
+            stdin: Some(if stdin.is_terminal() { nothing.as_fd() } else { stdin.as_fd() }),
+            grace: self.grace,
+            passes_code: self.child_exit_code,
+        };
+        command.run(held, interruptions).await
     }
 }
 
-/// Resolves at any signal that asks this process to end. Ctrl-Z is ignored: the command would run on while the lease runs out.
-pub(super) fn interruption() -> std::io::Result<impl Future<Output = ()>> {
-    let listen = |which: Signal| signal(SignalKind::from_raw(which.as_raw()));
-    let mut hung_up = listen(Signal::HUP)?;
-    let mut quit = listen(Signal::QUIT)?;
-    let _ = listen(Signal::TSTP)?;
-
-    Ok(async move {
-        tokio::select! {
-            () = process::interrupt() => {}
-            _ = hung_up.recv() => {}
-            _ = quit.recv() => {}
-        }
-    })
-}
-
-/// A running command. Dropping it kills the command's process group, unless the command has ended.
-struct Running(tokio::process::Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            let _ended = kill_process_group(group, Signal::KILL);
-        }
-    }
-}
-
-/// Runs the command to its end. Without a command, prints who holds the lock, and never returns.
-async fn while_held(
-    held: &LeaderKey,
-    command: &[OsString],
-    passes_code: bool,
+/// Prints who holds the lock, and keeps it until it is lost or this process is interrupted.
+async fn hold(
+    held: &mut HeldLock,
+    interruptions: &mut Interruptions,
     format: Format,
-) -> Result<(), Failure> {
-    let Some((program, arguments)) = command.split_first() else {
-        let value = json!({ "key": String::from_utf8_lossy(&held.key), "revision": held.rev });
-        done(format, &value, &format!("{} holds it, since revision {}", output::word(&held.key), held.rev))?;
-        return std::future::pending().await;
-    };
+) -> Result<End, Failure> {
+    let own = held.key();
+    let value = json!({ "key": String::from_utf8_lossy(&own.key), "revision": own.rev });
+    done(format, &value, &format!("{} holds it, since revision {}", output::word(&own.key), own.rev))?;
 
-    let started = Command::new(program)
-        .args(arguments)
-        .env("QUORATE_LOCK_KEY", OsStr::from_bytes(&held.key))
-        .env("QUORATE_LOCK_REVISION", held.rev.to_string())
-        // The command is outside the terminal's foreground group, where a read from the terminal would stop it.
-        .stdin(if std::io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() })
-        .process_group(0)
-        .spawn();
-    let mut running =
-        Running(started.map_err(|error| {
-            Failure::refused(format!("{} cannot be started: {error}", program.display()))
-        })?);
-
-    let status = running.0.wait().await?;
-    if status.success() { Ok(()) } else { Err(Failure::child(program.display(), status, passes_code)) }
+    tokio::select! {
+        () = interruptions.next() => Ok(End::Interrupted),
+        () = async { while held.goes_on().await {} } => Ok(End::TenureLost),
+    }
 }
 
-async fn leader(cluster: &Client, name: &OsStr) -> Result<Option<KeyValue>, Failure> {
-    Ok(cluster
-        .range(RangeRequest::holder(name.as_bytes()))
-        .await?
-        .try_next()
-        .await?
-        .and_then(|mut page| page.kvs.pop()))
+/// The oldest key below the name. As in etcd, that holds the lock, whoever has written it.
+async fn first_key(cluster: &Client, name: &OsStr) -> Result<Option<KeyValue>, ClientError> {
+    let page = cluster.range(RangeRequest::holder(name.as_bytes())).await?.try_next().await?;
+    Ok(page.and_then(|mut page| page.kvs.pop()))
+}
+
+fn behind_stranger(name: &OsStr, first: &KeyValue) -> String {
+    format!(
+        "the key {} is of no contender for {}, and all wait behind it: choose a name that has no keys below it",
+        output::word(&first.key),
+        output::word(name.as_bytes())
+    )
+}
+
+/// Warns whenever the lock is held by a user's data, or by a contender for a longer name.
+async fn name_strangers(cluster: &Client, name: &OsStr) -> Infallible {
+    let mut named = None;
+    sleep(FIRST_LOOK).await;
+
+    loop {
+        // The wait itself tells of an error.
+        if let Ok(Some(first)) = first_key(cluster, name).await
+            && (first.lease == 0 || first.key.iter().skip(name.len() + 1).any(|byte| *byte == b'/'))
+            && named.replace(first.create_revision) != Some(first.create_revision)
+        {
+            output::stderr::note(&format!("warning: {}", behind_stranger(name, &first)));
+        }
+        sleep(LOOK_PERIOD).await;
+    }
+}
+
+/// The key of the leader, or why nobody leads. Every contender has a lease.
+fn leader(name: &OsStr, first: Option<KeyValue>) -> Result<KeyValue, String> {
+    let nobody = format!("nobody leads {}", output::word(name.as_bytes()));
+    match first {
+        Some(first) if first.lease == 0 => Err(format!("{nobody}: {}", behind_stranger(name, &first))),
+        first => first.ok_or(nobody),
+    }
+}
+
+/// Prints each leader. A vacancy is told on stderr, since a script may take every line for a leader's value.
+async fn observe(cluster: &Client, name: &OsStr, format: Format) -> Result<(), Failure> {
+    let RangeRequest { key, range_end, .. } = RangeRequest::holder(name.as_bytes());
+    let mut changes = cluster.watch(WatchCreateRequest { key, range_end, ..Default::default() });
+    let mut told = None;
+
+    while changes.try_next().await?.is_some() {
+        let leader = leader(name, cluster.until_answered(|| first_key(cluster, name)).await?);
+        if told.replace(leader.clone()).is_some_and(|told| told == leader) {
+            continue;
+        }
+
+        match (leader, format) {
+            (Ok(item), Format::Json) => output::line(&records::key_value(&plain(item), false).to_string())?,
+            (Ok(item), Format::Table) => output::line(&output::word(&item.value))?,
+            (Err(vacancy), _) => output::stderr::note(&format!("note: {vacancy}")),
+        }
+    }
+    Ok(())
 }
 
 impl ElectionCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         match self {
             Self::Campaign { name, value, ttl } => {
-                LockArgs { name, ttl, child_exit_code: false, command: Vec::new() }
-                    .run(shared, bytes(value))
-                    .await
+                let lock = LockArgs {
+                    name,
+                    ttl,
+                    wait: None,
+                    grace: Duration::ZERO,
+                    child_exit_code: false,
+                    command: Vec::new(),
+                };
+                lock.run(shared, bytes(value)).await
             }
-            Self::Leader { name } => match leader(&shared.cluster()?, &name).await? {
-                Some(item) => print_value(name.as_bytes(), Some(plain(item)), shared.output),
-                None => Err(Failure::refused(format!("nobody leads {}", output::word(name.as_bytes())))),
-            },
-            Self::Observe { name } => {
-                let cluster = shared.cluster()?;
-                let RangeRequest { key, range_end, .. } = RangeRequest::holder(name.as_bytes());
-                let mut changes = cluster.watch(WatchCreateRequest { key, range_end, ..Default::default() });
-
-                let mut printed_revision = 0;
-                while changes.try_next().await?.is_some() {
-                    let Some(item) =
-                        leader(&cluster, &name).await?.filter(|it| it.mod_revision != printed_revision)
-                    else {
-                        continue;
-                    };
-                    printed_revision = item.mod_revision;
-                    output::line(&match shared.output {
-                        Format::Json => records::key_value(&plain(item), false).to_string(),
-                        Format::Table => output::word(&item.value),
-                    })?;
-                }
-                Ok(())
+            Self::Leader { name } => {
+                let item =
+                    leader(&name, first_key(&shared.cluster()?, &name).await?).map_err(Failure::refused)?;
+                print_value(name.as_bytes(), Some(plain(item)), shared.output)
             }
+            Self::Observe { name } => observe(&patient(&shared.cluster()?), &name, shared.output).await,
         }
     }
 }

@@ -23,6 +23,7 @@ pub(crate) mod job;
 mod job_type;
 mod kv;
 mod lease;
+mod leased;
 mod level;
 mod limit;
 mod load;
@@ -30,6 +31,7 @@ mod lock;
 mod manual;
 mod member;
 pub(crate) mod migration;
+mod outage;
 mod pages;
 mod participant;
 mod partition;
@@ -327,9 +329,7 @@ pub(crate) fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next().is_some_and(|command| command == GUARD) {
         // The guard has one thread and no runtime, so that it can kill the task whatever else fails.
-        let arguments: Vec<String> =
-            arguments.map(|argument| argument.to_string_lossy().into_owned()).collect();
-        return cluster::run_guard(&arguments);
+        return cluster::run_guard(&Vec::from_iter(arguments));
     }
 
     let mut words: Vec<_> = std::env::args_os().collect();

@@ -2,6 +2,7 @@
 
 use super::{bytes, done, print_items, print_value};
 use crate::{
+    cli::outage::patient,
     cluster::Client,
     failure::Failure,
     output::{self, Format, records},
@@ -136,7 +137,7 @@ impl WatchArgs {
         let RangeRequest { key, range_end, .. } = self.keys.range();
         let start_revision = self.revision.unwrap_or(0);
         let prev_kv = format == Format::Json;
-        let mut responses = cluster.watch(WatchCreateRequest {
+        let mut responses = patient(cluster).watch(WatchCreateRequest {
             key,
             range_end,
             start_revision,

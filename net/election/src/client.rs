@@ -1,49 +1,36 @@
 //! The calls of etcd's API that an election needs, as <https://etcd.io/docs/v3.4/learning/api/> describes them.
 
-use crate::{Config, Error, Holder};
-use futures::{StreamExt as _, stream};
-use quorate_election_core::{self as election, Answer, Input, PATIENCE, Request};
-use quorate_proto::etcd::{
-    AuthenticateRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, StatusRequest,
-    TxnRequest, TxnResponse, WatchCreateRequest, WatchRequest, auth_client::AuthClient, event::EventType,
-    kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
-    watch_client::WatchClient,
-};
-use std::{
-    fmt,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+use crate::{
+    Channel, Config, Error, Holder,
+    login::Login,
+    members::{
+        Delivery::{self, AtMostOnce, Repeatable},
+        Members, causes,
     },
 };
-use tokio::sync::oneshot;
-use tonic::{
-    Code, Status,
-    metadata::AsciiMetadataValue,
-    service::{Interceptor, interceptor::InterceptedService},
+use futures::{Stream, StreamExt as _, stream};
+use quorate_election_core::{self as election, Answer, Input, Request};
+use quorate_proto::etcd::{
+    AuthenticateRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, StatusRequest,
+    TxnRequest, TxnResponse, WatchCreateRequest, WatchRequest, event::EventType, kv_client::KvClient,
+    lease_client::LeaseClient, maintenance_client::MaintenanceClient, request_op::Request as Operation,
+    watch_client::WatchClient,
 };
+use std::{fmt, sync::Arc};
+use tokio::sync::oneshot;
+use tonic::{Code, Status};
 
-#[cfg(madsim)]
-use quorate_client::dial::Channel;
 #[cfg(not(madsim))]
-use tonic::transport::{Channel, Endpoint};
+use {quorate_election_core::PATIENCE, tonic::transport::Endpoint};
 
 /// The time between two pings. etcd closes connections that ping more often than every 5 s.
 #[cfg(not(madsim))]
 const PING: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// A client for the members of one etcd, or the masters of one Quorate. It uses one of them until a call there fails. Clones
+/// A client for the members of one etcd, or the masters of one Quorate. It uses one of them until that fails or hangs. Clones
 /// are cheap.
 #[derive(Clone)]
-pub struct Etcd(Arc<Shared>);
-
-struct Shared {
-    channels: Vec<Channel>,
-    /// Counts the failures. Modulo the number of channels, it is the index of the channel in use.
-    place: AtomicUsize,
-    login: Option<AuthenticateRequest>,
-    token: Mutex<Token>,
-}
+pub struct Etcd(Arc<Members>);
 
 impl fmt::Debug for Etcd {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -51,38 +38,29 @@ impl fmt::Debug for Etcd {
     }
 }
 
-#[derive(Clone, Default)]
-struct Token(Option<AsciiMetadataValue>);
-
-impl Interceptor for Token {
-    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
-        // With this header, a member without a leader refuses at once, and ends its watches.
-        request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
-        if let Some(token) = &self.0 {
-            request.metadata_mut().insert("token", token.clone());
-        }
-        Ok(request)
-    }
+/// One request, in a stream that stays open for as long as the sender lives: etcd's proxy ends a call whose client has closed it.
+///
+/// The stream must end then. The transport polls it in a task of its own, which would keep the call open for ever.
+fn held_open<T>(request: T) -> (oneshot::Sender<()>, impl Stream<Item = T>) {
+    let (alive, dropped) = oneshot::channel();
+    (alive, stream::iter([request]).chain(stream::pending()).take_until(dropped))
 }
 
-type Connection = InterceptedService<Channel, Token>;
+pub(crate) fn delivery_of(transaction: &TxnRequest) -> Delivery {
+    if only_reads(transaction) { Repeatable } else { AtMostOnce }
+}
 
-/// Dropping this guard moves on to the next channel, unless the call has succeeded and cleared the place in the second field.
-/// So a call that its caller gives up counts as a failure too.
-struct Attempt<'a>(&'a Shared, Option<usize>);
-
-impl Drop for Attempt<'_> {
-    fn drop(&mut self) {
-        if let Some(place) = self.1 {
-            _ = self.0.place.compare_exchange(place, place.wrapping_add(1), Relaxed, Relaxed);
-        }
-    }
+fn only_reads(transaction: &TxnRequest) -> bool {
+    transaction.success.iter().chain(&transaction.failure).all(|operation| match &operation.request {
+        Some(Operation::RequestRange(_)) => true,
+        Some(Operation::RequestTxn(nested)) => only_reads(nested),
+        Some(Operation::RequestPut(_) | Operation::RequestDeleteRange(_)) | None => false,
+    })
 }
 
 /// The message of a status, with its innermost cause.
 pub(crate) fn words(status: &Status) -> String {
-    let cause = std::iter::successors(std::error::Error::source(status), |error| (*error).source()).last();
-    match cause.map(ToString::to_string) {
+    match causes(status).last().map(ToString::to_string) {
         Some(cause) if !status.message().contains(&cause) => format!("{}: {cause}", status.message()),
         _ => status.message().to_owned(),
     }
@@ -119,79 +97,33 @@ impl Etcd {
         if channels.is_empty() {
             return Err(Error::Config("there is no endpoint: name at least one".to_owned()));
         }
-        Ok(Self::with(channels, None))
+        Ok(Self(Arc::new(Members::new(channels, Login::default()))))
     }
 
-    /// Logs in as this user, and again whenever the token has ended.
+    /// Logs in as this user before the first call, also beside a client certificate, and again whenever the token has ended.
     #[must_use]
     pub fn with_login(self, name: impl Into<String>, password: impl Into<String>) -> Self {
-        Self::with(
-            self.0.channels.clone(),
-            Some(AuthenticateRequest { name: name.into(), password: password.into() }),
-        )
+        let login = Login::of(AuthenticateRequest { name: name.into(), password: password.into() });
+        Self(Arc::new(Members::new(self.0.channels.clone(), login)))
     }
 
-    fn with(channels: Vec<Channel>, login: Option<AuthenticateRequest>) -> Self {
-        Self(Arc::new(Shared { channels, place: AtomicUsize::new(0), login, token: Mutex::default() }))
-    }
-
-    fn token(&self) -> std::sync::MutexGuard<'_, Token> {
-        self.0.token.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn channel(&self, place: usize) -> Channel {
-        self.0.channels[place % self.0.channels.len()].clone()
-    }
-
-    /// Makes one try at one member. Only a call that was refused for its token, and so not applied, is repeated after a new
-    /// login.
-    async fn call<T, F: Future<Output = Result<T, Status>>>(
-        &self,
-        call: impl Fn(Connection) -> F,
-    ) -> Result<T, Status> {
-        let place = self.0.place.load(Relaxed);
-        let mut attempt = Attempt(&self.0, Some(place));
-        let channel = self.channel(place);
-
-        let logged_in = async {
-            let token = self.token().clone();
-            let refused = |status: &Status| {
-                status.code() == Code::Unauthenticated
-                    || ["user name is empty", "revision of auth store is old"]
-                        .iter()
-                        .any(|it| status.message().contains(it))
-            };
-
-            match (call(InterceptedService::new(channel.clone(), token)).await, &self.0.login) {
-                (Err(status), Some(login)) if refused(&status) => {
-                    let text = AuthClient::new(channel.clone())
-                        .authenticate(login.clone())
-                        .await?
-                        .into_inner()
-                        .token;
-                    let token = Token(text.parse().ok());
-                    *self.token() = token.clone();
-                    call(InterceptedService::new(channel.clone(), token)).await
-                }
-                (answer, _) => answer,
-            }
-        };
-
-        let late = || Status::deadline_exceeded(format!("no answer within {:?}", PATIENCE.end()));
-        let answer = tokio::time::timeout(*PATIENCE.end(), logged_in).await.map_err(|_| late())?;
-        attempt.1.take_if(|_| answer.is_ok());
-        answer
-    }
-
-    /// Sends a transaction once.
+    /// Sends a transaction. One that writes is applied at most once.
     ///
     /// # Errors
     /// etcd's error; or there was no answer within 5 s.
     pub async fn txn(&self, transaction: &TxnRequest) -> Result<TxnResponse, Status> {
+        self.deliver(transaction, delivery_of(transaction)).await
+    }
+
+    pub(crate) async fn deliver(
+        &self,
+        transaction: &TxnRequest,
+        delivery: Delivery,
+    ) -> Result<TxnResponse, Status> {
         let txn = |connection| async {
             KvClient::new(connection).max_decoding_message_size(usize::MAX).txn(transaction.clone()).await
         };
-        Ok(self.call(txn).await?.into_inner())
+        Ok(self.0.call(delivery, txn).await?.into_inner())
     }
 
     /// Asks who has the key of an election.
@@ -220,7 +152,8 @@ impl Etcd {
     /// The id of the member that answers, and that of its leader.
     pub(crate) async fn ids(&self) -> Result<(u64, u64), Status> {
         let status = self
-            .call(|it| async { MaintenanceClient::new(it).status(StatusRequest {}).await })
+            .0
+            .call(Repeatable, |it| async { MaintenanceClient::new(it).status(StatusRequest {}).await })
             .await?
             .into_inner();
         Ok((status.header.unwrap_or_default().member_id, status.leader))
@@ -234,17 +167,18 @@ impl Etcd {
                 let grant = |it| async move {
                     LeaseClient::new(it).lease_grant(LeaseGrantRequest { ttl, id: 0 }).await
                 };
-                let lease = self.call(grant).await?.into_inner();
+                // A second lease would have no key, and expire by itself.
+                let lease = self.0.call(Repeatable, grant).await?.into_inner();
                 Ok(Answer::Lease { id: lease.id, ttl: lease.ttl })
             }
             Request::KeepAlive(id) => {
                 let renew = |it| async move {
-                    let requests = stream::iter([LeaseKeepAliveRequest { id }]);
+                    let (_alive, requests) = held_open(LeaseKeepAliveRequest { id });
                     let answer =
                         LeaseClient::new(it).lease_keep_alive(requests).await?.into_inner().message().await?;
                     answer.ok_or_else(|| Status::unavailable("the stream has ended"))
                 };
-                Ok(Answer::Lease { id, ttl: self.call(renew).await?.ttl })
+                Ok(Answer::Lease { id, ttl: self.0.call(Repeatable, renew).await?.ttl })
             }
             Request::Revoke(id) => {
                 let revoke = |it| async move {
@@ -253,21 +187,15 @@ impl Etcd {
                         _ => Ok(Answer::Revoked),
                     }
                 };
-                self.call(revoke).await
+                self.0.call(Repeatable, revoke).await
             }
         }
     }
 
     /// Watches until the first event, and returns it as an input. A watch that fails or ends gives [`Input::Doubt`].
     pub(crate) async fn watch(&self, request: WatchCreateRequest) -> Input {
-        let connection =
-            InterceptedService::new(self.channel(self.0.place.load(Relaxed)), self.token().clone());
-
-        // The requests stay open while this watch lives, because a proxy ends a watch whose client has closed them. They must end
-        // with it: the transport polls them in a task of its own, which would keep the stream open for ever.
-        let (_alive, dropped) = oneshot::channel::<()>();
-        let requests =
-            stream::iter([WatchRequest::from(request)]).chain(stream::pending()).take_until(dropped);
+        let Some(connection) = self.0.connection() else { return Input::Doubt };
+        let (_alive, requests) = held_open(WatchRequest::from(request));
         let Ok(mut responses) = WatchClient::new(connection).watch(requests).await else {
             return Input::Doubt;
         };

@@ -24,6 +24,8 @@ mod clock;
 mod driver;
 mod election;
 mod embedded;
+mod login;
+mod members;
 mod reign;
 mod view;
 
@@ -42,3 +44,7 @@ pub use reign::{Leadership, Leadership as Reign, WriteError};
 use clock::now;
 #[cfg(madsim)]
 use quorate_client::clock::time as now;
+#[cfg(madsim)]
+use quorate_client::dial::Channel;
+#[cfg(not(madsim))]
+use tonic::transport::Channel;

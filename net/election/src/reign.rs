@@ -1,6 +1,12 @@
 //! The right to work as the leader.
 
-use crate::{Etcd, client::words, now, view::View};
+use crate::{
+    Etcd,
+    client::{delivery_of, words},
+    members::Delivery,
+    now,
+    view::View,
+};
 use quorate_base::{key_error::KeyError, types::Time};
 use quorate_election_core as election;
 use quorate_proto::etcd::{TxnRequest, TxnResponse};
@@ -72,7 +78,21 @@ impl Leadership {
     /// # Errors
     /// The leadership is over, or etcd did not apply or did not answer the transaction.
     pub async fn guarded(&self, transaction: TxnRequest) -> Result<TxnResponse, WriteError> {
-        let answer = self.etcd.txn(&self.fence.fenced(transaction)).await.map_err(WriteError::of)?;
+        self.deliver(delivery_of(&transaction), transaction).await
+    }
+
+    /// Like [`guarded`](Self::guarded), for a transaction that does no harm if it is applied again, also after this has returned.
+    /// If a member of the etcd hangs or fails, it is sent to another as well.
+    ///
+    /// # Errors
+    /// As [`guarded`](Self::guarded), but each error is about one delivery only.
+    pub async fn guarded_repeatable(&self, transaction: TxnRequest) -> Result<TxnResponse, WriteError> {
+        self.deliver(Delivery::Repeatable, transaction).await
+    }
+
+    async fn deliver(&self, delivery: Delivery, transaction: TxnRequest) -> Result<TxnResponse, WriteError> {
+        let answer =
+            self.etcd.deliver(&self.fence.fenced(transaction), delivery).await.map_err(WriteError::of)?;
         election::Leadership::outcome(answer).ok_or(WriteError::NotLeader)
     }
 }

@@ -207,7 +207,7 @@ async fn standby(election: &mut Election) -> Leadership {
 /// Retries a transaction until its outcome is known, or the leadership ends. The disk's transactions may safely arrive twice.
 async fn commit(leadership: &Leadership, transaction: TxnRequest) -> Result<TxnResponse, String> {
     loop {
-        match leadership.guarded(transaction.clone()).await {
+        match leadership.guarded_repeatable(transaction.clone()).await {
             Ok(answer) => return Ok(answer),
             Err(WriteError::NotLeader) => return Err(OUSTED.to_owned()),
             Err(WriteError::Unknown(status)) if KeyError::of(status.message()) == Some(KeyError::NoSpace) => {

@@ -3,7 +3,7 @@
 use super::block;
 use crate::{
     config::{
-        check_loopback,
+        check_loopback, known,
         layer::Layer,
         logs::Logs,
         server::ServerSettings,
@@ -14,7 +14,11 @@ use crate::{
 };
 use futures::future::BoxFuture;
 use quorate_net::metastore::{Metastore, MetastoreConfig};
-use std::net::TcpListener;
+use std::{net::TcpListener, time::Duration};
+use tokio::{task::spawn_blocking, time::sleep};
+
+/// How long a standby waits before each try to compare its settings with its master's files.
+const PEEK_PERIOD: Duration = Duration::from_secs(1);
 
 /// What the wait has acquired, until the master takes it over. The default is for a master with a data directory.
 #[derive(Default)]
@@ -32,11 +36,22 @@ impl Standby {
         with_parent: bool,
     ) -> Result<Option<Self>, Failure> {
         Logs::resolve(layer)?.start();
-        check(layer)?;
+        let settings = layer.get("members").map(|_| ServerSettings::resolve(layer, None)).transpose()?;
+        check(layer, settings.as_ref())?;
 
         let mut stop = process::lasting_stop_signal(with_parent)?;
-        let opening = async { Metastore::open_unless(config, &mut stop).await.map_err(Failure::refused) };
+        let mut verdict = Ok(());
+        let interrupt = async {
+            tokio::select! {
+                () = &mut stop => {}
+                Err(failure) = compare_with_master(&config, settings) => verdict = Err(failure),
+            }
+        };
+        let opening =
+            async { Metastore::open_unless(config.clone(), interrupt).await.map_err(Failure::refused) };
         let opened = block(opening, false)?;
+
+        verdict?;
         Ok(opened.map(|metastore| Self { metastore: Some(metastore), stop: Some(stop) }))
     }
 }
@@ -65,9 +80,8 @@ pub(super) fn unless_stopped<T>(
 }
 
 /// Checks the settings and addresses, so that a standby that could not start says so now, and not when it is needed.
-fn check(layer: &Layer) -> Result<(), Failure> {
-    let resolved = layer.get("members").map(|_| ServerSettings::resolve(layer, None)).transpose()?;
-    let (peer, client) = resolved.map(|it| (it.listen_peer, it.listen_client)).unzip();
+fn check(layer: &Layer, settings: Option<&ServerSettings>) -> Result<(), Failure> {
+    let (peer, client) = settings.map(|it| (it.listen_peer.clone(), it.listen_client.clone())).unzip();
 
     for (name, default) in [("listen.peer", peer), ("listen.client", client)] {
         let Some(address) = layer.read(name, default, |text| parse_address(text, false).map(Some))? else {
@@ -81,4 +95,26 @@ fn check(layer: &Layer) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Refuses the members or the token of another cluster, as the start would. It waits until the master has written its own.
+async fn compare_with_master(
+    config: &MetastoreConfig,
+    settings: Option<ServerSettings>,
+) -> Result<(), Failure> {
+    let Some(settings) = settings else { return Ok(()) };
+
+    loop {
+        sleep(PEEK_PERIOD).await;
+        // The election logs why the etcd does not answer.
+        let Ok(files) = Metastore::peek(config).await else { continue };
+
+        let members = settings.members.clone();
+        let token = settings.token.clone();
+        let compare = move || Some(known::read_from(&*files)?.compare(&files, &members, &token));
+        if let Ok(Some(verdict)) = spawn_blocking(compare).await {
+            let next = "give a standby the `members` and the `cluster_token` of its master, and its own addresses in `listen`";
+            return verdict.map(drop).map_err(|failure| failure.with_next(next));
+        }
+    }
 }

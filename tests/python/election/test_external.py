@@ -142,3 +142,13 @@ def test_a_master_stops_at_the_quota_of_its_etcd_and_loses_nothing() -> None:
         store.etcdctl("alarm", "disarm")
         start(store, master)
         assert quorate(master, "kv", "get", "first") == "kept"
+
+
+def test_a_standby_with_other_members_is_refused_while_its_master_runs() -> None:
+    with Store() as store:
+        one, two = Member("1"), Member("1")
+        start(store, one, "--members", listed([one]))
+        quorate(one, "kv", "put", "k", "v")
+
+        start(store, two, "--members", listed([two])).says("its own addresses in `listen`")
+        assert two.running.process.wait(SOON) == 1 and quorate(one, "kv", "get", "k") == "v"

@@ -34,6 +34,27 @@ type Asked = (TxnRequest, answers::Sender<Result<TxnResponse, String>>);
 #[derive(Debug)]
 pub struct GuardedStore(mpsc::Sender<Asked>);
 
+impl GuardedStore {
+    /// A store for a process without the lease. It only reads, and tries nothing again.
+    pub(super) fn reading(access: EtcdAccess) -> std::io::Result<Self> {
+        let (asks, mut asked) = mpsc::channel::<Asked>(1);
+
+        rt::isolated("quorate-etcd", async move {
+            let etcd = access.client();
+            while let Some((transaction, reply)) = asked.recv().await {
+                let answer = match &etcd {
+                    // Each change of the files compares their count of transactions.
+                    Ok(_) if !transaction.compare.is_empty() => Err(OUSTED.to_owned()),
+                    Ok(etcd) => etcd.txn(&transaction).await.map_err(|status| status.message().to_owned()),
+                    Err(why) => Err(why.clone()),
+                };
+                _ = reply.send(answer);
+            }
+        })?;
+        Ok(Self(asks))
+    }
+}
+
 impl Store for GuardedStore {
     async fn guarded(&self, transaction: TxnRequest) -> Result<TxnResponse, String> {
         let (reply, answer) = answers::channel();

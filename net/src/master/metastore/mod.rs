@@ -57,6 +57,16 @@ impl Metastore {
         Ok(acquired.map(|(lease, files)| Self { disk: Arc::new(EtcdDisk::new(files, location)), lease }))
     }
 
+    /// Opens the files for reading while another process may have them, and may delete any of them at any time.
+    ///
+    /// # Errors
+    /// The etcd does not answer, or the files have changed while they were listed.
+    pub async fn peek(config: &MetastoreConfig) -> std::io::Result<Arc<dyn Disk>> {
+        let store = GuardedStore::reading(config.access.clone())?;
+        let files = EtcdFiles::open(store, &config.root(), FileSizes::default()).await?;
+        Ok(Arc::new(EtcdDisk::new(files, config.location())))
+    }
+
     /// The master's files, as a disk.
     #[must_use]
     pub fn disk(&self) -> Arc<dyn Disk> {

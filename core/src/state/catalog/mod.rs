@@ -228,7 +228,7 @@ impl Feature for Tables {
             (query_nodes as u64, "query nodes that take segments", "stop them"),
             (loads as u64, "loaded collections", "release them"),
             (self.channels.working() as u64, "writers that take channels", "stop them"),
-            (self.catalog.located, "segments with locations", "drop their collections"),
+            (self.catalog.located.len() as u64, "segments with locations", "drop their collections"),
             (self.places.len() as u64, "ended segments", "forget them as garbage"),
             (u64::from(self.set_ticks != Default::default()), "settings of ticks", "set the defaults"),
         ];

@@ -123,8 +123,8 @@ pub(crate) struct Table {
     pub(crate) reserving: OrdSet<(CollectionId, u32, SegmentId)>,
     /// Flushed segments that their writers still serve, by channel.
     pub(crate) handing_over: OrdSet<(CollectionId, u32, SegmentId)>,
-    /// How many segments have a location.
-    pub(crate) located: u64,
+    /// The segments that have a location, by that.
+    pub(crate) located: OrdSet<(String, SegmentId)>,
     pub(crate) totals: OrdMap<PartitionId, Totals>,
     pub(crate) statistics: OrdMap<SegmentId, Statistics>,
     pub(crate) statistics_of: OrdSet<(CollectionId, SegmentId)>,
@@ -305,8 +305,10 @@ impl Record for Segment {
             if !segment.rooms.is_empty() {
                 index(&mut catalog.reserving, (collection, segment.channel, *id), delta);
             }
+            if !segment.facts.location.is_empty() {
+                index(&mut catalog.located, (segment.facts.location.clone(), *id), delta);
+            }
 
-            catalog.located = delta.applied_to(catalog.located, (!segment.facts.location.is_empty()).into());
             catalog.count(partition, |totals| {
                 let stored = if segment.state() == SegmentState::Flushed { segment.rows } else { 0 };
                 totals.rows = delta.applied_to(totals.rows, segment.rows);

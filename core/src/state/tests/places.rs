@@ -235,7 +235,7 @@ fn a_compaction_enters_the_routes_in_one_step_and_leaves_garbage_when_nobody_hol
     let new = store.world.added(replace(&ids[..2], 90, "merged")).id;
     assert_eq!(Vec::from_iter(store.world.segments(store.collection).iter().map(|it| it.0)), [ids[2], new]);
     assert_eq!(store.routes(), before);
-    store.world.refuses(replace(&[new], 1, "again"), Precondition, "not loaded yet");
+    store.world.refuses(replace(&[new, ids[2]], 1, "again"), Precondition, "not loaded yet");
 
     store.world.added(store.report_of(node));
     assert_eq!(Vec::from_iter(store.routes().0.into_keys()), [ids[2], new]);
@@ -248,6 +248,57 @@ fn a_compaction_enters_the_routes_in_one_step_and_leaves_garbage_when_nobody_hol
     store.world.added(forget.clone());
     store.world.added(forget);
     assert!(store.garbage().is_empty());
+}
+
+#[test]
+fn a_compaction_that_cannot_be_loaded_is_corrected_while_its_segments_serve() {
+    let (mut store, ids) = Store::new(2);
+    store.world.join(QueryNode, 100 * FULL);
+    store.world.added(load(1, ""));
+    store.obey();
+
+    let before = store.routes();
+    let faulty = store.world.added(replace(&ids, 90, "faulty")).id;
+    store.world.refuses(message!(v2::DeleteSegmentRequest { id: faulty }), Precondition, "replace it alone");
+    let right = store.world.added(replace(&[faulty], 90, "right")).id;
+    assert_eq!((store.routes(), store.garbage()), (before, vec![]));
+
+    assert_eq!(store.obey(), 1);
+    assert_eq!(Vec::from_iter(store.routes().0.into_keys()), [right]);
+    assert_eq!(store.garbage().len(), 3);
+}
+
+#[test]
+fn no_segment_gets_the_location_of_another_or_of_garbage() {
+    let (mut store, ids) = Store::new(2);
+    let new = store.world.added(replace(&ids[..1], 1, "merged")).id;
+
+    for id in &ids {
+        store.world.refuses(replace(&[new], 1, &format!("file-{id}")), Invalid, "must be a new one");
+    }
+    store.world.added(message!(v2::ForgetGarbageRequest { segments: vec![ids[0]] }));
+    store.world.added(replace(&[new], 1, &format!("file-{}", ids[0])));
+
+    let open = [(); 2].map(|()| store.world.room(store.collection, 100, 0).0[0].0);
+    let rows = open.map(|id| (id, 100));
+    assert_eq!(store.world.reports("", &rows, &[]).store, open);
+    for (location, says) in [("merged", "must be a new one"), ("twice", "are both at")] {
+        let mut report = store.world.report_of("", &rows, &open);
+        report.stored.iter_mut().for_each(|stored| stored.location = location.into());
+        store.world.refuses(report, Invalid, says);
+    }
+}
+
+#[test]
+fn a_drained_node_keeps_the_replicas_that_no_other_can_take() {
+    let (mut store, _) = Store::new(3);
+    let nodes = [(); 2].map(|()| store.world.join(QueryNode, 100 * FULL));
+    store.world.added(load(2, ""));
+    store.obey();
+
+    let before = store.routes();
+    store.world.added(message!(v2::DrainQueryNodeRequest { participant: nodes[0] }));
+    assert_eq!((store.obey(), store.routes()), (0, before));
 }
 
 #[test]

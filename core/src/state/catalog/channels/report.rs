@@ -1,7 +1,7 @@
 //! Takes the report of a channel's owner.
 
 use super::super::{
-    Txn,
+    Tables, Txn,
     report::{Extras, move_on},
     table::{Segment, Table},
 };
@@ -50,6 +50,8 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
         )?;
     }
 
+    check_locations(tables, key, &locations)?;
+
     let read = pb::ReportRowsRequest {
         collection: ownership.collection,
         channel: ownership.channel,
@@ -82,6 +84,25 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
 fn open(catalog: &Table, (collection, channel): super::ChannelKey, id: u64) -> Option<&Segment> {
     let is_open = catalog.open.contains(&(collection, channel, SegmentId(id)));
     catalog.segments.get(&SegmentId(id)).filter(|_| is_open).map(AsRef::as_ref)
+}
+
+/// Refuses a location that two segments would have. A repeated report names segments that have theirs already.
+fn check_locations(
+    tables: &Tables,
+    key: super::ChannelKey,
+    locations: &BTreeMap<u64, &str>,
+) -> Result<(), pb::Refusal> {
+    let mut named = BTreeMap::new();
+
+    for (id, location) in locations.iter().filter(|(id, _)| open(&tables.catalog, key, **id).is_some()) {
+        tables.require_unused(location)?;
+        if let Some(other) = named.insert(location, id) {
+            return Err(invalid(format!(
+                "stored: segments {other} and {id} are both at {location:?}: each needs its own location"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses what a report cannot truly say of a segment. `rows`: how many it names.

@@ -32,6 +32,11 @@ fn flushed(tables: &Tables, id: u64) -> Result<&Segment, pb::Refusal> {
     Ok(segment)
 }
 
+/// Whether a segment has replaced others, which serve its rows because no query node has loaded it yet.
+fn is_unproven(tables: &Tables, id: u64) -> bool {
+    tables.places.place(SegmentId(id)).is_some_and(|place| !place.replaces.is_empty())
+}
+
 /// Takes a segment out of the catalog, and returns its place, which is all that is left of it.
 fn unlist(txn: &mut Txn<'_>, segment: &Segment) -> v2::Place {
     let id = SegmentId(segment.id);
@@ -58,6 +63,13 @@ pub(crate) fn end(txn: &mut Txn<'_>, id: SegmentId) {
 /// Deletes a flushed segment with its rows.
 pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteSegmentRequest) -> Result<(), pb::Refusal> {
     let segment = flushed(txn.tables(), request.id)?.clone();
+    // Whoever deletes it may mean to undo the compaction.
+    if is_unproven(txn.tables(), request.id) {
+        return Err(precondition(format!(
+            "segment {} is not loaded yet, and the segments that it replaces would end with it: if its file is faulty, replace it alone",
+            request.id
+        )));
+    }
 
     let place = unlist(txn, &segment);
     retire(txn, place);
@@ -85,8 +97,17 @@ pub(crate) fn replace(
     };
     txn.put(&id, new.clone());
 
+    let mut serving = Vec::new();
     for segment in &old {
         let mut place = unlist(txn, segment);
+        // It has never served, so those that serve in its stead go on doing so.
+        if !place.replaces.is_empty() {
+            serving.append(&mut place.replaces);
+            retire(txn, place);
+            continue;
+        }
+
+        serving.push(segment.id);
         place.set_stage(PlaceStage::Replaced);
         place.replicas =
             txn.tables().places.load(CollectionId(place.collection)).map_or(0, |load| load.replicas);
@@ -95,7 +116,7 @@ pub(crate) fn replace(
     }
 
     let mut place = new_place(txn.tables(), &new, PlaceStage::Standby);
-    place.replaces.clone_from(&request.segments);
+    place.replaces = serving;
     fill_up(txn, &mut place);
     save(txn, place);
     Ok(new.released)
@@ -107,7 +128,10 @@ fn replaced(tables: &Tables, request: &v2::ReplaceSegmentsRequest) -> Result<Vec
 
     for &id in &request.segments {
         let segment = flushed(tables, id)?;
-        if tables.places.place(SegmentId(id)).is_some_and(|place| place.stage() == PlaceStage::Standby) {
+        let stands_by =
+            tables.places.place(SegmentId(id)).is_some_and(|place| place.stage() == PlaceStage::Standby);
+        let is_correction = request.segments.len() == 1 && is_unproven(tables, id);
+        if stands_by && !is_correction {
             return Err(precondition(format!(
                 "segment {id} is not loaded yet: try again when a query node serves it"
             )));
@@ -120,13 +144,10 @@ fn replaced(tables: &Tables, request: &v2::ReplaceSegmentsRequest) -> Result<Vec
                 first.id
             )));
         }
-        if segment.facts.location == request.location {
-            return Err(invalid(format!(
-                "location is that of segment {id}, which becomes garbage: it must be a new one"
-            )));
-        }
         old.push(segment.clone());
     }
+
+    tables.require_unused(&request.location)?;
 
     let first = old.first().ok_or_else(|| invalid("segments is empty".to_owned()))?;
     let there = old.iter().fold(0, |sum: u64, it| sum.saturating_add(it.rows));
@@ -167,6 +188,20 @@ pub(crate) fn forget_garbage(
 }
 
 impl Tables {
+    /// Refuses a location that a segment has: the file of one would be deleted as the garbage of the other.
+    pub(crate) fn require_unused(&self, location: &str) -> Result<(), pb::Refusal> {
+        let first = (location.to_owned(), SegmentId(0));
+
+        for located in [&self.catalog.located, &self.places.located] {
+            if let Some((_, id)) = located.get_next(&first).filter(|(used, _)| used == location) {
+                return Err(invalid(format!(
+                    "location is {location:?}, which is that of segment {id}: it must be a new one"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn list_garbage(
         &self,
         request: &v2::ListGarbageRequest,

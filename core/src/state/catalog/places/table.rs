@@ -34,6 +34,8 @@ pub(crate) struct Table {
     /// The places that readers know of, by the last change of their route.
     pub(super) by_change: OrdSet<(CollectionId, u64, SegmentId)>,
     pub(super) garbage: OrdSet<SegmentId>,
+    /// The segments that have left the catalog, by their location.
+    pub(super) located: OrdSet<(String, SegmentId)>,
     /// How many segments of each partition a query node serves.
     served: OrdMap<PartitionId, u64>,
 
@@ -160,6 +162,9 @@ impl Table {
             self.count_copy(place, copy, delta);
         }
 
+        if !place.location.is_empty() {
+            index(&mut self.located, (place.location.clone(), id), delta);
+        }
         if staying(place) < place.replicas {
             index(&mut self.lacking, (staying(place), collection, place.memory_bytes, id), delta);
         }

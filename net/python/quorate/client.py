@@ -67,7 +67,7 @@ class Client:
             raise ValueError(f"route is {route!r}, a stream: `watch` follows those")
 
         send = self._change if schema.is_change(route) else self._ask
-        return schema.decode(route, send(route, request, patience))
+        return schema.decode(route, send(route, schema.encode(route, request), patience))
 
     def timestamp(self) -> int:
         """A timestamp above all that were given out before."""

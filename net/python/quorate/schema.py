@@ -1,6 +1,7 @@
 """What the masters' own description says of their routes, so that the client needs no list of them."""
 
 import base64
+from collections.abc import Callable
 from typing import Any
 
 from .errors import Code, Refused
@@ -14,17 +15,24 @@ class Schema:
 
     def is_change(self, route: str) -> bool:
         """Whether the request has a `request_id`. Those without one may simply be repeated."""
-        request = self._operation(route)["requestBody"]["content"]["application/json"]["schema"]
-        return "request_id" in self._resolved(request).get("properties", {})
+        return "request_id" in self._request(route).get("properties", {})
 
     def is_stream(self, route: str) -> bool:
         return "application/x-ndjson" in self._operation(route)["responses"]["200"]["content"]
 
+    def encode(self, route: str, request: Message) -> Message:
+        """Turns a text into bytes where the route takes those: the masters would read it as base64."""
+        encoded: Message = self._converted(self._request(route), request, _encoded)
+        return encoded
+
     def decode(self, route: str, reply: Message) -> Message:
         """JSON has 64-bit numbers and bytes as strings, and timestamps that are compared as strings go wrong."""
         (content,) = self._operation(route)["responses"]["200"]["content"].values()
-        decoded: Message = self._decoded(content["schema"], reply)
+        decoded: Message = self._converted(content["schema"], reply, _decoded)
         return decoded
+
+    def _request(self, route: str) -> Message:
+        return self._resolved(self._operation(route)["requestBody"]["content"]["application/json"]["schema"])
 
     def _operation(self, route: str) -> Message:
         operation: Message | None = self._paths.get(f"/{route}", {}).get("post")
@@ -35,19 +43,27 @@ class Schema:
     def _resolved(self, kind: Message) -> Message:
         return self._types[kind["$ref"].rpartition("/")[2]] if "$ref" in kind else kind
 
-    def _decoded(self, kind: Message, value: Any) -> Any:
+    def _converted(self, kind: Message, value: Any, convert: Callable[[Message, str], object]) -> Any:
         kind = self._resolved(kind)
 
         match value:
             case dict():
                 # A field of a newer master is not described, and stays as it is.
                 fields = kind.get("properties", {})
-                return {name: self._decoded(fields.get(name, {}), it) for name, it in value.items()}
-            case list():
-                return [self._decoded(kind.get("items", {}), it) for it in value]
-            case str() if kind.get("format") == "byte":
-                return base64.b64decode(value)
-            case str() if "[0-9]" in kind.get("pattern", ""):
-                return int(value)
+                return {name: self._converted(fields.get(name, {}), it, convert) for name, it in value.items()}
+            case list() | tuple():
+                return [self._converted(kind.get("items", {}), it, convert) for it in value]
+            case str():
+                return convert(kind, value)
             case _:
                 return value
+
+
+def _encoded(kind: Message, text: str) -> object:
+    return text.encode() if kind.get("format") == "byte" else text
+
+
+def _decoded(kind: Message, text: str) -> object:
+    if kind.get("format") == "byte":
+        return base64.b64decode(text)
+    return int(text) if "[0-9]" in kind.get("pattern", "") else text

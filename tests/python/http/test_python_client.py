@@ -266,3 +266,9 @@ def test_certificates_and_passwords():
 
         with pytest.raises(quorate.Unavailable, match="CERTIFICATE_VERIFY_FAILED"):
             connect(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)).timestamp()
+
+
+def test_a_text_in_the_place_of_bytes_is_sent_as_utf_8(alone):
+    # Both are valid base64 as well.
+    alone.client.call("v1/key-value-store/put", key="tint", value="blue")
+    assert alone.client.call("v1/key-value-store/get", key=b"tint")["item"]["value"] == b"blue"

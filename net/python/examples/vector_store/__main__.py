@@ -16,11 +16,14 @@ from proxy import Proxy
 from query_node import QueryNode
 from writer import Writer
 
+# Those of `quorate dev`.
+DEV_MASTERS = "127.0.0.1:7701,127.0.0.1:7703,127.0.0.1:7705"
+
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("role", choices=["proxy", "writer", "query-node", "compactor"])
-    parser.add_argument("--endpoints", default="127.0.0.1:7701", help="the masters, with commas between them")
+    parser.add_argument("--endpoints", default=DEV_MASTERS, help="the masters, with commas between them")
     parser.add_argument("--directory", type=pathlib.Path, default="vectors", help="for row logs and segments")
     parser.add_argument("--collection", default="photos", help="of a proxy")
     parser.add_argument("--listen", default="127.0.0.1:0", help="where others reach this process; port 0 = any")

@@ -1,43 +1,51 @@
 """The directory that all processes share. It stands in for a message queue and an object store."""
 
-import fcntl
+import contextlib
+import itertools
 import os
 import pathlib
+import tempfile
 
 import numpy as np
 from rows import Rows
 
 
 class RowLog:
-    """The rows of one channel, in the order of their arrival. A position is a number of rows."""
+    """The rows of one channel, as numbered batches. It has no lock, which a frozen proxy would keep."""
 
     def __init__(self, directory: pathlib.Path, collection: int, channel: int, row_type: np.dtype[np.void]) -> None:
         self.path = directory / f"{collection}-{channel}.log"
         self.row_type = row_type
+        # All numbers below this one are taken.
+        self.end = 0
 
-        self.path.touch()
+        self.path.mkdir(exist_ok=True)
         sync(directory)
 
     def append(self, rows: Rows) -> None:
-        with self.path.open("ab") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
+        with tempfile.NamedTemporaryFile(dir=self.path) as draft:
+            draft.write(rows.tobytes())
+            draft.flush()
+            os.fsync(draft.fileno())
 
-            # A proxy that was killed may have left a part of a row.
-            size = file.seek(0, os.SEEK_END)
-            file.truncate(size - size % self.row_type.itemsize)
+            # A link fails if its name is taken, so the batch appears whole, under the first free number.
+            for number in itertools.count(self.end):
+                with contextlib.suppress(FileExistsError):
+                    os.link(draft.name, self.path / str(number))
+                    self.end = number + 1
+                    break
 
-            file.write(rows.tobytes())
-            file.flush()
-            os.fsync(file.fileno())
+        sync(self.path)
 
-    def read(self, position: int) -> Rows:
-        """All rows from the position to the end."""
-        with self.path.open("rb") as file:
-            fcntl.flock(file, fcntl.LOCK_SH)
-            file.seek(position * self.row_type.itemsize)
-            data = file.read()
+    def read(self, position: int) -> tuple[Rows, int]:
+        """All rows from the batch with this number on, and the number of the next batch."""
+        paths = (self.path / str(number) for number in itertools.count(position))
+        batches = [path.read_bytes() for path in itertools.takewhile(pathlib.Path.exists, paths)]
+        if batches:
+            # No checkpoint may lie behind a batch that a power loss can take back.
+            sync(self.path)
 
-        return np.frombuffer(data, self.row_type, count=len(data) // self.row_type.itemsize)
+        return np.frombuffer(b"".join(batches), self.row_type), position + len(batches)
 
 
 def store(path: pathlib.Path, rows: Rows) -> None:

@@ -36,8 +36,7 @@ class Channel:
 
     def read(self, proxies_tick: int) -> None:
         """The tick must be known before the row log is read: only then are all rows below it in the log."""
-        rows = self.row_log.read(self.position)
-        self.position += len(rows)
+        rows, self.position = self.row_log.read(self.position)
 
         late = rows["timestamp"] < self.tick
         if late.any():
@@ -88,7 +87,7 @@ class Writer:
 
     def open(self, assignment: ChannelAssignment) -> Channel:
         ownership, position = assignment["ownership"], int(assignment["checkpoint"] or 0)
-        log.info("takes %s, and reads from row %d", ownership, position)
+        log.info("takes %s, and reads from batch %d", ownership, position)
 
         collection = self.process.client.call("v1/collections/get", id=ownership["collection"])
         row_log = storage.RowLog(self.process.directory, collection["id"], ownership["channel"], row_type(collection))

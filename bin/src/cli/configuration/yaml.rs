@@ -103,7 +103,7 @@ mod tests {
             "/b=y:\tz; /c=d:\te; /f=g; /\u{e4}=x"
         );
         assert_eq!(read("a: 1\n---\n\u{feff}b: 2"), "/a=1; /b=2");
-        assert_eq!(read("a: 1\u{a0}km\nb: '\u{a0}'"), "/a=1\u{a0}km; /b=\u{a0}");
+        assert_eq!(read("a: prix\u{a0}:\u{a0}1\nb: '\u{a0}'"), "/a=prix\u{a0}:\u{a0}1; /b=\u{a0}");
     }
 
     #[test]

@@ -30,8 +30,10 @@ pub(crate) fn yaml(text: &str) -> Result<Vec<Node>, String> {
 
     let mut reader =
         Reader { parser: Parser::new_from_str(&text), anchors: BTreeMap::new(), bytes: 0, line: 1 };
-    std::iter::from_fn(|| reader.node(0).map_err(|why| format!("line {}: {why}", reader.line)).transpose())
-        .collect()
+    std::iter::from_fn(|| {
+        reader.node(0, None).map_err(|why| format!("line {}: {why}", reader.line)).transpose()
+    })
+    .collect()
 }
 
 /// YAML allows a tab after the colon of a key, and the parser does not. Only its scanner knows which colons are not part of a value.
@@ -69,8 +71,9 @@ fn notation_of(tag: &Tag) -> Result<Notation, String> {
     }
 }
 
-/// Refuses a letter that only looks like a blank, where a real one would have given the file another structure.
-fn check_blanks(unquoted: &str) -> Result<(), String> {
+/// Refuses a letter that only looks like a blank, where a real one would have given the file another structure. On the line
+/// of its key, a value can only end in a comment.
+fn check_blanks(unquoted: &str, is_behind_key: bool) -> Result<(), String> {
     let is_false_blank = |letter: char| {
         (letter.is_whitespace() && !letter.is_ascii()) || matches!(letter, '\u{200b}' | '\u{feff}')
     };
@@ -78,7 +81,8 @@ fn check_blanks(unquoted: &str) -> Result<(), String> {
     for (at, letter) in unquoted.char_indices().filter(|(_, letter)| is_false_blank(*letter)) {
         let before = &unquoted[..at];
         let after = &unquoted[at + letter.len_utf8()..];
-        if matches!(before, "" | "-") || before.ends_with(':') || after.is_empty() || after.starts_with('#') {
+        let shapes = matches!(before, "" | "-") || before.ends_with(':') || after.is_empty();
+        if (shapes && !is_behind_key) || after.starts_with('#') {
             let code = letter.escape_unicode();
             return Err(format!(
                 "the letter {code} looks like a blank, and is none: write a space, or put the text in quotes"
@@ -90,14 +94,9 @@ fn check_blanks(unquoted: &str) -> Result<(), String> {
 
 /// The text of a scalar, which is empty for null, and its notation.
 fn scalar(text: String, style: TScalarStyle, tag: Option<&Tag>) -> Result<(Value, Notation), String> {
-    let is_unquoted = style == TScalarStyle::Plain;
-    if is_unquoted {
-        check_blanks(&text)?;
-    }
-
     let notation = match tag {
         Some(tag) => notation_of(tag)?,
-        None if is_unquoted => Notation::Bare,
+        None if style == TScalarStyle::Plain => Notation::Bare,
         None => Notation::Plain,
     };
     let is_null = notation == Notation::Bare && ["~", "null", "Null", "NULL"].contains(&text.as_str());
@@ -142,7 +141,7 @@ impl Reader<'_> {
     }
 
     /// Reads the next node. `None`: the enclosing list, mapping or file has ended.
-    fn node(&mut self, depth: usize) -> Result<Option<Node>, String> {
+    fn node(&mut self, depth: usize, key_line: Option<usize>) -> Result<Option<Node>, String> {
         if depth > DEPTH || self.bytes > EXPANDED_BYTES {
             return Err(format!("it is nested deeper than {DEPTH}, or grows over {EXPANDED_BYTES} bytes"));
         }
@@ -158,11 +157,14 @@ impl Reader<'_> {
         let (value, notation, anchor) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 self.bytes += text.len();
+                if style == TScalarStyle::Plain {
+                    check_blanks(&text, key_line == Some(line))?;
+                }
                 let (value, notation) = scalar(text, style, tag.as_ref())?;
                 (value, notation, anchor)
             }
             Event::SequenceStart(anchor, _) => {
-                let items = std::iter::from_fn(|| self.node(depth + 1).transpose());
+                let items = std::iter::from_fn(|| self.node(depth + 1, None).transpose());
                 (Value::List(items.collect::<Result<_, _>>()?), Notation::Plain, anchor)
             }
             Event::MappingStart(anchor, _) => (self.mapping(depth + 1)?, Notation::Plain, anchor),
@@ -187,14 +189,14 @@ impl Reader<'_> {
 
     fn mapping(&mut self, depth: usize) -> Result<Value, String> {
         let mut map = BTreeMap::new();
-        while let Some(key) = self.node(depth)? {
+        while let Some(key) = self.node(depth, None)? {
             let Node { line, value: Value::Text(key), .. } = key else {
                 return Err("a key is a list or a mapping: it must be text".to_owned());
             };
             if key.is_empty() || map.contains_key(&key) {
                 return Err(format!("key {key:?} is empty, or there twice"));
             }
-            map.extend(self.node(depth)?.map(|node| (key, Node { line, ..node })));
+            map.extend(self.node(depth, Some(line))?.map(|node| (key, Node { line, ..node })));
         }
 
         // In a merge the mapping's own keys win, and then those of the earlier mappings.

@@ -23,6 +23,8 @@ use tonic::{Code, Status};
 const LATE: Duration = Duration::from_millis(150);
 /// A member hangs if it takes twice as long as another, and this much more.
 const LEEWAY: Duration = Duration::from_millis(100);
+/// If no member reads for this long, they may be electing a leader.
+const ELECTION: Duration = Duration::from_millis(500);
 /// What `etcdctl endpoint health` reads too.
 const PROBED_KEY: &str = "health";
 
@@ -104,7 +106,10 @@ impl Members {
             tokio::select! {
                 biased;
                 Some((from, answer)) = tries.next() => {
-                    let Err(status) = answer else { return answer };
+                    let status = match answer {
+                        Err(status) if !is_same_everywhere(&status) => status,
+                        answer => return answer,
+                    };
                     member = self.leave(from);
 
                     let may_repeat = delivery == Delivery::Repeatable && is_outage(&status);
@@ -116,7 +121,7 @@ impl Members {
                         return Err(if is_of_learner(&status) { Status::unavailable(status.message()) } else { status });
                     }
                 }
-                other = self.quicker_than(member), if spare > 0 => {
+                other = self.second_choice(member), if spare > 0 => {
                     _ = self.current.compare_exchange(member, other, Relaxed, Relaxed);
                     member = other;
                     if delivery == Delivery::AtMostOnce {
@@ -139,8 +144,9 @@ impl Members {
         next
     }
 
-    /// Resolves with a member that serves while this one hangs.
-    async fn quicker_than(&self, member: usize) -> usize {
+    /// Resolves with the member for another try: one that serves while this one hangs, or this one after all have stalled. It may
+    /// have forwarded the call to a leader that hung.
+    async fn second_choice(&self, member: usize) -> usize {
         let mut pause = LATE;
 
         loop {
@@ -158,7 +164,10 @@ impl Members {
 
             tokio::select! {
                 biased;
-                _ = self.serving(member) => {}
+                _ = self.serving(member) => if now().since(begun) >= ELECTION {
+                    sleep(LEEWAY).await;
+                    return member;
+                },
                 Some(other) = outrun => return other,
             }
         }
@@ -180,6 +189,14 @@ impl Members {
 /// What has led to an error on this side of the connection, from the outside in.
 pub(crate) fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |error| (*error).source())
+}
+
+/// Whether every member would refuse the call so.
+fn is_same_everywhere(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::InvalidArgument | Code::NotFound | Code::OutOfRange | Code::PermissionDenied
+    )
 }
 
 /// Whether the member or the connection has failed. The call may have been applied.

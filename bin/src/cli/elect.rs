@@ -142,7 +142,7 @@ impl ElectArgs {
         let mut interruptions = Interruptions::listen()?;
         let ended = loop {
             let leadership = tokio::select! {
-                () = interruptions.next() => break Ok(()),
+                _ = interruptions.next() => break Ok(()),
                 leadership = election.elected() => leadership,
             };
             let token = leadership.token();

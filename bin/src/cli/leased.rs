@@ -11,8 +11,10 @@ use tokio::signal::unix::{self, SignalKind};
 
 /// How long before the end of the lease the command is killed.
 const KILL_MARGIN: Duration = Duration::from_millis(100);
+/// A second Ctrl-C kills at once, unless it comes within this time: `timeout` and `sudo` may deliver one signal twice.
+const ECHO: Duration = Duration::from_millis(200);
 
-/// The signals that ask this process to end.
+/// The signals that ask this process to end. SIGINT is the first.
 pub(super) struct Interruptions(Vec<unix::Signal>);
 
 impl Interruptions {
@@ -29,8 +31,10 @@ impl Interruptions {
         Ok(Self(all))
     }
 
-    pub(super) async fn next(&mut self) {
-        select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
+    /// Resolves at the next one, with whether it is Ctrl-C.
+    pub(super) async fn next(&mut self) -> bool {
+        let (_, index, _) = select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
+        index == 0
     }
 }
 
@@ -56,7 +60,7 @@ pub(super) struct Leased<'a> {
     /// The program and its arguments; not empty.
     pub(super) words: &'a [OsString],
     pub(super) environment: [(&'static str, OsString); 2],
-    /// See [`Guarded::start_with`].
+    /// With one, the guard is [transparent](Guarded::start_with).
     pub(super) stdin: Option<BorrowedFd<'a>>,
     /// The longest time between SIGTERM and SIGKILL.
     pub(super) grace: Duration,
@@ -74,17 +78,25 @@ impl Leased<'_> {
         let program = self.words[0].display();
         let unable = |error| Failure::refused(format!("the command cannot be run: {error}"));
 
+        let transparent = self.stdin.map(|stdin| (stdin, self.grace));
         let mut deadline = kill_time(tenure);
         let mut command =
-            Guarded::start_with(self.words, &self.environment, deadline, self.stdin).map_err(unable)?;
+            Guarded::start_with(self.words, &self.environment, deadline, transparent).map_err(unable)?;
         let mut cause = None;
         let mut grace_end = None;
+        let mut first_ctrl_c = None;
 
         let ended = loop {
             tokio::select! {
                 biased;
                 // A service manager signals all processes at once, so the command may have ended of the same signal.
-                () = interruptions.next(), if cause != Some(End::Interrupted) => cause = Some(End::Interrupted),
+                is_ctrl_c = interruptions.next() => {
+                    cause = Some(End::Interrupted);
+                    if is_ctrl_c && time().since(*first_ctrl_c.get_or_insert_with(time)) > ECHO {
+                        deadline = Time::default();
+                        command.kill_at(deadline).await;
+                    }
+                }
                 ended = command.ended() => break ended,
                 goes_on = tenure.goes_on() => if !goes_on {
                     cause = cause.or(Some(End::TenureLost));

@@ -31,12 +31,14 @@ use std::{
     os::{fd::AsFd as _, unix::ffi::OsStrExt as _},
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// When a contender that waits first looks at the key that holds the lock.
 const FIRST_LOOK: Duration = Duration::from_millis(500);
 /// How often it looks again.
 const LOOK_PERIOD: Duration = Duration::from_secs(10);
+/// How long one that has given up waits to learn that key.
+const LAST_LOOK: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
 The command gets QUORATE_LOCK_KEY, and QUORATE_LOCK_REVISION, which is higher for each later holder. At Ctrl-C, and when the lock is about \
@@ -62,7 +64,7 @@ pub(super) struct LockArgs {
     /// Give up if the lock is not won in this time, a second at least [default: never]
     #[arg(long, value_name = "DURATION", value_parser = parse_wait)]
     wait: Option<Duration>,
-    /// The time between SIGTERM and SIGKILL, as far as the lock lasts
+    /// The time between SIGTERM and SIGKILL, and for processes that outlive the command, as far as the lock lasts
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration, requires = "command")]
     grace: Duration,
     /// If the command fails, end with its exit code instead of 1; after a signal, with 128 plus its number
@@ -155,7 +157,7 @@ impl LockArgs {
         let mut is_late = false;
         let stop = async {
             tokio::select! {
-                () = interruptions.next() => {}
+                _ = interruptions.next() => {}
                 () = sleep(wait) => is_late = true,
                 never = name_strangers(cluster, &self.name) => match never {},
             }
@@ -167,7 +169,7 @@ impl LockArgs {
         }
 
         let mut message = format!("{} was not won within {wait:?}", output::word(self.name.as_bytes()));
-        if let Some(first) = first_key(cluster, &self.name).await? {
+        if let Ok(Ok(Some(first))) = timeout(LAST_LOOK, first_key(cluster, &self.name)).await {
             message = format!("{message}: {} holds it", output::word(&first.key));
         }
         Err(Failure::refused(message))
@@ -203,7 +205,7 @@ async fn hold(
     done(format, &value, &format!("{} holds it, since revision {}", output::word(&own.key), own.rev))?;
 
     tokio::select! {
-        () = interruptions.next() => Ok(End::Interrupted),
+        _ = interruptions.next() => Ok(End::Interrupted),
         () = async { while held.goes_on().await {} } => Ok(End::TenureLost),
     }
 }

@@ -54,6 +54,24 @@ def test_all_work_is_gone_before_the_next_holder_begins(store, fault):
     )
 
 
+def test_what_takes_the_output_of_a_script_may_finish(store):
+    script = "exec > >(cat >part; sleep 0.3; mv part whole); echo all"
+    assert run(*quorate(store, "lock", "door", "--", "bash", "-c", script)).stderr == ""
+    assert pathlib.Path("whole").read_text() == "all\n"
+
+
+def test_a_stopped_command_cleans_up_and_a_second_ctrl_c_kills_it(store):
+    script = "trap 'echo cleans' TERM; echo $$; kill -STOP $$; exec sleep 600"
+    holder = store.start(*quorate(store, "lock", "door", "--grace", "1h", "--", "sh", "-c", script))
+    status = pathlib.Path("/proc", holder.says("\n").strip(), "status")
+    wait_until("its stop", lambda: "(stopped)" in status.read_text())
+
+    holder.process.send_signal(signal.SIGINT)
+    holder.says("cleans")
+    wait_until("its end", lambda: holder.process.send_signal(signal.SIGINT) or holder.process.poll(), pause=0.3)
+    assert not status.exists()
+
+
 def test_a_command_has_what_it_would_have_without_the_lock(store):
     # The sixth field is the session, which has the terminal.
     script = 'cat; printf %s "$0" | od -An -tx1; cut -d" " -f6 /proc/self/stat'

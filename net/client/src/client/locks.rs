@@ -1,7 +1,7 @@
 //! Locks, which are held with a lease. They contend with etcd's clients that use the same name.
 
 use super::{Client, ClientError, LockError, leases::Lease, outages::RETRY};
-use crate::rt::{select, sleep, watch};
+use crate::rt::{Duration, select, sleep, timeout, watch};
 use bytes::Bytes;
 use futures::{
     FutureExt as _, TryStreamExt as _,
@@ -13,6 +13,9 @@ use quorate_proto::{
     v1::RefusalCode,
 };
 use std::{fmt, pin::pin};
+
+/// How long a contender that gives up tries to revoke its lease. It may give up because the cluster is away.
+const FAREWELL: Duration = Duration::from_secs(2);
 
 /// A lock that was won. Its lease is renewed only while [`renewed`](Self::renewed) is awaited. Dropping it leaves the lock taken
 /// until the lease ends.
@@ -130,7 +133,7 @@ impl Client {
         };
 
         if !matches!(ended, Ok(Some(_))) {
-            self.revoke_lease(lease.id).await;
+            timeout(FAREWELL, self.revoke_lease(lease.id)).await;
         }
         ended
     }

@@ -11,6 +11,7 @@ use std::{
         unix::process::ExitStatusExt as _,
     },
     process::ExitStatus,
+    time::Duration,
 };
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -39,8 +40,9 @@ impl Guarded {
         Self::start_with(argv, environment, deadline, None)
     }
 
-    /// Like [`start`](Self::start). With a `stdin`, the command runs as a child of this process would: it keeps the terminal, its
-    /// signals to its parent interrupt this process, and it may use `sudo`. A process that cannot be killed is then waited for.
+    /// Like [`start`](Self::start). With `transparent`, a stdin and a grace, the command runs as a child of this process would: it
+    /// keeps the terminal, its signals to its parent interrupt this process, and it may use `sudo`. What it leaves behind has the
+    /// grace to end by itself, and again after SIGTERM. A process that cannot be killed is waited for.
     ///
     /// # Errors
     /// The guard cannot be started.
@@ -48,12 +50,12 @@ impl Guarded {
         argv: &[impl AsRef<OsStr>],
         environment: &[(&str, impl AsRef<OsStr>)],
         deadline: Time,
-        stdin: Option<BorrowedFd<'_>>,
+        transparent: Option<(BorrowedFd<'_>, Duration)>,
     ) -> io::Result<Self> {
         let guard = GuardCommand::current()?;
         let (own, other) = std::os::unix::net::UnixStream::pair()?;
-        let mode = if stdin.is_some() { Mode::Transparent } else { Mode::Attached };
-        if let Some(stdin) = stdin {
+        let mode = transparent.map_or(Mode::Attached, |(_, grace)| Mode::Transparent(grace));
+        if let Some((stdin, _)) = transparent {
             stdin::send(&own, stdin)?;
         }
 

@@ -105,6 +105,7 @@ fn report(mode: Mode, report: &Report) {
 }
 
 struct Guard {
+    mode: Mode,
     /// The task's first process; it leads a process group of its own.
     first: Pid,
     /// How the first process ended.
@@ -113,6 +114,10 @@ struct Guard {
     /// Readable when the deadline has passed.
     timer: OwnedFd,
     deadline: Time,
+    /// Since when the grace of the processes runs that have outlived the first one.
+    outlived: Option<Time>,
+    /// Whether all processes get SIGTERM.
+    is_asked: bool,
     /// The process groups that were asked to end.
     terminated: Vec<Pid>,
     /// The first bytes of an order that has not arrived completely.
@@ -154,6 +159,9 @@ impl Guard {
             }
         })?;
         Ok(Self {
+            mode: terms.mode,
+            outlived: None,
+            is_asked: false,
             first: child,
             status: None,
             signals,
@@ -168,17 +176,17 @@ impl Guard {
     /// Follows orders and reaps children. Returns when everything is to be killed.
     fn watch(&mut self) {
         loop {
-            // A shell ends at once on SIGTERM, and leaves the program that it runs behind. So after the order to terminate, the
-            // end of the first process kills nothing: every process gets its time to end.
             let any_left = self.reap();
-            let is_asked = !self.terminated.is_empty();
-            if !any_left || (self.status.is_some() && !is_asked) || clock::time() >= self.deadline {
+            if !any_left
+                || (self.status.is_some() && !self.spares_the_rest())
+                || clock::time() >= self.deadline
+            {
                 return;
             }
             if self.container.as_ref().is_some_and(Enclosure::has_ended) {
                 return;
             }
-            if is_asked {
+            if self.is_asked {
                 descendants::terminate_groups(&mut self.terminated);
             }
 
@@ -201,6 +209,33 @@ impl Guard {
         }
     }
 
+    /// Whether the processes that have outlived the first one may still run.
+    fn spares_the_rest(&mut self) -> bool {
+        // A shell ends at once on SIGTERM, and leaves the program that it runs behind. So after the order to terminate, the end of
+        // the first process kills nothing: every process gets its time to end.
+        if self.is_asked && self.outlived.is_none() {
+            return true;
+        }
+        // A script does not wait for the `tee` or `gzip` that takes its output.
+        let Mode::Transparent(grace) = self.mode else { return false };
+
+        let now = clock::time();
+        if now.since(*self.outlived.get_or_insert(now)) < grace {
+            return true;
+        }
+        if self.is_asked {
+            return false;
+        }
+
+        _ = writeln!(
+            io::stderr(),
+            "warning: processes that have outlived the command by {grace:?} are ended"
+        );
+        self.is_asked = true;
+        self.outlived = Some(now);
+        true
+    }
+
     /// Reads and follows orders. Returns false when everything is to be killed.
     fn obey(&mut self) -> bool {
         let mut buffer = [0; 64 * Order::BYTES];
@@ -220,9 +255,14 @@ impl Guard {
                 set_timer(&self.timer, deadline).is_ok()
             }
             Some(Order::Terminate) => {
+                self.is_asked = true;
                 // While the first process is not reaped, its process group id cannot have been reused.
                 if self.status.is_none() {
                     let _ = kill_process_group(self.first, Signal::TERM);
+                    if self.mode.is_transparent() {
+                        // A read from the terminal may have stopped it.
+                        let _ = kill_process_group(self.first, Signal::CONT);
+                    }
                     self.terminated.push(self.first);
                 }
                 true
@@ -272,13 +312,13 @@ fn prepare(terms: Terms) -> io::Result<(Signals, OwnedFd)> {
     match terms.mode {
         // This fails harmlessly if it already leads a session.
         Mode::Task | Mode::Attached => _ = setsid(),
-        Mode::Transparent => setpgid(None, None)?,
+        Mode::Transparent(_) => setpgid(None, None)?,
     }
     let signals = Signals::take(terms.mode)?;
     set_name(NAME)?;
     set_child_subreaper(Some(getpid()))?;
 
-    if terms.mode != Mode::Transparent && !may_kill_others() {
+    if !terms.mode.is_transparent() && !may_kill_others() {
         // Without this a child could become another user, with `sudo` for instance, and this guard could not kill it.
         set_no_new_privs(true)?;
     }
@@ -302,7 +342,7 @@ fn spawn(command: &mut Command, mode: Mode) -> io::Result<Pid> {
     let output = || io::stderr().as_fd().try_clone_to_owned().map(Stdio::from);
     command
         .process_group(0)
-        .stdin(if mode == Mode::Transparent { stdin::receive()?.into() } else { Stdio::null() })
+        .stdin(if mode.is_transparent() { stdin::receive()?.into() } else { Stdio::null() })
         .stdout(if mode == Mode::Task { output()? } else { Stdio::inherit() })
         .stderr(output()?);
     Ok(Pid::from_child(&command.spawn()?))

@@ -3,6 +3,7 @@
 use crate::executor::agent::machine::Order;
 use quorate_core::{limits, types::Time};
 use rustix::process::Pid;
+use std::time::Duration;
 
 /// Orders are written to the guard's stdin.
 impl Order {
@@ -116,26 +117,35 @@ pub(crate) enum Mode {
     Task,
     /// Written as `@` in front. It has the guard's stdout, so reports leave on stdin, which is a socket.
     Attached,
-    /// Written as `+` in front. It also keeps the terminal and the right to use `sudo`, and its stdin comes over that socket.
-    Transparent,
+    /// Written as `MILLISECONDS+` in front. It also keeps the terminal and the right to use `sudo`, and its stdin comes over that
+    /// socket. What outlives its first process has this time to end by itself, and as much again after SIGTERM.
+    Transparent(Duration),
+}
+
+impl Mode {
+    pub(super) const fn is_transparent(self) -> bool {
+        matches!(self, Self::Transparent(_))
+    }
 }
 
 impl Terms {
     pub(crate) fn text(self) -> String {
         let files = self.files.map(|files| format!("/{files}")).unwrap_or_default();
         let mode = match self.mode {
-            Mode::Task => "",
-            Mode::Attached => "@",
-            Mode::Transparent => "+",
+            Mode::Task => String::new(),
+            Mode::Attached => "@".to_owned(),
+            Mode::Transparent(grace) => format!("{}+", grace.as_millis()),
         };
         format!("{mode}{}{files}", self.deadline.0)
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (mode, text) = match text.split_at_checked(1)? {
-            ("@", rest) => (Mode::Attached, rest),
-            ("+", rest) => (Mode::Transparent, rest),
-            _ => (Mode::Task, text),
+        let (mode, text) = match (text.strip_prefix('@'), text.split_once('+')) {
+            (Some(rest), _) => (Mode::Attached, rest),
+            (None, Some((grace, rest))) => {
+                (Mode::Transparent(Duration::from_millis(grace.parse().ok()?)), rest)
+            }
+            (None, None) => (Mode::Task, text),
         };
         let (deadline, files) = match text.split_once('/') {
             Some((deadline, files)) => (deadline, Some(files.parse().ok()?)),
@@ -179,7 +189,7 @@ mod tests {
     fn terms_are_parsed_as_they_were_written() {
         for terms in [
             Terms { deadline: Time(7), files: None, mode: Mode::Attached },
-            Terms { deadline: Time(7), files: None, mode: Mode::Transparent },
+            Terms { deadline: Time(7), files: None, mode: Mode::Transparent(Duration::from_secs(2)) },
             Terms { deadline: Time(8), files: Some(1_024), mode: Mode::Task },
         ] {
             assert_eq!(Terms::parse(&terms.text()), Some(terms));

@@ -46,7 +46,7 @@ impl Signals {
         }
         low_level::pipe::register(SIGCHLD, wake)?;
 
-        let starter = if mode == Mode::Transparent { Some(socket_peercred(io::stdin())?.pid) } else { None };
+        let starter = if mode.is_transparent() { Some(socket_peercred(io::stdin())?.pid) } else { None };
         Ok(Self { pipe, is_interrupted, starter })
     }
 

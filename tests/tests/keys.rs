@@ -43,6 +43,6 @@ fn what_cannot_be_done_with_keys_is_refused_by_its_cause() {
         .refused(1, &["the lock is lost"]);
     cluster
         .cli()
-        .run(&["lock", "door", "--", "sh", "-c", "sleep 600 & kill -HUP $PPID; wait"])
+        .run(&["lock", "door", "--", "sh", "-c", "sleep 600 & kill -TERM $PPID; wait"])
         .refused(1, &["interrupted"]);
 }

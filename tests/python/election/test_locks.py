@@ -102,6 +102,12 @@ def test_nohup_protects_the_wrapper_and_its_command(store, wrapper):
     assert int(done.stdout.split()[1], 16) & 1
 
 
+def test_without_nohup_a_hangup_ends_the_command(store):
+    for target in ("$PPID", "$WRAPPER"):
+        lock = quorate(store, "lock", "door", "--", "sh", "-c", f"sleep 600 & kill -HUP {target}; wait")
+        refused(1, "interrupted", "env", "--default-signal=HUP", "sh", "-c", 'WRAPPER=$$ exec "$@"', "sh", *lock)
+
+
 def test_a_key_in_the_way_is_named_and_a_wait_can_be_limited(store):
     store.etcdctl("put", "app/color", "green")
     refused(

@@ -234,6 +234,8 @@ def places(api: Api) -> None:
         assert api.call(f"{prefix}collections/describe-partition", collection="films", name="_default")["partition"]
 
     compacted = api.call("/v2/segments/replace", segments=[segment], rows="1", location="films/compacted")["id"]
+    (loading,) = api.call("/v2/participants/heartbeat", participant=node)["load"]
+    api.call("/v2/query-nodes/report", participant=node, loaded=[{"copy": loading["copy"]}])
     api.call("/v2/segments/delete", id=compacted)
     api.call("/v2/query-nodes/drain", participant=node)
     api.call("/v2/collections/release", collection="films")

@@ -26,6 +26,7 @@ pub(crate) enum Situation {
     RelayedAsLeader,
     VoteRightBehindMessage,
     FrozenWhileSaving,
+    BehindAtTimeout,
 }
 
 impl Situation {
@@ -53,6 +54,7 @@ impl Situation {
             Self::RelayedAsLeader => "a leader passes on the answer of the leader before it",
             Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",
             Self::FrozenWhileSaving => "a master stays frozen while its snapshot is saved",
+            Self::BehindAtTimeout => "a master waits for a value through two election timeouts",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

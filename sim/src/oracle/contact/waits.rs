@@ -1,6 +1,7 @@
 //! Checks how long a node waits before an election: not at all if its leader is known to be gone, and longer if leaders change too often.
 
 use super::{Ledger, NodeView, Rule, Stepped, sending::Said};
+use crate::situation::Situation;
 use core::time::Duration;
 use quorate_core::{
     Input, Node,
@@ -29,6 +30,8 @@ pub(super) struct Waits {
     reset: Option<(Time, Term)>,
     /// When it last led, heard a leader, stood, was asked for its vote, or could not stand.
     idle_since: Option<Time>,
+    /// Whether its last step has left committed entries unapplied.
+    is_behind: bool,
     /// A leader speaks in this step, of whatever term.
     spoken_to: bool,
     /// Its next deadline after its last step.
@@ -139,6 +142,16 @@ impl Waits {
     fn stands_soon(&mut self, ledger: &mut Ledger, step: Stepped<'_>, node: &Node, heard: bool) {
         let Stepped { master, raft, now, timing, late } = step;
         let slept = self.due.is_some_and(|due| now.since(due) > timing.heartbeat);
+
+        // It must not stand before it has applied what is committed, and no step need come while it waits for a value.
+        let was_behind = std::mem::replace(&mut self.is_behind, raft.commit() > node.state().index());
+        if was_behind && !self.is_behind {
+            let since = self.idle_since.replace(now);
+            if since.is_some_and(|since| now.since(since) > timing.election_max * 2) {
+                ledger.reach(Situation::BehindAtTimeout);
+            }
+        }
+
         if heard || self.spoken_to || slept || Self::is_hindered(ledger, step, node) {
             self.idle_since = Some(now);
             return;

@@ -269,6 +269,28 @@ fn a_compaction_that_cannot_be_loaded_is_corrected_while_its_segments_serve() {
 }
 
 #[test]
+fn the_segments_of_a_compaction_that_was_never_loaded_outlast_a_release() {
+    let (mut store, ids) = Store::new(2);
+    store.world.join(QueryNode, 100 * FULL);
+    store.world.added(load(1, ""));
+    store.obey();
+
+    let faulty = store.world.added(replace(&ids, 90, "faulty")).id;
+    store.world.added(release());
+    assert_eq!((store.obey(), store.counts(), store.garbage()), (0, vec![0], vec![]));
+    store.world.refuses(message!(v2::DeleteSegmentRequest { id: faulty }), Precondition, "replace it alone");
+
+    let right = store.world.added(replace(&[faulty], 90, "right")).id;
+    assert_eq!(store.garbage(), ["faulty"]);
+
+    store.world.added(load(1, ""));
+    assert_eq!(Vec::from_iter(store.routes().0.into_keys()), ids);
+    store.obey();
+    assert_eq!(Vec::from_iter(store.routes().0.into_keys()), [right]);
+    assert_eq!(store.garbage().len(), 3);
+}
+
+#[test]
 fn no_segment_gets_the_location_of_another_or_of_garbage() {
     let (mut store, ids) = Store::new(2);
     let new = store.world.added(replace(&ids[..1], 1, "merged")).id;

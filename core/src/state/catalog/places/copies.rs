@@ -144,7 +144,9 @@ pub(super) fn save(txn: &mut Txn<'_>, mut place: v2::Place) {
     let id = SegmentId(place.segment);
     release_surplus(&mut place);
 
-    if place.stage() == PlaceStage::Standby && (place.replicas == 0 || place.copies.iter().any(serves)) {
+    // A compaction stands by through a release, because only a load shows that its file can be read.
+    let waits_for_load = place.replicas > 0 || !place.replaces.is_empty();
+    if place.stage() == PlaceStage::Standby && (!waits_for_load || place.copies.iter().any(serves)) {
         take_over(txn, &mut place);
         place.set_stage(PlaceStage::Routed);
     }

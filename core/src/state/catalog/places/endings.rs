@@ -76,7 +76,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteSegmentRequest) -> R
     Ok(())
 }
 
-/// Replaces flushed segments by a new one. In a loaded collection they stay in the routes until it is loaded.
+/// Replaces flushed segments by a new one. If the collection is loaded, they stay until a query node has loaded the new one.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
     request: &v2::ReplaceSegmentsRequest,
@@ -107,10 +107,15 @@ pub(crate) fn replace(
             continue;
         }
 
+        // A collection that is not loaded may never be, so no load is awaited.
+        let Some(load) = txn.tables().places.load(CollectionId(place.collection)) else {
+            retire(txn, place);
+            continue;
+        };
+
         serving.push(segment.id);
         place.set_stage(PlaceStage::Replaced);
-        place.replicas =
-            txn.tables().places.load(CollectionId(place.collection)).map_or(0, |load| load.replicas);
+        place.replicas = load.replicas;
         fill_up(txn, &mut place);
         save(txn, place);
     }
@@ -133,7 +138,7 @@ fn replaced(tables: &Tables, request: &v2::ReplaceSegmentsRequest) -> Result<Vec
         let is_correction = request.segments.len() == 1 && is_unproven(tables, id);
         if stands_by && !is_correction {
             return Err(precondition(format!(
-                "segment {id} is not loaded yet: try again when a query node serves it"
+                "segment {id} is not loaded yet: try again when its collection is loaded and a query node serves it"
             )));
         }
         if let Some(first) =

@@ -2,11 +2,12 @@
 //! the faults it waits until everything is flushed and placed.
 
 use super::{
+    compactor::Compactor,
     process::{Context, Next, Reply, added},
     world::{CHANNELS, COLLECTION, TENANT, World},
 };
 use crate::{oracle::AddedRule, rows::Rows, wire::Request};
-use pb::{RefusalCode, SegmentState, client_request::Body as Ask};
+use pb::{RefusalCode, client_request::Body as Ask};
 use quorate_proto::{
     message, v1 as pb,
     v2::{self, added_request::Body as Added},
@@ -14,7 +15,6 @@ use quorate_proto::{
 use std::collections::{BTreeMap, VecDeque};
 
 const TENANT_NODES: u32 = 2;
-const SEGMENT_ROWS: u64 = 65;
 
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
@@ -23,9 +23,8 @@ pub(super) struct Keeper {
     is_set_up: bool,
     /// It begins nothing before this time.
     rests_until: u64,
-    /// The flushed segments, as it has last listed them.
-    flushed: Vec<pb::Segment>,
-    /// Whether query nodes served all of those when it last asked.
+    compactor: Compactor,
+    /// Whether query nodes served all flushed segments when it last asked.
     is_served: bool,
 }
 
@@ -36,6 +35,11 @@ fn load(world: &World, replicas: u32) -> Next {
         replicas: replicas,
         tenant: tenant.to_owned()
     }))
+}
+
+fn release(world: &mut World) -> Next {
+    world.was_released = true;
+    Next::added(message!(v2::ReleaseRequest { collection: COLLECTION.to_owned() }))
 }
 
 fn seal() -> Next {
@@ -108,7 +112,7 @@ impl Keeper {
         Some(match context.draws.range(0, 39) {
             0..6 => seal(),
             6..12 => Next::released(pb::ListSegmentsRequest { collection, after: 0, limit: 1_000 }),
-            12..20 => return self.compact(context),
+            12..20 => return self.compactor.compact(context),
             20..26 => {
                 let after = context.draws.range(0, 1);
                 Next::added(message!(v2::ListGarbageRequest { after: after, limit: 2 }))
@@ -123,13 +127,10 @@ impl Keeper {
                 load(context.world, replicas)
             }
             33 | 34 if context.world.temper.releases => {
-                context.world.was_released = true;
-                self.queue.push_back(Next::added(message!(v2::ReleaseRequest {
-                    collection: COLLECTION.to_owned()
-                })));
+                self.queue.push_back(release(context.world));
                 return context.one_in(2).then(|| load(context.world, context.world.temper.replicas));
             }
-            35 => return self.delete(context),
+            35 => return self.compactor.delete(context),
             36 if context.one_in(3) => {
                 let participants = context.world.participants.clone();
                 let id = *context.any_of(&participants)?;
@@ -142,51 +143,9 @@ impl Keeper {
         })
     }
 
-    /// Writes the rows of one or two segments of a channel into a new file, and has them replaced by that.
-    fn compact(&mut self, context: &mut Context<'_>) -> Option<Next> {
-        let first = context.any_of(&self.flushed)?;
-        let fits = |it: &&pb::Segment| {
-            it.id != first.id && it.channel == first.channel && it.rows + first.rows <= SEGMENT_ROWS
-        };
-        let chosen: Vec<&pb::Segment> = [first].into_iter().chain(self.flushed.iter().find(fits)).collect();
-        let world = &mut *context.world;
-
-        let mut batches = Vec::new();
-        for segment in &chosen {
-            let Some(location) = world.locations.get(&segment.id) else {
-                return Some(Next::added(message!(v2::GetSegmentRequest { id: segment.id })));
-            };
-            batches.extend(world.storage.get(location)?);
-        }
-
-        let rows = chosen.iter().map(|segment| segment.rows).sum();
-        if rows > SEGMENT_ROWS {
-            return None;
-        }
-
-        let location = format!("merged-{}", context.ledger.time);
-        let segments: Vec<u64> = chosen.iter().map(|segment| segment.id).collect();
-        world.storage.insert(location.clone(), batches);
-        world.ended.extend(&segments);
-        self.flushed.retain(|segment| !segments.contains(&segment.id));
-        Some(Next::added(message!(v2::ReplaceSegmentsRequest {
-            segments: segments,
-            rows: rows,
-            location: location
-        })))
-    }
-
-    fn delete(&self, context: &mut Context<'_>) -> Option<Next> {
-        let id = context.any_of(&self.flushed)?.id;
-        let location = context.world.locations.get(&id)?.clone();
-
-        context.world.give_up(&location);
-        context.world.ended.insert(id);
-        Some(Next::added(message!(v2::DeleteSegmentRequest { id: id })))
-    }
-
     pub(super) fn answered(&mut self, context: &mut Context<'_>, asked: &Request, reply: &Reply) {
         let is_closing = context.world.is_closing;
+        self.compactor.answered(context.world, asked, reply);
 
         match (asked, added(asked)) {
             (Request::Released(Ask::CreateCollection(_)), _)
@@ -200,18 +159,9 @@ impl Keeper {
             (Request::Released(Ask::CreateCollection(_) | Ask::GetCollection(_)), _) => {
                 context.world.collection = reply.to_released::<pb::GetCollectionRequest>().map(|it| it.id);
             }
-            (Request::Released(Ask::ListSegments(_)), _) => {
-                self.flushed = reply.to_released::<pb::ListSegmentsRequest>().unwrap_or_default().segments;
-                self.flushed.retain(|segment| segment.state() == SegmentState::Flushed);
-            }
-            (_, Some(Added::GetSegment(ask))) => {
-                context
-                    .world
-                    .locations
-                    .extend(reply.to::<v2::GetSegmentRequest>().map(|it| (ask.id, it.location)));
-            }
+            (_, Some(Added::ReplaceSegments(_))) if !is_closing => self.try_to_undo(context),
             (_, Some(Added::ListGarbage(_))) => {
-                self.collect(context.world, reply.to::<v2::ListGarbageRequest>().unwrap_or_default());
+                self.collect(context, reply.to::<v2::ListGarbageRequest>().unwrap_or_default());
             }
             (_, Some(Added::ListQueryNodes(_))) => {
                 let Some(list) = reply.to::<v2::ListQueryNodesRequest>() else { return };
@@ -237,11 +187,26 @@ impl Keeper {
         }
     }
 
+    /// Does what an operator tries when a compaction does not load. None of it may cost a row.
+    fn try_to_undo(&mut self, context: &mut Context<'_>) {
+        let Some(id) = self.compactor.faulty_segment() else { return };
+
+        let attempt = match context.world.temper.releases {
+            true => release(context.world),
+            false => Next::added(message!(v2::DeleteSegmentRequest { id: id })),
+        };
+        self.queue.extend([
+            attempt,
+            Next::Wait(context.later(100, 500)),
+            Next::added(message!(v2::ListGarbageRequest { limit: 100 })),
+        ]);
+    }
+
     /// Deletes the files that nobody is said to need.
-    fn collect(&mut self, world: &mut World, list: v2::ListGarbageReply) {
+    fn collect(&mut self, context: &mut Context<'_>, list: v2::ListGarbageReply) {
         let mut segments = Vec::new();
         for garbage in list.garbage {
-            world.storage.remove(&garbage.location);
+            context.world.collect(context.ledger, &garbage.location);
             segments.push(garbage.segment);
         }
 

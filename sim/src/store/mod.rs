@@ -4,6 +4,7 @@
 //! started again has lost its memory, and one whose client stands still is frozen. The rules in [`world`] look at nothing but the row
 //! logs, the storage, and what readers get.
 
+mod compactor;
 mod keeper;
 mod process;
 mod proxy;
@@ -22,6 +23,7 @@ use process::{Context, Next, Reply};
 use proxy::Proxy;
 use query_node::QueryNode;
 use quorate_core::random::Rng;
+use quorate_proto::v2::{AddedRequest, added_request::Body as Added};
 use reader::{Reader, Servers};
 use std::collections::BTreeMap;
 use world::{Temper, World};
@@ -112,6 +114,12 @@ impl Store {
 
         self.world.writers = count(StorePart::Writer);
         self.world.is_closing = true;
+
+        // The file is mended, so a deletion of its segment that is still under way may succeed.
+        if let Some(location) = self.world.faulty.take() {
+            self.world.give_up(&location);
+        }
+
         for (client, part) in self.parts.clone() {
             if part == StorePart::Proxy {
                 self.kill(client);
@@ -124,6 +132,12 @@ impl Store {
     /// What is still to happen after the faults.
     pub(crate) fn unsettled(&self) -> Option<String> {
         (!self.runs.is_empty()).then(|| format!("the vector store waits for {}", self.world.awaited))
+    }
+
+    /// Whether a request is wrong on purpose: a compaction into the file of its first segment.
+    pub(crate) fn is_wrong(&self, request: &AddedRequest) -> bool {
+        matches!(&request.body, Some(Added::ReplaceSegments(ask))
+            if ask.segments.first().and_then(|id| self.world.locations.get(id)) == Some(&ask.location))
     }
 
     /// Lets the process of an idle client go on. `None`: it has none.

@@ -178,7 +178,7 @@ impl Reader {
         Some(found)
     }
 
-    /// Adds the rows of the flushed segments, and ends the read. Begins again if one was replaced and collected meanwhile.
+    /// Adds the rows of the flushed segments, and ends the read. Begins again if a file is faulty, or was collected meanwhile.
     fn open(&mut self, context: &mut Context<'_>, mut found: Vec<Batch>, flushed: &[u64]) {
         let world = &*context.world;
         let is_audit = world.settled_at.is_some_and(|at| at <= self.began);
@@ -195,7 +195,8 @@ impl Reader {
                 || format!("segment {id} is listed as flushed, and has no file at {:?}", world.locations[id]),
             );
 
-            let Some(file) = file else {
+            let readable = if world.is_faulty(&world.locations[id]) { None } else { file };
+            let Some(file) = readable else {
                 self.stage = Stage::Waiting;
                 return;
             };

@@ -51,6 +51,8 @@ pub(super) struct World {
     batches: u64,
     /// The files, by their locations.
     pub(super) storage: BTreeMap<String, Vec<Batch>>,
+    /// The location of a file that a compaction has written wrongly. Nobody can read it until the keeper has mended it.
+    pub(super) faulty: Option<String>,
     /// The location of each segment that somebody has asked about. It never changes.
     pub(super) locations: BTreeMap<u64, String>,
     /// The ids that processes have joined with.
@@ -89,6 +91,7 @@ impl World {
             logs: Default::default(),
             batches: 0,
             storage: BTreeMap::new(),
+            faulty: None,
             locations: BTreeMap::new(),
             participants: Vec::new(),
             acknowledged: BTreeMap::new(),
@@ -118,10 +121,31 @@ impl World {
         self.acknowledged.extend(acknowledged.map(|time| (self.batches, time)));
     }
 
-    /// The rows of a file may be gone from now on.
+    /// The segment of a file may be gone from now on, with its rows.
     pub(super) fn give_up(&mut self, location: &str) {
+        self.ended.extend(self.locations.iter().filter(|(_, at)| *at == location).map(|(id, _)| *id));
+
         for batch in self.storage.get(location).into_iter().flatten() {
             self.acknowledged.remove(&batch.number);
+        }
+    }
+
+    pub(super) fn is_faulty(&self, location: &str) -> bool {
+        self.faulty.as_deref() == Some(location)
+    }
+
+    /// Deletes a file that is called garbage. The rows that a faulty file should have must still be in others.
+    pub(super) fn collect(&mut self, ledger: &mut Ledger, location: &str) {
+        let deleted = self.storage.remove(location).unwrap_or_default();
+        let Some(meant) = self.faulty.as_ref().and_then(|faulty| self.storage.get(faulty)) else { return };
+
+        for batch in deleted.iter().filter(|batch| self.acknowledged.contains_key(&batch.number)) {
+            let is_in = |file: &[Batch]| file.iter().any(|other| other.number == batch.number);
+            let is_readable = self.storage.iter().any(|(other, file)| !self.is_faulty(other) && is_in(file));
+
+            ledger.hold_added(AddedRule::FileKept, is_readable || !is_in(meant), || {
+                format!("{location:?} is called garbage, and {batch:?} is in no other file that can be read")
+            });
         }
     }
 
@@ -151,6 +175,9 @@ impl World {
         segment: u64,
         location: &str,
     ) -> Option<Vec<Batch>> {
+        if self.is_faulty(location) {
+            return None;
+        }
         let file = self.storage.get(location).cloned();
 
         let may_miss = !is_member || self.removed.contains(&node);

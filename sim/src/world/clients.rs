@@ -316,6 +316,9 @@ impl World {
     fn check_taken(&mut self, place: u8, reply: &pb::ClientReply) {
         let client = &self.clients[usize::from(place)];
         let (Some(busy), Some(oracles), None) = (&client.busy, &self.oracles, client.wrong) else { return };
+        if client.added.as_ref().is_some_and(|request| self.store.is_wrong(request)) {
+            return;
+        }
 
         let lacks_level = || {
             let needs_v2 = client.added.as_ref().is_some_and(has_no_released_form);

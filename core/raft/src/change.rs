@@ -230,6 +230,11 @@ impl Raft {
         self.known && self.membership.is_voter(self.id)
     }
 
+    /// Whether this node votes, and no other does.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.is_voter() && self.membership.all_voters().all(|voter| voter == self.id)
+    }
+
     /// Makes a leader replicate to exactly the current members.
     fn follow_members(&mut self) {
         // The first probe of a new member brings it the last entry.

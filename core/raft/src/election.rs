@@ -24,6 +24,10 @@ impl Raft {
         }
 
         self.reset_election_timer();
+        // A sole voter wins as soon as its vote is durable. A new term would need another write, which is no faster.
+        if self.role == Role::Candidate && !self.is_term_durable() && self.is_sole_voter() {
+            return;
+        }
         if !self.may_campaign() || !self.should_campaign() {
             return self.forget_leader();
         }

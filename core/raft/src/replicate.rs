@@ -18,7 +18,8 @@ impl Raft {
     /// A heartbeat is due: checks whether this node still leads, notices lost appends, and tells the followers that it is
     /// alive.
     pub(crate) fn heartbeat_due(&mut self) {
-        if self.is_stalled() {
+        // Nobody could take over from a sole voter, which can still answer reads and renew leases.
+        if self.is_stalled() && !self.is_sole_voter() {
             mark::hit(CoverageMark::DeposedStall);
             self.become_follower(self.hard_state.term, None, StepDown::DiskStall);
             return;

@@ -419,6 +419,27 @@ fn a_leader_whose_disk_stalls_steps_down_and_does_not_campaign() {
 }
 
 #[test]
+fn a_sole_voter_is_elected_and_stays_leader_however_slow_its_disk_is() {
+    let mut bench = Bench::new(1, 1, &[]);
+    // Each election times out before its write counts as stalled.
+    bench.raft.timing.election_max = bench.raft.timing.disk_stall;
+    for _ in 0..10 {
+        bench.deadline();
+    }
+    bench.sync();
+    assert_eq!((bench.raft.role(), bench.raft.term()), (Role::Leader, Term(2)));
+
+    let index = bench.propose("slow");
+    for _ in 0..20 {
+        bench.deadline();
+    }
+    assert!(bench.raft.is_stalled() && bench.raft.commit() < index);
+
+    bench.sync();
+    assert_eq!((bench.raft.role(), bench.raft.term(), bench.raft.commit()), (Role::Leader, Term(2), index));
+}
+
+#[test]
 fn a_node_without_a_vote_neither_votes_nor_campaigns() {
     let mut bench = Bench::new(3, 1, &[]);
     bench.raft.withdraw_vote_right();

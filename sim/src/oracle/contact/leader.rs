@@ -129,8 +129,16 @@ impl NodeView {
         });
     }
 
+    /// Checks that a leader whose disk hangs steps down, if there is another voter to take over.
     fn writes_in_time(&self, ledger: &mut Ledger, step: Stepped<'_>) {
         let Stepped { master, raft, now, timing, late, .. } = step;
+
+        // It takes a new voter into account with its next heartbeat.
+        let is_alone = raft.membership().all_voters().all(|voter| voter == master.id);
+        if is_alone || now.since(self.members_since) <= late {
+            return;
+        }
+
         let hangs = self.writes.front().map_or(Time(0), |(_, at)| *at);
         let hung =
             if self.writes.is_empty() { timing.heartbeat } else { now.since(hangs.max(self.awake_since)) };

@@ -143,6 +143,16 @@ pub(super) fn snapshots(stage: &mut Stage) {
     }
 }
 
+/// A follower falls behind, and the chunks of its snapshot are lost. It is the last fault, so no new leader begins the transfer again.
+pub(super) fn lost_chunks(stage: &mut Stage) {
+    let Some(at_ms) = stage.plan.duration_ms.checked_sub(1_200) else { return };
+    let master = stage.plan.core.as_ref().map_or(0, |core| core.masters[0]);
+    let from = stage.masters().collect();
+
+    stage.fault(at_ms, 700, FaultKind::Isolate { master, way: Way::In });
+    stage.fault(at_ms, 1_190, FaultKind::Filter { from, to: Vec::new(), what: MessageKind::Snapshot });
+}
+
 /// Entries that take several writes.
 pub(super) fn writes(stage: &mut Stage) {
     stage.put(single_fault_scenes::pieces);

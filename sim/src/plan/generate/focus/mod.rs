@@ -46,7 +46,7 @@ const SUBJECTS: [Focus; 30] = [
     focus(THREE_OR_FIVE, &[contention::hot_keys]),
     focus(THREE_OR_FIVE, &[marathons::followers, neighbours::last_moment_ticks]),
     focus(THREE, &[levels::back_and_forth]),
-    focus(THREE, &[marathons::clients, disks::no_room_for_snapshots]),
+    focus(THREE, &[marathons::clients, disks::no_room_for_snapshots, consensus::lost_chunks]),
     focus(THREE, &[jobs::rollouts, neighbours::election]),
     focus(THREE, &[jobs::submitted, neighbours::limited_keys]),
     focus(THREE_OR_FIVE, &[consensus::members]),

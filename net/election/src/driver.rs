@@ -1,13 +1,18 @@
 //! The task that drives a [`LeaderWatcher`].
 
-use crate::{Config, Etcd, Leadership, LeadershipChecker, Member, client::words, now, view::View};
+use crate::{Config, Error, Etcd, Leadership, LeadershipChecker, Member, client::words, now, view::View};
 use futures::{
     FutureExt as _,
     future::{BoxFuture, Fuse, FusedFuture as _},
 };
+use quorate_base::types::Time;
 use quorate_election_core::{Input, Output};
 use quorate_proto::etcd::WatchCreateRequest;
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+
+/// How long the same failure is not logged again. A campaign that is refused is repeated several times in a second.
+const WARN_AGAIN: Duration = Duration::from_mins(1);
 
 /// What an `Election` asks of its driver.
 pub(crate) enum Order {
@@ -46,6 +51,7 @@ pub(crate) async fn drive(
     let View { mut watcher, mut error } = view.borrow().clone();
     let [mut call, mut watch, mut work] = [(); 3].map(|()| Pending::terminated());
     let mut waiter = None::<oneshot::Sender<Leadership>>;
+    let mut warned = None::<(Error, Time)>;
     let mut is_stopping = false;
     let mut input = Input::Deadline;
 
@@ -78,8 +84,12 @@ pub(crate) async fn drive(
                 // `Leadership::ending` learns this from the view.
                 Output::BeforeTransfer => {}
                 Output::Failed(failed) => {
-                    if error.as_ref() != Some(&failed) {
+                    let is_repeated = warned
+                        .as_ref()
+                        .is_some_and(|(last, at)| *last == failed && now().since(*at) < WARN_AGAIN);
+                    if !is_repeated {
                         tracing::warn!(key = %config.key.escape_ascii(), "{failed}");
+                        warned = Some((failed.clone(), now()));
                     }
                     error = Some(failed);
                 }

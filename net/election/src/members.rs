@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 const LATE: Duration = Duration::from_millis(150);
 /// A member hangs if it takes twice as long as another, and this much more.
 const LEEWAY: Duration = Duration::from_millis(100);
-/// If no member reads for this long, they may be electing a leader.
+/// A wait of this length may be one for the etcd's election.
 const ELECTION: Duration = Duration::from_millis(500);
 /// What `etcdctl endpoint health` reads too.
 const PROBED_KEY: &str = "health";
@@ -81,12 +81,21 @@ impl Members {
         delivery: Delivery,
         call: impl Fn(Connection) -> F,
     ) -> Result<T, Status> {
+        self.call_within(*PATIENCE.end(), delivery, call).await
+    }
+
+    pub(crate) async fn call_within<T, F: Future<Output = Result<T, Status>>>(
+        &self,
+        patience: Duration,
+        delivery: Delivery,
+        call: impl Fn(Connection) -> F,
+    ) -> Result<T, Status> {
         let member = self.current.load(Relaxed);
         let mut open = Unanswered { members: self, member, token: self.login.token(), is_answered: false };
 
-        let answer = timeout(*PATIENCE.end(), self.call_from(member, delivery, call)).await;
+        let answer = timeout(patience, self.call_from(member, delivery, call)).await;
         open.is_answered = answer.is_ok();
-        answer.map_err(|_| Status::deadline_exceeded(format!("no answer within {:?}", PATIENCE.end())))?
+        answer.map_err(|_| Status::deadline_exceeded(format!("no answer within {patience:?}")))?
     }
 
     /// A try at a member that seems to hang is not given up: a large message on a slow link looks the same.
@@ -144,9 +153,10 @@ impl Members {
         next
     }
 
-    /// Resolves with the member for another try: one that serves while this one hangs, or this one after all have stalled. It may
-    /// have forwarded the call to a leader that hung.
+    /// Resolves with the member for another try: one that serves while this one hangs, or this one if it serves and still does not
+    /// answer. It may have forwarded the call to a leader that hung.
     async fn second_choice(&self, member: usize) -> usize {
+        let asked = now();
         let mut pause = LATE;
 
         loop {
@@ -158,13 +168,13 @@ impl Members {
             let mut probes = FuturesUnordered::from_iter(others.map(|other| self.serving(other)));
             let outrun = async {
                 let other = probes.next().await;
-                sleep(now().since(begun) + LEEWAY).await;
+                sleep(now().since(begun).min(ELECTION) + LEEWAY).await;
                 other
             };
 
             tokio::select! {
                 biased;
-                _ = self.serving(member) => if now().since(begun) >= ELECTION {
+                _ = self.serving(member) => if now().since(asked) >= ELECTION {
                     sleep(LEEWAY).await;
                     return member;
                 },

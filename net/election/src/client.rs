@@ -2,7 +2,7 @@
 
 use crate::{
     Channel, Config, Error, Holder,
-    login::Login,
+    login::{Connection, Login},
     members::{
         Delivery::{self, AtMostOnce, Repeatable},
         Members, causes,
@@ -16,7 +16,7 @@ use quorate_proto::etcd::{
     lease_client::LeaseClient, maintenance_client::MaintenanceClient, request_op::Request as Operation,
     watch_client::WatchClient,
 };
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
@@ -25,7 +25,7 @@ use {quorate_election_core::PATIENCE, tonic::transport::Endpoint};
 
 /// The time between two pings. etcd closes connections that ping more often than every 5 s.
 #[cfg(not(madsim))]
-const PING: std::time::Duration = std::time::Duration::from_secs(10);
+const PING: Duration = Duration::from_secs(10);
 
 /// A client for the members of one etcd, or the masters of one Quorate. It uses one of them until that fails or hangs. Clones
 /// are cheap.
@@ -41,7 +41,7 @@ impl fmt::Debug for Etcd {
 /// One request, in a stream that stays open for as long as the sender lives: etcd's proxy ends a call whose client has closed it.
 ///
 /// The stream must end then. The transport polls it in a task of its own, which would keep the call open for ever.
-fn held_open<T>(request: T) -> (oneshot::Sender<()>, impl Stream<Item = T>) {
+pub fn held_open<T>(request: T) -> (oneshot::Sender<()>, impl Stream<Item = T>) {
     let (alive, dropped) = oneshot::channel();
     (alive, stream::iter([request]).chain(stream::pending()).take_until(dropped))
 }
@@ -59,7 +59,8 @@ fn only_reads(transaction: &TxnRequest) -> bool {
 }
 
 /// The message of a status, with its innermost cause.
-pub(crate) fn words(status: &Status) -> String {
+#[must_use]
+pub fn words(status: &Status) -> String {
     match causes(status).last().map(ToString::to_string) {
         Some(cause) if !status.message().contains(&cause) => format!("{}: {cause}", status.message()),
         _ => status.message().to_owned(),
@@ -113,6 +114,19 @@ impl Etcd {
     /// etcd's error; or there was no answer within 5 s.
     pub async fn txn(&self, transaction: &TxnRequest) -> Result<TxnResponse, Status> {
         self.deliver(transaction, delivery_of(transaction)).await
+    }
+
+    /// Makes any call that changes nothing, at as many members as it takes.
+    ///
+    /// # Errors
+    /// etcd's error; or there was no answer within `patience`.
+    #[doc(hidden)]
+    pub async fn read<T, F: Future<Output = Result<T, Status>>>(
+        &self,
+        patience: Duration,
+        call: impl Fn(Connection) -> F,
+    ) -> Result<T, Status> {
+        self.0.call_within(patience, Repeatable, call).await
     }
 
     pub(crate) async fn deliver(

@@ -39,6 +39,12 @@ pub use quorate_election_core::{
 /// The messages of etcd's API.
 pub use quorate_proto::etcd;
 pub use reign::{Leadership, Leadership as Reign, WriteError};
+// For the calls of `Etcd::read`.
+#[doc(hidden)]
+pub use {
+    client::{held_open, words},
+    login::{Connection, Token},
+};
 
 #[cfg(not(madsim))]
 use clock::now;

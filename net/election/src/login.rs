@@ -11,11 +11,12 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
 };
 
-pub(crate) type Connection = InterceptedService<Channel, Token>;
+/// A channel to one member, whose calls carry the token.
+pub type Connection = InterceptedService<Channel, Token>;
 
 /// Empty if there is no user, or the etcd has no logins.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Token(Option<AsciiMetadataValue>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Token(Option<AsciiMetadataValue>);
 
 impl Token {
     pub(crate) fn on(self, channel: &Channel) -> Connection {
@@ -95,8 +96,11 @@ impl Login {
         let Some(user) = &self.user else { return Ok(Token::default()) };
 
         match AuthClient::new(Token::default().on(channel)).authenticate(user.clone()).await {
-            Ok(answer) => match answer.into_inner().token.parse() {
-                Ok(token) => Ok(Token(Some(token))),
+            Ok(answer) => match answer.into_inner().token.parse::<AsciiMetadataValue>() {
+                Ok(mut token) => {
+                    token.set_sensitive(true);
+                    Ok(Token(Some(token)))
+                }
                 Err(_) => Err(Status::unauthenticated("the token of the login does not fit into a header")),
             },
             Err(status) if KeyError::of(status.message()) == Some(KeyError::AuthDisabled) => {

@@ -34,6 +34,21 @@ fn refusal_in(status: &Status) -> Option<pb::Refusal> {
     Some(KeyError::of(status.message()).map_or_else(|| refusal(code, status.message()), Into::into))
 }
 
+impl ClientError {
+    /// The refusal in an error of etcd's API. `None`: another member may answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refused_by_etcd(status: &Status) -> Option<Self> {
+        if crate::tls::is_refused(status) {
+            return Some(Self::Refused {
+                code: RefusalCode::Unauthenticated,
+                message: crate::errors::describe(status),
+            });
+        }
+        refusal_in(status).map(|refused| Self::Refused { code: refused.code(), message: refused.message })
+    }
+}
+
 impl Client {
     /// Makes any call of etcd's API, again and again until a master answers. For a change that must be applied only once, there
     /// is `client.call(request.once())`.

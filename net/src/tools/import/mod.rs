@@ -18,8 +18,9 @@ use prost::Message as _;
 use quorate_core::key_error::KeyError;
 use quorate_proto::{
     etcd::{
-        AuthRoleListRequest, AuthUserListRequest, KeyValue, LeaseGrantRequest, LeaseTimeToLiveRequest,
-        SnapshotRequest, auth_client::AuthClient, maintenance_client::MaintenanceClient,
+        AuthRoleListRequest, AuthUserListRequest, KeyValue, LeaseGrantRequest, LeaseLeasesRequest,
+        LeaseTimeToLiveRequest, SnapshotRequest, auth_client::AuthClient, lease_client::LeaseClient,
+        maintenance_client::MaintenanceClient,
     },
     v1 as pb,
 };
@@ -182,7 +183,7 @@ impl Import {
     }
 
     /// Copies changes until `cut_over` resolves, and then up to the source's revision at that moment. That revision is reached,
-    /// because every revision has an event. Calls `following` whenever a watch has begun.
+    /// because every revision has an event. Calls `following` whenever a watch has begun before the cut-over.
     ///
     /// # Errors
     /// As [`copy`](Self::copy).
@@ -201,6 +202,8 @@ impl Import {
                 biased;
                 () = &mut cut_over, if last.is_none() => {
                     last = Some(self.source_revision().await?);
+                    // The writers wait from now on, and the watch may be at a member that hangs. This one has just answered.
+                    changes = self.source.changes(self.copied + 1).ready_chunks(self.batch.keys);
                     continue;
                 }
                 Some(responses) = changes.next() => responses,
@@ -210,7 +213,7 @@ impl Import {
                 Ok(responses) => {
                     failing_until = None;
                     self.source.has_answered();
-                    if responses.iter().any(|response| response.created) {
+                    if last.is_none() && responses.iter().any(|response| response.created) {
                         following();
                     }
 
@@ -322,7 +325,14 @@ impl Import {
     /// This is the last step, and each lease gets its whole time: until the switch, its owner renews it at the source. A lease
     /// that has ended there gets the shortest time, so that its keys expire here as well.
     async fn copy_leases(&mut self) -> Result<usize, ClientError> {
-        let alive = self.source.call(|client, _| async move { client.leases().await }).await?;
+        let list = |member| async {
+            LeaseClient::new(member)
+                .max_decoding_message_size(usize::MAX)
+                .lease_leases(LeaseLeasesRequest {})
+                .await
+        };
+        let alive =
+            Vec::from_iter(self.source.call_etcd(list).await?.leases.into_iter().map(|lease| lease.id));
         self.leases.extend(&alive);
 
         // All is read before the first grant: an import that has granted leases cannot be resumed.
@@ -337,9 +347,10 @@ impl Import {
 
     /// The grant that copies a lease of the source.
     async fn grant_for(&self, id: i64) -> Result<LeaseGrantRequest, ClientError> {
-        let ask =
-            |client: Client, _| async move { client.lease(LeaseTimeToLiveRequest { id, keys: false }).await };
-        Ok(LeaseGrantRequest { id, ttl: self.source.call(ask).await?.granted_ttl })
+        let ask = |member| async move {
+            LeaseClient::new(member).lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false }).await
+        };
+        Ok(LeaseGrantRequest { id, ttl: self.source.call_etcd(ask).await?.granted_ttl })
     }
 
     async fn grant(&self, grant: LeaseGrantRequest) -> Result<(), ClientError> {

@@ -2,26 +2,29 @@
 
 use crate::{
     Client, ClientError, ClientOptions, ClientStream, Credentials, Login,
-    dial::Connection,
     shared::{
-        limits::{IMPORT_PAGE, IMPORT_PAUSE},
-        rt::{self, Duration, Instant, lock},
+        limits::{CALL_TIMEOUT, IMPORT_PAGE, IMPORT_PAUSE},
+        rt::{self, Duration, Instant, oneshot},
     },
 };
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, future::ready, stream};
 use prost::Message as _;
+use quorate_core::key_error::KeyError;
+use quorate_election::{Etcd, held_open, words};
 use quorate_proto::{
     etcd::{
-        AuthenticateRequest, RangeRequest, RangeResponse, UNBOUNDED, WatchCreateRequest, WatchResponse,
-        auth_client::AuthClient, kv_client::KvClient,
+        AuthenticateRequest, RangeRequest, RangeResponse, UNBOUNDED, WatchCreateRequest, WatchRequest,
+        WatchResponse, kv_client::KvClient, watch_client::WatchClient,
     },
     v1::RefusalCode,
 };
-use std::sync::{
-    Mutex,
-    atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tonic::{Response, Status, Streaming, service::interceptor::InterceptedService};
 
-/// Connects to the source and logs in. It is used repeatedly, because a token may expire before the import ends.
+/// A channel to one member of the source, with the user's token or with the login of the credentials.
+pub(super) type Connection = InterceptedService<quorate_election::Connection, Login>;
+
+/// How to reach the source.
 pub struct SourceConnector {
     /// The client addresses of the source.
     pub endpoints: Vec<String>,
@@ -37,35 +40,102 @@ pub struct SourceConnector {
     pub on_outage: fn(&ClientError),
 }
 
-impl SourceConnector {
-    async fn open(&self) -> Result<Client, ClientError> {
-        let source = Client::with_credentials(&self.endpoints, self.options, self.credentials.clone())?;
-        let Some(user) = &self.user else { return Ok(source) };
-
-        let log_in = |channel| async { AuthClient::new(channel).authenticate(user.clone()).await };
-        let login = Login::token(&source.call_etcd(log_in).await?.token);
-        Client::with_credentials(
-            &self.endpoints,
-            self.options,
-            Credentials { login, ..self.credentials.clone() },
-        )
-    }
+/// The members of the source, behind the client that elections use too.
+#[derive(Clone)]
+struct Members {
+    etcd: Etcd,
+    endpoints: Vec<String>,
+    login: Login,
+    request_timeout: Duration,
 }
 
-/// Whether a token is no longer valid. For signed tokens a real etcd says so only in its text, and so it does when it cancels a
-/// watch; older releases then blame a permission.
-fn lacks_login(error: &ClientError) -> bool {
-    const TEXTS: [&str; 3] = ["invalid auth token", "revision of auth store is old", "permission denied"];
+impl Members {
+    fn of(connector: &SourceConnector) -> Result<Self, ClientError> {
+        let SourceConnector { endpoints, options, credentials, user, .. } = connector;
 
-    match error {
-        ClientError::Refused { code: RefusalCode::Unauthenticated, .. } => true,
-        ClientError::Refused { code: RefusalCode::Invalid, message } => {
-            TEXTS.iter().any(|it| message.contains(it))
+        // Endpoints are spelled as for the client library.
+        let endpoints = Client::with_credentials(endpoints, *options, credentials.clone())?.endpoints();
+        let mut channels = Vec::new();
+        for endpoint in &endpoints {
+            let channel = credentials.etcd_channel(endpoint, CALL_TIMEOUT);
+            channels
+                .push(channel.map_err(|why| ClientError::BadEndpoint { endpoint: endpoint.clone(), why })?);
         }
-        _ => false,
+
+        let etcd = Etcd::over(channels).expect("a client has an endpoint");
+        let (etcd, login) = match user {
+            Some(user) => (etcd.with_login(&user.name, &user.password), Login::default()),
+            None => (etcd, credentials.login.clone()),
+        };
+        Ok(Self { etcd, endpoints, login, request_timeout: options.request_timeout })
+    }
+
+    async fn read<T: Send, F: Future<Output = Result<T, Status>> + Send>(
+        &self,
+        call: impl Fn(Connection) -> F + Send + Sync,
+    ) -> Result<T, ClientError> {
+        // Boxed, so that the client's code is compiled once for each type of answer.
+        let call: &(dyn Fn(_) -> _ + Sync) =
+            &|member| call(Connection::new(member, self.login.clone())).boxed();
+        self.etcd.read(self.request_timeout, call).boxed().await.map_err(|status| self.error_of(&status))
+    }
+
+    fn error_of(&self, status: &Status) -> ClientError {
+        ClientError::refused_by_etcd(status).unwrap_or_else(|| ClientError::Unreachable {
+            endpoints: self.endpoints.clone(),
+            last: words(status),
+        })
     }
 }
 
+/// An open watch.
+struct Watch {
+    responses: Streaming<WatchResponse>,
+    /// Keeps the stream of requests open.
+    _alive: oneshot::Sender<()>,
+}
+
+impl Watch {
+    /// Also returns the first response, because that is where etcd refuses a token.
+    async fn open(member: Connection, request: WatchCreateRequest) -> Result<(WatchResponse, Self), Status> {
+        let (alive, requests) = held_open(WatchRequest::from(request));
+
+        // One revision may have any number of events.
+        let responses =
+            WatchClient::new(member).max_decoding_message_size(usize::MAX).watch(requests).await?;
+        Self { responses: responses.into_inner(), _alive: alive }.next().await
+    }
+
+    async fn next(mut self) -> Result<(WatchResponse, Self), Status> {
+        let response =
+            self.responses.message().await?.ok_or_else(|| Status::unavailable("the watch has ended"))?;
+
+        if !response.canceled {
+            Ok((response, self))
+        } else if response.compact_revision != 0 {
+            Err(Status::out_of_range(KeyError::Compacted.text()))
+        } else if response.cancel_reason.contains("permission denied") {
+            // Older releases of etcd say this of a token that has ended.
+            Err(Status::permission_denied(response.cancel_reason))
+        } else {
+            Err(Status::invalid_argument(response.cancel_reason))
+        }
+    }
+}
+
+/// Whether even a new token was refused, because the source has restarted or changed its users just after the login.
+fn has_lost_token(error: &ClientError) -> bool {
+    const TEXTS: [&str; 2] = ["invalid auth token", "revision of auth store is old"];
+
+    matches!(error, ClientError::Refused { code: RefusalCode::Unauthenticated | RefusalCode::Invalid, message }
+        if TEXTS.iter().any(|text| message.contains(text)))
+}
+
+async fn read_range(member: Connection, request: RangeRequest) -> Result<RangeResponse, Status> {
+    Ok(KvClient::new(member).max_decoding_message_size(usize::MAX).range(request).await?.into_inner())
+}
+
+/// Reads keys of the target.
 pub(super) async fn range(cluster: &Client, request: RangeRequest) -> Result<RangeResponse, ClientError> {
     let range = |channel| async {
         KvClient::new(channel).max_decoding_message_size(usize::MAX).range(request.clone()).await
@@ -104,29 +174,35 @@ impl PageSize {
 
 pub(super) struct Source {
     connector: SourceConnector,
-    client: Mutex<Client>,
+    members: Members,
     /// An outage was reported, and no call has been answered since.
     is_down: AtomicBool,
 }
 
 impl Source {
-    /// Also returns the count of all keys. Fails at once if the source does not answer.
+    /// Also returns the count of all keys. It waits for that only as long as for one request, because the endpoints may be wrong.
     pub(super) async fn open(connector: SourceConnector) -> Result<(Self, RangeResponse), ClientError> {
-        let client = connector.open().await?;
-        let counted = range(&client, counting(0)).await?;
-        Ok((Self { connector, client: Mutex::new(client), is_down: AtomicBool::new(false) }, counted))
+        let members = Members::of(&connector)?;
+        let until = Instant::now() + connector.options.deadline;
+
+        let counted = loop {
+            match members.read(|member| read_range(member, counting(0))).await {
+                Err(error) if error.retryable() && Instant::now() < until => rt::sleep(IMPORT_PAUSE).await,
+                counted => break counted?,
+            }
+        };
+        Ok((Self { connector, members, is_down: AtomicBool::new(false) }, counted))
     }
 
     /// Makes a call until it is answered, or the patience ends. `call` also gets the number of its tries that have failed.
-    pub(super) async fn call<T, F: Future<Output = Result<T, ClientError>>>(
+    async fn call<T: Send, F: Future<Output = Result<T, Status>> + Send>(
         &self,
-        call: impl Fn(Client, u32) -> F,
+        call: impl Fn(Connection, u32) -> F + Send + Sync,
     ) -> Result<T, ClientError> {
         let until = Instant::now() + self.connector.patience;
         let mut failed = 0;
         loop {
-            let client = lock(&self.client).clone();
-            match call(client, failed).await {
+            match self.members.read(|member| call(member, failed)).await {
                 Ok(answer) => {
                     self.has_answered();
                     return Ok(answer);
@@ -139,7 +215,7 @@ impl Source {
 
     /// Prepares the next try after an error. Fails if another try is of no use, or too late.
     pub(super) async fn recover(&self, error: ClientError, until: Instant) -> Result<(), ClientError> {
-        let needs_login = self.connector.user.is_some() && lacks_login(&error);
+        let needs_login = self.connector.user.is_some() && has_lost_token(&error);
         if !(needs_login || error.retryable()) || Instant::now() >= until {
             return Err(error);
         }
@@ -149,13 +225,6 @@ impl Source {
         }
 
         rt::sleep(IMPORT_PAUSE).await;
-        if needs_login {
-            match self.connector.open().await {
-                Ok(client) => *lock(&self.client) = client,
-                Err(error) if error.retryable() => {}
-                Err(error) => return Err(error),
-            }
-        }
         Ok(())
     }
 
@@ -169,17 +238,16 @@ impl Source {
     }
 
     /// Makes any call of etcd's API.
-    pub(super) async fn call_etcd<T, F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send>(
+    pub(super) async fn call_etcd<T: Send, F: Future<Output = Result<Response<T>, Status>> + Send>(
         &self,
         call: impl Fn(Connection) -> F + Send + Sync,
     ) -> Result<T, ClientError> {
-        let call = &call;
-        self.call(|client, _| async move { client.call_etcd(call).await }).await
+        Ok(self.call(|member, _| call(member)).await?.into_inner())
     }
 
     /// The number of keys at a revision (0 = the newest), and the newest revision.
     pub(super) async fn count(&self, revision: i64) -> Result<(i64, i64), ClientError> {
-        let counted = self.call(|client, _| async move { range(&client, counting(revision)).await }).await?;
+        let counted = self.call(|member, _| read_range(member, counting(revision))).await?;
         Ok((counted.count, counted.header.unwrap_or_default().revision))
     }
 
@@ -190,10 +258,10 @@ impl Source {
         size: &mut PageSize,
     ) -> Result<RangeResponse, ClientError> {
         let usual = size.keys;
-        let read = |client, failed| async move {
+        let read = |member, failed| async move {
             let keys = if failed == 0 { usual } else { 1 };
             let begun = Instant::now();
-            let page = range(&client, RangeRequest { limit: keys as i64, ..request.clone() }).await?;
+            let page = read_range(member, RangeRequest { limit: keys as i64, ..request.clone() }).await?;
             Ok((page, keys, begun.elapsed()))
         };
 
@@ -203,10 +271,18 @@ impl Source {
         Ok(page)
     }
 
-    /// Watches all keys, from a revision on.
+    /// Watches all keys, from a revision on, until the first error.
     pub(super) fn changes(&self, start_revision: i64) -> ClientStream<WatchResponse> {
         let all =
             WatchCreateRequest { key: UNBOUNDED, range_end: UNBOUNDED, start_revision, ..Default::default() };
-        lock(&self.client).watch(all)
+        let members = self.members.clone();
+
+        let opened = async move {
+            let (first, watch) = members.read(|member| Watch::open(member, all.clone())).await?;
+            let later = stream::try_unfold(watch, |watch| watch.next().map_ok(Some));
+            let later = later.map(move |next| next.map_err(|status| members.error_of(&status)));
+            Ok(stream::once(ready(Ok(first))).chain(later))
+        };
+        opened.try_flatten_stream().boxed()
     }
 }

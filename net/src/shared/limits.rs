@@ -293,6 +293,8 @@ pub const TASK_BEGINNING: Duration = Duration::from_secs(5);
 
 /// The most bytes of a file in one key of a metastore. etcd takes requests of 1.5 MiB.
 pub const METASTORE_PIECE_BYTES: usize = 512 * 1024;
+/// The least to which that is lowered for an etcd with a lower limit.
+pub(crate) const METASTORE_LEAST_PIECE_BYTES: usize = 4 * 1024;
 /// Into how many keys such a piece of a value file is cut, because a read fetches whole keys. etcd takes 128 in a transaction.
 pub const METASTORE_VALUE_PIECES: usize = 32;
 /// The size of a log segment in a metastore. A log segment has a key for each sync, and etcd stalls while it deletes them.

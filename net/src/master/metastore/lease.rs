@@ -137,7 +137,7 @@ impl Lease {
     }
 
     /// Returns the check by which the driver learns that the lease has ended.
-    pub(super) fn tenure(&self) -> Tenure {
+    pub(crate) fn tenure(&self) -> Tenure {
         let until = Arc::clone(&self.until);
         Box::new(move || (time().0 >= until.load(SeqCst)).then_some(OUSTED))
     }

@@ -38,7 +38,7 @@ impl Metastore {
     /// Waits until the etcd answers, and no other process has the files.
     ///
     /// # Errors
-    /// A setting is wrong, or the prefix has keys that no master wrote.
+    /// A setting is wrong, the etcd's limits are too low, or the prefix has keys that no master wrote.
     pub async fn open(config: MetastoreConfig) -> Result<Self, String> {
         let opened = Self::open_unless(config, std::future::pending()).await?;
         Ok(opened.expect("nothing has interrupted it"))
@@ -53,8 +53,16 @@ impl Metastore {
         interrupt: impl Future<Output = ()>,
     ) -> Result<Option<Self>, String> {
         let location = config.location();
-        let acquired = Lease::acquire(config, FileSizes::default(), interrupt).await?;
-        Ok(acquired.map(|(lease, files)| Self { disk: Arc::new(EtcdDisk::new(files, location)), lease }))
+        let Some((lease, mut files)) = Lease::acquire(config, FileSizes::default(), interrupt).await? else {
+            return Ok(None);
+        };
+
+        if let Err(why) = files.fit_limits().await {
+            // If this fails, the lease expires by itself.
+            drop(lease.release().await);
+            return Err(format!("{location}: {why}"));
+        }
+        Ok(Some(Self { disk: Arc::new(EtcdDisk::new(files, location)), lease }))
     }
 
     /// Opens the files for reading while another process may have them, and may delete any of them at any time.

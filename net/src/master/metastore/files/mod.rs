@@ -9,6 +9,8 @@
 //! A sync writes only what is new, so the etcd's history grows with the log and no faster. Each transaction compares and
 //! increments `written`, so a transaction that is sent again, or arrives late, does nothing.
 
+mod limits;
+
 use crate::{
     shared::limits::{METASTORE_PAGE_KEYS, METASTORE_PIECE_BYTES, METASTORE_VALUE_PIECES},
     storage::values,
@@ -51,8 +53,7 @@ impl Default for FileSizes {
 
 impl FileSizes {
     /// Where the pieces of one transaction with so many bytes begin. Without any byte there is still one, which cuts its file.
-    fn starts(self, length: usize, has_values: bool) -> impl Iterator<Item = usize> + Clone {
-        let pieces = if has_values { METASTORE_VALUE_PIECES } else { 1 };
+    fn starts(self, length: usize, pieces: usize) -> impl Iterator<Item = usize> + Clone {
         (0..length.max(1)).step_by(self.piece_bytes.div_ceil(pieces))
     }
 }
@@ -82,6 +83,8 @@ struct Keys<S> {
     store: S,
     root: String,
     sizes: FileSizes,
+    /// How many pieces of a value file one transaction has at most.
+    value_pieces: usize,
     /// How many transactions were applied.
     written: u64,
     /// Why a transaction has failed. All later ones fail for the same reason, without being sent.
@@ -176,7 +179,7 @@ impl<S: Store> Keys<S> {
         while let Some(unsynced) = file.unsynced.as_mut().filter(|it| it.len() >= keep) {
             let offset = file.stored;
             let length = unsynced.len().min(self.sizes.piece_bytes);
-            let starts = self.sizes.starts(length, file.has_values);
+            let starts = self.sizes.starts(length, if file.has_values { self.value_pieces } else { 1 });
             let puts = starts.clone().zip(starts.clone().skip(1).chain([length])).map(|(start, end)| {
                 PutRequest::of(self.piece(file.number, offset + start as u64), unsynced[start..end].to_vec())
                     .into()
@@ -330,7 +333,14 @@ impl<S: Store> Keys<S> {
 
 impl<S: Store> EtcdFiles<S> {
     pub(super) async fn open(store: S, root: &str, sizes: FileSizes) -> io::Result<Self> {
-        let mut keys = Keys { store, root: root.to_owned(), sizes, written: 0, failed: None };
+        let mut keys = Keys {
+            store,
+            root: root.to_owned(),
+            sizes,
+            value_pieces: METASTORE_VALUE_PIECES,
+            written: 0,
+            failed: None,
+        };
         let files = keys.load().await?;
         Ok(Self { keys, files })
     }

@@ -112,7 +112,7 @@ impl SnapshotCommand {
         match self {
             Self::Save(args) => super::block(args.run(shared), true),
             Self::Status(args) => args.run(shared.output),
-            Self::Restore(args) => args.run(shared.output),
+            Self::Restore(args) => args.run(shared.output, shared.timeout),
         }
     }
 }
@@ -232,7 +232,7 @@ impl RestoreArgs {
         Ok(layer)
     }
 
-    fn run(self, format: Format) -> Result<(), Failure> {
+    fn run(self, format: Format, timeout: Duration) -> Result<(), Failure> {
         let layer = self.layer()?;
         let members = layer.read("members", Default::default(), parse_members)?;
         let node = NodeId(layer.read("node", 0, |text| parse_number(text, 1, u64::MAX))?);
@@ -279,15 +279,11 @@ impl RestoreArgs {
             Some(external) => {
                 let fill = async {
                     let busy = || {
-                        Failure::unreachable(
-                            "the metastore does not answer, or a master with this node runs on it",
-                        )
+                        Failure::unreachable("the metastore does not answer, or a master with this node runs on it")
+                            .with_next("the lease of one that was killed lasts for its metastore_ttl: give a longer --timeout")
                     };
-                    let opened = tokio::time::timeout(
-                        Duration::from_secs(2 * u64::from(external.ttl)),
-                        Metastore::open(external),
-                    );
-                    let metastore = opened.await.map_err(|_| busy())?.map_err(Failure::refused)?;
+                    let opened = Metastore::open_unless(external, tokio::time::sleep(timeout)).await;
+                    let metastore = opened.map_err(Failure::refused)?.ok_or_else(busy)?;
 
                     let made = restore(&*metastore.disk(), saved, options);
                     let location = metastore.disk().location();

@@ -103,6 +103,8 @@ def test_a_snapshot_is_restored_into_an_etcd_and_keys_of_others_are_left_alone()
         refused(1, f"etcd://{store.address}/q/1", PROGRAM, "snapshot", "restore", "file", *flags, f"etcd://{store.address}/q")
         start(store, new, "--members", listed([new]))
         assert quorate(new, "kv", "get", "k") == "v"
+        busy = (*flags, f"etcd://{store.address}/q", "--timeout", "200ms")
+        refused(3, "a longer --timeout", "env", "QUORATE_METASTORE_TTL=1h", PROGRAM, "snapshot", "restore", "file", *busy)
         store.etcdctl("put", "/mine/1/color", "red")
         refused(1, '"/mine/1/color" is not of a master', PROGRAM, "server", *flags, f"etcd://{store.address}/mine")
         assert store.etcdctl("get", "--prefix", "/mine").split() == ["/mine/1/color", "red"]

@@ -26,6 +26,15 @@ fn what_cannot_be_done_with_keys_is_refused_by_its_cause() {
     for line in ["kv put a 1", "kv put a 2", "kv compact 3"] {
         run(line).ok();
     }
+
+    // What etcd's API takes can be read, deleted and put back.
+    let long = "k".repeat(5_000);
+    for line in [format!("kv put {long} 1"), format!("kv get {long}"), format!("kv delete {long}")] {
+        run(&line).ok();
+    }
+    run(&format!("kv get {long}")).refused(1, &["there is no key"]);
+    cluster.cli().run_with(&["kv", "put", "large", "-"], &vec![b'x'; 1_200_000]).ok();
+
     run("kv get a --revision 2").refused(1, &["compacted"]);
     run("kv get a --revision 9").refused(1, &["future revision"]);
     run("kv watch a --revision 2").refused(1, &["begins with 3"]);

@@ -89,7 +89,7 @@ fn messages_over_their_limits_are_refused_and_the_connection_lives() {
         assert_eq!(api.get(key, false).expect("it reads").item, None, "what was refused is not there");
     }
     let cli = cluster.cli();
-    cli.run_with(&["kv", "put", "stdin", "-"], &vec![b'x'; megabyte + 1]).refused(1, &["1048576"]);
+    cli.run_with(&["kv", "put", "stdin", "-"], &vec![b'x'; 2 * megabyte]).refused(1, &["1572864"]);
     cli.run_with(&["kv", "put", "stdin", "-"], b"from stdin").ok();
     assert_eq!(cli.run(&["kv", "get", "stdin"]).ok(), "from stdin");
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
-use quorate_core::limits::{PAGE_ITEMS, VALUE_BYTES};
+use quorate_core::limits::{KEY_BYTES, PAGE_ITEMS, REQUEST_BYTES, VALUE_BYTES};
 use quorate_proto::{
     etcd::{CompactionRequest, PutRequest, TxnRequest},
     v1 as pb,
@@ -138,15 +138,13 @@ impl KvCommand {
         let cluster = shared.cluster()?;
         let format = shared.output;
         match self {
-            Self::Put { key, value, lease: None } => {
-                revised(format, cluster.put(bytes(key), read_value(value)?).await?.revision.cast_signed())
-            }
-            Self::Put { key, value, lease: Some(lease) } => {
-                let put = PutRequest { lease, ..PutRequest::of(bytes(key), read_value(value)?) };
-                revised(format, change(&cluster, TxnRequest::of(put)).await?.revision)
+            Self::Put { key, value, lease } => {
+                revised(format, put(&cluster, bytes(key), read_value(value)?, lease).await?)
             }
             Self::Get(args) => args.run(&cluster, format).await,
-            Self::Delete(keys) if keys.are_many() => keys.delete(&cluster, format).await,
+            Self::Delete(keys) if keys.are_many() || keys.key.len() > KEY_BYTES => {
+                keys.delete(&cluster, format).await
+            }
             Self::Delete(keys) => {
                 let key = bytes(keys.key);
                 let reply = cluster.delete(key.clone()).await?;
@@ -171,6 +169,16 @@ impl KvCommand {
             Self::Limits(args) => args.run(&cluster, format).await,
         }
     }
+}
+
+/// Sets a key, and returns the revision. A plain put works at every feature level, but has lower limits than a transaction.
+async fn put(cluster: &Client, key: Bytes, value: Bytes, lease: Option<i64>) -> Result<i64, Failure> {
+    if lease.is_none() && key.len() <= KEY_BYTES && value.len() <= VALUE_BYTES {
+        return Ok(cluster.put(key, value).await?.revision.cast_signed());
+    }
+
+    let put = PutRequest { lease: lease.unwrap_or(0), ..PutRequest::of(key, value) };
+    Ok(change(cluster, TxnRequest::of(put)).await?.revision)
 }
 
 impl CasArgs {
@@ -325,7 +333,7 @@ fn read_value(value: OsString) -> Result<Bytes, Failure> {
     }
 
     let mut read = Vec::new();
-    let max = VALUE_BYTES as u64;
+    let max = REQUEST_BYTES as u64;
     std::io::stdin()
         .take(max + 1)
         .read_to_end(&mut read)

@@ -9,6 +9,7 @@ use crate::{
 };
 use clap::Args;
 use futures::TryStreamExt as _;
+use quorate_core::limits::KEY_BYTES;
 use quorate_proto::{
     etcd::{
         DeleteRangeRequest, Event, KeyValue, RangeRequest, TxnRequest, UNBOUNDED, WatchCreateRequest,
@@ -93,7 +94,7 @@ impl GetArgs {
     pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
         let many = self.keys.are_many();
         let key = bytes(self.keys.key.clone());
-        if !many && !self.count && self.revision.is_none() {
+        if !many && !self.count && self.revision.is_none() && key.len() <= KEY_BYTES {
             // Unlike a range, a plain get works at every feature level.
             let reply = cluster.call(pb::GetRequest { key: key.clone(), stale: self.stale }).await?;
             return print_value(&key, reply.item, format);

@@ -14,6 +14,7 @@ fn limits() -> Limits {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn a_seed_gives_the_same_hash_twice_and_through_a_saved_plan() {
     for seed in 0..SEEDS {
         let plan = generate(seed, &limits());
@@ -27,6 +28,7 @@ fn a_seed_gives_the_same_hash_twice_and_through_a_saved_plan() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn neither_the_log_nor_the_oracles_change_a_run() {
     for seed in 0..SEEDS {
         let plan = generate(seed, &limits());
@@ -38,6 +40,7 @@ fn neither_the_log_nor_the_oracles_change_a_run() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn threads_change_nothing() {
     let job = |threads| Job { limits: limits(), ..Job::new(0..SEEDS, threads) };
     let (one, three) = (run(&job(1), |_| ()), run(&job(3), |_| ()));

@@ -116,6 +116,7 @@ fn every_plan_is_in_the_index_once_and_holds_a_rule_of_the_simulator() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn without_their_bugs_all_plans_are_clean() {
     for known in index().iter().filter(|known| known.bug.is_some()) {
         clean(known, &plan(known));
@@ -123,6 +124,7 @@ fn without_their_bugs_all_plans_are_clean() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn the_plan_of_each_real_bug_still_gets_to_where_it_showed() {
     for known in index().iter().filter(|known| known.reaches.is_some() || known.open) {
         let plan = plan(known);

@@ -34,7 +34,7 @@ pub(crate) const SIMULATED_CRATES: &str =
     "--profile seeds --package quorate-sim --package quorate-net --package quorate-client";
 
 /// The integration tests that do more in an optimised build. The others would repeat the stage `unit`.
-pub(crate) const OPTIMISED_TESTS: [&str; 3] = ["determinism", "seeds", "tapes"];
+pub(crate) const OPTIMISED_TESTS: [&str; 4] = ["determinism", "plans", "seeds", "tapes"];
 /// Those that only the simulated build has.
 pub(crate) const STACK_TESTS: [&str; 2] = ["simulated", "stack"];
 

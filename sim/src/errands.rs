@@ -33,7 +33,10 @@ impl Errand {
             ActionKind::DatabaseTask { .. } => Request::Released(operator::database_source()),
             ActionKind::Skip { .. } => Request::Released(pb::ListSourcesRequest::default().into()),
             ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
-            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } | ActionKind::Store { .. } => {
+            ActionKind::Tls { .. }
+            | ActionKind::BreakStreams { .. }
+            | ActionKind::Metastore { .. }
+            | ActionKind::Store { .. } => {
                 unreachable!("it is no request")
             }
             #[cfg(test)]

@@ -87,6 +87,8 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         "the authority was changed",
         "a power loss was rehearsed",
         "break_streams",
+        "a master has started from its etcd",
+        "the etcd has lost a call",
     ];
     for what in usual.into_iter().chain(services).chain(faults).chain(members).chain(ends).chain(planned) {
         assert!(summary.counts.get(what).is_some_and(|count| *count > 0), "{what} never happened");
@@ -100,7 +102,13 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         Rule::OneWriter,
         Rule::ActsAlone,
     ];
-    let added = [AddedRule::CertificateChecked, AddedRule::CertificateTaken].map(AddedRule::name);
+    let added = [
+        AddedRule::CertificateChecked,
+        AddedRule::CertificateTaken,
+        AddedRule::NothingLost,
+        AddedRule::HangPassed,
+    ]
+    .map(AddedRule::name);
     for rule in shared.into_iter().chain(Rule::OF_THE_STACK).map(Rule::name).chain(added) {
         assert!(summary.looked[rule] > 0, "{rule} was never looked at");
     }

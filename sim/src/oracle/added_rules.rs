@@ -50,6 +50,8 @@ added_rules! {
     MemoryKept = "S14 segments stay within the memory of a query node, and the nodes of a tenant" within SegmentFull,
     CertificateChecked = "U5 TLS lets nobody in whose certificate is bad" within LoginTrue,
     CertificateTaken = "U6 a good certificate is taken, also while the files change" within LoginTrue,
+    NothingLost = "L9 no task, lock or reign is lost while the masters and their etcd have majorities" within LockedWork,
+    HangPassed = "L10 a hung member of an etcd costs less than a second" within LockPasses,
 }
 
 /// Any rule.

@@ -47,9 +47,27 @@ pub(crate) enum ActionKind {
     BreakStreams { client: u8, luck: u32 },
     /// On the core level, a client runs a process of a small vector store, which is killed when the action ends.
     Store { client: u8, part: StorePart, luck: u32 },
+    /// On the stack level, something happens to an etcd. The masters of a plan with this action keep their files there.
+    Metastore { trouble: EtcdTrouble, luck: u32 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
+}
+
+/// What happens to the etcd of external mode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum EtcdTrouble {
+    FollowerHangs,
+    /// The others elect a new one, and the writes that they have forwarded meanwhile are lost.
+    LeaderHangs,
+    /// All answers take longer.
+    Slow,
+    TokensEnd,
+    /// All members hang.
+    Outage,
+    /// After an outage, the same keys are served from a new log.
+    Restore,
 }
 
 /// The kinds of processes of a vector store.
@@ -151,6 +169,7 @@ impl ActionKind {
             Self::Tls { .. } => "tls",
             Self::BreakStreams { .. } => "break_streams",
             Self::Store { .. } => "store",
+            Self::Metastore { .. } => "metastore",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

@@ -17,7 +17,7 @@ mod steps;
 mod tests;
 mod validate;
 
-pub(crate) use action::{Action, ActionKind, JobEdit, RareRequest, StorePart, TlsStep};
+pub(crate) use action::{Action, ActionKind, EtcdTrouble, JobEdit, RareRequest, StorePart, TlsStep};
 pub use damageable::Damageable;
 pub use fault::{Fault, FaultKind, MessageKind, Way};
 pub use full::FullPlan;

@@ -2,6 +2,7 @@
 
 use super::{MILLISECOND, Simulation};
 use crate::plan::{Action, ActionKind};
+use quorate_core::random::Rng;
 
 /// The client that makes the requests of an action on this level, if any does.
 pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
@@ -15,6 +16,7 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
         // The oracles for these are those of the core level.
         ActionKind::Rare { .. } | ActionKind::Store { .. } => None,
+        ActionKind::Metastore { .. } => None,
         #[cfg(test)]
         ActionKind::Idle { .. } => None,
     }
@@ -29,7 +31,7 @@ impl Simulation {
         }
 
         self.world().event("", "fault", || format!("{number} for {} ms: {:?}", action.for_ms, action.kind));
-        if !Self::begin_action(&action.kind) {
+        if !self.begin_action(&action) {
             return;
         }
         self.world().count(action.kind.name());
@@ -41,8 +43,14 @@ impl Simulation {
     }
 
     /// Returns whether the action had an effect.
-    const fn begin_action(kind: &ActionKind) -> bool {
-        match *kind {
+    fn begin_action(&self, action: &Action) -> bool {
+        match action.kind {
+            ActionKind::Metastore { trouble, luck } => {
+                let mut world = self.world();
+                let during = world.time()..action.end_ms(world.plan.duration_ms) * MILLISECOND;
+                world.etcd().suffer(trouble, during, &mut Rng::new(luck.into(), 0));
+                true
+            }
             ActionKind::Define { .. }
             | ActionKind::PlanJob { .. }
             | ActionKind::EditJob { .. }
@@ -51,7 +59,7 @@ impl Simulation {
             | ActionKind::Rare { .. }
             | ActionKind::Store { .. }
             | ActionKind::Tls { .. }
-            | ActionKind::BreakStreams { .. } => client_of(kind).is_some(),
+            | ActionKind::BreakStreams { .. } => client_of(&action.kind).is_some(),
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
@@ -68,7 +76,8 @@ impl Simulation {
             | ActionKind::Rare { .. }
             | ActionKind::Store { .. }
             | ActionKind::Tls { .. }
-            | ActionKind::BreakStreams { .. } => {}
+            | ActionKind::BreakStreams { .. }
+            | ActionKind::Metastore { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

@@ -1,7 +1,7 @@
 //! The log and the snapshots of a simulated machine. Accesses take time, and the oracles see what becomes durable. If a
 //! disk is halted because its process is about to be killed, the process never learns the result of its last write.
 
-use super::Simulation;
+use super::{Simulation, metastore::disk::Mirror};
 use crate::draw::{Purpose, again, within};
 use prost::bytes::Bytes;
 use quorate_core::{
@@ -13,7 +13,7 @@ use quorate_net::{
     rt::{Duration, sleep},
     storage::{SnapshotStore, Storage},
 };
-use std::future::pending;
+use std::{future::pending, sync::Arc};
 
 /// The error of an unreadable disk.
 pub(super) const UNREADABLE: &str = "simulated: nothing can be read";
@@ -24,6 +24,8 @@ pub(super) struct Watched<T> {
     pub(super) inner: T,
     pub(super) place: usize,
     pub(super) simulation: Simulation,
+    /// The disk below it, in external mode.
+    pub(super) mirror: Option<Arc<Mirror>>,
 }
 
 impl<T> Watched<T> {
@@ -45,6 +47,14 @@ impl<T> Watched<T> {
         sleep(before).await;
         self.simulation.disk_moves(self.place).await;
         after
+    }
+
+    /// In external mode, waits until the etcd has all that was written.
+    async fn flush(&self) -> Result<(), String> {
+        match &self.mirror {
+            Some(mirror) => mirror.flush().await,
+            None => Ok(()),
+        }
     }
 
     /// Whether the disk is unreadable.
@@ -72,6 +82,7 @@ impl LogWriter for Watched<Storage> {
         let after = self.begins().await;
         self.simulation.world().commits.begins(self.place, batch);
         let result = Storage::write(&mut self.inner, batch);
+        self.flush().await?;
         if result.is_ok() {
             self.simulation.durable(self.place, batch);
         }
@@ -93,6 +104,7 @@ impl SnapshotFiles for Watched<SnapshotStore> {
     ) -> Result<bool, String> {
         let after = self.begins().await;
         let result = SnapshotFiles::save(&mut self.inner, snapshot, chunk_bytes, wanted).await;
+        self.flush().await?;
         sleep(after).await;
         match &result {
             Ok(true) => self.simulation.world().count("snapshot saved"),
@@ -111,6 +123,7 @@ impl SnapshotFiles for Watched<SnapshotStore> {
     ) -> Result<bool, LoadError> {
         let after = self.begins().await;
         let result = SnapshotFiles::store_chunk(&mut self.inner, at, number, data, last).await;
+        self.flush().await.map_err(LoadError::Unreadable)?;
         sleep(after).await;
         if last && result.is_ok() {
             self.simulation.world().count("snapshot received");

@@ -20,6 +20,13 @@ const NOTICES_WITHIN: Duration = Duration::from_secs(20);
 pub(super) type Holders = Vec<Weak<LeaderKey>>;
 
 impl World {
+    /// Notes work that runs until its key is dropped.
+    pub(super) fn begin_locked_work(&mut self, held: &Arc<LeaderKey>) {
+        self.count("work ran under a lock");
+        self.lock_holders.push(Arc::downgrade(held));
+        self.check_lock_holders();
+    }
+
     /// Checks that the committed log still has the key of each work that runs. Two works at once would need two oldest keys.
     pub(super) fn check_lock_holders(&mut self) {
         let running: Vec<_> = self.lock_holders.iter().filter_map(Weak::upgrade).collect();
@@ -42,13 +49,8 @@ impl SimulatedClient {
 
         let work = async |held| {
             let held = Arc::new(held);
-            {
-                let mut world = self.simulation.world();
-                world.event(&self.name, "works", || format!("{held:?}"));
-                world.count("work ran under a lock");
-                world.lock_holders.push(Arc::downgrade(&held));
-                world.check_lock_holders();
-            }
+            self.simulation.world().event(&self.name, "works", || format!("{held:?}"));
+            self.simulation.world().begin_locked_work(&held);
             sleep(takes).await;
         };
         let ended = self.client.with_lock(NAME, Bytes::new(), TTL_SECONDS, interrupted, work).await;

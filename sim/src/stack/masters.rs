@@ -6,6 +6,7 @@ use super::{
     damage::{OpenStore, Troubles},
     disk::{UNREADABLE, Watched},
     etcd::{logins::TOKEN_TTL, members::announce},
+    metastore::disk::Mirror,
 };
 use crate::{
     draw::{Purpose, again},
@@ -23,10 +24,12 @@ use quorate_core::{
 use quorate_net::{
     NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
     limits::BCRYPT_COST,
+    metastore::Lease,
     rt::{Duration, Listener, oneshot, random},
-    server::start_node_with,
+    server::start_node_under,
     storage::{
-        Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory, directory,
+        Disk, Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory,
+        directory,
     },
     tls::Acceptor,
     tokens::Tokens,
@@ -215,7 +218,7 @@ impl World {
 /// Starts what `quorate server` runs beside a node.
 fn equip(
     mut node: RunningNode,
-    disk: Arc<MemoryDisk>,
+    disk: Arc<dyn Disk>,
     snapshots: SnapshotStore,
     has_logins: bool,
 ) -> Result<RunningNode, ServerError> {
@@ -287,19 +290,31 @@ impl Simulation {
 
     /// Runs a master like `quorate server`, until the machine is killed.
     async fn run_master(self, place: usize) {
+        let is_external = self.world().metastore.is_some();
+
+        if is_external {
+            self.run_on_metastore(place).await;
+        } else if let Err(reason) = self.serve(place, None).await {
+            self.stopped(place, &reason);
+        }
+        pending::<()>().await;
+    }
+
+    /// Runs a node until it is asked to end, or stops by itself. `external`: its lease and its files in a metastore.
+    pub(super) async fn serve(
+        &self,
+        place: usize,
+        external: Option<(&Lease, Arc<Mirror>)>,
+    ) -> Result<(), String> {
+        let (lease, mirror) = external.unzip();
         let mut security = self.security(place).await;
         security.tokens = Tokens::simple(TOKEN_TTL);
 
         self.disk_moves(place).await;
         let Run { mut config, disk, seed, number, options } = self.begin_run(place);
+        let disk = mirror.clone().map_or(disk as Arc<dyn Disk>, |mirror| mirror);
         let identity = Identity::new(config.cluster, config.node, config.storage);
-        let (mut log, recovered) = match self.open(place, Arc::clone(&disk), identity, options) {
-            Ok(opened) => opened,
-            Err(error) => {
-                self.stopped(place, &error);
-                return pending().await;
-            }
-        };
+        let (mut log, recovered) = self.open(place, Arc::clone(&disk), identity, options)?;
         config.storage = log.identity().storage;
 
         {
@@ -312,6 +327,10 @@ impl Simulation {
             world.tell_master(place, "recovered", || holds);
         }
 
+        if let Some(mirror) = &mirror {
+            mirror.flush().await?;
+        }
+
         let member = config.members[&config.node].clone();
         let peer_listener = listen(&member.peer, security.peers.clone()).await;
         let client_listener = listen(&member.client, None).await;
@@ -321,10 +340,11 @@ impl Simulation {
         };
 
         self.world().masters[place].store = Some(Arc::new(log.snapshots()));
-        let snapshots = Watched { inner: log.snapshots(), place, simulation: self.clone() };
+        let snapshots =
+            Watched { inner: log.snapshots(), place, simulation: self.clone(), mirror: mirror.clone() };
         let scrubbed = log.snapshots();
         let helper = log.helper();
-        let log = Watched { inner: log, place, simulation: self.clone() };
+        let log = Watched { inner: log, place, simulation: self.clone(), mirror };
         let tape = self.world().tape_for(place);
         let parts = NodeParts {
             config,
@@ -339,16 +359,18 @@ impl Simulation {
         };
 
         let has_logins = crate::users::root(&self.world().plan).is_some();
-        let mut node = match start_node_with(parts, security)
-            .and_then(|node| equip(node, disk, scrubbed, has_logins))
-        {
-            Ok(node) => node,
-            Err(error) => return self.world().fail(Rule::Contract, format!("node {}: {error}", place + 1)),
-        };
+        let started =
+            start_node_under(lease, parts, security).and_then(|node| equip(node, disk, scrubbed, has_logins));
+        let mut node = started.expect("the settings of a plan are valid");
         if let Some(listener) = tls_listener {
             node.serve_clients(listener);
         }
 
+        self.run_node(place, number, node).await
+    }
+
+    /// Lets faults and operators act on the node of a run, until it has ended.
+    async fn run_node(&self, place: usize, number: u64, node: RunningNode) -> Result<(), String> {
         let (terminate, terminated) = oneshot::channel();
         {
             let mut world = self.world();
@@ -378,11 +400,9 @@ impl Simulation {
                 self.leave_pods(place, &handle).await;
             }
         };
-        match node.run(asked).await {
-            Ok(()) => self.world().masters[place].handle = None,
-            Err(error) => self.stopped(place, &error.to_string()),
-        }
-        pending::<()>().await;
+        node.run(asked).await.map_err(|error| error.to_string())?;
+        self.world().masters[place].handle = None;
+        Ok(())
     }
 
     /// Asks a master to end, and kills what is left of it when it has, or after `grace_ms`. Returns false if it is not running.
@@ -415,7 +435,7 @@ impl Simulation {
     fn open(
         &self,
         place: usize,
-        disk: Arc<MemoryDisk>,
+        disk: Arc<dyn Disk>,
         identity: Identity,
         options: StorageOptions,
     ) -> Result<(Storage, Recovered), String> {

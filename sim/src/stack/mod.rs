@@ -5,7 +5,7 @@
 //! * This file: what all machines of a run share (the plan, the oracles, the trace), and a client. The modules add their methods.
 //! * [`masters`], [`disk`]: the machine of a master. [`commits`]: the logs on disks, which the oracles check.
 //! * [`membership`]: the members according to that log. [`members`]: requests to change them, and their effects.
-//! * [`pods`]: masters in a StatefulSet.
+//! * [`pods`]: masters in a StatefulSet. [`metastore`]: masters in external mode, and their etcd.
 //! * [`executors`]: the machine of an executor, its processes, and what they store.
 //! * [`clients`], [`history`]: the workload, and the answers to it.
 //! * [`etcd`], [`streams`]: clients of etcd's services, logins, watches and feeds. [`quiet`]: what is held once they have gone.
@@ -37,6 +37,7 @@ mod lock_command;
 mod masters;
 mod members;
 mod membership;
+mod metastore;
 mod observe;
 mod pods;
 mod programs;
@@ -73,6 +74,7 @@ use lock_command::Holders;
 use madsim::task::AbortHandle;
 use masters::Machine as MasterMachine;
 use members::Asked;
+use metastore::Metastore;
 use pods::Pods;
 use programs::Programs;
 use quorate_net::{
@@ -154,6 +156,8 @@ struct World {
     file_server: Arc<Mutex<FileServer>>,
     /// What processes in external mode have written.
     tenures: Tenures,
+    /// The etcd in which the masters keep their files, if the plan has one.
+    metastore: Option<Metastore>,
     /// What the watches of keys have got.
     subscriptions: Subscriptions,
     /// The certificates of masters and users, if the plan has TLS.
@@ -317,6 +321,7 @@ impl Simulation {
             programs: Programs::new(),
             file_server: Arc::default(),
             tenures: Tenures::new(),
+            metastore: Metastore::of(&plan, &actions),
             subscriptions: Vec::new(),
             certificates: Certificates::of(&actions, plan.masters.clocks.len()),
             rehearsals: Rehearsals::new(),

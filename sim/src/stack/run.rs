@@ -189,6 +189,7 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
             world.ledger.violation.is_none() && world.excused.is_none()
         };
         if whole {
+            last.await_reign().await;
             last.read_all(&mut client).await;
             last.stop_masters_outside_core().await;
             last.watches_catch_up().await;
@@ -212,6 +213,7 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
 fn build(simulation: &Simulation, plan: &Plan) -> Vec<madsim::runtime::NodeHandle> {
     let handle = Handle::current();
     let reality = handle.create_node().name("reality").ip(IpAddr::from([10, 0, 3, 1])).build();
+    simulation.start_metastore(&reality);
     simulation.world().reality = Some(reality);
     let machine = |place: usize| {
         let address = IpAddr::from([10, 0, 2, place as u8 + 1]);

@@ -56,7 +56,7 @@ impl World {
                 true
             }
             // This level has no connections.
-            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } => false,
+            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } | ActionKind::Metastore { .. } => false,
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
@@ -78,7 +78,8 @@ impl World {
             | ActionKind::Skip { .. }
             | ActionKind::Rare { .. }
             | ActionKind::Tls { .. }
-            | ActionKind::BreakStreams { .. } => {}
+            | ActionKind::BreakStreams { .. }
+            | ActionKind::Metastore { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}
         }

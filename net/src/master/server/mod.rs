@@ -192,6 +192,20 @@ pub fn start_node_with<L: LogWriter, S: SnapshotFiles>(
     assemble(parts, None, security, PortLimits::CLIENTS)
 }
 
+/// Like [`start_node_with`]. With the lease of external mode, the node stops when that ends.
+///
+/// # Errors
+/// As [`start_node`].
+#[cfg(madsim)]
+#[doc(hidden)]
+pub fn start_node_under<L: LogWriter, S: SnapshotFiles>(
+    lease: Option<&super::metastore::Lease>,
+    parts: NodeParts<L, S>,
+    security: Security,
+) -> Result<RunningNode, ServerError> {
+    assemble(parts, lease.map(super::metastore::Lease::tenure), security, PortLimits::CLIENTS)
+}
+
 /// Starts the threads, the servers and the driver of a node. `tenure` is given in external mode.
 fn assemble<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,

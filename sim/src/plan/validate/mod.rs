@@ -128,6 +128,7 @@ impl ActionKind {
             | Self::Rare { .. }
             | Self::Tls { .. }
             | Self::BreakStreams { .. }
+            | Self::Metastore { .. }
             | Self::Store { .. } => Ok(()),
             #[cfg(test)]
             Self::Idle { .. } => Ok(()),

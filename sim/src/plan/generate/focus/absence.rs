@@ -1,4 +1,4 @@
-//! The one subject of the stack level, where masters find each other by addresses: a founder is away while all others are exchanged.
+//! A subject of the stack level, where masters find each other by addresses: a founder is away while all others are exchanged.
 
 use super::{super::members::add_spares, Stage, consensus::change, stage::READY_MS};
 use crate::plan::{

@@ -10,6 +10,7 @@ mod disks;
 mod jobs;
 mod levels;
 mod marathons;
+mod metastore;
 mod neighbours;
 mod stage;
 mod store;
@@ -90,11 +91,20 @@ pub(super) fn of_store(seed: u64) -> Option<&'static Focus> {
     matches!(seed % 50, 36 | 46).then_some(&STORE)
 }
 
-/// The subject of a seed on the stack level: one seed of fifty has it.
+/// The subject of a seed on the stack level: four seeds of fifty have one.
 pub(super) fn on_stack(seed: u64, limits: &Limits) -> Option<&'static Focus> {
     const ABSENCE: Focus = focus(THREE, &[absence::all_others_exchanged]);
+    const TROUBLES: Focus = focus(THREE, &[metastore::workload, metastore::troubles]);
+    const SOLE_MASTER: Focus = focus(&[1], &[metastore::workload, metastore::troubles]);
+    const OUTAGES: Focus = focus(&[1, 3], &[metastore::workload, metastore::outages]);
 
-    (seed % 50 == 49 && limits.duration_min_ms >= absence::LEAST_DURATION_MS).then_some(&ABSENCE)
+    match seed % 50 {
+        46 => Some(&TROUBLES),
+        47 => Some(&SOLE_MASTER),
+        48 => Some(&OUTAGES),
+        49 if limits.duration_min_ms >= absence::LEAST_DURATION_MS => Some(&ABSENCE),
+        _ => None,
+    }
 }
 
 impl Focus {

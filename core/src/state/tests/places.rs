@@ -291,6 +291,22 @@ fn the_segments_of_a_compaction_that_was_never_loaded_outlast_a_release() {
 }
 
 #[test]
+fn a_compaction_without_room_is_loaded_after_a_release() {
+    let (mut store, ids) = Store::new(2);
+    store.world.join(QueryNode, 2 * FULL);
+    store.world.added(load(1, ""));
+    store.obey();
+
+    let new = store.world.added(replace(&ids, 90, "merged")).id;
+    store.world.added(release());
+    assert_eq!(store.obey(), 0);
+
+    store.world.added(load(1, ""));
+    store.obey();
+    assert_eq!(Vec::from_iter(store.routes().0.into_keys()), [new]);
+}
+
+#[test]
 fn no_segment_gets_the_location_of_another_or_of_garbage() {
     let (mut store, ids) = Store::new(2);
     let new = store.world.added(replace(&ids[..1], 1, "merged")).id;

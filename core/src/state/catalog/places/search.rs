@@ -108,7 +108,8 @@ fn scan(txn: &mut Txn<'_>, collection: CollectionId, most: usize) -> usize {
 fn follow_load(txn: &mut Txn<'_>, id: SegmentId, replicas: u32) -> usize {
     let tables = txn.tables();
     if let Some(place) = tables.places.place(id) {
-        let ids = place.replaces.iter().map(|it| SegmentId(*it)).chain([id]).collect();
+        // A compaction comes first: if there is no room for all, it is the one that frees some.
+        let ids = [id].into_iter().chain(place.replaces.iter().map(|it| SegmentId(*it))).collect();
         return change_each(txn, ids, |place| place.replicas = replicas);
     }
 

@@ -126,7 +126,7 @@ impl Etcd {
         patience: Duration,
         call: impl Fn(Connection) -> F,
     ) -> Result<T, Status> {
-        self.0.call_within(patience, Repeatable, call).await
+        self.0.call_within(patience, Delivery::Read, call).await
     }
 
     pub(crate) async fn deliver(

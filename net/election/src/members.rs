@@ -8,7 +8,8 @@ use crate::{
     login::{Connection, Login, Token},
     now,
 };
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, TryFutureExt as _, stream::FuturesUnordered};
+use quorate_base::key_error::KeyError;
 use quorate_election_core::PATIENCE;
 use quorate_proto::etcd::{RangeRequest, kv_client::KvClient};
 use std::{
@@ -33,6 +34,8 @@ const PROBED_KEY: &str = "health";
 pub(crate) enum Delivery {
     AtMostOnce,
     Repeatable,
+    /// Repeatable, and never lost with a leader. So it is not sent again to a member that is only slow with it.
+    Read,
 }
 
 pub(crate) struct Members {
@@ -105,7 +108,7 @@ impl Members {
         delivery: Delivery,
         call: impl Fn(Connection) -> F,
     ) -> Result<T, Status> {
-        let call = &call;
+        let call = &|connection| call(connection).map_err(with_its_code);
         let try_at =
             |member: usize| async move { (member, self.login.call(&self.channels[member], call).await) };
         let mut tries = FuturesUnordered::from_iter([try_at(member)]);
@@ -121,7 +124,7 @@ impl Members {
                     };
                     member = self.leave(from);
 
-                    let may_repeat = delivery == Delivery::Repeatable && is_outage(&status);
+                    let may_repeat = delivery != Delivery::AtMostOnce && is_outage(&status);
                     if !may_repeat && !is_turned_away(&status) {
                         return Err(status);
                     }
@@ -130,7 +133,7 @@ impl Members {
                         return Err(if is_of_learner(&status) { Status::unavailable(status.message()) } else { status });
                     }
                 }
-                other = self.second_choice(member), if spare > 0 => {
+                other = self.second_choice(member, delivery), if spare > 0 => {
                     _ = self.current.compare_exchange(member, other, Relaxed, Relaxed);
                     member = other;
                     if delivery == Delivery::AtMostOnce {
@@ -155,7 +158,7 @@ impl Members {
 
     /// Resolves with the member for another try: one that serves while this one hangs, or this one if it serves and still does not
     /// answer. It may have forwarded the call to a leader that hung.
-    async fn second_choice(&self, member: usize) -> usize {
+    async fn second_choice(&self, member: usize, delivery: Delivery) -> usize {
         let asked = now();
         let mut pause = LATE;
 
@@ -174,7 +177,7 @@ impl Members {
 
             tokio::select! {
                 biased;
-                _ = self.serving(member) => if now().since(asked) >= ELECTION {
+                _ = self.serving(member) => if delivery != Delivery::Read && now().since(asked) >= ELECTION {
                     sleep(LEEWAY).await;
                     return member;
                 },
@@ -199,6 +202,21 @@ impl Members {
 /// What has led to an error on this side of the connection, from the outside in.
 pub(crate) fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |error| (*error).source())
+}
+
+/// Gives an error its code back. etcd's proxy passes on only the text.
+fn with_its_code(status: Status) -> Status {
+    let code = match KeyError::of(status.message()) {
+        _ if status.code() != Code::Unknown => return status,
+        Some(
+            KeyError::TooLarge | KeyError::TooManyOperations | KeyError::DuplicateKey | KeyError::EmptyKey,
+        ) => Code::InvalidArgument,
+        Some(KeyError::Compacted | KeyError::FutureRevision) => Code::OutOfRange,
+        Some(KeyError::LeaseNotFound) => Code::NotFound,
+        Some(KeyError::Denied) => Code::PermissionDenied,
+        _ => return status,
+    };
+    Status::new(code, status.message())
 }
 
 /// Whether every member would refuse the call so.

@@ -4,9 +4,10 @@
 
 mod compat;
 mod copy;
+mod members;
 mod source;
 
-pub use source::SourceConnector;
+pub use members::SourceConnector;
 
 use crate::{
     Client, ClientError,

@@ -48,6 +48,14 @@ def start_master(store, endpoints, *flags):
     return master
 
 
+def start_proxy(store, etcd):
+    proxy = f"127.0.0.1:{next(PORTS)}"
+    store.start(
+        etcd, "grpc-proxy", "start", "--endpoints", store.address, "--listen-addr", proxy, "--data-dir", "proxy"
+    )
+    return proxy
+
+
 def kv(master, *words, stdin=""):
     return run(PROGRAM, "--endpoints", master.url, "--timeout", f"{SOON}s", "kv", *words, stdin=stdin).stdout
 
@@ -58,10 +66,7 @@ def put(master):
 
 def test_a_lease_is_renewed_through_the_proxy(etcd):
     with Store(etcd) as store:
-        proxy = f"127.0.0.1:{next(PORTS)}"
-        store.start(
-            etcd, "grpc-proxy", "start", "--endpoints", store.address, "--listen-addr", proxy, "--data-dir", "proxy"
-        )
+        proxy = start_proxy(store, etcd)
         assert run(*elect(proxy, "--ttl", "5s", "--", "sh", "-c", "echo starts; sleep 6")).stdout == "starts\n"
 
 
@@ -147,9 +152,9 @@ def test_a_sole_master_keeps_its_term_while_the_leader_of_its_etcd_hangs(etcd):
         assert master.call("maintenance/status")["raftTerm"] == term
 
 
-def test_a_master_keeps_within_the_lowest_limits(etcd):
+def test_a_master_keeps_within_the_lowest_limits_also_behind_the_proxy(etcd):
     with Store(etcd, flags=("--max-request-bytes", 16384, "--max-txn-ops", 5)) as store:
-        master = start_master(store, store.address, "--snapshot-entries", 3)
+        master = start_master(store, start_proxy(store, etcd), "--snapshot-entries", 3)
         kv(master, "put", "large", "-", stdin="x" * 100_000)
 
         def has_a_value_file():

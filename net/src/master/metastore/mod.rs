@@ -18,9 +18,9 @@ pub use {
     lease::{ETCD_FULL, GuardedStore, Lease, OUSTED},
 };
 
-use crate::storage::Disk;
+use crate::{shared::rt::select, storage::Disk};
 use disk::EtcdDisk;
-use std::{fmt, sync::Arc};
+use std::{fmt, pin::pin, sync::Arc};
 
 /// Exclusive access to the files of one master in an etcd. Dropping it releases them.
 pub struct Metastore {
@@ -53,16 +53,23 @@ impl Metastore {
         interrupt: impl Future<Output = ()>,
     ) -> Result<Option<Self>, String> {
         let location = config.location();
-        let Some((lease, mut files)) = Lease::acquire(config, FileSizes::default(), interrupt).await? else {
+        let mut interrupt = pin!(interrupt);
+        let Some((lease, mut files)) = Lease::acquire(config, FileSizes::default(), &mut interrupt).await?
+        else {
             return Ok(None);
         };
 
-        if let Err(why) = files.fit_limits().await {
-            // If this fails, the lease expires by itself.
-            drop(lease.release().await);
-            return Err(format!("{location}: {why}"));
-        }
-        Ok(Some(Self { disk: Arc::new(EtcdDisk::new(files, location)), lease }))
+        let unopened = select! {
+            () = interrupt => Ok(None),
+            fitted = files.fit_limits() => match fitted {
+                Ok(()) => return Ok(Some(Self { disk: Arc::new(EtcdDisk::new(files, location)), lease })),
+                Err(why) => Err(format!("{location}: {why}")),
+            },
+        };
+
+        // If this fails, the lease expires by itself.
+        drop(lease.release().await);
+        unopened
     }
 
     /// Opens the files for reading while another process may have them, and may delete any of them at any time.

@@ -32,7 +32,7 @@ fn what_cannot_be_done_with_keys_is_refused_by_its_cause() {
     for line in [format!("kv put {long} 1"), format!("kv get {long}"), format!("kv delete {long}")] {
         run(&line).ok();
     }
-    run(&format!("kv get {long}")).refused(1, &["there is no key"]);
+    run(&format!("kv delete {long}")).refused(1, &["there is no key"]);
     cluster.cli().run_with(&["kv", "put", "large", "-"], &vec![b'x'; 1_200_000]).ok();
 
     run("kv get a --revision 2").refused(1, &["compacted"]);

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
 use quorate_core::limits::{KEY_BYTES, PAGE_ITEMS, REQUEST_BYTES, VALUE_BYTES};
 use quorate_proto::{
-    etcd::{CompactionRequest, PutRequest, TxnRequest},
+    etcd::{CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest},
     v1 as pb,
 };
 use serde_json::{Value, json};
@@ -142,12 +142,10 @@ impl KvCommand {
                 revised(format, put(&cluster, bytes(key), read_value(value)?, lease).await?)
             }
             Self::Get(args) => args.run(&cluster, format).await,
-            Self::Delete(keys) if keys.are_many() || keys.key.len() > KEY_BYTES => {
-                keys.delete(&cluster, format).await
-            }
+            Self::Delete(keys) if keys.are_many() => keys.delete(&cluster, format).await,
             Self::Delete(keys) => {
                 let key = bytes(keys.key);
-                let reply = cluster.delete(key.clone()).await?;
+                let reply = delete(&cluster, key.clone()).await?;
                 if !reply.deleted {
                     return Err(absent(&key));
                 }
@@ -179,6 +177,16 @@ async fn put(cluster: &Client, key: Bytes, value: Bytes, lease: Option<i64>) -> 
 
     let put = PutRequest { lease: lease.unwrap_or(0), ..PutRequest::of(key, value) };
     Ok(change(cluster, TxnRequest::of(put)).await?.revision)
+}
+
+/// Deletes one key, also one that is too long for a plain request.
+async fn delete(cluster: &Client, key: Bytes) -> Result<pb::DeleteReply, Failure> {
+    if key.len() <= KEY_BYTES {
+        return Ok(cluster.delete(key).await?);
+    }
+
+    let (count, revision) = range::delete_range(cluster, DeleteRangeRequest::of(key)).await?;
+    Ok(pb::DeleteReply { revision: revision.unsigned_abs(), deleted: count > 0 })
 }
 
 impl CasArgs {

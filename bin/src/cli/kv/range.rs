@@ -33,6 +33,21 @@ pub(crate) struct Keys {
     to: Option<OsString>,
 }
 
+/// Returns how many keys were deleted, and the revision.
+pub(super) async fn delete_range(
+    cluster: &Client,
+    request: DeleteRangeRequest,
+) -> Result<(i64, i64), Failure> {
+    let reply = super::change(cluster, TxnRequest::of(request)).await?;
+
+    let revision = reply.revision;
+    let count = match reply.into_txn().responses.pop().and_then(|it| it.response) {
+        Some(Response::ResponseDeleteRange(it)) => it.deleted,
+        _ => 0,
+    };
+    Ok((count, revision))
+}
+
 impl Keys {
     pub(super) const fn are_many(&self) -> bool {
         self.prefix || self.to.is_some()
@@ -49,15 +64,8 @@ impl Keys {
 
     pub(super) async fn delete(self, cluster: &Client, format: Format) -> Result<(), Failure> {
         let RangeRequest { key, range_end, .. } = self.range();
-        let reply =
-            super::change(cluster, TxnRequest::of(DeleteRangeRequest { key, range_end, prev_kv: false }))
-                .await?;
-
-        let revision = reply.revision;
-        let count = match reply.into_txn().responses.pop().and_then(|it| it.response) {
-            Some(Response::ResponseDeleteRange(it)) => it.deleted,
-            _ => 0,
-        };
+        let (count, revision) =
+            delete_range(cluster, DeleteRangeRequest { key, range_end, prev_kv: false }).await?;
 
         let value = json!({ "revision": revision, "deleted": count > 0, "count": count });
         done(format, &value, &format!("{count} deleted, revision {revision}"))

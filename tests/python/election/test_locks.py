@@ -3,6 +3,7 @@
 import os
 import pathlib
 import signal
+import subprocess
 
 import pytest
 from members import READY, SOON, run, wait_until
@@ -58,6 +59,13 @@ def test_what_takes_the_output_of_a_script_may_finish(store):
     script = "exec > >(cat >part; sleep 0.3; mv part whole); echo all"
     assert run(*quorate(store, "lock", "door", "--", "bash", "-c", script)).stderr == ""
     assert pathlib.Path("whole").read_text() == "all\n"
+
+
+def test_work_is_ended_although_nobody_reads_its_errors(store):
+    # `yes` outlives the script, and fills the pipe in which the guard's warning belongs.
+    command = quorate(store, "lock", "door", "--grace", "1s", "--", "sh", "-c", "yes >&2 &")
+    with subprocess.Popen(command, stderr=subprocess.PIPE) as holder:
+        assert holder.wait(SOON) == 0
 
 
 def test_a_stopped_command_cleans_up_and_a_second_ctrl_c_kills_it(store):

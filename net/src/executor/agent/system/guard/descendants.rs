@@ -3,6 +3,7 @@
 //! Only direct children are killed by id: until they are reaped, their ids cannot be reused. A deeper descendant becomes a
 //! direct child when its parent dies, because orphans are given to the nearest subreaper, whatever session they are in.
 
+use super::warning::warn;
 use rustix::{
     event::{Timespec, poll},
     process::{
@@ -10,7 +11,7 @@ use rustix::{
         wait,
     },
 };
-use std::{fs, io::Write as _};
+use std::fs;
 
 /// Pause between two rounds of killing, in nanoseconds: a killed process needs a moment to die.
 const ROUND_NANOSECONDS: i64 = 1_000_000;
@@ -56,10 +57,7 @@ pub(super) fn kill_all(seen: &mut impl FnMut(Pid, WaitStatus)) {
             if kill_process(child, Signal::KILL) == Err(rustix::io::Errno::PERM) && !is_denied {
                 is_denied = true;
                 let id = child.as_raw_nonzero();
-                _ = writeln!(
-                    std::io::stderr(),
-                    "warning: process {id} is another user's, and cannot be killed: waiting for its end"
-                );
+                warn(&format!("process {id} is another user's, and cannot be killed: waiting for its end"));
             }
         }
 
@@ -71,7 +69,7 @@ pub(super) fn kill_all(seen: &mut impl FnMut(Pid, WaitStatus)) {
     }
 }
 
-/// The direct children of this process, which has one thread.
+/// The direct children of this process. All are those of its first thread.
 fn children() -> Vec<Pid> {
     let pid = |text: &str| text.parse().ok().and_then(Pid::from_raw);
     match fs::read_to_string("/proc/thread-self/children") {

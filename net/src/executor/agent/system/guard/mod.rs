@@ -1,4 +1,4 @@
-//! The guard of one attempt: a process with one thread between the agent and the task.
+//! The guard of one attempt: a process between the agent and the task.
 
 mod command;
 mod descendants;
@@ -8,6 +8,7 @@ mod protocol;
 mod signals;
 mod stdin;
 pub(super) mod user;
+mod warning;
 mod wind_down;
 
 pub use command::GuardCommand;
@@ -227,10 +228,7 @@ impl Guard {
             return false;
         }
 
-        _ = writeln!(
-            io::stderr(),
-            "warning: processes that have outlived the command by {grace:?} are ended"
-        );
+        warning::warn(&format!("processes that have outlived the command by {grace:?} are ended"));
         self.is_asked = true;
         self.outlived = Some(now);
         true
@@ -256,6 +254,9 @@ impl Guard {
             }
             Some(Order::Terminate) => {
                 self.is_asked = true;
+                // From now on the deadline says how long all processes have.
+                self.outlived = None;
+
                 // While the first process is not reaped, its process group id cannot have been reused.
                 if self.status.is_none() {
                     let _ = kill_process_group(self.first, Signal::TERM);

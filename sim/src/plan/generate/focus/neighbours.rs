@@ -61,15 +61,22 @@ pub(super) fn catalog(stage: &mut Stage) {
     }
 }
 
-/// A proxy uses its room just before that expires. Its segment is sealed by then, and the writer has read all that came earlier.
+/// A proxy uses its room just before that expires. The writer has read all that came earlier. In turn, the segment is sealed by then,
+/// or somebody has asked for more room than is left.
 pub(super) fn last_moment_rows(stage: &mut Stage) {
     let proxy = stage.clients(2).start;
     let writer = proxy + 1;
     stage.ask(writer, READY_MS, Operation::CreateCollection { name: "rows".into() });
 
-    for at_ms in stage.times(2_200, 3_000) {
-        stage.ask(proxy, at_ms, Operation::AssignRows { rows: 10 });
-        stage.ask(writer, at_ms + 100, Operation::SealSegments { collection: "rows".into() });
+    for (round, at_ms) in stage.times(2_200, 3_000).into_iter().enumerate() {
+        if round % 2 == 0 {
+            stage.ask(proxy, at_ms, Operation::AssignRows { rows: 10 });
+            stage.ask(writer, at_ms + 100, Operation::SealSegments { collection: "rows".into() });
+        } else {
+            stage.ask(proxy, at_ms, Operation::AssignRows { rows: 40 });
+            stage.ask(writer, at_ms + 1_500, Operation::AssignRows { rows: 40 });
+            stage.ask(writer, at_ms + 1_500, Operation::AllocateTimestamps { count: 1 });
+        }
 
         stage.ask(writer, at_ms + 1_400, Operation::AllocateTimestamps { count: 1 });
         stage.ask(writer, at_ms + 1_400, Operation::ReportRows {});

@@ -267,6 +267,7 @@ impl Consensus {
         if leads && !(before.leads && before.term == term) {
             self.elected(ledger, masters, place, voters);
         }
+        self.follows(ledger, master.id, term, raft.leader());
         if commit != before.commit {
             let led = leads && before.leads && before.term == term;
             self.committed(ledger, reference, masters, place, (before.commit, commit, led), voters);
@@ -311,6 +312,15 @@ impl Consensus {
                 )
             });
         }
+    }
+
+    /// Checks that a node takes nobody for its leader but the one that was elected in its term.
+    fn follows(&self, ledger: &mut Ledger, node: NodeId, term: Term, leader: Option<NodeId>) {
+        let Some((leader, &elected)) = leader.zip(self.leaders.get(&term)) else { return };
+
+        ledger.hold(Rule::OneLeader, leader == elected, || {
+            format!("node {node} follows {leader} in term {term}, in which {elected} was elected")
+        });
     }
 
     /// Checks a newly elected leader. `voters`: as the node knew them before this step, which may have changed them.

@@ -115,9 +115,9 @@ fn an_executor_deletes_only_files_of_its_own() {
 }
 
 #[test]
-fn tasks_run_once_on_a_restricted_host_during_upgrades_and_master_restarts() {
+fn tasks_run_once_on_a_restricted_host_during_upgrades() {
     need("gcc", "gcc libc6-dev");
-    let (mut cluster, directory) = master();
+    let (cluster, directory) = master();
     let at = |name: &str| directory.join(name);
     let (wrapper, source) = (at("no_pidfd"), root().join("tests/shim/no_pidfd.c"));
     run(&["gcc", "-O2", "-Wall", "-Werror", "-o", &wrapper.to_string_lossy(), &source.to_string_lossy()]);
@@ -155,8 +155,16 @@ fn tasks_run_once_on_a_restricted_host_during_upgrades_and_master_restarts() {
         job["task_list"].as_array().map(|tasks| tasks.iter().filter(|task| task["failures"] != 0).count())
     });
     assert_eq!(failures, Ok(Some(0)));
+    assert!(agent.terminate().success());
+}
 
-    // One line when the masters are down, and one when they are back.
+#[test]
+fn an_executor_says_once_that_the_masters_are_down_and_once_that_they_are_back() {
+    let (mut cluster, _) = master();
+    let mut agent = executor(&cluster, &[], binary(), &["--listen", "127.0.0.1:0"]);
+    agent.start();
+    cluster.cli().run(&["job", "submit", "--id", "j", "--watch", "--", "true"]).ok();
+
     cluster.master(1).kill();
     let lines = |log: &str, part: &str| log.lines().filter(|line| line.contains(part)).count();
     let (away, back) = ("the masters do not answer", "the masters answer again");

@@ -2,6 +2,7 @@
 
 use crate::{Places, bugs::Bug};
 use std::{
+    collections::BTreeSet,
     path::Path,
     process::{Command, ExitCode, Stdio},
 };
@@ -14,6 +15,7 @@ use std::{
 pub(crate) fn check(places: &Places, bugs: &[Bug], features: &[String]) -> Result<ExitCode, String> {
     let programs = programs(places, features)?;
     let mut unnoticed = Vec::new();
+    let mut passing = BTreeSet::new();
     let mut count = 0;
     for bug in bugs {
         let Some((program, test)) = &bug.test else { continue };
@@ -28,7 +30,8 @@ pub(crate) fn check(places: &Places, bugs: &[Bug], features: &[String]) -> Resul
             .find(named)
             .ok_or_else(|| format!("{}: there is no test binary {program}", bug.name))?;
         let runs = |planted: &str| passes(places, Path::new(path), test, planted);
-        if !runs("")? {
+        // Many bugs share one test, which may be long.
+        if passing.insert((program, test)) && !runs("")? {
             return Err(format!("{}: {program} {test} fails without the bug", bug.name));
         }
         count += 1;

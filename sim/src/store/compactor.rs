@@ -13,30 +13,20 @@ use quorate_proto::{
 
 const SEGMENT_ROWS: u64 = 65;
 
-/// What the compactor knows about its collection. A faulty file is promised to do no harm only in one that is loaded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Load {
-    #[default]
-    Released,
-    Loaded,
-    /// A release got no answer, and may take effect at any time.
-    Unknown,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Compactor {
     /// The flushed segments, as they were last listed.
     flushed: Vec<pb::Segment>,
-    load: Load,
     /// The segment whose file is faulty.
     faulty: Option<pb::Segment>,
 }
 
-fn replace(segments: &[pb::Segment], location: String) -> Next {
+fn replace(segments: &[pb::Segment], location: String, verified: bool) -> Next {
     Next::added(message!(v2::ReplaceSegmentsRequest {
         segments: segments.iter().map(|segment| segment.id).collect(),
         rows: segments.iter().map(|segment| segment.rows).sum(),
-        location: location
+        location: location,
+        verified: verified
     }))
 }
 
@@ -47,7 +37,7 @@ impl Compactor {
 
     /// The segments to compact next: the faulty one alone, or one or two of a channel.
     fn choose(&mut self, context: &mut Context<'_>) -> Option<Vec<pb::Segment>> {
-        context.world.faulty = None;
+        context.world.mend();
         if let Some(faulty) = self.faulty.take() {
             return Some(vec![faulty]);
         }
@@ -72,18 +62,20 @@ impl Compactor {
         }
 
         if context.one_in(8) {
-            return Some(replace(&chosen, context.world.locations[&chosen[0].id].clone()));
+            return Some(replace(&chosen, context.world.locations[&chosen[0].id].clone(), false));
         }
 
         let location = format!("merged-{}", context.now());
-        if self.load == Load::Loaded && context.one_in(4) {
+        let is_faulty = context.one_in(4);
+        let is_read_back = batches.len().is_multiple_of(2);
+        if is_faulty {
             context.world.faulty = Some(location.clone());
         }
 
         context.world.storage.insert(location.clone(), batches);
         context.world.ended.extend(chosen.iter().map(|segment| segment.id));
         self.flushed.retain(|segment| !chosen.contains(segment));
-        Some(replace(&chosen, location))
+        Some(replace(&chosen, location, is_read_back && !is_faulty))
     }
 
     pub(super) fn delete(&self, context: &mut Context<'_>) -> Option<Next> {
@@ -104,29 +96,18 @@ impl Compactor {
             (_, Some(Added::GetSegment(ask))) => {
                 world.locations.extend(reply.to::<v2::GetSegmentRequest>().map(|it| (ask.id, it.location)));
             }
-            (_, Some(Added::Load(_)))
-                if self.load == Load::Released && reply.to::<v2::LoadRequest>().is_some() =>
-            {
-                self.load = Load::Loaded;
-            }
-            (_, Some(Added::Release(_))) if self.load != Load::Unknown => {
-                let is_done = reply.to::<v2::ReleaseRequest>().is_some();
-                self.load = if is_done { Load::Released } else { Load::Unknown };
-            }
             (_, Some(Added::ReplaceSegments(ask))) if world.is_faulty(&ask.location) => {
                 self.faulty = reply.to::<v2::ReplaceSegmentsRequest>();
                 match &self.faulty {
                     Some(segment) => _ = world.locations.insert(segment.id, ask.location.clone()),
-                    // The request may still take effect, after a release.
-                    None => world.faulty = None,
+                    // The request may still take effect, and nobody would correct its segment.
+                    None => world.mend(),
                 }
             }
-            // A deletion without an answer may take effect when the file is mended and loaded.
-            (_, Some(Added::DeleteSegment(ask)))
-                if reply.to::<v2::DeleteSegmentRequest>().is_none()
-                    && !reply.is_refused(RefusalCode::Precondition) =>
-            {
-                world.give_up(&world.locations[&ask.id].clone());
+            (_, Some(Added::DeleteSegment(ask))) if self.faulty_segment() == Some(ask.id) => {
+                let is_answered = reply.to::<v2::DeleteSegmentRequest>().is_some()
+                    || reply.is_refused(RefusalCode::Precondition);
+                world.is_deleting_faulty &= !is_answered;
             }
             _ => {}
         }

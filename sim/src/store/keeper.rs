@@ -191,6 +191,7 @@ impl Keeper {
     fn try_to_undo(&mut self, context: &mut Context<'_>) {
         let Some(id) = self.compactor.faulty_segment() else { return };
 
+        context.world.is_deleting_faulty = !context.world.temper.releases;
         let attempt = match context.world.temper.releases {
             true => release(context.world),
             false => Next::added(message!(v2::DeleteSegmentRequest { id: id })),

@@ -114,11 +114,7 @@ impl Store {
 
         self.world.writers = count(StorePart::Writer);
         self.world.is_closing = true;
-
-        // The file is mended, so a deletion of its segment that is still under way may succeed.
-        if let Some(location) = self.world.faulty.take() {
-            self.world.give_up(&location);
-        }
+        self.world.mend();
 
         for (client, part) in self.parts.clone() {
             if part == StorePart::Proxy {

@@ -53,6 +53,8 @@ pub(super) struct World {
     pub(super) storage: BTreeMap<String, Vec<Batch>>,
     /// The location of a file that a compaction has written wrongly. Nobody can read it until the keeper has mended it.
     pub(super) faulty: Option<String>,
+    /// A deletion of that file's segment has got no answer, so far or for good.
+    pub(super) is_deleting_faulty: bool,
     /// The location of each segment that somebody has asked about. It never changes.
     pub(super) locations: BTreeMap<u64, String>,
     /// The ids that processes have joined with.
@@ -92,6 +94,7 @@ impl World {
             batches: 0,
             storage: BTreeMap::new(),
             faulty: None,
+            is_deleting_faulty: false,
             locations: BTreeMap::new(),
             participants: Vec::new(),
             acknowledged: BTreeMap::new(),
@@ -127,6 +130,16 @@ impl World {
 
         for batch in self.storage.get(location).into_iter().flatten() {
             self.acknowledged.remove(&batch.number);
+        }
+    }
+
+    /// Makes the faulty file readable. Once it is loaded, a deletion of its segment that is still under way may succeed.
+    pub(super) fn mend(&mut self) {
+        let is_deleting = core::mem::take(&mut self.is_deleting_faulty);
+        if let Some(location) = self.faulty.take()
+            && is_deleting
+        {
+            self.give_up(&location);
         }
     }
 

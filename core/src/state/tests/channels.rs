@@ -33,7 +33,7 @@ impl World {
     }
 
     /// Answers a request of `quorate.v2` as a leader would, without what that then does by itself.
-    fn ask_only(&mut self, request: impl Into<v2::AddedRequest>) -> v2::FullReply {
+    pub(super) fn ask_only(&mut self, request: impl Into<v2::AddedRequest>) -> v2::FullReply {
         let mut request = request.into();
         if let Some(id) = request.id_field_mut() {
             *id = Some(any_id());

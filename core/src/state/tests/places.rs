@@ -33,6 +33,11 @@ fn replace(segments: &[u64], rows: u64, location: &str) -> v2::ReplaceSegmentsRe
     })
 }
 
+fn verified(mut request: v2::ReplaceSegmentsRequest) -> v2::ReplaceSegmentsRequest {
+    request.verified = true;
+    request
+}
+
 /// A collection with a writer, and a reader that follows its routes.
 struct Store {
     world: World,
@@ -206,6 +211,21 @@ fn a_tenant_bounds_the_nodes_of_its_collections() {
 }
 
 #[test]
+fn a_drain_that_is_undone_at_once_leaves_a_tenant_no_further_node() {
+    let (mut store, _) = Store::new(6);
+    let nodes = [(); 3].map(|()| store.world.join(QueryNode, 100 * FULL));
+    let tenant = pb::CreateTenantRequest { name: "acme".into(), query_nodes: 2, ..Default::default() };
+    store.world.call(tenant, at(0));
+    store.world.added(load(1, "acme"));
+    store.obey();
+
+    store.world.ask_only(message!(v2::DrainQueryNodeRequest { participant: nodes[0] }));
+    store.world.added(message!(v2::DrainQueryNodeRequest { participant: nodes[0], undo: true }));
+    store.obey();
+    assert_eq!(store.counts(), [0, 3, 3]);
+}
+
+#[test]
 fn a_writer_serves_a_flushed_segment_until_it_is_loaded_but_not_too_many() {
     let (mut store, _) = Store::new(0);
     store.world.added(load(1, ""));
@@ -232,7 +252,7 @@ fn a_compaction_enters_the_routes_in_one_step_and_leaves_garbage_when_nobody_hol
     store.obey();
 
     let before = store.routes();
-    let new = store.world.added(replace(&ids[..2], 90, "merged")).id;
+    let new = store.world.added(verified(replace(&ids[..2], 90, "merged"))).id;
     assert_eq!(Vec::from_iter(store.world.segments(store.collection).iter().map(|it| it.0)), [ids[2], new]);
     assert_eq!(store.routes(), before);
     store.world.refuses(replace(&[new, ids[2]], 1, "again"), Precondition, "not loaded yet");
@@ -309,7 +329,7 @@ fn a_compaction_without_room_is_loaded_after_a_release() {
 #[test]
 fn no_segment_gets_the_location_of_another_or_of_garbage() {
     let (mut store, ids) = Store::new(2);
-    let new = store.world.added(replace(&ids[..1], 1, "merged")).id;
+    let new = store.world.added(verified(replace(&ids[..1], 1, "merged"))).id;
 
     for id in &ids {
         store.world.refuses(replace(&[new], 1, &format!("file-{id}")), Invalid, "must be a new one");
@@ -357,9 +377,21 @@ fn what_cannot_be_replaced_or_deleted_is_refused_by_its_cause() {
         store.world.refuses(request, code, says);
     }
     store.world.refuses(message!(v2::DeleteSegmentRequest { id: growing }), Precondition, "is not flushed");
+}
 
-    store.world.added(replace(&ids, 100, "new"));
-    assert_eq!(store.garbage().len(), 2, "no query node holds those of a collection that is not loaded");
+#[test]
+fn without_a_load_only_a_verified_compaction_leaves_garbage() {
+    let (mut store, ids) = Store::new(2);
+
+    let faulty = store.world.added(replace(&ids, 100, "faulty")).id;
+    assert!(store.garbage().is_empty());
+
+    store.world.added(load(1, ""));
+    assert_eq!(Vec::from_iter(store.routes().0.into_keys()), ids);
+    store.world.added(release());
+
+    store.world.added(verified(replace(&[faulty], 100, "right")));
+    assert_eq!(store.garbage().len(), 3);
 }
 
 #[test]

@@ -58,9 +58,12 @@ class Compactor:
         # The new segment has no id until its file is there.
         location = f"merged-{uuid.uuid4().hex}.npy"
         storage.store(self.directory / location, rows)
+        verified = storage.load(self.directory / location).tobytes() == rows.tobytes()
 
         try:
-            merged = self.client.call("v2/segments/replace", segments=segments, rows=len(rows), location=location)
+            merged = self.client.call(
+                "v2/segments/replace", segments=segments, rows=len(rows), location=location, verified=verified
+            )
         except Refused:
             # Not after `Unavailable`: then the file may be in use.
             (self.directory / location).unlink()

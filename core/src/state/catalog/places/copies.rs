@@ -58,7 +58,7 @@ fn can_take(tables: &Tables, id: ParticipantId, place: &v2::Place) -> bool {
 }
 
 /// The nodes to which a place is bound, if its collection belongs to a tenant.
-fn tenant_nodes<'a>(tables: &'a Tables, place: &v2::Place) -> Option<&'a [u64]> {
+pub(super) fn tenant_nodes<'a>(tables: &'a Tables, place: &v2::Place) -> Option<&'a [u64]> {
     let load =
         tables.places.loads.get(&CollectionId(place.collection)).filter(|load| !load.tenant.is_empty())?;
     Some(tables.places.tenant_nodes.get(&load.tenant).map_or(&[], |it| &it.nodes))
@@ -166,7 +166,7 @@ pub(super) fn save(txn: &mut Txn<'_>, mut place: v2::Place) {
 }
 
 /// Takes out of the routes what has served the rows of a place that stood by.
-fn take_over(txn: &mut Txn<'_>, place: &mut v2::Place) {
+pub(super) fn take_over(txn: &mut Txn<'_>, place: &mut v2::Place) {
     txn.edit(&SegmentId(place.segment), |segment: &mut Segment| {
         segment.facts.handing_over = false;
         segment.facts.start.clear();

@@ -5,7 +5,7 @@ use super::{
         Tables, Txn, statistics,
         table::{IDS_OF_ENTRY, Segment, missing},
     },
-    copies::{fill_up, new_place, retire, save},
+    copies::{fill_up, new_place, retire, save, take_over},
 };
 use crate::{
     refuse::{invalid, precondition},
@@ -76,7 +76,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteSegmentRequest) -> R
     Ok(())
 }
 
-/// Replaces flushed segments by a new one. If the collection is loaded, they stay until a query node has loaded the new one.
+/// Replaces flushed segments by a new one. They stay until a query node has loaded it, unless the request waives that.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
     request: &v2::ReplaceSegmentsRequest,
@@ -97,6 +97,7 @@ pub(crate) fn replace(
     };
     txn.put(&id, new.clone());
 
+    let replicas = txn.tables().places.load(CollectionId(new.collection)).map_or(0, |load| load.replicas);
     let mut serving = Vec::new();
     for segment in &old {
         let mut place = unlist(txn, segment);
@@ -107,21 +108,20 @@ pub(crate) fn replace(
             continue;
         }
 
-        // A collection that is not loaded may never be, so no load is awaited.
-        let Some(load) = txn.tables().places.load(CollectionId(place.collection)) else {
-            retire(txn, place);
-            continue;
-        };
-
         serving.push(segment.id);
         place.set_stage(PlaceStage::Replaced);
-        place.replicas = load.replicas;
+        place.replicas = replicas;
         fill_up(txn, &mut place);
         save(txn, place);
     }
 
     let mut place = new_place(txn.tables(), &new, PlaceStage::Standby);
     place.replaces = serving;
+    // A collection that is not loaded may never be.
+    if request.verified && replicas == 0 {
+        take_over(txn, &mut place);
+    }
+
     fill_up(txn, &mut place);
     save(txn, place);
     Ok(new.released)

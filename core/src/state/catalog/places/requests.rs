@@ -140,9 +140,28 @@ pub(crate) fn drain(txn: &mut Txn<'_>, request: &v2::DrainQueryNodeRequest) -> R
         return Err(not_found(format!("query node {id}: there is none that takes segments")));
     }
 
+    let was_draining = txn.tables().places.draining.contains(&id);
     txn.edit(&id, |node: &mut v2::QueryNode| node.draining = !request.undo);
     nodes_changed(txn);
+
+    if request.undo && was_draining {
+        rescan_other_tenants(txn, id);
+    }
     Ok(())
+}
+
+/// Has the copies looked for that a node must still give up after a drain was cut short: its tenants have got other nodes for it.
+fn rescan_other_tenants(txn: &mut Txn<'_>, node: ParticipantId) {
+    let table = txn.tables().places.clone();
+    if table.on(node, CopyState::Loading).chain(table.on(node, CopyState::Loaded)).next().is_none() {
+        return;
+    }
+
+    for (tenant, collection) in &table.loads_of {
+        if table.tenant_nodes.get(tenant).is_some_and(|bound| !bound.nodes.contains(&node.0)) {
+            txn.edit(collection, |load: &mut v2::CollectionLoad| load.scanned = Some(0));
+        }
+    }
 }
 
 /// Takes a query node's word that it has loaded and released copies. What is about no present copy has come late, and is skipped.

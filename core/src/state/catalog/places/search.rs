@@ -6,7 +6,7 @@ use super::{
         Tables, Txn,
         table::{ALL_SEGMENTS, beside},
     },
-    copies::{add_copy, choose_node, fill_up, new_place, save, vacate, wake},
+    copies::{add_copy, choose_node, fill_up, new_place, save, tenant_nodes, vacate, wake},
     table::{Table, fill, staying},
 };
 use crate::{
@@ -104,13 +104,20 @@ fn scan(txn: &mut Txn<'_>, collection: CollectionId, most: usize) -> usize {
     spent
 }
 
-/// Gives a segment, and those that serve in its stead, so many copies. Returns how many places that were.
+/// Gives a segment, and those that serve in its stead, so many copies on the nodes of its tenant. Returns how many places that were.
 fn follow_load(txn: &mut Txn<'_>, id: SegmentId, replicas: u32) -> usize {
     let tables = txn.tables();
     if let Some(place) = tables.places.place(id) {
         // A compaction comes first: if there is no room for all, it is the one that frees some.
         let ids = [id].into_iter().chain(place.replaces.iter().map(|it| SegmentId(*it))).collect();
-        return change_each(txn, ids, |place| place.replicas = replicas);
+        let bound = tenant_nodes(tables, place).map(<[u64]>::to_vec);
+
+        return change_each(txn, ids, |place| {
+            place.replicas = replicas;
+            if let Some(nodes) = &bound {
+                vacate_all_but(place, nodes);
+            }
+        });
     }
 
     if let Some(segment) = tables.catalog.segments.get(&id).filter(|it| it.state() == SegmentState::Flushed) {
@@ -119,6 +126,13 @@ fn follow_load(txn: &mut Txn<'_>, id: SegmentId, replicas: u32) -> usize {
         save(txn, place);
     }
     1
+}
+
+fn vacate_all_but(place: &mut v2::Place, nodes: &[u64]) {
+    let holders = place.copies.iter().map(|copy| copy.node);
+    for node in Vec::from_iter(holders.filter(|node| !nodes.contains(node))) {
+        vacate(place, ParticipantId(node));
+    }
 }
 
 /// Takes the next step of a search. Returns how many places it has looked at.

@@ -267,7 +267,7 @@ impl Master {
         self.pauses > 0 && self.awaits_snapshot()
     }
 
-    fn awaits_snapshot(&self) -> bool {
+    pub(crate) fn awaits_snapshot(&self) -> bool {
         let known = self.node.as_ref().and_then(|node| node.raft().snapshot());
         self.saves > known.map_or(Index(0), |at| at.index)
     }

@@ -27,6 +27,7 @@ pub(crate) enum Situation {
     VoteRightBehindMessage,
     FrozenWhileSaving,
     BehindAtTimeout,
+    SavingAtEnd,
 }
 
 impl Situation {
@@ -55,6 +56,7 @@ impl Situation {
             Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",
             Self::FrozenWhileSaving => "a master stays frozen while its snapshot is saved",
             Self::BehindAtTimeout => "a master waits for a value through two election timeouts",
+            Self::SavingAtEnd => "a run ends while a snapshot is saved",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

@@ -176,10 +176,24 @@ fn behind_newest(raft: &Raft, last: Index, bytes: u64) -> Index {
 
 /// Checks the length of a log at the end of a run, when no follower lacks entries.
 pub fn is_bounded(ledger: &mut Ledger, node: &Node, id: NodeId, plan: &MastersPlan) {
-    let (raft, log) = (node.raft(), &plan.log);
+    is_bounded_behind(ledger, node, id, plan, Index(0));
+}
+
+/// The same for the entries behind `saving`. Those up to it leave the log when their snapshot is saved, which is up to the disk.
+pub(crate) fn is_bounded_behind(
+    ledger: &mut Ledger,
+    node: &Node,
+    id: NodeId,
+    plan: &MastersPlan,
+    saving: Index,
+) {
+    let raft = node.raft();
+    let log = &plan.log;
     let (between, held) = node.log_bounds();
+
+    let first = raft.first_index().max(saving.next()).0;
     // Uncommitted entries are not in any snapshot.
-    let (first, last) = (raft.first_index().0, raft.commit().0);
+    let last = raft.commit().0;
     let kept = last.saturating_sub(first);
     let most = plan.trailing_entries + LOG_SNAPSHOTS * plan.snapshot_entries + LOG_SLACK;
     let held = raft.log_bytes() <= held;

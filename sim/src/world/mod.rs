@@ -511,6 +511,9 @@ impl World {
             let late = !master.disk.waiting.is_empty() || master.learns_late_of_snapshot(self.time);
             if master.is_frozen_while_saving() {
                 self.ledger.reach(Situation::FrozenWhileSaving);
+            } else if !late && master.awaits_snapshot() {
+                self.ledger.reach(Situation::SavingAtEnd);
+                log::is_bounded_behind(&mut self.ledger, node, master.id, &self.plan.masters, master.saves);
             } else if !late {
                 log::is_bounded(&mut self.ledger, node, master.id, &self.plan.masters);
             }

@@ -92,16 +92,33 @@ impl KeyLoader {
         self.begin_history();
         self.store.history.revision = self.store.revision().max(version.revision());
 
-        // A compaction keeps the deletions of its own revision, but not what they have deleted. A history cannot hold that.
+        // A compaction keeps the deletions of its own revision, but not what they have deleted.
         if version.revision() == self.compacted
             && !version.is_live()
             && self.store.get(version.key()).is_none()
+            && !self.add_stand_in(version.key())
         {
             self.store.history.complete_from = self.compacted.next();
             self.store.values.release(&version);
             return true;
         }
         self.store.restore_change(version)
+    }
+
+    /// Gives a key an empty version just before the compacted revision, where nobody can read: each deletion in a history needs
+    /// one. Returns false if the key cannot have any.
+    fn add_stand_in(&mut self, key: &[u8]) -> bool {
+        if self.compacted < Revision(2) || key.starts_with(FRAME_PREFIX) {
+            return false;
+        }
+
+        let revision = Revision(self.compacted.0 - 1);
+        let numbers = Numbers { created: revision, revision, puts: 1, lease: 0 };
+        let version = self.store.values.add(key, &[], numbers);
+
+        let is_added = self.store.restore(version);
+        debug_assert!(is_added, "a key without a live version has none up to the compacted revision");
+        is_added
     }
 
     fn begin_history(&mut self) {

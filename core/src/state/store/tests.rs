@@ -3,7 +3,7 @@
 use super::{range::Budget, *};
 use crate::{limits::REPLY_KEYS, random::Rng};
 use prost::Message as _;
-use quorate_proto::etcd::{RangeRequest, RangeResponse};
+use quorate_proto::etcd::{KeyValue, RangeRequest, RangeResponse};
 use std::collections::BTreeMap;
 
 fn with_history() -> Store {
@@ -165,4 +165,23 @@ fn the_history_of_the_records_stays_short() {
     assert_eq!(store.history.len(), FRAME_HISTORY);
     (0..100).for_each(|_| store.put(b"a", &vec![0; 1 << 20]));
     assert!(store.history.bytes() <= FRAME_HISTORY_BYTES && store.is_consistent());
+}
+
+#[test]
+fn a_deletion_at_the_compacted_revision_is_loaded_for_watchers() {
+    let deletion = KeyValue { key: key(1), mod_revision: 4, ..Default::default() };
+    let mut versions = vec![deletion.clone()];
+
+    // The second round loads what a backup of the first holds.
+    for _ in 0..2 {
+        let mut loader = KeyLoader::new(4).unwrap();
+        versions.iter().for_each(|version| loader.add(version).unwrap());
+        let store = loader.finish().unwrap();
+
+        assert!(store.is_consistent() && store.get(&key(1)).is_none() && store.readable(3).is_err());
+        assert_eq!(store.history.complete_from, Revision(4));
+
+        versions = store.versions_by_revision().map(|version| version.shown(&[], Bytes::new())).collect();
+        assert_eq!(versions.last(), Some(&deletion));
+    }
 }

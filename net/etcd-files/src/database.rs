@@ -23,8 +23,9 @@ use quorate_proto::{
 };
 use std::collections::BTreeMap;
 
-/// The versions of etcd's storage that are known. Before 3.6, a database names none.
-const STORAGE_VERSIONS: [&str; 3] = ["3.4.", "3.5.", "3.6."];
+/// The versions of etcd's storage that are known. Before 3.6, a database names none. 3.7 has the schema of 3.6; 3.8 no longer
+/// writes its members into `.snap` files.
+const STORAGE_VERSIONS: [&str; 4] = ["3.4.", "3.5.", "3.6.", "3.7."];
 
 /// The state that a database holds, and the header of Quorate's bucket if there is one.
 pub(crate) fn read(database: &Reader<'_>) -> Checked<(State, Option<Bytes>)> {
@@ -72,7 +73,7 @@ fn check_format(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked
         meta.get(key::STORAGE_VERSION).map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
     if !version.is_empty() && !STORAGE_VERSIONS.iter().any(|known| version.starts_with(known)) {
         return Err(Problem::Unsupported(format!(
-            "the data of etcd {}, and Quorate reads that of 3.4 to 3.6: downgrade the etcd, or use `quorate import etcd`",
+            "the data of etcd {}, and Quorate reads that of 3.4 to 3.7: downgrade the etcd, or use `quorate import etcd`",
             version.escape_debug()
         )));
     }
@@ -85,7 +86,7 @@ fn check_format(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked
     match database.buckets().find(|name| !bucket::ALL.iter().any(|known| known.as_bytes() == *name)) {
         None => Ok(()),
         Some(name) => Err(Problem::Unsupported(format!(
-            "the bucket `{}`, which etcd 3.4 to 3.6 do not make: use `quorate import etcd`",
+            "the bucket `{}`, which etcd 3.4 to 3.7 do not make: use `quorate import etcd`",
             name.escape_ascii()
         ))),
     }
@@ -199,4 +200,23 @@ fn read_keys(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked<Ke
         Ok(keys.add(&stored)?)
     })?;
     Ok(keys)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup;
+
+    #[test]
+    fn a_storage_version_is_read_or_refused_by_its_name() {
+        let state = new_state().unwrap();
+        let file = Vec::from_iter(backup::write(&state, b"").1.flat_map(Result::unwrap));
+        let database = Reader::open(&file).unwrap();
+        let check = |version: &'static str| {
+            check_format(&database, &[(key::STORAGE_VERSION.into(), version.into())].into())
+        };
+
+        check("3.7.0").unwrap();
+        assert!(check("3.8.0").unwrap_err().to_string().contains("the data of etcd 3.8.0"));
+    }
 }

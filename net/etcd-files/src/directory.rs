@@ -56,6 +56,8 @@ pub struct Content {
     pub replayed: usize,
     /// The keys with their history, leases, users and roles.
     pub state: State,
+    /// The same at the last entry that this member knows to be committed.
+    pub committed: State,
     /// See [`Directory::fingerprint`].
     pub fingerprint: u64,
 }
@@ -107,16 +109,6 @@ impl Directory {
     /// # Errors
     /// A file is in use, missing, cut short or damaged, or holds what Quorate cannot keep.
     pub fn read(&self) -> Result<Content, Error> {
-        // A restore without `--wal-dir` has left the old cluster's log there, whose entries would be applied to its data.
-        let usual = Self { log: self.snapshots.with_file_name("wal"), ..self.clone() };
-        if usual.has_log() && fs::canonicalize(&usual.log).ok() != fs::canonicalize(&self.log).ok() {
-            let what = format!(
-                "a log, and --wal-dir is {}: give the one that belongs to this data",
-                self.log.display()
-            );
-            return Err(Problem::Unsupported(what).of(usual.log.display()));
-        }
-
         // The lock is held to the end: no etcd starts meanwhile.
         let mut path = self.database();
         let file = open_locked(&path)?;
@@ -125,8 +117,6 @@ impl Directory {
         let mut applied = about(&path, || database::applied_index(&database))?;
 
         let log = self.read_log(applied)?;
-        let identity =
-            log.identity.ok_or_else(|| Problem::damaged("it names no member").of(self.log.display()))?;
 
         // The member has stopped before it could put a leader's database in the place of its own.
         let received;
@@ -143,10 +133,35 @@ impl Directory {
             applied = about(&path, || database::applied_index(&database))?.max(log.snapshot.index);
         }
 
-        let mut members = self.read_members(&log)?;
-        let included = Included { index: applied, members: about(&path, || members::ever_added(&database))? };
-        let mut replay = about(&path, || Replay::new(&database))?;
+        Ok(Content { fingerprint, ..self.content(&path, &database, applied, &log)? })
+    }
+
+    /// Reads what [`read`](Self::read) would find if a member that still runs were stopped in good order. Its database changes under
+    /// a reader, so a `backup` of that member stands in for it. The keys are those of the backup.
+    ///
+    /// # Errors
+    /// As `read`.
+    pub fn read_while_running(&self, backup: &dyn Source) -> Result<Content, Error> {
+        let path = self.database();
+        let database = about(&path, || Reader::open(backup))?;
+
+        let log = self.read_log(u64::MAX)?;
+        self.content(&path, &database, log.last().index, &log)
+    }
+
+    /// Applies the entries after `applied` to the database at a path.
+    fn content(&self, path: &Path, database: &Reader<'_>, applied: u64, log: &Log) -> Result<Content, Error> {
+        let identity =
+            log.identity.ok_or_else(|| Problem::damaged("it names no member").of(self.log.display()))?;
+        let mut members = self.read_members(log)?;
+        let included = Included { index: applied, members: about(path, || members::ever_added(database))? };
+        let mut replay = about(path, || Replay::new(database))?;
+
+        let mut committed = None;
         for entry in &log.entries {
+            if entry.index > log.commit {
+                committed.get_or_insert_with(|| replay.state().clone());
+            }
             let place = || format!("{} at entry {}", self.log.display(), entry.index);
             apply(entry, &included, &mut members, &mut replay).map_err(|problem| problem.of(place()))?;
         }
@@ -159,12 +174,15 @@ impl Directory {
             members: members.by_id,
             last: LogPosition { term: Term(last.term), index: Index(last.index.max(applied)) },
             replayed: log.entries.iter().filter(|entry| entry.index > applied).count(),
-            state: about(&path, || replay.finish())?,
-            fingerprint,
+            committed: committed.unwrap_or_else(|| replay.state().clone()),
+            state: about(path, || replay.finish())?,
+            fingerprint: database.fingerprint(),
         })
     }
 
-    fn database(&self) -> PathBuf {
+    /// The path of the database.
+    #[must_use]
+    pub fn database(&self) -> PathBuf {
         self.snapshots.join("db")
     }
 
@@ -180,6 +198,16 @@ impl Directory {
 
     /// Reads the log, without the data of those requests that the database includes.
     fn read_log(&self, applied: u64) -> Result<Log, Error> {
+        // A restore without `--wal-dir` has left the old cluster's log there, whose entries would be applied to its data.
+        let usual = Self { log: self.snapshots.with_file_name("wal"), ..self.clone() };
+        if usual.has_log() && fs::canonicalize(&usual.log).ok() != fs::canonicalize(&self.log).ok() {
+            let what = format!(
+                "a log, and --wal-dir is {}: give the one that belongs to this data",
+                self.log.display()
+            );
+            return Err(Problem::Unsupported(what).of(usual.log.display()));
+        }
+
         let trim = |entry: &mut Entry| {
             if entry.kind == Entry::REQUEST && entry.index <= applied && !replay::sets_v2_key(&entry.data) {
                 entry.data = Bytes::new();

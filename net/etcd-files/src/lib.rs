@@ -1,4 +1,4 @@
-//! The files of etcd 3.4 to 3.6: reads them into a [`State`](quorate_core::state::State), and writes a state as a snapshot that
+//! The files of etcd 3.4 to 3.7: reads them into a [`State`](quorate_core::state::State), and writes a state as a snapshot that
 //! etcd's tools restore.
 //!
 //! * [`backup`] reads and writes the file of `etcdctl snapshot save`.

@@ -88,7 +88,8 @@ pub(crate) struct Log {
     pub(crate) entries: Vec<Entry>,
     /// A snapshot that counts once a hard state says that it is committed.
     pending: Option<Position>,
-    commit: u64,
+    /// The last entry that is known to be committed.
+    pub(crate) commit: u64,
     /// The checksum of all records so far; `None` before the first file.
     checksum: Option<u32>,
 }

@@ -1,7 +1,7 @@
 //! The members of an etcd cluster.
 //!
 //! The bucket `members` does not decide: in etcd 3.4 and 3.5 it may keep members that are long gone. What counts there is the tree of
-//! the old v2 store, which a `.snap` file holds as JSON and which etcd 3.6 still writes, with the changes in the log after it.
+//! the old v2 store, which a `.snap` file holds as JSON and which etcd 3.7 still writes, with the changes in the log after it.
 
 use crate::{
     bolt::Reader,

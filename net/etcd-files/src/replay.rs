@@ -153,6 +153,10 @@ impl Replay {
         Ok(Self { state, limits, auth_revision, alarms, passwordless })
     }
 
+    pub(crate) const fn state(&self) -> &State {
+        &self.state
+    }
+
     /// The state after the last request. Refuses data that etcd itself does not trust.
     pub(crate) fn finish(mut self) -> Checked<State> {
         if self.has_alarm(AlarmType::Corrupt) {
@@ -174,7 +178,7 @@ impl Replay {
 
         let LoggedRequest { caller, request } = LoggedRequest::read(data)?;
         let caller = caller.unwrap_or_default();
-        let request = request.ok_or_else(|| unsupported("etcd 3.4 to 3.6 have no such request"))?;
+        let request = request.ok_or_else(|| unsupported("etcd 3.4 to 3.7 have no such request"))?;
 
         let change = match request {
             Request::Put(put) => return self.change_keys(&caller, Call::Txn(TxnRequest::of(put))),
@@ -263,6 +267,11 @@ impl Replay {
             return Err(unsupported(
                 "only newer releases refuse this transaction for the rights of its user",
             ));
+        }
+
+        let puts = txn.has(&|it| matches!(it, request_op::Request::RequestPut(_)));
+        if puts && self.has_alarm(AlarmType::Nospace) && is_accepted(txn.clone()) {
+            return Err(unsupported("only newer releases refuse a nested put under the alarm NOSPACE"));
         }
         Ok(())
     }
@@ -363,7 +372,7 @@ fn has_keys(etcd::Permission { key, range_end, .. }: &etcd::Permission) -> bool 
     !key.is_empty() && (range_end.is_empty() || key < range_end || *range_end == etcd::UNBOUNDED)
 }
 
-/// Whether a transaction counts as one that takes room. etcd does not look into nested ones for that.
+/// Whether a transaction counts as one that takes room. Older releases do not look into nested ones for that.
 fn has_put(txn: &TxnRequest) -> bool {
     txn.success
         .iter()

@@ -79,6 +79,15 @@ fn only_the_last_file_may_end_in_an_interrupted_write() {
 }
 
 #[test]
+fn a_huge_length_takes_no_memory() {
+    let mut file = File::after(0).entries(1, [1]);
+    file.bytes.put_u64_le(u64::MAX);
+
+    let next = File::after(file.checksum).bytes;
+    assert!(read(&[&file.bytes, &next]).unwrap_err().contains("is cut short"));
+}
+
+#[test]
 fn a_snapshot_counts_once_it_is_committed_and_ends_a_log_that_it_contradicts() {
     let log = || File::after(0).entries(1, 1..=3).commit(1);
 

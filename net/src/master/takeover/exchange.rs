@@ -1,6 +1,10 @@
 //! Offers a member's data on its peer port, and fetches that of another member.
 
-use super::{Candidate, TakeoverError, Verdict, cluster_id, judge, position};
+use super::{
+    Candidate, TakeoverError,
+    choice::{Choice, choose},
+    cluster_id, position,
+};
 use crate::{
     Credentials,
     client::ask_peer,
@@ -102,7 +106,7 @@ impl Takeover for TakeoverService {
     }
 }
 
-/// Asks the other members until one has newer data than `own`. Returns its address and its offer.
+/// Asks the other members until all answer, and one has newer data than `own`. Returns the address and the offer of the newest.
 ///
 /// # Errors
 /// A member's data cannot be of the same history, or the others have begun without this data.
@@ -116,15 +120,10 @@ pub async fn newer_offer(
 
     loop {
         let answers = join_all(others.iter().map(|address| ask(address, credentials))).await;
-        let mut newest = None;
         let mut missing = Vec::new();
-
-        for (address, answer) in others.iter().zip(answers) {
-            let best = newest.as_ref().map_or(own, |(_, offer)| offer);
-            match answer.map(|offer| (judge(best, &offer), offer)) {
-                Ok((Verdict::Keep, _)) => {}
-                Ok((Verdict::Take, offer)) => newest = Some(((*address).clone(), offer)),
-                Ok((Verdict::Conflict, offer)) => return Err(conflict(best, address, &offer)),
+        for (address, answer) in others.iter().zip(&answers) {
+            match answer {
+                Ok(_) => {}
                 Err(_) if has_begun_without(own, address, credentials).await => {
                     return Err(left_behind(address));
                 }
@@ -132,9 +131,15 @@ pub async fn newer_offer(
             }
         }
 
-        if let Some(found) = newest {
-            return Ok(found);
+        let offers = Vec::from_iter(answers.into_iter().map(Result::ok));
+        let offer = |place: usize| offers[place].clone().expect("a choice names a member that has answered");
+        match choose(own, &offers) {
+            Choice::Keep => {}
+            Choice::Take(place) => return Ok((others[place].clone(), offer(place))),
+            Choice::Conflict(place) => return Err(conflict(own, others[place], &offer(place))),
+            Choice::RestoredAlone(place) => return Err(restored_alone(own, others[place], &offer(place))),
         }
+
         if missing != reported && !missing.is_empty() {
             tracing::info!(
                 missing = missing.join(", "),
@@ -159,6 +164,14 @@ fn left_behind(address: &str) -> TakeoverError {
     ))
 }
 
+fn restored_alone(own: &pb::TakeoverOffer, address: &str, other: &pb::TakeoverOffer) -> TakeoverError {
+    TakeoverError::Unfit(format!(
+        "this member was restored from a backup of revision {}, and {address} is at revision {}: restore the same backup on every \
+         member; or, if the others have gone on from it, start the etcd again until this one has caught up",
+        own.revision, other.revision
+    ))
+}
+
 fn conflict(own: &pb::TakeoverOffer, address: &str, other: &pb::TakeoverOffer) -> TakeoverError {
     let describe = |it: &pb::TakeoverOffer| {
         format!(
@@ -167,7 +180,7 @@ fn conflict(own: &pb::TakeoverOffer, address: &str, other: &pb::TakeoverOffer) -
         )
     };
     TakeoverError::Unfit(format!(
-        "the data of the members is not of one history: {address} has {}, and another has {}; nothing was begun, so start the etcd \
+        "the data of the members is not of one history: {address} has {}, and this one has {}; nothing was begun, so start the etcd \
          again, and compare its members with `etcdctl endpoint hashkv --cluster`",
         describe(other),
         describe(own)

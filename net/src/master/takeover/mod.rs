@@ -1,15 +1,17 @@
 //! Turns the stopped members of an etcd cluster into one cluster of masters, without losing a committed write.
 //!
 //! Each member makes a data directory of its own files, with all of its log applied. Their logs may end at different entries, so
-//! each [offers](pb::TakeoverOffer) what it has on its peer port, and replaces it by any newer offer of another member. The id
+//! each [offers](pb::TakeoverOffer) what it has on its peer port, and replaces it by the newest offer of the others. The id
 //! of the cluster follows from the offer, and a cluster begins only when all its founders have the same id. So it begins with the
 //! newest data of all, or not at all. A member that has taken a newer offer cannot be missed by a cluster of the older one: that
 //! one cannot begin, because the member from which the newer offer came never was in it.
 
+mod choice;
 mod exchange;
 #[cfg(test)]
 mod tests;
 
+pub use choice::{Difference, Witness, continues, same_users};
 pub(crate) use exchange::TakeoverService;
 pub use exchange::{fetch, newer_offer};
 
@@ -54,6 +56,12 @@ pub enum TakeoverError {
     /// The state has no numbers left.
     #[error(transparent)]
     Inherit(#[from] InheritError),
+    /// The member with this address contradicts this one.
+    #[error(
+        "this member of the etcd and the one at {0} have diverged ({1}): find the one that is wrong with `etcdctl endpoint hashkv \
+         --cluster` while etcd runs, and replace it"
+    )]
+    Diverged(String, Difference),
 }
 
 impl From<DiskError> for TakeoverError {
@@ -83,19 +91,45 @@ impl Candidate {
             // The etcd was restored from a backup of Quorate's, whose cluster may have gone on.
             state = state.inherited(&RestoreParams::default())?;
         }
+        Ok(Self::new(content.cluster, content.last, members, state))
+    }
+
+    fn new(etcd_cluster: u64, last: LogPosition, members: Vec<pb::TakeoverMember>, mut state: State) -> Self {
         // Indexes go on from etcd's, and are equal on members whose databases lagged behind their logs by different amounts.
-        state.skip(state.index().max(content.last.index));
+        state.skip(state.index().max(last.index));
 
         let mut offer = pb::TakeoverOffer {
-            etcd_cluster: content.cluster,
-            term: content.last.term.0,
-            index: content.last.index.0,
+            etcd_cluster,
+            term: last.term.0,
+            index: last.index.0,
             revision: state.revision().0,
             cluster: 0,
             members,
         };
         offer.cluster = cluster_id(&offer, &state).0;
-        Ok(Self { offer, state })
+        Self { offer, state }
+    }
+
+    /// Checks that a member would lose nothing if it took this state for its own.
+    ///
+    /// # Errors
+    /// The first thing that it would lose.
+    pub fn check_against(&self, own: &Witness) -> Result<(), Difference> {
+        own.check(&self.offer, &self.state)
+    }
+
+    /// Checks that a node is among the founders.
+    ///
+    /// # Errors
+    /// It is not.
+    pub fn require_member(&self, node: NodeId) -> Result<(), TakeoverError> {
+        if !self.offer.members.iter().any(|member| member.id == node.0) {
+            return Err(TakeoverError::Unfit(format!(
+                "the member {:x} is not in its etcd cluster: it was removed, or has not caught up since it was added",
+                node.0
+            )));
+        }
+        Ok(())
     }
 
     /// Makes the directory that of a founder with this state. `fingerprint`: of the etcd's files in it.
@@ -108,13 +142,8 @@ impl Candidate {
         (node, storage): (NodeId, StorageId),
         fingerprint: u64,
     ) -> Result<pb::TakeoverRecord, TakeoverError> {
+        self.require_member(node)?;
         let Self { offer, state } = self;
-        if !offer.members.iter().any(|member| member.id == node.0) {
-            return Err(TakeoverError::Unfit(format!(
-                "the member {:x} is not in its etcd cluster: it was removed, or has not caught up since it was added",
-                node.0
-            )));
-        }
 
         let identity = Identity::new(ClusterId(offer.cluster), node, storage);
         let etcd_cluster = ClusterId(offer.etcd_cluster);
@@ -166,29 +195,6 @@ fn founders(content: &Content) -> Result<Vec<pb::TakeoverMember>, String> {
     Ok(founders)
 }
 
-/// What a member does about the offer of another one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Keep,
-    Take,
-    /// The offers cannot be of one history.
-    Conflict,
-}
-
-/// Compares offers as Raft compares logs. At the same entry two states may still differ in what no client sees, such as the salt
-/// of a password; then the higher id of the cluster wins.
-fn judge(own: &pb::TakeoverOffer, other: &pb::TakeoverOffer) -> Verdict {
-    let end = |offer: &pb::TakeoverOffer| (offer.term, offer.index);
-
-    if own.etcd_cluster != other.etcd_cluster || (end(own) == end(other) && own.revision != other.revision) {
-        Verdict::Conflict
-    } else if (end(other), other.cluster) > (end(own), own.cluster) {
-        Verdict::Take
-    } else {
-        Verdict::Keep
-    }
-}
-
 /// What a data directory holds of a master, beside the files of an etcd.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Progress {
@@ -209,6 +215,14 @@ impl Progress {
     /// Damage, or an error of the disk.
     pub fn of(disk: &dyn Disk) -> Result<Self, TakeoverError> {
         heir::finish(disk)?;
+        Self::as_it_is(disk)
+    }
+
+    /// Reads a directory without changing it.
+    ///
+    /// # Errors
+    /// Damage, or an error of the disk.
+    pub fn as_it_is(disk: &dyn Disk) -> Result<Self, TakeoverError> {
         let Some(identity) = Identity::load(disk)? else { return Ok(Self::None) };
         let Some(record) = load(disk)? else { return Ok(Self::Unrelated) };
 

@@ -1,4 +1,9 @@
-use super::*;
+mod seeds;
+
+use super::{
+    choice::{Choice, choose},
+    *,
+};
 use crate::storage::{MemoryDisk, StorageOptions, directory};
 use quorate_core::{command::Command, level::SHIPPED_LEVEL, random::Rng};
 use std::sync::Arc;
@@ -15,6 +20,10 @@ fn candidate(term: u64, index: u64) -> Candidate {
     Candidate { offer, state }
 }
 
+fn judge(own: &pb::TakeoverOffer, other: &pb::TakeoverOffer) -> Choice {
+    choose(own, &[Some(other.clone())])
+}
+
 #[test]
 fn a_later_term_beats_a_longer_log_and_exactly_one_of_two_members_gives_way() {
     let offers = [(1, 5), (1, 90), (2, 6)].map(|(term, index)| candidate(term, index).offer);
@@ -23,7 +32,7 @@ fn a_later_term_beats_a_longer_log_and_exactly_one_of_two_members_gives_way() {
 
     for (own_place, own) in in_order.iter().enumerate() {
         for (other_place, other) in in_order.iter().enumerate() {
-            let expected = if other_place > own_place { Verdict::Take } else { Verdict::Keep };
+            let expected = if other_place > own_place { Choice::Take(0) } else { Choice::Keep };
             assert_eq!(judge(own, other), expected, "{own:?} {other:?}");
             assert_eq!(own.cluster == other.cluster, own_place == other_place);
         }
@@ -33,8 +42,8 @@ fn a_later_term_beats_a_longer_log_and_exactly_one_of_two_members_gives_way() {
 #[test]
 fn data_of_another_cluster_or_with_other_keys_at_the_same_entry_is_a_conflict() {
     let own = candidate(1, 5).offer;
-    assert_eq!(judge(&own, &pb::TakeoverOffer { etcd_cluster: 8, ..own.clone() }), Verdict::Conflict);
-    assert_eq!(judge(&own, &pb::TakeoverOffer { revision: 2, ..own.clone() }), Verdict::Conflict);
+    assert_eq!(judge(&own, &pb::TakeoverOffer { etcd_cluster: 8, ..own.clone() }), Choice::Conflict(0));
+    assert_eq!(judge(&own, &pb::TakeoverOffer { revision: 2, ..own.clone() }), Choice::Conflict(0));
 }
 
 #[test]

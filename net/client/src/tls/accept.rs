@@ -3,7 +3,7 @@
 use super::{
     Material, Tls, TlsError,
     issuers::is_renewal,
-    names::{common_name, is_for},
+    names::{common_name, hosts, is_for},
 };
 use crate::rt::Notify;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -139,6 +139,11 @@ impl Admitted {
     /// The user that the certificate logs in. `None`: at its port, [none does](Tls::without_logins).
     pub fn user(&self) -> Option<&str> {
         self.tls.names_users.then_some(&self.common_name)
+    }
+
+    /// The DNS names and addresses from one of which the client must call. Empty: it may call from anywhere.
+    pub fn bound_to(&self) -> Vec<String> {
+        if self.tls.shared.options.checks_client_address { hosts(&self.chain[0]) } else { Vec::new() }
     }
 
     /// Fails once the certificate is revoked, or its authority is gone from the files. Expiry ends no connection: the client

@@ -99,7 +99,9 @@ impl Subject {
         let certificate = file.all("CERTIFICATE")?.swap_remove(0);
         let parsed = file.parse(&certificate)?;
 
-        let serves = parsed.extended_key_usage().is_ok_and(|uses| uses.is_none_or(|it| it.value.server_auth));
+        let serves = parsed
+            .extended_key_usage()
+            .is_ok_and(|uses| uses.is_none_or(|it| it.value.server_auth || it.value.any));
         Ok(Self { common_name: names::common_name(&certificate), hosts: names::hosts(&certificate), serves })
     }
 }
@@ -229,7 +231,7 @@ fn first_to_expire(cert: Option<&File>, ca: Option<&File>) -> Option<Validity> {
     chain.iter().chain(authority).map(|it| it.validity().clone()).min_by_key(|it| it.not_after)
 }
 
-fn revoked(crl: &File) -> Result<Revoked, TlsError> {
+fn revoked(crl: &File, options: &TlsOptions) -> Result<Revoked, TlsError> {
     /// The first byte of a file in DER. etcd takes the list in that format as well.
     const SEQUENCE: u8 = 0x30;
     let lists: Vec<CertificateRevocationListDer<'_>> = if crl.bytes.first() == Some(&SEQUENCE) {
@@ -238,7 +240,7 @@ fn revoked(crl: &File) -> Result<Revoked, TlsError> {
         crl.all("X509 CRL")?
     };
 
-    let mut revoked = Revoked::default();
+    let mut revoked = Revoked::new(options.revokes_by_serial);
     for list in lists {
         revoked
             .add(&list)
@@ -260,7 +262,7 @@ impl Material {
             }
         };
         let roots = ca.as_ref().map(authorities).transpose()?;
-        let revoked = crl.as_ref().map(revoked).transpose()?.unwrap_or_default();
+        let revoked = crl.as_ref().map(|crl| revoked(crl, options)).transpose()?.unwrap_or_default();
         let first_to_expire = first_to_expire(cert.as_ref(), ca.as_ref());
 
         let verifier = roots.map(|roots| Arc::new(Verifier::new(roots, revoked)));

@@ -3,6 +3,7 @@
 //! Of a trusted certificate, webpki knows only the name, the key and the name constraints. Of an intermediate one, it ignores the
 //! key usage. So each issuer of a chain is checked here as well.
 
+use super::uris;
 use rustls::{
     CertificateError, Error, ExtendedKeyPurpose, OtherError,
     pki_types::{CertificateDer, UnixTime},
@@ -60,6 +61,8 @@ pub(super) fn is_renewal(error: &Error) -> bool {
 pub(super) struct Need {
     pub(super) purpose: ExtendedKeyPurpose,
     pub(super) now: UnixTime,
+    /// Those of the client or the server, which webpki does not see.
+    pub(super) uris: Vec<String>,
 }
 
 impl Need {
@@ -77,6 +80,9 @@ impl Need {
         }
         if let Some(why) = issuer.extensions().iter().find_map(|it| self.objection(it, below)) {
             return Err(unfit(why));
+        }
+        if !self.uris.iter().all(|uri| uris::is_allowed(&issuer, uri)) {
+            return Err(unfit("limits the URIs that it may sign".to_owned()));
         }
 
         let now = self.now.as_secs().cast_signed();

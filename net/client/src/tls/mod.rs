@@ -10,6 +10,7 @@ mod normalized;
 mod options;
 mod own;
 mod revoked;
+mod uris;
 mod verify;
 #[doc(hidden)]
 pub mod words;
@@ -155,6 +156,14 @@ impl Tls {
     /// Why others would refuse the certificate.
     pub fn check_own_as_server(&self, host: &str) -> Result<(), TlsError> {
         self.require(Purpose::Server(host.to_owned()))
+    }
+
+    /// Checks that these authorities and this list of revoked certificates let in a client with the certificate of `client`.
+    ///
+    /// # Errors
+    /// Why they do not.
+    pub fn check_client(&self, client: &Self) -> Result<(), TlsError> {
+        self.current().check_client(&client.current())
     }
 
     fn require(&self, purpose: Purpose) -> Result<(), TlsError> {

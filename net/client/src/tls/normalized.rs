@@ -1,20 +1,28 @@
-//! Lets webpki check two kinds of certificates that plain `openssl` commands make, and that Go takes from a client or a server:
-//! those of X.509 version 1, and those that are marked as an authority's.
+//! Lets webpki check the kinds of certificates that Go takes from a client or a server, and webpki refuses by their form: those of
+//! X.509 version 1, and those with the mark of an authority, with critical policies, or with [URIs](super::uris).
 //!
-//! webpki refuses both by their form, before any check. So it gets a copy that is of version 3 and lacks that mark. Names, times,
-//! key and uses are the original's, and the issuer's signature is checked against the original's bytes. The certificates of
-//! issuers are never copied, so one without the mark still cannot issue others.
+//! webpki gets a copy that is of version 3, and lacks those parts. Hosts, times, key and uses are the original's, and the issuer's
+//! signature is checked against the original's bytes. The certificates of issuers are never copied, so one without the mark still
+//! cannot issue others.
 
-use der::{Any, Decode as _, Encode as _, Tagged as _, oid::ObjectIdentifier};
+use super::uris;
+use der::{Any, Decode as _, Encode as _, Tag, TagNumber, Tagged as _, oid::ObjectIdentifier};
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
 };
-use x509_parser::{parse_x509_certificate, x509::X509Version};
+use x509_parser::{
+    extensions::{ParsedExtension, X509Extension},
+    parse_x509_certificate,
+    x509::X509Version,
+};
 
 /// The first field of a certificate of version 3 (RFC 5280, section 4.1).
 const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
 /// The extension that marks an authority.
 const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
+const POLICIES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.32");
+const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
+const URI: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
 
 /// The certificate of a client or a server, in a form that webpki reads.
 #[derive(Debug)]
@@ -43,10 +51,19 @@ impl<'a> Normalized<'a> {
         let signed = parts.first_mut()?;
         let mut fields: Vec<Any> = signed.decode_as().ok()?;
 
+        let is_policy = |it: &X509Extension<'_>| {
+            it.critical && matches!(it.parsed_extension(), ParsedExtension::CertificatePolicies(_))
+        };
+        let unwanted =
+            [(parsed.is_ca(), BASIC_CONSTRAINTS), (parsed.extensions().iter().any(is_policy), POLICIES)];
+        let unwanted =
+            Vec::from_iter(unwanted.into_iter().filter_map(|(is_there, id)| is_there.then_some(id)));
+        let has_uris = !uris::of(original).is_empty();
+
         if parsed.version() == X509Version::V1 {
             fields.insert(0, Any::from_der(VERSION_3).ok()?);
-        } else if parsed.is_ca() {
-            remove_mark(fields.last_mut()?).ok()?;
+        } else if has_uris || !unwanted.is_empty() {
+            remove(fields.last_mut()?, &unwanted, has_uris).ok()?;
         } else {
             return None;
         }
@@ -62,9 +79,18 @@ impl<'a> Normalized<'a> {
     }
 }
 
-fn remove_mark(extensions: &mut Any) -> der::Result<()> {
+/// Removes some extensions, and the URIs if there are any.
+fn remove(extensions: &mut Any, unwanted: &[ObjectIdentifier], has_uris: bool) -> der::Result<()> {
+    let id_of = |extension: &[Any]| extension.first().and_then(|id| id.decode_as().ok());
     let mut all = Vec::<Vec<Any>>::from_der(extensions.value())?;
-    all.retain(|extension| extension.first().and_then(|id| id.decode_as().ok()) != Some(BASIC_CONSTRAINTS));
+    all.retain(|extension| id_of(extension).is_none_or(|id| !unwanted.contains(&id)));
+
+    let names = all.iter_mut().find(|extension| id_of(extension) == Some(ALTERNATIVE_NAMES));
+    if has_uris && let Some([.., value]) = names.map(Vec::as_mut_slice) {
+        let mut names = Vec::<Any>::from_der(value.value())?;
+        names.retain(|name| name.tag() != URI);
+        *value = Any::new(value.tag(), names.to_der()?)?;
+    }
 
     *extensions = Any::new(extensions.tag(), all.to_der()?)?;
     Ok(())

@@ -27,6 +27,10 @@ pub struct TlsOptions {
     /// Certificates of servers are not checked, as with etcd's `--peer-auto-tls`. Connections are encrypted, but anybody who can
     /// answer at a server's address can pose as that server.
     pub trusts_any_server: bool,
+    /// A client whose certificate names hosts must call from one of them, as at etcd's peer port.
+    pub checks_client_address: bool,
+    /// A list of revoked certificates counts for those of all authorities, as in etcd.
+    pub revokes_by_serial: bool,
 }
 
 impl TlsOptions {

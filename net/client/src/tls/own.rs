@@ -36,21 +36,28 @@ impl Material {
             _ => self.verifier.verify_client_cert(own, rest, UnixTime::now()).map(drop),
         };
 
-        verdict.map_err(|error| {
-            let has_early_issuer = Unfit::of(&error).is_some_and(|unfit| unfit.is_early);
-            let rustls::Error::InvalidCertificate(reason) = error else {
-                return TlsError::new(error.to_string());
-            };
-            let text = format!(
-                "the authority does not vouch for the certificate: it {}",
-                words::of_certificate(&reason)
-            );
-            match reason {
-                CertificateError::NotValidYetContext { .. } => TlsError::too_early(text),
-                CertificateError::Revoked => TlsError::revoked(text),
-                _ if has_early_issuer => TlsError::too_early(text),
-                _ => TlsError::new(text),
-            }
-        })
+        verdict.map_err(explain)
+    }
+
+    /// Checks that the owner of `other` would get in here as a client.
+    pub(super) fn check_client(&self, other: &Self) -> Result<(), TlsError> {
+        let lacks_certificate = || TlsError::new("there is no certificate".to_owned());
+        let (own, rest) = other.chain().split_first().ok_or_else(lacks_certificate)?;
+        self.verifier.verify_client_cert(own, rest, UnixTime::now()).map(drop).map_err(explain)
+    }
+}
+
+fn explain(error: rustls::Error) -> TlsError {
+    let has_early_issuer = Unfit::of(&error).is_some_and(|unfit| unfit.is_early);
+    let rustls::Error::InvalidCertificate(reason) = error else {
+        return TlsError::new(error.to_string());
+    };
+    let text =
+        format!("the authority does not vouch for the certificate: it {}", words::of_certificate(&reason));
+    match reason {
+        CertificateError::NotValidYetContext { .. } => TlsError::too_early(text),
+        CertificateError::Revoked => TlsError::revoked(text),
+        _ if has_early_issuer => TlsError::too_early(text),
+        _ => TlsError::new(text),
     }
 }

@@ -5,6 +5,7 @@ use super::{
     issuers::{Need, Unfit},
     normalized::Normalized,
     revoked::Revoked,
+    uris,
 };
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, ExtendedKeyPurpose, OtherError,
@@ -21,7 +22,9 @@ use rustls::{
     },
 };
 use std::{cell::RefCell, ptr, sync::Arc};
-use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
+use webpki::{
+    EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, KeyUsage, VerifiedPath,
+};
 
 /// The certificates in the file of authorities.
 #[derive(Debug)]
@@ -52,6 +55,29 @@ impl Authorities {
         let mut all = self.anchors.roots.iter().zip(&self.certificates);
         let found = all.find(|(anchor, _)| ptr::eq(*anchor, path.anchor()));
         need.check(found.map_or(&[], |(_, certificate)| certificate), below).map_err(Unfit::of_trusted)
+    }
+}
+
+/// An extended key usage, by its object identifier. Like Go, and unlike webpki, it takes `anyExtendedKeyUsage` for each.
+#[derive(Clone, Copy)]
+struct Use(&'static [u8]);
+
+impl Use {
+    const ANY: Self = Self(&[0x55, 0x1d, 0x25, 0]);
+    const CLIENT: Self = Self(&[0x2b, 6, 1, 5, 5, 7, 3, 2]);
+    const SERVER: Self = Self(&[0x2b, 6, 1, 5, 5, 7, 3, 1]);
+}
+
+impl ExtendedKeyUsageValidator for Use {
+    fn validate(&self, mut listed: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        let all = listed.by_ref().collect::<Result<Vec<_>, _>>()?;
+        if all.is_empty() || [self, &Self::ANY].iter().any(|usage| all.contains(&KeyPurposeId::new(usage.0)))
+        {
+            return Ok(());
+        }
+
+        // Nothing is left of the list, so this makes webpki's own error.
+        KeyUsage::required(self.0).validate(listed)
     }
 }
 
@@ -88,7 +114,7 @@ impl Verifier {
         let adapted = Vec::from_iter(ALGORITHMS.all.iter().map(|algorithm| own.adapt(*algorithm)));
         let algorithms = Vec::from_iter(adapted.iter().map(|it| it as &dyn SignatureVerificationAlgorithm));
         let is_client = purpose == ExtendedKeyPurpose::ClientAuth;
-        let usage = if is_client { KeyUsage::client_auth() } else { KeyUsage::server_auth() };
+        let usage = if is_client { Use::CLIENT } else { Use::SERVER };
 
         // Without issuers, webpki checks just the certificate itself. Its faults must not be blamed on an issuer.
         let certificate =
@@ -100,7 +126,7 @@ impl Verifier {
 
         // webpki tries the next chain when one is refused, and its errors cannot carry the reason.
         let Authorities { certificates, anchors } = &*self.authorities;
-        let need = Need { purpose, now };
+        let need = Need { purpose, now, uris: uris::of(original) };
         let refused = RefCell::new(Vec::new());
         let check = |path: &VerifiedPath<'_>| {
             self.authorities.check(path, &need).map_err(|unfit| {

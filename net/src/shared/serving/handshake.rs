@@ -49,6 +49,12 @@ async fn handshake(
     let (stream, certificate) = tls.accept(stream).await?;
     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     let objection = certificate.as_ref().and_then(|it| tls.objection(it));
+    // A simulated machine has no resolver, and no simulated port binds its clients.
+    #[cfg(not(madsim))]
+    let objection = match (objection, &certificate) {
+        (None, Some(shown)) => super::origin::objection(shown.bound_to(), place.from.ip()).await,
+        (objection, _) => objection,
+    };
 
     let mut stream = Incoming::new(Box::pin(stream), place);
     stream.is_http2 = is_http2;

@@ -10,5 +10,7 @@ mod handshake;
 pub(crate) mod http;
 pub(crate) mod incoming;
 pub(crate) mod limit;
+#[cfg(not(madsim))]
+mod origin;
 pub(crate) mod pages;
 pub(crate) mod released;

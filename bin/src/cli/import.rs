@@ -12,11 +12,11 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use quorate_net::{
-    Client, ClientOptions,
+    ClientError, ClientOptions,
     import::{Batch, Import, ImportError, Imported, SourceConnector},
     limits::IMPORT_PATIENCE,
 };
-use quorate_proto::etcd::AuthenticateRequest;
+use quorate_proto::{etcd::AuthenticateRequest, v1::RefusalCode};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -51,6 +51,9 @@ pub(super) struct EtcdArgs {
     /// Go on copying its changes until Ctrl-C, then finish
     #[arg(long)]
     follow: bool,
+    /// Leave its users and roles out
+    #[arg(long)]
+    without_users: bool,
     /// Use TLS to the etcd, and trust the authorities in this file
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<PathBuf>,
@@ -108,17 +111,23 @@ impl ImportCommand {
         };
 
         let follow = args.follow;
+        let copies_users = !args.without_users;
         let connector = args.connector(shared)?;
         let target = shared.cluster()?;
         let (mut import, keys) = Import::begin(connector, target.clone(), Batch::default()).await?;
         output::note(&format!("copying {keys} keys, as of revision {}", import.revision()));
 
-        let Imported { keys, leases, revision } =
-            copy_all(&mut import, &target, follow).await.map_err(|failure| {
-                failure.with_next(
-                    "the cluster has only a part of the keys: run this command again, and it goes on",
-                )
-            })?;
+        import.copy().await.map_err(unfinished)?;
+        if copies_users {
+            super::import_users::copy(&import, &target).await?;
+        }
+        if follow {
+            let following = || output::note("following its changes: stop its writers, then press Ctrl-C");
+            import.follow(process::interrupt(), following).await.map_err(unfinished)?;
+        }
+
+        output::note("comparing all keys");
+        let Imported { keys, leases, revision } = import.finish().await.map_err(unfinished)?;
 
         let newest = import.source_revision().await?;
         if newest > revision {
@@ -137,14 +146,14 @@ impl ImportCommand {
     }
 }
 
-/// Copies all keys and the users, then the changes of keys until Ctrl-C if `follow` is set, and last the leases.
-async fn copy_all(import: &mut Import, target: &Client, follow: bool) -> Result<Imported, Failure> {
-    import.copy().await?;
-    super::import_users::copy(import, target).await?;
-
-    if follow {
-        let following = || output::note("following its changes: stop its writers, then press Ctrl-C");
-        import.follow(process::interrupt(), following).await?;
+/// The failure of an import that has begun. It advises another run only where that can help.
+fn unfinished(error: ImportError) -> Failure {
+    match error {
+        ImportError::Client(ClientError::Refused { code: RefusalCode::Invalid, message }) => {
+            Failure::refused(message)
+        }
+        error @ ImportError::NotResumable(_) => error.into(),
+        error => Failure::from(error)
+            .with_next("the cluster has only a part of the keys: run this command again, and it goes on"),
     }
-    Ok(import.finish().await?)
 }

@@ -1,40 +1,30 @@
 //! Copies the users and roles of the etcd that `quorate import etcd` reads.
 
+use super::temporary::nameless_file;
 use crate::{
-    cluster::{Client, ClientError, storage::private_file},
-    config::identity::random_id,
+    cluster::{Client, ClientError},
     failure::Failure,
     output,
 };
 use pb::{RefusalCode, change_users_request::Change};
 use quorate_net::import::Import;
 use quorate_proto::v1 as pb;
-use std::{collections::BTreeSet, env, fs, io};
+use std::{collections::BTreeSet, fmt::Display};
 
-/// Adds the source's roles and users to the target. A user who is there already keeps the password. If either side refuses that, or
-/// the source's backup is not in etcd's format, it says so, and the import goes on.
+/// Adds the source's roles and users to the target. A user who is there already keeps the password.
 pub(super) async fn copy(import: &Import, target: &Client) -> Result<(), Failure> {
-    match import.source_has_users().await {
-        Ok(true) => {}
-        Ok(false) => return Ok(()),
-        Err(error) => return skip_if_refused(error),
+    if !import.source_has_users().await.map_err(refused)? {
+        return Ok(());
     }
 
     output::note("reading a backup of the etcd, for its users and roles");
-    let mut file = nameless_file().map_err(|error| {
-        Failure::refused(format!("no file can be made in {}: {error}", env::temp_dir().display()))
-            .with_next("set TMPDIR")
-    })?;
+    let mut file = nameless_file()?;
     import.save_source(&mut file).await?;
-    let changes = match quorate_etcd_files::backup::read_users(&file) {
-        Ok(changes) => changes,
-        Err(problem) => return skip(&problem.of("its backup").to_string()),
-    };
+    let changes = quorate_etcd_files::backup::read_users(&file)
+        .map_err(|problem| not_copied(problem.of("its backup")))?;
 
     let users = changes.iter().filter(|it| matches!(it, Change::AddUser(_))).count();
-    if let Err(error) = add_missing(target, changes).await {
-        return skip_if_refused(error);
-    }
+    add_missing(target, changes).await.map_err(refused)?;
 
     output::note(&format!(
         "{users} users and their roles are copied: `quorate auth enable` makes them count"
@@ -58,25 +48,17 @@ async fn add_missing(target: &Client, changes: Vec<Change>) -> Result<(), Client
     Ok(())
 }
 
-fn skip_if_refused(error: ClientError) -> Result<(), Failure> {
+fn refused(error: ClientError) -> Failure {
     match error {
         ClientError::Refused { code: RefusalCode::Denied, message } => {
-            skip(&format!("that needs root on both sides: {message}"))
+            not_copied(format!("that needs root on both sides: {message}"))
         }
-        ClientError::Refused { ref message, .. } if !error.retryable() => skip(message),
-        error => Err(error.into()),
+        ClientError::Refused { ref message, .. } if !error.retryable() => not_copied(message),
+        error => error.into(),
     }
 }
 
-fn skip(why: &str) -> Result<(), Failure> {
-    output::note(&format!("not all users and roles are copied: {why}"));
-    Ok(())
-}
-
-/// A temporary file that goes when it is closed, however the process ends.
-fn nameless_file() -> io::Result<fs::File> {
-    let path = env::temp_dir().join(format!("quorate-import-{:x}", random_id()?));
-    let file = private_file().read(true).create_new(true).open(&path)?;
-    fs::remove_file(&path)?;
-    Ok(file)
+fn not_copied(why: impl Display) -> Failure {
+    Failure::refused(format!("not all users and roles are copied: {why}"))
+        .with_next("mend that, or add --without-users; then run this command again, and it goes on")
 }

@@ -46,6 +46,7 @@ mod snapshot_file;
 mod standby;
 mod status;
 mod synonyms;
+mod temporary;
 mod tenant;
 mod tso;
 mod user;

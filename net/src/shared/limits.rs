@@ -215,6 +215,8 @@ pub const IMPORT_PATIENCE: Duration = Duration::from_mins(10);
 pub const IMPORT_PAUSE: Duration = Duration::from_millis(100);
 /// The time and the bytes that an import aims at for one page of its source's keys.
 pub const IMPORT_PAGE: (Duration, usize) = (Duration::from_secs(1), 8 * 1024 * 1024);
+/// After the cut-over, an import waits so long for the next change. Then it looks for the keys that differ.
+pub(crate) const IMPORT_LAST_EVENT: Duration = Duration::from_secs(10);
 /// How often in a row an import begins anew because its source was compacted.
 pub const IMPORT_PASSES: usize = 100;
 /// After a wrong password, the next password from the same address waits this long.

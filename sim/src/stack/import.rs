@@ -25,8 +25,8 @@ use quorate_net::{
 };
 use quorate_proto::{
     etcd::{
-        AuthenticateRequest, KeyValue, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
-        TxnRequest,
+        AuthenticateRequest, CompactionRequest, KeyValue, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
+        RangeRequest, TxnRequest,
     },
     v1::{KeysRequest, RefusalCode},
 };
@@ -39,6 +39,12 @@ const TARGET: &str = "127.0.0.1:7002";
 const TARGET_PEER: &str = "127.0.0.1:7001";
 /// The time to live of a lease that is revoked at the source after its key was copied.
 const LEASE_SECONDS: i64 = 8;
+/// A key that only the target has.
+const CLIENTS_KEY: &str = "of a client";
+
+async fn keys_of(target: &Client) -> Result<Vec<KeyValue>, ClientError> {
+    target.range(RangeRequest::prefix("")).await?.map_ok(|page| page.kvs).try_concat().await
+}
 
 impl Simulation {
     /// Runs one import, and checks what it has copied.
@@ -60,8 +66,18 @@ impl Simulation {
             bytes: [40, 300, 100_000][draws.range(0, 2) as usize],
         };
 
-        let imported = self.copy(target.clone(), batch, (draws.range(0, 3) > 0).then_some(cut_over)).await;
+        let cut_over = (draws.range(0, 3) > 0).then_some(cut_over);
+        let is_used = draws.range(0, 2) == 0 && self.interrupt_an_import(&target, batch, draws).await;
+
+        let imported = self.copy(target.clone(), batch, cut_over).await;
         self.world().event(&programs::name(place), "imported", || format!("{imported:?}"));
+
+        if is_used && let Ok(found) = keys_of(&target).await {
+            let is_kept = found.iter().any(|item| item.key == CLIENTS_KEY);
+            self.world()
+                .ledger
+                .hold(Rule::ImportWhole, is_kept, || "an import has deleted a client's key".to_owned());
+        }
 
         match imported {
             Ok(imported) => _ = self.check_target(&target, imported, acknowledged.load(Relaxed)).await,
@@ -129,30 +145,49 @@ impl Simulation {
         written.map_or(0, |it| it.revision.cast_signed())
     }
 
+    fn source_connector(&self) -> SourceConnector {
+        let world = self.world();
+        let root = users::root(&world.plan).map(|root| root.user.clone());
+        SourceConnector {
+            endpoints: world.endpoints(),
+            options: ClientOptions::default(),
+            credentials: Credentials::default(),
+            user: root.map(|name| AuthenticateRequest { password: password_of(&name), name }),
+            patience: Duration::from_secs(3),
+            on_outage: |_| (),
+        }
+    }
+
+    /// Kills an import at any point of its copy. Returns whether a client has then written to the target.
+    async fn interrupt_an_import(&self, target: &Client, batch: Batch, draws: &mut Rng) -> bool {
+        self.overwrite().await;
+        if let Ok((mut import, _)) = Import::begin(self.source_connector(), target.clone(), batch).await {
+            timeout(Duration::from_millis(draws.range(0, 150)), import.copy()).await;
+            self.world().count("an import was interrupted");
+        }
+        if draws.range(0, 2) == 0 {
+            return false;
+        }
+
+        let Ok(written) = target.put(CLIENTS_KEY, "kept").await else { return false };
+        if draws.range(0, 2) > 0 {
+            let compaction = CompactionRequest { revision: written.revision.cast_signed(), physical: true };
+            let _compacted = target.call(KeysRequest::from(compaction).once()).await;
+        }
+        true
+    }
+
     async fn copy(
         &self,
         target: Client,
         batch: Batch,
         cut_over: Option<impl Future<Output = ()>>,
     ) -> Result<Imported, ImportError> {
-        let connector = {
-            let world = self.world();
-            let root = users::root(&world.plan).map(|root| root.user.clone());
-            SourceConnector {
-                endpoints: world.endpoints(),
-                options: ClientOptions::default(),
-                credentials: Credentials::default(),
-                user: root.map(|name| AuthenticateRequest { password: password_of(&name), name }),
-                patience: Duration::from_secs(3),
-                on_outage: |_| (),
-            }
-        };
-
         let lease = if random().is_multiple_of(2) { self.write_leased().await.ok() } else { None };
 
         // A key changes behind the revision that is copied, and before it is read.
         self.overwrite().await;
-        let (mut import, _) = Import::begin(connector, target, batch).await?;
+        let (mut import, _) = Import::begin(self.source_connector(), target, batch).await?;
         self.overwrite().await;
 
         import.copy().await?;
@@ -178,8 +213,7 @@ impl Simulation {
     ) -> Result<(), ClientError> {
         // Leases first: a key that is still there afterwards needed its lease then.
         let leases = target.leases().await?;
-        let pages = target.range(RangeRequest::prefix("")).await?;
-        let found: Vec<KeyValue> = pages.map_ok(|page| page.kvs).try_concat().await?;
+        let found = keys_of(target).await?;
 
         let mut world = self.world();
         world.count("an import was compared");

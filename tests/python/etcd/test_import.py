@@ -82,6 +82,40 @@ def test_an_import_does_not_go_on_where_others_have_written():
         first.says(FOLLOWING)
         first.kill()
 
-        target.call("kv/put", key=b64("of a client"))
+        revision = target.call("kv/put", key=b64("of a client"))["header"]["revision"]
+        change_at_random(source, seed=2, steps=1)
+        assert "somebody has written to it" in run(*importing(source, target), check=False).stderr
+        target.call("kv/compaction", revision=revision)
         assert "somebody has written to it" in run(*importing(source, target), check=False).stderr
         assert target.call("kv/range", key=b64("of a client"))["count"] == "1"
+
+
+def test_an_import_fails_if_the_etcd_was_restored_to_other_values():
+    with Swappable(RELEASES[0], 1) as old, EtcdCluster(PROGRAM, 1) as new:
+        source, target = old.members[0], new.members[0]
+        old.etcdctl("snapshot", "save", old.place / "backup")
+        old.etcdctl("put", "a", "undone")
+        running = new.spawn(*importing(source, target), "--follow")
+        running.says(FOLLOWING)
+
+        source.running.kill()
+        old.restore(old.place / "backup")
+        old.start_all(RELEASES[0] / "etcd")
+        old.etcdctl("put", "a", "redone")
+        running.process.send_signal(signal.SIGINT)
+
+        assert running.process.wait(SOON) == 1
+        assert "the key `a` is not as the etcd has it" in running.output()
+
+
+def test_an_import_fails_for_users_that_it_cannot_copy_unless_they_are_left_out():
+    with Swappable(RELEASES[0], 1) as old, EtcdCluster(PROGRAM, 1) as new:
+        source, target = old.members[0], new.members[0]
+        add_users(source)
+        Session(source, "root").call("auth/role/grant", name="team", perm={"permType": "READ", **EVERYTHING})
+        Session(source, "root").call("auth/user/changepw", name="alice", password=PASSWORDS["root"])
+        as_alice = (*importing(source, target)[:-1], "alice")
+
+        refused = run(*as_alice, check=False)
+        assert refused.returncode == 1 and "needs root on both sides" in refused.stderr
+        assert "imported" in run(*as_alice, "--without-users").stdout

@@ -2,7 +2,7 @@
 //! that a compaction or a restart has cut short leaves less to do for the next.
 
 use super::{
-    Import,
+    Import, hopeless, shown,
     source::{PageSize, range},
 };
 use crate::ClientError;
@@ -35,6 +35,42 @@ impl Import {
             // Even a pass that has found nothing to write brings the target to its revision.
             let Some(end) = end else { return self.write(Vec::new()).await };
             start = end;
+        }
+    }
+
+    /// Reads both sides with their values, and returns the number of keys. A watch does not notice that its etcd was restored, and
+    /// revisions do not tell two histories apart.
+    pub(super) async fn verify(&self) -> Result<i64, ClientError> {
+        let mut size = PageSize::up_to(self.batch.keys);
+        let mut rest = RangeRequest::prefix("");
+        let mut count = 0;
+
+        loop {
+            let page =
+                self.source.page(&RangeRequest { revision: self.copied, ..rest.clone() }, &mut size).await?;
+            let end = page.kvs.last().filter(|_| page.more).map(|last| after(&last.key));
+            let wanted = page.kvs;
+            count += wanted.len() as i64;
+
+            let window = RangeRequest {
+                range_end: end.clone().unwrap_or(UNBOUNDED),
+                limit: wanted.len() as i64 + 1,
+                ..rest.clone()
+            };
+            let found = range(&self.target, window).await?.kvs;
+            let same = wanted.iter().zip(&found).take_while(|(one, other)| one == other).count();
+            if let Some(key) = wanted.get(same).into_iter().chain(found.get(same)).map(|item| &item.key).min()
+            {
+                return Err(hopeless(format!(
+                    "the key `{}` is not as the etcd has it at revision {}: the etcd was restored, its members differ, or somebody \
+                     writes to this cluster; begin again with a new one",
+                    shown(key),
+                    self.copied
+                )));
+            }
+
+            let Some(end) = end else { return Ok(count) };
+            rest.key = end;
         }
     }
 

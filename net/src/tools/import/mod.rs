@@ -5,23 +5,30 @@
 mod compat;
 mod copy;
 mod members;
+mod resume;
+#[cfg(not(madsim))]
+mod running;
 mod source;
 
 pub use members::SourceConnector;
+#[cfg(not(madsim))]
+pub use running::RunningMember;
 
 use crate::{
     Client, ClientError,
-    shared::{limits::IMPORT_PASSES, rt::select},
+    shared::{
+        limits::{IMPORT_LAST_EVENT, IMPORT_PASSES},
+        rt::{self, select},
+    },
 };
-use compat::{Mark, TargetState};
+use compat::Mark;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
-use quorate_core::key_error::KeyError;
+use quorate_core::{key_error::KeyError, limits::REQUEST_BYTES};
 use quorate_proto::{
     etcd::{
         AuthRoleListRequest, AuthUserListRequest, KeyValue, LeaseGrantRequest, LeaseLeasesRequest,
-        LeaseTimeToLiveRequest, SnapshotRequest, auth_client::AuthClient, lease_client::LeaseClient,
-        maintenance_client::MaintenanceClient,
+        LeaseTimeToLiveRequest, auth_client::AuthClient, lease_client::LeaseClient,
     },
     v1 as pb,
 };
@@ -113,17 +120,14 @@ fn is_compacted(error: &ClientError) -> bool {
         if *code == pb::RefusalCode::Stale || KeyError::of(message) == Some(KeyError::Compacted))
 }
 
-/// The revision of a target with an unfinished import. Fails if the import cannot go on there.
-async fn resumable_revision(target: &Client, source_revision: i64) -> Result<i64, ImportError> {
-    let revision = range(target, counting(0)).await?.header.unwrap_or_default().revision;
+/// An error after which no further try can succeed.
+const fn hopeless(message: String) -> ClientError {
+    ClientError::Refused { code: pb::RefusalCode::Invalid, message }
+}
 
-    // An import leaves no history, and any other write does.
-    match range(target, counting(revision - 1)).await {
-        Ok(_) if revision > 1 => Err(ImportError::NotResumable("somebody has written to it since")),
-        Err(error) if !is_compacted(&error) => Err(error.into()),
-        _ if revision > source_revision => Err(ImportError::NotResumable("the etcd is at an older revision")),
-        _ => Ok(revision),
-    }
+/// A key, for a message.
+fn shown(key: &[u8]) -> String {
+    format!("{:.200}", key.escape_ascii().to_string())
 }
 
 impl Import {
@@ -141,11 +145,7 @@ impl Import {
         let header = counted.header.unwrap_or_default();
         let mark = Mark::of_source(header.cluster_id);
 
-        let written = match mark.look_at(&target).await? {
-            TargetState::Unmarked => 0,
-            TargetState::Unfinished => resumable_revision(&target, header.revision).await?,
-            TargetState::InUse { leases } => return Err(ImportError::HasLeases(leases)),
-        };
+        let written = resume::Target::read(&target, mark).await?.revision_to_go_on_from(header.revision)?;
         let mut import =
             Self { source, mark, target, batch, copied: header.revision, written, leases: BTreeSet::new() };
 
@@ -170,7 +170,7 @@ impl Import {
     pub async fn copy(&mut self) -> Result<(), ImportError> {
         for _ in 0..IMPORT_PASSES {
             match self.pass().await {
-                Err(error) if is_compacted(&error) => self.copied = self.source_revision().await?,
+                Err(error) if is_compacted(&error) => self.copied = self.later_revision().await?,
                 done => return Ok(done?),
             }
         }
@@ -179,12 +179,12 @@ impl Import {
 
     /// Copies the newest keys, after the changes since the copied revision were compacted.
     async fn catch_up(&mut self) -> Result<(), ImportError> {
-        self.copied = self.source_revision().await?;
+        self.copied = self.later_revision().await?;
         self.copy().await
     }
 
-    /// Copies changes until `cut_over` resolves, and then up to the source's revision at that moment. That revision is reached,
-    /// because every revision has an event. Calls `following` whenever a watch has begun before the cut-over.
+    /// Copies changes until `cut_over` resolves, and then up to the source's revision at that moment. Calls `following`
+    /// whenever a watch has begun before the cut-over.
     ///
     /// # Errors
     /// As [`copy`](Self::copy).
@@ -202,12 +202,14 @@ impl Import {
             let responses = select! {
                 biased;
                 () = &mut cut_over, if last.is_none() => {
-                    last = Some(self.source_revision().await?);
+                    last = Some(self.later_revision().await?);
                     // The writers wait from now on, and the watch may be at a member that hangs. This one has just answered.
                     changes = self.source.changes(self.copied + 1).ready_chunks(self.batch.keys);
                     continue;
                 }
                 Some(responses) = changes.next() => responses,
+                // Older releases of etcd lose a deletion at the compacted revision, so the last event may never come.
+                () = rt::sleep(IMPORT_LAST_EVENT), if last.is_some() => return self.catch_up().await,
             };
 
             match responses.into_iter().collect::<Result<Vec<_>, _>>() {
@@ -236,12 +238,12 @@ impl Import {
         Ok(())
     }
 
-    /// Compares the numbers of keys, and copies the leases.
+    /// Compares all keys with their values, and copies the leases.
     ///
     /// # Errors
     /// As [`copy`](Self::copy).
     pub async fn finish(&mut self) -> Result<Imported, ImportError> {
-        let source_keys = self.count_copied().await?;
+        let source_keys = self.verify_copied().await?;
         let target_keys = range(&self.target, counting(0)).await?.count;
         let revision = self.copied;
         if source_keys != target_keys {
@@ -251,15 +253,23 @@ impl Import {
         Ok(Imported { keys: target_keys, leases: self.copy_leases().await?, revision })
     }
 
-    /// The number of the source's keys at the copied revision. If that is compacted, a newer one is copied first.
-    async fn count_copied(&mut self) -> Result<i64, ImportError> {
+    /// Compares the keys at the copied revision, and returns how many the source has. If that is compacted, a newer one is copied.
+    async fn verify_copied(&mut self) -> Result<i64, ImportError> {
+        self.later_revision().await?;
+
         for _ in 0..IMPORT_PASSES {
-            match self.source.count(self.copied).await {
+            match self.verify().await {
                 Err(error) if is_compacted(&error) => self.catch_up().await?,
-                counted => return Ok(counted?.0),
+                counted => return Ok(counted?),
             }
         }
         Err(ImportError::CompactedTooOften)
+    }
+
+    /// The newest revision of the source, unless that is below the copied one.
+    async fn later_revision(&self) -> Result<i64, ImportError> {
+        let revision = self.source_revision().await?;
+        if revision < self.copied { Err(resume::WENT_BACK) } else { Ok(revision) }
     }
 
     /// The newest revision of the source.
@@ -286,20 +296,20 @@ impl Import {
     /// # Errors
     /// The backup is refused or breaks off, or the file cannot be written.
     pub async fn save_source(&self, file: &mut impl io::Write) -> Result<(), ImportError> {
-        let open = |channel| async { MaintenanceClient::new(channel).snapshot(SnapshotRequest {}).await };
-        let mut parts = self.source.call_etcd(open).await?;
-
-        while let Some(part) =
-            parts.message().await.map_err(|it| ImportError::Backup(it.message().to_owned()))?
-        {
-            file.write_all(&part.blob).map_err(|error| ImportError::Backup(error.to_string()))?;
-        }
-        Ok(())
+        self.source.save(file).await
     }
 
     /// Writes keys to the target in batches; at least one, even if it is empty.
     async fn write(&mut self, mut items: Vec<KeyValue>) -> Result<(), ClientError> {
         self.leases.extend(items.iter().map(|item| item.lease).filter(|lease| *lease != 0));
+
+        if let Some(large) = items.iter().find(|item| item.encoded_len() > REQUEST_BYTES) {
+            return Err(hopeless(format!(
+                "the key `{}` has {} bytes, and an import copies up to {REQUEST_BYTES}: swap the program, or restore a backup of the etcd",
+                shown(&large.key),
+                large.encoded_len()
+            )));
+        }
 
         loop {
             let mut bytes = 0;

@@ -1,6 +1,9 @@
 //! The etcd that an import reads. Its calls outlast the end of a token, an outage, and a slow link.
 
-use super::members::{Connection, Members, SourceConnector};
+use super::{
+    ImportError,
+    members::{Connection, Members, SourceConnector},
+};
 use crate::{
     Client, ClientError, ClientStream,
     shared::{
@@ -10,10 +13,16 @@ use crate::{
 };
 use prost::Message as _;
 use quorate_proto::{
-    etcd::{RangeRequest, RangeResponse, UNBOUNDED, WatchCreateRequest, WatchResponse, kv_client::KvClient},
+    etcd::{
+        RangeRequest, RangeResponse, SnapshotRequest, UNBOUNDED, WatchCreateRequest, WatchResponse,
+        kv_client::KvClient, maintenance_client::MaintenanceClient,
+    },
     v1::RefusalCode,
 };
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    io,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 use tonic::{Response, Status};
 
 /// Whether even a new token was refused, because the source has restarted or changed its users just after the login.
@@ -158,6 +167,19 @@ impl Source {
         size.keys = keys;
         size.adapt(&page, took);
         Ok(page)
+    }
+
+    /// Writes a backup to a file.
+    pub(super) async fn save(&self, file: &mut impl io::Write) -> Result<(), ImportError> {
+        let open = |channel| async { MaintenanceClient::new(channel).snapshot(SnapshotRequest {}).await };
+        let mut parts = self.call_etcd(open).await?;
+
+        while let Some(part) =
+            parts.message().await.map_err(|it| ImportError::Backup(it.message().to_owned()))?
+        {
+            file.write_all(&part.blob).map_err(|error| ImportError::Backup(error.to_string()))?;
+        }
+        Ok(())
     }
 
     /// Watches all keys, from a revision on, until the first error.

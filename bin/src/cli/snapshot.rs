@@ -105,6 +105,8 @@ pub(super) struct RestoreArgs {
     /// Added to the revision, so that no revision is given again that the old cluster gave after the snapshot
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     bump_revision: u64,
+    #[command(flatten)]
+    etcd: super::etcd::RestoreFlags,
 }
 
 impl SnapshotCommand {
@@ -214,6 +216,7 @@ impl RestoreArgs {
                 flags.set(name, text.clone(), Origin::Flag(flag));
             }
         }
+        self.etcd.translate(&mut flags)?;
         let layer = config::gather::<ServerRole>(self.config.as_deref(), flags)?;
 
         let place = if layer.get("metastore").is_some_and(|it| !it.text.is_empty()) {

@@ -7,6 +7,7 @@ import os
 import pathlib
 import random
 import signal
+import subprocess
 from typing import Any
 
 from cluster import EtcdCluster
@@ -41,6 +42,10 @@ class Swappable(EtcdCluster):
         self.use(PROGRAM)
         return self.start(member)
 
+    def rehearse(self, member: Member, *flags: object, **variables: object) -> subprocess.CompletedProcess[str]:
+        environment = (f"{name}={text}" for name, text in variables.items())
+        return run("env", *environment, PROGRAM, "etcd", "--check", *self.server(member), *flags, check=False)
+
     def stop_all(self) -> None:
         for member in self.members:
             stop(member)
@@ -69,6 +74,26 @@ class Swappable(EtcdCluster):
 def stop(member: Member) -> None:
     member.running.process.send_signal(signal.SIGTERM)
     member.running.process.wait(SOON)
+
+
+def error_in(output: str) -> str:
+    return next((line for line in output.splitlines() if line.startswith("error")), output)
+
+
+def failed_start(cluster: Swappable, member: Member) -> str:
+    running = cluster.start_quorate(member)
+    assert running.process.wait(SOON) == 1
+    return error_in(running.output())
+
+
+def refusal(cluster: Swappable, member: Member) -> str:
+    """Why a member does not start. Its rehearsal, beside its etcd if that still runs, must say the same."""
+    rehearsal = cluster.rehearse(member)
+    stop(member)
+    error = failed_start(cluster, member)
+
+    assert (rehearsal.returncode, error_in(rehearsal.stderr)) == (1, error)
+    return error
 
 
 def checksums(directory: pathlib.Path) -> dict[pathlib.Path, bytes]:

@@ -154,6 +154,16 @@ def test_a_trusted_certificate_that_is_no_authority_lets_in_only_itself():
         cluster.member.running.says('has the issuer "CN=pinned", which is no authority')
 
 
+def test_a_folder_of_automatic_certificates_that_others_may_write_is_named():
+    with Single() as cluster:
+        folder = pathlib.Path("default.etcd/fixtures/client")
+        folder.mkdir(parents=True)
+        folder.chmod(0o777)
+
+        assert "other users may replace the certificate" in cluster.start(cluster.url, "--auto-tls").says(READY)
+        assert (folder / "key.pem").stat().st_mode & 0o077 == 0
+
+
 @pytest.mark.parametrize(
     ("flags", "taken", "refused"),
     [

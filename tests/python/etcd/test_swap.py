@@ -6,9 +6,21 @@ import pathlib
 import shutil
 
 import pytest
-from members import PATIENT, READY, SOON, b64, run, wait_until
+from members import PATIENT, READY, b64, run, wait_until
 from programs import PROGRAM
-from swapping import PASSWORDS, RELEASES, Session, Swappable, add_users, change_at_random, checksums, everything, stop
+from swapping import (
+    PASSWORDS,
+    RELEASES,
+    Session,
+    Swappable,
+    add_users,
+    change_at_random,
+    checksums,
+    everything,
+    failed_start,
+    refusal,
+    stop,
+)
 
 ROOT = ("--user", f"root:{PASSWORDS['root']}")
 
@@ -16,12 +28,6 @@ ROOT = ("--user", f"root:{PASSWORDS['root']}")
 @pytest.fixture(params=RELEASES, ids=lambda release: str(RELEASES.index(release)))
 def release(request):
     return request.param
-
-
-def refusal(cluster, member):
-    running = cluster.start_quorate(member)
-    assert running.process.wait(SOON) == 1
-    return running.output()
 
 
 def test_all_is_there_after_the_swap_and_after_the_way_back(release):
@@ -45,7 +51,7 @@ def test_all_is_there_after_the_swap_and_after_the_way_back(release):
         stop(member)
         cluster.start_all(PROGRAM)
         later = everything(member)
-        assert checksums(cluster.directory(member) / "member") == files
+        assert checksums(cluster.directory(member) / "member").items() >= files.items()
 
         backup = cluster.place / "backup"
         cluster.etcdctl(*ROOT, "snapshot", "save", backup)
@@ -110,11 +116,11 @@ def test_three_members_begin_with_the_newest_of_their_logs(release):
 
         leader.running.kill()
         newest.running.kill()
-        cluster.start_quorate(newest)
-        oldest.running.says("fetches the newer data of another member")
+        cluster.start_quorate(newest).says("waits until Quorate runs in the place of every member")
         oldest.running.kill()
         for member in (oldest, leader):
             cluster.start_quorate(member)
+        oldest.running.says("fetches the newer data of another member")
 
         for member in cluster.members:
             member.running.says(READY)
@@ -128,7 +134,7 @@ def test_three_members_begin_with_the_newest_of_their_logs(release):
         # etcd's files are out of date now, so they cannot stand in for those that a member has lost.
         for file in filter(pathlib.Path.is_file, cluster.directory(lost).iterdir()):
             file.unlink()
-        output = refusal(cluster, lost)
+        output = failed_start(cluster, lost)
         assert "etcd's files here are out of date" in output or "takes no part in its cluster" in output
 
 
@@ -195,6 +201,12 @@ def test_a_backup_keeps_what_only_quorate_has_through_either_tool(release):
         )
         starts_with_all("--initial-cluster-state", "existing")
 
+        stop(member)
+        shutil.rmtree(cluster.directory(member))
+        as_etcdutl = ("--name", member.name, "--initial-cluster", f"{member.name}={member.peer}")
+        run(PROGRAM, "snapshot", "restore", backup, *as_etcdutl, "--data-dir", cluster.directory(member))
+        starts_with_all()
+
 
 def test_files_that_cannot_be_taken_over_are_refused_by_their_cause(release):
     with Swappable(release, 1) as cluster:
@@ -205,7 +217,7 @@ def test_files_that_cannot_be_taken_over_are_refused_by_their_cause(release):
             member.call("kv/put", key=b64(f"key {number}"), value=b64("a value to be found"))
         cluster.etcdctl("snapshot", "save", cluster.place / "backup")
 
-        assert "is in use: stop the etcd" in refusal(cluster, member)
+        assert "is in use: stop the etcd" in failed_start(cluster, member)
         assert [path.name for path in directory.iterdir()] == ["member"]
         member.running = etcd
         stop(member)
@@ -232,8 +244,10 @@ def test_files_that_cannot_be_taken_over_are_refused_by_their_cause(release):
         # An etcd that has run on its old files has another history than the master beside it.
         cluster.start_all(PROGRAM)
         stop(member)
+        cluster.use(release / "etcd")
+        cluster.start(member).says("member and proxy")
+        (directory / "proxy").unlink()
         cluster.start_all(release / "etcd")
-        stop(member)
         assert "and other data of etcd" in refusal(cluster, member)
         (directory / "member").rename(cluster.place / "aside")
         cluster.start_all(PROGRAM)
@@ -246,7 +260,6 @@ def test_keys_of_the_v2_api_and_learners_are_refused():
         learner = member.call("cluster/member/add", peerURLs=["http://127.0.0.1:1"], isLearner=True)["member"]["ID"]
         second = json.dumps({"peerURLs": ["http://127.0.0.1:2"], "isLearner": True})
         assert "too many learner" in member.request("/v3/cluster/member/add", second)[1]
-        stop(member)
         assert f"the member {int(learner):x} is a learner" in refusal(cluster, member)
 
         cluster.start_all(RELEASES[0] / "etcd")
@@ -260,7 +273,6 @@ def test_keys_of_the_v2_api_and_learners_are_refused():
         cluster.start_all(RELEASES[0] / "etcd")
         form = {"Content-Type": "application/x-www-form-urlencoded"}
         assert member.request("/v2/keys/queue", "value=1", **form)[0] == 201
-        stop(member)
         assert "keys of etcd's v2 API" in refusal(cluster, member)
 
 

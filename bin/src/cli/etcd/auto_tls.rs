@@ -11,7 +11,7 @@ use quorate_net::{
     tls::{Tls, TlsFiles, TlsOptions},
 };
 use rcgen::KeyPair;
-use std::path::Path;
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 /// The most years for which a certificate is made.
 const MOST_YEARS: u64 = 100;
@@ -35,6 +35,12 @@ pub(super) fn load(
 
     let first = directory.join("fixtures").join(side);
     let renewed = first.with_extension("renewed");
+    for folder in [&directory.join("fixtures"), &first, &renewed] {
+        if fs::metadata(folder).is_ok_and(|it| it.permissions().mode() & 0o022 != 0) {
+            tracing::warn!(folder = %folder.display(), "other users may replace the certificate there: run `chmod 700` on it");
+        }
+    }
+
     if let Ok(tls) = load(&first).or_else(|_| load(&renewed)) {
         return Ok(tls);
     }

@@ -28,6 +28,12 @@ fn flag_of(path: &str) -> String {
     }
 }
 
+/// The digits of a whole number that is written with an exponent, as Helm writes large ones: `8.589934592e+09`.
+fn whole_number(text: &str) -> Option<String> {
+    let number: f64 = text.parse().ok()?;
+    (text.contains("e+") && number.fract() == 0.0).then(|| format!("{number:.0}"))
+}
+
 impl Given {
     /// `settings_of` reads the file that `config-file` names.
     pub(super) fn read(
@@ -65,23 +71,34 @@ impl Given {
             given.set(name, text.unwrap_or_else(|| "true".to_owned()), format!("flag --{name}"));
         }
 
-        let given = match given.0.remove("config-file") {
+        Ok(match given.0.remove("config-file") {
             Some(Setting { text: file, .. }) => {
                 given.replaced_by(&file, settings_of(Path::new(&file)).map_err(Failure::usage)?)
             }
             None => given,
-        };
+        })
+    }
 
+    /// Takes their effect from the settings that only find the members of a new cluster.
+    pub(super) fn forget_founding(&mut self) {
+        self.0.remove("initial-cluster");
+
+        let of_discovery = Vec::from_iter(self.0.extract_if(.., |name, _| name.starts_with("discovery")));
+        self.0.extend(of_discovery.into_iter().map(|(name, setting)| (format!("({name})"), setting)));
+    }
+
+    /// Refuses the settings that it would be unsafe to ignore.
+    pub(super) fn refuse_unsafe(&self) -> Result<(), Failure> {
         // A refused setting does no harm while it is switched off.
         let mut wanted =
-            given.0.iter().filter(|(_, it)| it.text != "off" && parse_bool(&it.text) != Ok(false));
+            self.0.iter().filter(|(_, it)| it.text != "off" && parse_bool(&it.text) != Ok(false));
         let refusal = |name| match treatment(name)? {
             Treatment::Refused(advice) => Some(advice),
             Treatment::Honoured | Treatment::Meaningless(_) | Treatment::Missing(_) => None,
         };
         match wanted.find_map(|(name, it)| Some((&it.origin, refusal(name)?))) {
             Some((origin, why)) => Err(Failure::usage(format!("{origin} cannot be honoured: {why}"))),
-            None => Ok(given),
+            None => Ok(()),
         }
     }
 
@@ -105,6 +122,7 @@ impl Given {
                 .and_then(|it| it.strip_suffix(']'))
                 .filter(|_| path.contains("/allowed-") || path == "/cipher-suites");
             let text = items.map(|items| items.replace(' ', ",")).unwrap_or(text);
+            let text = whole_number(&text).unwrap_or(text);
             given.set(&flag_of(&path[1..]), text, format!("{file}: {}", &path[1..]));
         }
         given
@@ -146,6 +164,7 @@ mod tests {
         Given::read(line.split(' ').map(str::to_owned).collect(), variables, |_| {
             unreachable!("no file is named")
         })
+        .and_then(|given| given.refuse_unsafe().map(|()| given))
         .map_err(|failure| failure.message)
     }
 

@@ -14,6 +14,7 @@ pub fn etcd_settings(
     file: &str,
 ) -> Result<BTreeMap<&'static str, String>, String> {
     let checked = |given: Given| {
+        given.refuse_unsafe()?;
         limits(&given)?;
         max_streams(&given)?;
         initial_cluster(&given)?;

@@ -53,16 +53,21 @@ impl Member {
             let master = self.start(&settings, takeover.is_some()).await?;
             let Some(takeover) = &mut takeover else { break master };
 
-            let newer = tokio::select! {
-                newer = takeover.agree(&master, &credentials) => newer?,
-                () = &mut stop => return Ok(()),
+            // `None`: it was told to stop.
+            let agreed = tokio::select! {
+                newer = takeover.agree(&master, &credentials) => match newer.transpose() {
+                    None => break master,
+                    newer => newer,
+                },
+                () = &mut stop => None,
             };
-            let Some(newer) = newer else { break master };
 
             master.shutdown().await;
-            takeover.replace(newer)?;
+            let Some((from, newer)) = agreed.transpose()? else { return Ok(()) };
+            takeover.replace(from, newer)?;
             settings.begun = Some(takeover.known());
         };
+        drop(takeover);
 
         let (tell, mut exclusion) = oneshot::channel();
         let handle = master.handle();

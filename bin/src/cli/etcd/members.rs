@@ -60,6 +60,14 @@ pub(super) fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>,
     })
 }
 
+/// Numbers the initial members in the order of their names, so that all come to the same ids.
+pub(super) fn founders(peers: &BTreeMap<String, String>) -> Members {
+    let address = |(node, peer): (NodeId, &String)| {
+        (node, MemberAddress { peer: peer.clone(), client: unknown_address(node) })
+    };
+    (1..).map(NodeId).zip(peers.values()).map(address).collect()
+}
+
 /// Finds this master's id and its cluster. After the first start both come from the data directory, and the settings that
 /// begin with `initial` are ignored.
 pub(super) async fn find(
@@ -97,11 +105,7 @@ pub(super) async fn find(
             return Err(Failure::refused(lost).with_next(REPLACE));
         }
 
-        // Founders are numbered in the order of their names, so that all come to the same ids.
-        let address = |(node, peer): (NodeId, &String)| {
-            (node, MemberAddress { peer: peer.clone(), client: unknown_address(node) })
-        };
-        let members: Members = (1..).map(NodeId).zip(peers.values()).map(address).collect();
+        let members = founders(&peers);
         let cluster = cluster_id(&members, given.text("initial-cluster-token"));
         return with_own(Known { cluster, members, joined: false }).ok_or_else(|| Failure::usage(why));
     }

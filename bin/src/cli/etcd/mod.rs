@@ -6,15 +6,21 @@ mod flags;
 pub(crate) mod fuzzing;
 mod member;
 mod members;
+mod rehearsal;
+mod restore;
 mod security;
+mod stale;
 mod table;
 mod takeover;
 mod urls;
+
+pub(super) use restore::RestoreFlags;
 
 use crate::{
     cli::configuration::files,
     config::{
         self,
+        known::Known,
         layer::{Layer, Origin},
         logs::Logs,
         server::{ServerRole, ServerSettings},
@@ -26,20 +32,19 @@ use crate::{
 use flags::Given;
 use member::Member;
 use pb::key_limits::History;
-use quorate_core::limits::{LARGE_REQUEST_BYTES, TXN_OPERATIONS};
+use quorate_core::{
+    limits::{LARGE_REQUEST_BYTES, TXN_OPERATIONS},
+    types::NodeId,
+};
 use quorate_net::{
     Credentials, ETCD_VERSION,
     limits::{BCRYPT_COST, STREAMS_PER_CONNECTION},
     rt::UNIX_PREFIX,
 };
 use quorate_proto::v1 as pb;
-use std::{
-    num::NonZeroU32,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{num::NonZeroU32, path::PathBuf, time::Duration};
 use table::HONOURED;
-use takeover::Takeover;
+use takeover::{Files, Takeover};
 use urls::{Address, addresses};
 
 /// The name of the command. A program file of this name runs only this command.
@@ -50,7 +55,7 @@ const QUOTA_BYTES: u64 = 2 << 30;
 /// number of milliseconds for each MiB, which is enough for four followers at 1 Gbit/s.
 const SLOW_REQUESTS: (u64, u64) = (4 << 20, 64);
 
-pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
+pub(super) fn run(mut arguments: Vec<String>) -> Result<(), Failure> {
     let asks = |flag: &str| {
         arguments.iter().any(|word| word.starts_with('-') && word.trim_start_matches('-') == flag)
     };
@@ -64,19 +69,31 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
         return help();
     }
 
+    let is_rehearsal = arguments.extract_if(.., |word| word == "--check" || word == "-check").count() > 0;
     let variables = std::env::vars_os()
         .map(|(name, text)| (name.to_string_lossy().into(), text.to_string_lossy().into()));
-    let given = Given::read(arguments, variables, files::settings_of)?;
+    let mut given = Given::read(arguments, variables, files::settings_of)?;
     let layer = layer(&given)?;
-    Logs::resolve(&layer)?.start();
+
+    let logs = Logs::resolve(&layer)?;
+    // The warnings of a start are a part of a rehearsal's report, whatever the unit logs.
+    if is_rehearsal { Logs { json: false, level: "warn".to_owned() } } else { logs }.start();
+
     let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
+    let files = Files::new(&given, &directory);
+    if files.has_member() {
+        given.forget_founding();
+    }
+    given.refuse_unsafe()?;
 
     let clients = urls::listened(&given, &["listen-client-urls", "listen-client-http-urls"])?;
     let peers = urls::listened(&given, &["listen-peer-urls"])?;
     let [(listen_client, more_clients), (listen_peer, more_peers)] =
         [first_and_others("listen-client-urls", &clients)?, first_and_others("listen-peer-urls", &peers)?];
 
-    let (mut security, client_tls) = security::read(&given, &directory)?;
+    let scratch = is_rehearsal.then(super::temporary::Folder::new).transpose()?;
+    let for_certificates = scratch.as_ref().map_or(&directory, |scratch| &scratch.0);
+    let (mut security, client_tls) = security::read(&given, for_certificates)?;
     security.clients = client_tls.clone().filter(|_| listen_client.1);
     let credentials = Credentials::from(security.to_peers.clone());
 
@@ -102,10 +119,14 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), Failure> {
         bcrypt_cost: bcrypt_cost(&given)?,
     };
 
-    let (mut settings, takeover) = settings(&given, layer, &directory, &credentials)?;
+    warn(&given, clients.iter().chain(&peers));
+    if is_rehearsal {
+        return rehearsal::run(&given, layer, &files, &member);
+    }
+
+    let (mut settings, takeover) = settings(&given, layer, files, &credentials)?;
     settings.listen_client = listen_client.0;
     settings.listen_peer = listen_peer.0;
-    warn(&given, clients.iter().chain(&peers));
 
     let stop = process::stop_signal(false)?;
     super::block_on(settings.threads, member.run(settings, takeover, stop))
@@ -154,12 +175,16 @@ fn help() -> Result<(), Failure> {
     output::line(
         "Run one master with etcd's flags, its ETCD_ variables or its configuration file\n\nUsage: quorate etcd [FLAGS]\n",
     )?;
+    output::line(&format!(
+        "  --{:<32}rehearse the swap with the other flags, while etcd runs; it changes nothing",
+        "check"
+    ))?;
     for (name, default, meaning) in HONOURED {
         let default = if default.is_empty() { String::new() } else { format!(" [{default}]") };
         output::line(&format!("  --{name:<32}{meaning}{default}"))?;
     }
     output::line(
-        "\nFlags for discovery are refused. etcd's others have no effect, and are named at the start.\n\
+        "\nFlags for discovery are refused in a new cluster. etcd's others have no effect, and are named at the start.\n\
          The QUORATE_ variables of `quorate server` count as well, but for TLS, tokens and Kubernetes.\n\n\
          Examples:\n  A single member at localhost:2379:\n    quorate etcd --data-dir ./one",
     )
@@ -223,7 +248,7 @@ fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {
         one_of(text, "mode", &[("periodic", true), ("revision", false)])
     })?;
     let kept = given.parse("auto-compaction-retention", |text| match text.parse::<u32>() {
-        _ if !by_time => parse_number(text, 0, u64::MAX),
+        _ if !by_time => kept_revisions(text),
         Ok(hours) => Ok(milliseconds(Duration::from_hours(hours.into()))),
         Err(_) => parse_duration(text).map(milliseconds),
     })?;
@@ -234,6 +259,15 @@ fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {
     };
 
     Ok(pb::KeyLimits { quota_bytes, txn_operations: operations as u32, history: Some(history) })
+}
+
+/// Like etcd, it takes a duration for as many revisions as that has nanoseconds.
+fn kept_revisions(text: &str) -> Result<u64, String> {
+    parse_number(text, 0, u64::MAX).or_else(|why| {
+        let revisions = parse_duration(text).ok().and_then(|it| u64::try_from(it.as_nanos()).ok()).ok_or(why)?;
+        tracing::warn!("auto-compaction-retention is {text} in the mode revision: as in etcd, that keeps {revisions} revisions");
+        Ok(revisions)
+    })
 }
 
 /// Translates etcd's flags into the settings of a master, but for its members and addresses.
@@ -280,12 +314,13 @@ fn layer(given: &Given) -> Result<Layer, Failure> {
 /// Finds out which member this is, and completes its settings. That may read the files of an etcd, or ask other members.
 fn settings(
     given: &Given,
-    mut layer: Layer,
-    directory: &Path,
+    layer: Layer,
+    files: Files,
     credentials: &Credentials,
 ) -> Result<(ServerSettings, Option<Takeover>), Failure> {
     let is_forced = given.parse("force-new-cluster", parse_bool)?;
-    let takeover = Takeover::prepare(given, directory, is_forced)?;
+    let directory = &files.directory.clone();
+    let takeover = Takeover::prepare(files, is_forced)?;
     if is_forced {
         members::force_new_cluster(directory)?;
     }
@@ -294,6 +329,10 @@ fn settings(
         Some(takeover) => (takeover.node, takeover.known()),
         None => super::block(members::find(given, credentials, directory), false)?,
     };
+    Ok((settings_of_member(layer, node, known)?, takeover))
+}
+
+fn settings_of_member(mut layer: Layer, node: NodeId, known: Known) -> Result<ServerSettings, Failure> {
     layer.set("node", node.to_string(), Origin::Flag("name"));
     layer.set("members", format_members(&known.members), Origin::Flag("initial-cluster"));
 
@@ -302,5 +341,5 @@ fn settings(
         return Err(Failure::usage(format!("{}{name} is for `quorate server`", layer.blame(name)))
             .with_next("see `quorate etcd --help`"));
     }
-    Ok((ServerSettings { begun: Some(known), ..resolved }, takeover))
+    Ok(ServerSettings { begun: Some(known), ..resolved })
 }

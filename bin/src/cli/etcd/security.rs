@@ -32,7 +32,7 @@ fn load(given: &Given, names: [&str; 4], options: &TlsOptions) -> Result<Tls, Fa
 }
 
 /// Whether the flags with this prefix, none or `peer-`, ask for a self-signed certificate. As in etcd, given files win.
-fn is_automatic(given: &Given, prefix: &str) -> Result<bool, Failure> {
+pub(super) fn is_automatic(given: &Given, prefix: &str) -> Result<bool, Failure> {
     let has_files =
         ["cert-file", "key-file"].iter().any(|name| !given.text(&format!("{prefix}{name}")).is_empty());
     Ok(given.parse(&format!("{prefix}auto-tls"), parse_bool)? && !has_files)
@@ -43,6 +43,7 @@ fn options(given: &Given) -> Result<TlsOptions, Failure> {
     let is_13 =
         |flag| given.parse(flag, |text| one_of(text, "version", &[("TLS1.2", false), ("TLS1.3", true)]));
     let mut options = TlsOptions::default();
+    options.revokes_by_serial = true;
     options.versions = match (is_13("tls-min-version")?, is_13("tls-max-version")?) {
         (false, true) => Versions::All,
         (false, false) => Versions::Tls12,
@@ -146,6 +147,9 @@ pub(super) fn read(given: &Given, directory: &Path) -> Result<(Security, Option<
         security.peers = Some(tls.acceptor(ClientAuth::Nothing)?);
         security.to_peers = Some(tls.connector(None)?);
     } else if peers_have_tls {
+        let mut options = options;
+        options.checks_client_address = !given.parse("peer-skip-client-san-verification", parse_bool)?;
+
         let files = |cert, key| load(given, ["peer-trusted-ca-file", cert, key, "peer-crl-file"], &options);
         let tls = files("peer-cert-file", "peer-key-file")?;
         let client_auth = allowed_names(given, "peer")?.unwrap_or(ClientAuth::Certificate);

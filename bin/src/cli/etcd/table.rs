@@ -17,7 +17,7 @@ pub(super) enum Treatment {
 
 /// The settings that have an effect, each with its default and its meaning.
 #[rustfmt::skip]
-pub(super) const HONOURED: [(&str, &str, &str); 52] = [
+pub(super) const HONOURED: [(&str, &str, &str); 53] = [
     ("name", "default", "this member's name"),
     ("data-dir", "", "where the log and the snapshots are kept [NAME.etcd]"),
     ("wal-dir", "", "where the log is of an etcd that is taken over [DATA-DIR/member/wal]"),
@@ -60,6 +60,7 @@ pub(super) const HONOURED: [(&str, &str, &str); 52] = [
     ("peer-crl-file", "", "revoked certificates of peers"),
     ("peer-cert-allowed-cn", "", "their certificates must have one of these common names"),
     ("peer-cert-allowed-hostname", "", "or be for one of these hosts"),
+    ("peer-skip-client-san-verification", "false", "a peer may call from an address that its certificate does not name"),
     ("peer-auto-tls", "false", "without --peer-cert-file, make a self-signed certificate, and check none"),
     ("self-signed-cert-validity", "1", "years"),
     ("tls-min-version", "TLS1.2", "or TLS1.3"),
@@ -75,7 +76,7 @@ pub(super) const HONOURED: [(&str, &str, &str); 52] = [
 /// Settings that stop the start: the ends of their names, separated by spaces.
 const REFUSED: [(&str, &str); 1] = [(
     "discovery discovery-srv discovery-token discovery-endpoints",
-    "name the members with --initial-cluster",
+    "name the members with --initial-cluster; a member that has its data ignores these, as etcd does",
 )];
 
 /// Settings whose effect is missing: the beginnings of their names, separated by spaces.
@@ -95,7 +96,7 @@ const MISSING: [(&str, &str); 10] = [
 
 /// Settings without a meaning here: the beginnings of their names, separated by spaces.
 #[rustfmt::skip]
-const MEANINGLESS: [(&str, &str); 12] = [
+const MEANINGLESS: [(&str, &str); 11] = [
     ("backend- bootstrap-defrag stop-grpc-service-on-defrag txn-mode-", "there is no bbolt database"),
     ("client-cert-file client-key-file", "the JSON gateway makes no connection of its own"),
     ("compaction-", "history is freed in small steps anyway"),
@@ -107,7 +108,6 @@ const MEANINGLESS: [(&str, &str); 12] = [
     ("enable- metrics", "there is no Go runtime to profile, and all metrics are always on"),
     ("initial-election-tick pre-vote raft-", "elections and connections between members are Quorate's own"),
     ("max-snapshots max-wals snapshot-", "snapshots follow the size of the log"),
-    ("peer-skip-", "the address of a calling peer is never compared with its certificate"),
 ];
 
 /// What becomes of a setting, by its name without `experimental-`. `None`: etcd has no such setting.

@@ -29,7 +29,7 @@ const FLAGS: &str = "advertise-client-urls auth-token auth-token-ttl auto-compac
 const INTRODUCTION: &str = "# etcd's flags
 
 This page is for operators who check their settings before they [swap the program](etcd.md). It says what `quorate etcd` does with each flag
-of etcd 3.4 to 3.6. The same holds for a flag's `ETCD_…` variable, for its key in a `--config-file`, and for its form with `experimental-`.
+of etcd 3.4 to 3.7. The same holds for a flag's `ETCD_…` variable, for its key in a `--config-file`, and for its form with `experimental-`.
 A test makes this page from the code.
 ";
 

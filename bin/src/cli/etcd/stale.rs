@@ -1,0 +1,113 @@
+//! Keeps either program from serving stale files, in a directory that has those of both.
+//!
+//! | file | what it is for |
+//! |---|---|
+//! | `proxy` | the fence: etcd 3.4 to 3.7 do not start in a directory that has both this name and `member` |
+//! | `member/taken-over` | it is lost when `member` is replaced, even by the same backup again |
+//! | `taken-over-database` | the seal: the checksum of etcd's database, and the time of its last change |
+
+use crate::{cluster::storage::private_file, failure::Failure};
+use siphasher::sip::SipHasher13;
+use std::{
+    fs::{self, File},
+    hash::Hasher as _,
+    io::{self, BufRead as _, BufReader, Write as _},
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+const FENCE: &str = "proxy";
+const FENCE_TEXT: &str = "Quorate has taken over this directory, so member/ may be out of date. This file keeps etcd from starting here.\n\
+    Remove it only if no member has logged `the cluster began`. Otherwise go back through a backup.\n";
+const TAG: &str = "member/taken-over";
+const TAG_TEXT: &str = "Quorate has taken over these files.\n";
+const SEAL: &str = "taken-over-database";
+const READ_BYTES: usize = 1 << 20;
+
+/// Those files, in one data directory.
+#[derive(Debug)]
+pub(super) struct Safeguards {
+    pub(super) directory: PathBuf,
+    /// The database of etcd.
+    pub(super) database: PathBuf,
+}
+
+impl Safeguards {
+    pub(super) fn fence(&self) -> Result<(), Failure> {
+        if self.directory.join(FENCE).exists() { Ok(()) } else { self.write(FENCE, FENCE_TEXT) }
+    }
+
+    pub(super) fn remove_fence(&self) -> Result<(), Failure> {
+        let path = self.directory.join(FENCE);
+        if fs::read_to_string(&path).is_ok_and(|text| text == FENCE_TEXT) {
+            fs::remove_file(&path).map_err(failed("remove", &path))?;
+        }
+        Ok(())
+    }
+
+    /// Notes that the master was made of etcd's files as they are now.
+    pub(super) fn seal(&self) -> Result<(), Failure> {
+        self.write(TAG, TAG_TEXT)?;
+        self.write(SEAL, &format!("{} {}\n", self.checksum()?, self.changed_at()?))
+    }
+
+    /// Version 0.3.0 has made no seal.
+    pub(super) fn has_seal(&self) -> bool {
+        self.directory.join(SEAL).exists()
+    }
+
+    /// Whether etcd's files were replaced since they were sealed.
+    pub(super) fn is_seal_broken(&self) -> Result<bool, Failure> {
+        if !self.has_seal() {
+            return Ok(false);
+        }
+        if !self.directory.join(TAG).exists() {
+            return Ok(true);
+        }
+
+        let path = self.directory.join(SEAL);
+        let text = fs::read_to_string(&path).map_err(failed("read", &path))?;
+        let Some((checksum, changed_at)) = text.trim().split_once(' ') else { return Ok(true) };
+
+        // The database may have gigabytes, so it is read only if it was copied or written since.
+        Ok(changed_at != self.changed_at()? && checksum != self.checksum()?)
+    }
+
+    fn changed_at(&self) -> Result<String, Failure> {
+        let metadata = fs::metadata(&self.database).map_err(failed("read", &self.database))?;
+        Ok(format!("{}.{:09}", metadata.mtime(), metadata.mtime_nsec()))
+    }
+
+    fn checksum(&self) -> Result<String, Failure> {
+        let read = || {
+            let mut file = BufReader::with_capacity(READ_BYTES, File::open(&self.database)?);
+            let mut hasher = SipHasher13::new();
+            while let bytes @ [_, ..] = file.fill_buf()? {
+                hasher.write(bytes);
+                let length = bytes.len();
+                file.consume(length);
+            }
+            Ok(format!("{:016x}", hasher.finish()))
+        };
+        read().map_err(failed("read", &self.database))
+    }
+
+    /// Makes a file durable, as a whole or not at all.
+    fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+        let path = self.directory.join(name);
+        let aside = path.with_file_name("taken-over-note.tmp");
+
+        let write = || {
+            let mut file = private_file().create(true).truncate(true).open(&aside)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&aside, &path)?;
+            File::open(path.with_file_name("."))?.sync_all()
+        };
+        write().map_err(failed("write", &path))
+    }
+}
+
+fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
+}

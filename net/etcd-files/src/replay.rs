@@ -324,6 +324,12 @@ impl Replay {
             return Err(unsupported("only newer releases refuse a permission without keys"));
         }
 
+        if let Change::Grant(grant) = &change
+            && self.may_add_twin(grant)
+        {
+            return Err(unsupported("etcd may replace this permission, or keep both"));
+        }
+
         // etcd counts no change in these cases.
         let access = self.state.access();
         let counts = match &change {
@@ -337,6 +343,18 @@ impl Replay {
             self.auth_revision = self.auth_revision.saturating_add(1);
         }
         Ok(is_applied)
+    }
+
+    /// Whether a grant changes one of several permissions that begin at one key. etcd looks only at the first of those, in an order
+    /// that is not kept here.
+    fn may_add_twin(&self, grant: &etcd::AuthRoleGrantPermissionRequest) -> bool {
+        let Some(new) = &grant.perm else { return false };
+        let roles = self.state.access().roles().filter(|role| role.name == grant.name);
+        let at_key =
+            Vec::from_iter(roles.flat_map(|role| &role.permissions).filter(|old| old.key == new.key));
+
+        at_key.len() > 1
+            && at_key.iter().any(|old| old.range_end == new.range_end && old.perm_type != new.perm_type)
     }
 
     fn change_alarms(&mut self, request: etcd::AlarmRequest) {

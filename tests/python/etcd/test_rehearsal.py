@@ -66,7 +66,7 @@ def test_a_member_that_has_missed_the_last_write_fails_the_rehearsal_on_both_sid
             asked.call("kv/put", key=b64("a"))
         asked.call("kv/compaction", revision=3)
 
-        # etcd's issue 21432: only the member that was asked notices the compacted revision, and the others apply the put.
+        # etcd's issue 21432: only the member that was asked notices the compacted revision. The other puts.
         operations = [{"request_put": {"key": b64("lock")}}, {"request_range": {"key": b64("a"), "revision": 2}}]
         assert "compacted" in asked.request("/v3/kv/txn", json.dumps({"success": operations}))[1]
         for member in cluster.members:
@@ -104,7 +104,8 @@ def test_flags_that_etcd_takes_on_its_own_directory_are_taken():
         stop(member)
         settings = cluster.place / "helm.yml"
         settings.write_text(
-            f"data-dir: {cluster.directory(member)}\nlisten-client-urls: {member.url}\nlisten-peer-urls: {member.peer}\n"
+            f"data-dir: {cluster.directory(member)}\n"
+            f"listen-client-urls: {member.url}\nlisten-peer-urls: {member.peer}\n"
             "discovery: http://127.0.0.1:9/old\ninitial-cluster: default=https://localhost:2380\n"
             "auto-compaction-mode: revision\nauto-compaction-retention: 5m\nquota-backend-bytes: 8.589934592e+09\n"
         )

@@ -100,6 +100,20 @@ def test_what_is_only_in_the_log_is_applied_as_etcd_applied_it(release, seed):
         assert everything(member) == before
 
 
+def test_a_logged_grant_whose_effect_is_not_certain_is_refused():
+    with Swappable(RELEASES[0], 1) as cluster:
+        member = cluster.members[0]
+        database = cluster.directory(member) / "member/snap/db"
+        cluster.etcdctl("role", "add", "team")
+        cluster.etcdctl("snapshot", "save", cluster.place / "early")
+
+        for words in ("read k --prefix", "write k", "read k"):
+            cluster.etcdctl("role", "grant-permission", "team", *words.split())
+        member.running.kill()
+        shutil.copy(cluster.place / "early", database)
+        assert "may replace this permission, or keep both" in refusal(cluster, member)
+
+
 def test_three_members_begin_with_the_newest_of_their_logs(release):
     with Swappable(release, 3, *PATIENT) as cluster:
         leader = cluster.leader()

@@ -91,7 +91,8 @@ pub(super) fn run(mut arguments: Vec<String>) -> Result<(), Failure> {
     let [(listen_client, more_clients), (listen_peer, more_peers)] =
         [first_and_others("listen-client-urls", &clients)?, first_and_others("listen-peer-urls", &peers)?];
 
-    let scratch = is_rehearsal.then(super::temporary::Folder::new).transpose()?;
+    let makes_certificates = security::is_automatic(&given, "")? || security::is_automatic(&given, "peer-")?;
+    let scratch = (is_rehearsal && makes_certificates).then(super::temporary::Folder::new).transpose()?;
     let for_certificates = scratch.as_ref().map_or(&directory, |scratch| &scratch.0);
     let (mut security, client_tls) = security::read(&given, for_certificates)?;
     security.clients = client_tls.clone().filter(|_| listen_client.1);

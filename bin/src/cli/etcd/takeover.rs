@@ -177,7 +177,10 @@ impl Takeover {
                     files.add_safeguards();
                     return Ok(None);
                 }
-                Start::Resume { node, record, is_open } => (node, record, is_open),
+                Start::Resume { node, record, is_open } => {
+                    files.add_safeguards();
+                    (node, record, is_open)
+                }
                 Start::Convert => {
                     let disk = locked
                         .as_ref()

@@ -28,14 +28,17 @@ pub(super) enum Choice {
 }
 
 /// Compares offers as Raft compares logs. At the same entry two states may still differ in what no client sees, such as the salt
-/// of a password; then the higher id of the cluster wins. `None` is a member that has not answered.
-pub(super) fn choose(own: &pb::TakeoverOffer, others: &[Option<pb::TakeoverOffer>]) -> Choice {
+/// of a password; then the higher id of the cluster wins. Each other member comes with its offer, if it has answered.
+pub(super) fn choose(
+    own: &pb::TakeoverOffer,
+    others: &[(&pb::TakeoverMember, Option<pb::TakeoverOffer>)],
+) -> Choice {
     let end = |offer: &pb::TakeoverOffer| (offer.term, offer.index);
     let is_restored = own.term == RESTORED_TERM && own.revision > 1;
     let mut best = own;
     let mut choice = Choice::Keep;
 
-    for (place, other) in others.iter().enumerate() {
+    for (place, (_, other)) in others.iter().enumerate() {
         let Some(other) = other else { continue };
         let has_other_keys = own.revision != other.revision;
 
@@ -51,9 +54,9 @@ pub(super) fn choose(own: &pb::TakeoverOffer, others: &[Option<pb::TakeoverOffer
         }
     }
 
-    // Only a log that could be elected is sure to have every committed entry. A member that it has removed may never answer.
-    let answering = 1 + others.iter().flatten().count();
-    if answering < own.members.len().min(best.members.len()) { Choice::Keep } else { choice }
+    // Only the newest log is sure to have every committed entry. But a member that it has removed or moved may never answer.
+    let waits = others.iter().any(|(member, offer)| offer.is_none() && best.members.contains(member));
+    if waits { Choice::Keep } else { choice }
 }
 
 /// What a member of the etcd has by itself.

@@ -115,7 +115,8 @@ pub async fn newer_offer(
     own: &pb::TakeoverOffer,
     credentials: &Credentials,
 ) -> Result<(String, pb::TakeoverOffer), TakeoverError> {
-    let others = Vec::from_iter(own.members.iter().filter(|it| it.id != node.0).map(|it| &it.peer_address));
+    let members = Vec::from_iter(own.members.iter().filter(|it| it.id != node.0));
+    let others = Vec::from_iter(members.iter().map(|it| &it.peer_address));
     let mut reported = Vec::new();
 
     loop {
@@ -131,8 +132,9 @@ pub async fn newer_offer(
             }
         }
 
-        let offers = Vec::from_iter(answers.into_iter().map(Result::ok));
-        let offer = |place: usize| offers[place].clone().expect("a choice names a member that has answered");
+        let offers = Vec::from_iter(members.iter().copied().zip(answers.into_iter().map(Result::ok)));
+        let offer =
+            |place: usize| offers[place].1.clone().expect("a choice names a member that has answered");
         match choose(own, &offers) {
             Choice::Keep => {}
             Choice::Take(place) => return Ok((others[place].clone(), offer(place))),

@@ -58,8 +58,8 @@ pub enum TakeoverError {
     Inherit(#[from] InheritError),
     /// The member with this address contradicts this one.
     #[error(
-        "this member of the etcd and the one at {0} have diverged ({1}): find the one that is wrong with `etcdctl endpoint hashkv \
-         --cluster` while etcd runs, and replace it"
+        "this member of the etcd and the one at {0} have diverged ({1}): ask each member while etcd runs, and replace the one that is \
+         wrong; `etcdctl endpoint hashkv --cluster` compares their keys"
     )]
     Diverged(String, Difference),
 }

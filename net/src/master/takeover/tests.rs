@@ -21,7 +21,21 @@ fn candidate(term: u64, index: u64) -> Candidate {
 }
 
 fn judge(own: &pb::TakeoverOffer, other: &pb::TakeoverOffer) -> Choice {
-    choose(own, &[Some(other.clone())])
+    choose(own, &[(&other.members[0], Some(other.clone()))])
+}
+
+#[test]
+fn a_silent_member_is_awaited_unless_the_newest_data_has_removed_or_moved_it() {
+    let member = |id, address: &str| pb::TakeoverMember { id, peer_address: address.to_owned() };
+    let [answering, silent] = [member(2, "b"), member(3, "c")];
+
+    for (third, expected) in
+        [(member(3, "c"), Choice::Keep), (member(4, "d"), Choice::Take(0)), (member(3, "d"), Choice::Take(0))]
+    {
+        let mut newer = candidate(2, 9).offer;
+        newer.members.extend([answering.clone(), third]);
+        assert_eq!(choose(&candidate(2, 5).offer, &[(&answering, Some(newer)), (&silent, None)]), expected);
+    }
 }
 
 #[test]

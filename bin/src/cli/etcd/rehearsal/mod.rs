@@ -30,6 +30,8 @@ const BASE_DISK: u64 = 256 * MIB;
 const COPIES_ON_DISK: u64 = 3;
 /// A member that fetches newer data compares it with its own, and each side takes about twice its size.
 const COPIES_IN_MEMORY: u64 = 4;
+/// What both sides together take for each version of a key, beside its bytes.
+const MEMORY_PER_VERSION: u64 = 512;
 
 fn report(subject: &str, text: &str) -> Result<(), Failure> {
     output::line(&format!("{:<14}{}", format!("{subject}:"), output::harmless(text)))
@@ -54,6 +56,9 @@ pub(super) fn run(given: &Given, layer: Layer, files: &Files, member: &Member) -
     match files.survey(|| Ok(fingerprint?), progress, alone)? {
         Start::Convert | Start::Resume { is_open: true, .. } => {}
         Start::TakenOver | Start::Resume { .. } => return report("data", "this member is swapped already"),
+        Start::WithoutEtcd if files.has_member() => {
+            return report("data", "this member runs Quorate already");
+        }
         Start::WithoutEtcd => {
             return Err(Failure::refused(format!("{} has no files of etcd", files.directory.display()))
                 .with_next(
@@ -126,10 +131,9 @@ fn report_data(state: &State, member: &Member) -> Result<(), Failure> {
 /// `reserve`: with less free disk than this, a master refuses writes.
 fn check_room(files: &Files, state: &State, reserve: u64) -> Result<(), Failure> {
     let data = state.key_status().bytes_in_use;
-    report(
-        "memory",
-        &format!("about {} MiB for the first start", (BASE_MEMORY + COPIES_IN_MEMORY * data).div_ceil(MIB)),
-    )?;
+    let memory =
+        BASE_MEMORY + COPIES_IN_MEMORY * data + MEMORY_PER_VERSION * state.key_versions().count() as u64;
+    report("memory", &format!("about {} MiB for the first start", memory.div_ceil(MIB)))?;
 
     for folder in [files.directory.clone(), files.directory.join("member")] {
         access(&folder, Access::WRITE_OK).map_err(|error| {

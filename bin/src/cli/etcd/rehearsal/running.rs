@@ -13,8 +13,8 @@ use quorate_etcd_files::{
     directory::{Content, Directory},
 };
 use quorate_net::{
-    address_of_url,
-    import::{RunningMember, SourceConnector},
+    ClientError, address_of_url,
+    import::{ImportError, RunningMember, SourceConnector},
     takeover::{Difference, TakeoverError, continues, same_users},
     tls::{Connector, Tls, TlsFiles, TlsOptions},
 };
@@ -65,7 +65,7 @@ impl<'a> Caller<'a> {
         id: Option<u64>,
         urls: impl Iterator<Item = &str>,
     ) -> Result<RunningMember, Failure> {
-        let mut why = "it has no client URL over TCP".to_owned();
+        let mut why = missing(name, "it has never started, or has no client URL over TCP");
 
         for url in urls.filter(|url| !url.starts_with("unix")) {
             let connector = SourceConnector {
@@ -78,24 +78,43 @@ impl<'a> Caller<'a> {
             };
             why = match RunningMember::open(connector).await {
                 Ok(member) if id.is_none_or(|id| id == member.id()) => return Ok(member),
-                Ok(_) => format!("another member answers at {url}"),
-                Err(error) => format!("at {url}: {error}"),
+                Ok(_) => missing(name, format!("another member answers at {url}"))
+                    .with_next("let it advertise a URL of its own"),
+                Err(error) => unreadable(name, error),
             };
         }
-        Err(unreadable(name, why))
+        Err(why)
     }
 }
 
-fn unreadable(name: &str, why: impl Display) -> Failure {
-    Failure::refused(format!("the member {name} cannot be read: {why}")).with_next(
-        "a swap needs every member, and this check needs root there: set ETCDCTL_USER, or ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY",
-    )
+fn missing(name: &str, why: impl Display) -> Failure {
+    Failure::refused(format!("the member {name} cannot be read: {why}"))
+        .with_next("a swap needs every member: start it, or remove it")
+}
+
+fn unreadable(name: &str, error: ClientError) -> Failure {
+    match error {
+        ClientError::Unreachable { endpoints, last } => {
+            missing(name, format!("{} does not answer ({last})", endpoints.join(", ")))
+        }
+        error => missing(name, error).with_next(
+            "this check needs root: set ETCDCTL_USER, or ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY",
+        ),
+    }
 }
 
 async fn backup_of(name: &str, member: &RunningMember) -> Result<File, Failure> {
     let mut file = nameless_file()?;
-    member.save(&mut file).await.map_err(|error| unreadable(name, error))?;
-    Ok(file)
+    match member.save(&mut file).await {
+        Ok(()) => Ok(file),
+        Err(ImportError::Client(error)) => Err(unreadable(name, error)),
+        Err(ImportError::Backup(why)) => Err(missing(name, format!("its backup broke off ({why})"))
+            .with_next(format!(
+                "check that it runs, and that TMPDIR ({}) has room",
+                env::temp_dir().display()
+            ))),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The etcd, as seen from the member whose flags were given.

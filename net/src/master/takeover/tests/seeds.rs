@@ -200,11 +200,12 @@ impl Swap {
         };
 
         let others = Vec::from_iter(self.members.iter().filter(|other| other.node != member.node));
-        let offers = Vec::from_iter(others.iter().map(|other| other.offer.clone()));
+        let founders = own.members.iter().filter(|founder| founder.id != member.node.0);
+        let offers = Vec::from_iter(founders.zip(others.iter().map(|other| other.offer.clone())));
         match choose(own, &offers) {
             Choice::Keep => return None,
             Choice::Take(place) => {
-                let newer = Candidate { offer: offers[place].clone()?, state: others[place].stored() };
+                let newer = Candidate { offer: others[place].offer.clone()?, state: others[place].stored() };
                 if newer.check_against(etcd).is_ok() {
                     return Some(newer);
                 }

@@ -149,6 +149,8 @@ pub(super) fn read(given: &Given, directory: &Path) -> Result<(Security, Option<
     } else if peers_have_tls {
         let mut options = options;
         options.checks_client_address = !given.parse("peer-skip-client-san-verification", parse_bool)?;
+        options.server_common_names = list(given.text("peer-cert-allowed-cn")).map(str::to_owned).collect();
+        options.server_hosts = list(given.text("peer-cert-allowed-hostname")).map(str::to_owned).collect();
 
         let files = |cert, key| load(given, ["peer-trusted-ca-file", cert, key, "peer-crl-file"], &options);
         let tls = files("peer-cert-file", "peer-key-file")?;

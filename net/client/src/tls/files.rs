@@ -265,7 +265,12 @@ impl Material {
         let revoked = crl.as_ref().map(|crl| revoked(crl, options)).transpose()?.unwrap_or_default();
         let first_to_expire = first_to_expire(cert.as_ref(), ca.as_ref());
 
-        let verifier = roots.map(|roots| Arc::new(Verifier::new(roots, revoked)));
+        let verifier = roots.map(|roots| {
+            let mut verifier = Verifier::new(roots, revoked);
+            verifier.server_common_names.clone_from(&options.server_common_names);
+            verifier.server_hosts.clone_from(&options.server_hosts);
+            Arc::new(verifier)
+        });
         let of_clients = |is_optional| -> Arc<dyn ClientCertVerifier> {
             match &verifier {
                 None => WebPkiClientVerifier::no_client_auth(),

@@ -3,7 +3,10 @@
 //! Of a trusted certificate, webpki knows only the name, the key and the name constraints. Of an intermediate one, it ignores the
 //! key usage. So each issuer of a chain is checked here as well.
 
-use super::uris;
+use super::{
+    form::{is_damaged, is_known_name},
+    uris,
+};
 use rustls::{
     CertificateError, Error, ExtendedKeyPurpose, OtherError,
     pki_types::{CertificateDer, UnixTime},
@@ -11,7 +14,7 @@ use rustls::{
 use std::sync::Arc;
 use x509_parser::{
     certificate::X509Certificate,
-    extensions::{GeneralName, ParsedExtension, X509Extension},
+    extensions::{ParsedExtension, X509Extension},
     parse_x509_certificate,
     x509::X509Version,
 };
@@ -114,12 +117,7 @@ impl Need {
                 (!usage.any && !is_listed)
                     .then(|| format!("lacks the extended key usage for {}", self.purpose))
             }
-            // The key usage and the extended key usage limit an issuer even where they are not critical.
-            Kind::ParseError { .. }
-                if matches!(&*extension.oid.to_id_string(), "2.5.29.15" | "2.5.29.37") =>
-            {
-                Some(format!("has the damaged extension {}", extension.oid))
-            }
+            _ if is_damaged(extension) => Some(format!("has the damaged extension {}", extension.oid)),
             kind => (extension.critical && !is_known(kind))
                 .then(|| format!("has the critical extension {}, which is not known here", extension.oid)),
         }
@@ -160,23 +158,20 @@ impl Need {
     }
 }
 
-/// Whether Go knows an extension, of those that [`Need::objection`] does not read.
+/// Whether an extension may be critical, of those that [`Need::objection`] does not read. Limits on policies are not enforced.
 fn is_known(extension: &ParsedExtension<'_>) -> bool {
-    use GeneralName::{DNSName, IPAddress, RFC822Name, URI};
     use ParsedExtension as Kind;
-    let is_known =
-        |name: &GeneralName<'_>| matches!(name, DNSName(_) | IPAddress(_) | RFC822Name(_) | URI(_));
 
     match extension {
-        Kind::SubjectAlternativeName(names) => names.general_names.iter().any(is_known),
-        Kind::NameConstraints(it) => {
-            it.permitted_subtrees.iter().chain(&it.excluded_subtrees).flatten().all(|it| is_known(&it.base))
+        Kind::NameConstraints(it) => it
+            .permitted_subtrees
+            .iter()
+            .chain(&it.excluded_subtrees)
+            .flatten()
+            .all(|it| is_known_name(&it.base)),
+        Kind::SubjectAlternativeName(_) | Kind::CRLDistributionPoints(_) | Kind::CertificatePolicies(_) => {
+            true
         }
-        Kind::CRLDistributionPoints(_)
-        | Kind::CertificatePolicies(_)
-        | Kind::PolicyMappings(_)
-        | Kind::PolicyConstraints(_)
-        | Kind::InhibitAnyPolicy(_) => true,
         _ => false,
     }
 }

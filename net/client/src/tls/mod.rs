@@ -4,6 +4,7 @@ mod accept;
 mod connect;
 mod curves;
 mod files;
+mod form;
 mod issuers;
 mod names;
 mod normalized;

@@ -29,6 +29,10 @@ pub struct TlsOptions {
     pub trusts_any_server: bool,
     /// A client whose certificate names hosts must call from one of them, as at etcd's peer port.
     pub checks_client_address: bool,
+    /// If there are any, a server's certificate must have one of these common names.
+    pub server_common_names: Vec<String>,
+    /// If there are any, it must be for one of these hosts, beside the one that is called.
+    pub server_hosts: Vec<String>,
     /// A list of revoked certificates counts for those of all authorities, as in etcd.
     pub revokes_by_serial: bool,
 }

@@ -2,7 +2,9 @@
 
 use super::{
     curves::ALGORITHMS,
+    form,
     issuers::{Need, Unfit},
+    names::{common_name, is_for},
     normalized::Normalized,
     revoked::Revoked,
     uris,
@@ -89,12 +91,22 @@ pub(super) struct Verifier {
     revoked: Arc<Revoked>,
     /// A client may come without a certificate.
     is_optional: bool,
+    /// A server needs one of these common names, and one of these hosts, unless there are none.
+    pub(super) server_common_names: Vec<String>,
+    pub(super) server_hosts: Vec<String>,
 }
 
 impl Verifier {
     pub(super) fn new(authorities: Authorities, revoked: Revoked) -> Self {
         let subjects = authorities.anchors.subjects();
-        Self { authorities: authorities.into(), subjects, revoked: revoked.into(), is_optional: false }
+        Self {
+            authorities: authorities.into(),
+            subjects,
+            revoked: revoked.into(),
+            is_optional: false,
+            server_common_names: Vec::new(),
+            server_hosts: Vec::new(),
+        }
     }
 
     pub(super) fn optional(&self) -> Self {
@@ -108,6 +120,10 @@ impl Verifier {
         now: UnixTime,
         purpose: ExtendedKeyPurpose,
     ) -> Result<(), Error> {
+        if !form::is_whole(original) {
+            return Err(CertificateError::BadEncoding.into());
+        }
+
         let own = Normalized::of(original);
         self.revoked.check(&own.der, intermediates)?;
 
@@ -224,6 +240,13 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         self.check_chain(own, intermediates, now, ExtendedKeyPurpose::ServerAuth)?;
         verify_server_name(&ParsedCertificate::try_from(&Normalized::of(own).der)?, name)?;
+
+        let Self { server_common_names: names, server_hosts: hosts, .. } = self;
+        let has_name = names.is_empty() || common_name(own).is_some_and(|name| names.contains(&name));
+        let has_host = hosts.is_empty() || hosts.iter().any(|host| is_for(own, host));
+        if !has_name || !has_host {
+            return Err(CertificateError::ApplicationVerificationFailure.into());
+        }
         Ok(ServerCertVerified::assertion())
     }
 }

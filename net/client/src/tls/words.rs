@@ -69,6 +69,7 @@ pub(super) fn of_certificate(reason: &CertificateError) -> String {
             format!("is not for {}: use a name that it has, or renew it with this one", expected.to_str())
         }
         CertificateError::InvalidPurposeContext { required, .. } => format!("lacks the extended key usage for {required}"),
+        CertificateError::ApplicationVerificationFailure => "has none of the allowed names".to_owned(),
         CertificateError::BadEncoding => "is damaged".to_owned(),
         CertificateError::Other(other) if other.0.is::<Unfit>() => other.to_string(),
         CertificateError::Other(other) => match other.0.downcast_ref() {

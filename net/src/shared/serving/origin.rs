@@ -7,7 +7,9 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 /// Why a caller is none of these hosts. Without hosts, every address is right.
 pub(super) async fn objection(hosts: Vec<String>, from: IpAddr) -> Option<String> {
     let from = from.to_canonical();
-    if hosts.is_empty() || hosts.iter().any(|host| host.parse() == Ok(from)) {
+    if hosts.is_empty()
+        || hosts.iter().any(|host| host.parse().is_ok_and(|it: IpAddr| it.to_canonical() == from))
+    {
         return None;
     }
 

@@ -56,7 +56,7 @@ pub(super) enum SnapshotCommand {
     Status(StatusArgs),
     /// Make the data directory of one master of a new cluster that begins with what is in a file
     #[command(after_help = EXAMPLES)]
-    Restore(RestoreArgs),
+    Restore(Box<RestoreArgs>),
 }
 
 /// Where to.

@@ -88,7 +88,7 @@ pub(super) fn run(given: &Given, layer: Layer, files: &Files, member: &Member) -
                 &format!("the data agrees with that of {}", etcd.compare(&state).await?.join(", ")),
             )?,
             None => {
-                report("members", "NOT COMPARED, because etcd does not run here; the start compares them")?
+                report("members", "NOT COMPARED, because etcd does not run here; the start compares them")?;
             }
         }
 

@@ -306,7 +306,9 @@ fn every_test_that_the_page_of_regressions_names_exists() {
             assert!(root().join(name).is_file(), "docs/regressions.md names {name}, which is no file");
             files += 1;
         } else if name.starts_with("test_") {
-            let scripts = fs::read_dir(root().join("tests/python/security")).expect("the folder is there");
+            let folders = ["security", "etcd"].map(|folder| root().join("tests/python").join(folder));
+            let scripts =
+                folders.iter().flat_map(|folder| fs::read_dir(folder).expect("the folder is there"));
             let mut texts = scripts.flatten().flat_map(|file| fs::read_to_string(file.path()));
             assert!(texts.any(|text| text.contains(&format!("def {name}("))), "{name} is no test");
         } else if name.contains('_')

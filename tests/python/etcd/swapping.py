@@ -97,7 +97,8 @@ def refusal(cluster: Swappable, member: Member) -> str:
 
 
 def checksums(directory: pathlib.Path) -> dict[pathlib.Path, bytes]:
-    files = (path for path in directory.rglob("*") if path.is_file())
+    """Of the files in etcd's `member`, but for the one that Quorate adds there."""
+    files = (path for path in directory.rglob("*") if path.is_file() and path != directory / "taken-over")
     return {path: hashlib.file_digest(path.open("rb"), "sha1").digest() for path in files}
 
 

@@ -51,7 +51,7 @@ def test_all_is_there_after_the_swap_and_after_the_way_back(release):
         stop(member)
         cluster.start_all(PROGRAM)
         later = everything(member)
-        assert checksums(cluster.directory(member) / "member").items() >= files.items()
+        assert checksums(cluster.directory(member) / "member") == files
 
         backup = cluster.place / "backup"
         cluster.etcdctl(*ROOT, "snapshot", "save", backup)

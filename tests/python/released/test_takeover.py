@@ -54,6 +54,7 @@ def test_it_has_what_etcd_and_the_release_wrote_and_takes_more(cluster):
         cluster.start_all(PROGRAM)
         assert seen(member) == later
         assert checksums(cluster.directory(member) / "member") == etcds_files
+        assert all((cluster.directory(member) / name).exists() for name in ("proxy", "member/taken-over"))
 
 
 def test_it_needs_etcds_files_no_longer(cluster):

@@ -58,11 +58,13 @@ class Compactor:
         # The new segment has no id until its file is there.
         location = f"merged-{uuid.uuid4().hex}.npy"
         storage.store(self.directory / location, rows)
-        verified = storage.load(self.directory / location).tobytes() == rows.tobytes()
+        if storage.load(self.directory / location).tobytes() != rows.tobytes():
+            (self.directory / location).unlink()
+            raise OSError(f"{location} did not hold the rows that were written: check the storage")
 
         try:
             merged = self.client.call(
-                "v2/segments/replace", segments=segments, rows=len(rows), location=location, verified=verified
+                "v2/segments/replace", segments=segments, rows=len(rows), location=location, verified=True
             )
         except Refused:
             # Not after `Unavailable`: then the file may be in use.

@@ -65,6 +65,23 @@ impl Raft {
         }
     }
 
+    /// Spares a sole voter the election timeout after its start, unless it may have given another leader its promise. Returns
+    /// `false` if it is too early to tell, because the node has no vote yet, or has not applied its log.
+    #[doc(hidden)]
+    pub fn hasten_sole_voter(&mut self) -> bool {
+        if !self.has_vote || self.applied < self.hard_state.commit {
+            return false;
+        }
+
+        let has_entries = self.last_index() >= self.first_index();
+        let has_followed = self.hard_state.vote.map_or(has_entries, |vote| vote != self.id);
+        if self.is_sole_voter() && !has_followed && self.role == Role::Follower && self.leader.is_none() {
+            self.no_vote_until = self.now;
+            self.election_at = self.now;
+        }
+        true
+    }
+
     /// Stands for election without a pre-vote. `handed`: the leader has told this node to stand.
     pub(crate) fn stand(&mut self, handed: bool) {
         self.leader = None;

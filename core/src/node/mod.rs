@@ -121,6 +121,8 @@ pub struct Node {
     leader_heard_at: Time,
     /// This leader has begun a transfer, and has not given it up.
     hands_over: bool,
+    /// The node has not found out yet whether it has started as the sole voter.
+    may_be_sole_voter: bool,
     commit_news: Option<keys::CommitNews>,
     /// Tells new events from those that a restart repeats.
     news: News,
@@ -227,6 +229,8 @@ impl Node {
             hello_at: now.time,
             leader_heard_at: Time(0),
             hands_over: false,
+            // Tapes of lower levels must replay as they were recorded.
+            may_be_sole_voter: config.level >= V2_LEVEL,
             commit_news: None,
             news: News::new(held),
             outputs: Outputs::default(),
@@ -397,6 +401,9 @@ impl Node {
         if self.state.index() >= self.raft.commit() {
             let verdict = self.identity.caught_up();
             self.apply_verdict(verdict);
+        }
+        if self.may_be_sole_voter {
+            self.may_be_sole_voter = !self.raft.hasten_sole_voter();
         }
 
         self.serve_confirmed();

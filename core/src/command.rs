@@ -252,7 +252,11 @@ pub enum Command {
 /// The most bytes that a request of this kind may have at the newest feature level.
 #[must_use]
 pub const fn request_limit(request: &pb::ClientRequest) -> usize {
-    if matches!(request.body, Some(Body::Keys(_))) { LARGE_REQUEST_BYTES } else { REQUEST_BYTES }
+    if matches!(request.body, Some(Body::Keys(_))) || request.imports_keys() {
+        LARGE_REQUEST_BYTES
+    } else {
+        REQUEST_BYTES
+    }
 }
 
 impl Command {

@@ -188,6 +188,16 @@ impl pb::KeysRequest {
     }
 }
 
+impl pb::ClientRequest {
+    /// Whether this is a write of an import, which may be as large as a call of etcd's API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn imports_keys(&self) -> bool {
+        let Some(pb::client_request::Body::ChangeKeys(request)) = &self.body else { return false };
+        matches!(request.change, Some(pb::KeysRequest { call: Some(Call::Imported(_)) }))
+    }
+}
+
 impl pb::KeysReply {
     /// The answer to a transaction; empty for other calls.
     #[must_use]

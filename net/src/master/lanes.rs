@@ -194,6 +194,7 @@ impl Lanes {
         let limit = match (&request, &reply) {
             // Calls of etcd's API come one by one, and its services have checked this master's own limit.
             (Asked::Released(request), ReplyTo::Call(_)) => request_limit(request),
+            (Asked::Released(request), _) if request.imports_keys() => request_limit(request),
             _ => REQUEST_BYTES,
         };
         if size > limit {

@@ -119,3 +119,18 @@ def test_an_import_fails_for_users_that_it_cannot_copy_unless_they_are_left_out(
         refused = run(*as_alice, check=False)
         assert refused.returncode == 1 and "needs root on both sides" in refused.stderr
         assert "imported" in run(*as_alice, "--without-users").stdout
+
+
+def test_a_value_is_imported_if_both_sides_allow_its_size():
+    limit = "--max-request-bytes=10000000"
+    with Swappable(RELEASES[0], 1, limit) as old:
+        source = old.members[0]
+        source.call("kv/put", key=b64("large"), value=b64("v" * 8_000_000))
+        add_users(source)
+
+        with EtcdCluster(PROGRAM, 1) as new:
+            said = run(*importing(source, new.members[0]), check=False).stderr
+            assert "the key `large`" in said and "--max-request-bytes" in said
+
+        with EtcdCluster(PROGRAM, 1, limit) as new:
+            assert "1 keys" in run(*importing(source, new.members[0])).stdout

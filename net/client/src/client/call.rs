@@ -158,7 +158,7 @@ impl Inner {
         request: impl Fn() -> Question + Send + Sync,
     ) -> Result<Answer, Failed> {
         let size = request().encoded_len();
-        if size > REQUEST_BYTES {
+        if size > REQUEST_BYTES && !matches!(request(), Question::Plain(request) if request.imports_keys()) {
             let message = format!("the request has {size} bytes: REQUEST_BYTES allows {REQUEST_BYTES}");
             return Err(Failed::Error(ClientError::Refused { code: pb::RefusalCode::Exhausted, message }));
         }

@@ -459,7 +459,8 @@ fn open_port(
 /// Quorate's own services for clients.
 fn services(api: Api) -> Routes {
     Routes::default()
-        .add_service(RequestsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES))
+        // The port bounds these messages, because an import follows the limit of etcd's API.
+        .add_service(RequestsServer::new(api.clone()).max_decoding_message_size(usize::MAX))
         .add_service(
             v2::calls_server::CallsServer::new(api.clone()).max_decoding_message_size(STREAM_DECODE_BYTES),
         )

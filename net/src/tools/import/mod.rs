@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use compat::Mark;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use quorate_core::{key_error::KeyError, limits::REQUEST_BYTES};
 use quorate_proto::{
@@ -123,6 +123,15 @@ fn is_compacted(error: &ClientError) -> bool {
 /// An error after which no further try can succeed.
 const fn hopeless(message: String) -> ClientError {
     ClientError::Refused { code: pb::RefusalCode::Invalid, message }
+}
+
+/// The error of a write that is larger than every master takes.
+fn not_taken(large: &KeyValue, error: &ClientError) -> ClientError {
+    hopeless(format!(
+        "the key `{}` has {} bytes, and was not taken ({error}): give the new cluster the etcd's --max-request-bytes, and run this again",
+        shown(&large.key),
+        large.encoded_len()
+    ))
 }
 
 /// A key, for a message.
@@ -303,14 +312,6 @@ impl Import {
     async fn write(&mut self, mut items: Vec<KeyValue>) -> Result<(), ClientError> {
         self.leases.extend(items.iter().map(|item| item.lease).filter(|lease| *lease != 0));
 
-        if let Some(large) = items.iter().find(|item| item.encoded_len() > REQUEST_BYTES) {
-            return Err(hopeless(format!(
-                "the key `{}` has {} bytes, and an import copies up to {REQUEST_BYTES}: swap the program, or restore a backup of the etcd",
-                shown(&large.key),
-                large.encoded_len()
-            )));
-        }
-
         loop {
             let mut bytes = 0;
             let fitting = items.iter().take(self.batch.keys).take_while(|item| {
@@ -324,7 +325,11 @@ impl Import {
                 revision: self.copied,
                 items: items.drain(..batch).collect(),
             };
-            self.written = self.target.call(pb::KeysRequest::from(keys).once()).await?.revision;
+            let large = keys.items.iter().find(|item| item.encoded_len() > REQUEST_BYTES).cloned();
+            self.written = match (self.target.call(pb::KeysRequest::from(keys).once()).await, large) {
+                (Err(error), Some(large)) => return Err(not_taken(&large, &error)),
+                (written, _) => written?.revision,
+            };
             if items.is_empty() {
                 return Ok(());
             }
@@ -335,7 +340,7 @@ impl Import {
     ///
     /// This is the last step, and each lease gets its whole time: until the switch, its owner renews it at the source. A lease
     /// that has ended there gets the shortest time, so that its keys expire here as well.
-    async fn copy_leases(&mut self) -> Result<usize, ClientError> {
+    async fn copy_leases(&mut self) -> Result<usize, ImportError> {
         let list = |member| async {
             LeaseClient::new(member)
                 .max_decoding_message_size(usize::MAX)
@@ -350,9 +355,11 @@ impl Import {
         let grants = stream::iter(self.leases.clone()).map(|id| self.grant_for(id));
         let grants: Vec<_> = grants.buffered(LEASES_AT_ONCE).try_collect().await?;
 
-        self.mark.clear(&self.target).await?;
-        let granted = stream::iter(grants).map(|grant| self.grant(grant));
-        granted.buffered(LEASES_AT_ONCE).try_collect::<()>().await?;
+        let granted = stream::iter(grants).map(|grant| self.grant(grant)).buffered(LEASES_AT_ONCE);
+        if let Err(error) = self.mark.clear(&self.target).and_then(|()| granted.try_collect::<()>()).await {
+            tracing::warn!(%error, "the leases were not granted");
+            return Err(ImportError::NotResumable("it has failed while it granted the leases"));
+        }
         Ok(alive.len())
     }
 

@@ -12,7 +12,10 @@ use crate::{
         },
     },
     shared::{
-        limits::{CALL_BYTES, ETCD_MESSAGE_BYTES, MEMORY_POLL, OPEN_BODY_BYTES},
+        limits::{
+            CALL_BYTES, ETCD_MESSAGE_BYTES, MEMORY_POLL, OPEN_BODY_BYTES, STREAM_BATCH_BYTES,
+            STREAM_DECODE_BYTES,
+        },
         rt::{self, Sleep},
     },
 };
@@ -124,7 +127,15 @@ impl Arriving {
         self.bytes = match &mut self.stream {
             // tonic makes room for a message as soon as it is announced, and keeps that room.
             Some(stream) if self.route.is_some_and(|route| route.etcd.is_none()) => {
-                stream.take(data).max(stream.longest)
+                let arrived = stream.take(data);
+                let limit = STREAM_DECODE_BYTES.max(self.message_bytes + STREAM_BATCH_BYTES);
+                if arrived >= PREFIX_BYTES && stream.length as usize > limit {
+                    let length = stream.length;
+                    return Err(Status::out_of_range(format!(
+                        "the message has {length} bytes, and the limit is {limit}"
+                    )));
+                }
+                arrived.max(stream.longest)
             }
             Some(stream) => stream.take(data),
             // A JSON stream may be endless, so its charge is capped at a size that none of its messages exceeds.

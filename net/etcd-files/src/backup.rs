@@ -172,13 +172,22 @@ fn versions(
 ) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + Send {
     let mut last = Position::default();
     let readable = state.key_versions().map_while(move |read| read.map_err(|error| failure.set(error)).ok());
-    readable.map(move |version| {
+
+    readable.map(Some).chain([None]).filter_map(move |version| {
+        let Some(version) = version else {
+            // etcdutl bumps from the last position. So revisions that were skipped end with an empty value, as its own do.
+            let revision = state.revision().signed();
+            let is_skipped =
+                revision > last.revision.max(1) && revision == state.key_status().compacted.signed();
+            return is_skipped.then(|| (Position { revision, ..Position::default() }.encode(), Vec::new()));
+        };
+
         let revision = version.mod_revision;
         let step = if revision == last.revision { last.step + 1 } else { 0 };
         last = Position { revision, step, is_deletion: version.version == 0 };
 
         let stored =
             if last.is_deletion { KeyValue { key: version.key, ..Default::default() } } else { version };
-        (last.encode(), stored.encode_to_vec())
+        Some((last.encode(), stored.encode_to_vec()))
     })
 }

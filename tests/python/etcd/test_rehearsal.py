@@ -3,9 +3,9 @@
 import json
 import shutil
 
-from members import PATIENT, READY, b64, wait_until
+from members import PATIENT, READY, b64, run, wait_until
 from programs import PROGRAM
-from swapping import PASSWORDS, RELEASES, Swappable, add_users, error_in, refusal, stop
+from swapping import EVERYTHING, PASSWORDS, RELEASES, Swappable, add_users, error_in, refusal, stop
 
 
 def test_a_rehearsal_reports_on_a_running_etcd_and_makes_no_file():
@@ -85,9 +85,12 @@ def test_a_backup_that_is_restored_beside_quorates_files_is_not_ignored():
         cluster.start_all(PROGRAM)
         stop(member)
 
-        # A copy has other times, and the same content.
         database = directory / "member/snap/db"
-        database.touch()
+        shutil.copyfile(cluster.place / "restored/snap/db", database)
+        assert "or was restored here" in refusal(cluster, member)
+
+        # A copy of the whole directory has other times throughout, and the same content.
+        (directory / "member/taken-over").touch()
         assert "swapped already" in cluster.rehearse(member).stdout
 
         database.write_bytes(database.read_bytes().replace(b"friday", b"sunday"))
@@ -96,6 +99,50 @@ def test_a_backup_that_is_restored_beside_quorates_files_is_not_ignored():
         shutil.rmtree(directory / "member")
         shutil.copytree(cluster.place / "restored", directory / "member")
         assert "or was restored here" in refusal(cluster, member)
+
+
+def test_a_member_that_was_not_restored_overrules_no_others():
+    with Swappable(RELEASES[0], 3) as cluster:
+        old, *restored = cluster.members
+        for _ in range(20):
+            old.call("kv/put", key=b64("day"), value=b64("friday"))
+        cluster.etcdctl("snapshot", "save", cluster.place / "backup")
+        old.call("kv/put", key=b64("day"), value=b64("a mistake"))
+        cluster.stop_all()
+
+        shutil.copytree(cluster.directory(old), cluster.place / "kept")
+        cluster.restore(cluster.place / "backup")
+        shutil.rmtree(cluster.directory(old))
+        (cluster.place / "kept").rename(cluster.directory(old))
+        for running in [cluster.start(member) for member in restored]:
+            running.says(READY)
+        cluster.stop_all()
+
+        cluster.start_quorate(old).says("waits until Quorate runs")
+        assert "was restored from a backup of revision 21" in refusal(cluster, restored[0])
+
+
+def test_each_bump_of_the_revision_counts_from_the_last():
+    with Swappable(RELEASES[0], 1) as cluster:
+        member, backup = cluster.members[0], cluster.place / "backup"
+        member.call("kv/put", key=b64("a"))
+        cluster.etcdctl("snapshot", "save", backup)
+        own = ("--name", member.name, "--initial-advertise-peer-urls", member.peer)
+
+        for revision in (1002, 2002):
+            stop(member)
+            shutil.rmtree(directory := cluster.directory(member))
+            run(PROGRAM, "snapshot", "restore", backup, *own, "--data-dir", directory, "--bump-revision=1000")
+            cluster.start_all(PROGRAM)
+            cluster.etcdctl("snapshot", "save", backup)
+
+            # etcdutl bumps from the revision that it prints here.
+            assert json.loads(cluster.etcdutl("snapshot", "status", backup, "-w", "json"))["revision"] == revision
+
+        stop(member)
+        cluster.restore(backup)
+        cluster.start_all(RELEASES[0] / "etcd")
+        assert [item["key"] for item in member.call("kv/range", **EVERYTHING)["kvs"]] == [b64("a")]
 
 
 def test_flags_that_etcd_takes_on_its_own_directory_are_taken():

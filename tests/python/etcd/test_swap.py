@@ -148,8 +148,8 @@ def test_three_members_begin_with_the_newest_of_their_logs(release):
         # etcd's files are out of date now, so they cannot stand in for those that a member has lost.
         for file in filter(pathlib.Path.is_file, cluster.directory(lost).iterdir()):
             file.unlink()
-        output = failed_start(cluster, lost)
-        assert "etcd's files here are out of date" in output or "takes no part in its cluster" in output
+        assert "etcd's files here are out of date" in refusal(cluster, lost)
+        assert (cluster.directory(lost) / "proxy").exists()
 
 
 def test_a_member_offers_its_data_after_that_has_moved_into_value_files(monkeypatch):

@@ -3,8 +3,8 @@
 //! | file | what it is for |
 //! |---|---|
 //! | `proxy` | the fence: etcd 3.4 to 3.7 do not start in a directory that has both this name and `member` |
-//! | `member/taken-over` | it is lost when `member` is replaced, even by the same backup again |
-//! | `taken-over-database` | the seal: the checksum of etcd's database, and the time of its last change |
+//! | `member/taken-over` | the tag: it is lost when `member` is replaced, even by the same backup again |
+//! | `taken-over-database` | the seal: the checksum of etcd's database, and when that and the tag were last changed |
 
 use crate::{cluster::storage::private_file, failure::Failure};
 use siphasher::sip::SipHasher13;
@@ -48,7 +48,8 @@ impl Safeguards {
     /// Notes that the master was made of etcd's files as they are now.
     pub(super) fn seal(&self) -> Result<(), Failure> {
         self.write(TAG, TAG_TEXT)?;
-        self.write(SEAL, &format!("{} {}\n", self.checksum()?, self.changed_at()?))
+        let tagged_at = changed_at(&self.directory.join(TAG))?;
+        self.write(SEAL, &format!("{} {} {tagged_at}\n", self.checksum()?, changed_at(&self.database)?))
     }
 
     /// Version 0.3.0 has made no seal.
@@ -67,15 +68,15 @@ impl Safeguards {
 
         let path = self.directory.join(SEAL);
         let text = fs::read_to_string(&path).map_err(failed("read", &path))?;
-        let Some((checksum, changed_at)) = text.trim().split_once(' ') else { return Ok(true) };
+        let mut words = text.split_whitespace();
+        let checksum = words.next();
+        if words.next() == Some(&changed_at(&self.database)?) {
+            return Ok(false);
+        }
 
-        // The database may have gigabytes, so it is read only if it was copied or written since.
-        Ok(changed_at != self.changed_at()? && checksum != self.checksum()?)
-    }
-
-    fn changed_at(&self) -> Result<String, Failure> {
-        let metadata = fs::metadata(&self.database).map_err(failed("read", &self.database))?;
-        Ok(format!("{}.{:09}", metadata.mtime(), metadata.mtime_nsec()))
+        // A copy of the whole directory changes both times. Only then is the database read, which may have gigabytes.
+        Ok(words.next() == Some(&changed_at(&self.directory.join(TAG))?)
+            || checksum != Some(&self.checksum()?))
     }
 
     fn checksum(&self) -> Result<String, Failure> {
@@ -106,6 +107,11 @@ impl Safeguards {
         };
         write().map_err(failed("write", &path))
     }
+}
+
+fn changed_at(path: &Path) -> Result<String, Failure> {
+    let metadata = fs::metadata(path).map_err(failed("read", path))?;
+    Ok(format!("{}.{:09}", metadata.mtime(), metadata.mtime_nsec()))
 }
 
 fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {

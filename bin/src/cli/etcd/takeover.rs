@@ -64,6 +64,8 @@ pub(super) struct Takeover {
     fingerprint: u64,
     /// Whether newer data of another member may still replace its own.
     is_open: bool,
+    /// The others have begun without this directory, so etcd must not start on its files.
+    is_left_behind: bool,
 }
 
 impl From<quorate_etcd_files::Error> for Failure {
@@ -194,7 +196,14 @@ impl Takeover {
         files.safeguards.fence()?;
 
         let pb::TakeoverRecord { offer, fingerprint } = record;
-        Ok(Some(Self { files, node, offer: offer.unwrap_or_default(), fingerprint, is_open }))
+        Ok(Some(Self {
+            files,
+            node,
+            offer: offer.unwrap_or_default(),
+            fingerprint,
+            is_open,
+            is_left_behind: false,
+        }))
     }
 
     /// The cluster that this master founds.
@@ -205,7 +214,7 @@ impl Takeover {
     /// Offers this master's data to the others until the cluster has a leader. Returns early if one has newer data, with
     /// its address and that data.
     pub(super) async fn agree(
-        &self,
+        &mut self,
         master: &RunningNode,
         credentials: &Credentials,
     ) -> Result<Option<(String, Candidate)>, Failure> {
@@ -234,13 +243,14 @@ impl Takeover {
         let handle = master.handle();
         let agreed = tokio::select! {
             () = cluster::has_leader(&handle) => Ok(None),
+            () = handle.excluded() => Err(TakeoverError::LeftBehind),
             // The caller reports why.
-            () = handle.excluded() => Ok(None),
             () = handle.stopped() => Ok(None),
             newer = newer => newer,
         };
         master.offer(None);
-        agreed
+        self.is_left_behind = matches!(agreed, Err(TakeoverError::LeftBehind));
+        Ok(agreed?)
     }
 
     /// Replaces the files of this master, which has stopped, by newer data.
@@ -270,7 +280,8 @@ impl Drop for Takeover {
         // A master that runs holds the lock.
         let Ok(disk) = FileDisk::existing(&self.files.directory) else { return };
 
-        if matches!(Progress::as_it_is(&disk), Ok(Progress::None | Progress::Offered(..)))
+        if !self.is_left_behind
+            && matches!(Progress::as_it_is(&disk), Ok(Progress::None | Progress::Offered(..)))
             && let Err(error) = self.files.safeguards.remove_fence()
         {
             tracing::warn!(%error, "etcd cannot start here again");

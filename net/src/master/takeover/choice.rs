@@ -27,6 +27,11 @@ pub(super) enum Choice {
     RestoredAlone(usize),
 }
 
+/// Whether the log began with a backup: an entry makes one revision at most, so it cannot have made all of these.
+fn is_of_backup(offer: &pb::TakeoverOffer) -> bool {
+    offer.revision.saturating_sub(1) > offer.index
+}
+
 /// Compares offers as Raft compares logs. At the same entry two states may still differ in what no client sees, such as the salt
 /// of a password; then the higher id of the cluster wins. Each other member comes with its offer, if it has answered.
 pub(super) fn choose(
@@ -34,13 +39,14 @@ pub(super) fn choose(
     others: &[(&pb::TakeoverMember, Option<pb::TakeoverOffer>)],
 ) -> Choice {
     let end = |offer: &pb::TakeoverOffer| (offer.term, offer.index);
-    let is_restored = own.term == RESTORED_TERM && own.revision > 1;
     let mut best = own;
     let mut choice = Choice::Keep;
 
     for (place, (_, other)) in others.iter().enumerate() {
         let Some(other) = other else { continue };
         let has_other_keys = own.revision != other.revision;
+        let is_restored =
+            (own.term == RESTORED_TERM && own.revision > 1) || (is_of_backup(own) && !is_of_backup(other));
 
         if own.etcd_cluster != other.etcd_cluster || (end(own) == end(other) && has_other_keys) {
             return Choice::Conflict(place);

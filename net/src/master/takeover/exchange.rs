@@ -115,32 +115,13 @@ pub async fn newer_offer(
     own: &pb::TakeoverOffer,
     credentials: &Credentials,
 ) -> Result<(String, pb::TakeoverOffer), TakeoverError> {
-    let members = Vec::from_iter(own.members.iter().filter(|it| it.id != node.0));
-    let others = Vec::from_iter(members.iter().map(|it| &it.peer_address));
     let mut reported = Vec::new();
 
     loop {
-        let answers = join_all(others.iter().map(|address| ask(address, credentials))).await;
-        let mut missing = Vec::new();
-        for (address, answer) in others.iter().zip(&answers) {
-            match answer {
-                Ok(_) => {}
-                Err(_) if has_begun_without(own, address, credentials).await => {
-                    return Err(left_behind(address));
-                }
-                Err(why) => missing.push(format!("{address} ({why})")),
-            }
-        }
-
-        let offers = Vec::from_iter(members.iter().copied().zip(answers.into_iter().map(Result::ok)));
-        let offer =
-            |place: usize| offers[place].1.clone().expect("a choice names a member that has answered");
-        match choose(own, &offers) {
-            Choice::Keep => {}
-            Choice::Take(place) => return Ok((others[place].clone(), offer(place))),
-            Choice::Conflict(place) => return Err(conflict(own, others[place], &offer(place))),
-            Choice::RestoredAlone(place) => return Err(restored_alone(own, others[place], &offer(place))),
-        }
+        let missing = match ask_all(node, own, Some(own.cluster), credentials).await? {
+            Round::Newer(address, offer) => return Ok((address, offer)),
+            Round::Waits(missing) => missing,
+        };
 
         if missing != reported && !missing.is_empty() {
             tracing::info!(
@@ -153,17 +134,62 @@ pub async fn newer_offer(
     }
 }
 
-/// Whether the master at this address is in a cluster that has begun with other data.
-async fn has_begun_without(own: &pb::TakeoverOffer, address: &str, credentials: &Credentials) -> bool {
-    let members = ask_peer(address, credentials, pb::ListMembersRequest { stale: true }).await;
-    members.is_ok_and(|members| members.index > 0 && members.cluster != own.cluster)
+/// Asks the other members once, for a member that has not made this offer yet.
+///
+/// # Errors
+/// As [`newer_offer`].
+pub async fn rehearse_offer(
+    node: NodeId,
+    own: &pb::TakeoverOffer,
+    credentials: &Credentials,
+) -> Result<(), TakeoverError> {
+    ask_all(node, own, None, credentials).await.map(drop)
 }
 
-fn left_behind(address: &str) -> TakeoverError {
-    TakeoverError::Unfit(format!(
-        "Quorate runs at {address} already, so etcd's files here are out of date: run `etcdctl member remove` and `member add`, and \
-         start this member with an empty data directory and --initial-cluster-state existing"
-    ))
+/// What one question to all other members has brought.
+enum Round {
+    /// An address, and its offer.
+    Newer(String, pb::TakeoverOffer),
+    /// The members without an offer, each with the reason.
+    Waits(Vec<String>),
+}
+
+/// `founded`: the cluster that may have begun with this member.
+async fn ask_all(
+    node: NodeId,
+    own: &pb::TakeoverOffer,
+    founded: Option<u64>,
+    credentials: &Credentials,
+) -> Result<Round, TakeoverError> {
+    let members = Vec::from_iter(own.members.iter().filter(|it| it.id != node.0));
+    let others = Vec::from_iter(members.iter().map(|it| &it.peer_address));
+    let answers = join_all(others.iter().map(|address| ask(address, credentials))).await;
+
+    let mut missing = Vec::new();
+    for (address, answer) in others.iter().zip(&answers) {
+        match answer {
+            Ok(_) => {}
+            Err(_) if has_begun_another(founded, address, credentials).await => {
+                return Err(TakeoverError::LeftBehind);
+            }
+            Err(why) => missing.push(format!("{address} ({why})")),
+        }
+    }
+
+    let offers = Vec::from_iter(members.iter().copied().zip(answers.into_iter().map(Result::ok)));
+    let offer = |place: usize| offers[place].1.clone().expect("a choice names a member that has answered");
+    match choose(own, &offers) {
+        Choice::Keep => Ok(Round::Waits(missing)),
+        Choice::Take(place) => Ok(Round::Newer(others[place].clone(), offer(place))),
+        Choice::Conflict(place) => Err(conflict(own, others[place], &offer(place))),
+        Choice::RestoredAlone(place) => Err(restored_alone(own, others[place], &offer(place))),
+    }
+}
+
+/// Whether the master at this address is in a cluster that has begun, other than `founded`.
+async fn has_begun_another(founded: Option<u64>, address: &str, credentials: &Credentials) -> bool {
+    let members = ask_peer(address, credentials, pb::ListMembersRequest { stale: true }).await;
+    members.is_ok_and(|members| members.index > 0 && Some(members.cluster) != founded)
 }
 
 fn restored_alone(own: &pb::TakeoverOffer, address: &str, other: &pb::TakeoverOffer) -> TakeoverError {

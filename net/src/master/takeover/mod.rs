@@ -13,7 +13,7 @@ mod tests;
 
 pub use choice::{Difference, Witness, continues, same_users};
 pub(crate) use exchange::TakeoverService;
-pub use exchange::{fetch, newer_offer};
+pub use exchange::{fetch, newer_offer, rehearse_offer};
 
 use crate::{
     master::services::address_of_url,
@@ -62,6 +62,12 @@ pub enum TakeoverError {
          wrong; `etcdctl endpoint hashkv --cluster` compares their keys"
     )]
     Diverged(String, Difference),
+    /// The cluster has begun, and this member has nothing but the files of etcd.
+    #[error(
+        "Quorate runs at the other members already, so etcd's files here are out of date: run `etcdctl member remove` and `member \
+         add`, and start this member with an empty data directory and --initial-cluster-state existing"
+    )]
+    LeftBehind,
 }
 
 impl From<DiskError> for TakeoverError {

@@ -18,7 +18,7 @@ use crate::{
 };
 use quorate_core::{state::State, types::NodeId};
 use quorate_etcd_files::{Error, Problem};
-use quorate_net::takeover::Progress;
+use quorate_net::takeover::{Progress, rehearse_offer};
 use running::Etcd;
 use rustix::fs::{Access, access};
 
@@ -53,7 +53,8 @@ pub(super) fn run(given: &Given, layer: Layer, files: &Files, member: &Member) -
     let is_running = matches!(fingerprint, Ok(None));
     let progress = || Ok(Progress::as_it_is(&FileDisk::unlocked(&files.directory))?);
 
-    match files.survey(|| Ok(fingerprint?), progress, alone)? {
+    let start = files.survey(|| Ok(fingerprint?), progress, alone)?;
+    match start {
         Start::Convert | Start::Resume { is_open: true, .. } => {}
         Start::TakenOver | Start::Resume { .. } => return report("data", "this member is swapped already"),
         Start::WithoutEtcd if files.has_member() => {
@@ -76,7 +77,8 @@ pub(super) fn run(given: &Given, layer: Layer, files: &Files, member: &Member) -
 
         let node = NodeId(content.member);
         let state = content.state.clone();
-        let founders = takeover::founders(&takeover::candidate(content, alone)?.offer);
+        let offer = takeover::candidate(content, alone)?.offer;
+        let founders = takeover::founders(&offer);
         let others = founders.members.len() - 1;
         let settings = settings_of_member(layer, node, founders)?;
 
@@ -88,6 +90,9 @@ pub(super) fn run(given: &Given, layer: Layer, files: &Files, member: &Member) -
                 &format!("the data agrees with that of {}", etcd.compare(&state).await?.join(", ")),
             )?,
             None => {
+                if matches!(start, Start::Convert) {
+                    rehearse_offer(node, &offer, &member.security.to_peers.clone().into()).await?;
+                }
                 report("members", "NOT COMPARED, because etcd does not run here; the start compares them")?;
             }
         }

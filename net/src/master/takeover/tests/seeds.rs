@@ -175,7 +175,12 @@ impl Swap {
             (Fault::Damaged, _) => return None,
             (Fault::Restored, _) => {
                 self.promised.truncate(at + 1);
-                return Some(files(1, &self.promised, at + 1));
+                let mut restored = files(1, &self.promised, at + 1);
+                if restored.state.revision().0 > 2 && self.up_to(1) == 0 {
+                    // It has run as an etcd since, without a write.
+                    restored.last = LogPosition { term: Term(2), index: Index(1) };
+                }
+                return Some(restored);
             }
             (Fault::MissedWrite, _) => log[at] = Write::Other,
             (Fault::WrongValue, Write::Put(key, _)) => log[at] = Write::Put(key, 99),

@@ -35,7 +35,8 @@ pub(crate) enum Scheme {
 impl Scheme {
     /// The hash of a password with a new salt. A password that is too long for bcrypt gets Argon2.
     pub(crate) fn hash(self, password: &str) -> Result<String, String> {
-        if password.is_empty() {
+        // bcrypt is the scheme in the place of an etcd, which takes an empty password.
+        if password.is_empty() && self == Self::Argon2 {
             return Err("the password is empty: choose one, or add the user without a password".to_owned());
         }
 

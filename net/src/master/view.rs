@@ -1,5 +1,6 @@
 //! What the driver publishes after each turn, for services that read beside its loop.
 
+use super::messages::Asked;
 use crate::shared::{
     limits::{MIGRATION_GAUGES_PERIOD, TICK_GAUGES_PERIOD},
     progress,
@@ -11,7 +12,7 @@ use quorate_core::{
     types::NodeId,
     watch::{StreamId, Watches},
 };
-use quorate_proto::v2;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -176,9 +177,28 @@ pub(crate) struct View {
     /// The index up to which the node has applied its log, and the watches know of it.
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) watching: Mutex<Watching>,
+    /// Set if this master runs in the place of an etcd, and so gives no right that etcd refuses.
+    pub(crate) is_as_etcd: std::sync::OnceLock<()>,
 }
 
 impl View {
+    /// Refuses what the core allows and etcd does not: that users set their own passwords.
+    pub(crate) fn permit_as_etcd(
+        &self,
+        caller: Option<&pb::Caller>,
+        request: &Asked,
+    ) -> Result<(), pb::Refusal> {
+        if let Asked::Released(request) = request
+            && let Some(pb::client_request::Body::ChangeUsers(users)) = &request.body
+            && let Some(pb::change_users_request::Change::SetPassword(_)) = users.change
+            && let Some(caller) = caller
+            && self.is_as_etcd.get().is_some()
+        {
+            return self.access.borrow().rights(caller)?.root();
+        }
+        Ok(())
+    }
+
     /// Brings the view up to date, and wakes the streams whose watches have news. `moved`: values have left the state's memory.
     pub(super) fn publish(&self, node: &Node, me: NodeId, moved: bool) {
         let state = node.state();

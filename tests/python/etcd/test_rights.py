@@ -1,6 +1,6 @@
 """Quorate never gives more rights than etcd gave: both get the same flags, certificates and calls.
 
-A case is a triple: where it is tried, by whom, and what. Each case that ends differently is in LAXER or in STRICTER.
+A case is a triple: where it is tried, by whom, and what. Each case that ends differently is in STRICTER.
 """
 
 import contextlib
@@ -20,7 +20,7 @@ from chains import Files
 from cluster import EtcdCluster
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 from grpc_tools import protoc
-from members import SOON, b64
+from members import SOON, b64, run
 from programs import PROGRAM, ROOT
 from swapping import EVERYTHING, PASSWORDS, RELEASES, add_users
 
@@ -66,16 +66,8 @@ def of_strangers(what):
     return cases(WAYS, "nobody", what) | cases("gRPC", "unknown user", what)
 
 
-# What Quorate allows and etcd refuses. Each row is an exception to the promise, and stands in compatibility.md.
-LAXER = {
-    "a certificate is a login at the gateway too": (
-        cases("client-cert-auth JSON", ["CN root", "CN alice root"], ["get own", "get other"])
-        | cases("client-cert-auth JSON", ["CN root alice", "CN root as alice"], "get own")
-    ),
-    "users may change their own password": cases(WAYS, "alice", "passwd alice"),
-    "anybody may ask whether users are enabled": cases(WAYS, "alice", "auth status") | of_strangers("auth status"),
-    "etcd 3.4 lacks the call": cases("gRPC", ["root", "auth off"], "auth status", releases=["3.4"]),
-}
+# etcd 3.4 lacks this call, so it refuses even those who have every right.
+UNKNOWN = {"auth status": cases("gRPC", ["root", "auth off"], "auth status", releases=["3.4"])}
 
 # What etcd allows and Quorate refuses.
 STRICTER = {
@@ -429,9 +421,38 @@ def assert_listed(found, table, release):
 
 @pytest.mark.parametrize("release", ETCDS)
 def test_what_etcd_refuses_is_refused(allowed_by, release):
-    assert_listed(allowed_by(PROGRAM) - allowed_by(ETCDS[release]), LAXER, release)
+    assert_listed(allowed_by(PROGRAM) - allowed_by(ETCDS[release]), UNKNOWN, release)
 
 
 @pytest.mark.parametrize("release", ETCDS)
 def test_what_etcd_allows_is_allowed(allowed_by, release):
     assert_listed(allowed_by(ETCDS[release]) - allowed_by(PROGRAM), STRICTER, release)
+
+
+def test_lax_settings_that_etcd_takes_are_taken(tmp_path, monkeypatch):
+    files = Files(tmp_path)
+    monkeypatch.setenv("SSL_CERT_FILE", str(files.root))
+
+    for program in (ETCDS["3.5"], PROGRAM):
+        server = Server(program, files, None, "--peer-trusted-ca-file=")
+        member = server.member
+        server.flags += (f"--listen-client-urls={member.url},http://{member.client}",)
+
+        with server:
+            assert server.lets_in("none", member.port) and server.lets_in("none", member.peer_port)
+            with contextlib.closing(http.client.HTTPConnection(member.client, timeout=SOON)) as plain:
+                plain.request("GET", "/version")
+                assert plain.getresponse().status == 200
+
+            server.call("auth/user/add", name="eve", password="")
+            add_users(server)
+            assert server.call("auth/authenticate", name="eve", password="")["token"]
+
+            server.call("auth/user/changepw", server.login("root"), name="alice", password="")
+            assert "authentication failed" in server.by_json("none", {}, "auth/authenticate", {"name": "alice"})[1]
+
+            if server.is_quorate:
+                own = ("env", "QUORATE_PASSWORD=new", PROGRAM, "--user", "alice")
+                server.call("auth/user/changepw", server.login("root"), name="alice", password="new")
+                done = run(*own, "--endpoints", member.client, "user", "passwd", "alice", stdin="newer", check=False)
+                assert "permission denied" in done.stderr

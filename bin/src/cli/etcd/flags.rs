@@ -122,7 +122,6 @@ impl Given {
                 .and_then(|it| it.strip_suffix(']'))
                 .filter(|_| path.contains("/allowed-") || path == "/cipher-suites");
             let text = items.map(|items| items.replace(' ', ",")).unwrap_or(text);
-            let text = whole_number(&text).unwrap_or(text);
             given.set(&flag_of(&path[1..]), text, format!("{file}: {}", &path[1..]));
         }
         given
@@ -149,7 +148,9 @@ impl Given {
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<T, Failure> {
         let origin = self.0.get(name).map_or_else(|| format!("--{name}"), |setting| setting.origin.clone());
-        parse(self.text(name)).map_err(|why| Failure::usage(format!("{origin}: {why}")))
+        let text = self.text(name);
+        parse(whole_number(text).as_deref().unwrap_or(text))
+            .map_err(|why| Failure::usage(format!("{origin}: {why}")))
     }
 }
 

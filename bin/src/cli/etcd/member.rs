@@ -94,6 +94,7 @@ impl Member {
 
         let etcd = master.etcd();
         etcd.keep_etcd_formats(self.bcrypt_cost);
+        etcd.keep_etcd_rights();
         etcd.take_requests_of(self.request_bytes);
         if !self.progress_period.is_zero() {
             etcd.notify_progress_every(self.progress_period);
@@ -134,8 +135,8 @@ async fn exclusion_reason(master: &NodeHandle) -> String {
 }
 
 async fn listen(addresses: &[Address], tls: Option<&Acceptor>) -> Result<Vec<Listener>, Failure> {
-    let bind = async |(address, has_tls): &Address| {
-        Ok(cluster::listen(address).await?.with_tls(tls.filter(|_| *has_tls).cloned()))
+    let bind = async |(address, schemes): &Address| {
+        Ok(cluster::listen(address).await?.with_tls(schemes.acceptor(tls)))
     };
     futures::future::try_join_all(addresses.iter().map(&bind)).await
 }

@@ -45,7 +45,7 @@ use quorate_proto::v1 as pb;
 use std::{num::NonZeroU32, path::PathBuf, time::Duration};
 use table::HONOURED;
 use takeover::{Files, Takeover};
-use urls::{Address, addresses};
+use urls::{Address, Schemes, addresses};
 
 /// The name of the command. A program file of this name runs only this command.
 pub(super) const NAME: &str = "etcd";
@@ -95,7 +95,7 @@ pub(super) fn run(mut arguments: Vec<String>) -> Result<(), Failure> {
     let scratch = (is_rehearsal && makes_certificates).then(super::temporary::Folder::new).transpose()?;
     let for_certificates = scratch.as_ref().map_or(&directory, |scratch| &scratch.0);
     let (mut security, client_tls) = security::read(&given, for_certificates)?;
-    security.clients = client_tls.clone().filter(|_| listen_client.1);
+    security.clients = listen_client.1.acceptor(client_tls.as_ref());
     let credentials = Credentials::from(security.to_peers.clone());
 
     // In a file, a bare number counts nanoseconds.
@@ -161,9 +161,10 @@ fn warn<'a>(given: &Given, addresses: impl Iterator<Item = &'a Address>) {
         }
     }
 
-    for (open, _) in addresses
-        .filter(|(address, _)| !address.starts_with(UNIX_PREFIX))
-        .filter(|(address, tls)| config::check_loopback(&Layer::default(), "", address, *tls).is_err())
+    for (open, _) in
+        addresses.filter(|(address, _)| !address.starts_with(UNIX_PREFIX)).filter(|(address, schemes)| {
+            config::check_loopback(&Layer::default(), "", address, *schemes == Schemes::Tls).is_err()
+        })
     {
         tracing::warn!(
             "there is no TLS at {open}: anyone on that network can read and change what passes there"

@@ -24,11 +24,35 @@ fn any_has_tls(given: &Given, flags: &[&str]) -> bool {
     flags.iter().any(|urls| has_tls(given.text(urls)))
 }
 
-/// Loads the files that these settings name: the authorities, the certificate, its key, and the revoked certificates.
-fn load(given: &Given, names: [&str; 4], options: &TlsOptions) -> Result<Tls, Failure> {
+/// The files that these settings name: the authorities, the certificate, its key, and the revoked certificates.
+fn files(given: &Given, names: [&str; 4]) -> TlsFiles {
     let [ca, cert, key, crl] =
         names.map(|name| Some(given.text(name)).filter(|it| !it.is_empty()).map(PathBuf::from));
-    Ok(Tls::load_with(TlsFiles { ca, cert, key, crl }, options.clone())?)
+    TlsFiles { ca, cert, key, crl }
+}
+
+/// The authorities that the system trusts, where Go looks for them.
+fn system_authorities() -> Option<PathBuf> {
+    const BUNDLES: [&str; 4] = [
+        "/etc/ssl/certs/ca-certificates.crt",
+        "/etc/pki/tls/certs/ca-bundle.crt",
+        "/etc/ssl/ca-bundle.pem",
+        "/etc/ssl/cert.pem",
+    ];
+
+    let named = std::env::var_os("SSL_CERT_FILE").filter(|path| !path.is_empty());
+    named.map(PathBuf::from).or_else(|| BUNDLES.into_iter().map(PathBuf::from).find(|path| path.exists()))
+}
+
+/// What the peer port demands of its callers. As in etcd, that is nothing unless a flag asks for a certificate.
+fn demand_of_peers(given: &Given) -> Result<ClientAuth, Failure> {
+    let checks =
+        given.parse("peer-client-cert-auth", parse_bool)? || !given.text("peer-trusted-ca-file").is_empty();
+    Ok(allowed_names(given, "peer")?.unwrap_or(if checks {
+        ClientAuth::Certificate
+    } else {
+        ClientAuth::Nothing
+    }))
 }
 
 /// Whether the flags with this prefix, none or `peer-`, ask for a self-signed certificate. As in etcd, given files win.
@@ -110,7 +134,8 @@ pub(super) fn read(given: &Given, directory: &Path) -> Result<(Security, Option<
     if any_has_tls(given, &CLIENT_URLS) && is_automatic(given, "")? {
         clients = Some(auto_tls::load(given, directory, "client", &options)?.acceptor(ClientAuth::Nothing)?);
     } else if any_has_tls(given, &CLIENT_URLS) {
-        let tls = load(given, ["trusted-ca-file", "cert-file", "key-file", "client-crl-file"], &options)?;
+        let named = files(given, ["trusted-ca-file", "cert-file", "key-file", "client-crl-file"]);
+        let tls = Tls::load_with(named, options.clone())?;
 
         // As in etcd, authorities alone make a certificate necessary, but only `client-cert-auth` makes its name a login.
         let logs_in = given.parse("client-cert-auth", parse_bool)?;
@@ -152,9 +177,12 @@ pub(super) fn read(given: &Given, directory: &Path) -> Result<(Security, Option<
         options.server_common_names = list(given.text("peer-cert-allowed-cn")).map(str::to_owned).collect();
         options.server_hosts = list(given.text("peer-cert-allowed-hostname")).map(str::to_owned).collect();
 
-        let files = |cert, key| load(given, ["peer-trusted-ca-file", cert, key, "peer-crl-file"], &options);
-        let tls = files("peer-cert-file", "peer-key-file")?;
-        let client_auth = allowed_names(given, "peer")?.unwrap_or(ClientAuth::Certificate);
+        let load = |cert, key| {
+            let named = files(given, ["peer-trusted-ca-file", cert, key, "peer-crl-file"]);
+            Tls::load_with(TlsFiles { ca: named.ca.or_else(system_authorities), ..named }, options.clone())
+        };
+        let tls = load("peer-cert-file", "peer-key-file")?;
+        let client_auth = demand_of_peers(given)?;
         security.peers = Some(
             tls.acceptor(client_auth)
                 .map_err(needs("--peer-cert-file, --peer-key-file and --peer-trusted-ca-file"))?,
@@ -163,7 +191,7 @@ pub(super) fn read(given: &Given, directory: &Path) -> Result<(Security, Option<
         let outgoing = if given.text("peer-client-cert-file").is_empty() {
             tls
         } else {
-            files("peer-client-cert-file", "peer-client-key-file")?
+            load("peer-client-cert-file", "peer-client-key-file")?
         };
         security.to_peers = Some(outgoing.connector(None)?);
     }
@@ -189,6 +217,16 @@ pub(super) fn warnings(given: &Given) -> Vec<String> {
                 urls[0]
             ));
         }
+    }
+
+    if has_tls(given.text("listen-peer-urls"))
+        && is_automatic(given, "peer-") == Ok(false)
+        && demand_of_peers(given) == Ok(ClientAuth::Nothing)
+    {
+        warnings.push(
+            "peers need no certificate, so anybody can act as a member: set --peer-trusted-ca-file"
+                .to_owned(),
+        );
     }
 
     let [clients, peers] =

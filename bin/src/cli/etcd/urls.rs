@@ -2,11 +2,29 @@
 
 use super::{flags::Given, list};
 use crate::failure::Failure;
-use quorate_net::{address_of_url, rt::UNIX_PREFIX};
+use quorate_net::{address_of_url, rt::UNIX_PREFIX, tls::Acceptor};
 use std::net::TcpListener;
 
-/// An address to listen at, and whether its URL asks for TLS.
-pub(super) type Address = (String, bool);
+/// An address to listen at, and what its URLs ask for.
+pub(super) type Address = (String, Schemes);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Schemes {
+    Plain,
+    Tls,
+    Both,
+}
+
+impl Schemes {
+    /// The TLS of a port with these schemes, given that of all ports of its kind.
+    pub(super) fn acceptor(self, tls: Option<&Acceptor>) -> Option<Acceptor> {
+        match self {
+            Self::Plain => None,
+            Self::Tls => tls.cloned(),
+            Self::Both => tls.cloned().map(Acceptor::optional),
+        }
+    }
+}
 
 pub(super) fn has_tls(url: &str) -> bool {
     let url = url.to_ascii_lowercase();
@@ -22,23 +40,21 @@ pub(super) fn addresses(urls: &str) -> Result<Vec<Address>, String> {
         },
         _ => address_of_url(&url.replace("//localhost:", "//127.0.0.1:")),
     };
-    list(urls).map(|url| Ok((address(url)?, has_tls(url)))).collect()
+    list(urls)
+        .map(|url| Ok((address(url)?, if has_tls(url) { Schemes::Tls } else { Schemes::Plain })))
+        .collect()
 }
 
 /// The addresses to listen at for these flags, each once.
 pub(super) fn listened(given: &Given, flags: &[&str]) -> Result<Vec<Address>, Failure> {
     let mut all: Vec<Address> = Vec::new();
     for flag in flags {
-        for (address, has_tls) in given.parse(flag, addresses)? {
+        for (address, schemes) in given.parse(flag, addresses)? {
             let address = in_both_families(address);
-            match all.iter().find(|(other, _)| *other == address) {
-                None => all.push((address, has_tls)),
-                Some((_, other_has_tls)) if *other_has_tls == has_tls => {}
-                Some(_) => {
-                    return Err(Failure::usage(format!(
-                        "--{flag} has {address} both with and without TLS: give each its own port"
-                    )));
-                }
+            match all.iter_mut().find(|(other, _)| *other == address) {
+                None => all.push((address, schemes)),
+                Some((_, others)) if *others == schemes => {}
+                Some((_, others)) => *others = Schemes::Both,
             }
         }
     }

@@ -119,6 +119,18 @@ impl Acceptor {
         self.demand == ClientAuth::CertificateOrPassword
     }
 
+    /// Makes the port serve clients without TLS too, as etcd does where one address has both schemes.
+    #[must_use]
+    pub fn optional(self) -> Self {
+        Self { tls: Tls { is_optional: true, ..self.tls }, ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_optional(&self) -> bool {
+        self.tls.is_optional
+    }
+
     /// Why a valid certificate is not good for this port.
     #[doc(hidden)]
     pub fn objection(&self, client: &Admitted) -> Option<String> {

@@ -85,6 +85,8 @@ pub struct Tls {
     shared: Arc<Shared>,
     /// A client's certificate logs it in as the user that its common name names.
     names_users: bool,
+    /// A port with these files also serves clients without TLS.
+    is_optional: bool,
 }
 
 #[derive(Debug)]
@@ -128,7 +130,7 @@ impl Tls {
             warned: None,
         };
         follower.start().map_err(|error| TlsError::new(format!("cannot start a thread: {error}")))?;
-        Ok(Self { shared, names_users: true })
+        Ok(Self { shared, names_users: true, is_optional: false })
     }
 
     /// Returns the same certificates for ports at which a client's certificate lets it connect, but logs nobody in. That is what

@@ -164,6 +164,8 @@ impl NodeHandle {
         caller: Option<Arc<pb::Caller>>,
         request: Asked,
     ) -> Result<(pb::ClientReply, Tail), Refused> {
+        self.view().permit_as_etcd(caller.as_deref(), &request)?;
+
         let key = self.next_key();
         let (reply, answer) = oneshot::channel();
         self.0.lanes.request(key, caller, request, ReplyTo::Call(reply))?;

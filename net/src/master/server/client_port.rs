@@ -28,13 +28,12 @@ pub(super) async fn serve(
     only_probes: bool,
     node: NodeHandle,
 ) {
-    let has_tls = listener.tls.is_some();
     let takes_passwords = listener.tls.as_ref().is_some_and(|tls| tls.takes_passwords());
     let handler_of = |stream: &Incoming| {
         let link = Arc::new(Link {
             quota: quota_of(stream)?,
             proven: Mutex::default(),
-            has_tls,
+            has_tls: stream.has_tls,
             needs_password: takes_passwords && stream.certificate.is_none(),
             may_be_master: stream.certificate.as_ref().is_some_and(|shown| {
                 port.security.peers.as_ref().is_none_or(|peers| peers.objection(shown).is_none())

@@ -257,6 +257,9 @@ impl OpenRequests {
     fn take(&self, asked: Numbered, admitted: Result<(), Refused>, answers: &mpsc::UnboundedSender<Answer>) {
         let admitted = admitted.and_then(|()| asked.check());
         let Numbered { number, request, .. } = asked;
+        let caller = self.api.caller.as_deref();
+        let admitted = admitted.and_then(|()| Ok(self.api.node.view().permit_as_etcd(caller, &request)?));
+
         let key = self.api.node.next_key();
         let bytes = CALL_BYTES.1 + request.encoded_len();
         let memory = || self.api.quota.as_ref().map(|quota| quota.hold(bytes));

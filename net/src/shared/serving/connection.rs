@@ -39,6 +39,7 @@ pub(crate) struct Incoming {
     pub(super) from: SocketAddr,
     /// The TLS handshake has agreed on HTTP/2, or the port serves nothing else.
     pub(super) is_http2: bool,
+    pub(crate) has_tls: bool,
     pub(crate) certificate: Option<Admitted>,
     place: Place,
 }
@@ -53,6 +54,7 @@ impl Incoming {
             authority: AuthorityRewriter::default(),
             from: place.from,
             is_http2: false,
+            has_tls: false,
             certificate: None,
             place,
         }

@@ -41,6 +41,9 @@ async fn handshake(
     // The buffer holds only the first byte: larger reads pass it by.
     let mut stream = BufReader::with_capacity(1, stream);
     let Ok(&[first]) = stream.fill_buf().await else { return Ok(None) };
+    if first != HANDSHAKE && tls.is_optional() {
+        return Ok(Some(Incoming::new(Box::pin(stream), place)));
+    }
     if first != HANDSHAKE {
         let why = "this port speaks TLS: use https://, with the certificate of the cluster's authority (--cacert, or tls.ca)";
         return Err(turn_away(Incoming::new(Box::pin(stream), place), why.to_owned()));
@@ -57,6 +60,7 @@ async fn handshake(
     };
 
     let mut stream = Incoming::new(Box::pin(stream), place);
+    stream.has_tls = true;
     stream.is_http2 = is_http2;
     stream.certificate = certificate;
     match objection {

@@ -48,11 +48,11 @@ impl Etcd {
         Ok(access)
     }
 
-    /// Hashes a new password. Users may set their own password; only root may set that of another user.
+    /// Hashes a new password. Only root may set that of another user, and in the place of an etcd, any.
     async fn hashed(&self, user: String, password: Option<String>, given_hash: &str) -> Answer<pb::Password> {
         self.has_level().await?;
-        self.permit(|rights| if user == self.api.caller().user { rights.user() } else { rights.root() })
-            .await?;
+        let is_own = user == self.api.caller().user && !self.keeps_etcd_rights();
+        self.permit(|rights| if is_own { rights.user() } else { rights.root() }).await?;
 
         let takes_bcrypt = self.standing().level >= BCRYPT_LEVEL;
         if !given_hash.is_empty() && password.as_ref().is_some_and(String::is_empty) {
@@ -75,6 +75,10 @@ impl Etcd {
 
     pub(super) async fn auth_status(&self, _: etcd::AuthStatusRequest) -> Answer<etcd::AuthStatusResponse> {
         drop(self.api.catch_up(ETCD_CATCH_UP).await);
+        if self.keeps_etcd_rights() {
+            self.permit(|rights| rights.root()).await?;
+        }
+
         let &pb::AccessSettings { enabled, changes, .. } = self.api.access().settings();
         Ok(etcd::AuthStatusResponse {
             header: self.current_header(),
@@ -111,7 +115,12 @@ impl Etcd {
         &self,
         request: etcd::AuthUserChangePasswordRequest,
     ) -> Answer<AuthResponse> {
-        let password = self.hashed(request.name, Some(request.password), &request.hashed_password).await?;
+        // From etcd 3.5 on, a change to nothing leaves a user whom no password logs in.
+        let is_removed =
+            request.password.is_empty() && request.hashed_password.is_empty() && self.keeps_etcd_formats();
+        let password = Some(request.password).filter(|_| !is_removed);
+
+        let password = self.hashed(request.name, password, &request.hashed_password).await?;
         self.change_users(Change::SetPassword(password)).await
     }
 

@@ -183,6 +183,16 @@ impl Etcd {
         self.shared.logins.scheme.get_or_init(|| Scheme::Bcrypt { cost: bcrypt_cost });
     }
 
+    /// Gives no right that etcd refuses: only root sets passwords and reads the status of authentication, and a certificate is no
+    /// login at etcd's gateway.
+    pub fn keep_etcd_rights(&self) {
+        self.api.node.view().is_as_etcd.get_or_init(|| ());
+    }
+
+    pub(super) fn keeps_etcd_rights(&self) -> bool {
+        self.api.node.view().is_as_etcd.get().is_some()
+    }
+
     fn keeps_etcd_formats(&self) -> bool {
         self.shared.logins.scheme.get().is_some()
     }

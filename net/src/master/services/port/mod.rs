@@ -17,7 +17,7 @@ mod targets;
 
 use super::{Api, Etcd, Link, OverviewService, etcd, logins::Logins, metrics::Metrics, route::Route};
 use crate::{
-    errors::status_of,
+    errors::{refusal, status_of},
     master::{
         quotas::{CallerQuota, Held, QuotaRegistry},
         security::Security,
@@ -36,6 +36,7 @@ use hyper::{
     header::{AUTHORIZATION, CONNECTION, HeaderValue},
 };
 use quorate_core::{key_error::KeyError, node::Refused, throttle::Traffic};
+use quorate_proto::v1 as pb;
 use routes::Target;
 use std::sync::Arc;
 use tonic::{Status, body::Body, service::Routes};
@@ -105,9 +106,10 @@ impl Port {
         let is_open = match target {
             Some(Target::Metrics) => link.only_probes || self.security.open_metrics,
             Some(Target::Engine(_) | Target::Migration(_) | Target::Data(_) | Target::Discovery) => false,
-            _ => route.is_none_or(|route| route.is_open),
+            _ => route.is_none_or(|route| self.is_open(route)),
         };
-        let admitted = match browsers::check(&head, target, link.has_tls, &self.api.node) {
+        let checked = browsers::check(&head, target, link.has_tls, &self.api.node);
+        let admitted = match checked.and_then(|()| self.check_gateway(&link, target)) {
             Ok(()) => self.admit(&link, &head.headers, is_open, route).await,
             Err(refusal) => Err(refusal.into()),
         };
@@ -140,6 +142,24 @@ impl Port {
         };
         let response = answered.unwrap_or_else(|status| pages::failed(is_grpc, status));
         Leaving::wrap(closing(response, is_unread), memory, count, route, is_grpc)
+    }
+
+    fn is_open(&self, route: &Route) -> bool {
+        route.is_open && !(self.etcd.keeps_etcd_rights() && route.method.name() == "AuthStatus")
+    }
+
+    /// Once users are enabled, etcd's gateway refuses a certificate that names one.
+    fn check_gateway(&self, link: &Link, target: Option<Target>) -> Result<(), pb::Refusal> {
+        let is_refused = matches!(target, Some(Target::Json(route)) if route.etcd.is_some())
+            && self.etcd.keeps_etcd_rights()
+            && !link.quota.caller.user.is_empty()
+            && self.api.access().settings().enabled;
+
+        if is_refused {
+            let why = "CommonName of client sending a request against gateway will be ignored and not used as expected";
+            return Err(refusal(pb::RefusalCode::Invalid, why));
+        }
+        Ok(())
     }
 
     async fn http(

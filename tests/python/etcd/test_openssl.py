@@ -134,7 +134,9 @@ def test_a_common_name_is_a_login_only_with_client_cert_auth(flags, logs_in):
 
         for command in (etcdctl, (PROGRAM, *shown, "kv")):
             assert (run(*command, "put", "k", "v", check=False).returncode == 0) == logs_in, command
-        for path, body in (("/v3/kv/put", '{"key": "aw=="}'), ("/v1/jobs/list", "{}"), ("/api/v1/jobs", None)):
+        # As in etcd, no certificate is a login at the gateway.
+        assert status("/v3/kv/put", '{"key": "aw=="}') == 400
+        for path, body in (("/v1/jobs/list", "{}"), ("/api/v1/jobs", None)):
             assert status(path, body) in ((200,) if logs_in else (400, 401)), path
         assert "OK" in run(*etcdctl, "--user", "root:secret", "put", "k", "v").stdout
 

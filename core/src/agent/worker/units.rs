@@ -46,6 +46,8 @@ struct Unit {
     run: Option<Run>,
     /// The assignment no longer has this unit, or has another one under its name.
     is_outdated: bool,
+    /// The assignment wants the unit to run.
+    is_wanted: bool,
     end: UnitEnd,
     /// The last run has failed at a transaction that an order can leave out.
     can_be_skipped: bool,
@@ -129,6 +131,7 @@ impl Unit {
             order: None,
             run: None,
             is_outdated: false,
+            is_wanted: true,
             end,
             can_be_skipped: false,
             retry_at: None,
@@ -213,6 +216,7 @@ impl Unit {
         progress.can_be_skipped = self.can_be_skipped && matches!(self.end, UnitEnd::Failed(_));
         progress.takes_orders = true;
         progress.resumed = self.run_resumed;
+        progress.paused = (!self.is_wanted && self.run.is_none()).then_some(self.resumed);
         progress
     }
 }
@@ -243,6 +247,8 @@ impl Units {
 
         for (name, Assigned { work, resumed, is_wanted, order }) in assigned {
             let unit = self.all.entry(name).or_insert_with(|| Unit::new(work.clone(), resumed));
+            unit.is_wanted = is_wanted;
+
             let is_resumed = unit.resumed != resumed;
             let has_new_order = unit.note_order(order, is_resumed);
             let begins_again = is_resumed || has_new_order;

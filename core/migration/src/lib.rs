@@ -12,11 +12,14 @@
 //! The crate is a part of the program `quorate`, and may change in any release.
 
 pub mod error;
+pub mod fit;
+pub mod gate;
 pub mod gtid;
 pub mod limits;
 mod load;
 pub mod name;
 pub mod openapi;
+pub mod options;
 pub mod order;
 pub mod pattern;
 pub mod position;
@@ -30,6 +33,8 @@ pub mod subtask;
 mod sync;
 pub mod task;
 mod writer;
+
+pub use writer::{cut_over, fence};
 
 use error::{Error, Outcome};
 use servers::{Report, Servers};

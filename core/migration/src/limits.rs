@@ -6,7 +6,7 @@ pub const LANES: (u32, u32) = (32, 4);
 pub const BATCH_TRANSACTIONS: (u32, u32) = (10_000, 1_000);
 /// A chunk ends with the row that takes it over this size, in bytes of SQL: at most, and by default.
 pub const CHUNK_BYTES: (u32, u32) = (16 * 1024 * 1024, 1024 * 1024);
-/// How often a chunk is written before a deadlock ends the run.
+/// How often a chunk or a batch is written before a deadlock ends the run.
 pub const CHUNK_TRIES: u32 = 10;
 /// Snapshots that one run takes because tables were defined anew, before it pauses for a while.
 pub const SNAPSHOTS: u32 = 20;

@@ -3,6 +3,7 @@
 use crate::{
     limits::{BATCH_TRANSACTIONS, LANES},
     name::TableName,
+    options::{OnDuplicate, Options},
     rules::Rules,
     task::{Action, Database, Filter, Instance, META_SCHEMA, Precondition, Route, Task, Tls, is_pem},
 };
@@ -20,6 +21,7 @@ struct Whole {
     meta_schema: String,
     timezone: String,
     on_duplicate: String,
+    enhance_online_schema_change: bool,
     ignore_checking_items: Vec<String>,
     target_config: Target,
     binlog_filter_rule: BTreeMap<String, FilterRule>,
@@ -110,8 +112,7 @@ struct Source {
 /// Fields that the masters read, and Quorate's own.
 const READ_ELSEWHERE: [&str; 4] = ["name", "task_mode", "password", "skip"];
 /// Fields that tune what Quorate does not have, and change no data.
-const WITHOUT_EFFECT: [&str; 16] = [
-    "enhance_online_schema_change",
+const WITHOUT_EFFECT: [&str; 15] = [
     "session",
     "export_threads",
     "data_dir",
@@ -174,7 +175,7 @@ pub fn security(json: &Value) -> Result<Option<Tls>, String> {
 /// # Errors
 /// Names the field that is wrong, or that asks for what is not supported.
 pub fn read(json: &Value) -> Result<(Task, Vec<String>), String> {
-    let whole = Whole::deserialize(without_nulls(json.clone())).map_err(|error| format!("task: {error}"))?;
+    let whole = Whole::read(json)?;
     let Sources { full_migrate_conf: load, incr_migrate_conf: sync, source_conf: sources } =
         &whole.source_config;
     let Target { host, port, user, security: tls, others } = &whole.target_config;
@@ -225,16 +226,42 @@ pub fn read(json: &Value) -> Result<(Task, Vec<String>), String> {
     Ok((task, notes))
 }
 
+/// Reads the options of such a task.
+///
+/// # Errors
+/// As [`read`].
+pub fn options(json: &Value) -> Result<Options, String> {
+    let whole = Whole::read(json)?;
+    let mut options = Options { online_ddl: whole.enhance_online_schema_change, ..Options::default() };
+
+    if whole.on_duplicate()? == OnDuplicate::Ignore {
+        options
+            .ignoring_duplicates
+            .extend(whole.source_config.source_conf.into_iter().map(|source| source.source_name));
+    }
+    Ok(options)
+}
+
+impl Whole {
+    fn read(json: &Value) -> Result<Self, String> {
+        Self::deserialize(without_nulls(json.clone())).map_err(|error| format!("task: {error}"))
+    }
+
+    fn on_duplicate(&self) -> Result<OnDuplicate, String> {
+        let of_load = &self.source_config.full_migrate_conf.on_duplicate_logical;
+        let text = if of_load.is_empty() { &self.on_duplicate } else { of_load };
+        OnDuplicate::parse(text).map_err(|why| format!("on_duplicate: {why}"))
+    }
+}
+
 fn instance(whole: &Whole, source: &Source) -> Result<Instance, String> {
     let Sources { full_migrate_conf: load, incr_migrate_conf: sync, .. } = &whole.source_config;
-    let on_duplicate =
-        if load.on_duplicate_logical.is_empty() { &whole.on_duplicate } else { &load.on_duplicate_logical };
     let gtids = Some(&source.binlog_gtid).filter(|text| !text.is_empty()).map(|text| text.parse());
 
     let mut instance = Instance {
         start_gtids: gtids.transpose().map_err(|why| format!("binlog_gtid: {why}"))?,
         lanes: load.import_threads.map_or(LANES.1, |lanes| lanes.clamp(1, LANES.0)),
-        load_replaces: Instance::replaces(on_duplicate).map_err(|why| format!("on_duplicate: {why}"))?,
+        load_replaces: whole.on_duplicate()? == OnDuplicate::Replace,
         batch: sync.repl_batch.map_or(BATCH_TRANSACTIONS.1, |batch| batch.clamp(1, BATCH_TRANSACTIONS.0)),
         safe_mode: sync.safe_mode,
         ..Instance::default()
@@ -289,7 +316,7 @@ mod tests {
         json["ignore_checking_items"] = json!(["table_schema", "target_emty"]);
 
         let (_, notes) = read(&json).unwrap();
-        assert_eq!(notes[1..], ["ignore_checking_items: \"target_emty\" has no effect"]);
+        assert_eq!(notes, ["ignore_checking_items: \"target_emty\" has no effect"]);
     }
 
     #[test]
@@ -298,7 +325,7 @@ mod tests {
         let rules = Rules::new(&task, &task.instances["a"]).unwrap();
         let shard = TableName::new("s", "t1");
 
-        assert_eq!(notes, ["enhance_online_schema_change has no effect"]);
+        assert!(notes.is_empty() && options(&self::task()).unwrap().online_ddl);
         assert!(rules.selects(&TableName::new("whole", "x")) && !rules.selects(&TableName::new("s", "x")));
         assert!(rules.selects(&shard) && rules.lets_differ(&shard));
         assert_eq!(rules.route(&shard), Ok(TableName::new("s", "t")));
@@ -325,7 +352,7 @@ mod tests {
 
     #[test]
     fn what_would_change_the_data_is_refused_by_name() {
-        for (field, value) in [("shard_mode", "optimistic"), ("on_duplicate", "ignore"), ("rules", "x")] {
+        for (field, value) in [("shard_mode", "optimistic"), ("on_duplicate", "merge"), ("rules", "x")] {
             let mut task = task();
             task[field] = value.into();
             assert!(read(&task).unwrap_err().contains(field), "{field}");

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub const CHECKPOINT: &str = "checkpoint";
 /// The name of the record of which tables the subtask takes, and where they go.
 pub(crate) const SCOPE: &str = "scope";
+/// The name of the record that says that the target is cut over, and takes nothing more from the subtask.
+pub const CUT_OVER: &str = "cut-over";
 /// What the name of each [`TableRecord`] begins with.
 pub(crate) const TABLES: &str = "table/";
 
@@ -49,7 +51,7 @@ pub struct Pending {
     pub order: Option<u64>,
     /// How many of the statements are done.
     pub done: usize,
-    /// A hash of what the next statement changes, as it was before. `None`: that statement has failed.
+    /// A hash of what the next statement changes, as it was before. `None`: that statement has failed, or was not begun.
     pub before: Option<u64>,
 }
 

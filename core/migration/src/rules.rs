@@ -4,6 +4,7 @@
 use crate::{
     error::{Error, Outcome},
     name::TableName,
+    options::{Options, helper_pattern},
     pattern::{Pattern, TablePattern},
     task::{Action, Filter, Instance, Route, Selection, Task},
 };
@@ -13,6 +14,10 @@ use serde::{Deserialize, Serialize};
 /// Schemas that belong to a server.
 const SYSTEM_SCHEMAS: [&str; 6] =
     ["mysql", "sys", "information_schema", "performance_schema", "metrics_schema", "inspection_schema"];
+
+/// The tables that gh-ost and pt-online-schema-change fill, and their others.
+const SHADOW_TABLES: &str = "^_(.+)_(?:new|gho)$";
+const TRASH_TABLES: &str = "^_(.+)_(?:ghc|del|old)$";
 
 /// A kind of change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +76,7 @@ impl Event {
             "create table" => vec![Self::CreateTable],
             "alter table" => vec![Self::AlterTable],
             "rename table" => vec![Self::RenameTable],
-            "truncate table" => vec![Self::TruncateTable],
+            "truncate table" | "truncate" => vec![Self::TruncateTable],
             "drop table" => vec![Self::DropTable],
             "create index" => vec![Self::CreateIndex],
             "drop index" => vec![Self::DropIndex],
@@ -160,6 +165,9 @@ pub struct Rules {
     ignore_tables: Vec<TablePattern>,
     routes: Vec<(TablePattern, TableName)>,
     filters: Vec<CompiledFilter>,
+    /// Both are empty without `online-ddl`.
+    shadow_tables: Vec<Regex>,
+    trash_tables: Vec<Regex>,
 }
 
 impl Rules {
@@ -183,7 +191,40 @@ impl Rules {
             ignore_tables: all(&selection.ignore_tables, table)?,
             routes: all(&instance.routes, |route| Ok((table(&route.from)?, route.to.clone())))?,
             filters: all(&instance.filters, |filter| CompiledFilter::new(filter, task.case_sensitive))?,
+            shadow_tables: Vec::new(),
+            trash_tables: Vec::new(),
         })
+    }
+
+    /// These rules for a task that has options.
+    ///
+    /// # Errors
+    /// Names the expression that is wrong.
+    pub fn with_options(self, options: &Options) -> Result<Self, String> {
+        let compile = |texts: &[String], default| match texts {
+            _ if !options.online_ddl => Ok(Vec::new()),
+            [] => Ok(vec![helper_pattern(default)?]),
+            texts => all(texts, |text| helper_pattern(text)),
+        };
+
+        Ok(Self {
+            shadow_tables: compile(&options.shadow_tables, SHADOW_TABLES)?,
+            trash_tables: compile(&options.trash_tables, TRASH_TABLES)?,
+            ..self
+        })
+    }
+
+    /// For a table that an online change fills, the name of the table that it is to replace, as its own name says.
+    pub(crate) fn shadowed<'a>(&self, name: &'a TableName) -> Option<&'a str> {
+        let groups = self.shadow_tables.iter().find_map(|regex| regex.captures(&name.table))?;
+        self.selects(&TableName::of_schema(&name.schema)).then_some(groups.get(1)?.as_str())
+    }
+
+    /// Whether this is a table of an online change, and so left out.
+    #[must_use]
+    pub fn is_helper(&self, name: &TableName) -> bool {
+        !name.is_schema()
+            && self.shadow_tables.iter().chain(&self.trash_tables).any(|regex| regex.is_match(&name.table))
     }
 
     /// The rules that the task had with another scope, without its filters.
@@ -215,7 +256,10 @@ impl Rules {
         } else {
             has_table(&self.do_tables)
         };
-        takes_schema && (name.is_schema() || takes_table) && !self.is_reserved(&name.schema)
+        takes_schema
+            && (name.is_schema() || takes_table)
+            && !self.is_reserved(&name.schema)
+            && !self.is_helper(name)
     }
 
     /// Whether the tables of a schema are taken unless they are named.
@@ -267,6 +311,13 @@ impl Rules {
     pub fn ignores_statements_for(&self, name: &TableName) -> bool {
         self.is_reserved(&name.schema)
             || ROW_EVENTS.iter().all(|event| self.passes(name, Some(*event), &[]) == Ok(false))
+    }
+
+    /// Whether filters leave out what removes this table's rows, so that the target may have more than the source.
+    #[must_use]
+    pub fn keeps_rows(&self, name: &TableName) -> bool {
+        let removals = [Event::Delete, Event::TruncateTable, Event::DropTable];
+        removals.iter().any(|event| self.passes(name, Some(*event), &[]) == Ok(false))
     }
 
     /// Whether filters leave out changes of this table's rows, so that the target may have other rows than the source.

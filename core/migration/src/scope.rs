@@ -2,10 +2,11 @@
 
 use crate::{
     error::{Error, Outcome},
+    gate,
     record::{self, SCOPE},
     servers::{Servers, Session, Table},
     subtask::{Mode, Subtask},
-    writer::{TableEdits, Writer},
+    writer::Writer,
 };
 
 /// Stores the subtask's scope in the target. Fails if that would add a table whose rows the target lacks.
@@ -30,12 +31,17 @@ pub(crate) async fn adopt<S: Servers>(servers: &S, subtask: &Subtask, writer: &m
                  start a second task for such tables"
             )));
         }
-        servers.require_fit(&added).await?;
+
+        // A table that stays may have lost its parent.
+        let is_affected = |table: &&Table| {
+            is_added(table) || table.cascade_parents.iter().any(|parent| !rules.selects(parent))
+        };
+        let affected = Vec::from_iter(catalog.tables.iter().filter(is_affected));
+        let position = writer.checkpoint.position.clone();
+        gate::admit_all(servers, rules, writer, &affected, position.as_ref()).await?;
     }
 
-    writer.session().begin().await?;
-    writer.session().set_record(SCOPE, Some(&record::encode(&rules.scope))).await?;
-    writer.commit(writer.checkpoint.clone(), TableEdits::new()).await
+    writer.save_record(SCOPE, Some(&record::encode(&rules.scope))).await
 }
 
 /// Fails if a task is started again at an old checkpoint, whose tables are all gone from the target.

@@ -2,11 +2,13 @@
 
 use crate::{
     error::Outcome,
+    fit::{Gate, Warning},
     name::TableName,
     position::Position,
     rules::{Event, Rules},
-    statement::Dialect,
+    statement::{Dialect, Statement},
 };
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The values of a row's key, as the source writes them in SQL. Only the source compares them.
@@ -51,7 +53,7 @@ pub struct Catalog {
     pub schemas: Vec<(TableName, String)>,
     /// The tables, by their names.
     pub tables: Vec<Table>,
-    /// The `CREATE TABLE` of those tables that have a next value of `AUTO_INCREMENT`, with that value.
+    /// The `CREATE TABLE` of those tables whose `definition` lacks something, such as the next value of `AUTO_INCREMENT`.
     pub with_counters: BTreeMap<TableName, String>,
     /// About how many rows the tables have.
     pub rows: u64,
@@ -92,6 +94,40 @@ pub struct Definition<C> {
     pub dialect: Dialect,
     /// The variables of its session.
     pub context: C,
+}
+
+/// A part of the source's log, without its rows.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct History {
+    /// Its statements that may concern the task.
+    pub definitions: Vec<Definition<()>>,
+    /// Where it ends.
+    pub end: Position,
+}
+
+impl History {
+    /// One without statements.
+    #[must_use]
+    pub fn up_to(end: Position) -> Self {
+        Self { definitions: Vec::new(), end }
+    }
+
+    /// Its statements, with their meanings.
+    pub fn statements(&self) -> impl Iterator<Item = Statement<'_>> {
+        self.definitions.iter().map(|it| Statement::parse(&it.text, &it.schema, it.dialect))
+    }
+}
+
+/// A request that the sync stand still, so that source and target can be read as of one position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Halt {
+    /// Where it is. This comes before the source's snapshot, so that the sync cannot pass that.
+    Now,
+    /// When it has all transactions up to this position.
+    At(Position),
 }
 
 /// Changes of one kind to rows of one table.
@@ -161,8 +197,18 @@ pub trait Servers: Sized + Sync {
     /// The schemas and tables that the task's rules select, as they are now.
     fn catalog(&self) -> impl Future<Output = Outcome<Catalog>> + Send;
 
-    /// Fails if one of these tables would get other data in the target, as that has defined it, without an error.
+    /// Fails if the target cannot take one of these tables, for a reason that the [gate](Self::gate) does not see.
     fn require_fit(&self, tables: &[&Table]) -> impl Future<Output = Outcome> + Send;
+
+    /// By what the target's definitions are compared with the source's. `None`: they are not.
+    fn gate(&self) -> impl Future<Output = Outcome<Option<Gate>>> + Send {
+        async { Ok(None) }
+    }
+
+    /// The source's log from a position to its end.
+    fn history(&self, after: &Position) -> impl Future<Output = Outcome<History>> + Send {
+        async { Ok(History::up_to(after.clone())) }
+    }
 
     /// Ends the snapshots of earlier runs. That of a frozen worker would keep the source from altering a table, and so from
     /// writing to it.
@@ -238,6 +284,16 @@ pub trait Session<S: Servers>: Send {
     fn apply(&mut self, writes: &[Write<'_, S::Changes>]) -> impl Future<Output = Outcome> + Send;
     /// Runs a statement. One that defines data commits by itself, so it must not be run inside a transaction.
     fn execute(&mut self, text: &str, context: Option<&S::Context>) -> impl Future<Output = Outcome> + Send;
+
+    /// Takes the warnings of the last [`execute`](Self::execute).
+    fn warnings(&mut self) -> Vec<Warning> {
+        Vec::new()
+    }
+
+    /// The halt that somebody asks for, and still waits for. With `waits`, a moment passes first.
+    fn halt(&mut self, _waits: bool) -> impl Future<Output = Outcome<Option<Halt>>> + Send {
+        async { Ok(None) }
+    }
 
     /// The definition of a table or a schema, if it exists.
     fn definition(&mut self, name: &TableName) -> impl Future<Output = Outcome<Option<String>>> + Send;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The key of a [`Task`] in a subtask's config.
-const CONFIG_KEY: &str = "migration";
+pub(crate) const CONFIG_KEY: &str = "migration";
 /// The schema of the target that has the checkpoints, unless the task names another.
 pub const META_SCHEMA: &str = "dm_meta";
 

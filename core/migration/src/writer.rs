@@ -6,7 +6,7 @@
 use crate::{
     error::{Error, Outcome},
     name::TableName,
-    record::{self, CHECKPOINT, Checkpoint, Claim, TABLES, TableRecord},
+    record::{self, CHECKPOINT, CUT_OVER, Checkpoint, Claim, TABLES, TableRecord},
     servers::{Servers, Session},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +49,60 @@ impl<S: Servers> Lane<S> {
     }
 }
 
+/// The checkpoint, if a run of this epoch may claim it. An operator has no epoch, and always may.
+fn claimable(stored: Option<Checkpoint>, epoch: Option<u64>, has_begun: bool) -> Outcome<Checkpoint> {
+    match (stored, epoch) {
+        (None, _) if has_begun => Err(Error::Permanent(
+            "the checkpoint is gone from the target's meta schema: bring it back, or stop the task and start it anew"
+                .to_owned(),
+        )),
+        (Some(Checkpoint { claim, .. }), Some(epoch)) if claim.epoch > epoch => Err(Error::Permanent(format!(
+            "the target was claimed in epoch {}, and this is {epoch}. If that was by another cluster, \
+             `quorate task start --remove-meta` begins anew",
+            claim.epoch
+        ))),
+        (stored, _) => Ok(stored.unwrap_or_default()),
+    }
+}
+
+/// Ends the sessions of all earlier runs, and writes a new claim. Its transaction stays open.
+async fn take_over<S: Servers>(
+    session: &mut S::Session,
+    epoch: Option<u64>,
+    has_begun: bool,
+) -> Outcome<Checkpoint> {
+    // A frozen worker may hold locks for ever. But a worker that is itself outdated leaves its successor alone.
+    claimable(read_checkpoint::<S>(session, false).await?, epoch, has_begun)?;
+    session.evict().await?;
+    session.hold(0).await?;
+
+    session.begin().await?;
+    let mut checkpoint = claimable(read_checkpoint::<S>(session, true).await?, epoch, has_begun)?;
+    checkpoint.claim =
+        Claim { epoch: epoch.unwrap_or(checkpoint.claim.epoch), run: checkpoint.claim.run + 1 };
+    session.set_record(CHECKPOINT, Some(&record::encode(&checkpoint))).await?;
+    Ok(checkpoint)
+}
+
+/// Makes the target refuse whatever the runs so far have left under way. A worker calls it after its run.
+///
+/// # Errors
+/// The target does not answer, or a worker of a later epoch has it.
+pub async fn fence<S: Servers>(mut session: S::Session, epoch: u64) -> Outcome {
+    take_over::<S>(&mut session, Some(epoch), true).await?;
+    session.commit().await
+}
+
+/// As [`fence`], but for good: no later run may claim the target.
+///
+/// # Errors
+/// The target does not answer, or has no checkpoint.
+pub async fn cut_over<S: Servers>(mut session: S::Session) -> Outcome {
+    let checkpoint = take_over::<S>(&mut session, None, true).await?;
+    session.set_record(CUT_OVER, Some(&record::encode(&checkpoint.position))).await?;
+    session.commit().await
+}
+
 /// Lane 0, with the subtask's records as they are committed.
 pub(crate) struct Writer<S: Servers> {
     pub(crate) lane: Lane<S>,
@@ -59,31 +113,12 @@ pub(crate) struct Writer<S: Servers> {
 impl<S: Servers> Writer<S> {
     /// Takes the target from all earlier runs. `has_begun`: the subtask is known to have a checkpoint.
     pub(crate) async fn claim(servers: &S, epoch: u64, has_begun: bool) -> Outcome<Self> {
-        let claimable = |stored: Option<Checkpoint>| {
-            match stored {
-            None if has_begun => Err(Error::Permanent(
-                "the checkpoint is gone from the target's meta schema: bring it back, or stop the task and start it anew"
-                    .to_owned(),
-            )),
-            Some(Checkpoint { claim, .. }) if claim.epoch > epoch => Err(Error::Permanent(format!(
-                "the target was claimed in epoch {}, and this is {epoch}. If that was by another cluster, \
-                 `quorate task start --remove-meta` begins anew",
-                claim.epoch
-            ))),
-            stored => Ok(stored.unwrap_or_default()),
-        }
-        };
-
-        // A frozen worker may hold locks for ever. But a worker that is itself outdated leaves its successor alone.
         let mut session = servers.session().await?;
-        claimable(read_checkpoint::<S>(&mut session, false).await?)?;
-        session.evict().await?;
-        session.hold(0).await?;
-
-        session.begin().await?;
-        let mut checkpoint = claimable(read_checkpoint::<S>(&mut session, true).await?)?;
-        checkpoint.claim = Claim { epoch, run: checkpoint.claim.run + 1 };
-        session.set_record(CHECKPOINT, Some(&record::encode(&checkpoint))).await?;
+        let checkpoint = take_over::<S>(&mut session, Some(epoch), has_begun).await?;
+        if session.record(CUT_OVER, false).await?.is_some() {
+            let why = "the target was cut over, and takes no more changes: `quorate task start --remove-meta` begins anew";
+            return Err(Error::Permanent(why.to_owned()));
+        }
         session.commit().await?;
 
         let mut writer =
@@ -117,6 +152,13 @@ impl<S: Servers> Writer<S> {
     pub(crate) async fn save(&mut self, checkpoint: Checkpoint, tables: TableEdits) -> Outcome {
         self.session().begin().await?;
         self.commit(checkpoint, tables).await
+    }
+
+    /// Writes or deletes another record, in a transaction of its own.
+    pub(crate) async fn save_record(&mut self, name: &str, value: Option<&str>) -> Outcome {
+        self.session().begin().await?;
+        self.session().set_record(name, value).await?;
+        self.lane.commit(None, &TableEdits::new()).await
     }
 
     pub(crate) async fn save_tables(&mut self, tables: impl IntoIterator<Item = TableRecord>) -> Outcome {

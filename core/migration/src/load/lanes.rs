@@ -1,12 +1,12 @@
 //! Copies rows on several lanes. The lanes take turns to read a chunk from the one snapshot, and write their chunks at once.
 
-use super::plan::Unit;
+use super::{plan::Unit, reading::Reading};
 use crate::{
     error::{Error, Outcome},
     limits::CHUNK_TRIES,
     name::TableName,
     record::{TableRecord, TableState},
-    servers::{Chunk, Key, Report, Servers, Session, Snapshot, Table},
+    servers::{Chunk, Key, Report, Servers, Session, Table},
     subtask::Subtask,
     writer::{self, Lane, TableEdits, Writer},
 };
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The snapshot, and what is left to read of a wave.
 struct Reader<'a, S: Servers> {
-    snapshot: S::Snapshot,
+    snapshot: Reading<'a, S>,
     units: &'a [Unit<'a>],
     /// The chunked table that the snapshot is reading.
     open: Option<&'a Table>,
@@ -114,7 +114,8 @@ pub(super) async fn copy<S: Servers>(
         unsaved: BTreeSet::new(),
         rows,
     };
-    let reader = Reader { snapshot, units: &[], open: None };
+    let position = writer.checkpoint.position.clone().expect("the checkpoint is at the snapshot");
+    let reader = Reader { snapshot: Reading::new(servers, snapshot, position), units: &[], open: None };
     let load = Load { servers, subtask, before, total, reader: reader.into(), watermarks: watermarks.into() };
 
     for wave in waves {
@@ -203,7 +204,12 @@ impl<S: Servers> Load<'_, S> {
         }
     }
 
-    async fn copy_whole(&self, snapshot: &mut S::Snapshot, lane: &mut Lane<S>, tables: &[&Table]) -> Outcome {
+    async fn copy_whole(
+        &self,
+        snapshot: &mut Reading<'_, S>,
+        lane: &mut Lane<S>,
+        tables: &[&Table],
+    ) -> Outcome {
         let mut records = Vec::new();
         lane.session.begin().await?;
 

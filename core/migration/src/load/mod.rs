@@ -6,9 +6,11 @@
 
 mod lanes;
 mod plan;
+mod reading;
 
 use crate::{
     error::{Error, Outcome},
+    gate,
     record::{Checkpoint, TableRecord, TableState},
     servers::{Catalog, Report, Servers, Session, Table},
     subtask::Subtask,
@@ -45,7 +47,9 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
     plan::create_tables(writer).await?;
 
     let is_waiting = |table: &&Table| writer.tables[&table.name].state == TableState::Waiting;
-    servers.require_fit(&Vec::from_iter(catalog.tables.iter().filter(is_waiting))).await?;
+    let waiting = Vec::from_iter(catalog.tables.iter().filter(is_waiting));
+    gate::admit_all(servers, &subtask.rules, writer, &waiting, None).await?;
+
     let waves = waves(writer, &catalog).await?;
     lanes::copy(servers, subtask, writer, snapshot, &waves, catalog.rows).await?;
 
@@ -56,7 +60,8 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
 pub(crate) async fn omit<S: Servers>(servers: &S, subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
     let position = servers.position("").await?;
     let catalog = servers.catalog().await?;
-    servers.require_fit(&Vec::from_iter(&catalog.tables)).await?;
+    gate::admit_all(servers, &subtask.rules, writer, &Vec::from_iter(&catalog.tables), Some(&position))
+        .await?;
 
     let mut records = Vec::new();
     for Table { name, .. } in catalog.tables {

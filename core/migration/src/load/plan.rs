@@ -2,6 +2,7 @@
 
 use crate::{
     error::{Error, Outcome},
+    fit::require_no_warning,
     name::TableName,
     record::{TableRecord, TableState},
     servers::{Catalog, Servers, Session, Table},
@@ -119,7 +120,7 @@ async fn create<S: Servers>(writer: &mut Writer<S>, target: &TableName, text: &s
         Err(Error::Rejected(why)) => {
             Err(Error::Permanent(format!("{why}; create {target} yourself, and resume")))
         }
-        result => result,
+        result => result.and_then(|()| require_no_warning(&session.warnings(), text)),
     }
 }
 

@@ -5,14 +5,23 @@
 
 mod new_columns;
 mod parser;
+mod shape;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod types;
 
+pub(crate) use shape::{Cascade, Column, Place, Shape};
 pub use tokens::Dialect;
 
-use crate::{error::Outcome, name::TableName, rules::Event};
+use crate::{
+    error::Outcome,
+    name::TableName,
+    rules::{Event, Rules},
+};
 use core::ops::Range;
+use std::collections::BTreeSet;
+use tokens::{Kind, Token};
 
 /// What a statement does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +95,21 @@ pub fn changed_table(text: &str, schema: &str, dialect: Dialect) -> Option<Table
     parser::changed_table(&tokens::tokens(text, dialect)?, schema, dialect)
 }
 
+/// Whether a statement may take the bytes of a text that is not ASCII as they are. In another character set it then means
+/// something else.
+#[must_use]
+pub fn depends_on_encoding(text: &str, dialect: Dialect) -> bool {
+    let tokens = tokens::tokens(text, dialect).unwrap_or_default();
+    let has_bytes = tokens.iter().any(|token| token.is_any(&types::OF_BYTES));
+
+    tokens.array_windows().any(|[before, token]| {
+        let is_introduced =
+            matches!(&before.kind, Kind::Word(word) if word.starts_with('_')) || before.is("N");
+        let is_value = token.kind == Kind::Text && !before.is("COMMENT");
+        is_value && !text[token.span.clone()].is_ascii() && (is_introduced || has_bytes)
+    })
+}
+
 /// A statement with its meaning.
 #[derive(Clone, Debug)]
 pub struct Statement<'a> {
@@ -114,9 +138,9 @@ impl<'a> Statement<'a> {
         // A server runs each statement before the one with the open quote.
         let Some(tokens) = tokens::tokens(self.text, self.dialect) else { return false };
 
-        tokens.iter().all(|token| {
-            token.kind != tokens::Kind::Sign(';') || token.span.end == self.text.trim_end().len()
-        })
+        tokens
+            .iter()
+            .all(|token| token.kind != Kind::Sign(';') || token.span.end == self.text.trim_end().len())
     }
 
     /// The tables or the schema that the statement changes.
@@ -135,6 +159,79 @@ impl<'a> Statement<'a> {
             Effect::DropTables(tables) => tables.iter().collect(),
             Effect::NoTable(_) | Effect::Unknown => Vec::new(),
         }
+    }
+
+    /// Whether the statement may change what a task takes. One that is not understood may, unless it is known what it is about.
+    #[must_use]
+    pub fn concerns(&self, rules: &Rules) -> bool {
+        match self.effect {
+            Effect::Unknown => self.names.first().is_none_or(|(_, name)| rules.selects(name)),
+            _ => self.subjects().iter().any(|name| rules.selects(name) || rules.shadowed(name).is_some()),
+        }
+    }
+
+    /// Whether it gives the rows of its subjects other names.
+    pub(crate) const fn moves_rows(&self) -> bool {
+        matches!(
+            self.effect,
+            Effect::RenameTables(_)
+                | Effect::AlterTable { renamed: Some(_), .. }
+                | Effect::AlterTable { partner: Some(_), .. }
+        )
+    }
+
+    /// The old and the new names, if it renames tables and does nothing else.
+    pub(crate) fn renames(&self) -> Option<Vec<(TableName, TableName)>> {
+        match &self.effect {
+            Effect::RenameTables(pairs) => Some(pairs.clone()),
+            Effect::AlterTable { table, renamed: Some(new), .. }
+                if self.body().iter().all(|token| token.kind != Kind::Sign(',')) =>
+            {
+                Some(vec![(table.clone(), new.clone())])
+            }
+            _ => None,
+        }
+    }
+
+    /// The tokens before its first name, and those after it.
+    fn head_and_body(&self) -> (Vec<Token>, Vec<Token>) {
+        let end = self.names.first().map_or(0, |(span, _)| span.end);
+        tokens::tokens(self.text, self.dialect)
+            .into_iter()
+            .flatten()
+            .partition(|token| token.span.start < end)
+    }
+
+    fn body(&self) -> Vec<Token> {
+        self.head_and_body().1
+    }
+
+    /// Whether it has `IF EXISTS` or `IF NOT EXISTS` for its table.
+    pub(crate) fn is_conditional(&self) -> bool {
+        self.head_and_body().0.iter().any(|token| token.is("EXISTS"))
+    }
+
+    /// Whether it fills its table by a query, whose rows the log then lacks.
+    pub(crate) fn has_query(&self) -> bool {
+        self.body().iter().any(|token| token.is("SELECT"))
+    }
+
+    /// The table that a `CREATE TABLE … LIKE` takes for its model.
+    #[must_use]
+    pub fn model(&self) -> Option<&TableName> {
+        let has_model = matches!(self.effect, Effect::CreateTable { .. })
+            && self.body().iter().take(2).any(|token| token.is("LIKE"));
+        self.names.get(1).filter(|_| has_model).map(|(_, name)| name)
+    }
+
+    /// Whether rows that a tool copies into a table with this change may get other values than the change itself gives them.
+    pub(crate) fn differs_from_copying(&self) -> bool {
+        new_columns::depend_on_time(&self.body()) || self.shape().is_some_and(|shape| shape.renews_column())
+    }
+
+    /// All words and names after its table's, in lower case. A column that is not among them stays as it is.
+    pub(crate) fn words(&self) -> BTreeSet<String> {
+        self.body().iter().filter_map(Token::name).collect()
     }
 
     /// The kind by which filters know the statement.

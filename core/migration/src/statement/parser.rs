@@ -11,7 +11,7 @@ use core::ops::Range;
 const HARMLESS_VERBS: [&str; 8] =
     ["GRANT", "REVOKE", "FLUSH", "ANALYZE", "OPTIMIZE", "REPAIR", "INSTALL", "UNINSTALL"];
 /// What can be created, altered and dropped without a change of any table.
-const HARMLESS_OBJECTS: [&str; 11] = [
+const HARMLESS_OBJECTS: [&str; 18] = [
     "VIEW",
     "TRIGGER",
     "PROCEDURE",
@@ -23,6 +23,13 @@ const HARMLESS_OBJECTS: [&str; 11] = [
     "SERVER",
     "INSTANCE",
     "TEMPORARY",
+    "TABLESPACE",
+    "UNDO TABLESPACE",
+    "LOGFILE GROUP",
+    "RESOURCE GROUP",
+    "SPATIAL REFERENCE",
+    "LIBRARY",
+    "JSON",
 ];
 /// The words with which an `ALTER DATABASE` goes on if it has no name.
 const SCHEMA_OPTIONS: [&str; 7] =
@@ -240,11 +247,14 @@ impl<'a> Parser<'a> {
 
         if self.take_any(&["DATABASE", "SCHEMA"]).is_some() {
             self.take("IF NOT EXISTS");
-            return self.schema_name().filter(|_| !replaces).map(Effect::CreateSchema);
+            return self
+                .schema_name()
+                .map(|name| if replaces { Effect::Unknown } else { Effect::CreateSchema(name) });
         }
 
-        self.take_any(&["UNIQUE", "FULLTEXT", "SPATIAL", "VECTOR"]);
-        if self.take("INDEX") { self.index(Event::CreateIndex) } else { self.other_object() }
+        let index =
+            self.take_any(&["INDEX", "UNIQUE INDEX", "FULLTEXT INDEX", "SPATIAL INDEX", "VECTOR INDEX"]);
+        if index.is_some() { self.index(Event::CreateIndex) } else { self.other_object() }
     }
 
     /// Reads the parent of a foreign key, which by default is in the schema of its child, or else one token.
@@ -265,6 +275,11 @@ impl<'a> Parser<'a> {
 
     /// Reads what may stand before the kind of a view or a stored program, and that kind.
     fn other_object(&mut self) -> Option<Effect> {
+        if self.take("SEQUENCE") {
+            self.take_any(&["IF EXISTS", "IF NOT EXISTS"]);
+            return self.table().map(|_| Effect::Unknown);
+        }
+
         if self.take("ALGORITHM") {
             self.take_sign('=');
             self.next();
@@ -314,7 +329,7 @@ impl<'a> Parser<'a> {
             } else if self.take_any(&["DISCARD", "IMPORT"]).is_some() {
                 // The rows of a tablespace are not in the log.
                 if self.take_any(&["TABLESPACE", "PARTITION"]).is_some() {
-                    return None;
+                    return Some(Effect::Unknown);
                 }
             } else {
                 self.reference_or_token(&table)?;

@@ -34,6 +34,16 @@ impl Token {
     pub(super) fn is(&self, keyword: &str) -> bool {
         matches!(&self.kind, Kind::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
+
+    pub(super) fn is_any(&self, keywords: &[&str]) -> bool {
+        keywords.iter().any(|keyword| self.is(keyword))
+    }
+
+    /// The word or the quoted name, in lower case.
+    pub(super) fn name(&self) -> Option<String> {
+        let (Kind::Word(name) | Kind::Quoted(name)) = &self.kind else { return None };
+        Some(name.to_lowercase())
+    }
 }
 
 const fn is_of_word(letter: char) -> bool {
@@ -75,6 +85,38 @@ fn quoted(rest: &str, quote: char, has_escapes: bool) -> Option<(String, usize)>
         }
     }
     None
+}
+
+/// Cuts tokens at each comma outside parentheses, up to a parenthesis that closes an earlier one.
+pub(super) fn items(tokens: &[Token]) -> Vec<&[Token]> {
+    let mut items = Vec::new();
+    let mut depth = 0;
+    let mut start = 0;
+    let mut end = tokens.len();
+
+    for (place, token) in tokens.iter().enumerate() {
+        match token.kind {
+            Kind::Sign('(') => depth += 1,
+            Kind::Sign(')') if depth > 0 => depth -= 1,
+            Kind::Sign(')') => {
+                end = place;
+                break;
+            }
+            Kind::Sign(',') if depth == 0 => {
+                items.push(&tokens[start..place]);
+                start = place + 1;
+            }
+            _ => {}
+        }
+    }
+    items.push(&tokens[start..end]);
+    items
+}
+
+/// The items in the parentheses with which these tokens begin. `None`: they begin otherwise.
+pub(super) fn list(tokens: &[Token]) -> Option<Vec<&[Token]>> {
+    let (first, rest) = tokens.split_first()?;
+    (first.kind == Kind::Sign('(')).then(|| items(rest))
 }
 
 /// `None`: a quote is not closed.

@@ -4,14 +4,16 @@
 //! such a note, and other definitions, knows that the statement was run.
 
 use super::{
-    Applier,
+    Applier, Extras,
     steps::{Condition, Step, Tables},
+    translation::{Origin, Translation},
 };
 use crate::{
     error::{Error, Outcome, excerpt},
+    fit::require_no_warning,
     name::TableName,
     record::{Checkpoint, Pending, TableRecord, TableState},
-    servers::{Report, Servers, Session, Transaction},
+    servers::{Definition, Report, Servers, Session, Transaction},
     statement::{Effect, Statement},
     writer::TableEdits,
 };
@@ -19,42 +21,48 @@ use core::hash::Hasher as _;
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeSet;
 
+/// What the target does for a transaction.
+#[derive(Default)]
+struct Plan<'a> {
+    steps: Vec<Step>,
+    edits: TableEdits,
+    /// The source's statements, each with the place of the step that is the statement itself, if there is one.
+    statements: Vec<(Statement<'a>, Option<usize>)>,
+}
+
 impl<S: Servers> Applier<'_, S> {
     pub(super) async fn apply_alone(&mut self, transaction: &Transaction<S>) -> Outcome {
         let Transaction { end, definition, changes, problem } = transaction;
         let order = self.order.take();
-        if let (Some(problem), None) = (problem, order) {
-            return Err(Error::Rejected(problem.clone()));
+        let Translation { statements, records, refusal } = match definition {
+            Some(definition) => self.translate(definition).await?,
+            None => Translation::default(),
+        };
+        if let (Some(why), None) = (problem.clone().or(refusal), order) {
+            return Err(Error::Rejected(why));
         }
 
-        let mut steps = Vec::new();
-        let mut edits = TableEdits::new();
-        if let Some(definition) = definition {
-            let statement = Statement::parse(&definition.text, &definition.schema, definition.dialect);
-            let is_ours = statement.subjects().iter().any(|name| self.subtask.rules.selects(name));
-            let of_others = if is_ours { self.writer.targets_of_others().await? } else { BTreeSet::new() };
-            self.unload(&statement, &of_others).await?;
-
-            let tables = self.tables(&of_others);
-            if order.is_none() {
-                steps = tables.steps(&statement, &definition.text, &definition.schema)?;
-            }
-            edits = tables.edits(&statement.effect, &steps)?;
-            if let Effect::NoTable(keyword) = statement.effect {
-                self.servers.report(Report::LeftOut(format!("a statement at {}: {keyword}", self.position)));
-            }
-        }
+        let Plan { mut steps, edits, statements } = match definition {
+            Some(definition) => self.plan(definition, &statements, order.is_none()).await?,
+            None => Plan::default(),
+        };
 
         // An operator's statements that change rows share the transaction of the checkpoint.
-        let mut statements = Vec::new();
+        let mut extras = Extras { statements: Vec::new(), records };
         for text in order.iter().flat_map(|order| &order.replace) {
             match Step::of_operator(text) {
                 Some(step) => steps.push(step),
-                None => statements.push(text.as_str()),
+                None => extras.statements.push(text),
             }
         }
         let context = definition.as_ref().map(|definition| &definition.context);
-        self.run_steps(&steps, order.map(|order| order.id), context).await?;
+        let unwanted = self.run_steps(&steps, order.map(|order| order.id), context).await?;
+
+        for (place, (statement, step)) in statements.iter().enumerate() {
+            let has_run = step.is_some_and(|step| !unwanted.contains(&step));
+            let later = statements[place + 1..].iter().flat_map(|(later, _)| later.words()).collect();
+            self.admit(statement, has_run, &later).await?;
+        }
 
         // The rows of a `CREATE TABLE … SELECT` also follow a statement that replaces it.
         self.destinations.clear();
@@ -63,12 +71,47 @@ impl<S: Servers> Applier<'_, S> {
 
         let begun = self.position.to_string();
         let obeyed = order.map(|order| order.id).or(self.writer.checkpoint.obeyed);
-        self.commit(&statements, &writes, Checkpoint { obeyed, ..self.checkpoint_at(end) }, edits).await?;
+        self.commit(&extras, &writes, Checkpoint { obeyed, ..self.checkpoint_at(end) }, edits).await?;
         if order.is_some() {
             self.servers
                 .report(Report::LeftOut(format!("the transaction at {begun}, as an operator has said")));
         }
         Ok(())
+    }
+
+    /// Plans the statements into which a definition was translated. Unless it `runs` them, they change only records.
+    async fn plan<'a>(
+        &mut self,
+        definition: &Definition<S::Context>,
+        texts: &'a [(Origin, String)],
+        runs: bool,
+    ) -> Outcome<Plan<'a>> {
+        let mut plan = Plan::default();
+
+        for (origin, text) in texts {
+            let statement = Statement::parse(text, &definition.schema, definition.dialect);
+            if let Effect::NoTable(keyword) = statement.effect {
+                self.servers.report(Report::LeftOut(format!("a statement at {}: {keyword}", self.position)));
+            }
+
+            let is_ours = statement.concerns(&self.subtask.rules);
+            let of_others = if is_ours { self.writer.targets_of_others().await? } else { BTreeSet::new() };
+            self.unload(&statement, &of_others).await?;
+
+            let tables = self.tables(&of_others);
+            let mut steps = Vec::new();
+            if runs && *origin != Origin::ShadowCreated {
+                steps = tables.steps(&statement, text, &definition.schema)?;
+            }
+            if *origin == Origin::ShadowAltered && statement.differs_from_copying() {
+                steps.iter_mut().for_each(|step| step.condition = Condition::RequireEmpty);
+            }
+
+            plan.edits.extend(tables.edits(&statement.effect, &steps)?);
+            plan.statements.push((statement, steps.len().checked_sub(1).map(|last| plan.steps.len() + last)));
+            plan.steps.extend(steps);
+        }
+        Ok(plan)
     }
 
     fn tables<'a>(&'a self, of_others: &'a BTreeSet<TableName>) -> Tables<'a> {
@@ -102,13 +145,15 @@ impl<S: Servers> Applier<'_, S> {
         Ok(())
     }
 
-    /// Runs each step once, however often this is interrupted. `order` is the order that the steps come from.
+    /// Runs each step once, however often this is interrupted. `order` is the order that the steps come from. Returns the places of
+    /// those that their conditions have left out.
     async fn run_steps(
         &mut self,
         steps: &[Step],
         order: Option<u64>,
         context: Option<&S::Context>,
-    ) -> Outcome {
+    ) -> Outcome<BTreeSet<usize>> {
+        let mut unwanted = BTreeSet::new();
         let is_at_checkpoint = self.unsaved == 0;
         let pending =
             self.writer.checkpoint.pending.filter(|pending| is_at_checkpoint && pending.order == order);
@@ -129,6 +174,7 @@ impl<S: Servers> Applier<'_, S> {
             }
 
             if !self.is_wanted(step, exists).await? {
+                unwanted.insert(done);
                 continue;
             }
 
@@ -139,8 +185,13 @@ impl<S: Servers> Applier<'_, S> {
                 self.note(Pending { order, done, before: None }).await?;
             }
             result?;
+
+            if let Err(error) = require_no_warning(&self.writer.session().warnings(), &step.text) {
+                self.note(Pending { order, done: done + 1, before: None }).await?;
+                return Err(error);
+            }
         }
-        Ok(())
+        Ok(unwanted)
     }
 
     /// Whether a step is to be run. `exists`: the target has its first subject.

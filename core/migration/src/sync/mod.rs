@@ -1,15 +1,17 @@
 //! The sync: applies the source's transactions in their order, several in one transaction of the target with the checkpoint.
 
+mod admission;
 mod definition;
 mod steps;
+mod translation;
 
 use crate::{
     error::{CAN_BE_SKIPPED, Error, Outcome},
-    limits::{CAUSE_BYTES, UNSAVED_TRANSACTIONS},
+    limits::{CAUSE_BYTES, CHUNK_TRIES, UNSAVED_TRANSACTIONS},
     name::TableName,
     position::Position,
     record::{Checkpoint, TableState},
-    servers::{Change, Expectation, Log, Report, Servers, Session, Transaction, Write},
+    servers::{Change, Expectation, Halt, Log, Report, Servers, Session, Transaction, Write},
     subtask::Subtask,
     task::Order,
     writer::{TableEdits, Writer},
@@ -18,6 +20,15 @@ use std::collections::BTreeMap;
 
 /// Where the changes of a table go, and what they may meet there. `None`: the task does not take the table.
 type Destination = Option<(TableName, Expectation)>;
+
+/// What a transaction of the target has besides changes and the checkpoint.
+#[derive(Default)]
+struct Extras<'a> {
+    /// An operator's statements that change rows.
+    statements: Vec<&'a str>,
+    /// Records by their names. `None` deletes one.
+    records: Vec<(String, Option<String>)>,
+}
 
 struct Applier<'a, S: Servers> {
     servers: &'a S,
@@ -82,7 +93,7 @@ impl<S: Servers> Applier<'_, S> {
             let batch = log.next().await?;
             let wanted =
                 batch.iter().take_while(|it| until.is_none_or(|until| until.has_reached(&it.end))).count();
-            self.apply(&batch[..wanted]).await?;
+            self.apply_between_halts(&batch[..wanted]).await?;
 
             if batch.is_empty() || self.unsaved >= UNSAVED_TRANSACTIONS {
                 self.save_position().await?;
@@ -103,6 +114,27 @@ impl<S: Servers> Applier<'_, S> {
             "the source's log does not lead from {} to its snapshot",
             self.position
         )))
+    }
+
+    /// The halt is read after the transactions. So one that is not seen yet is for a position behind them all.
+    async fn apply_between_halts(&mut self, mut transactions: &[Transaction<S>]) -> Outcome {
+        let mut waits = false;
+
+        while !transactions.is_empty() {
+            let allowed = match self.writer.session().halt(waits).await? {
+                None => return self.apply(transactions).await,
+                Some(Halt::Now) => 0,
+                Some(Halt::At(halt)) => {
+                    transactions.iter().take_while(|it| halt.has_reached(&it.end)).count()
+                }
+            };
+
+            self.apply(&transactions[..allowed]).await?;
+            self.save_position().await?;
+            transactions = &transactions[allowed..];
+            waits = true;
+        }
+        Ok(())
     }
 
     async fn apply(&mut self, mut transactions: &[Transaction<S>]) -> Outcome {
@@ -170,31 +202,37 @@ impl<S: Servers> Applier<'_, S> {
             self.position = end.clone();
             return Ok(());
         }
-        self.commit(&[], &writes, self.checkpoint_at(end), TableEdits::new()).await
+        self.commit(&Extras::default(), &writes, self.checkpoint_at(end), TableEdits::new()).await
     }
 
     /// Runs statements and applies changes in one transaction with the checkpoint.
     async fn commit(
         &mut self,
-        statements: &[&str],
+        extras: &Extras<'_>,
         writes: &[Write<'_, S::Changes>],
         checkpoint: Checkpoint,
         tables: TableEdits,
     ) -> Outcome {
         let session = self.writer.session();
-        session.begin().await?;
 
-        let applied = async {
-            for statement in statements {
-                session.execute(statement, None).await?;
+        for tries in 1.. {
+            session.begin().await?;
+            let applied = async {
+                for statement in &extras.statements {
+                    session.execute(statement, None).await?;
+                }
+                session.apply(writes).await
+            };
+
+            match applied.await {
+                Ok(()) => break,
+                Err(Error::Deadlock(_)) if tries < CHUNK_TRIES => {}
+                Err(error @ Error::Rejected(_)) => return session.roll_back().await.and(Err(error)),
+                Err(error) => return Err(error),
             }
-            session.apply(writes).await
-        };
-        if let Err(error) = applied.await {
-            if matches!(error, Error::Rejected(_)) {
-                session.roll_back().await?;
-            }
-            return Err(error);
+        }
+        for (name, value) in &extras.records {
+            session.set_record(name, value.as_deref()).await?;
         }
 
         let position = checkpoint.position.clone().expect("a transaction has an end");

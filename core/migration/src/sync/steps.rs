@@ -124,7 +124,8 @@ impl Tables<'_> {
         let mut steps = Vec::new();
         match &statement.effect {
             Effect::NoTable(_) => {}
-            Effect::Unknown if !passes(&TableName::of_schema(schema))? => {}
+            Effect::Unknown if !statement.concerns(self.rules) || !passes(&TableName::of_schema(schema))? => {
+            }
             Effect::Unknown => {
                 return Err(Error::Rejected(format!("this statement is not understood: {}", excerpt(text))));
             }
@@ -159,6 +160,19 @@ impl Tables<'_> {
                 let target = self.rules.route(name)?;
                 let step = Step::new(format!("DROP DATABASE {target}"), target, Condition::IfEmpty);
                 steps.extend(self.owns_schema(name)?.then_some(step));
+            }
+            Effect::CreateTable { .. } if statement.has_query() => {
+                let why = "its rows are not in the log: binlog_format must be ROW in every session";
+                return Err(Error::Rejected(format!("{why}: {}", excerpt(text))));
+            }
+            Effect::CreateTable { .. }
+                if let Some(model) = statement.model()
+                    && !self.rules.selects(model) =>
+            {
+                return Err(Error::Rejected(format!(
+                    "the task leaves {model} out, so replace this by the table's whole definition: {}",
+                    excerpt(text)
+                )));
             }
             Effect::CreateTable { table, replaces } => {
                 let target = self.rules.route(table)?;
@@ -204,7 +218,7 @@ impl Tables<'_> {
             Some(_) if subjects.is_empty() => Ok(None),
             Some(name) => Err(Error::Rejected(format!(
                 "it moves rows between {name}, which the task leaves out, and a table that it takes. For an online change \
-                 of a table, replace this by its ALTER: {}",
+                 of a table, replace this by its ALTER, and set online-ddl for the next: {}",
                 excerpt(text)
             ))),
             None => {

@@ -1,0 +1,77 @@
+//! Sorts the warnings of a target. A server warns where it has made something else of a value or a definition.
+
+use crate::error::{Error, Outcome, excerpt};
+use core::fmt;
+
+/// `WARN_DATA_TRUNCATED`.
+const TRUNCATED: u16 = 1265;
+
+/// Warnings that say nothing about data.
+const HARMLESS: [u16; 20] = [
+    // Words and character sets that are deprecated.
+    1287, 1681, 3719, 3720, 3778, 3962, 4079, 4161, 6124,
+    // A `sql_mode` that is out of fashion, a target that logs statements, and bytes in a literal.
+    3135, 1592, 1300,
+    // How a table is stored: a hidden key for full text, the size of rows, ignored options, and indexes of no use.
+    124, 139, 1031, 1280, 1478, 1618, 1831, 3674,
+];
+
+/// A line of `SHOW WARNINGS`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    is_note: bool,
+    code: u16,
+    text: String,
+}
+
+impl Warning {
+    /// Takes the three columns of that line.
+    #[must_use]
+    pub fn new(level: &str, code: u16, text: String) -> Self {
+        Self { is_note: level == "Note", code, text }
+    }
+
+    /// Finds the warning by which a statement has changed a value. Each of its `empty_enums` has one, and is as the source has it.
+    #[must_use]
+    pub fn about_rows(warnings: &[Self], empty_enums: usize) -> Option<&Self> {
+        let harmful = warnings.iter().filter(|warning| !HARMLESS.contains(&warning.code));
+        // A note is also about data where it says that a decimal was rounded.
+        let other = harmful.clone().find(|warning| warning.code != TRUNCATED && !warning.is_note);
+        other.or_else(|| harmful.filter(|warning| warning.code == TRUNCATED).nth(empty_enums))
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "warning {} ({})", self.code, self.text)
+    }
+}
+
+/// Fails if the target may have made something else of a statement that defines data.
+pub(crate) fn require_no_warning(warnings: &[Warning], statement: &str) -> Outcome {
+    match warnings.iter().find(|warning| !warning.is_note && !HARMLESS.contains(&warning.code)) {
+        None => Ok(()),
+        Some(warning) => Err(Error::Permanent(format!(
+            "the target has run a statement with the {warning}; resume, and run `quorate task verify`: {}",
+            excerpt(statement)
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_warnings_of_empty_enums_and_of_old_words_pass() {
+        for (codes, empty_enums, found) in [
+            (&[TRUNCATED, 1287][..], 1, None),
+            (&[TRUNCATED, TRUNCATED], 1, Some(TRUNCATED)),
+            (&[1264], 1, Some(1264)),
+        ] {
+            let warnings =
+                Vec::from_iter(codes.iter().map(|code| Warning::new("Warning", *code, String::new())));
+            assert_eq!(Warning::about_rows(&warnings, empty_enums).map(|warning| warning.code), found);
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Reads what a `CREATE TABLE` or an `ALTER TABLE` says about columns and cascades, as a user writes it or a server prints it.
+
+use super::{
+    Effect, Statement,
+    tokens::{Kind, Token, items, list},
+    types::Type,
+};
+use crate::{name::TableName, rules::Event};
+use std::collections::BTreeSet;
+
+/// What begins an item that is no column.
+const OF_KEYS: [&str; 10] = [
+    "CONSTRAINT",
+    "PRIMARY",
+    "UNIQUE",
+    "KEY",
+    "INDEX",
+    "FULLTEXT",
+    "SPATIAL",
+    "FOREIGN",
+    "CHECK",
+    "PARTITION",
+];
+/// The same by two words, of which the first may also name a column.
+const OF_OTHERS: [&str; 4] = ["PERIOD FOR", "SYSTEM VERSIONING", "VECTOR INDEX", "VECTOR KEY"];
+
+/// What a statement says about its table. All names of columns and keys are in lower case.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Shape {
+    /// Whether the table has no other columns and cascades.
+    pub(crate) is_whole: bool,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) cascades: Vec<Cascade>,
+    /// The constraints that it drops.
+    pub(crate) dropped_keys: Vec<String>,
+    dropped_columns: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) declared: Type,
+    pub(crate) is_generated: bool,
+    pub(crate) takes_null: bool,
+    /// Whether the server puts a value of its own in the place of NULL.
+    pub(crate) fills_null: bool,
+    /// Where an `ALTER` puts it. `None`: where it was.
+    pub(crate) place: Option<Place>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Place {
+    First,
+    After(String),
+    Last,
+}
+
+/// A foreign key by which a change of a parent changes its children.
+#[derive(Clone, Debug)]
+pub(crate) struct Cascade {
+    /// Empty if the server chooses it.
+    pub(crate) name: String,
+    pub(crate) parent: TableName,
+    pub(crate) columns: Vec<String>,
+    pub(crate) parent_columns: Vec<String>,
+    /// What a delete does, and what an update.
+    pub(crate) actions: [Option<&'static str>; 2],
+    /// Whether it is a part of its column's definition, where some servers ignore it.
+    pub(crate) is_inline: bool,
+}
+
+/// What follows these keywords, if the tokens begin with them.
+fn strip<'a>(tokens: &'a [Token], keywords: &str) -> Option<&'a [Token]> {
+    keywords.split(' ').try_fold(tokens, |rest, keyword| rest.first()?.is(keyword).then(|| &rest[1..]))
+}
+
+/// What follows these keywords where the tokens first have them.
+fn after<'a>(tokens: &'a [Token], keywords: &str) -> Option<&'a [Token]> {
+    (0..tokens.len()).find_map(|start| strip(&tokens[start..], keywords))
+}
+
+/// The names in the first parentheses.
+fn first_names(tokens: &[Token]) -> Vec<String> {
+    let first = (0..tokens.len()).find_map(|start| list(&tokens[start..]));
+    first.into_iter().flatten().filter_map(|item| item.first()?.name()).collect()
+}
+
+fn outside_parentheses(tokens: &[Token]) -> Vec<Token> {
+    let mut outside = Vec::new();
+    let mut depth = 0;
+
+    for token in tokens {
+        match token.kind {
+            Kind::Sign('(') => depth += 1,
+            Kind::Sign(')') => depth -= 1,
+            _ if depth == 0 => outside.push(token.clone()),
+            _ => {}
+        }
+    }
+    outside
+}
+
+impl Statement<'_> {
+    /// `None`: the statement lists no columns, or they are not understood.
+    pub(crate) fn shape(&self) -> Option<Shape> {
+        let body = self.body();
+        let mut shape = Shape::default();
+
+        match self.effect {
+            Effect::CreateTable { .. } => {
+                shape.is_whole = true;
+                list(&body)?.into_iter().try_for_each(|item| shape.add(self, item, None))?;
+            }
+            Effect::AlterTable { event: Event::AlterTable, .. } => {
+                let clauses =
+                    strip(&body, "NOWAIT").or_else(|| strip(&body, "WAIT")?.get(1..)).unwrap_or(&body);
+                items(clauses).into_iter().try_for_each(|clause| shape.alter(self, clause))?;
+            }
+            _ => return None,
+        }
+        Some(shape)
+    }
+
+    /// The foreign key in an item, if it has one that cascades. `column`: the item defines that.
+    fn cascade(&self, item: &[Token], column: Option<&str>) -> Option<Cascade> {
+        let reference = after(item, "REFERENCES")?;
+        let start = reference.first()?.span.start;
+        let (_, parent) = self.names.iter().find(|(span, _)| span.start == start)?;
+
+        let actions = ["ON DELETE", "ON UPDATE"].map(|event| {
+            let action = after(reference, event)?;
+            ["CASCADE", "SET NULL"].into_iter().find(|words| strip(action, words).is_some())
+        });
+        let name = strip(item, "CONSTRAINT").and_then(<[_]>::first).filter(|name| !name.is("FOREIGN"));
+
+        (actions != [None; 2]).then(|| Cascade {
+            name: name.and_then(Token::name).unwrap_or_default(),
+            parent: parent.clone(),
+            columns: column.map_or_else(|| first_names(item), |name| vec![name.to_owned()]),
+            parent_columns: first_names(reference),
+            actions,
+            is_inline: column.is_some(),
+        })
+    }
+}
+
+impl Shape {
+    /// Adds a column or a key. `place` is that of a column which names none.
+    fn add(&mut self, statement: &Statement<'_>, item: &[Token], place: Option<Place>) -> Option<()> {
+        let (first, definition) = item.split_first()?;
+        if first.is_any(&OF_KEYS)
+            || OF_OTHERS.iter().any(|words| strip(item, words).is_some())
+            || list(definition).is_some()
+        {
+            self.cascades.extend(statement.cascade(item, None));
+            return Some(());
+        }
+
+        let name = first.name()?;
+        let declared = Type::read(definition, statement.text)?;
+        let attributes = outside_parentheses(definition);
+        let has = |keywords| after(&attributes, keywords).is_some();
+
+        let counts = has("AUTO_INCREMENT") || definition[0].is("SERIAL");
+        let place = match after(&attributes, "AFTER").and_then(|rest| rest.first()?.name()) {
+            Some(other) => Some(Place::After(other)),
+            None => has("FIRST").then_some(Place::First).or(place),
+        };
+
+        self.cascades.extend(statement.cascade(item, Some(&name)));
+        self.columns.push(Column {
+            is_generated: has("AS"),
+            takes_null: has("NULL") && !has("NOT NULL") && !counts,
+            fills_null: counts || (declared.is("timestamp") && has("NOT NULL")),
+            name,
+            declared,
+            place,
+        });
+        Some(())
+    }
+
+    /// Adds what a clause of an `ALTER TABLE` says.
+    fn alter(&mut self, statement: &Statement<'_>, clause: &[Token]) -> Option<()> {
+        // The list of a `DROP PARTITION` also has commas, and single names between them.
+        let [verb, _, ..] = clause else { return Some(()) };
+        let rest = strip(&clause[1..], "COLUMN").unwrap_or(&clause[1..]);
+
+        match verb.name().as_deref() {
+            Some("drop") => {
+                let is_key = rest.first()?.is_any(&OF_KEYS);
+                let name = rest.iter().rev().find_map(Token::name);
+                if !is_key {
+                    self.dropped_columns.extend(name);
+                } else if rest[0].is_any(&["FOREIGN", "CONSTRAINT"]) {
+                    self.dropped_keys.extend(name);
+                }
+                Some(())
+            }
+            // Only the source knows whether such a clause has done anything.
+            _ if strip(rest, "IF").is_some() => Some(()),
+            Some("add") => list(rest)
+                .unwrap_or_else(|| vec![rest])
+                .into_iter()
+                .try_for_each(|item| self.add(statement, item, Some(Place::Last))),
+            Some("modify") => self.add(statement, rest, None),
+            Some("change") => self.add(statement, rest.get(1..)?, None),
+            _ => Some(()),
+        }
+    }
+
+    pub(crate) fn column(&self, name: &str) -> Option<&Column> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.columns.iter().map(|column| column.name.as_str()).collect()
+    }
+
+    /// Whether it drops a column, and adds another of that name.
+    pub(super) fn renews_column(&self) -> bool {
+        self.dropped_columns.iter().any(|name| self.column(name).is_some())
+    }
+
+    /// Leaves out all that statements with these [words](Statement::words) may have changed.
+    pub(crate) fn forget(&mut self, words: &BTreeSet<String>) {
+        let changes_keys = ["foreign", "constraint", "references"].iter().any(|word| words.contains(*word));
+
+        self.columns.retain(|column| !words.contains(&column.name));
+        self.cascades.retain(|key| !changes_keys && !key.columns.iter().any(|name| words.contains(name)));
+    }
+}

@@ -9,6 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The ids of rows are below this.
 pub(crate) const IDS: u64 = 40;
 
+/// So many statements run within a second, which is all that a server tells of when a table was made.
+pub(crate) const STATEMENTS_PER_SECOND: u64 = 24;
+
+/// Tables that the user may have made in the target beforehand. The source has the first from the start.
+pub(crate) fn prepared_tables() -> [TableName; 2] {
+    ["early", "late"].map(|name| TableName::new("prepared", name))
+}
+
 /// A table of the target that is the user's, in a schema that the source drops now and then.
 pub(crate) fn foreign_table() -> TableName {
     TableName::new("extra", "users_own")
@@ -46,6 +54,8 @@ pub(crate) struct Table {
     pub(crate) columns: u64,
     /// The table whose deletes and changes of ids cascade into this one.
     pub(crate) parent: Option<TableName>,
+    /// Its `ENUM` lists its values in another order. A server takes each row all the same, and it then means something else.
+    pub(crate) is_reordered: bool,
     /// Sorted.
     pub(crate) rows: Vec<Row>,
     /// When it was created, or its rows were last rewritten by a statement.
@@ -53,6 +63,10 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    pub(crate) const fn new(key: KeyKind, parent: Option<TableName>) -> Self {
+        Self { key, columns: 1, parent, is_reordered: false, rows: Vec::new(), created: 0 }
+    }
+
     /// The number by which the table orders a row.
     pub(crate) fn order(&self, row: &Row) -> u64 {
         let parent = row.parent.filter(|_| self.key == KeyKind::ParentAndId);
@@ -60,8 +74,13 @@ impl Table {
     }
 
     pub(crate) fn definition(&self, name: &TableName) -> String {
-        let parent = self.parent.as_ref().map(|parent| format!(" REFERENCES {parent}")).unwrap_or_default();
-        format!("CREATE TABLE {name} {:?} {}{parent}", self.key, self.columns)
+        let parent = self
+            .parent
+            .as_ref()
+            .map(|parent| format!(" REFERENCES {parent} (id) ON DELETE CASCADE"))
+            .unwrap_or_default();
+        let members = if self.is_reordered { "'b','a'" } else { "'a','b'" };
+        format!("CREATE TABLE {name} (up INT{parent}, value ENUM({members})) {:?} {}", self.key, self.columns)
     }
 
     /// Where the table has this row, or another with its key.
@@ -191,13 +210,14 @@ fn parse_table(text: &str, created: u64) -> Table {
     let words = Vec::from_iter(text.split(' '));
     let key = [KeyKind::None, KeyKind::Id, KeyKind::ParentAndId]
         .into_iter()
-        .find(|it| format!("{it:?}") == words[3]);
+        .find(|it| format!("{it:?}") == words[words.len() - 2]);
     let parent = words.get(6).and_then(|name| name.trim_matches('`').split_once("`.`"));
 
     Table {
         key: key.expect("a definition names its key"),
-        columns: words[4].parse().expect("a definition counts its columns"),
+        columns: words[words.len() - 1].parse().expect("a definition counts its columns"),
         parent: parent.map(|(schema, table)| TableName::new(schema, table)),
+        is_reordered: text.contains("'b','a'"),
         rows: Vec::new(),
         created,
     }

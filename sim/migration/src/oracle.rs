@@ -1,7 +1,7 @@
 //! Holds the target against the source's past, after each commit.
 
 use crate::{
-    database::{KeyKind, Row, foreign_table},
+    database::{KeyKind, Row, foreign_table, prepared_tables},
     source::{Source, shard_of},
     target::Stored,
 };
@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 fn routed(name: &TableName) -> Option<TableName> {
     match name.schema.as_str() {
         "ignored" => None,
+        "online" if name.table.starts_with('_') => None,
         "shard" => Some(TableName::new("merged", "t")),
         "app" => Some(TableName::new("renamed", &name.table)),
         _ => Some(name.clone()),
@@ -60,7 +61,7 @@ impl Oracle {
 
 /// Checks the target against the source after `count` transactions.
 fn check_tables(source: &Source, count: usize, stored: &Stored, is_loading: bool) -> Result<(), String> {
-    let mut expected = BTreeSet::from([foreign_table()]);
+    let mut expected = BTreeSet::from_iter(prepared_tables().into_iter().chain([foreign_table()]));
 
     for (name, truth) in &source.states[count].tables {
         let Some(target) = routed(name) else { continue };
@@ -72,6 +73,11 @@ fn check_tables(source: &Source, count: usize, stored: &Stored, is_loading: bool
         expected.insert(target);
         if (copy.key, copy.columns) != (truth.key, truth.columns) {
             return Err(format!("MG4: {name} at {count} is defined as {truth:?}, and its copy as {copy:?}"));
+        }
+
+        let misses_cascades = truth.parent.as_ref().is_some_and(|parent| routed(parent).is_none());
+        if !copy.rows.is_empty() && (misses_cascades || copy.is_reordered != truth.is_reordered) {
+            return Err(format!("MG8: {name} is {truth:?}, and its rows are written into {copy:?}"));
         }
 
         let rows = Vec::from_iter(copy.rows.iter().copied().filter(|row| row.shard == shard_of(name)));

@@ -1,21 +1,22 @@
 //! Answers a run's calls with the models. Each call takes some polls, between which anything else may happen.
 
 use crate::{
-    database::{Database, KeyKind, Row, RowChange, Table as ModelTable},
+    database::{Database, KeyKind, Row, RowChange, STATEMENTS_PER_SECOND, Table as ModelTable},
     source::{Source, chance},
     target::{Connection, Operation, Request},
     world::{Shared, World},
 };
 use quorate_migration::{
     error::{Error, Outcome},
+    fit::{Gate, Warning},
     name::TableName,
     order::{Rounds, Ties},
     position::Position,
     record::CHECKPOINT,
     rules::{Event, Rules},
     servers::{
-        self, Catalog, Change, Chunk, Definition, Expectation, Key, Report, Servers, Table, Transaction,
-        Write,
+        self, Catalog, Change, Chunk, Definition, Expectation, Halt, History, Key, Report, Servers, Table,
+        Transaction, Write,
     },
     statement::Dialect,
 };
@@ -63,13 +64,17 @@ fn describe(name: &TableName, table: &ModelTable) -> Table {
     Table {
         name: name.clone(),
         definition: table.definition(name),
-        created: table.created.to_string(),
+        created: (table.created / STATEMENTS_PER_SECOND).to_string(),
         key: Vec::from_iter((table.key != KeyKind::None).then(|| "id".to_owned())),
         has_cascading_key: table.key == KeyKind::ParentAndId,
         cascade_parents: Vec::from_iter(table.parent.clone()),
         loss: None,
         obstacle: None,
     }
+}
+
+fn definition(text: String) -> Definition<()> {
+    Definition { text, schema: String::new(), dialect: Dialect::default(), context: () }
 }
 
 impl Servers for Models {
@@ -98,6 +103,21 @@ impl Servers for Models {
 
     async fn require_fit(&self, _: &[&Table]) -> Outcome {
         Ok(())
+    }
+
+    async fn gate(&self) -> Outcome<Option<Gate>> {
+        Ok(Some(Gate::default()))
+    }
+
+    async fn history(&self, after: &Position) -> Outcome<History> {
+        call(&self.world, |World { source, .. }| {
+            let statements =
+                source.log[Source::count(after)..].iter().filter_map(|logged| logged.statement.clone());
+            let mut history = History::up_to(source.position(source.log.len(), false));
+            history.definitions.extend(statements.map(definition));
+            Some(Ok(history))
+        })
+        .await
     }
 
     /// Snapshots of the model lock nothing.
@@ -134,7 +154,7 @@ impl Servers for Models {
         call(&self.world, |World { target, .. }| {
             target.opened += 1;
             target.connections.insert(target.opened, Connection::default());
-            Some(Ok(Session { world: self.world.clone(), id: target.opened }))
+            Some(Ok(Session { world: self.world.clone(), id: target.opened, has_warned: false }))
         })
         .await
     }
@@ -219,8 +239,6 @@ impl servers::Log<Models> for Log {
             };
             Change { table: table.clone(), event, rows: (*columns, *change) }
         };
-        let definition =
-            |text| Definition { text, schema: String::new(), dialect: Dialect::default(), context: () };
 
         call(&self.world, |World { source, rng, .. }| {
             if source.server != self.server {
@@ -252,6 +270,8 @@ impl servers::Log<Models> for Log {
 pub(crate) struct Session {
     world: Shared,
     id: u64,
+    /// The target has made something else of a statement, and said so.
+    has_warned: bool,
 }
 
 impl Drop for Session {
@@ -426,6 +446,10 @@ impl servers::Session<Models> for Session {
     }
 
     async fn apply(&mut self, writes: &[Write<'_, (u64, RowChange)>]) -> Outcome {
+        if self.has_warned {
+            return Err(Error::Permanent("MG8: the run goes on after a warning of the target".to_owned()));
+        }
+
         let mut rounds = Rounds::default();
         let mut broken = Ok(());
         for &Write { ref table, rows: &(columns, change), expectation } in writes {
@@ -454,6 +478,19 @@ impl servers::Session<Models> for Session {
         let is_in_transaction = self.call(|world, id| Some(Ok(own(world, id).transaction.is_some()))).await?;
         assert!(!is_in_transaction, "{text} would commit what is open");
         self.request(Request::Execute(text.to_owned())).await
+    }
+
+    fn warnings(&mut self) -> Vec<Warning> {
+        let World { rng, has_faults, .. } = &mut *self.world.lock();
+        let warns = *has_faults && chance(rng, 40);
+
+        self.has_warned |= warns;
+        vec![Warning::new(if warns { "Warning" } else { "Note" }, 1265, "Data truncated".to_owned())]
+    }
+
+    async fn halt(&mut self, waits: bool) -> Outcome<Option<Halt>> {
+        self.world.lock().mark("the sync stands still for a comparison", waits);
+        self.call(|world, _| Some(Ok(world.target.halt.clone()))).await
     }
 
     async fn definition(&mut self, name: &TableName) -> Outcome<Option<String>> {

@@ -1,23 +1,30 @@
 //! The source: a database that is written to at random, with its log and all its past states.
 
-use crate::database::{Database, IDS, KeyKind, Row, RowChange, foreign_table};
+use crate::database::{Database, IDS, KeyKind, Row, RowChange, Table, foreign_table, prepared_tables};
 use quorate_base::random::Rng;
 use quorate_migration::{name::TableName, position::Position};
 
 /// A transaction has this many bytes in the log. Events without content may follow it within them.
 const TRANSACTION_BYTES: u64 = 10;
 
-/// The tables at the start, which are never renamed or dropped. Each child's name comes before that of its parent.
-const LASTING: [&str; 8] = [
-    "`shop`.`a_child` Id 1 REFERENCES `shop`.`parent`",
-    "`shop`.`a_keyed_child` ParentAndId 1 REFERENCES `shop`.`parent`",
-    "`shop`.`parent` Id 1",
-    "`shop`.`tree` Id 1 REFERENCES `shop`.`tree`",
-    "`shop`.`keyless` None 1",
-    "`shard`.`t1` Id 1",
-    "`shard`.`t2` Id 1",
-    "`ignored`.`t` Id 1",
+/// The tables at the start: schema, name, key and parent. Each child's name comes before that of its parent.
+const FIRST_TABLES: [(&str, &str, KeyKind, Option<&str>); 13] = [
+    ("shop", "a_child", KeyKind::Id, Some("parent")),
+    ("shop", "a_keyed_child", KeyKind::ParentAndId, Some("parent")),
+    ("shop", "parent", KeyKind::Id, None),
+    ("shop", "tree", KeyKind::Id, Some("tree")),
+    ("shop", "keyless", KeyKind::None, None),
+    ("shard", "t1", KeyKind::Id, None),
+    ("shard", "t2", KeyKind::Id, None),
+    ("ignored", "t", KeyKind::Id, None),
+    ("online", "t", KeyKind::Id, None),
+    ("prepared", "early", KeyKind::Id, None),
+    ("app", "t0", KeyKind::Id, None),
+    ("app", "t1", KeyKind::Id, None),
+    ("extra", "t0", KeyKind::Id, None),
 ];
+/// The schemas whose tables get no plain `ALTER`.
+const UNALTERED_SCHEMAS: [&str; 3] = ["shard", "online", "prepared"];
 /// A seed takes one of these, and changes its tables more often than the others.
 const FAVOURITES: [&[(&str, &str)]; 3] =
     [&[], &[("shop", "parent"), ("shop", "a_keyed_child")], &[("shard", "t1")]];
@@ -62,11 +69,10 @@ pub(crate) fn shard_of(name: &TableName) -> u64 {
 impl Source {
     pub(crate) fn new(rng: &mut Rng) -> Self {
         let mut database = Database::default();
-        database
-            .schemas
-            .extend(["shop", "shard", "ignored"].into_iter().chain(PASSING_SCHEMAS).map(String::from));
-        for table in LASTING.into_iter().chain(["`app`.`t0` Id 1", "`app`.`t1` Id 1", "`extra`.`t0` Id 1"]) {
-            database.execute(&format!("CREATE TABLE {table}")).expect("the names differ");
+        for (schema, name, key, parent) in FIRST_TABLES {
+            let table = Table::new(key, parent.map(|parent| TableName::new(schema, parent)));
+            database.schemas.insert(schema.to_owned());
+            database.execute(&table.definition(&TableName::new(schema, name))).expect("the names differ");
         }
 
         let favourites = pick(rng, FAVOURITES).expect("there are some");
@@ -100,7 +106,8 @@ impl Source {
         let mut logged = Logged::default();
 
         if chance(rng, statements) {
-            let text = statement(rng, &database);
+            let text =
+                if chance(rng, 4) { online_step(rng, &mut database) } else { statement(rng, &database) };
             if database.execute(&text).is_err() && !text.contains("IF EXISTS") {
                 return;
             }
@@ -128,13 +135,44 @@ impl Source {
 
     /// Commits a statement that changes the order of a table's keys, if that is a table whose keys may change.
     pub(crate) fn reverse(&mut self, table: &TableName) {
-        let text = format!("ALTER TABLE {table} REVERSE");
+        if PASSING_SCHEMAS.contains(&table.schema.as_str()) {
+            self.define(format!("ALTER TABLE {table} REVERSE"));
+        }
+    }
+
+    /// Commits a statement, unless it fails.
+    pub(crate) fn define(&mut self, text: String) {
         let mut database = self.now().clone();
 
-        if PASSING_SCHEMAS.contains(&table.schema.as_str()) && database.execute(&text).is_ok() {
+        if database.execute(&text).is_ok() {
             self.states.push(database);
             self.log.push(Logged { statement: Some(text), changes: Vec::new() });
         }
+    }
+}
+
+/// The table that is changed as gh-ost does it.
+pub(crate) fn online_table() -> TableName {
+    TableName::new("online", "t")
+}
+
+/// The next statement of that tool.
+fn online_step(rng: &mut Rng, database: &mut Database) -> String {
+    let table = online_table();
+    let [shadow, trash] = ["_t_gho", "_t_del"].map(|name| TableName::new("online", name));
+    let original = database.tables[&table].clone();
+    if database.tables.contains_key(&trash) {
+        return format!("DROP TABLE {trash}");
+    }
+
+    match (database.tables.get_mut(&shadow), rng.range(0, 5)) {
+        (None, _) => original.definition(&shadow),
+        (Some(_), 0) => format!("DROP TABLE {shadow}"),
+        (Some(filled), 1..=4) if filled.columns > original.columns => {
+            filled.rows = original.rows;
+            format!("RENAME TABLE {table} TO {trash}, {shadow} TO {table}")
+        }
+        (Some(_), _) => format!("ALTER TABLE {shadow} ADD"),
     }
 }
 
@@ -143,10 +181,11 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
     let schema = PASSING_SCHEMAS[usize::from(chance(rng, 3))];
     let [one, other] = [(); 2].map(|()| TableName::new(schema, format!("t{}", rng.range(0, 2))));
     let lasting =
-        pick(rng, database.tables.keys().filter(|name| name.schema != "shard")).expect("tables last");
+        pick(rng, database.tables.keys().filter(|name| !UNALTERED_SCHEMAS.contains(&name.schema.as_str())))
+            .expect("tables last");
 
-    match rng.range(0, 15) {
-        0..=2 => format!("CREATE TABLE {one} {} 1", if chance(rng, 3) { "None" } else { "Id" }),
+    match rng.range(0, 16) {
+        0..=2 => Table::new(if chance(rng, 3) { KeyKind::None } else { KeyKind::Id }, None).definition(&one),
         3 => format!("DROP TABLE {one}"),
         4 => format!("DROP TABLE {one}, {other}"),
         5 => format!("TRUNCATE TABLE {one}"),
@@ -157,6 +196,7 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
         13 if database.schemas.contains("extra") => "DROP DATABASE `extra`".to_owned(),
         13 | 14 => "CREATE DATABASE `extra`".to_owned(),
         15 if chance(rng, 2) => format!("DROP TABLE IF EXISTS {}", foreign_table()),
+        16 => Table::new(KeyKind::Id, None).definition(&prepared_tables()[1]),
         _ => "GRANT ALL ON *.* TO someone".to_owned(),
     }
 }

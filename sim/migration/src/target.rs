@@ -7,7 +7,7 @@ use crate::database::{Database, Row, RowChange};
 use quorate_migration::{
     error::{Error, Outcome},
     name::TableName,
-    servers::Expectation,
+    servers::{Expectation, Halt},
 };
 use std::collections::BTreeMap;
 
@@ -93,6 +93,8 @@ pub(crate) struct Target {
     pub(crate) rejects: Option<String>,
     /// How many transactions the checkpoint had when a statement was last run.
     pub(crate) executed_at: Option<usize>,
+    /// What a comparison asks of the sync.
+    pub(crate) halt: Option<Halt>,
 }
 
 impl Target {

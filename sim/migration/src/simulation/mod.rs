@@ -1,7 +1,9 @@
 //! One seed: the source is written to while workers run the subtask, and are killed, frozen and replaced.
 
+mod operator;
+
 use crate::{
-    database::foreign_table,
+    database::{KeyKind, Table, foreign_table, prepared_tables},
     oracle::{self, Oracle},
     servers::{Models, Told},
     source::{Source, chance, pick},
@@ -12,10 +14,10 @@ use quorate_base::random::Rng;
 use quorate_migration::{
     error::{CAN_BE_SKIPPED, Error, Outcome},
     name::TableName,
+    options::Options,
     rules::Rules,
-    statement::{Dialect, Statement},
     subtask::{Mode, Subtask},
-    task::{Instance, Order, Route, Selection, Task},
+    task::{Instance, Route, Selection, Task},
 };
 use std::{
     collections::BTreeMap,
@@ -28,9 +30,6 @@ use std::{
 const STEPS: u64 = 5_000;
 /// The steps after those, within which the target must have all.
 const SETTLING_STEPS: u64 = 60_000;
-
-/// The pauses that an operator can mend, by a part of their errors.
-const MENDABLE: [&str; 3] = ["is broken", "only the rows show", "`users_own` that is not from this task"];
 
 /// How often each rare thing has happened.
 pub type Marks = BTreeMap<&'static str, u64>;
@@ -62,7 +61,10 @@ struct Simulation {
     runs: Vec<Run>,
     oracle: Oracle,
     step: u64,
+    /// No further run begins.
     is_finished: bool,
+    /// The task has paused at a table that it cannot copy, as it must.
+    is_refused: bool,
 }
 
 /// Runs one seed.
@@ -73,11 +75,15 @@ pub fn simulate(seed: u64) -> Result<Marks, String> {
     let mut simulation = Simulation::new(seed);
     while simulation.step < STEPS {
         simulation.inject_faults();
+        simulation.compare()?;
         simulation.advance()?;
     }
 
+    simulation.world.lock().target.halt = None;
+    let is_stopped = chance(&mut simulation.rng, 5) && simulation.stop()?;
+
     simulation.world.lock().has_faults = false;
-    while !simulation.has_all() {
+    while !is_stopped && !simulation.is_refused && !simulation.has_all() {
         simulation.advance()?;
         if simulation.step > STEPS + SETTLING_STEPS {
             let checkpoint = oracle::checkpoint(&simulation.world.lock().target.stored);
@@ -85,6 +91,26 @@ pub fn simulate(seed: u64) -> Result<Marks, String> {
         }
     }
     Ok(std::mem::take(&mut simulation.world.lock().marks))
+}
+
+fn rules(instance: &Instance) -> Rules {
+    let mut options = Options::default();
+    options.online_ddl = true;
+    Rules::new(&Task::default(), instance)
+        .and_then(|rules| rules.with_options(&options))
+        .expect("the rules are right")
+}
+
+/// A target with tables of its user's.
+fn target(rng: &mut Rng) -> Target {
+    let mut target = Target::default();
+    let database = &mut target.stored.database;
+
+    for name in prepared_tables().into_iter().filter(|_| chance(rng, 3)).chain([foreign_table()]) {
+        database.schemas.insert(name.schema.clone());
+        database.tables.insert(name, Table { is_reordered: true, ..Table::new(KeyKind::Id, None) });
+    }
+    target
 }
 
 fn subtask(rng: &mut Rng) -> Subtask {
@@ -104,7 +130,7 @@ fn subtask(rng: &mut Rng) -> Subtask {
         epoch: 1,
         has_begun: false,
         mode: if chance(rng, 8) { Mode::Full } else { Mode::All },
-        rules: Rules::new(&Task::default(), &instance).expect("the rules are right"),
+        rules: rules(&instance),
         instance,
         allows_rows_in_target: false,
         order: None,
@@ -114,10 +140,7 @@ fn subtask(rng: &mut Rng) -> Subtask {
 impl Simulation {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed, 0);
-        let mut target = Target::default();
-        for text in ["CREATE DATABASE `extra`".to_owned(), format!("CREATE TABLE {} Id 1", foreign_table())] {
-            target.stored.database.execute(&text).expect("the target is empty");
-        }
+        let target = target(&mut rng);
 
         let world = World {
             rng: Rng::new(seed, 1),
@@ -144,6 +167,7 @@ impl Simulation {
             oracle: Oracle::default(),
             step: 0,
             is_finished: false,
+            is_refused: false,
         }
     }
 
@@ -177,6 +201,10 @@ impl Simulation {
         if chance(rng, odds.write) {
             source.write(rng, odds.statement);
         }
+        if *step == STEPS * 3 / 4 && chance(rng, 12) {
+            let child = Table::new(KeyKind::Id, Some(TableName::new("ignored", "t")));
+            source.define(child.definition(&TableName::new("shop", "stray")));
+        }
         if source.has_gtids && chance(rng, 2_000) {
             source.server += 1;
         }
@@ -192,8 +220,7 @@ impl Simulation {
 
         if !self.is_finished && self.runs.iter().all(|run| run.epoch != self.subtask.epoch) {
             let subtask = self.next_subtask();
-            let models =
-                Models { world: self.world.clone(), rules: subtask.rules.clone(), told: Mutex::default() };
+            let models = self.models(&subtask);
             let future = Box::pin(async move {
                 let outcome = quorate_migration::run(&models, &subtask).await;
                 (outcome, models.told.into_inner().expect("one thread has it"))
@@ -219,6 +246,10 @@ impl Simulation {
         Ok(())
     }
 
+    fn models(&self, subtask: &Subtask) -> Models {
+        Models { world: self.world.clone(), rules: subtask.rules.clone(), told: Mutex::default() }
+    }
+
     /// The subtask of the next run. Now and then, an operator has let a task that has begun take all tables, and then undoes that.
     fn next_subtask(&mut self) -> Subtask {
         let mut subtask = self.subtask.clone();
@@ -227,7 +258,7 @@ impl Simulation {
 
         if world.has_faults && has_position && chance(&mut self.rng, 10) {
             subtask.instance.selection = Selection::default();
-            subtask.rules = Rules::new(&Task::default(), &subtask.instance).expect("the rules are right");
+            subtask.rules = rules(&subtask.instance);
         }
         subtask
     }
@@ -287,53 +318,8 @@ impl Simulation {
                 Ok(())
             }
             Err(error) if error.is_transient() => Ok(()),
-            Err(Error::Permanent(why)) if why.contains("now takes `ignored`") => {
-                self.world.lock().mark("a table that was not loaded is refused", true);
-                Ok(())
-            }
-            Err(Error::Permanent(why)) if MENDABLE.iter().any(|cause| why.contains(cause)) => self.mend(&why),
+            Err(Error::Permanent(why)) => self.paused(&why),
             other => Err(format!("MG6: a run has ended with {other:?}")),
         }
-    }
-
-    /// Does what an operator does about a pause, and resumes.
-    fn mend(&mut self, why: &str) -> Result<(), String> {
-        let mut world = self.world.lock();
-        let position =
-            oracle::checkpoint(&world.target.stored).and_then(|it| it.position).expect("the task has begun");
-        if !why.contains(&format!("the transaction at {position} ")) {
-            return Err(format!("MG7: the checkpoint is at {position}, and the error says: {why}"));
-        }
-
-        let count = Source::count(&position);
-        let Some(text) = world.source.log[count].statement.clone() else {
-            world.mark("a change of rows is rejected", true);
-            world.target.rejects = None;
-            return Ok(());
-        };
-        let statement = Statement::parse(&text, "", Dialect::default());
-        let routed =
-            statement.rewritten(|name| self.subtask.rules.route(name)).expect("each table has one route");
-        let mut order = Order { id: self.step, at: position.to_string(), to: None, replace: vec![routed] };
-
-        if why.contains("is broken") {
-            world.target.rejects = None;
-            let replaces = text.starts_with("ALTER") && chance(&mut self.rng, 2);
-            world.mark("an operator replaces a statement", replaces);
-            if !replaces {
-                return Ok(());
-            }
-        } else if why.contains("not from this task") {
-            order.replace.clear();
-            world.mark("an operator skips the drop of the user's table", true);
-        } else {
-            // A real operator looks at the rows.
-            if world.target.executed_at == Some(count) {
-                order.replace.clear();
-            }
-            world.mark("an operator decides about a swap", true);
-        }
-        self.subtask.order = Some(order);
-        Ok(())
     }
 }

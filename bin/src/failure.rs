@@ -15,6 +15,8 @@ pub(crate) enum Kind {
     Usage,
     /// No master answered in time: the same call may succeed later.
     Unreachable,
+    /// A comparison has found neither that all is equal, nor that anything differs.
+    Undecided,
     /// The reader of stdout has closed it. The command ends quietly, as any filter does.
     ReaderGone,
     /// The command of `lock` or `elect` has failed, and `--child-exit-code` passes on this exit code.
@@ -28,6 +30,7 @@ impl Kind {
             Self::Refused => 1,
             Self::Usage => 2,
             Self::Unreachable => 3,
+            Self::Undecided => 4,
             Self::ReaderGone => 0,
             Self::Child(code) => code,
         }
@@ -39,6 +42,7 @@ impl Kind {
             Self::Refused => "refused",
             Self::Usage => "usage",
             Self::Unreachable => "unreachable",
+            Self::Undecided => "undecided",
             Self::ReaderGone => "reader-gone",
             Self::Child(_) => "child",
         }

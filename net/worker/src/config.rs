@@ -1,7 +1,7 @@
 //! What this worker reads in the `config` of a migration task, if that is a JSON object.
 
 use super::Outcome;
-use quorate_migration::{openapi, task::Task};
+use quorate_migration::{openapi, options::Options, task::Task};
 use quorate_net::worker::{WorkerError, rule_for_tables};
 use quorate_proto::v1 as pb;
 use serde_json::Value;
@@ -24,10 +24,10 @@ pub(super) fn check_for_directory(subtask: &pb::Subtask) -> Outcome {
 }
 
 /// The task of a subtask whose target is a database: one from a file, or one from DM's OpenAPI.
-pub(super) fn task(subtask: &pb::Subtask) -> Outcome<Task> {
-    let task = match Task::of_config(&subtask.config).transpose() {
-        Some(task) => task,
-        None => openapi::read(&parse(subtask)).map(|(task, _)| task),
+pub(super) fn task(subtask: &pb::Subtask) -> Outcome<(Task, Options)> {
+    let read = || match Task::of_config(&subtask.config)? {
+        Some(task) => Ok((task, Options::of_config(&subtask.config)?)),
+        None => Ok((openapi::read(&parse(subtask))?.0, openapi::options(&parse(subtask))?)),
     };
-    task.map_err(WorkerError::Lasting)
+    read().map_err(WorkerError::Lasting)
 }

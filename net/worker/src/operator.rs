@@ -5,6 +5,6 @@
 pub use crate::{
     compat::with_order,
     config::GTID_NEEDS_DATABASE,
-    database::{Finding, TableReport, Target, check, is_own_variable, is_word, verify},
+    database::{CutOver, Finding, TableReport, Target, Verdict, check, is_own_variable, is_word, verify},
     mysql::Server,
 };

@@ -4,15 +4,18 @@
 
 use super::{Shared, files, say, sources};
 use crate::{
-    failure::Failure,
+    failure::{Failure, Kind},
     output::{self, Format, harmless},
 };
 use clap::Args;
-use quorate_migration::{error::Error, task::Task};
+use quorate_migration::{error::Error, options::Options, task::Task};
 use quorate_proto::v1 as pb;
-use quorate_worker::operator::{self, Finding, GTID_NEEDS_DATABASE, Server, TableReport, Target};
-use serde_json::json;
+use quorate_worker::operator::{self, Finding, GTID_NEEDS_DATABASE, Server, TableReport, Target, Verdict};
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+
+/// Each source of a task, with its target.
+pub(super) type Servers = Vec<(Server, Arc<Target>)>;
 
 #[derive(Debug, Args)]
 pub(crate) struct TaskFiles {
@@ -23,7 +26,7 @@ pub(crate) struct TaskFiles {
     sources: Vec<PathBuf>,
 }
 
-fn failure(error: Error) -> Failure {
+pub(super) fn failure(error: Error) -> Failure {
     Failure::refused(harmless(error.text()))
 }
 
@@ -33,8 +36,10 @@ fn targets(task: &pb::PutTask) -> Result<Vec<(&str, Arc<Target>)>, Failure> {
         return Ok(Vec::new());
     };
 
-    let target =
-        |source: &str| Target::new(&task.name, source, settings.clone(), &task.password).map_err(failure);
+    let options = Options::of_config(&task.config).map_err(Failure::usage)?;
+    let target = |source: &str| {
+        Target::new(&task.name, source, settings.clone(), &options, &task.password).map_err(failure)
+    };
     task.sources.iter().map(|source| Ok((source.name.as_str(), target(&source.name)?))).collect()
 }
 
@@ -111,8 +116,10 @@ impl TaskFiles {
             check_sources(shared, &task, &Vec::from_iter(servers.keys())).await?;
             notes.push(format!("task {}: its file is right", task.name));
 
-            for (source, target) in targets(&task)? {
-                let mut findings = operator::check(servers.get(source), &target, task.mode()).await;
+            for ((source, target), pb::TaskSource { from, .. }) in
+                targets(&task)?.into_iter().zip(&task.sources)
+            {
+                let mut findings = operator::check(servers.get(source), &target, task.mode(), from).await;
                 if !servers.contains_key(source) {
                     findings
                         .push(Finding::Warning("its tables are not checked: name its file too".to_owned()));
@@ -135,9 +142,10 @@ impl TaskFiles {
         }
     }
 
-    pub(super) async fn verify(&self, shared: &Shared) -> Result<(), Failure> {
+    /// The tasks in the file, each with the servers of its subtasks.
+    pub(super) fn with_servers(&self) -> Result<Vec<(pb::PutTask, Servers)>, Failure> {
         let servers = self.servers()?;
-        let mut reports = Vec::new();
+        let mut tasks = Vec::new();
 
         for task in files::tasks(&self.file)? {
             let with_server = |(source, target): (&str, _)| {
@@ -149,35 +157,72 @@ impl TaskFiles {
             if subtasks.is_empty() {
                 return Err(Failure::usage(format!("the target of task {} is no database", task.name)));
             }
-            reports.extend(operator::verify(&subtasks).await.map_err(failure)?);
+            tasks.push((task, subtasks));
+        }
+        Ok(tasks)
+    }
+
+    pub(super) async fn verify(&self, shared: &Shared) -> Result<(), Failure> {
+        let mut reports = Vec::new();
+        for (_, subtasks) in self.with_servers()? {
+            reports.extend(compare(&subtasks).await?);
         }
 
-        if shared.output == Format::Json {
-            output::json(&json!({ "tables": reports }))?;
-        } else {
-            reports.iter().try_for_each(print)?;
-        }
-
-        let differing = reports.iter().filter(|report| !report.differences.is_empty()).count();
-        let failure = Failure::refused(format!("{differing} of {} tables differ", reports.len()));
-        match differing {
-            _ if reports.is_empty() => {
-                Err(Failure::refused("the task takes no table that its users can see"))
-            }
-            0 => Ok(()),
-            _ if reports.iter().any(|report| report.was_behind) => {
-                Err(failure.with_next("the task is behind its source: see `quorate task status`"))
-            }
-            _ => Err(failure),
-        }
+        show(shared, &reports)?;
+        require_equal(&reports)
     }
 }
 
-fn print(TableReport { table, rows, differing, differences, .. }: &TableReport) -> Result<(), Failure> {
-    let verdict = match differing {
-        0 if differences.is_empty() => format!("{rows} rows are equal"),
-        0 => "cannot be compared".to_owned(),
-        _ => format!("{differing} of {rows} rows differ"),
+pub(super) async fn compare(subtasks: &Servers) -> Result<Vec<TableReport>, Failure> {
+    let reports = operator::verify(subtasks).await.map_err(failure)?;
+    if reports.is_empty() {
+        return Err(Failure::refused("the task takes no table that its users can see"));
+    }
+    Ok(reports)
+}
+
+pub(super) fn require_equal(reports: &[TableReport]) -> Result<(), Failure> {
+    let count = |verdict| reports.iter().filter(|report| report.verdict() == verdict).count();
+    let all = reports.len();
+
+    match (count(Verdict::Different), count(Verdict::Undecided)) {
+        (0, 0) => Ok(()),
+        (0, undecided) => Err(Failure {
+            kind: Kind::Undecided,
+            message: format!("{undecided} of {all} tables are undecided"),
+            next: reports
+                .iter()
+                .any(|it| it.was_behind)
+                .then(|| "the task is behind its source: see `quorate task status`".to_owned()),
+        }),
+        (differing, _) => Err(Failure::refused(format!("{differing} of {all} tables differ"))),
+    }
+}
+
+pub(super) fn to_json(reports: &[TableReport]) -> Value {
+    let with_verdict = |report: &TableReport| {
+        let mut value = json!(report);
+        value["verdict"] = json!(report.verdict());
+        value
+    };
+    reports.iter().map(with_verdict).collect()
+}
+
+pub(super) fn show(shared: &Shared, reports: &[TableReport]) -> Result<(), Failure> {
+    if shared.output == Format::Json {
+        return output::json(&json!({ "tables": to_json(reports) }));
+    }
+    reports.iter().try_for_each(print)
+}
+
+fn print(report: &TableReport) -> Result<(), Failure> {
+    let TableReport { table, rows, differing, filtered, differences, doubt, .. } = report;
+    let verdict = match (report.verdict(), doubt) {
+        (_, Some(why)) => format!("undecided: {why}"),
+        (Verdict::Equal, _) => format!("{rows} rows are equal"),
+        (Verdict::Different, _) if *differing == 0 => "differs".to_owned(),
+        (Verdict::Different, _) => format!("{} of {rows} rows differ", differing - filtered),
+        _ => format!("undecided: {filtered} rows differ, as a filter lets them"),
     };
 
     output::line(&harmless(&format!("{table}: {verdict}")))?;

@@ -11,6 +11,7 @@ use quorate_migration::{
     gtid::GtidSet,
     limits::{BATCH_TRANSACTIONS, CHUNK_BYTES, LANES},
     name::TableName,
+    options::{OnDuplicate, Options, helper_pattern},
     pattern::Pattern,
     rules::{Event, statement_pattern},
     task::{Action, Database, Filter, Instance, META_SCHEMA, Precondition, Route, Selection, Task, Tls},
@@ -46,7 +47,7 @@ struct Sections {
 #[derive(Clone, Copy, Default)]
 struct Loader {
     lanes: Option<u32>,
-    replaces: bool,
+    on_duplicate: OnDuplicate,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -71,10 +72,6 @@ pub(super) fn task(keys: &Keys<'_>) -> pb::PutTask {
         "remove_meta",
         "experimental",
         "validators",
-        "online_ddl",
-        "online_ddl_scheme",
-        "shadow_table_rules",
-        "trash_table_rules",
         // Refused where an instance uses it.
         "expression_filter",
     ]);
@@ -96,7 +93,7 @@ pub(super) fn task(keys: &Keys<'_>) -> pb::PutTask {
         time_zone: keys.get("timezone").text(),
         instances: instances
             .iter()
-            .map(|(source, instance)| (source.name.clone(), instance.clone()))
+            .map(|(source, instance, _)| (source.name.clone(), instance.clone()))
             .collect(),
         ignored: Precondition::among(&ignored_checks.list(Field::text)),
     };
@@ -107,14 +104,36 @@ pub(super) fn task(keys: &Keys<'_>) -> pb::PutTask {
             .list(|item| Precondition::among(&[item.text()]).is_empty().then(|| item.without_effect()));
     }
 
+    let mut options = online_changes(keys);
+    let ignoring = instances.iter().filter(|(.., on_duplicate)| *on_duplicate == OnDuplicate::Ignore);
+    options.ignoring_duplicates.extend(ignoring.map(|(source, ..)| source.name.clone()));
+
     pb::PutTask {
         name: keys.get("name").text(),
-        sources: instances.into_iter().map(|(source, _)| source).collect(),
+        sources: instances.into_iter().map(|(source, ..)| source).collect(),
         mode: mode.into(),
-        config: task.to_config(),
+        config: options.to_config(&task),
         password,
         ..pb::PutTask::default()
     }
+}
+
+fn online_changes(keys: &Keys<'_>) -> Options {
+    // Older files name the tool instead, and DM takes the tables of both for either.
+    let has_scheme = keys
+        .get("online_ddl_scheme")
+        .parsed(|text| one_of(text, "scheme", &[("gh-ost", true), ("pt", true)]));
+    let mut options = Options::default();
+    options.online_ddl = keys.get("online_ddl").flag() || has_scheme;
+
+    let lists = ["shadow_table_rules", "trash_table_rules"];
+    if options.online_ddl {
+        let rule = |field: &Field<'_>| field.parsed(|text| helper_pattern(text).map(|_| text.to_owned()));
+        [options.shadow_tables, options.trash_tables] = lists.map(|key| keys.get(key).list(rule));
+    } else {
+        keys.without_effect(&lists);
+    }
+    options
 }
 
 fn required<'a, 'b>(field: &'b Field<'a>) -> &'b Field<'a> {
@@ -280,9 +299,10 @@ fn loader(keys: &Keys<'_>) -> Loader {
         "pd_addr",
     ]);
 
-    let replaces =
-        ["on_duplicate", "on_duplicate_logical"].map(|key| keys.get(key).parsed(Instance::replaces));
-    Loader { lanes: tuning(&keys.get("pool_size"), LANES.0), replaces: replaces.contains(&true) }
+    let [old, new] =
+        ["on_duplicate", "on_duplicate_logical"].map(|key| keys.get(key).parsed(OnDuplicate::parse));
+    let on_duplicate = if new == OnDuplicate::Error { old } else { new };
+    Loader { lanes: tuning(&keys.get("pool_size"), LANES.0), on_duplicate }
 }
 
 fn syncer(keys: &Keys<'_>) -> Syncer {
@@ -314,7 +334,7 @@ fn named<T: Clone>(field: &Field<'_>, section: &str, entries: &BTreeMap<String, 
     })
 }
 
-fn instance(keys: &Keys<'_>, sections: &Sections, mode: TaskMode) -> (pb::TaskSource, Instance) {
+fn instance(keys: &Keys<'_>, sections: &Sections, mode: TaskMode) -> (pb::TaskSource, Instance, OnDuplicate) {
     keys.refuse(&["expression_filters"], "rows are not filtered by their values");
     keys.refuse(&["column_mapping_rules"], "columns are not mapped");
     keys.without_effect(&["mydumper_thread", "syncer_thread", "validator_config_name"]);
@@ -349,11 +369,11 @@ fn instance(keys: &Keys<'_>, sections: &Sections, mode: TaskMode) -> (pb::TaskSo
         filters: filters.into_iter().flatten().collect(),
         lanes: tuning(&keys.get("loader_thread"), LANES.0).or(loader.lanes).unwrap_or(LANES.1),
         chunk_bytes: dumper.flatten().unwrap_or(CHUNK_BYTES.1),
-        load_replaces: loader.replaces,
+        load_replaces: loader.on_duplicate == OnDuplicate::Replace,
         batch: syncer.batch.unwrap_or(BATCH_TRANSACTIONS.1),
         safe_mode: syncer.safe_mode,
     };
-    (pb::TaskSource { name: required(&keys.get("source_id")).text(), from }, instance)
+    (pb::TaskSource { name: required(&keys.get("source_id")).text(), from }, instance, loader.on_duplicate)
 }
 
 /// Reads `meta`. Returns the position as a subtask has it, and the transaction ids.

@@ -1,11 +1,13 @@
 //! `quorate source`, `worker`, `relay` and `task`: a data migration. The verbs of `dmctl` are aliases.
 
 mod compat;
+mod cutover;
 mod databases;
 mod dm;
 pub(crate) mod files;
 mod skip;
 mod source;
+mod stop;
 mod task;
 mod worker;
 
@@ -110,12 +112,16 @@ async fn obeyed(
 
     while let Some(what) = sources(&cluster, name, task).await?.iter().find_map(&behind) {
         if Instant::now() > deadline {
-            return Err(Failure::refused(output::harmless(&what))
-                .with_next("the change is made; `quorate task status` shows when it is obeyed"));
+            return Err(not_obeyed(&what));
         }
         tokio::time::sleep(POLL).await;
     }
     Ok(())
+}
+
+fn not_obeyed(what: &str) -> Failure {
+    Failure::refused(output::harmless(what))
+        .with_next("the change is made; `quorate task status` shows when it is obeyed")
 }
 
 fn or_dash(text: &str) -> String {

@@ -118,6 +118,11 @@ impl SourceFiles {
             };
 
             let said = |what: String| output::harmless(&format!("source {}: {what}", config.name));
+            if self.connect
+                && config.upstream.as_ref().and_then(|it| it.server()).is_some_and(|it| it.enable_gtid)
+            {
+                output::stderr::note(&said("with enable-gtid, it is copied only into a database".to_owned()));
+            }
             notes.push(found.map(said).map_err(|why| Failure::refused(said(why)))?);
         }
         Ok((sources, notes))

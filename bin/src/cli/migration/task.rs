@@ -2,9 +2,11 @@
 
 use super::{
     Change, Shared, Subtasks, change,
+    cutover::{CUTOVER_EXAMPLES, CutoverArgs},
     databases::{self, TaskFiles},
-    files, obeyed, or_dash,
+    files, not_obeyed, obeyed, or_dash, say,
     skip::{REPLACE_EXAMPLES, ReplaceArgs, SKIP_EXAMPLES, SkipArgs},
+    stop::{self, Rest, chosen_of},
 };
 use crate::{
     failure::Failure,
@@ -62,6 +64,9 @@ pub(crate) enum TaskCommand {
     /// Compare the tables of a target database with those of the sources, and name the rows that differ
     #[command(after_help = EXAMPLES)]
     Verify(TaskFiles),
+    /// Wait until the sources' writes have ended and are applied, verify, and stop the task for good
+    #[command(after_help = CUTOVER_EXAMPLES)]
+    Cutover(CutoverArgs),
     /// Pause subtasks, and wait until they have stopped writing
     #[command(after_help = EXAMPLES)]
     Pause(Choice),
@@ -74,7 +79,7 @@ pub(crate) enum TaskCommand {
     /// Let a subtask that an error has paused go on, with other statements in the place of a transaction
     #[command(after_help = REPLACE_EXAMPLES)]
     Replace(ReplaceArgs),
-    /// Stop subtasks and forget them; their targets and checkpoints stay
+    /// Stop subtasks, wait until they write no more, and forget them; their targets and checkpoints stay
     #[command(after_help = EXAMPLES)]
     Stop(Choice),
     /// Show what each subtask is expected to do, and does
@@ -100,14 +105,13 @@ impl Choice {
         self.task.as_deref().unwrap_or_default()
     }
 
-    /// The subtasks of a source that the chosen sources and migration workers select.
-    fn of<'a>(&'a self, status: &'a pb::SourceStatus) -> impl Iterator<Item = &'a pb::Subtask> {
-        let is_there = self.workers.is_empty()
-            || status.bound.as_ref().is_some_and(|it| self.workers.contains(&it.worker));
-        status
-            .subtasks
-            .iter()
-            .filter(move |it| is_there && (self.sources.is_empty() || self.sources.contains(&it.source)))
+    fn request(&self) -> pb::ControlTask {
+        pb::ControlTask {
+            task: self.task().to_owned(),
+            sources: self.sources.clone(),
+            workers: self.workers.clone(),
+            ..Default::default()
+        }
     }
 
     async fn control(&self, shared: &Shared, action: StageAction) -> Result<(), Failure> {
@@ -116,11 +120,11 @@ impl Choice {
             return Err(Failure::usage("nothing is named: give a task, --source or --worker"));
         }
 
-        let task = self.task().to_owned();
-        let sources = self.sources.clone();
-        let workers = self.workers.clone();
-        change(shared, Change::ControlTask(pb::ControlTask { action: action.into(), task, sources, workers }))
-            .await
+        let reply = match action {
+            StageAction::Stop => stop::stop(shared, self.request()).await?,
+            _ => stop::control(shared, &self.request(), action).await?,
+        };
+        say(shared, Some(reply.changed), &reply.notes)
     }
 
     /// Waits until the migration workers have fixed where these subtasks begin, so that all later commits are copied.
@@ -128,12 +132,13 @@ impl Choice {
     /// A subtask without a migration worker is not waited for: the cluster's answer has said so. Nor is one
     /// for a migration worker of the user's own.
     async fn wait_for_beginnings(&self, shared: &Shared) -> Result<(), Failure> {
+        let chosen = self.request();
         let behind = |status: &pb::SourceStatus| {
             let is_ours = |it: &pb::Subtask| {
                 !it.target.is_empty() || matches!(Task::of_config(&it.config), Ok(Some(_)))
             };
             let is_open = |it: &&pb::Subtask| status.lacks_beginning(it) && is_ours(it);
-            let subtask = self.of(status).find(is_open).filter(|_| status.bound.is_some())?;
+            let subtask = chosen_of(&chosen, status).find(is_open).filter(|_| status.bound.is_some())?;
 
             let error = subtask.observed.as_ref().map(|it| it.error.as_str()).filter(|it| !it.is_empty());
             let why = error.map(|error| format!(" ({error})")).unwrap_or_default();
@@ -184,19 +189,20 @@ impl TaskCommand {
             }
             Self::Check(files) => files.check(shared).await,
             Self::Verify(files) => files.verify(shared).await,
+            Self::Cutover(arguments) => arguments.run(shared).await,
             Self::Pause(choice) => {
                 choice.control(shared, StageAction::Pause).await?;
 
-                let behind = |status: &pb::SourceStatus| {
-                    let runs = |it: &&pb::Subtask| {
-                        status.bound.is_some() && [Stage::New, Stage::Running].contains(&it.stage())
-                    };
-                    choice
-                        .of(status)
-                        .find(runs)
-                        .map(|it| format!("task {} on {} has not paused yet", it.task, it.source))
-                };
-                obeyed(shared, ("", choice.task()), behind).await
+                match stop::wait(shared, &choice.request())
+                    .await?
+                    .iter()
+                    .find(|(_, rest)| *rest == Rest::Running)
+                {
+                    None => Ok(()),
+                    Some((it, _)) => {
+                        Err(not_obeyed(&format!("task {} on {} has not paused yet", it.task, it.source)))
+                    }
+                }
             }
             Self::Resume(choice) => {
                 choice.control(shared, StageAction::Resume).await?;
@@ -223,10 +229,14 @@ fn printable(progress: &v2::Progress) -> Progress {
 async fn status(shared: &Shared, choice: &Choice) -> Result<(), Failure> {
     let mut table = Table::new(["TASK", "SOURCE", "WORKER", "EXPECTED", "STAGE", "UNIT", "POSITION", "NOTE"]);
     let listed = Subtasks::of_task(&shared.cluster()?, choice.task()).await?;
+    let chosen = choice.request();
     let mut all = Vec::new();
 
-    let mut rows: Vec<_> =
-        listed.statuses.iter().flat_map(|status| choice.of(status).map(move |it| (it, status))).collect();
+    let mut rows: Vec<_> = listed
+        .statuses
+        .iter()
+        .flat_map(|status| chosen_of(&chosen, status).map(move |it| (it, status)))
+        .collect();
     rows.sort_by_key(|(it, _)| &it.task);
 
     for (it, status) in rows {

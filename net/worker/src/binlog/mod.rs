@@ -12,6 +12,7 @@ mod jsonb;
 mod lines;
 pub(super) mod output;
 pub(super) mod rows;
+pub(super) mod skim;
 pub(super) mod table;
 mod transaction;
 pub(super) mod value;
@@ -222,6 +223,10 @@ impl<O: Output> Reader<O> {
             }
             _ if event::VARIABLES.contains(&kind) => transaction.has_variables = true,
             _ if event::GTIDS.contains(&kind) || event::HARMLESS.contains(&kind) => {}
+
+            // The first byte says that this is a commit in one phase.
+            event::XA_PREPARE if event.data().first() == Some(&1) || output.length() == 0 => return Ok(true),
+            event::PARTIAL_UPDATE_ROWS if transaction.leaves_out(event) => {}
 
             event::XA_PREPARE => return not_understood(XA),
             event::INCIDENT => {

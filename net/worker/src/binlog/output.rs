@@ -50,6 +50,16 @@ pub(crate) trait Output {
         Ok(false)
     }
 
+    /// Whether a statement is known to change nothing that is wanted, whatever else is odd about it.
+    fn passes_over(&self, _: &QueryEvent<'_>, _text: &str) -> Result<bool, Unread> {
+        Ok(false)
+    }
+
+    /// Sees a statement that begins with `XA`. Returns whether it can be left out.
+    async fn passes_xa(&mut self, _: &Event, _text: &str) -> Result<bool, Unread> {
+        Ok(false)
+    }
+
     async fn rows(
         &mut self,
         table: &Arc<Table>,

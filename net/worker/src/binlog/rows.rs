@@ -51,16 +51,21 @@ pub(crate) struct Rows<'a> {
     after: Option<Cow<'a, [u8]>>,
     /// Whether the session had `foreign_key_checks` on.
     pub(crate) checks_foreign_keys: bool,
+    /// Whether these are the last rows of their statement.
+    pub(crate) ends_statement: bool,
     pub(crate) images: Cow<'a, [u8]>,
 }
 
 impl<'a> Rows<'a> {
     pub(super) fn read(event: &'a [u8], format: Format) -> Parsed<Self> {
+        const END_OF_STATEMENT: u64 = 1;
         const NO_FOREIGN_KEY_CHECKS: u64 = 2;
 
         let mut input = Input(event);
         let table_id = input.little_endian(6)?;
-        let checks_foreign_keys = input.little_endian(2)? & NO_FOREIGN_KEY_CHECKS == 0;
+        let flags = input.little_endian(2)?;
+        let checks_foreign_keys = flags & NO_FOREIGN_KEY_CHECKS == 0;
+        let ends_statement = flags & END_OF_STATEMENT != 0;
         if format.is_second_version {
             // The length counts its own two bytes. The rest names partitions.
             let length = input.little_endian(2)?;
@@ -73,7 +78,7 @@ impl<'a> Rows<'a> {
         let after = bitmap(format.change != Change::Delete)?.map(Cow::from);
 
         let images = if format.is_compressed { inflate(input.0)?.into() } else { input.0.into() };
-        Ok(Self { table_id, columns, before, after, checks_foreign_keys, images })
+        Ok(Self { table_id, columns, before, after, checks_foreign_keys, ends_statement, images })
     }
 
     /// Whether these are updates or deletes.

@@ -5,6 +5,7 @@
 
 use super::bytes::{Input, Parsed};
 use crate::mysql::Flavor;
+use quorate_migration::name::TableName;
 
 /// The kinds of optional metadata that decide a value. The others describe keys and the like.
 const SIGNEDNESS: u8 = 1;
@@ -156,6 +157,13 @@ impl Layout {
 }
 
 impl Table {
+    /// Reads only the name of an event's table.
+    pub(super) fn name(event: &[u8]) -> Parsed<TableName> {
+        let mut input = Input(event);
+        let _id_and_flags = input.take(8)?;
+        Ok(TableName::new(read_name(&mut input)?, read_name(&mut input)?))
+    }
+
     /// Returns the table's id, and the table if `is_wanted` takes its schema and name. Another may have columns of any type.
     pub(super) fn read(
         event: &[u8],

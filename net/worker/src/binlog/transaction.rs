@@ -1,7 +1,7 @@
 //! Follows the events of one transaction: where it ends, what its savepoints undo, and whether it can be copied.
 
 use super::{
-    bytes::inflate,
+    bytes::{Input, inflate},
     charsets::Charsets,
     output::{Output, Unread},
     rows::{Format, Rows},
@@ -77,6 +77,11 @@ impl Transaction {
         Ok(())
     }
 
+    /// Whether the output does not take the table of these rows.
+    pub(super) fn leaves_out(&self, rows: &Event) -> bool {
+        Input(rows.data()).little_endian(6).is_ok_and(|id| matches!(self.tables.get(&id), Some(None)))
+    }
+
     pub(super) async fn rows(
         &mut self,
         event: &Event,
@@ -102,12 +107,12 @@ impl Transaction {
     /// Returns whether the statement ends the transaction, or is one by itself.
     pub(super) async fn statement(
         &mut self,
-        event: &Event,
+        whole: &Event,
         is_compressed: bool,
         charsets: &mut Charsets,
         output: &mut impl Output,
     ) -> Result<bool, Unread> {
-        let event: QueryEvent<'_> = event.read_event().map_err(|error| error.to_string())?;
+        let event: QueryEvent<'_> = whole.read_event().map_err(|error| error.to_string())?;
         let bytes =
             if is_compressed { Cow::from(inflate(event.query_raw())?) } else { event.query_raw().into() };
 
@@ -122,6 +127,7 @@ impl Transaction {
             query if let Some(name) = query.strip_prefix("SAVEPOINT ") => {
                 self.savepoints.insert(savepoint(name), output.length());
             }
+            query if query.starts_with("ROLLBACK TO ") && output.length() == 0 => {}
             query if let Some(name) = query.strip_prefix("ROLLBACK TO ") => {
                 // The server ignores accents in these names (é equals e), which `savepoint` does not imitate.
                 if !name.is_ascii() || !self.savepoints.keys().all(|name| name.is_ascii()) {
@@ -134,7 +140,15 @@ impl Transaction {
             }
             query if query.starts_with("XA ") => {
                 self.is_open |= query.starts_with("XA START");
-                return Err(XA.to_owned().into());
+                return if output.passes_xa(whole, query).await? {
+                    Ok(!self.is_open)
+                } else {
+                    Err(XA.to_owned().into())
+                };
+            }
+            query if output.passes_over(&event, query)? => {
+                self.has_variables = false;
+                return Ok(!self.is_open);
             }
             _ if event.error_code() != 0 && !self.is_void => {
                 return Err(format!(

@@ -34,6 +34,8 @@ pub(super) struct Statement {
     /// How many rows it must find.
     pub(super) must_find: Option<u64>,
     pub(super) modes: Modes,
+    /// How many empty values of an `ENUM` it writes. The target warns of each.
+    pub(super) empty_enums: usize,
     /// `None`: it must keep its place among all other statements.
     pub(super) row: Option<RowParts>,
 }
@@ -169,14 +171,20 @@ impl<'a> Renderer<'a> {
         statement.modes.cascades = self.cascades(|_| true);
 
         _ = write!(statement.sql, "DELETE FROM {}", self.table_sql);
-        Ok(self.with_parts(self.with_condition(statement, row)?, row, RowChange::Delete, false))
+        let statement = self.with_condition(statement, row)?;
+        if self.event.follows_delete && self.key.is_some() {
+            return Ok(Statement { must_find: None, ..statement });
+        }
+        Ok(self.with_parts(statement, row, RowChange::Delete, false))
     }
 
     fn update(&self, old: &Image<'_>, new: &Image<'_>) -> Outcome<Statement> {
         let is_changed = |shared: &Shared<'_>| old[shared.in_log] != new[shared.in_log];
         let mut statement = Statement::default();
-        statement.modes.cascades =
-            self.cascades(|place| self.columns.iter().any(|it| it.in_target == place && is_changed(it)));
+        statement.modes.cascades = self.cascades(|place| {
+            self.table.layout.columns[place].is_generated
+                || self.columns.iter().any(|it| it.in_target == place && is_changed(it))
+        });
 
         // A target that may have other values gets all.
         let sets_all = self.expectation != Expectation::SameRows || !self.columns.iter().any(is_changed);
@@ -189,7 +197,8 @@ impl<'a> Renderer<'a> {
             self.push_value(&mut statement, shared, new)?;
             values.push((shared.quoted.clone(), start..statement.sql.len()));
         }
-        let statement = self.with_condition(statement, old)?;
+        let statement =
+            Statement { empty_enums: statement.empty_enums, ..self.with_condition(statement, old)? };
 
         // A `CASE` gives its values one type, which leaves only those of these kinds as they are.
         let is_plain =
@@ -287,7 +296,7 @@ impl<'a> Renderer<'a> {
     }
 
     fn push_value(&self, statement: &mut Statement, shared: &Shared<'_>, row: &Image<'_>) -> Outcome {
-        let Statement { sql, modes, .. } = statement;
+        let Statement { sql, modes, empty_enums, .. } = statement;
         let Some(cell) = &row[shared.in_log] else {
             return Err(Error::Rejected(format!(
                 "the log lacks the column {} of {}: binlog_row_image must be FULL in every session",
@@ -331,7 +340,8 @@ impl<'a> Renderer<'a> {
                 );
             }
             (Cell::Ready(number), _) => {
-                modes.has_invalid_enum |= shared.column.kind == Kind::Enum && *number == 0;
+                *empty_enums += usize::from(shared.column.kind == Kind::Enum && *number == 0);
+                modes.has_invalid_enum = *empty_enums > 0;
                 _ = write!(sql, "{number}");
             }
         }

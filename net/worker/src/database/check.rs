@@ -6,17 +6,17 @@ use super::{
     session::Session,
     source::{Described, Source},
     sql,
+    unseen::Unseen,
 };
-use crate::mysql::{Flavor, Server, Settings};
+use crate::mysql::{Flavor, Server};
 use mysql_async::{Conn, prelude::Queryable as _};
 use quorate_migration::{
     error::{Error, Outcome},
     name::{TableName, quote},
     pattern::Pattern,
-    record::CHECKPOINT,
-    rules::Event,
+    record::CUT_OVER,
     servers::{Session as _, Table},
-    statement::collations,
+    statement::{Dialect, Statement, collations},
     subtask::Mode,
     task::Precondition,
 };
@@ -25,6 +25,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// What the target's user needs in each schema that is written. In the meta schema, the first five do.
 const TARGET_RIGHTS: [&str; 8] = ["SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "DROP", "ALTER", "INDEX"];
+
+/// Errors of a `CREATE TABLE` that is only prepared: a schema or a parent that the load creates first, an unknown collation, and a
+/// server that prepares no such statement.
+const CHECKED_ELSEWHERE: [u16; 4] = [1049, 1146, 1273, 1295];
 
 /// What [`check`] has found about a subtask.
 #[derive(Debug)]
@@ -52,10 +56,10 @@ impl Finding {
 }
 
 /// The rights of a server's user, as `SHOW GRANTS` prints them: a list of rights, and what they are on.
-struct Grants(Vec<(String, String)>);
+pub(super) struct Grants(Vec<(String, String)>);
 
 impl Grants {
-    async fn read(connection: &mut Conn) -> mysql_async::Result<Self> {
+    pub(super) async fn read(connection: &mut Conn) -> mysql_async::Result<Self> {
         let parts = |line: &String| {
             let (rights, rest) = line.strip_prefix("GRANT ")?.split_once(" ON ")?;
             Some((rights.to_owned(), rest.rsplit_once(" TO ")?.0.to_owned()))
@@ -64,7 +68,7 @@ impl Grants {
     }
 
     /// Whether the user has a right on a table or a schema, or on the server for an empty name.
-    fn has(&self, right: &str, name: &TableName) -> bool {
+    pub(super) fn has(&self, right: &str, name: &TableName) -> bool {
         let covers = |object: &str| match object.strip_prefix('`').and_then(|it| it.strip_suffix("`.*")) {
             Some(schemas) => is_like(&schemas.replace("``", "`"), &name.schema),
             None => object == "*.*" || object == name.to_string(),
@@ -111,9 +115,15 @@ fn computed_from_timestamps<'a>(table: &Table, layout: &'a Layout) -> Vec<&'a Co
         .collect()
 }
 
-/// Checks a subtask against its target, and against its source if that is given.
-pub async fn check(server: Option<&Server>, target: &Arc<Target>, mode: pb::TaskMode) -> Vec<Finding> {
-    let mut check = Check { target, mode: super::mode(mode), findings: Vec::new() };
+/// Checks a subtask against its target, and against its source if that is given. `from` is where it is to begin without a load.
+pub async fn check(
+    server: Option<&Server>,
+    target: &Arc<Target>,
+    mode: pb::TaskMode,
+    from: &str,
+) -> Vec<Finding> {
+    let mut check =
+        Check { target, mode: super::mode(mode), from, redefined: BTreeSet::new(), findings: Vec::new() };
 
     let mut source = None;
     if let Some(server) = server {
@@ -131,6 +141,9 @@ pub async fn check(server: Option<&Server>, target: &Arc<Target>, mode: pb::Task
 struct Check<'a> {
     target: &'a Arc<Target>,
     mode: Mode,
+    from: &'a str,
+    /// The tables that the source has defined anew since then.
+    redefined: BTreeSet<TableName>,
     findings: Vec<Finding>,
 }
 
@@ -160,12 +173,10 @@ impl Check<'_> {
         {
             self.fail(error.to_string());
         }
+        for Unseen { is_named, why, .. } in source.unseen(self.target).await? {
+            self.findings.push(if is_named { Finding::Failure(why) } else { Finding::Warning(why) });
+        }
         for schema in &schemas {
-            if !grants.has("SELECT", schema) {
-                self.warn(format!(
-                    "{user} lacks the right SELECT on {schema}, and may not see all its tables"
-                ));
-            }
             if locks
                 && !grants.has("LOCK TABLES", schema)
                 && statuses.iter().any(|it| it.name.schema == schema.schema)
@@ -188,12 +199,12 @@ impl Check<'_> {
         }
 
         for described in &tables {
-            self.source_table(described, &source.settings);
+            self.source_table(described);
         }
         Ok((source, tables))
     }
 
-    fn source_table(&mut self, Described { table, layout, .. }: &Described, settings: &Settings) {
+    fn source_table(&mut self, Described { table, layout, .. }: &Described) {
         let Table { name, key, cascade_parents, .. } = table;
         self.findings.extend(table.refusal(&self.target.rules).map(Finding::Failure));
         if key.is_empty() {
@@ -206,13 +217,6 @@ impl Check<'_> {
             self.warn(format!(
                 "{name} computes {} from a TIMESTAMP, which the target does in UTC",
                 column.name
-            ));
-        }
-
-        let drops_alters = self.target.rules.passes(name, Some(Event::AlterTable), &[]) == Ok(false);
-        if drops_alters && settings.get("binlog_row_metadata") != Some("FULL") {
-            self.warn(format!(
-                "a filter ignores each ALTER of {name}: without binlog_row_metadata=FULL, one that moves a column goes unnoticed"
             ));
         }
 
@@ -269,9 +273,11 @@ impl Check<'_> {
             return Ok(());
         }
 
-        let has_records = session.definition(&records).await?.is_some();
-        let is_resumed = has_records && session.record(CHECKPOINT, false).await?.is_some();
-        if is_resumed {
+        let mut position = session.checkpoint(self.target).await?.and_then(|checkpoint| checkpoint.position);
+        let is_resumed = position.is_some();
+        if is_resumed && session.record(CUT_OVER, false).await?.is_some() {
+            self.fail("the target was cut over: only `task start --remove-meta` begins anew".to_owned());
+        } else if is_resumed {
             self.warn("the target has a checkpoint of this task, at which it goes on".to_owned());
         }
 
@@ -279,6 +285,18 @@ impl Check<'_> {
         let Some(source) = &mut source else { return Ok(()) };
         let all = Vec::from_iter(tables.iter().map(|described| described.table.clone()));
         fit::require_no_loop(source, &mut session, self.target, &all).await?;
+
+        if self.mode == Mode::Incremental && !is_resumed {
+            position = Some(self.target.beginning(source, self.from).await?);
+        }
+        // The worker says it if the log is gone, and a task that begins anew does not need it.
+        if let Some(position) = position
+            && let Ok(history) = source.history(&self.target.rules, &position).await
+        {
+            for statement in history.statements() {
+                self.redefined.extend(statement.subjects().into_iter().cloned());
+            }
+        }
 
         let schemas =
             BTreeSet::from_iter(routed.iter().map(|(name, it)| (&it.table.name.schema, &name.schema)));
@@ -338,6 +356,23 @@ impl Check<'_> {
         }
     }
 
+    /// Lets the target read the statement by which the load would create a table. It is not run.
+    async fn require_syntax(&mut self, session: &mut Session, table: &Table) -> Outcome {
+        let statement = Statement::parse(&table.definition, &table.name.schema, Dialect::default());
+        let text = statement.rewritten(|name| self.target.rules.route(name))?;
+
+        match session.connection.conn.prep(text).await {
+            Ok(_) => {}
+            Err(mysql_async::Error::Server(error)) if CHECKED_ELSEWHERE.contains(&error.code) => {}
+            Err(mysql_async::Error::Server(error)) => {
+                let name = self.target.rules.route(&table.name)?;
+                self.fail(format!("the target says {error}; create {name} yourself").replace('\n', " "));
+            }
+            Err(error) => return Err(self.target.endpoint.failed(&error)),
+        }
+        Ok(())
+    }
+
     async fn target_table(
         &mut self,
         source: &Source,
@@ -346,10 +381,10 @@ impl Check<'_> {
         Described { table, layout, .. }: &Described,
         is_resumed: bool,
     ) -> Outcome {
-        self.findings.extend(fit::refusal(session, table, layout).map(Finding::Failure));
+        self.findings.extend(fit::refusal(session, table, layout, name).await?.map(Finding::Failure));
 
         // A table that is not there has nothing to compare: what counts is whether it can be created.
-        if session.definition(name).await?.is_none() {
+        let Some(copy) = session.definition(name).await? else {
             if self.mode == Mode::Incremental {
                 self.warn(format!("{name} is not in the target, and the mode incremental does not load it"));
                 return Ok(());
@@ -361,11 +396,12 @@ impl Check<'_> {
             for collation in BTreeSet::from_iter(collations(&table.definition)) {
                 self.require_collation(session, name, &collation).await?;
             }
-            return Ok(());
-        }
+            return self.require_syntax(session, table).await;
+        };
 
-        let mismatches = fit::mismatches(source, (table, layout), session, name).await?;
-        let finding = if self.target.task.ignores(Precondition::TableSchema) {
+        let gate = fit::gate(&source.settings, self.target);
+        let mismatches = gate.compare(&self.target.rules, (&table.name, &table.definition), (name, &copy));
+        let finding = if gate.trusts_target || self.redefined.contains(&table.name) {
             Finding::Warning
         } else {
             Finding::Failure

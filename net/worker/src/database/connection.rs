@@ -9,11 +9,18 @@ use crate::{
     mysql::Settings,
 };
 use mysql_async::{Conn, prelude::Queryable as _};
-use quorate_migration::error::{Error, Outcome};
-use std::collections::BTreeMap;
+use quorate_migration::{
+    error::{Error, Outcome},
+    fit::Warning,
+};
+use std::{collections::BTreeMap, io::Write as _};
 
 /// A packet is sent when it has this many bytes.
 const PACKET_BYTES: usize = 256 * 1024;
+
+/// The most empty values of an `ENUM` that are joined into one statement. A server counts its warnings in 16 bits.
+pub(super) const EMPTY_ENUMS: usize = 30_000;
+const SHOW_WARNINGS: &str = "SHOW WARNINGS";
 
 /// Rows are written as they are, and one that the target cannot hold is an error.
 const STRICT: &str = "'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES,STRICT_ALL_TABLES'";
@@ -45,6 +52,39 @@ struct Queued {
     /// See [`Statement::values_at`].
     values_at: Option<usize>,
     must_find: Option<u64>,
+    /// How many warnings it is expected to have. `None`: they do not count.
+    warnings: Option<usize>,
+}
+
+/// A line of [`SHOW_WARNINGS`], which may quote any bytes.
+fn warning((level, code, text): (String, u16, Vec<u8>)) -> Warning {
+    Warning::new(&level, code, String::from_utf8_lossy(&text).into_owned())
+}
+
+/// What is wrong with a statement that the target has run.
+enum Flaw {
+    MissedRow,
+    Warning(String),
+    /// It has warnings, and a later statement has cleared their list.
+    Unlisted,
+}
+
+impl Queued {
+    /// `count` is that of its warnings, of which a server lists only the first.
+    fn flaw(&self, found: u64, count: usize, listed: Option<&[Warning]>) -> Option<Flaw> {
+        if self.must_find.is_some_and(|rows| rows != found) {
+            return Some(Flaw::MissedRow);
+        }
+        let expected = self.warnings.filter(|expected| count > *expected)?;
+        let Some(listed) = listed else { return Some(Flaw::Unlisted) };
+
+        match Warning::about_rows(listed, expected) {
+            Some(warning) => Some(Flaw::Warning(format!("the {warning}"))),
+            // A session that is not strict only warns where it cuts a value.
+            None => (expected > 0 && listed.len() < count)
+                .then(|| Flaw::Warning("more warnings than it lists".to_owned())),
+        }
+    }
 }
 
 pub(super) struct Connection {
@@ -55,6 +95,10 @@ pub(super) struct Connection {
     modes: Option<Modes>,
     packet: Vec<u8>,
     queued: Vec<Queued>,
+    /// Whether the operator accepts that the target's types round values.
+    pub(super) may_round: bool,
+    /// Whether the warnings of each statement are listed, and not only those of a packet's last.
+    lists_all: bool,
 }
 
 impl Connection {
@@ -93,6 +137,8 @@ impl Connection {
             modes,
             packet: Vec::new(),
             queued: Vec::new(),
+            may_round: false,
+            lists_all: false,
         };
         connection.run(set_up.as_bytes()).await.map_err(lasting)?;
         Ok(connection)
@@ -102,6 +148,14 @@ impl Connection {
     pub(super) async fn run(&mut self, statements: &[u8]) -> Outcome {
         self.check_size(statements)?;
         self.conn.query_drop(statements).await.map_err(|error| self.endpoint.refused(&error, statements))
+    }
+
+    /// The warnings of the statement that was just run.
+    pub(super) async fn warnings(&mut self) -> Outcome<Vec<Warning>> {
+        if self.conn.get_warnings() == 0 {
+            return Ok(Vec::new());
+        }
+        self.endpoint.in_time(self.conn.query_map(SHOW_WARNINGS, warning)).await
     }
 
     /// A server ends the connection at a packet that is too large, which would look like a passing error.
@@ -121,22 +175,24 @@ impl Connection {
 
     /// Adds a statement to the packet, and sends that if it is full.
     pub(super) async fn queue(&mut self, statement: &Statement) -> Outcome {
-        let Statement { sql, values_at, must_find, modes, .. } = statement;
+        let Statement { sql, values_at, must_find, modes, empty_enums, .. } = statement;
+        let warnings = (modes.has_invalid_enum || !self.may_round).then_some(*empty_enums);
         if self.packet.len() + sql.len() > PACKET_BYTES {
             self.flush().await?;
         }
         self.set_modes(*modes);
 
-        let joins = |last: &&Queued| {
-            last.values_at
-                .is_some_and(|at| Some(at) == *values_at && self.packet[last.start..].starts_with(&sql[..at]))
-        };
-        match self.queued.last().filter(joins).and(*values_at) {
-            Some(at) => {
+        match (self.queued.last_mut(), *values_at) {
+            (Some(last), Some(at))
+                if last.values_at == Some(at)
+                    && last.warnings < Some(EMPTY_ENUMS)
+                    && self.packet[last.start..].starts_with(&sql[..at]) =>
+            {
+                last.warnings = last.warnings.map(|count| count + empty_enums);
                 self.packet.push(b',');
                 self.packet.extend_from_slice(&sql[at..]);
             }
-            None => self.push(sql, *values_at, *must_find),
+            _ => self.push(sql, *values_at, *must_find, warnings),
         }
         Ok(())
     }
@@ -146,33 +202,43 @@ impl Connection {
         if self.modes.replace(modes) != Some(modes) {
             let mode = if modes.has_invalid_enum { LENIENT } else { STRICT };
             let set = format!("SET foreign_key_checks = {}, sql_mode = {mode}", u8::from(modes.cascades));
-            self.push(set.as_bytes(), None, None);
+            self.push(set.as_bytes(), None, None, None);
         }
     }
 
-    fn push(&mut self, sql: &[u8], values_at: Option<usize>, must_find: Option<u64>) {
+    fn push(
+        &mut self,
+        sql: &[u8],
+        values_at: Option<usize>,
+        must_find: Option<u64>,
+        warnings: Option<usize>,
+    ) {
         debug_assert!(
             !self.queued.is_empty() || self.packet.is_empty(),
             "each byte of the packet is of a queued statement"
         );
 
         if !self.queued.is_empty() {
+            if self.lists_all {
+                _ = write!(self.packet, ";{SHOW_WARNINGS}");
+            }
             self.packet.push(b';');
         }
-        self.queued.push(Queued { start: self.packet.len(), values_at, must_find });
+        self.queued.push(Queued { start: self.packet.len(), values_at, must_find, warnings });
         self.packet.extend_from_slice(sql);
     }
 
-    /// Forgets the packet.
-    pub(super) fn discard(&mut self) {
+    /// Forgets the packet, and rolls the transaction back.
+    pub(super) async fn roll_back(&mut self) -> Outcome {
         self.packet.clear();
         self.queued.clear();
         self.modes = None;
+        self.run(b"ROLLBACK AND NO CHAIN NO RELEASE").await.map_err(lasting)
     }
 
     /// Sends the packet, and checks the result of each of its statements.
     pub(super) async fn flush(&mut self) -> Outcome {
-        let packet = std::mem::take(&mut self.packet);
+        let mut packet = std::mem::take(&mut self.packet);
         let queued = std::mem::take(&mut self.queued);
 
         // A server refuses an empty query.
@@ -180,34 +246,53 @@ impl Connection {
             return Ok(());
         }
         let modes = self.modes.take();
+        _ = write!(packet, ";{SHOW_WARNINGS}");
         self.check_size(&packet)?;
 
         let text = |place: usize| {
             let end = queued.get(place + 1).map_or(packet.len(), |next| next.start - 1);
-            &packet[queued[place].start..end]
+            let text = &packet[queued[place].start..end];
+            text.strip_suffix(format!(";{SHOW_WARNINGS}").as_bytes()).unwrap_or(text)
         };
         let refused = |error, place: usize| self.endpoint.refused(&error, text(place));
 
         // All results are read, so that the connection can go on.
         let mut result = self.conn.query_iter(&packet[..]).await.map_err(|error| refused(error, 0))?;
-        let mut missed = None;
+        let mut flaw = None;
         for (place, statement) in queued.iter().enumerate() {
             let found = result.affected_rows();
+            let count = result.warnings().into();
             // This ends the result, or returns its error, and reads that of the next statement.
             match result.next().await {
-                Err(error) if missed.is_none() => return Err(refused(error, place)),
+                Err(error) if flaw.is_none() => return Err(refused(error, place)),
                 Err(_) => break,
-                Ok(_) if statement.must_find.is_some_and(|rows| rows != found) => {
-                    _ = missed.get_or_insert(place);
-                }
                 Ok(_) => {}
             }
+
+            let mut listed = None;
+            if self.lists_all || place + 1 == queued.len() {
+                let lines = result.collect().await.map_err(|error| self.endpoint.failed(&error))?;
+                listed = Some(Vec::from_iter(lines.into_iter().map(warning)));
+            }
+            flaw = flaw
+                .or_else(|| Some((statement.flaw(found, count, listed.as_deref())?, quoted(text(place)))));
         }
 
-        self.modes = modes.filter(|_| missed.is_none());
-        missed.map_or(Ok(()), |place| {
-            Err(Error::Rejected(format!("{} lacks a row of {}", self.endpoint.name, quoted(text(place)))))
-        })
+        self.modes = modes.filter(|_| flaw.is_none());
+        let name = &self.endpoint.name;
+        match flaw {
+            None => Ok(()),
+            Some((Flaw::MissedRow, text)) => Err(Error::Rejected(format!("{name} lacks a row of {text}"))),
+            Some((Flaw::Warning(what), text)) => {
+                Err(Error::Rejected(format!("{name} would change a value, with {what}: {text}")))
+            }
+            Some((Flaw::Unlisted, _)) => {
+                self.lists_all = true;
+                self.roll_back().await?;
+                // As after a deadlock, the transaction is repeated at once.
+                Err(Error::Deadlock("the target has warned, and is asked why".to_owned()))
+            }
+        }
     }
 }
 

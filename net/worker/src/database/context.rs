@@ -7,7 +7,7 @@ use crate::{
 };
 use quorate_migration::{
     error::{Error, Outcome, excerpt},
-    statement::Dialect,
+    statement::{Dialect, depends_on_encoding},
 };
 
 const ANSI_QUOTES: u32 = 2;
@@ -48,6 +48,10 @@ pub(super) struct Context {
     /// The default for a new schema: a character set and its collation.
     pub(super) server_collation: Option<(String, String)>,
     pub(super) dialect: Dialect,
+    /// Whether the source has got other bytes for the statement than the target gets.
+    pub(super) is_transcoded: bool,
+    /// The source's answer to [`query_for_local_time`](Self::query_for_local_time).
+    pub(super) local_time: Option<String>,
 }
 
 /// How a source has read a statement.
@@ -76,17 +80,43 @@ impl Context {
             system_time_zone: source.get("system_time_zone").unwrap_or_default().to_owned(),
             server_collation: collation.map(|it| (it.charset.clone(), it.name.clone())),
             dialect,
+            is_transcoded: false,
+            local_time: None,
         }
     }
 
-    /// The variables that a session of the target sets, with their values. `time_zone` is what the task says that of the
-    /// source is.
+    /// A query for the time of the statement in a zone. `None`: the statement needs no zone whose name is unknown.
+    pub(super) fn query_for_local_time(&self, zone: &str) -> Option<String> {
+        let is_needed =
+            self.variables.time_zone.as_deref() == Some("SYSTEM") && self.system_time_zone != "UTC";
+        let began = format!("TIMESTAMP '1970-01-01 00:00:00' + INTERVAL {} SECOND", self.began);
+        is_needed.then(|| format!("SELECT LEFT(CONVERT_TZ({began}, '+00:00', {}), 19)", sql::text(zone)))
+    }
+
+    /// The zones of the target that may be the source's own. In DM's files, the task's may be meant for something else.
+    pub(super) fn zones<'a>(&self, target: &Settings, of_task: &'a str) -> Vec<&'a str> {
+        let is_same = target.get("system_time_zone") == Some(&self.system_time_zone);
+        [(!of_task.is_empty()).then_some(of_task), is_same.then_some("SYSTEM")]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// The variables that a session of the target sets, with their values. `own_zone` is the target's name for
+    /// the source's own time zone, if it has one.
     pub(super) fn assignments(
         &self,
         statement: &str,
         target: &Settings,
-        time_zone: &str,
+        own_zone: Option<&str>,
     ) -> Outcome<Vec<(&'static str, String)>> {
+        if self.is_transcoded && depends_on_encoding(statement, self.dialect) {
+            return Err(Error::Rejected(format!(
+                "it was not sent as UTF-8, and may mean the bytes of a text; replace it, and write that text in hex: {}",
+                excerpt(statement)
+            )));
+        }
+
         let Variables { auto_increment, microseconds, .. } = self.variables;
         let mut all = vec![
             ("sql_mode", self.mode_in(target)),
@@ -94,7 +124,7 @@ impl Context {
         ];
 
         if let Some(zone) = &self.variables.time_zone {
-            all.push(("time_zone", sql::text(self.zone_in_target(zone, target, time_zone)?)));
+            all.push(("time_zone", sql::text(self.zone_in_target(zone, own_zone)?)));
         }
         if let Some((increment, offset)) = auto_increment {
             all.push(("auto_increment_increment", increment.to_string()));
@@ -138,15 +168,14 @@ impl Context {
         format!("'{}'", names.join(","))
     }
 
-    fn zone_in_target<'a>(&self, zone: &'a str, target: &Settings, of_task: &'a str) -> Outcome<&'a str> {
-        match self.system_time_zone.as_str() {
+    fn zone_in_target<'a>(&self, zone: &'a str, own_zone: Option<&'a str>) -> Outcome<&'a str> {
+        match (self.system_time_zone.as_str(), own_zone) {
             _ if zone != "SYSTEM" => Ok(zone),
-            _ if !of_task.is_empty() => Ok(of_task),
-            "UTC" => Ok("+00:00"),
-            own if target.get("system_time_zone") == Some(own) => Ok(zone),
-            own => Err(Error::Rejected(format!(
+            ("UTC", _) => Ok("+00:00"),
+            (_, Some(zone)) => Ok(zone),
+            (own, None) => Err(Error::Rejected(format!(
                 "its statement depends on the source's own time zone {own}, and the target has another: name it as `timezone` \
-                 in the task"
+                 in the task, by a name that the target knows"
             ))),
         }
     }

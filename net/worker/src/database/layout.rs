@@ -186,6 +186,13 @@ pub(super) async fn definition(
     Ok(row.and_then(|row| row.get_opt(1)?.ok()))
 }
 
+/// The next value of `AUTO_INCREMENT` in a definition, unless that is the first.
+pub(super) fn counter(definition: &str) -> Option<u64> {
+    let (_, options) = definition.split_once("\n) ENGINE=")?;
+    let mut before_texts = options.split(' ').take_while(|word| !word.contains(['\'', '\n']));
+    before_texts.find_map(|word| word.strip_prefix("AUTO_INCREMENT="))?.parse().ok()
+}
+
 /// A definition without the `AUTO_INCREMENT=` among its options, which changes with the rows.
 pub(super) fn without_counter(definition: &str) -> String {
     let Some((columns, options)) = definition.split_once("\n) ENGINE=") else { return definition.to_owned() };

@@ -5,6 +5,7 @@ use super::{
     context::{self, Context},
     progress::Meter,
     source::Source,
+    xa::Prepared,
 };
 use crate::{
     Position as FilePosition,
@@ -19,18 +20,18 @@ use crate::{
         variables::Variables,
     },
     endpoint::from_worker,
-    mysql::Settings,
+    mysql::{Server, Settings},
 };
 use mysql_async::binlog::events::{Event, QueryEvent};
 use quorate_migration::{
-    error::{Error, Outcome},
+    error::{Error, Outcome, excerpt},
     gtid::{Gtid, GtidSet},
     limits::BATCH_TRANSACTIONS,
     name::TableName,
     position::Position,
     rules::{self, Rules},
     servers::{self, Change, Definition, Transaction},
-    statement::changed_table,
+    statement::{Effect, Statement, changed_table},
 };
 use quorate_net::{rt::Tasks, worker::WorkerError};
 use serde_json::Value;
@@ -46,6 +47,9 @@ const EVENT_BYTES: usize = 512;
 /// What it takes for each column of its table.
 const COLUMN_BYTES: usize = 160;
 
+/// `LOG_EVENT_THREAD_SPECIFIC_F`: the statement has used a temporary table.
+const OF_SESSION: u16 = 4;
+
 /// The rows of one event.
 pub(super) struct RowsEvent {
     pub(super) table: Arc<Table>,
@@ -54,6 +58,8 @@ pub(super) struct RowsEvent {
     pub(super) charsets: Arc<[Option<String>]>,
     /// Whether foreign keys may have changed rows that the log does not have.
     pub(super) may_cascade: bool,
+    /// Whether their statement has deleted from another table before. A server may log a row that this has taken along.
+    pub(super) follows_delete: bool,
 }
 
 enum Item {
@@ -104,7 +110,7 @@ impl Log {
         let (log, begun) = opened.map_err(from_worker)?;
 
         let (sender, items) = mpsc::channel(BATCH_TRANSACTIONS.0 as usize);
-        let collector = Collector::new(sender.clone(), source.settings, rules, begun.clone(), gtids);
+        let collector = Collector::new(sender.clone(), source, rules, begun.clone(), gtids);
         let mut task = Tasks::default();
         task.spawn(async move {
             if let Err(error) = binlog::read(server, log, begun, collector).await {
@@ -153,16 +159,22 @@ impl servers::Log<Databases> for Log {
 struct Collector {
     sender: mpsc::Sender<Item>,
     ahead: Arc<Semaphore>,
+    server: Server,
     settings: Settings,
     rules: Rules,
     /// The end of the last transaction that was sent.
     sent: FilePosition,
     /// All transactions up to there, if the source is followed by their ids.
     gtids: Option<GtidSet>,
+    /// The file that is being read.
+    file: String,
+    prepared: Prepared,
 
     gtid: Option<Gtid>,
     /// The time of the last event.
     time: u32,
+    /// Its flags.
+    flags: u16,
     definition: Option<Definition<Context>>,
     changes: Vec<Change<RowsEvent>>,
     bytes: usize,
@@ -171,7 +183,7 @@ struct Collector {
 impl Collector {
     fn new(
         sender: mpsc::Sender<Item>,
-        settings: Settings,
+        Source { server, settings, .. }: Source,
         rules: Rules,
         sent: FilePosition,
         gtids: Option<GtidSet>,
@@ -179,8 +191,12 @@ impl Collector {
         Self {
             sender,
             ahead: Arc::new(Semaphore::new(AHEAD_BYTES)),
+            server,
             settings,
             rules,
+            file: sent.log.clone(),
+            prepared: Prepared::default(),
+            flags: 0,
             sent,
             gtids,
             gtid: None,
@@ -219,6 +235,7 @@ impl Output for Collector {
         let header = event.header();
         // The events that a server makes up have no time.
         self.time = if header.timestamp() == 0 { self.time } else { header.timestamp() };
+        self.flags = header.flags_raw();
         if self.gtids.is_none() {
             return Ok(());
         }
@@ -262,6 +279,38 @@ impl Output for Collector {
         }
     }
 
+    fn passes_over(&self, event: &QueryEvent<'_>, text: &str) -> Result<bool, Unread> {
+        let dialect = context::dialect(&Variables::of(event)?, &self.settings);
+        let statement = Statement::parse(text, &event.schema(), dialect);
+
+        // The text is not decoded yet, so other names may be the task's.
+        let has_plain_names = match statement.effect {
+            Effect::NoTable(keyword) => {
+                tracing::warn!("left out: a statement at {}: {keyword}", self.sent);
+                true
+            }
+            Effect::Unknown => text.is_ascii(),
+            _ => statement.subjects().iter().all(|name| name.to_string().is_ascii()),
+        };
+        Ok(has_plain_names && !statement.concerns(&self.rules))
+    }
+
+    async fn passes_xa(&mut self, event: &Event, text: &str) -> Result<bool, Unread> {
+        if let Some(id) = text.strip_prefix("XA COMMIT ") {
+            let offset = event.header().log_pos().saturating_sub(event.header().event_size()).into();
+            let at = FilePosition { log: self.file.clone(), offset, fingerprint: None };
+
+            if !self.prepared.is_harmless(id, &self.server, &self.rules, at).await? {
+                return Err("it commits an XA transaction, which may have changed tables of the task"
+                    .to_owned()
+                    .into());
+            }
+        }
+
+        self.prepared.note(text, self.length() > 0);
+        Ok(true)
+    }
+
     async fn rows(
         &mut self,
         table: &Arc<Table>,
@@ -281,7 +330,11 @@ impl Output for Collector {
             known.ok_or_else(|| format!("{name} has the collation {id}, which the server does not list"))
         };
         let charsets = table.columns.iter().map(|column| column.collation.map(charset).transpose());
+        let before =
+            self.changes.last().filter(|it| it.event == rules::Event::Delete && !it.rows.rows.ends_statement);
         let rows = RowsEvent {
+            follows_delete: before
+                .is_some_and(|it| it.rows.may_cascade && (it.table != name || it.rows.follows_delete)),
             table: Arc::clone(table),
             charsets: charsets.collect::<Result<_, _>>()?,
             may_cascade: rows.checks_foreign_keys && !self.settings.logs_cascades(),
@@ -300,18 +353,37 @@ impl Output for Collector {
     async fn statement(
         &mut self,
         event: &QueryEvent<'_>,
-        text: &[u8],
+        bytes: &[u8],
         charsets: &mut Charsets,
     ) -> Result<(), Unread> {
         if self.length() > 0 {
             return Err("it has a statement after other changes".to_owned().into());
         }
         let variables = Variables::of(event)?;
-        let Value::String(text) = charsets.decode_statement(&variables, text).await? else {
+        let Value::String(text) = charsets.decode_statement(&variables, bytes).await? else {
             return Err("it has a statement with bytes that are no text".to_owned().into());
         };
 
-        let context = Context::new(variables, self.time, &self.settings, charsets);
+        let mut context = Context::new(variables, self.time, &self.settings, charsets);
+        context.is_transcoded = text.as_bytes() != bytes;
+        if let Some(query) = context.query_for_local_time("SYSTEM") {
+            context.local_time = self.server.ask::<Option<String>>(&query).await?.pop().flatten();
+        }
+
+        // A temporary table hides the table of its name. Only `CREATE` and `DROP` say which they mean.
+        let statement = Statement::parse(&text, &event.schema(), context.dialect);
+        let is_plain = matches!(
+            statement.effect,
+            Effect::DropTables(_) | Effect::DropSchema(_) | Effect::CreateTable { .. }
+        ) && statement.model().is_none();
+        if self.flags & OF_SESSION != 0 && !is_plain && statement.concerns(&self.rules) {
+            return Err(format!(
+                "it names a temporary table; skip it if it changes no other: {}",
+                excerpt(&text)
+            )
+            .into());
+        }
+
         self.bytes += text.len();
         self.definition =
             Some(Definition { text, schema: event.schema().into(), dialect: context.dialect, context });
@@ -343,6 +415,7 @@ impl Output for Collector {
     }
 
     async fn rotated(&mut self, start: FilePosition) -> crate::Outcome {
+        self.file.clone_from(&start.log);
         self.move_to(start).await
     }
 

@@ -4,7 +4,10 @@ mod changes;
 mod check;
 mod connection;
 mod context;
+mod cutover;
+mod defaults;
 mod fit;
+mod history;
 mod json;
 mod layout;
 mod log;
@@ -16,12 +19,15 @@ mod snapshot;
 mod source;
 mod sql;
 mod tidb;
+mod unseen;
 mod verify;
+mod xa;
 
 pub use check::{Finding, check};
 pub use connection::is_own_variable;
+pub use cutover::CutOver;
 pub use sql::is_word;
-pub use verify::{TableReport, verify};
+pub use verify::{TableReport, Verdict, verify};
 
 use super::{
     FullOutcome, config,
@@ -35,9 +41,11 @@ use mysql_async::prelude::Queryable as _;
 use progress::Meter;
 use quorate_migration::{
     error::{Error, Outcome},
+    fit::Gate,
+    options::Options,
     position::Position,
     rules::Rules,
-    servers::{Catalog, Report, Servers, Table},
+    servers::{Catalog, History, Report, Servers, Table},
     subtask::{Mode, Subtask},
     task::{Instance, Precondition, Task},
 };
@@ -52,10 +60,12 @@ use std::{
     sync::{Arc, LazyLock},
     time::Duration,
 };
-use tokio::{runtime::Runtime, task::JoinSet};
+use tokio::{runtime::Runtime, sync::Mutex, task::JoinSet};
 
 /// How often the masters are told the progress.
 const REPORT_PERIOD: Duration = Duration::from_millis(200);
+/// How long a worker tries to fence its target after a run. The server may have a large transaction to roll back.
+const FENCE_TIME: Duration = Duration::from_secs(20);
 
 /// Migrations have threads of their own: a large row keeps one busy for seconds, which must not delay a heartbeat.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(Runtime::new);
@@ -70,6 +80,8 @@ pub struct Target {
     task: Task,
     instance: Instance,
     rules: Rules,
+    /// Whether the load leaves a row out if the target has its key.
+    ignores_duplicates: bool,
 }
 
 impl Target {
@@ -77,11 +89,19 @@ impl Target {
     ///
     /// # Errors
     /// The task has nothing for the source, or one of its rules is invalid.
-    pub fn new(name: &str, source: &str, task: Task, password: &str) -> Outcome<Arc<Self>> {
+    pub fn new(
+        name: &str,
+        source: &str,
+        task: Task,
+        options: &Options,
+        password: &str,
+    ) -> Outcome<Arc<Self>> {
         let missing =
             || Error::Permanent(format!("the config of task {name} has nothing for source {source}"));
         let instance = task.instances.get(source).ok_or_else(missing)?.clone();
-        let rules = Rules::new(&task, &instance).map_err(Error::Permanent)?;
+        let rules = Rules::new(&task, &instance)
+            .and_then(|rules| rules.with_options(options))
+            .map_err(Error::Permanent)?;
 
         let endpoint = Endpoint::new(&task.target, password);
         Ok(Arc::new(Self {
@@ -91,7 +111,17 @@ impl Target {
             task,
             instance,
             rules,
+            ignores_duplicates: options.ignoring_duplicates.contains(source),
         }))
+    }
+
+    /// Where the subtask begins without a load. `from` is what the masters have for that.
+    async fn beginning(&self, source: &mut Source, from: &str) -> Outcome<Position> {
+        match self.instance.start_gtids.clone() {
+            Some(gtids) if source.server.enable_gtid => source.position_after(gtids).await,
+            _ if from.is_empty() => source.end().await,
+            _ => source.position(from).await,
+        }
     }
 
     /// What the names of the subtask's locks begin with. Such a name holds for a whole server, and may have 64 characters.
@@ -117,6 +147,9 @@ struct Databases {
     /// Where the subtask is to begin without a load.
     from: String,
     meter: Arc<Meter>,
+    unit: Unit,
+    /// A connection to the source, by which a load asks for its history at each table.
+    historian: Mutex<Option<Source>>,
 }
 
 impl Servers for Databases {
@@ -129,6 +162,10 @@ impl Servers for Databases {
 
     async fn catalog(&self) -> Outcome<Catalog> {
         let mut source = Source::connect(&self.server).await?;
+        if let Some(unseen) = source.unseen(&self.target).await?.into_iter().find(|unseen| unseen.is_named) {
+            return Err(Error::Permanent(unseen.why));
+        }
+
         let catalog = source.catalog(&self.target.rules).await?;
         if !self.target.task.ignores(Precondition::BinlogDb) {
             let schemas: Vec<_> = catalog.schemas.iter().map(|(name, _)| name.clone()).collect();
@@ -146,23 +183,25 @@ impl Servers for Databases {
         for table in tables {
             // The snapshot will notice that it was defined anew.
             let Some(layout) = source.layout(table).await? else { continue };
-            if let Some(why) = fit::refusal(&session, table, &layout) {
-                return Err(Error::Permanent(why));
-            }
-
-            // Without a load, the log may yet create it.
             let name = self.target.rules.route(&table.name)?;
-            if self.target.task.ignores(Precondition::TableSchema)
-                || session.text_of_definition(&name).await?.is_none()
-            {
-                continue;
-            }
-            let mismatches = fit::mismatches(&source, (table, &layout), &mut session, &name).await?;
-            if !mismatches.is_empty() {
-                return Err(Error::Permanent(format!("{}; {}", mismatches.join("; "), fit::ADVICE)));
+            if let Some(why) = fit::refusal(&mut session, table, &layout, &name).await? {
+                return Err(Error::Permanent(why));
             }
         }
         Ok(())
+    }
+
+    async fn gate(&self) -> Outcome<Option<Gate>> {
+        Ok(Some(fit::gate(&Source::connect(&self.server).await?.settings, &self.target)))
+    }
+
+    async fn history(&self, after: &Position) -> Outcome<History> {
+        let mut historian = self.historian.lock().await;
+        let source = match &mut *historian {
+            Some(source) => source,
+            none => none.insert(Source::connect(&self.server).await?),
+        };
+        source.history(&self.target.rules, after).await
     }
 
     async fn end_snapshots(&self) -> Outcome {
@@ -175,12 +214,10 @@ impl Servers for Databases {
 
     async fn position(&self, text: &str) -> Outcome<Position> {
         let mut source = Source::connect(&self.server).await?;
-
-        match self.target.instance.start_gtids.clone() {
-            _ if !text.is_empty() => source.position(text).await,
-            Some(gtids) if self.server.enable_gtid => source.position_after(gtids).await,
-            _ if self.from.is_empty() => source.end().await,
-            _ => source.position(&self.from).await,
+        if text.is_empty() {
+            self.target.beginning(&mut source, &self.from).await
+        } else {
+            source.position(text).await
         }
     }
 
@@ -197,6 +234,7 @@ impl Servers for Databases {
 
     async fn session(&self) -> Outcome<Session> {
         let mut session = Session::open(&self.target).await?;
+        session.unit = Some(self.unit.clone());
         session.create_records().await.map(|()| session)
     }
 
@@ -211,12 +249,12 @@ impl Servers for Databases {
 
 /// Runs a subtask whose target is a database, until it is told to stop.
 pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask) -> FullOutcome {
-    let task = config::task(assigned)?;
+    let (task, options) = config::task(assigned)?;
     let Upstream::Mysql(server) = upstream else {
         return Err(WorkerError::Lasting("its source is a file, and its target a database".to_owned()).into());
     };
-    let target =
-        Target::new(&assigned.task, &assigned.source, task, &unit.work.target_password).map_err(to_worker)?;
+    let target = Target::new(&assigned.task, &assigned.source, task, &options, &unit.work.target_password)
+        .map_err(to_worker)?;
 
     let subtask = Subtask {
         epoch: unit.work.epoch,
@@ -228,7 +266,14 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
         order: order::last(unit.order(), assigned)?,
     };
     let meter = Arc::<Meter>::default();
-    let databases = Databases { server, target, from: assigned.from.clone(), meter: Arc::clone(&meter) };
+    let databases = Databases {
+        server,
+        target: Arc::clone(&target),
+        from: assigned.from.clone(),
+        meter: Arc::clone(&meter),
+        unit: unit.clone(),
+        historian: Mutex::default(),
+    };
     let mut migration = JoinSet::new();
     migration.spawn_on(
         async move { quorate_migration::run(&databases, &subtask).await },
@@ -236,29 +281,47 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
     );
 
     let mut ticks = tokio::time::interval(REPORT_PERIOD);
-    loop {
-        let ended = tokio::select! {
+    let ended = loop {
+        tokio::select! {
             biased;
-            () = unit.stopped() => Some(Ok(())),
-            _ = ticks.tick() => None,
-            Some(joined) = migration.join_next() => Some(joined.unwrap_or_else(|error| Err(Error::Permanent(error.to_string())))),
-        };
-
-        // The load has no dump on this worker, so the source may move at any time.
-        if let Some(progress) = meter.progress() {
-            let text = progress.to_string();
-            unit.report(progress::to_message(progress), text, true).await;
+            () = unit.stopped() => break Ok(()),
+            _ = ticks.tick() => report(unit, &meter, false).await,
+            Some(joined) = migration.join_next() => break joined.unwrap_or_else(|error| Err(Error::Permanent(error.to_string()))),
         }
+    };
 
-        match ended {
-            None => {}
-            Some(Ok(())) => return Ok(()),
-            Some(Err(Error::Permanent(why))) if meter.is_at_transaction() => {
-                return Err(FullWorkerError::AtTransaction(why));
-            }
-            Some(Err(error)) => return Err(to_worker(error).into()),
-        }
+    // The target may still be running what the migration has sent.
+    let is_fenced = tokio::select! {
+        () = async { while unit.may_write() { ticks.tick().await; } } => false,
+        () = tokio::time::sleep(FENCE_TIME) => false,
+        is_fenced = async {
+            migration.shutdown().await;
+            meter.progress().is_some() && fence(unit, &target).await.is_ok()
+        } => is_fenced,
+    };
+    report(unit, &meter, is_fenced).await;
+
+    match ended {
+        Ok(()) => Ok(()),
+        Err(Error::Permanent(why)) if meter.is_at_transaction() => Err(FullWorkerError::AtTransaction(why)),
+        Err(error) => Err(to_worker(error).into()),
     }
+}
+
+async fn fence(unit: &Unit, target: &Arc<Target>) -> Outcome {
+    let mut session = Session::open(target).await?;
+    session.unit = Some(unit.clone());
+    quorate_migration::fence::<Databases>(session, unit.work.epoch).await
+}
+
+async fn report(unit: &Unit, meter: &Meter, is_fenced: bool) {
+    let Some(progress) = meter.progress() else { return };
+    let text = progress.to_string();
+    let mut message = progress::to_message(progress);
+    message.is_fenced = is_fenced;
+
+    // The load has no dump on this worker, so the source may move at any time.
+    unit.report(message, text, true).await;
 }
 
 const fn mode(mode: pb::TaskMode) -> Mode {

@@ -14,13 +14,19 @@ use super::{
 use mysql_async::prelude::{FromRow, Queryable as _};
 use quorate_migration::{
     error::{Error, Outcome},
+    fit::Warning,
+    gate,
     limits::LANES,
-    name::TableName,
-    servers::{self, Expectation, Write},
+    name::{TableName, quote},
+    record::{self, CHECKPOINT, Checkpoint},
+    servers::{self, Expectation, Halt, Write},
+    task::Precondition,
 };
+use quorate_net::worker::Unit;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 /// The table in the meta schema that has the records of all tasks.
@@ -29,6 +35,12 @@ const RECORDS: &str = "quorate_records";
 const LANE_SECONDS: u32 = 60;
 /// `ER_NO_SUCH_THREAD`.
 const ENDED_ALREADY: u16 = 1094;
+/// The name of the record of a [`Halt`], and of the lock without which that does not count.
+const HALT: &str = "halt";
+/// How often a sync that stands still asks whether it may go on.
+const HALT_POLL: Duration = Duration::from_millis(20);
+/// After so many seconds of silence, the server ends a session that asks for a halt.
+const HALT_SECONDS: u32 = 30;
 
 pub(super) struct Session {
     target: Arc<Target>,
@@ -37,14 +49,79 @@ pub(super) struct Session {
     tables: BTreeMap<TableName, TargetTable>,
     /// Each column that a foreign key refers to.
     references: Option<Vec<(TableName, String)>>,
+    /// The tables that are known to have their columns in the source's order.
+    ordered: BTreeSet<TableName>,
+    /// Those of the last statement that was executed.
+    warnings: Vec<Warning>,
+    /// The run under whose lease it writes. `None`: it is an operator's.
+    pub(super) unit: Option<Unit>,
 }
 
 impl Session {
     pub(super) async fn open(target: &Arc<Target>) -> Outcome<Self> {
-        let connection = Connection::open(&target.endpoint, &target.task.target.session).await?;
+        let mut connection = Connection::open(&target.endpoint, &target.task.target.session).await?;
+        connection.may_round = target.task.ignores(Precondition::TableSchema);
         tidb::require_version(&target.endpoint.name, &connection.settings)?;
 
-        Ok(Self { target: Arc::clone(target), connection, tables: BTreeMap::new(), references: None })
+        Ok(Self {
+            target: Arc::clone(target),
+            connection,
+            tables: BTreeMap::new(),
+            references: None,
+            ordered: BTreeSet::new(),
+            warnings: Vec::new(),
+            unit: None,
+        })
+    }
+
+    /// A worker that was frozen may not have heard that its task is stopped, and then no successor has fenced it.
+    fn require_lease(&self) -> Outcome {
+        if self.unit.as_ref().is_none_or(Unit::may_write) {
+            return Ok(());
+        }
+        Err(Error::Transient("the worker's lease has ended".to_owned()))
+    }
+
+    /// The checkpoint of any subtask of the task.
+    pub(super) async fn checkpoint(&mut self, of: &Target) -> Outcome<Option<Checkpoint>> {
+        if self.text_of_definition(&self.records_table()).await?.is_none() {
+            return Ok(None);
+        }
+        self.query::<String>(&self.select_record(of, CHECKPOINT))
+            .await?
+            .pop()
+            .as_deref()
+            .map(record::decode)
+            .transpose()
+    }
+
+    fn select_record(&self, of: &Target, name: &str) -> String {
+        format!(
+            "SELECT value FROM {} WHERE {} AND name = {}",
+            self.records_table(),
+            records_of(of),
+            bytes(name)
+        )
+    }
+
+    /// Whether a worker runs the subtask.
+    pub(super) async fn has_worker(&mut self) -> Outcome<bool> {
+        Ok(self.query::<Option<u64>>(&format!("SELECT IS_USED_LOCK({})", self.lock_name(0))).await? != [None])
+    }
+
+    /// Asks the worker for a halt, or withdraws that. It also ends with this session.
+    pub(super) async fn ask_for(&mut self, halt: Option<&Halt>) -> Outcome {
+        if halt == Some(&Halt::Now) {
+            self.run_own(&format!("SET wait_timeout = {HALT_SECONDS}")).await?;
+
+            let lock = format!("SELECT GET_LOCK({}, {HALT_SECONDS})", self.lock_name(HALT));
+            if self.query::<Option<u8>>(&lock).await? != [Some(1)] {
+                return Err(Error::Transient("another comparison of this task is just beginning".to_owned()));
+            }
+        }
+
+        let value = halt.map(|halt| serde_json::to_string(halt).expect("a halt has only texts and numbers"));
+        servers::Session::set_record(self, HALT, value.as_deref()).await
     }
 
     pub(super) fn records_table(&self) -> TableName {
@@ -72,11 +149,8 @@ impl Session {
     /// Deletes all records of the subtask.
     pub(super) async fn remove_records(&mut self) -> Outcome {
         self.create_records().await?;
-        self.run_own(&format!("DELETE FROM {} WHERE {}", self.records_table(), self.own_records())).await
-    }
-
-    fn own_records(&self) -> String {
-        format!("task = {} AND source = {}", bytes(&self.target.name), bytes(&self.target.source))
+        self.run_own(&format!("DELETE FROM {} WHERE {}", self.records_table(), records_of(&self.target)))
+            .await
     }
 
     /// Runs a statement that is not about the user's data.
@@ -89,8 +163,8 @@ impl Session {
         rows.map_err(|error| lasting(self.target.endpoint.refused(&error, query.as_bytes())))
     }
 
-    /// The name of a lane's lock.
-    fn lock_name(&self, lane: u32) -> String {
+    /// The name of the lock of a lane, or of a halt.
+    fn lock_name(&self, lane: impl std::fmt::Display) -> String {
         format!("'{}{lane}'", self.target.lock_prefix())
     }
 
@@ -149,6 +223,15 @@ impl Session {
             self.find_references(&write.table).await?;
         }
 
+        let goes_by_order =
+            !write.rows.table.has_names && !self.target.task.ignores(Precondition::TableSchema);
+        if goes_by_order && !self.ordered.contains(&write.table) {
+            let columns =
+                Vec::from_iter(self.tables[&write.table].layout.columns.iter().map(|it| it.name.clone()));
+            gate::require_order::<Databases>(self, &write.table, &columns).await?;
+            self.ordered.insert(write.table.clone());
+        }
+
         let table = &self.tables[&write.table];
         let is_parent = needs_references && table.referenced.as_ref().is_some_and(|it| !it.is_empty());
         if is_parent && write.expectation == Expectation::AnyRows && self.target.instance.safe_mode {
@@ -177,10 +260,26 @@ impl Session {
         }
     }
 
+    async fn run_and_note(&mut self, statement: &str) -> Outcome {
+        self.require_lease()?;
+        self.connection.run(statement.as_bytes()).await?;
+        self.warnings = self.connection.warnings().await?;
+        Ok(())
+    }
+
     /// Sets the variables of a source's session. Returns the statement that sets them back.
     async fn enter(&mut self, context: &Context, statement: &str) -> Outcome<String> {
-        let assignments =
-            context.assignments(statement, &self.connection.settings, &self.target.task.time_zone)?;
+        let target = Arc::clone(&self.target);
+        let mut own_zone = None;
+        for zone in context.zones(&self.connection.settings, &target.task.time_zone) {
+            if let Some(query) = context.query_for_local_time(zone)
+                && self.query::<Option<String>>(&query).await?.first() == Some(&context.local_time)
+            {
+                own_zone.get_or_insert(zone);
+            }
+        }
+
+        let assignments = context.assignments(statement, &self.connection.settings, own_zone)?;
         let set = Vec::from_iter(assignments.iter().map(|(name, value)| format!("{name} = {value}")));
         self.connection.run(format!("SET {}", set.join(", ")).as_bytes()).await?;
 
@@ -199,12 +298,17 @@ impl Session {
     }
 }
 
+fn records_of(subtask: &Target) -> String {
+    format!("task = {} AND source = {}", bytes(&subtask.name), bytes(&subtask.source))
+}
+
 fn bytes(text: &str) -> String {
     sql::hex_string(sql::BINARY, text.as_bytes())
 }
 
 impl servers::Session<Databases> for Session {
     async fn evict(&mut self) -> Outcome {
+        self.require_lease()?;
         if self.connection.settings.is_tidb() {
             return tidb::evict(&mut self.connection, &self.target.lock_prefix()).await;
         }
@@ -243,22 +347,17 @@ impl servers::Session<Databases> for Session {
     }
 
     async fn commit(&mut self) -> Outcome {
+        self.require_lease()?;
         self.run_own("COMMIT AND NO CHAIN NO RELEASE").await
     }
 
     async fn roll_back(&mut self) -> Outcome {
-        self.connection.discard();
-        self.run_own("ROLLBACK AND NO CHAIN NO RELEASE").await
+        self.connection.roll_back().await
     }
 
     async fn record(&mut self, name: &str, locks: bool) -> Outcome<Option<String>> {
         let lock = if locks { " FOR UPDATE" } else { "" };
-        let query = format!(
-            "SELECT value FROM {} WHERE {} AND name = {}{lock}",
-            self.records_table(),
-            self.own_records(),
-            bytes(name)
-        );
+        let query = self.select_record(&self.target, name) + lock;
         Ok(self.query(&query).await?.pop())
     }
 
@@ -267,7 +366,7 @@ impl servers::Session<Databases> for Session {
         let name = bytes(name);
 
         let statement = match value.map(sql::text) {
-            None => format!("DELETE FROM {table} WHERE {} AND name = {name}", self.own_records()),
+            None => format!("DELETE FROM {table} WHERE {} AND name = {name}", records_of(&self.target)),
             Some(value) => format!(
                 "INSERT INTO {table} VALUES ({}, {}, {name}, {value}) ON DUPLICATE KEY UPDATE value = {value}",
                 bytes(&self.target.name),
@@ -290,12 +389,19 @@ impl servers::Session<Databases> for Session {
     }
 
     async fn insert(&mut self, table: &TableName, rows: &Values, replaces: bool) -> Outcome {
-        self.describe(table).await?;
+        let ignores = self.target.ignores_duplicates;
+        let layout = &self.describe(table).await?.layout;
 
-        let verb = if replaces { "REPLACE" } else { "INSERT" };
-        let sql = [format!("{verb} INTO {table}").as_bytes(), &rows.sql].concat();
-        let modes = Modes { cascades: false, has_invalid_enum: rows.has_invalid_enum };
-        self.connection.queue(&Statement { sql, modes, ..Statement::default() }).await?;
+        let verb = if replaces && !ignores { "REPLACE" } else { "INSERT" };
+        let mut sql = [format!("{verb} INTO {table}").as_bytes(), &rows.sql].concat();
+        // `INSERT IGNORE` would also cut values to fit.
+        if let Some(column) = layout.stored().first().filter(|_| ignores) {
+            sql.extend(format!(" ON DUPLICATE KEY UPDATE {0} = {0}", quote(&column.name)).bytes());
+        }
+
+        let empty_enums = rows.empty_enums;
+        let modes = Modes { cascades: false, has_invalid_enum: empty_enums > 0 };
+        self.connection.queue(&Statement { sql, modes, empty_enums, ..Statement::default() }).await?;
         self.connection.flush().await
     }
 
@@ -313,14 +419,30 @@ impl servers::Session<Databases> for Session {
 
     async fn execute(&mut self, text: &str, context: Option<&Context>) -> Outcome {
         self.tables.clear();
+        self.ordered.clear();
         self.references = None;
         self.connection.set_modes(Modes::default());
         self.connection.flush().await?;
 
-        let Some(context) = context else { return self.connection.run(text.as_bytes()).await };
+        let Some(context) = context else { return self.run_and_note(text).await };
         let leave = self.enter(context, text).await?;
-        let result = self.connection.run(text.as_bytes()).await;
+        let result = self.run_and_note(text).await;
         self.run_own(&leave).await.and(result)
+    }
+
+    fn warnings(&mut self) -> Vec<Warning> {
+        std::mem::take(&mut self.warnings)
+    }
+
+    async fn halt(&mut self, waits: bool) -> Outcome<Option<Halt>> {
+        if waits {
+            tokio::time::sleep(HALT_POLL).await;
+        }
+
+        let Some(text) = self.record(HALT, false).await? else { return Ok(None) };
+        let holder =
+            self.query::<Option<u64>>(&format!("SELECT IS_USED_LOCK({})", self.lock_name(HALT))).await?;
+        (holder != [None]).then(|| record::decode(&text)).transpose()
     }
 
     async fn definition(&mut self, name: &TableName) -> Outcome<Option<String>> {

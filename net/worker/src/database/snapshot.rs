@@ -1,7 +1,9 @@
 //! A consistent read of a source, as chunks of SQL.
 
 use super::{
-    Databases, Target, json,
+    Databases, Target,
+    connection::EMPTY_ENUMS,
+    json,
     layout::{self, Column, Kind},
     ranges::{self, Range},
     source::Source,
@@ -21,12 +23,16 @@ use quorate_migration::{
 };
 use quorate_net::rt::Tasks;
 use siphasher::sip::SipHasher13;
+use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 
-const BEGIN: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT; \
+pub(super) const BEGIN: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT; \
     SAVEPOINT start";
 /// How long MySQL waits for the lock of a table, and keeps it for a silent worker, in seconds. Its writers wait meanwhile.
 const LOCK_SECONDS: u32 = 5;
+/// How often MariaDB must name a position, beyond twice as often as any other, and how often it is asked at most.
+const POSITION_LEAD: u32 = 20;
+const POSITION_READINGS: u32 = 1_000;
 /// `ER_TABLE_DEF_CHANGED` and `ER_NO_SUCH_TABLE`.
 const REDEFINED: [u16; 2] = [1412, 1146];
 
@@ -34,8 +40,14 @@ const REDEFINED: [u16; 2] = [1412, 1146];
 pub(super) struct Values {
     /// What follows the table's name in an `INSERT`.
     pub(super) sql: Vec<u8>,
-    /// Whether an `ENUM` has the value that stands for a wrong one, which a strict session refuses.
-    pub(super) has_invalid_enum: bool,
+    /// How often an `ENUM` has the value that stands for a wrong one, which a strict session refuses.
+    pub(super) empty_enums: usize,
+}
+
+impl Values {
+    const fn is_full(&self, bytes: usize) -> bool {
+        self.sql.len() >= bytes || self.empty_enums >= EMPTY_ENUMS
+    }
 }
 
 /// The next chunk of a table, or its end.
@@ -116,7 +128,7 @@ impl servers::Snapshot<Databases> for Snapshot {
 
 /// Begins the snapshot, and returns its position. MySQL does not know that, so the tables are locked until it has told where
 /// its log ends. Unlike `FLUSH TABLES WITH READ LOCK`, this lock is not held up by long reads, and holds up none.
-async fn begin_in_mysql(source: &mut Source, rules: &Rules) -> Outcome<Position> {
+pub(super) async fn begin_in_mysql(source: &mut Source, rules: &Rules) -> Outcome<Position> {
     let (_, statuses) = source.statuses(rules).await?;
     let tables =
         Vec::from_iter(statuses.iter().filter(|it| !it.is_view).map(|it| format!("{} READ", it.name)));
@@ -144,9 +156,40 @@ async fn begin_in_mysql(source: &mut Source, rules: &Rules) -> Outcome<Position>
 }
 
 /// Begins the snapshot, and returns its position, which MariaDB knows without a lock.
-async fn begin_in_mariadb(source: &mut Source) -> Outcome<Position> {
+pub(super) async fn begin_in_mariadb(source: &mut Source) -> Outcome<Position> {
     let endpoint = &source.server.endpoint;
     endpoint.in_time(source.connection.query_drop(BEGIN)).await?;
+
+    let mut readings = Readings::default();
+    for _ in 0..POSITION_READINGS {
+        if let Some((log, offset)) = readings.add(read_position(source).await?) {
+            return source.identify(FilePosition { log, offset, fingerprint: None }, None).await;
+        }
+    }
+    Err(Error::Transient(format!(
+        "{}: other sessions keep overwriting the position of its snapshot",
+        source.server.endpoint.name
+    )))
+}
+
+/// MariaDB shows the position of a snapshot through one variable for all sessions, and any session that looks at the status
+/// overwrites that with its own. The right position is the one that keeps coming back.
+#[derive(Default)]
+struct Readings(BTreeMap<(String, u64), u32>);
+
+impl Readings {
+    /// Returns this position if it is far enough ahead of every other.
+    fn add(&mut self, position: (String, u64)) -> Option<(String, u64)> {
+        let count = self.0.remove(&position).unwrap_or(0) + 1;
+        let rival = self.0.values().copied().max().unwrap_or(0);
+
+        self.0.insert(position.clone(), count);
+        (count >= 2 * rival + POSITION_LEAD).then_some(position)
+    }
+}
+
+async fn read_position(source: &mut Source) -> Outcome<(String, u64)> {
+    let endpoint = &source.server.endpoint;
     let rows: Vec<Row> =
         endpoint.in_time(source.connection.query("SHOW STATUS LIKE 'binlog_snapshot_%'")).await?;
 
@@ -155,13 +198,8 @@ async fn begin_in_mariadb(source: &mut Source) -> Outcome<Position> {
         row.map(|row| layout::field(row, "Value"))
     };
     let offset = value("binlog_snapshot_position").and_then(|text| text.parse().ok());
-    let Some((log, offset)) = value("binlog_snapshot_file").zip(offset) else {
-        return Err(Error::Permanent(format!(
-            "{}: its snapshot has no position",
-            source.server.endpoint.name
-        )));
-    };
-    source.identify(FilePosition { log, offset, fingerprint: None }, None).await
+    let position = value("binlog_snapshot_file").zip(offset);
+    position.ok_or_else(|| Error::Permanent(format!("{}: its snapshot has no position", endpoint.name)))
 }
 
 struct Reader {
@@ -204,15 +242,14 @@ impl Reader {
         let mut result = source.connection.query_iter(query).await.map_err(failed)?;
         let mut next = result.next().await.map_err(failed)?;
         while next.is_some() {
-            let rows = Values { sql: head.clone().into_bytes(), has_invalid_enum: false };
+            let rows = Values { sql: head.clone().into_bytes(), empty_enums: 0 };
             let mut chunk = Chunk { rows, count: 0, last: Key::new() };
 
-            while let Some(row) =
-                next.take_if(|_| chunk.count == 0 || chunk.rows.sql.len() < self.chunk_bytes)
+            while let Some(row) = next.take_if(|_| chunk.count == 0 || !chunk.rows.is_full(self.chunk_bytes))
             {
                 push_row(&mut chunk, &columns, &row)?;
                 next = result.next().await.map_err(failed)?;
-                if next.is_none() || chunk.rows.sql.len() >= self.chunk_bytes {
+                if next.is_none() || chunk.rows.is_full(self.chunk_bytes) {
                     chunk.last = ranges::key_of(&row, &columns, &key);
                 }
             }
@@ -227,7 +264,7 @@ fn redefined(table: &Table) -> Error {
 }
 
 fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row) -> Outcome {
-    let Values { sql, has_invalid_enum } = &mut chunk.rows;
+    let Values { sql, empty_enums } = &mut chunk.rows;
     sql.extend_from_slice(if chunk.count == 0 { b"(" } else { b",(" });
     chunk.count += 1;
 
@@ -241,7 +278,7 @@ fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row) -> Outcom
             (Some(bytes), Some(charset)) => sql::push_string(sql, charset, bytes),
             (Some(digits), None) if sql::is_number(digits) => {
                 sql.extend_from_slice(digits);
-                *has_invalid_enum |= column.kind == Kind::Enum && digits == b"0";
+                *empty_enums += usize::from(column.kind == Kind::Enum && digits == b"0");
                 // Without an exponent, the literal is a decimal.
                 if column.kind == Kind::Real && !digits.contains(&b'e') {
                     sql.extend_from_slice(b"e0");
@@ -258,4 +295,22 @@ fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row) -> Outcom
     }
     sql.push(b')');
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_counts_only_if_it_keeps_coming_back() {
+        let settle = |offset: fn(u64) -> u64| {
+            let mut readings = Readings::default();
+            (0..POSITION_READINGS.into())
+                .find_map(|turn| Some(readings.add((String::new(), offset(turn)))?.1))
+        };
+
+        assert_eq!(settle(|turn| if turn < 10 { 9 } else { 4 }), Some(4));
+        assert_eq!(settle(|turn| if turn % 5 == 1 { 4 } else { 100 + turn }), Some(4));
+        assert_eq!(settle(|turn| turn % 2), None);
+    }
 }

@@ -1,6 +1,9 @@
 //! Asks a source for its tables and its positions.
 
-use super::layout::{self, Column, Layout, Status};
+use super::{
+    defaults,
+    layout::{self, Column, Layout, Status},
+};
 use crate::{
     Position as FilePosition,
     endpoint::from_worker,
@@ -99,7 +102,10 @@ impl Source {
             catalog.rows += status.rows;
 
             // The table was dropped after it was listed.
-            let Some(Described { table, with_counter, .. }) = self.table(status).await? else { continue };
+            let Some(Described { table, with_counter, layout }) = self.table(status).await? else { continue };
+            let with_counter =
+                defaults::exact(&mut self.connection, &table.name, &layout, with_counter).await;
+            let with_counter = with_counter.map_err(|error| self.failed(&error))?;
 
             if with_counter != table.definition {
                 catalog.with_counters.insert(table.name.clone(), with_counter);
@@ -218,6 +224,14 @@ impl Source {
     pub(super) async fn end(&mut self) -> Outcome<Position> {
         let status = self.first_row(self.settings.status_query()).await?;
         self.position_in(status.as_ref()).await
+    }
+
+    /// The same without transaction ids, for which MariaDB reads its file.
+    pub(super) async fn end_of_file(&mut self) -> Outcome<Position> {
+        let status = self.first_row(self.settings.status_query()).await?;
+        let FilePosition { log, offset, .. } =
+            self.server.position_in(status.as_ref()).map_err(from_worker)?;
+        Ok(Position { log, offset, ..Position::default() })
     }
 
     /// The position in the answer to [`Settings::status_query`].

@@ -9,8 +9,8 @@ pub(super) const BINARY: &str = "binary";
 /// column has another character set.
 pub(super) fn push_string(sql: &mut Vec<u8>, charset: &str, bytes: &[u8]) {
     sql.push(b'_');
-    // Older servers know it by this name alone.
-    sql.extend_from_slice(if charset == "utf8mb3" { "utf8" } else { charset }.as_bytes());
+    // MySQL warns at each use of these two names, and their characters have the same bytes in utf8mb4.
+    sql.extend_from_slice(if matches!(charset, "utf8mb3" | "utf8") { "utf8mb4" } else { charset }.as_bytes());
     sql.push(b'\'');
 
     // No character of UTF-8 has an ASCII byte inside, so each is seen as itself.

@@ -2,10 +2,11 @@
 
 import json
 import pathlib
+import subprocess
 from typing import Any
 
 from databases import Database, MariaDb
-from members import wait_until
+from members import run, wait_until
 from migration import Migration
 
 
@@ -46,6 +47,9 @@ class Copy:
         self.source = source
         self.target = target
         self.name = name
+        # The schema that a route leads to, and the tables that the task leaves out or lets differ.
+        self.routed = name
+        self.apart: tuple[str, ...] = ()
         self.files = f"{name}.json db.json"
 
     def write(self, instance: dict[str, object] | None = None, **keys: object) -> None:
@@ -63,6 +67,10 @@ class Copy:
     def start(self, instance: dict[str, object] | None = None, **keys: object) -> None:
         self.write(instance, **keys)
         self.cluster(f"task start {self.name}.json")
+
+    def command(self, verb: str, *flags: str) -> subprocess.CompletedProcess[str]:
+        """Runs `task check`, `verify` or `cutover`."""
+        return run(*self.cluster.words, "task", verb, *self.files.split(), *flags, check=False, seconds=180)
 
     def status(self) -> dict[str, Any]:
         (status,) = self.cluster.json(f"task status {self.name} -s db")["subtasks"]
@@ -86,8 +94,10 @@ class Copy:
 
     def assert_equal(self, passing: tuple[str, ...] = ()) -> None:
         self.catch_up(passing)
-        wanted = contents(self.source, self.name)
-        found = contents(self.target, self.name)
+        wanted, found = (
+            {table: rows for table, rows in contents(db, schema).items() if table not in self.apart}
+            for db, schema in ((self.source, self.name), (self.target, self.routed))
+        )
 
         assert wanted and sorted(found) == sorted(wanted)
         for table, rows in wanted.items():

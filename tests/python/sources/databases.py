@@ -1,7 +1,10 @@
 """Real servers of MariaDB and MySQL, and a task that follows one."""
 
+import contextlib
 import json
 import pathlib
+import subprocess
+from collections.abc import Iterator
 from typing import Any
 
 from members import PORTS, run, wait_until
@@ -45,9 +48,28 @@ class Database:
         self.server = self.cluster.start(*self.daemon, *place, *FLAGS, *flags)
         self.server.says("ready for connections")
 
-    def __call__(self, sql: str) -> list[list[str]]:
+    def words(self) -> tuple[object, ...]:
         flags = ("--no-defaults", "--user=root", "--default-character-set=utf8mb4", "--skip-column-names")
-        said = run(*self.client, *flags, f"--socket={self.directory}/socket", stdin=sql).stdout
+        return (*self.client, *flags, f"--socket={self.directory}/socket")
+
+    @contextlib.contextmanager
+    def repeating(self, sql: str) -> Iterator[None]:
+        """Runs statements again and again on another connection, which has ended when the block has."""
+        quiet = subprocess.DEVNULL
+        with subprocess.Popen(["yes", f"{sql}; DO GET_LOCK('repeating', 0);"], stdout=subprocess.PIPE) as feed:
+            client = subprocess.Popen(list(map(str, self.words())), stdin=feed.stdout, stdout=quiet)
+            try:
+                wait_until("the first round", lambda: self("SELECT IS_FREE_LOCK('repeating')") == [["0"]])
+                yield
+                assert client.poll() is None, f"it has failed: {sql}"
+            finally:
+                client.kill()
+                client.wait()
+                feed.kill()
+        self("DO GET_LOCK('repeating', 60)")
+
+    def __call__(self, sql: str) -> list[list[str]]:
+        said = run(*self.words(), stdin=sql).stdout
         return [line.split("\t") for line in said.splitlines()]
 
     def file(self, password: str = "secret", **keys: object) -> str:

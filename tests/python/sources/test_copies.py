@@ -3,38 +3,10 @@
 import json
 
 import pytest
-from copies import Copy, connect
-from databases import MariaDb
 from fleet import has
 from members import run, wait_until
-from migration import started
 
 pytestmark = pytest.mark.stage("mariadb")
-SYSTEM_SCHEMAS = {"mysql", "sys", "information_schema", "performance_schema"}
-
-
-@pytest.fixture(scope="module")
-def servers():
-    with started() as cluster:
-        source, target = MariaDb(cluster, "source"), MariaDb(cluster, "target", "--server-id=2")
-        connect(cluster, source, target)
-        cluster.worker("w")
-        yield cluster, source, target
-
-
-@pytest.fixture
-def copy(servers):
-    """A task of the schema s, whose table t has three rows."""
-    cluster, source, target = servers
-    source("CREATE DATABASE s; CREATE TABLE s.t (id INT PRIMARY KEY, v TEXT)")
-    source("INSERT INTO s.t VALUES (1, 'a'), (2, 'b'), (3, 'c')")
-    yield Copy(cluster, source, target, "s")
-
-    run(*cluster.words, "task", "pause", "s", check=False)
-    run(*cluster.words, "task", "stop", "s", check=False)
-    for db in source, target:
-        schemas = {row[0] for row in db("SHOW DATABASES")} - SYSTEM_SCHEMAS
-        db("SET foreign_key_checks = 0;" + "".join(f"DROP DATABASE `{schema}`;" for schema in schemas))
 
 
 def test_an_error_pauses_at_its_transaction_until_it_is_mended_skipped_or_replaced(copy):
@@ -258,7 +230,7 @@ def test_a_task_of_dms_routes_runs_and_shows_its_lag(copy):
     copy.error("shard_mode")
 
     cluster.http("POST", "/api/v1/tasks/s/stop", {})
-    has(cluster.http("PUT", "/api/v1/tasks/s", {"task": task})["check_result"], "enhance_online_schema_change has no")
+    assert "check_result" not in cluster.http("PUT", "/api/v1/tasks/s", {"task": task})
     cluster.http("POST", "/api/v1/tasks/s/start", {})
     copy.assert_equal(("shard_mode",))
 

@@ -1,6 +1,6 @@
 """Random tables are copied into a real server while they change and workers fail.
 
-`COPY_SEEDS=100..120 cargo xtask mariadb -- -k random_migration` tries other seeds.
+`COPY_SEEDS=100..120 cargo xtask databases` tries other seeds on MariaDB, and `cargo xtask mariadb -- -k random_migration` on MySQL.
 """
 
 import functools
@@ -18,9 +18,12 @@ from migration import started
 from test_values import collations_of
 from workload import Workload
 
-pytestmark = pytest.mark.stage("mariadb")
-
-SEEDS = range(*map(int, os.environ.get("COPY_SEEDS", "0..2").split("..")))
+KINDS = [
+    pytest.param(MariaDb, marks=pytest.mark.stage("databases")),
+    *(pytest.param(kind, marks=pytest.mark.stage("mariadb")) for kind in (MySql8, MySql)),
+]
+# Those of MariaDB take about two minutes.
+SEEDS = {MariaDb: "0..5", MySql8: "0..2", MySql: "0..2"}
 ROUNDS = 5
 # After these, the load is left to finish.
 LOAD_ROUNDS = 3
@@ -65,7 +68,53 @@ def running_unit(copy, workers):
     return status["worker"] == workers.name and has_written and status["unit"]
 
 
-@pytest.mark.parametrize("kind", [MariaDb, MySql8, MySql])
+def start(copy, dice):
+    """Starts the task, with a filter, a table that is left out, and perhaps a route."""
+    copy.routed = dice.choice([copy.name, f"routed_{copy.name}"])
+    copy.apart = ("archive", "left_out")
+    own = {"schema-pattern": copy.name}
+
+    # Chunks of one row make the load long enough for faults.
+    tuning = {"mydumper": {"statement-size": 1}, "loader": {"pool-size": dice.randint(1, 4)}}
+    copy.start(
+        {**tuning, "route-rules": ["all"], "filter-rules": ["keep"]},
+        block_allow_list={"own": {"do-dbs": [copy.name], "ignore-tables": [{"db-name": "*", "tbl-name": "left_out"}]}},
+        routes={"all": {**own, "target-schema": copy.routed}},
+        filters={"keep": {**own, "table-pattern": "archive", "events": ["delete", "truncate"], "action": "Ignore"}},
+        online_ddl=dice.random() < 0.7,
+    )
+
+
+def migrate(copy, workers, workload):
+    """Runs one seed. Yields what each worker was doing when it was stopped."""
+    dice, source = workload.dice, copy.source
+    session = f"SET sql_mode = '', time_zone = '+00:00', innodb_strict_mode = OFF; USE {copy.name};"
+    source(f"SET GLOBAL binlog_row_metadata = {dice.choice(['FULL', 'MINIMAL'])}")
+    source(f"CREATE DATABASE {copy.name}; {session} {workload.beginning()}")
+    start(copy, dice)
+
+    for number in range(ROUNDS):
+        if number == LOAD_ROUNDS:
+            copy.catch_up(PASSING)
+        yield wait_until("a run", functools.partial(running_unit, copy, workers), 120)
+        workers.thaw()
+        if dice.random() < 0.5:
+            source(session + workload.round())
+
+        workers.stop(freezes=dice.random() < 0.4)
+        workers.start()
+        source(session + workload.round() + (workload.archive() if number >= LOAD_ROUNDS else ""))
+
+    copy.assert_equal(PASSING)
+    assert len(copy.target(f"SELECT * FROM {copy.routed}.archive")) == workload.archived
+    workers.thaw()
+    has(copy.cluster(f"task cutover {copy.files} --idle=1ms --accept-filtered"), "rows are equal", "`left_out`")
+
+    source(f"DROP DATABASE {copy.name}")
+    copy.target(f"DROP DATABASE {copy.routed}")
+
+
+@pytest.mark.parametrize("kind", KINDS)
 def test_a_random_migration_ends_with_equal_tables(kind):
     with started() as cluster:
         source = kind(cluster, "source", *gtid_flags(kind), "--default-time-zone=+03:00")
@@ -73,36 +122,17 @@ def test_a_random_migration_ends_with_equal_tables(kind):
         connect(cluster, source, target)
         collations = collations_of(source)
         workers = Workers(cluster)
-        interrupted = []
+        interrupted = set()
 
-        for seed in SEEDS:
-            dice = random.Random(seed)
-            cluster("source update -", source.file(enable_gtid=seed % 2 == 0))
-            source(f"SET GLOBAL binlog_row_metadata = {dice.choice(['FULL', 'MINIMAL'])}")
+        # A monitor, whose looks at the status overwrite what MariaDB shows of a snapshot.
+        with source.repeating("SHOW GLOBAL STATUS; DO SLEEP(0.1)"):
+            for seed in range(*map(int, os.environ.get("COPY_SEEDS", SEEDS[kind]).split(".."))):
+                print("seed", seed)
+                dice = random.Random(seed)
+                cluster("source update -", source.file(enable_gtid=seed % 2 == 0))
+                source("FLUSH LOGS")
 
-            workload = Workload(dice, Columns(dice, kind is MariaDb, collations, has_vectors=kind is MySql))
-            session = f"SET sql_mode = '', time_zone = '+00:00', innodb_strict_mode = OFF; USE s{seed};"
-            source(f"CREATE DATABASE s{seed}; {session} {workload.beginning()}")
+                workload = Workload(dice, Columns(dice, kind is MariaDb, collations, has_vectors=kind is MySql))
+                interrupted.update(migrate(Copy(cluster, source, target, f"s{seed}"), workers, workload))
 
-            # Chunks of one row make the load long enough for faults.
-            copy = Copy(cluster, source, target, f"s{seed}")
-            copy.start({"mydumper": {"statement-size": 1}, "loader": {"pool-size": dice.randint(1, 4)}})
-            for number in range(ROUNDS):
-                if number == LOAD_ROUNDS:
-                    copy.catch_up(PASSING)
-                interrupted.append(wait_until("a run", functools.partial(running_unit, copy, workers), 120))
-                workers.thaw()
-                if dice.random() < 0.5:
-                    source(session + workload.round())
-
-                workers.stop(freezes=dice.random() < 0.4)
-                workers.start()
-                source(session + workload.round())
-
-            print(f"after seed {seed}, workers were stopped at", interrupted)
-            copy.assert_equal(PASSING)
-            workers.thaw()
-            has(cluster(f"task verify {copy.files}"), "rows are equal")
-            cluster(f"task stop {copy.name}")
-
-        assert set(interrupted) == {"load", "sync"}
+        assert interrupted == {"load", "sync"}

@@ -23,7 +23,18 @@ CREATE TABLE a_child (id INT, parent INT, PRIMARY KEY (parent, id),
 CREATE TABLE orphan (id INT PRIMARY KEY, parent INT,
     FOREIGN KEY (parent) REFERENCES parent (id) ON DELETE SET NULL ON UPDATE SET NULL);
 CREATE TABLE tree (id INT PRIMARY KEY, up INT, FOREIGN KEY (up) REFERENCES tree (id) ON DELETE CASCADE);
+CREATE TABLE left_out (id INT) ENGINE = MyISAM;
+CREATE TABLE archive (id INT PRIMARY KEY);
 """
+# What another connection may have set.
+SETTINGS = [
+    "auto_increment_increment = 3",
+    "sql_quote_show_create = 0",
+    "sql_select_limit = 1",
+    "explicit_defaults_for_timestamp = OFF",
+    "collation_server = latin2_bin",
+    "lc_time_names = de_DE",
+]
 
 
 @dataclass
@@ -38,6 +49,8 @@ class Workload:
         self.kinds = columns.every_kind()
         self.numbers = itertools.count()
         self.tables: dict[str, Table] = {}
+        # The rows that the table archive has ever had.
+        self.archived = 0
 
     def beginning(self) -> str:
         """Creates and fills tables that have one column of each kind between them."""
@@ -112,7 +125,7 @@ class Workload:
         columns = self.tables[name].columns
         new = f"n{next(self.numbers)}"
 
-        match self.dice.randrange(9):
+        match self.dice.randrange(12):
             case 0:
                 return self.create(self.dice.sample(self.kinds, 3))
             case 1 if len(self.tables) > 4:
@@ -137,10 +150,29 @@ class Workload:
                 return f"SET time_zone = '{zone}'; ALTER TABLE {name} ADD {column}; SET time_zone = '+00:00';"
             case 7:
                 return f"""SET sql_mode = 'ANSI_QUOTES'; CREATE INDEX "{new}" ON "{name}" (k); SET sql_mode = '';"""
+            case 8:
+                shadow, trash = (f"_{name}_{end}" for end in self.dice.choice([("gho", "del"), ("new", "old")]))
+                return (
+                    f"CREATE TABLE {shadow} LIKE {name}; ALTER TABLE {shadow} ADD {new} INT DEFAULT 7;"
+                    f"SET sql_mode = NO_AUTO_VALUE_ON_ZERO; INSERT INTO {shadow} SELECT *, 7 FROM {name}; SET sql_mode = '';"
+                    f"RENAME TABLE {name} TO {trash}, {shadow} TO {name}; DROP TABLE {trash};"
+                )
+            case 9:
+                action = self.dice.choice(["CASCADE", "SET NULL"])
+                key = f"FOREIGN KEY (up) REFERENCES parent (id) ON DELETE {action} ON UPDATE {action}"
+                return (
+                    f"CREATE TABLE {new} (id INT PRIMARY KEY, up INT); INSERT INTO {new} SELECT id, id FROM parent;"
+                    f"ALTER TABLE {new} ADD {key};"
+                )
             case _:
                 columns[new] = self.dice.choice(self.kinds)
                 return f"ALTER TABLE {name} ADD {new} {columns[new].type} FIRST;"
 
+    def archive(self) -> str:
+        """A row that only the target keeps."""
+        self.archived += 1
+        return f"INSERT INTO archive VALUES ({self.archived}); {self.dice.choice(['DELETE FROM', 'TRUNCATE'])} archive;"
+
     def round(self) -> str:
-        steps = [self.definition if self.dice.random() < 0.15 else self.transaction for _ in range(12)]
-        return "".join(step() for step in steps)
+        steps = [self.definition if self.dice.random() < 0.2 else self.transaction for _ in range(12)]
+        return f"SET {self.dice.choice(SETTINGS)}; INSERT INTO left_out VALUES (1);" + "".join(step() for step in steps)

@@ -60,7 +60,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 43] = [
+pub(crate) static STAGES: [Stage; 44] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -82,6 +82,8 @@ pub(crate) static STAGES: [Stage; 43] = [
         step: Step { name: "lint-sim", load: Simulates, needs: &[CLIPPY], after: &[], action: Call(checks::lint_simulated) } },
     Stage { tier: CI, about: "a data migration with real workers and files; the routes of DM",
         step: Step { name: "sources", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON], action: Pytest("sources") } },
+    Stage { tier: CI, about: "seeds of a migration between real servers of MariaDB",
+        step: Step { name: "databases", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &MARIADB], action: Pytest("sources") } },
     Stage { tier: CI, about: "certificates, logins, the right to each route, limits and floods",
         step: Step { name: "security", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD], action: Pytest("security") } },
     Stage { tier: CI, about: "etcd's real clients, beside a real etcd",

@@ -6,7 +6,10 @@ use super::{
     log::RowsEvent,
     sql,
 };
-use crate::binlog::{bytes::Input, rows::Image, table::Layout as Stored, value::Cell};
+use crate::{
+    binlog::{bytes::Input, rows::Image, table::Layout as Stored, value::Cell},
+    mysql::Flavor,
+};
 use quorate_migration::{
     error::{Error, Outcome},
     name::{TableName, quote},
@@ -61,6 +64,7 @@ pub(super) enum RowChange {
 pub(super) struct TargetTable {
     pub(super) name: TableName,
     pub(super) layout: Layout,
+    pub(super) flavor: Flavor,
     /// The places of the columns that foreign keys refer to. `None`: that was not asked yet.
     pub(super) referenced: Option<Vec<usize>>,
 }
@@ -310,7 +314,11 @@ impl<'a> Renderer<'a> {
             (Cell::Binary(bytes), _) => sql::push_string(sql, sql::BINARY, bytes),
             (Cell::Text { bytes, .. }, _) => {
                 let charset = self.event.charsets[shared.in_log].as_deref().or(shared.column.charset());
-                sql::push_string(sql, charset.unwrap_or(sql::BINARY), bytes);
+                sql::push_string(
+                    sql,
+                    sql::charset_for(self.table.flavor, charset.unwrap_or(sql::BINARY)),
+                    bytes,
+                );
             }
 
             (Cell::Ready(value), Stored::Timestamp { .. } | Stored::OldTimestamp) => {

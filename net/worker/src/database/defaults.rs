@@ -46,13 +46,24 @@ pub(super) async fn exact(
             continue;
         }
 
-        // The join gives a row even for an empty table.
         let name = quote(&column.name);
         let widening = if is_float { " + 0e0" } else { "" };
-        let query = format!(
-            "SELECT DEFAULT({name}){widening} FROM (SELECT 1) AS one LEFT JOIN (SELECT {name} FROM {table} LIMIT 1) AS own ON TRUE"
-        );
-        let Some(Some(value)) = connection.query_first::<Option<Vec<u8>>, _>(query).await? else { continue };
+        // An empty table has no row to ask. MariaDB answers for the first of these, and MySQL for the second.
+        let rows = [
+            format!("(SELECT 1) AS one LEFT JOIN (SELECT {name} FROM {table} LIMIT 1) AS own ON TRUE"),
+            format!("(SELECT {name}, COUNT(*) FROM {table} WHERE FALSE) AS own"),
+        ];
+
+        let mut value: Option<Vec<u8>> = None;
+        for row in rows {
+            if value.is_none() {
+                value = connection
+                    .query_first(format!("SELECT DEFAULT({name}){widening} FROM {row}"))
+                    .await?
+                    .flatten();
+            }
+        }
+        let Some(value) = value else { continue };
 
         match column.charset() {
             Some(charset) => definition.replace_range(place, &sql::hex_string(charset, &value)),

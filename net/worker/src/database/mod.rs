@@ -209,7 +209,8 @@ impl Servers for Databases {
     }
 
     async fn snapshot(&self) -> Outcome<(Snapshot, Position)> {
-        Snapshot::begin(&self.server, &self.target).await
+        let flavor = Session::open(&self.target).await?.connection.settings.flavor();
+        Snapshot::begin(&self.server, &self.target, flavor).await
     }
 
     async fn position(&self, text: &str) -> Outcome<Position> {

@@ -191,7 +191,15 @@ impl Session {
             if let Some(obstacle) = status.and_then(|status| status.obstacle.as_ref()) {
                 return Err(Error::Rejected(format!("{name} cannot be written in the target: {obstacle}")));
             }
-            self.tables.insert(name.clone(), TargetTable { name: name.clone(), layout, referenced: None });
+            self.tables.insert(
+                name.clone(),
+                TargetTable {
+                    name: name.clone(),
+                    layout,
+                    flavor: self.connection.settings.flavor(),
+                    referenced: None,
+                },
+            );
         }
         Ok(&self.tables[name])
     }

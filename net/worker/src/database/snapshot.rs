@@ -61,7 +61,8 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) async fn begin(server: &Server, target: &Target) -> Outcome<(Self, Position)> {
+    /// `flavor` is the target's.
+    pub(super) async fn begin(server: &Server, target: &Target, flavor: Flavor) -> Outcome<(Self, Position)> {
         let mut source = Source::connect(server).await?;
         // By this lock, a later run finds the session. Galera has no such locks, and the load does not depend on it.
         let mark = format!("DO GET_LOCK({}, {LOCK_SECONDS})", lock_name(target));
@@ -76,8 +77,12 @@ impl Snapshot {
 
         let (tables, mut requests) = mpsc::channel::<(Table, Option<Key>)>(1);
         let (sender, chunks) = mpsc::channel(1);
-        let mut reader =
-            Reader { source: Some(source), chunk_bytes: target.instance.chunk_bytes as usize, sender };
+        let mut reader = Reader {
+            source: Some(source),
+            chunk_bytes: target.instance.chunk_bytes as usize,
+            flavor,
+            sender,
+        };
         let mut task = Tasks::default();
         task.spawn(async move {
             while let Some((table, after)) = requests.recv().await {
@@ -206,6 +211,8 @@ struct Reader {
     /// `None` only while it is dropped.
     source: Option<Source>,
     chunk_bytes: usize,
+    /// The target's.
+    flavor: Flavor,
     sender: mpsc::Sender<Read>,
 }
 
@@ -247,7 +254,7 @@ impl Reader {
 
             while let Some(row) = next.take_if(|_| chunk.count == 0 || !chunk.rows.is_full(self.chunk_bytes))
             {
-                push_row(&mut chunk, &columns, &row)?;
+                push_row(&mut chunk, &columns, &row, self.flavor)?;
                 next = result.next().await.map_err(failed)?;
                 if next.is_none() || chunk.rows.is_full(self.chunk_bytes) {
                     chunk.last = ranges::key_of(&row, &columns, &key);
@@ -263,7 +270,7 @@ fn redefined(table: &Table) -> Error {
     Error::Redefined(format!("{} was defined anew while it was to be loaded", table.name))
 }
 
-fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row) -> Outcome {
+fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row, target: Flavor) -> Outcome {
     let Values { sql, empty_enums } = &mut chunk.rows;
     sql.extend_from_slice(if chunk.count == 0 { b"(" } else { b",(" });
     chunk.count += 1;
@@ -275,7 +282,7 @@ fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row) -> Outcom
         match (ranges::bytes_at(row, place), column.charset()) {
             (None, _) => sql.extend_from_slice(b"NULL"),
             (Some(text), _) if column.kind == Kind::Json => json::push(sql, text),
-            (Some(bytes), Some(charset)) => sql::push_string(sql, charset, bytes),
+            (Some(bytes), Some(charset)) => sql::push_string(sql, sql::charset_for(target, charset), bytes),
             (Some(digits), None) if sql::is_number(digits) => {
                 sql.extend_from_slice(digits);
                 *empty_enums += usize::from(column.kind == Kind::Enum && digits == b"0");

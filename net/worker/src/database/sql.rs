@@ -1,6 +1,6 @@
 //! Writes values as SQL. All sessions of a migration read SQL as utf8mb4, with backslashes as escapes.
 
-use crate::binlog::value::hex_digits;
+use crate::{binlog::value::hex_digits, mysql::Flavor};
 
 /// The name of the character set that stands for bytes.
 pub(super) const BINARY: &str = "binary";
@@ -9,8 +9,8 @@ pub(super) const BINARY: &str = "binary";
 /// column has another character set.
 pub(super) fn push_string(sql: &mut Vec<u8>, charset: &str, bytes: &[u8]) {
     sql.push(b'_');
-    // MySQL warns at each use of these two names, and their characters have the same bytes in utf8mb4.
-    sql.extend_from_slice(if matches!(charset, "utf8mb3" | "utf8") { "utf8mb4" } else { charset }.as_bytes());
+    // Older servers know it by this name alone.
+    sql.extend_from_slice(if charset == "utf8mb3" { "utf8" } else { charset }.as_bytes());
     sql.push(b'\'');
 
     // No character of UTF-8 has an ASCII byte inside, so each is seen as itself.
@@ -19,6 +19,12 @@ pub(super) fn push_string(sql: &mut Vec<u8>, charset: &str, bytes: &[u8]) {
         sql.extend(piece.last().filter(|byte| matches!(byte, b'\'' | b'\\')));
     }
     sql.push(b'\'');
+}
+
+/// The character set in which a target gets the values of another. MySQL warns at each literal of utf8mb3, whose characters have
+/// the same bytes in utf8mb4. MariaDB does not warn, and may refuse a full value that it has to convert.
+pub(super) fn charset_for(target: Flavor, charset: &str) -> &str {
+    if target == Flavor::MySql && matches!(charset, "utf8mb3" | "utf8") { "utf8mb4" } else { charset }
 }
 
 /// A text as a literal, which means the same in every `sql_mode`.

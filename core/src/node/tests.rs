@@ -200,20 +200,6 @@ impl Cluster {
         self.now.time = end;
     }
 
-    /// What a node finds on its disk.
-    fn recovered(&self, node: NodeId) -> Recovered {
-        let mut recovered = Recovered::default();
-        for write in &self.writes[&node] {
-            recovered.hard_state = write.hard_state.unwrap_or(recovered.hard_state);
-            recovered.voters = write.voters.clone().unwrap_or(recovered.voters);
-            for entry in &write.entries {
-                recovered.entries.retain(|kept| kept.index < entry.index);
-                recovered.entries.push(entry.clone());
-            }
-        }
-        recovered
-    }
-
     fn leader(&self) -> NodeId {
         let leads = |(id, node): (&NodeId, &Node)| (node.raft.role() == Role::Leader).then_some(*id);
         self.nodes.iter().filter(|(id, _)| !self.cut.contains(id)).find_map(leads).expect("somebody leads")
@@ -311,7 +297,7 @@ fn a_sole_voter_leads_at_once_unless_it_has_voted_for_another() {
         cluster.run(Timing::default().heartbeat);
         assert_eq!(cluster.leader(), sole);
 
-        let mut recovered = cluster.recovered(sole);
+        let mut recovered = cluster.recovered(sole.0);
         recovered.hard_state.vote = Some(vote);
         cluster.nodes.insert(sole, Node::full(config(1, 1), recovered, 5, cluster.now, None));
         cluster.run(Timing::default().heartbeat);
@@ -456,7 +442,7 @@ fn a_restarted_node_recovers_its_log_and_waits_for_its_peers() {
     let leader = cluster.leader();
     let session = cluster.session(leader);
     assert!(matches!(cluster.put(leader, session, 1, "a"), Some(Reply::Put(_))));
-    let recovered = cluster.recovered(leader);
+    let recovered = cluster.recovered(leader.0);
     let node = Node::full(config(leader.0, 3), recovered, 5, cluster.now, None);
     assert!(!node.raft.has_vote());
     cluster.nodes.insert(leader, node);

@@ -124,6 +124,12 @@ impl Process {
         let writer = self.units.values().find(|it| gives_up && it.target().is_some());
         ledger.hold(Rule::OneWriter, writer.is_none(), || format!("{ask:?} is sent while {writer:?} runs"));
 
+        if let Request::Added(added) = &request
+            && let Some(v2::added_request::Body::WorkerHeartbeat(beat)) = &added.body
+        {
+            beat.progress.iter().for_each(|progress| self.obedience.reports(ledger, progress, &self.units));
+        }
+
         self.obedience.asked = (number, now);
         self.outbox = Some((number, request));
     }
@@ -284,6 +290,17 @@ impl Migration {
             2 => UnitEnd::Failed("the target is gone".to_owned()),
             _ => return Some(unit.progress(id)),
         };
+
+        // A unit with a database fences that before it ends.
+        if unit.has_reported && unit.work.subtask.as_ref().is_some_and(|it| it.target.is_empty()) {
+            let mut last = unit.progress(id);
+            if let FullWorkerInput::Progress { measured, .. } = &mut last {
+                measured.is_fenced = true;
+                self.step(ledger, client, last);
+            }
+        }
+
+        let process = self.processes.get_mut(&client)?;
         let unit = process.units.remove(&id)?;
         process.obedience.ended(now, &unit, &end);
         Some(WorkerInput::Ended(id, end).into())

@@ -111,6 +111,22 @@ impl Obedience {
         });
     }
 
+    /// `task stop` believes a worker that says that it has paused.
+    pub(super) fn reports(
+        &self,
+        ledger: &mut Ledger,
+        progress: &v2::Progress,
+        units: &BTreeMap<UnitId, Unit>,
+    ) {
+        let is_it = |identity: &Identity| identity.0 == progress.source && identity.2 == progress.task;
+        let runs = units.values().any(|unit| is_it(&identity_of(&unit.work)));
+        let is_to_run = self.told.iter().any(|(identity, told)| is_it(identity) && told.runs);
+
+        ledger.hold(Rule::WorkerObeys, progress.paused.is_none() || !(runs || is_to_run), || {
+            format!("{progress:?} is reported of a unit that runs, or is to: {self:?}")
+        });
+    }
+
     pub(super) fn check(&self, ledger: &mut Ledger, now: Time, units: &BTreeMap<UnitId, Unit>) {
         let unwanted =
             units.values().find(|it| it.ends.is_none() && !self.wants(now, &identity_of(&it.work)));

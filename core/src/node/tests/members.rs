@@ -260,7 +260,7 @@ fn a_learner_without_the_log_does_not_vote() {
 
 impl Cluster {
     /// What the directory of a node holds.
-    fn recovered(&self, node: u64) -> Recovered {
+    pub(super) fn recovered(&self, node: u64) -> Recovered {
         let mut recovered = Recovered::default();
         for write in &self.writes[&NodeId(node)] {
             recovered.hard_state = write.hard_state.unwrap_or(recovered.hard_state);

@@ -9,10 +9,9 @@ use crate::{
     record,
     rules::Rules,
     servers::{Servers, Session, Table},
-    statement::Effect,
+    statement::{Effect, Shape, Statement},
     writer::Writer,
 };
-use std::collections::BTreeSet;
 
 const ADVICE: &str = "alter the target's table and resume, or add table_schema to ignore-checking-items";
 
@@ -21,19 +20,19 @@ fn order_key(target: &TableName) -> String {
     format!("columns/{target}")
 }
 
-/// Checks a table on what the target has now. `unknown`: the words of statements that lie between the two.
+/// Checks a table on what the target has now. `between`: the `ALTER`s that lie between the two.
 pub(crate) async fn admit<S: Servers>(
     gate: Gate,
     rules: &Rules,
     writer: &mut Writer<S>,
     mut wanted: Wanted<'_>,
-    unknown: &BTreeSet<String>,
+    between: &[Shape],
 ) -> Outcome {
     let target = rules.route(wanted.name)?;
     // The log may yet create the table. Otherwise its first row pauses the task.
     let Some(definition) = writer.session().definition(&target).await? else { return Ok(()) };
 
-    wanted.shape.forget(unknown);
+    between.iter().for_each(|change| wanted.shape.forget(change));
     if let Some(key) = gate.cascades(&wanted.shape).find(|key| !rules.selects(&key.parent)) {
         return Err(Error::Permanent(format!(
             "{} cannot be copied: it would miss what cascades from {}, which the task leaves out",
@@ -45,7 +44,7 @@ pub(crate) async fn admit<S: Servers>(
     }
 
     let mut copy = shape_of(&target, &definition).map_err(misfit)?;
-    copy.forget(unknown);
+    between.iter().for_each(|change| copy.forget(change));
     let misfits = gate.misfits(rules, &wanted, &target, &copy);
     if !misfits.is_empty() {
         return Err(misfit(misfits.join("; ")));
@@ -74,31 +73,56 @@ pub(crate) async fn admit_all<S: Servers>(
     servers.require_fit(tables).await?;
     let Some(gate) = servers.gate().await? else { return Ok(()) };
 
-    let mut history = None;
+    let history = match position {
+        Some(position) => Some(servers.history(position).await?),
+        None => None,
+    };
+    let statements = Vec::from_iter(history.iter().flat_map(|history| history.statements()));
+
     for Table { name, definition, .. } in tables {
-        let shape = shape_of(name, definition).map_err(Error::Permanent)?;
-        let wanted = Wanted { name, shape, has_run: false };
+        let mut shape = shape_of(name, definition).map_err(Error::Permanent)?;
+        let Some((name, between)) = trace_back(rules, name, &statements) else { continue };
 
-        // The log since then may be long, so it is read only to excuse a table.
-        let position = match (admit(gate, rules, writer, wanted.clone(), &BTreeSet::new()).await, position) {
-            (Ok(()), _) => continue,
-            (Err(Error::Permanent(_)), Some(position)) => position,
-            (Err(error), _) => return Err(error),
-        };
-        if history.is_none() {
-            history = Some(servers.history(position).await?);
+        for key in &mut shape.cascades {
+            if let Some((parent, _)) = trace_back(rules, &key.parent, &statements) {
+                key.parent = parent;
+            }
         }
-
-        let statements = history.iter().flat_map(|history| history.statements());
-        let statements = Vec::from_iter(statements.filter(|statement| statement.subjects().contains(&name)));
-        let is_another =
-            statements.iter().any(|it| it.moves_rows() || matches!(it.effect, Effect::CreateTable { .. }));
-        if !is_another {
-            admit(gate, rules, writer, wanted, &statements.iter().flat_map(|it| it.words()).collect())
-                .await?;
+        if rules.selects(&name) {
+            admit(gate, rules, writer, Wanted { name: &name, shape, has_run: false }, &between).await?;
         }
     }
     Ok(())
+}
+
+/// The name that a table had before these statements, and its `ALTER`s among them. `None`: one of them creates it, and takes it
+/// through the gate.
+fn trace_back(
+    rules: &Rules,
+    name: &TableName,
+    statements: &[Statement<'_>],
+) -> Option<(TableName, Vec<Shape>)> {
+    let mut name = name;
+    let mut changes = Vec::new();
+
+    for statement in statements.iter().rev() {
+        match &statement.effect {
+            Effect::RenameTables(pairs) => {
+                name = pairs.iter().rev().fold(name, |name, (old, new)| if new == name { old } else { name });
+            }
+            Effect::AlterTable { table, renamed, .. } if renamed.as_ref().unwrap_or(table) == name => {
+                changes.extend(statement.shape());
+                name = table;
+            }
+            // The copy of an online change is the table that it has replaced.
+            Effect::CreateTable { table, .. } if table == name && !statement.is_conditional() => {
+                name = statement.model().filter(|_| rules.is_helper(table))?;
+            }
+            Effect::DropTables(dropped) if dropped.contains(name) => return None,
+            _ => {}
+        }
+    }
+    Some((name.clone(), changes))
 }
 
 /// Passes what is known of the order of a table's columns on to one that is made of it.

@@ -32,6 +32,7 @@ pub mod statement;
 pub mod subtask;
 mod sync;
 pub mod task;
+mod warned;
 mod writer;
 
 pub use writer::{cut_over, fence};
@@ -59,6 +60,7 @@ pub async fn run<S: Servers>(servers: &S, subtask: &Subtask) -> Outcome {
 
 async fn run_once<S: Servers>(servers: &S, subtask: &Subtask) -> Outcome {
     let mut writer = Writer::claim(servers, subtask.epoch, subtask.has_begun).await?;
+    warned::require_resumed(servers, &mut writer).await?;
     scope::require_tables(subtask, &mut writer).await?;
     scope::adopt(servers, subtask, &mut writer).await?;
 

@@ -220,6 +220,11 @@ impl Rules {
         self.selects(&TableName::of_schema(&name.schema)).then_some(groups.get(1)?.as_str())
     }
 
+    /// The expressions for the tables of online changes.
+    pub(crate) fn helper_patterns(&self) -> Vec<String> {
+        self.shadow_tables.iter().chain(&self.trash_tables).map(|regex| regex.as_str().to_owned()).collect()
+    }
+
     /// Whether this is a table of an online change, and so left out.
     #[must_use]
     pub fn is_helper(&self, name: &TableName) -> bool {
@@ -231,9 +236,11 @@ impl Rules {
     pub(crate) fn with_scope(
         &self,
         Scope { case_sensitive, selection, routes }: Scope,
+        helper_patterns: &[String],
     ) -> Result<Self, String> {
         let task = Task { meta_schema: self.meta_schema.clone(), case_sensitive, ..Task::default() };
-        Self::new(&task, &Instance { selection, routes, ..Instance::default() })
+        let rules = Self::new(&task, &Instance { selection, routes, ..Instance::default() })?;
+        Ok(Self { trash_tables: all(helper_patterns, |text| helper_pattern(text))?, ..rules })
     }
 
     fn is_reserved(&self, schema: &str) -> bool {

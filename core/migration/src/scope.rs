@@ -6,19 +6,38 @@ use crate::{
     record::{self, SCOPE},
     servers::{Servers, Session, Table},
     subtask::{Mode, Subtask},
-    writer::Writer,
+    writer::{TableEdits, Writer},
 };
+use serde::{Deserialize, Serialize};
 
-/// Stores the subtask's scope in the target. Fails if that would add a table whose rows the target lacks.
+/// The name of the record of [`Terms`].
+const TERMS: &str = "terms";
+
+/// What decides about a subtask's tables besides its scope.
+#[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Terms {
+    helper_patterns: Vec<String>,
+    trusts_target: bool,
+}
+
+/// Stores the subtask's scope in the target. Fails if that would add a table whose rows the target lacks, or if a table
+/// does not pass the gate under it.
 pub(crate) async fn adopt<S: Servers>(servers: &S, subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
     let rules = &subtask.rules;
     let stored = writer.session().record(SCOPE, false).await?.as_deref().map(record::decode).transpose()?;
-    if stored.as_ref() == Some(&rules.scope) {
+    let stored_terms =
+        writer.session().record(TERMS, false).await?.as_deref().map(record::decode).transpose()?;
+    let stored_terms: Terms = stored_terms.unwrap_or_default();
+
+    let trusts_target = servers.gate().await?.is_some_and(|gate| gate.trusts_target);
+    let terms = Terms { helper_patterns: rules.helper_patterns(), trusts_target };
+    if stored.as_ref() == Some(&rules.scope) && stored_terms == terms {
         return Ok(());
     }
 
     if let Some(stored) = stored.filter(|_| writer.checkpoint.position.is_some()) {
-        let before = rules.with_scope(stored).map_err(Error::Permanent)?;
+        let before = rules.with_scope(stored, &stored_terms.helper_patterns).map_err(Error::Permanent)?;
         let is_added =
             |Table { name, .. }: &&Table| !before.selects(name) || before.route(name) != rules.route(name);
         let catalog = servers.catalog().await?;
@@ -32,16 +51,14 @@ pub(crate) async fn adopt<S: Servers>(servers: &S, subtask: &Subtask, writer: &m
             )));
         }
 
-        // A table that stays may have lost its parent.
-        let is_affected = |table: &&Table| {
-            is_added(table) || table.cascade_parents.iter().any(|parent| !rules.selects(parent))
-        };
-        let affected = Vec::from_iter(catalog.tables.iter().filter(is_affected));
         let position = writer.checkpoint.position.clone();
-        gate::admit_all(servers, rules, writer, &affected, position.as_ref()).await?;
+        gate::admit_all(servers, rules, writer, &Vec::from_iter(&catalog.tables), position.as_ref()).await?;
     }
 
-    writer.save_record(SCOPE, Some(&record::encode(&rules.scope))).await
+    writer.session().begin().await?;
+    writer.session().set_record(SCOPE, Some(&record::encode(&rules.scope))).await?;
+    writer.session().set_record(TERMS, Some(&record::encode(&terms))).await?;
+    writer.commit(writer.checkpoint.clone(), TableEdits::new()).await
 }
 
 /// Fails if a task is started again at an old checkpoint, whose tables are all gone from the target.

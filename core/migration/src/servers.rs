@@ -226,6 +226,11 @@ pub trait Servers: Sized + Sync {
     /// Connects to the target.
     fn session(&self) -> impl Future<Output = Outcome<Self::Session>> + Send;
 
+    /// A number that changes whenever an operator starts or resumes the subtask.
+    fn resumed(&self) -> u64 {
+        0
+    }
+
     /// Takes note of progress.
     fn report(&self, report: Report);
 

@@ -49,28 +49,24 @@ impl<S: Servers> Lane<S> {
     }
 }
 
-/// The checkpoint, if a run of this epoch may claim it. An operator has no epoch, and always may.
-fn claimable(stored: Option<Checkpoint>, epoch: Option<u64>, has_begun: bool) -> Outcome<Checkpoint> {
-    match (stored, epoch) {
-        (None, _) if has_begun => Err(Error::Permanent(
+/// The checkpoint, if a run of this epoch may claim it.
+fn claimable(stored: Option<Checkpoint>, epoch: u64, has_begun: bool) -> Outcome<Checkpoint> {
+    match stored {
+        None if has_begun => Err(Error::Permanent(
             "the checkpoint is gone from the target's meta schema: bring it back, or stop the task and start it anew"
                 .to_owned(),
         )),
-        (Some(Checkpoint { claim, .. }), Some(epoch)) if claim.epoch > epoch => Err(Error::Permanent(format!(
+        Some(Checkpoint { claim, .. }) if claim.epoch > epoch => Err(Error::Permanent(format!(
             "the target was claimed in epoch {}, and this is {epoch}. If that was by another cluster, \
              `quorate task start --remove-meta` begins anew",
             claim.epoch
         ))),
-        (stored, _) => Ok(stored.unwrap_or_default()),
+        stored => Ok(stored.unwrap_or_default()),
     }
 }
 
 /// Ends the sessions of all earlier runs, and writes a new claim. Its transaction stays open.
-async fn take_over<S: Servers>(
-    session: &mut S::Session,
-    epoch: Option<u64>,
-    has_begun: bool,
-) -> Outcome<Checkpoint> {
+async fn take_over<S: Servers>(session: &mut S::Session, epoch: u64, has_begun: bool) -> Outcome<Checkpoint> {
     // A frozen worker may hold locks for ever. But a worker that is itself outdated leaves its successor alone.
     claimable(read_checkpoint::<S>(session, false).await?, epoch, has_begun)?;
     session.evict().await?;
@@ -78,8 +74,7 @@ async fn take_over<S: Servers>(
 
     session.begin().await?;
     let mut checkpoint = claimable(read_checkpoint::<S>(session, true).await?, epoch, has_begun)?;
-    checkpoint.claim =
-        Claim { epoch: epoch.unwrap_or(checkpoint.claim.epoch), run: checkpoint.claim.run + 1 };
+    checkpoint.claim = Claim { epoch, run: checkpoint.claim.run + 1 };
     session.set_record(CHECKPOINT, Some(&record::encode(&checkpoint))).await?;
     Ok(checkpoint)
 }
@@ -89,7 +84,7 @@ async fn take_over<S: Servers>(
 /// # Errors
 /// The target does not answer, or a worker of a later epoch has it.
 pub async fn fence<S: Servers>(mut session: S::Session, epoch: u64) -> Outcome {
-    take_over::<S>(&mut session, Some(epoch), true).await?;
+    take_over::<S>(&mut session, epoch, true).await?;
     session.commit().await
 }
 
@@ -98,7 +93,8 @@ pub async fn fence<S: Servers>(mut session: S::Session, epoch: u64) -> Outcome {
 /// # Errors
 /// The target does not answer, or has no checkpoint.
 pub async fn cut_over<S: Servers>(mut session: S::Session) -> Outcome {
-    let checkpoint = take_over::<S>(&mut session, None, true).await?;
+    // The highest epoch keeps out the workers of every version. The record tells them why.
+    let checkpoint = take_over::<S>(&mut session, u64::MAX, true).await?;
     session.set_record(CUT_OVER, Some(&record::encode(&checkpoint.position))).await?;
     session.commit().await
 }
@@ -114,11 +110,12 @@ impl<S: Servers> Writer<S> {
     /// Takes the target from all earlier runs. `has_begun`: the subtask is known to have a checkpoint.
     pub(crate) async fn claim(servers: &S, epoch: u64, has_begun: bool) -> Outcome<Self> {
         let mut session = servers.session().await?;
-        let checkpoint = take_over::<S>(&mut session, Some(epoch), has_begun).await?;
         if session.record(CUT_OVER, false).await?.is_some() {
             let why = "the target was cut over, and takes no more changes: `quorate task start --remove-meta` begins anew";
             return Err(Error::Permanent(why.to_owned()));
         }
+
+        let checkpoint = take_over::<S>(&mut session, epoch, has_begun).await?;
         session.commit().await?;
 
         let mut writer =

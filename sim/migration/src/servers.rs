@@ -57,6 +57,7 @@ pub(crate) struct Told {
 pub(crate) struct Models {
     pub(crate) world: Shared,
     pub(crate) rules: Rules,
+    pub(crate) resumed: u64,
     pub(crate) told: Mutex<Told>,
 }
 
@@ -157,6 +158,10 @@ impl Servers for Models {
             Some(Ok(Session { world: self.world.clone(), id: target.opened, has_warned: false }))
         })
         .await
+    }
+
+    fn resumed(&self) -> u64 {
+        self.resumed
     }
 
     fn report(&self, report: Report) {
@@ -446,7 +451,7 @@ impl servers::Session<Models> for Session {
     }
 
     async fn apply(&mut self, writes: &[Write<'_, (u64, RowChange)>]) -> Outcome {
-        if self.has_warned {
+        if self.has_warned || self.world.lock().awaits_resume {
             return Err(Error::Permanent("MG8: the run goes on after a warning of the target".to_owned()));
         }
 

@@ -13,6 +13,10 @@ pub(crate) struct World {
     pub(crate) target: Target,
     /// Whether connections are lost, and deadlocks happen.
     pub(crate) has_faults: bool,
+    /// How often an operator has resumed the task after a warning.
+    pub(crate) resumed: u64,
+    /// A run has ended at a warning, and nobody has resumed the task yet.
+    pub(crate) awaits_resume: bool,
     /// The most rows of a chunk.
     pub(crate) chunk_rows: u64,
     /// How often each rare thing has happened.

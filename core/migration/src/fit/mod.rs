@@ -3,7 +3,6 @@
 mod warnings;
 
 pub use warnings::Warning;
-pub(crate) use warnings::require_no_warning;
 
 use crate::{
     name::TableName,
@@ -26,7 +25,6 @@ pub struct Gate {
 }
 
 /// What is known of a table of the source.
-#[derive(Clone)]
 pub(crate) struct Wanted<'a> {
     pub(crate) name: &'a TableName,
     pub(crate) shape: Shape,
@@ -77,7 +75,8 @@ impl Gate {
 
         for column in &wanted.shape.columns {
             match copy.column(&column.name) {
-                Some(_) if wanted.has_run => {}
+                Some(_) if wanted.has_run || column.is_retyped => {}
+                None if column.is_optional => {}
                 Some(own) => wrong.extend(misfit(column, own).map(|what| format!("{target} {what}"))),
                 // The first row that names the column pauses the task.
                 None if self.has_names && (column.is_generated || !wanted.shape.is_whole) => {}
@@ -103,7 +102,7 @@ impl Gate {
         let is_known = |own: &&Cascade| {
             wanted.is_whole
                 || wanted.dropped_keys.contains(&own.name)
-                || wanted.cascades.iter().any(|key| key.columns == own.columns)
+                || wanted.cascades.iter().any(|key| key.is_inline && key.columns == own.columns)
         };
 
         self.cascades(wanted).all(|key| copy.cascades.iter().any(|own| repeats(rules, key, own)))
@@ -146,7 +145,8 @@ pub(crate) fn order<'a>(wanted: &'a Wanted<'_>, copy: &'a Shape) -> Vec<&'a str>
     }
 
     let mut names = copy.names();
-    for column in wanted.shape.columns.iter().filter(|_| !wanted.has_run) {
+    for column in wanted.shape.columns.iter().filter(|it| !wanted.has_run && copy.column(&it.name).is_some())
+    {
         let Some(place) = &column.place else { continue };
 
         names.retain(|name| *name != column.name);
@@ -187,6 +187,7 @@ mod tests {
             ("ALTER TABLE t CHANGE old e ENUM('new', 'it''s')", "lists other values"),
             ("ALTER TABLE t MODIFY a DECIMAL(9, 2)", "would change values"),
             ("ALTER TABLE t MODIFY a INT AFTER e", "in their order"),
+            ("ALTER TABLE t MODIFY IF EXISTS x INT, CHANGE IF EXISTS a a INT AFTER e", "in their order"),
             ("ALTER TABLE t MODIFY a INT NULL", "for NULL"),
             ("ALTER TABLE t MODIFY g INT DEFAULT (CAST(1 AS SIGNED))", "must compute g"),
             ("ALTER TABLE t DROP FOREIGN KEY up", "and no others"),

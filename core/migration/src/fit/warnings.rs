@@ -1,19 +1,21 @@
 //! Sorts the warnings of a target. A server warns where it has made something else of a value or a definition.
 
-use crate::error::{Error, Outcome, excerpt};
 use core::fmt;
 
 /// `WARN_DATA_TRUNCATED`.
 const TRUNCATED: u16 = 1265;
+/// `ER_CANT_DROP_FIELD_OR_KEY`, which is a note under `IF EXISTS`.
+const NOT_DROPPED: u16 = 1091;
 
 /// Warnings that say nothing about data.
-const HARMLESS: [u16; 20] = [
+#[rustfmt::skip]
+const HARMLESS: [u16; 22] = [
     // Words and character sets that are deprecated.
     1287, 1681, 3719, 3720, 3778, 3962, 4079, 4161, 6124,
     // A `sql_mode` that is out of fashion, a target that logs statements, and bytes in a literal.
     3135, 1592, 1300,
-    // How a table is stored: a hidden key for full text, the size of rows, ignored options, and indexes of no use.
-    124, 139, 1031, 1280, 1478, 1618, 1831, 3674,
+    // How a table is stored: a hidden key for full text, the size of rows and keys, ignored options, and indexes of no use.
+    124, 139, 1031, 1071, 1101, 1280, 1478, 1618, 1831, 3674,
 ];
 
 /// A line of `SHOW WARNINGS`.
@@ -31,12 +33,23 @@ impl Warning {
         Self { is_note: level == "Note", code, text }
     }
 
+    /// Finds the warning by which the target has made something else of a statement that defines data.
+    pub(crate) fn about_definition(warnings: &[Self]) -> Option<&Self> {
+        // The target may have that key under another name, and would go on cascading.
+        let kept_key = warnings
+            .iter()
+            .find(|warning| warning.code == NOT_DROPPED && warning.text.contains("FOREIGN KEY"));
+        warnings.iter().find(|warning| !warning.is_note && !HARMLESS.contains(&warning.code)).or(kept_key)
+    }
+
     /// Finds the warning by which a statement has changed a value. Each of its `empty_enums` has one, and is as the source has it.
     #[must_use]
     pub fn about_rows(warnings: &[Self], empty_enums: usize) -> Option<&Self> {
-        let harmful = warnings.iter().filter(|warning| !HARMLESS.contains(&warning.code));
-        // A note is also about data where it says that a decimal was rounded.
-        let other = harmful.clone().find(|warning| warning.code != TRUNCATED && !warning.is_note);
+        // A note may say that a decimal was rounded. Beside empty values, that may be a generated column's.
+        let counts = |warning: &&Self| !warning.is_note || (warning.code == TRUNCATED && empty_enums == 0);
+        let harmful = warnings.iter().filter(counts).filter(|warning| !HARMLESS.contains(&warning.code));
+
+        let other = harmful.clone().find(|warning| warning.code != TRUNCATED);
         other.or_else(|| harmful.filter(|warning| warning.code == TRUNCATED).nth(empty_enums))
     }
 }
@@ -44,17 +57,6 @@ impl Warning {
 impl fmt::Display for Warning {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "warning {} ({})", self.code, self.text)
-    }
-}
-
-/// Fails if the target may have made something else of a statement that defines data.
-pub(crate) fn require_no_warning(warnings: &[Warning], statement: &str) -> Outcome {
-    match warnings.iter().find(|warning| !warning.is_note && !HARMLESS.contains(&warning.code)) {
-        None => Ok(()),
-        Some(warning) => Err(Error::Permanent(format!(
-            "the target has run a statement with the {warning}; resume, and run `quorate task verify`: {}",
-            excerpt(statement)
-        ))),
     }
 }
 

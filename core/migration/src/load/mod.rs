@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 /// Loads what the target still lacks.
 pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
     servers.end_snapshots().await?;
-    plan::create_tables(writer).await?;
+    plan::create_tables(servers, writer).await?;
 
     // Definitions are not part of a snapshot. They are its own if they are the same before and after it.
     let catalog = servers.catalog().await?;
@@ -39,12 +39,12 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
         let why = "the task takes no schema that the source's user can see: check block-allow-list, and the right SELECT";
         return Err(Error::Permanent(why.to_owned()));
     }
-    let records = plan::prepare(subtask, writer, &again).await?;
+    let records = plan::prepare(servers, subtask, writer, &again).await?;
     let checkpoint =
         Checkpoint { position: Some(position.clone()), is_loading: true, ..writer.checkpoint.clone() };
     writer.save(checkpoint, writer::edits(records)).await?;
     servers.report(Report::Reached(position));
-    plan::create_tables(writer).await?;
+    plan::create_tables(servers, writer).await?;
 
     let is_waiting = |table: &&Table| writer.tables[&table.name].state == TableState::Waiting;
     let waiting = Vec::from_iter(catalog.tables.iter().filter(is_waiting));

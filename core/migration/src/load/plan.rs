@@ -2,12 +2,12 @@
 
 use crate::{
     error::{Error, Outcome},
-    fit::require_no_warning,
     name::TableName,
     record::{TableRecord, TableState},
     servers::{Catalog, Servers, Session, Table},
     statement::{Dialect, Statement},
     subtask::Subtask,
+    warned,
     writer::Writer,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +24,7 @@ pub(super) enum Unit<'a> {
 
 /// Plans the tables that have no record yet, and creates their schemas. Returns their records.
 pub(super) async fn prepare<S: Servers>(
+    servers: &S,
     subtask: &Subtask,
     writer: &mut Writer<S>,
     catalog: &Catalog,
@@ -68,7 +69,7 @@ pub(super) async fn prepare<S: Servers>(
         for target in targets {
             let text =
                 Statement::parse(definition, "", Dialect::default()).rewritten(|_| Ok(target.clone()))?;
-            create(writer, &target, &text).await?;
+            create(servers, writer, &target, &text).await?;
         }
     }
 
@@ -76,12 +77,12 @@ pub(super) async fn prepare<S: Servers>(
 }
 
 /// Creates the tables that are planned. Their records come first, because the source may change them before a run goes on.
-pub(super) async fn create_tables<S: Servers>(writer: &mut Writer<S>) -> Outcome {
+pub(super) async fn create_tables<S: Servers>(servers: &S, writer: &mut Writer<S>) -> Outcome {
     let mut created = Vec::new();
 
     for record in writer.tables.clone().into_values() {
         if let TableState::Planned(text) = &record.state {
-            create(writer, &record.target, text).await?;
+            create(servers, writer, &record.target, text).await?;
             created.push(TableRecord { state: TableState::Waiting, ..record });
         }
     }
@@ -109,7 +110,7 @@ async fn require_empty<S: Servers>(writer: &mut Writer<S>, records: &[TableRecor
 }
 
 /// Runs a `CREATE`, unless the target has that table or schema. Another source may create it meanwhile.
-async fn create<S: Servers>(writer: &mut Writer<S>, target: &TableName, text: &str) -> Outcome {
+async fn create<S: Servers>(servers: &S, writer: &mut Writer<S>, target: &TableName, text: &str) -> Outcome {
     let session = writer.session();
     if session.definition(target).await?.is_some() {
         return Ok(());
@@ -120,7 +121,8 @@ async fn create<S: Servers>(writer: &mut Writer<S>, target: &TableName, text: &s
         Err(Error::Rejected(why)) => {
             Err(Error::Permanent(format!("{why}; create {target} yourself, and resume")))
         }
-        result => result.and_then(|()| require_no_warning(&session.warnings(), text)),
+        Err(error) => Err(error),
+        Ok(()) => warned::note(servers, writer, text).await?.map_or(Ok(()), Err),
     }
 }
 

@@ -20,7 +20,6 @@ use crate::{
     rules::{Event, Rules},
 };
 use core::ops::Range;
-use std::collections::BTreeSet;
 use tokens::{Kind, Token};
 
 /// What a statement does.
@@ -226,12 +225,17 @@ impl<'a> Statement<'a> {
 
     /// Whether rows that a tool copies into a table with this change may get other values than the change itself gives them.
     pub(crate) fn differs_from_copying(&self) -> bool {
-        new_columns::depend_on_time(&self.body()) || self.shape().is_some_and(|shape| shape.renews_column())
-    }
+        let body = self.body();
+        let empties_partition = body
+            .array_windows()
+            .any(|[verb, next]| verb.is_any(&["DROP", "TRUNCATE"]) && next.is("PARTITION"));
+        // The tools copy by the names of columns, and know only `CHANGE` for a new name.
+        let renames = body.array_windows().any(|[verb, next]| verb.is("RENAME") && next.is("COLUMN"));
 
-    /// All words and names after its table's, in lower case. A column that is not among them stays as it is.
-    pub(crate) fn words(&self) -> BTreeSet<String> {
-        self.body().iter().filter_map(Token::name).collect()
+        empties_partition
+            || renames
+            || new_columns::depend_on_time(&body)
+            || self.shape().is_some_and(|shape| shape.renews_column())
     }
 
     /// The kind by which filters know the statement.

@@ -6,7 +6,6 @@ use super::{
     types::Type,
 };
 use crate::{name::TableName, rules::Event};
-use std::collections::BTreeSet;
 
 /// What begins an item that is no column.
 const OF_KEYS: [&str; 10] = [
@@ -34,6 +33,8 @@ pub(crate) struct Shape {
     /// The constraints that it drops.
     pub(crate) dropped_keys: Vec<String>,
     dropped_columns: Vec<String>,
+    /// The columns that it renames, by both names, and those that it adds only if they are missing.
+    uncertain: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -44,6 +45,10 @@ pub(crate) struct Column {
     pub(crate) takes_null: bool,
     /// Whether the server puts a value of its own in the place of NULL.
     pub(crate) fills_null: bool,
+    /// Whether the source may lack it: its clause has `IF EXISTS`.
+    pub(crate) is_optional: bool,
+    /// Whether another statement changes its type, so that only its place is known.
+    pub(crate) is_retyped: bool,
     /// Where an `ALTER` puts it. `None`: where it was.
     pub(crate) place: Option<Place>,
 }
@@ -111,14 +116,31 @@ impl Statement<'_> {
                 shape.is_whole = true;
                 list(&body)?.into_iter().try_for_each(|item| shape.add(self, item, None))?;
             }
-            Effect::AlterTable { event: Event::AlterTable, .. } => {
+            Effect::AlterTable { event: Event::AlterTable, ref table, ref renamed, .. } => {
                 let clauses =
                     strip(&body, "NOWAIT").or_else(|| strip(&body, "WAIT")?.get(1..)).unwrap_or(&body);
                 items(clauses).into_iter().try_for_each(|clause| shape.alter(self, clause))?;
+
+                for key in shape.cascades.iter_mut().filter(|key| key.parent == *table) {
+                    key.parent = renamed.as_ref().unwrap_or(table).clone();
+                }
             }
             _ => return None,
         }
         Some(shape)
+    }
+
+    /// The foreign keys that a `CREATE TABLE` names: each name, with its columns and the text of its definition.
+    pub(crate) fn named_keys(&self) -> Vec<(String, Vec<String>, &str)> {
+        let body = self.body();
+        let key = |item: &[Token]| {
+            let [name, first, .., last] = strip(item, "CONSTRAINT")? else { return None };
+            let (Kind::Word(name) | Kind::Quoted(name)) = &name.kind else { return None };
+            first
+                .is("FOREIGN")
+                .then(|| (name.clone(), first_names(item), &self.text[first.span.start..last.span.end]))
+        };
+        list(&body).into_iter().flatten().filter_map(key).collect()
     }
 
     /// The foreign key in an item, if it has one that cascades. `column`: the item defines that.
@@ -169,6 +191,8 @@ impl Shape {
 
         self.cascades.extend(statement.cascade(item, Some(&name)));
         self.columns.push(Column {
+            is_optional: false,
+            is_retyped: false,
             is_generated: has("AS"),
             takes_null: has("NULL") && !has("NOT NULL") && !counts,
             fills_null: counts || (declared.is("timestamp") && has("NOT NULL")),
@@ -196,14 +220,32 @@ impl Shape {
                 }
                 Some(())
             }
-            // Only the source knows whether such a clause has done anything.
-            _ if strip(rest, "IF").is_some() => Some(()),
+            Some("add") if let Some(rest) = strip(rest, "IF NOT EXISTS") => {
+                let added = list(rest).unwrap_or_else(|| vec![rest]);
+                self.uncertain.extend(added.iter().filter_map(|item| item.first()?.name()));
+                Some(())
+            }
             Some("add") => list(rest)
                 .unwrap_or_else(|| vec![rest])
                 .into_iter()
                 .try_for_each(|item| self.add(statement, item, Some(Place::Last))),
-            Some("modify") => self.add(statement, rest, None),
-            Some("change") => self.add(statement, rest.get(1..)?, None),
+            Some("modify" | "change") => {
+                let optional = strip(rest, "IF EXISTS");
+                let rest = optional.unwrap_or(rest);
+                let old = rest.first()?.name()?;
+                self.add(statement, &rest[usize::from(verb.is("CHANGE"))..], None)?;
+
+                let column = self.columns.last_mut()?;
+                column.is_optional = optional.is_some();
+                if column.name != old {
+                    self.uncertain.extend([old, column.name.clone()]);
+                }
+                Some(())
+            }
+            Some("rename") if clause[1].is("COLUMN") => {
+                self.uncertain.extend(rest.iter().filter_map(Token::name));
+                Some(())
+            }
             _ => Some(()),
         }
     }
@@ -221,11 +263,19 @@ impl Shape {
         self.dropped_columns.iter().any(|name| self.column(name).is_some())
     }
 
-    /// Leaves out all that statements with these [words](Statement::words) may have changed.
-    pub(crate) fn forget(&mut self, words: &BTreeSet<String>) {
-        let changes_keys = ["foreign", "constraint", "references"].iter().any(|word| words.contains(*word));
+    /// Leaves out what an `ALTER` changes, so that the shape is true both before and after it.
+    pub(crate) fn forget(&mut self, change: &Self) {
+        let is_moved = |name: &String| {
+            change.dropped_columns.contains(name)
+                || change.uncertain.contains(name)
+                || change.column(name).is_some_and(|it| it.place.is_some())
+        };
+        let changes_keys = !change.cascades.is_empty() || !change.dropped_keys.is_empty();
 
-        self.columns.retain(|column| !words.contains(&column.name));
-        self.cascades.retain(|key| !changes_keys && !key.columns.iter().any(|name| words.contains(name)));
+        self.cascades.retain(|key| !changes_keys && !key.columns.iter().any(is_moved));
+        self.columns.retain(|column| !is_moved(&column.name));
+        for column in &mut self.columns {
+            column.is_retyped |= change.column(&column.name).is_some();
+        }
     }
 }

@@ -10,15 +10,14 @@ use crate::{
     servers::{Servers, Session},
     statement::{Effect, Shape, Statement},
 };
-use std::collections::BTreeSet;
 
 impl<S: Servers> Applier<'_, S> {
-    /// Checks that what the statement says is true of the target. `later`: the words of statements that the target has run since.
+    /// Checks that what the statement says is true of the target. `later`: the `ALTER`s that the target has run since.
     pub(super) async fn admit(
         &mut self,
         statement: &Statement<'_>,
         has_run: bool,
-        later: &BTreeSet<String>,
+        later: &[Shape],
     ) -> Outcome {
         let rules = &self.subtask.rules;
         if !statement.concerns(rules) {

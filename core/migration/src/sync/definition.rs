@@ -10,11 +10,11 @@ use super::{
 };
 use crate::{
     error::{Error, Outcome, excerpt},
-    fit::require_no_warning,
     name::TableName,
     record::{Checkpoint, Pending, TableRecord, TableState},
     servers::{Definition, Report, Servers, Session, Transaction},
     statement::{Effect, Statement},
+    warned,
     writer::TableEdits,
 };
 use core::hash::Hasher as _;
@@ -60,7 +60,7 @@ impl<S: Servers> Applier<'_, S> {
 
         for (place, (statement, step)) in statements.iter().enumerate() {
             let has_run = step.is_some_and(|step| !unwanted.contains(&step));
-            let later = statements[place + 1..].iter().flat_map(|(later, _)| later.words()).collect();
+            let later = Vec::from_iter(statements[place + 1..].iter().filter_map(|(later, _)| later.shape()));
             self.admit(statement, has_run, &later).await?;
         }
 
@@ -97,6 +97,16 @@ impl<S: Servers> Applier<'_, S> {
             let is_ours = statement.concerns(&self.subtask.rules);
             let of_others = if is_ours { self.writer.targets_of_others().await? } else { BTreeSet::new() };
             self.unload(&statement, &of_others).await?;
+
+            if runs
+                && is_ours
+                && *origin == Origin::ShadowCreated
+                && let Effect::CreateTable { table, .. } = &statement.effect
+            {
+                let target = self.subtask.rules.route(table)?;
+                let copy = self.writer.session().definition(&target).await?.unwrap_or_default();
+                plan.steps.push(Step::renaming_keys(target, &copy, &statement));
+            }
 
             let tables = self.tables(&of_others);
             let mut steps = Vec::new();
@@ -186,7 +196,7 @@ impl<S: Servers> Applier<'_, S> {
             }
             result?;
 
-            if let Err(error) = require_no_warning(&self.writer.session().warnings(), &step.text) {
+            if let Some(error) = warned::note(self.servers, self.writer, &step.text).await? {
                 self.note(Pending { order, done: done + 1, before: None }).await?;
                 return Err(error);
             }
@@ -201,13 +211,14 @@ impl<S: Servers> Applier<'_, S> {
 
         match step.condition {
             Condition::Always => Ok(true),
+            Condition::Never => Ok(false),
             Condition::IfPresent => Ok(exists),
             Condition::IfEmpty => Ok(exists && session.is_empty(name).await?),
             Condition::IfAbsent => Ok(!exists),
             Condition::IfAbsentAndFree if !exists || session.is_empty(name).await? => Ok(!exists),
             Condition::RequireEmpty if !exists || session.is_empty(name).await? => Ok(true),
             Condition::RequireEmpty => Err(Error::Rejected(format!(
-                "the rows of {name} may get other values in the new column than the source has. Load the table anew, or \
+                "the rows of {name} may get other values than the source has. Load the table anew, or \
                  replace this by itself and run `quorate task verify`: {}",
                 excerpt(&step.text)
             ))),

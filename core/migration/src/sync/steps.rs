@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, Outcome, excerpt},
-    name::TableName,
+    name::{TableName, quote},
     record::{TableRecord, TableState},
     rules::{Event, Rules},
     statement::{Dialect, Effect, Statement},
@@ -25,6 +25,7 @@ pub(super) struct Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Always,
+    Never,
     IfAbsent,
     IfPresent,
     IfEmpty,
@@ -39,6 +40,29 @@ pub(super) enum Condition {
 impl Step {
     fn new(text: String, subject: TableName, condition: Condition) -> Self {
         Self { text, subjects: vec![subject], condition, swaps_rows: false }
+    }
+
+    /// Gives the foreign keys of a table the names that they have in its shadow, by which later statements will know them. Even
+    /// with nothing to do it is a step, so that the next has the same number after a crash.
+    pub(super) fn renaming_keys(target: TableName, definition: &str, shadow: &Statement<'_>) -> Self {
+        let copy = Statement::parse(definition, &target.schema, Dialect::default());
+        let mut own = copy.named_keys();
+        let mut wanted = shadow.named_keys();
+        wanted.retain(|(name, ..)| own.extract_if(.., |(old, ..)| old == name).count() == 0);
+
+        let mut clauses = Vec::new();
+        for (name, columns, _) in wanted {
+            if let Some((old, _, key)) = own.extract_if(.., |(_, others, _)| *others == columns).next() {
+                clauses.push(format!(
+                    "DROP FOREIGN KEY {}, ADD CONSTRAINT {} {key}",
+                    quote(&old),
+                    quote(&name)
+                ));
+            }
+        }
+
+        let condition = if clauses.is_empty() { Condition::Never } else { Condition::Always };
+        Self::new(format!("ALTER TABLE {target} {}", clauses.join(", ")), target, condition)
     }
 
     /// The step for an operator's statement. `None`: the statement defines no table or schema.

@@ -9,7 +9,7 @@ use crate::{
     error::{Outcome, excerpt},
     name::TableName,
     record::{self, TableRecord, TableState},
-    rules::Rules,
+    rules::{Event, Rules},
     servers::{Definition, Servers, Session},
     statement::{Dialect, Effect, Statement},
     subtask::Mode,
@@ -174,6 +174,7 @@ impl Translator<'_> {
         let gets_shadow =
             |table| pairs.iter().any(|(old, new)| new == table && rules.shadowed(old).is_some());
         let mut kept = Vec::new();
+        let mut vacated = Vec::new();
 
         for (old, new) in pairs {
             let steps_aside = rules.is_helper(new) && (gets_shadow(old) || self.has_shadow(old));
@@ -187,14 +188,19 @@ impl Translator<'_> {
             } else if is_table && !steps_aside && !steps_back {
                 tables.remove(old);
                 tables.insert(new);
+                vacated.push(old);
                 kept.push(format!("{old} TO {new}"));
+            } else if !is_table && vacated.contains(&new) && rules.selects(new) {
+                self.translation.refusal =
+                    Some(format!("{old} takes the place of {new}, and the target has no such table"));
             }
         }
 
-        if let [(table, _), (_, new)] = pairs
+        if let [(table, aside), (_, new)] = pairs
             && kept.len() == 2
             && new == table
-            && rules.lets_differ(table)
+            && (rules.lets_differ(table)
+                || (rules.keeps_rows(table) && rules.passes(aside, Some(Event::DropTable), &[]) == Ok(true)))
         {
             self.translation.refusal = Some(format!(
                 "{table} would lose the rows that a filter has kept. For an online change, replace this by its ALTER, and set \
@@ -221,6 +227,13 @@ impl Translator<'_> {
             }
             return Ok(());
         };
+
+        if shadow.statements.len() == 1 && self.rules.selects(table) {
+            let why = format!(
+                "{name} was not altered, so it may have other rows than {table}. Skip this if it has not"
+            );
+            self.translation.refusal = Some(why);
+        }
 
         for (place, text) in shadow.statements.iter().enumerate() {
             let statement = Statement::parse(text, "", self.dialect);

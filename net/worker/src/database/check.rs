@@ -173,8 +173,8 @@ impl Check<'_> {
         {
             self.fail(error.to_string());
         }
-        for Unseen { is_named, why, .. } in source.unseen(self.target).await? {
-            self.findings.push(if is_named { Finding::Failure(why) } else { Finding::Warning(why) });
+        for Unseen { is_withheld, why, .. } in source.unseen(self.target).await? {
+            self.findings.push(if is_withheld { Finding::Failure(why) } else { Finding::Warning(why) });
         }
         for schema in &schemas {
             if locks

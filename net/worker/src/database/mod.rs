@@ -162,7 +162,8 @@ impl Servers for Databases {
 
     async fn catalog(&self) -> Outcome<Catalog> {
         let mut source = Source::connect(&self.server).await?;
-        if let Some(unseen) = source.unseen(&self.target).await?.into_iter().find(|unseen| unseen.is_named) {
+        if let Some(unseen) = source.unseen(&self.target).await?.into_iter().find(|unseen| unseen.is_withheld)
+        {
             return Err(Error::Permanent(unseen.why));
         }
 
@@ -237,6 +238,10 @@ impl Servers for Databases {
         let mut session = Session::open(&self.target).await?;
         session.unit = Some(self.unit.clone());
         session.create_records().await.map(|()| session)
+    }
+
+    fn resumed(&self) -> u64 {
+        self.unit.work.subtask.as_ref().map_or(0, |subtask| subtask.serial.max(subtask.resumed))
     }
 
     fn report(&self, report: Report) {

@@ -10,12 +10,12 @@ const DENIED: [u16; 3] = [1044, 1142, 1143];
 /// Stands for any name. A server checks rights before it looks for a table, so its answer holds for those that exist too.
 const ANY: &str = "quorate";
 
-/// Tables that may be hidden.
+/// Tables that may be hidden, or that are named and do not exist.
 pub(super) struct Unseen {
     /// Both parts may be patterns.
     pub(super) name: TableName,
-    /// Whether the task has that very name, and nothing of it can be seen.
-    pub(super) is_named: bool,
+    /// Whether the task has that very name, and its user has no right to it.
+    pub(super) is_withheld: bool,
     pub(super) why: String,
 }
 
@@ -67,7 +67,12 @@ impl Source {
                     "{} lacks the right SELECT on {name}, and may not see all that the task takes: grant it, or narrow block-allow-list",
                     self.server.endpoint.name
                 );
-                unseen.push(Unseen { name, is_named, why });
+                unseen.push(Unseen { name, is_withheld: is_named, why });
+            } else if is_named && (name.table == "*" || selection.do_tables.contains(&name)) {
+                let why = format!(
+                    "the source has no {name}, which block-allow-list names: correct that, or take it out"
+                );
+                unseen.push(Unseen { name, is_withheld: false, why });
             }
         }
         Ok(unseen)

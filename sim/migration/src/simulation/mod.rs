@@ -147,6 +147,8 @@ impl Simulation {
             source: Source::new(&mut rng),
             target,
             has_faults: true,
+            resumed: 0,
+            awaits_resume: false,
             chunk_rows: rng.range(1, 8),
             marks: Marks::new(),
         };
@@ -247,7 +249,8 @@ impl Simulation {
     }
 
     fn models(&self, subtask: &Subtask) -> Models {
-        Models { world: self.world.clone(), rules: subtask.rules.clone(), told: Mutex::default() }
+        let resumed = self.world.lock().resumed;
+        Models { resumed, world: self.world.clone(), rules: subtask.rules.clone(), told: Mutex::default() }
     }
 
     /// The subtask of the next run. Now and then, an operator has let a task that has begun take all tables, and then undoes that.

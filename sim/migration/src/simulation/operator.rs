@@ -109,8 +109,11 @@ impl Simulation {
         } else if why.contains("now takes `ignored`") {
             "a table that was not loaded is refused"
         } else if why.contains("with the warning 1265") {
+            // The worker may be restarted before an operator looks.
+            world.awaits_resume = chance(&mut self.rng, 2);
+            world.resumed += u64::from(!world.awaits_resume);
             "a warning pauses the task"
-        } else if why.contains("was cut over") {
+        } else if why.contains("was cut over") || why.contains(&format!("in epoch {}", u64::MAX)) {
             "a run meets a target that was cut over"
         } else {
             return Err(format!("MG6: a run has ended with: {why}"));

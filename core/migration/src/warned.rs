@@ -1,0 +1,51 @@
+//! Keeps a subtask paused at a warning of its target until an operator resumes it. The statement has run, so another worker
+//! would not meet the warning again.
+
+use crate::{
+    error::{Error, Outcome, excerpt},
+    fit::Warning,
+    record,
+    servers::{Servers, Session},
+    writer::Writer,
+};
+use serde::{Deserialize, Serialize};
+
+const RECORD: &str = "warning";
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Warned {
+    /// See [`Servers::resumed`].
+    resumed: u64,
+    why: String,
+}
+
+/// Looks at the warnings of the statement that was just run. Returns the error with which the run must end, if any.
+pub(crate) async fn note<S: Servers>(
+    servers: &S,
+    writer: &mut Writer<S>,
+    statement: &str,
+) -> Outcome<Option<Error>> {
+    let warnings = writer.session().warnings();
+    let Some(warning) = Warning::about_definition(&warnings) else { return Ok(None) };
+
+    let why = format!(
+        "the target has run a statement with the {warning}; resume, and run `quorate task verify`: {}",
+        excerpt(statement)
+    );
+    let warned = Warned { resumed: servers.resumed(), why };
+    writer.save_record(RECORD, Some(&record::encode(&warned))).await?;
+    Ok(Some(Error::Permanent(warned.why)))
+}
+
+/// Fails if nobody has resumed the subtask since its last warning.
+pub(crate) async fn require_resumed<S: Servers>(servers: &S, writer: &mut Writer<S>) -> Outcome {
+    let Some(text) = writer.session().record(RECORD, false).await? else { return Ok(()) };
+    let Warned { resumed, why } = record::decode(&text)?;
+
+    if resumed == servers.resumed() {
+        Err(Error::Permanent(why))
+    } else {
+        writer.save_record(RECORD, None).await
+    }
+}

@@ -90,12 +90,25 @@ def test_online_changes_alter_an_archive_twice_in_a_row(copy):
     assert copy.target("SHOW TABLES IN s; SELECT * FROM s.t WHERE id = 1") == [["t"], ["1", "a", "0", "1", "2", "3"]]
 
 
+def test_foreign_keys_get_the_names_that_an_online_change_gives_them(copy):
+    child = "CREATE TABLE {} (id INT, CONSTRAINT {} FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE)"
+    copy.source(f"USE s; {child.format('u', 'up')}; INSERT u VALUES (1)")
+    copy.start(online_ddl=True)
+    copy.catch_up()
+
+    copy.source(f"USE s; {child.format('_u_new', '_up')}; ALTER TABLE _u_new ADD n INT; INSERT _u_new VALUES (1, NULL)")
+    copy.source("USE s; RENAME TABLE u TO _u_old, _u_new TO u; DROP TABLE _u_old")
+    copy.source("USE s; ALTER TABLE u DROP FOREIGN KEY IF EXISTS _up; DELETE FROM t")
+    copy.assert_equal()
+
+
 def test_a_task_begins_at_a_dump_whose_tables_have_changed_since(copy):
     tables = "USE s; CREATE TABLE u (a INT, b DATETIME{}); CREATE TABLE old (id INT)"
     copy.source(f"DROP TABLE s.t; {tables.format('(3)')}")
     copy.target(f"CREATE DATABASE s; {tables.format('')}")
     log, offset = copy.source.position().split(":")
     copy.source("ALTER TABLE s.u ADD c INT FIRST; DROP TABLE s.old; INSERT s.u VALUES (1, 2, NOW(3))")
+    copy.source("ALTER TABLE s.u ADD INDEX (b); RENAME TABLE s.u TO s.new")
 
     copy.start({"meta": {"binlog-name": log, "binlog-pos": int(offset)}}, task_mode="incremental")
     copy.error("has b as datetime,")
@@ -135,7 +148,8 @@ def test_ordinary_use_runs_on(kind, monkeypatch):
         source(f"""
             CREATE DATABASE s CHARSET utf8mb4; CREATE DATABASE o; USE s; CREATE TABLE o.t (id INT PRIMARY KEY, j JSON);
             CREATE TABLE p (id INT PRIMARY KEY, a INT, g INT AS (a + 1) STORED UNIQUE); CREATE VIEW v AS SELECT 1;
-            CREATE TABLE c (id INT PRIMARY KEY, g INT, FOREIGN KEY (g) REFERENCES p (g) ON DELETE CASCADE ON UPDATE CASCADE);
+            CREATE TABLE c (id INT PRIMARY KEY, g INT,
+                FOREIGN KEY (g) REFERENCES p (g) ON DELETE CASCADE ON UPDATE CASCADE);
             CREATE TABLE d (icon VARCHAR(9) NOT NULL DEFAULT '''{icon}, ', f FLOAT NOT NULL DEFAULT 1234567);
             INSERT p (id, a) VALUES (1, 1), (2, 2); INSERT c VALUES (1, 2), (2, 3);
             XA START 'early'; INSERT o.t VALUES (1, '[1, 2]'); XA END 'early'; XA PREPARE 'early'
@@ -154,9 +168,12 @@ def test_ordinary_use_runs_on(kind, monkeypatch):
             USE s; FLUSH LOGS; XA COMMIT 'early'; {own[kind]};
             XA START 'b'; DELETE FROM o.t; XA END 'b'; XA PREPARE 'b'; XA COMMIT 'b';
             RENAME TABLE v TO w, o.t TO o.u, d TO e; ALTER TABLE o.u DISCARD TABLESPACE;
+            CREATE TABLE r (net DECIMAL(8, 2), gross DECIMAL(8, 2) AS (net * 1.19) STORED);
+            INSERT r (net) VALUES (9.99);
             ALTER TABLE c ADD at DATETIME DEFAULT CURRENT_TIMESTAMP;
         """)
-        source("USE s; UPDATE p SET a = 7 WHERE id = 1; DELETE p, c FROM p JOIN c USING (g) WHERE p.id = 2 AND c.id = 2")
+        source("USE s; UPDATE p SET a = 7 WHERE id = 1")
+        source("USE s; DELETE p, c FROM p JOIN c USING (g) WHERE p.id = 2 AND c.id = 2")
         copy.catch_up()
         for db in source, target:
             db("SET sql_log_bin = 0; INSERT s.e VALUES ()")

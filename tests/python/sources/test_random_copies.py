@@ -1,6 +1,6 @@
 """Random tables are copied into a real server while they change and workers fail.
 
-`COPY_SEEDS=100..120 cargo xtask databases` tries other seeds on MariaDB, and `cargo xtask mariadb -- -k random_migration` on MySQL.
+`COPY_SEEDS=100..120 cargo xtask databases` tries other seeds on MariaDB. The stage `mariadb` has those on MySQL.
 """
 
 import functools

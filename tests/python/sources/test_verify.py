@@ -1,4 +1,4 @@
-"""`task verify` names each damage of a target, while the source is written to. It never calls equal what it has not read.
+"""`task verify` names each damage of a target under load, and never calls equal what it has not read.
 
 `COPY_SEEDS=100..120 cargo xtask mariadb -- -k damage` tries other seeds.
 """
@@ -120,3 +120,20 @@ def test_what_the_user_cannot_see_is_not_equal(copy):
         done = copy.command(verb)
         assert done.returncode == code
         has(done.stdout, "SELECT on `billing`.`*`", "SELECT on `s`.`*`")
+
+
+def test_a_name_that_the_source_lacks_is_undecided(copy):
+    copy.start(block_allow_list={"own": {"do-dbs": ["s", "biling"]}})
+    copy.catch_up()
+
+    verified = copy.command("verify")
+    assert verified.returncode == 4 and "the source has no `biling`" in verified.stdout
+
+
+def test_a_large_table_without_a_key_is_compared_whole(copy):
+    copy.source("USE s; CREATE TABLE heap AS SELECT seq FROM seq_1_to_120000")
+    copy.start()
+    copy.catch_up()
+
+    copy.target("DELETE FROM s.heap WHERE seq = 7")
+    has(copy.command("verify").stdout, "1 of 120000 rows differ", "seq=7 is missing")

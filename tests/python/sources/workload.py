@@ -154,8 +154,8 @@ class Workload:
                 shadow, trash = (f"_{name}_{end}" for end in self.dice.choice([("gho", "del"), ("new", "old")]))
                 return (
                     f"CREATE TABLE {shadow} LIKE {name}; ALTER TABLE {shadow} ADD {new} INT DEFAULT 7;"
-                    f"SET sql_mode = NO_AUTO_VALUE_ON_ZERO; INSERT INTO {shadow} SELECT *, 7 FROM {name}; SET sql_mode = '';"
-                    f"RENAME TABLE {name} TO {trash}, {shadow} TO {name}; DROP TABLE {trash};"
+                    f"SET sql_mode = NO_AUTO_VALUE_ON_ZERO; INSERT INTO {shadow} SELECT *, 7 FROM {name};"
+                    f"SET sql_mode = ''; RENAME TABLE {name} TO {trash}, {shadow} TO {name}; DROP TABLE {trash};"
                 )
             case 9:
                 action = self.dice.choice(["CASCADE", "SET NULL"])

@@ -146,7 +146,7 @@ impl CutoverArgs {
             .with_next("stop what writes there, and run this again"));
         }
 
-        for subtask in subtasks {
+        for subtask in &subtasks {
             subtask.fence().await.map_err(|error| failure(error).with_next("run this again"))?;
         }
         if !subtasks_of(shared, name).await?.is_empty() {
@@ -156,6 +156,12 @@ impl CutoverArgs {
                 StageAction::Stop,
             )
             .await?;
+        }
+        if let Some(source) = written(&mut subtasks).await? {
+            return Err(Failure::refused(format!(
+                "source {source} was written to while the target was fenced, and the task has ended"
+            ))
+            .with_next("`quorate task verify` names the rows that the target lacks"));
         }
 
         if shared.output == Format::Json {

@@ -174,7 +174,9 @@ impl TaskFiles {
 }
 
 pub(super) async fn compare(subtasks: &Servers) -> Result<Vec<TableReport>, Failure> {
-    let reports = operator::verify(subtasks).await.map_err(failure)?;
+    let reports = operator::verify(subtasks)
+        .await
+        .map_err(|error| Failure { kind: Kind::Undecided, ..failure(error) })?;
     if reports.is_empty() {
         return Err(Failure::refused("the task takes no table that its users can see"));
     }

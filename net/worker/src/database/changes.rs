@@ -39,6 +39,8 @@ pub(super) struct Statement {
     pub(super) modes: Modes,
     /// How many empty values of an `ENUM` it writes. The target warns of each.
     pub(super) empty_enums: usize,
+    /// Whether its table has generated columns. The target warns where it rounds those, as the source has.
+    pub(super) may_round: bool,
     /// `None`: it must keep its place among all other statements.
     pub(super) row: Option<RowParts>,
 }

@@ -176,7 +176,8 @@ impl Connection {
     /// Adds a statement to the packet, and sends that if it is full.
     pub(super) async fn queue(&mut self, statement: &Statement) -> Outcome {
         let Statement { sql, values_at, must_find, modes, empty_enums, .. } = statement;
-        let warnings = (modes.has_invalid_enum || !self.may_round).then_some(*empty_enums);
+        let warnings =
+            (modes.has_invalid_enum || !(self.may_round || statement.may_round)).then_some(*empty_enums);
         if self.packet.len() + sql.len() > PACKET_BYTES {
             self.flush().await?;
         }

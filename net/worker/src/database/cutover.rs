@@ -87,8 +87,8 @@ impl CutOver {
     ///
     /// # Errors
     /// The target does not answer.
-    pub async fn fence(self) -> Outcome {
-        quorate_migration::cut_over::<Databases>(self.session).await
+    pub async fn fence(&self) -> Outcome {
+        quorate_migration::cut_over::<Databases>(Session::open(&self.target).await?).await
     }
 
     /// Names what the source has beside the task's rows, and the target lacks.
@@ -112,7 +112,7 @@ impl CutOver {
         match self.lacking(USERS, USERS).await? {
             Some(users) => lines.extend(users.iter().map(|user| format!("the user {user}"))),
             None => {
-                lines.push("users: to list them, the source's user needs SELECT on mysql.user".to_owned())
+                lines.push("users: to list them, the source's user needs SELECT on mysql.user".to_owned());
             }
         }
         Ok(lines)

@@ -68,7 +68,7 @@ pub(super) async fn exact(
         match column.charset() {
             Some(charset) => definition.replace_range(place, &sql::hex_string(charset, &value)),
             None if sql::is_number(&value) => {
-                definition.replace_range(place, &String::from_utf8_lossy(&value))
+                definition.replace_range(place, &String::from_utf8_lossy(&value));
             }
             None => {}
         }

@@ -1,6 +1,6 @@
 //! What a source has logged between two positions, as far as it concerns a task.
 
-use super::{context, source::Source};
+use super::{context, source::Source, xa::Prepared};
 use crate::{
     Position as FilePosition,
     binlog::skim::{Seen, Skim},
@@ -44,7 +44,11 @@ impl Source {
             let Seen::Statement { text, schema, variables } = seen else { continue };
             let dialect = context::dialect(&variables, &self.settings);
 
-            if Statement::parse(&text, &schema, dialect).subjects().iter().any(|name| rules.selects(name)) {
+            if Statement::parse(&text, &schema, dialect)
+                .subjects()
+                .iter()
+                .any(|name| rules.selects(name) || rules.is_helper(name))
+            {
                 history.definitions.push(Definition { text, schema, dialect, context: () });
             }
         }
@@ -54,13 +58,23 @@ impl Source {
     /// Whether the task's tables may have changed between two positions.
     pub(super) async fn has_changes(&self, rules: &Rules, after: &Position, end: &Position) -> Outcome<bool> {
         let Some(mut skim) = self.skim(after, end).await? else { return Ok(false) };
+        let mut prepared = Prepared::default();
 
         while let Some(seen) = skim.next().await.map_err(from_worker)? {
             let is_change = match seen {
                 Seen::Beginning => false,
                 Seen::Unknown => true,
                 Seen::Table(name) => rules.selects(&name) && !rules.ignores_statements_for(&name),
-                Seen::Statement { text, .. } if text.starts_with("XA ") => false,
+                Seen::Statement { ref text, .. } if let Some(id) = text.strip_prefix("XA COMMIT ") => {
+                    !prepared
+                        .is_harmless(id, &self.server, rules, in_file(after.clone()))
+                        .await
+                        .map_err(from_worker)?
+                }
+                Seen::Statement { text, .. } if text.starts_with("XA ") => {
+                    prepared.note(&text, false);
+                    false
+                }
                 Seen::Statement { text, schema, variables } => {
                     let dialect = context::dialect(&variables, &self.settings);
                     let is_ignored = changed_table(&text, &schema, dialect)

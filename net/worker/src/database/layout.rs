@@ -166,6 +166,10 @@ impl Layout {
         self.columns.iter().filter(|column| matches!(column.kind, Kind::Text(_))).filter_map(Column::charset)
     }
 
+    pub(super) fn has_generated(&self) -> bool {
+        self.columns.iter().any(|column| column.is_generated)
+    }
+
     /// The columns that have values of their own.
     pub(super) fn stored(&self) -> Vec<&Column> {
         self.columns.iter().filter(|column| !column.is_generated).collect()

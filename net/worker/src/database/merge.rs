@@ -95,7 +95,12 @@ fn merged(alike: &[Statement]) -> Statement {
         " WHERE {key_column} IN ({})",
         Vec::from_iter(rows.iter().map(|(_, row)| &*row.key)).join(",")
     );
-    Statement { sql, must_find: Some(rows.len() as u64), ..Statement::default() }
+    Statement {
+        sql,
+        must_find: Some(rows.len() as u64),
+        may_round: alike[0].may_round,
+        ..Statement::default()
+    }
 }
 
 #[cfg(test)]

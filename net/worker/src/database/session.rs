@@ -256,13 +256,16 @@ impl Session {
             return Err(Error::Rejected(why));
         }
 
+        let may_round = table.layout.has_generated();
         let mut renderer = Renderer::new(write.rows, table, write.expectation)?;
         loop {
             let statements = renderer.next()?;
             if statements.is_empty() {
                 return Ok(());
             }
-            for statement in Vec::from_iter(statements.into_iter().flat_map(|it| merger.add(it))) {
+            for statement in Vec::from_iter(
+                statements.into_iter().flat_map(|it| merger.add(Statement { may_round, ..it })),
+            ) {
                 self.connection.queue(&statement).await?;
             }
         }
@@ -407,9 +410,12 @@ impl servers::Session<Databases> for Session {
             sql.extend(format!(" ON DUPLICATE KEY UPDATE {0} = {0}", quote(&column.name)).bytes());
         }
 
+        let may_round = layout.has_generated();
         let empty_enums = rows.empty_enums;
         let modes = Modes { cascades: false, has_invalid_enum: empty_enums > 0 };
-        self.connection.queue(&Statement { sql, modes, empty_enums, ..Statement::default() }).await?;
+        self.connection
+            .queue(&Statement { sql, modes, empty_enums, may_round, ..Statement::default() })
+            .await?;
         self.connection.flush().await
     }
 

@@ -36,11 +36,13 @@ pub(super) async fn compare(
     } else {
         1
     };
+    let remainders =
+        if divisor == 1 { vec![0] } else { differing_parts(moment, comparison, divisor, report).await? };
     let mut after = None;
 
     loop {
         let up_to = end_of_chunk(moment, comparison, after.as_ref()).await?;
-        for remainder in 0..divisor {
+        for &remainder in &remainders {
             let range = Range { after: after.as_ref(), up_to: up_to.as_ref() };
             let (balance, rows) = balance(moment, comparison, Part { range, divisor, remainder }).await?;
             report.rows += if comparison.has_all_sources { rows } else { 0 };
@@ -57,6 +59,26 @@ pub(super) async fn compare(
             return Ok(());
         }
     }
+}
+
+/// Reads a table without a key once, and returns the remainders of the parts whose sums of hashes differ. It counts the rows of
+/// the others.
+async fn differing_parts(
+    moment: &mut Moment,
+    comparison: &Comparison<'_>,
+    divisor: u64,
+    report: &mut TableReport,
+) -> Outcome<Vec<u64>> {
+    let mut parts = vec![(0_u128, 0_u64); divisor as usize];
+    let add = |_: &Row, hash: u128, is_source: bool| {
+        let (sum, rows) = &mut parts[(hash as u64 % divisor) as usize];
+        *sum = if is_source { sum.wrapping_add(hash) } else { sum.wrapping_sub(hash) };
+        *rows += u64::from(is_source && comparison.has_all_sources);
+    };
+    read(moment, comparison, Range::default(), add).await?;
+
+    report.rows += parts.iter().filter(|(sum, _)| *sum == 0).map(|(_, rows)| rows).sum::<u64>();
+    Ok((0..divisor).filter(|remainder| parts[*remainder as usize].0 != 0).collect())
 }
 
 /// For each name of a row: how often only the sources have it, and how often only the target.
@@ -110,27 +132,34 @@ async fn balance(
     let mut balance = Balance::new();
     let mut rows = 0;
 
-    for (side, expressions) in comparison.sides.iter().zip(&comparison.expressions) {
-        let is_source = side.server < moment.sources.len();
-        let query = ranges::select(expressions, &side.name, &comparison.key, part.range)?;
-        let count = |row: Row| {
-            let hash = comparison.hash(&row);
-
-            // The row is of another part, which is read by itmoment.
-            if hash as u64 % part.divisor != part.remainder {
-                return;
-            }
-
+    let count = |row: &Row, hash: u128, is_source: bool| {
+        if hash as u64 % part.divisor == part.remainder {
             rows += u64::from(is_source);
-            let (_, surplus) = balance.entry(hash).or_insert_with(|| (comparison.name(&row), 0));
+            let (_, surplus) = balance.entry(hash).or_insert_with(|| (comparison.name(row), 0));
             *surplus += if is_source { 1 } else { -1 };
-        };
-
-        let (endpoint, connection) = moment.server(side.server);
-        let read = async { connection.query_iter(query).await?.for_each_and_drop(count).await };
-        read.await.map_err(|error| endpoint.failed(&error))?;
-    }
+        }
+    };
+    read(moment, comparison, part.range, count).await?;
 
     balance.retain(|_, (_, surplus)| *surplus != 0);
     Ok((balance, rows))
+}
+
+/// Shows each row of all sides to `see`, with its hash, and whether it is a source's.
+async fn read(
+    moment: &mut Moment,
+    comparison: &Comparison<'_>,
+    range: Range<'_>,
+    mut see: impl FnMut(&Row, u128, bool),
+) -> Outcome {
+    for (side, expressions) in comparison.sides.iter().zip(&comparison.expressions) {
+        let is_source = side.server < moment.sources.len();
+        let query = ranges::select(expressions, &side.name, &comparison.key, range)?;
+        let each = |row: Row| see(&row, comparison.hash(&row), is_source);
+
+        let (endpoint, connection) = moment.server(side.server);
+        let read = async { connection.query_iter(query).await?.for_each_and_drop(each).await };
+        read.await.map_err(|error| endpoint.failed(&error))?;
+    }
+    Ok(())
 }

@@ -15,7 +15,10 @@ use super::{
 use crate::mysql::Server;
 use comparison::{Comparison, Side};
 use moment::{Frozen, Moment};
-use quorate_migration::{error::Outcome, name::TableName};
+use quorate_migration::{
+    error::{Error, Outcome},
+    name::TableName,
+};
 use report::Excuses;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,6 +35,8 @@ struct Origins {
     excuses: Excuses,
     /// Why they may have other transactions than the target.
     doubt: Option<String>,
+    /// Why one of them cannot be described. MySQL refuses that during an `ALTER`.
+    error: Option<Error>,
 }
 
 /// Compares all tables of a task. Each of its sources comes with its target.
@@ -89,10 +94,18 @@ async fn list(moment: &mut Moment) -> Outcome<BTreeMap<TableName, Origins>> {
 
     for (server, Frozen { source, target, doubt, .. }) in moment.sources.iter_mut().enumerate() {
         for status in source.statuses(&target.rules).await?.1.into_iter().filter(|status| !status.is_view) {
+            let name = target.rules.route(&status.name)?;
             // The table was dropped after it was listed.
-            let Some(Described { table, layout, .. }) = source.table(status).await? else { continue };
+            let Some(described) = source.table(status).await.transpose() else { continue };
 
-            let origins = tables.entry(target.rules.route(&table.name)?).or_default();
+            let origins = tables.entry(name).or_default();
+            let Described { table, layout, .. } = match described {
+                Ok(described) => described,
+                Err(error) => {
+                    origins.error = Some(error);
+                    continue;
+                }
+            };
             origins.excuses.add(&target.rules, &table.name, &table.cascade_parents);
             origins.doubt = origins.doubt.take().or_else(|| doubt.clone());
             origins.sides.push(Side { server, name: table.name, layout });
@@ -116,6 +129,8 @@ async fn redefined(moment: &mut Moment) -> Outcome<BTreeSet<TableName>> {
 }
 
 async fn compare(moment: &mut Moment, name: &TableName, origins: Origins) -> Outcome<TableReport> {
+    origins.error.map_or(Ok(()), Err)?;
+
     let mut report = TableReport { table: name.to_string(), ..TableReport::default() };
     let server = moment.sources.len();
     let (endpoint, connection) = moment.server(server);

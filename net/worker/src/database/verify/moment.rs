@@ -102,7 +102,7 @@ impl Frozen {
         match begin_in_mysql(source, &target.rules).await {
             Ok(exact) => *position = exact,
             Err(error) => {
-                *doubt = Some(format!("the source is written to, and its tables cannot be locked: {error}"))
+                *doubt = Some(format!("the source is written to, and its tables cannot be locked: {error}"));
             }
         }
         Ok(())

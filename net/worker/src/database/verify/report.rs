@@ -43,12 +43,18 @@ pub struct TableReport {
 }
 
 /// The differences that the filters of a table explain.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(super) struct Excuses {
     missing: bool,
     extra: bool,
-    /// An update may change a key too.
-    all: bool,
+    changed: bool,
+}
+
+/// Those of no table yet. Of merged tables, one that keeps rows explains more rows; anything else all must explain.
+impl Default for Excuses {
+    fn default() -> Self {
+        Self { missing: true, extra: false, changed: true }
+    }
 }
 
 impl Excuses {
@@ -56,9 +62,9 @@ impl Excuses {
     pub(super) fn add(&mut self, rules: &Rules, name: &TableName, parents: &[TableName]) {
         let ignores = |event| rules.passes(name, Some(event), &[]) == Ok(false);
 
-        self.missing |= ignores(Event::Insert);
+        self.missing &= ignores(Event::Insert);
         self.extra |= parents.iter().chain([name]).any(|name| rules.keeps_rows(name));
-        self.all |= ignores(Event::Update);
+        self.changed &= ignores(Event::Update);
     }
 }
 
@@ -72,11 +78,11 @@ impl TableReport {
         let (what, is_excused) = match (missing, extra) {
             (_, 0) => ("is missing in the target", excuses.missing),
             (0, _) => ("is only in the target", excuses.extra),
-            _ => ("has other values in the target", false),
+            _ => ("has other values in the target", excuses.changed),
         };
 
         self.differing += missing.max(extra);
-        if is_excused || excuses.all {
+        if is_excused {
             self.filtered += missing.max(extra);
         } else if self.differences.len() < NAMED_ROWS {
             self.differences.push(format!("{row} {what}"));

@@ -252,10 +252,17 @@ pub enum Command {
 /// The most bytes that a request of this kind may have at the newest feature level.
 #[must_use]
 pub const fn request_limit(request: &pb::ClientRequest) -> usize {
-    if matches!(request.body, Some(Body::Keys(_))) || request.imports_keys() {
-        LARGE_REQUEST_BYTES
-    } else {
-        REQUEST_BYTES
+    use pb::{KeysRequest, keys_request::Call::Imported};
+
+    match request.body {
+        Some(
+            Body::Keys(_)
+            | Body::ChangeKeys(pb::ChangeKeysRequest {
+                change: Some(KeysRequest { call: Some(Imported(_)) }),
+                ..
+            }),
+        ) => LARGE_REQUEST_BYTES,
+        _ => REQUEST_BYTES,
     }
 }
 

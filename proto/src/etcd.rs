@@ -192,7 +192,7 @@ impl pb::ClientRequest {
     /// Whether this is a write of an import, which may be as large as a call of etcd's API.
     #[doc(hidden)]
     #[must_use]
-    pub const fn imports_keys(&self) -> bool {
+    pub fn imports_keys(&self) -> bool {
         let Some(pb::client_request::Body::ChangeKeys(request)) = &self.body else { return false };
         matches!(request.change, Some(pb::KeysRequest { call: Some(Call::Imported(_)) }))
     }

@@ -289,23 +289,6 @@ fn a_single_node_is_a_cluster() {
 }
 
 #[test]
-fn a_sole_voter_leads_at_once_unless_it_has_voted_for_another() {
-    let sole = NodeId(1);
-
-    for (vote, role) in [(sole, Role::Leader), (NodeId(2), Role::Follower)] {
-        let mut cluster = Cluster::new(1);
-        cluster.run(Timing::default().heartbeat);
-        assert_eq!(cluster.leader(), sole);
-
-        let mut recovered = cluster.recovered(sole.0);
-        recovered.hard_state.vote = Some(vote);
-        cluster.nodes.insert(sole, Node::full(config(1, 1), recovered, 5, cluster.now, None));
-        cluster.run(Timing::default().heartbeat);
-        assert_eq!(cluster.nodes[&sole].raft.role(), role);
-    }
-}
-
-#[test]
 fn a_retry_at_another_node_is_applied_once() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(1));

@@ -392,3 +392,20 @@ fn a_master_that_is_alone_says_who_is_missing() {
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.nodes[&alone].alarms(), [] as [String; 0]);
 }
+
+#[test]
+fn a_sole_voter_leads_at_once_unless_it_has_voted_for_another() {
+    let sole = NodeId(1);
+
+    for (vote, role) in [(sole, Role::Leader), (NodeId(2), Role::Follower)] {
+        let mut cluster = Cluster::new(1);
+        cluster.run(Timing::default().heartbeat);
+        assert_eq!(cluster.leader(), sole);
+
+        let mut recovered = cluster.recovered(sole.0);
+        recovered.hard_state.vote = Some(vote);
+        cluster.nodes.insert(sole, Node::full(config(1, 1), recovered, 5, cluster.now, None));
+        cluster.run(Timing::default().heartbeat);
+        assert_eq!(cluster.nodes[&sole].raft.role(), role);
+    }
+}

@@ -189,6 +189,13 @@ impl servers::Snapshot<Models> for Snapshot {
         let after = after.map(|key| key[0].parse::<u64>().expect("a key is a number"));
 
         call(&self.world, |world| {
+            // Chance alone rarely swaps two tables that look the same.
+            if world.has_faults && wanted.name.schema == "app" && chance(&mut world.rng, 8) {
+                world
+                    .source
+                    .define("RENAME TABLE app.t0 TO app.x, app.t1 TO app.t0, app.x TO app.t1".to_owned());
+            }
+
             // As a real server does, this finds the table by the name that it has now.
             let name = &wanted.name;
             let now = world.source.now().tables.get(name).filter(|table| describe(name, table) == *wanted);

@@ -184,7 +184,7 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
         pick(rng, database.tables.keys().filter(|name| !UNALTERED_SCHEMAS.contains(&name.schema.as_str())))
             .expect("tables last");
 
-    match rng.range(0, 16) {
+    match rng.range(0, 17) {
         0..=2 => Table::new(if chance(rng, 3) { KeyKind::None } else { KeyKind::Id }, None).definition(&one),
         3 => format!("DROP TABLE {one}"),
         4 => format!("DROP TABLE {one}, {other}"),
@@ -197,6 +197,8 @@ fn statement(rng: &mut Rng, database: &Database) -> String {
         13 | 14 => "CREATE DATABASE `extra`".to_owned(),
         15 if chance(rng, 2) => format!("DROP TABLE IF EXISTS {}", foreign_table()),
         16 => Table::new(KeyKind::Id, None).definition(&prepared_tables()[1]),
+        17 => Table::new(KeyKind::Id, Some(TableName::new("shop", "parent")))
+            .definition(&TableName::new("shop", "late_child")),
         _ => "GRANT ALL ON *.* TO someone".to_owned(),
     }
 }

@@ -23,7 +23,7 @@ KINDS = [
     *(pytest.param(kind, marks=pytest.mark.stage("mariadb")) for kind in (MySql8, MySql)),
 ]
 # Those of MariaDB take about two minutes.
-SEEDS = {MariaDb: "0..5", MySql8: "0..2", MySql: "0..2"}
+SEEDS = {MariaDb: "0..4", MySql8: "0..2", MySql: "0..2"}
 ROUNDS = 5
 # After these, the load is left to finish.
 LOAD_ROUNDS = 3

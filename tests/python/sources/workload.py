@@ -162,7 +162,8 @@ class Workload:
                 key = f"FOREIGN KEY (up) REFERENCES parent (id) ON DELETE {action} ON UPDATE {action}"
                 return (
                     f"CREATE TABLE {new} (id INT PRIMARY KEY, up INT); INSERT INTO {new} SELECT id, id FROM parent;"
-                    f"ALTER TABLE {new} ADD {key};"
+                    f"CREATE TABLE {new}_leaf (id INT, FOREIGN KEY (id) REFERENCES {new} (id) ON DELETE CASCADE);"
+                    f"INSERT INTO {new}_leaf SELECT id FROM {new}; ALTER TABLE {new} ADD {key};"
                 )
             case _:
                 columns[new] = self.dice.choice(self.kinds)

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     error::{Error, Outcome, excerpt},
     name::TableName,
-    record::{Checkpoint, Pending, TableRecord, TableState},
+    record::{Checkpoint, Pending, TableState},
     servers::{Definition, Report, Servers, Session, Transaction},
     statement::{Effect, Statement},
     warned,
@@ -117,42 +117,21 @@ impl<S: Servers> Applier<'_, S> {
                 steps.iter_mut().for_each(|step| step.condition = Condition::RequireEmpty);
             }
 
-            plan.edits.extend(tables.edits(&statement.effect, &steps)?);
+            let mut edits = tables.edits(&statement.effect, &steps)?;
+            if matches!(statement.effect, Effect::CreateTable { .. }) && self.gets_open_parent(&statement) {
+                edits.values_mut().flatten().for_each(|record| record.state = TableState::Waiting);
+            }
+
+            plan.edits.extend(edits);
             plan.statements.push((statement, steps.len().checked_sub(1).map(|last| plan.steps.len() + last)));
             plan.steps.extend(steps);
         }
         Ok(plan)
     }
 
-    fn tables<'a>(&'a self, of_others: &'a BTreeSet<TableName>) -> Tables<'a> {
+    pub(super) fn tables<'a>(&'a self, of_others: &'a BTreeSet<TableName>) -> Tables<'a> {
         let allows_rows = self.subtask.allows_rows_in_target;
         Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others, allows_rows }
-    }
-
-    /// Lets the load of tables begin again before an `ALTER` of them: it may change their keys, or move rows between them.
-    async fn unload(&mut self, statement: &Statement<'_>, of_others: &BTreeSet<TableName>) -> Outcome {
-        let Effect::AlterTable { table, partner, .. } = &statement.effect else { return Ok(()) };
-        let records = [table].into_iter().chain(partner).filter_map(|name| self.writer.tables.get(name));
-        let records = Vec::from_iter(records.cloned());
-        if !self.writer.checkpoint.is_loading
-            || records.iter().all(|record| record.state == TableState::Loaded)
-        {
-            return Ok(());
-        }
-
-        for record in records.into_iter().filter(|record| record.state != TableState::Waiting) {
-            let has_other_rows =
-                self.subtask.allows_rows_in_target || self.tables(of_others).is_merged(&record.name)?;
-
-            let record = TableRecord { state: TableState::Partial(None), rows: 0, ..record };
-            self.save_position().await?;
-            self.writer.save_tables([record.clone()]).await?;
-            if !has_other_rows {
-                self.writer.session().execute(&format!("TRUNCATE TABLE {}", record.target), None).await?;
-                self.writer.save_tables([TableRecord { state: TableState::Waiting, ..record }]).await?;
-            }
-        }
-        Ok(())
     }
 
     /// Runs each step once, however often this is interrupted. `order` is the order that the steps come from. Returns the places of

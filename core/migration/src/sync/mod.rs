@@ -4,6 +4,7 @@ mod admission;
 mod definition;
 mod steps;
 mod translation;
+mod unloading;
 
 use crate::{
     error::{CAN_BE_SKIPPED, Error, Outcome},

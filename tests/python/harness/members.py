@@ -32,11 +32,13 @@ class Row(NamedTuple):
     refused: str
 
 
-def wait_until(what: str, look: Callable[[], T | None], seconds: float = SOON, pause: float = 0.01) -> T:
-    end = time.monotonic() + seconds
+def wait_until(what: str, look: Callable[[], T | None], seconds: float = SOON, pause: float | None = None) -> T:
+    """Without a `pause`, it looks less often as time passes: most looks start a process, and would fill a processor."""
+    begun = time.monotonic()
     while not (found := look()):
-        assert time.monotonic() < end, f"{what}: not within {seconds} s"
-        time.sleep(pause)
+        waited = time.monotonic() - begun
+        assert waited < seconds, f"{what}: not within {seconds} s"
+        time.sleep(min(0.01 + waited / 10, 0.15) if pause is None else pause)
     return found
 
 

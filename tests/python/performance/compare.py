@@ -67,7 +67,7 @@ def failover(program: pathlib.Path) -> Figures:
         leader.running.kill()
         # A try that went to the dead leader is given up soon, so that neither system is judged by its timeouts.
         put = json.dumps({"key": b64("k")})
-        wait_until("a put", lambda: follower.request("/v3/kv/put", put, seconds=0.05)[0] == 200)
+        wait_until("a put", lambda: follower.request("/v3/kv/put", put, seconds=0.05)[0] == 200, pause=0.01)
         return {"from the leader's kill to the next put, ms": (time.monotonic() - begun) * 1000}
 
 

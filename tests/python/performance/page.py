@@ -124,8 +124,8 @@ class Masters(Cluster):
 
 
 def wait_until_ready(master: Master) -> None:
-    wait_until(f"{master.name} is ready", lambda: master.request("/readyz")[0] == 200, PATIENCE)
-    wait_until("the feature level", lambda: master.metric("quorate_feature_level") >= NEEDED_LEVEL, PATIENCE)
+    wait_until(f"{master.name} is ready", lambda: master.request("/readyz")[0] == 200, PATIENCE, 0.01)
+    wait_until("the feature level", lambda: master.metric("quorate_feature_level") >= NEEDED_LEVEL, PATIENCE, 0.01)
 
 
 @contextlib.contextmanager
@@ -223,7 +223,7 @@ def memory_and_restart(effort: Effort) -> str:
         begun = time.monotonic()
         cluster.start_master(follower)
         wait_until_ready(follower)
-        wait_until("all keys", lambda: keys(follower) == stored, PATIENCE)
+        wait_until("all keys", lambda: keys(follower) == stored, PATIENCE, 0.01)
         row = [f"`quorate bench {load}`", f"{stored:,.0f}", loaded, f"{time.monotonic() - begun:.1f}", memory(follower)]
 
     heads = ["command", "keys", "memory of a follower, MiB", "restart after `kill -9`, s", "memory after that, MiB"]

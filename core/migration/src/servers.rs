@@ -226,6 +226,11 @@ pub trait Servers: Sized + Sync {
     /// Connects to the target.
     fn session(&self) -> impl Future<Output = Outcome<Self::Session>> + Send;
 
+    /// Whether a statement of such a session fails where it would change a value. Otherwise it only warns.
+    fn is_strict(_: &Self::Context) -> bool {
+        true
+    }
+
     /// A number that changes whenever an operator starts or resumes the subtask.
     fn resumed(&self) -> u64 {
         0

@@ -6,6 +6,7 @@ use crate::{
     fit::Warning,
     record,
     servers::{Servers, Session},
+    statement::{Dialect, Statement},
     writer::Writer,
 };
 use serde::{Deserialize, Serialize};
@@ -29,13 +30,37 @@ pub(crate) async fn note<S: Servers>(
     let warnings = writer.session().warnings();
     let Some(warning) = Warning::about_definition(&warnings) else { return Ok(None) };
 
+    pause(servers, writer, &format!("with the {warning}"), statement).await.map(Some)
+}
+
+/// The same for a statement that an earlier run has sent, and whose warnings are lost with that run.
+pub(crate) async fn note_lost<S: Servers>(
+    servers: &S,
+    writer: &mut Writer<S>,
+    statement: &str,
+    context: Option<&S::Context>,
+) -> Outcome<Option<Error>> {
+    if !Statement::parse(statement, "", Dialect::default()).may_only_warn(context.is_none_or(S::is_strict)) {
+        return Ok(None);
+    }
+    pause(servers, writer, "that may change values, and its warnings are lost with a worker", statement)
+        .await
+        .map(Some)
+}
+
+async fn pause<S: Servers>(
+    servers: &S,
+    writer: &mut Writer<S>,
+    how: &str,
+    statement: &str,
+) -> Outcome<Error> {
     let why = format!(
-        "the target has run a statement with the {warning}; resume, and run `quorate task verify`: {}",
+        "the target has run a statement {how}; resume, and run `quorate task verify`: {}",
         excerpt(statement)
     );
     let warned = Warned { resumed: servers.resumed(), why };
     writer.save_record(RECORD, Some(&record::encode(&warned))).await?;
-    Ok(Some(Error::Permanent(warned.why)))
+    Ok(Error::Permanent(warned.why))
 }
 
 /// Fails if nobody has resumed the subtask since its last warning.

@@ -155,9 +155,13 @@ impl Servers for Models {
         call(&self.world, |World { target, .. }| {
             target.opened += 1;
             target.connections.insert(target.opened, Connection::default());
-            Some(Ok(Session { world: self.world.clone(), id: target.opened, has_warned: false }))
+            Some(Ok(Session { world: self.world.clone(), id: target.opened, has_warning: false }))
         })
         .await
+    }
+
+    fn is_strict((): &()) -> bool {
+        false
     }
 
     fn resumed(&self) -> u64 {
@@ -283,7 +287,7 @@ pub(crate) struct Session {
     world: Shared,
     id: u64,
     /// The target has made something else of a statement, and said so.
-    has_warned: bool,
+    has_warning: bool,
 }
 
 impl Drop for Session {
@@ -458,7 +462,7 @@ impl servers::Session<Models> for Session {
     }
 
     async fn apply(&mut self, writes: &[Write<'_, (u64, RowChange)>]) -> Outcome {
-        if self.has_warned || self.world.lock().awaits_resume {
+        if self.world.lock().awaits_operator() {
             return Err(Error::Permanent("MG8: the run goes on after a warning of the target".to_owned()));
         }
 
@@ -489,15 +493,24 @@ impl servers::Session<Models> for Session {
 
         let is_in_transaction = self.call(|world, id| Some(Ok(own(world, id).transaction.is_some()))).await?;
         assert!(!is_in_transaction, "{text} would commit what is open");
+
+        let may_warn = context.is_some() && text.ends_with(" ADD");
+        self.has_warning = self
+            .call(|world, id| {
+                let warns = may_warn && world.has_faults && chance(&mut world.rng, 6);
+                own(world, id).has_warning = warns;
+                Some(Ok(warns))
+            })
+            .await?;
         self.request(Request::Execute(text.to_owned())).await
     }
 
     fn warnings(&mut self) -> Vec<Warning> {
-        let World { rng, has_faults, .. } = &mut *self.world.lock();
-        let warns = *has_faults && chance(rng, 40);
-
-        self.has_warned |= warns;
-        vec![Warning::new(if warns { "Warning" } else { "Note" }, 1265, "Data truncated".to_owned())]
+        vec![Warning::new(
+            if self.has_warning { "Warning" } else { "Note" },
+            1265,
+            "Data truncated".to_owned(),
+        )]
     }
 
     async fn halt(&mut self, waits: bool) -> Outcome<Option<Halt>> {

@@ -34,6 +34,8 @@ pub(crate) struct Connection {
     pub(crate) running: Option<Request>,
     /// The result of the last request.
     pub(crate) result: Option<Outcome>,
+    /// Whether its last statement has a warning.
+    pub(crate) has_warning: bool,
     /// It ends when nothing runs on it.
     pub(crate) is_closing: bool,
 }
@@ -93,6 +95,8 @@ pub(crate) struct Target {
     pub(crate) rejects: Option<String>,
     /// How many transactions the checkpoint had when a statement was last run.
     pub(crate) executed_at: Option<usize>,
+    /// It has warned of a statement, and no operator has been told.
+    pub(crate) has_untold_warning: bool,
     /// What a comparison asks of the sync.
     pub(crate) halt: Option<Halt>,
 }
@@ -109,7 +113,11 @@ impl Target {
                 let operations = connection.transaction.take().expect("a transaction is open");
                 self.stored.with(&operations).map(|stored| self.stored = stored).map_err(Error::Deadlock)
             }
-            Request::Execute(text) => self.stored.database.execute(text).map_err(Error::Rejected),
+            Request::Execute(text) => {
+                let result = self.stored.database.execute(text).map_err(Error::Rejected);
+                self.has_untold_warning |= connection.has_warning && result.is_ok();
+                result
+            }
         });
         matches!(request, Request::Commit)
     }

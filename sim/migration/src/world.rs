@@ -24,6 +24,10 @@ pub(crate) struct World {
 }
 
 impl World {
+    pub(crate) const fn awaits_operator(&self) -> bool {
+        self.target.has_untold_warning || self.awaits_resume
+    }
+
     pub(crate) fn mark(&mut self, name: &'static str, has_happened: bool) {
         *self.marks.entry(name).or_default() += u64::from(has_happened);
     }

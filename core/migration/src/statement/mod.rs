@@ -5,12 +5,14 @@
 
 mod new_columns;
 mod parser;
+mod reach;
 mod shape;
 #[cfg(test)]
 mod tests;
 mod tokens;
 mod types;
 
+pub use reach::Programs;
 pub(crate) use shape::{Cascade, Column, Place, Shape};
 pub use tokens::Dialect;
 
@@ -213,6 +215,16 @@ impl<'a> Statement<'a> {
     /// Whether it fills its table by a query, whose rows the log then lacks.
     pub(crate) fn has_query(&self) -> bool {
         self.body().iter().any(|token| token.is("SELECT"))
+    }
+
+    /// Whether a server may change values or keep a cascade, and say so by no more than a warning.
+    pub(crate) fn may_only_warn(&self, is_strict: bool) -> bool {
+        let (head, body) = self.head_and_body();
+        let may_keep_key =
+            body.array_windows().any(|[foreign, _, next]| foreign.is("FOREIGN") && next.is("IF"));
+
+        matches!(self.effect, Effect::AlterTable { event: Event::AlterTable, .. })
+            && (!is_strict || may_keep_key || head.iter().any(|token| token.is("IGNORE")))
     }
 
     /// The table that a `CREATE TABLE … LIKE` takes for its model.

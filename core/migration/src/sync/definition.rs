@@ -151,7 +151,11 @@ impl<S: Servers> Applier<'_, S> {
             let (before, exists) = self.hash_definitions(&step.subjects).await?;
 
             match pending.filter(|pending| pending.done == done).and_then(|pending| pending.before) {
-                Some(noted) if noted != before => continue,
+                Some(noted) if noted != before => {
+                    let error = warned::note_lost(self.servers, self.writer, &step.text, context).await?;
+                    self.pause_behind(order, done, error).await?;
+                    continue;
+                }
                 Some(_) if step.swaps_rows => {
                     return Err(Error::Rejected(format!(
                         "a worker was interrupted at this statement, and only the rows show whether the target has run it. \
@@ -175,12 +179,18 @@ impl<S: Servers> Applier<'_, S> {
             }
             result?;
 
-            if let Some(error) = warned::note(self.servers, self.writer, &step.text).await? {
-                self.note(Pending { order, done: done + 1, before: None }).await?;
-                return Err(error);
-            }
+            let error = warned::note(self.servers, self.writer, &step.text).await?;
+            self.pause_behind(order, done, error).await?;
         }
         Ok(unwanted)
+    }
+
+    /// Fails with an error, if there is one, so that the next run goes on behind the step at the place `done`.
+    async fn pause_behind(&mut self, order: Option<u64>, done: usize, error: Option<Error>) -> Outcome {
+        let Some(error) = error else { return Ok(()) };
+
+        self.note(Pending { order, done: done + 1, before: None }).await?;
+        Err(error)
     }
 
     /// Whether a step is to be run. `exists`: the target has its first subject.

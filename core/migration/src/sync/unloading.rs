@@ -2,7 +2,7 @@
 
 use super::Applier;
 use crate::{
-    error::Outcome,
+    error::{Error, Outcome},
     fit::shape_of,
     name::TableName,
     record::{TableRecord, TableState},
@@ -64,8 +64,12 @@ impl<S: Servers> Applier<'_, S> {
 
         let mut children = Vec::new();
         for record in others {
-            let definition = self.writer.session().definition(&record.target).await?.unwrap_or_default();
-            children.push((shape_of(&record.target, &definition).unwrap_or_default().cascades, record));
+            if let Some(definition) = self.writer.session().definition(&record.target).await? {
+                children.push((
+                    shape_of(&record.target, &definition).map_err(Error::Permanent)?.cascades,
+                    record,
+                ));
+            }
         }
 
         let mut next = 0;

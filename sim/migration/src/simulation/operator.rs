@@ -108,7 +108,8 @@ impl Simulation {
             "a table whose parent is left out is refused"
         } else if why.contains("now takes `ignored`") {
             "a table that was not loaded is refused"
-        } else if why.contains("with the warning 1265") {
+        } else if why.contains("with the warning 1265") || why.contains("warnings are lost") {
+            world.target.has_untold_warning = false;
             // The worker may be restarted before an operator looks.
             world.awaits_resume = chance(&mut self.rng, 2);
             world.resumed += u64::from(!world.awaits_resume);

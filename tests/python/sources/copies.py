@@ -9,6 +9,9 @@ from databases import Database, MariaDb
 from members import run, wait_until
 from migration import Migration
 
+# What a task pauses with after a worker has died in an ALTER of a session that is not strict.
+LOST_WARNINGS = "its warnings are lost"
+
 
 def contents(db: Database, schema: str) -> dict[str, list[list[str]]]:
     """Each table's columns, and then its rows in hex. Quorate has no part in reading them."""
@@ -76,6 +79,15 @@ class Copy:
         (status,) = self.cluster.json(f"task status {self.name} -s db")["subtasks"]
         return dict(status)
 
+    def running_status(self, passing: tuple[str, ...]) -> dict[str, Any]:
+        """Fails at an error that has none of the `passing` texts. Resumes after `LOST_WARNINGS`, if that is one."""
+        status = self.status()
+        assert not status["error"] or any(text in status["error"] for text in passing), status["error"]
+
+        if LOST_WARNINGS in (status["error"] or ""):
+            self.cluster(f"task resume {self.name}")
+        return status
+
     def error(self, text: str) -> str:
         """Waits until the task has paused at an error with this text."""
         return str(self.cluster.row(f"task status {self.name}", stage="Paused", error=text)["error"])
@@ -86,8 +98,7 @@ class Copy:
         end = self.source.position()
 
         def has_all() -> bool:
-            status = self.status()
-            assert not status["error"] or any(text in status["error"] for text in passing), status["error"]
+            status = self.running_status(passing)
             return bool(status["unit"] == "sync" and status["position"] == end)
 
         wait_until(f"task {self.name} is at {end}", has_all, seconds)

@@ -335,13 +335,22 @@ def test_what_cannot_be_read_of_tables_that_are_left_out_does_not_pause(copy):
     copy.catch_up()
 
     source(f"{as_statement} BEGIN; INSERT INTO tools.sums (v) VALUES (RAND()); UPDATE tools.sums SET v = @v; COMMIT")
-    copy.error("rows of `tools`.`sums`. Unless")
+    source(f"{as_statement} USE s; REPLACE tools.sums SELECT 9, COUNT(*) FROM t")
+    copy.assert_equal()
+
+    source("CREATE TRIGGER tools.feed AFTER DELETE ON tools.sums FOR EACH ROW DELETE FROM s.t WHERE v = 'it''s'")
+    source(f"{as_statement} DELETE FROM tools.sums")
+    copy.error("a table of the task through `tools`.`sums`")
+    source("DROP TRIGGER tools.feed")
+    copy.cluster("task resume s")
+    copy.error("has been changed since")
+
     ignore = {"schema-pattern": "tools", "events": ["all dml"], "action": "Ignore"}
     copy.write({"filter-rules": ["tools"]}, filters={"tools": ignore})
     copy.cluster("task pause s")
     copy.cluster("task update s.json")
     copy.cluster("task resume s")
-    copy.catch_up(("Unless",))
+    copy.catch_up(("changed since",))
 
     source(f"{as_statement} UPDATE tools.sums, s.t SET t.v = 'both'")
     copy.error("binlog_format must be ROW")
@@ -367,17 +376,6 @@ def test_a_table_that_an_update_adds_is_not_taken_without_its_rows(copy):
     copy.error("now takes `s2`.`t`")
     update("s", "later")
     copy.assert_equal(("now takes",))
-
-
-def test_a_column_that_is_computed_in_another_time_zone_is_warned_of_and_compared(copy):
-    copy.source("CREATE TABLE s.u (id INT PRIMARY KEY, at TIMESTAMP, day DATE AS (DATE(at)) STORED)")
-    copy.source("SET time_zone = '+08:00'; INSERT INTO s.u (id, at) VALUES (1, '2024-01-02 03:00')")
-    copy.write()
-    has(copy.cluster(f"task check {copy.files}"), "computes day from a TIMESTAMP")
-
-    copy.start()
-    copy.catch_up()
-    has(run(*copy.cluster.words, "task", "verify", *copy.files.split(), check=False).stdout, "id=1 has other values")
 
 
 def test_a_new_column_with_values_of_the_servers_choice_pauses_unless_the_table_is_empty(copy):

@@ -46,6 +46,23 @@ def test_what_the_target_would_make_something_else_of_pauses(copy, case):
     assert len(copy.target("SELECT * FROM s.t")) == 3
 
 
+@pytest.mark.parametrize("is_loaded", [False, True])
+def test_a_column_that_is_computed_in_another_time_zone_pauses(copy, is_loaded):
+    copy.source("CREATE TABLE s.u (at TIMESTAMP, day DATE AS (DATE(at)) STORED)")
+    insert = "SET time_zone = '+08:00'; INSERT s.u (at) VALUES ('2024-01-02 {}')"
+    copy.source(insert.format("12:00" if is_loaded else "03:00"))
+    copy.start()
+
+    if is_loaded:
+        has(copy.command("check").stdout, "computes day from a TIMESTAMP")
+        copy.catch_up()
+        copy.source(insert.format("13:00"))
+        copy.assert_equal()
+        copy.source(insert.format("03:00"))
+    copy.error("in another time zone")
+    assert copy.target("SELECT * FROM s.u WHERE day = '2024-01-01'") == []
+
+
 def test_columns_in_another_order_need_their_names_in_the_log(copy):
     copy.target("CREATE DATABASE s; CREATE TABLE s.t (v TEXT, id INT PRIMARY KEY)")
     copy.start()
@@ -148,6 +165,8 @@ def test_ordinary_use_runs_on(kind, monkeypatch):
         source(f"""
             CREATE DATABASE s CHARSET utf8mb4; CREATE DATABASE o; USE s; CREATE TABLE o.t (id INT PRIMARY KEY, j JSON);
             CREATE TABLE p (id INT PRIMARY KEY, a INT, g INT AS (a + 1) STORED UNIQUE); CREATE VIEW v AS SELECT 1;
+            CREATE TABLE z (id INT PRIMARY KEY, at TIMESTAMP NULL, y CHAR(9) AS (CONCAT('y', YEAR(at))) STORED);
+            INSERT z (id, at) VALUES (1, '2024-06-01'), (2, NULL); CREATE TABLE o.sums (n INT);
             CREATE TABLE c (id INT PRIMARY KEY, g INT,
                 FOREIGN KEY (g) REFERENCES p (g) ON DELETE CASCADE ON UPDATE CASCADE);
             CREATE TABLE d (icon VARCHAR(9) NOT NULL DEFAULT '''{icon}, ', f FLOAT NOT NULL DEFAULT 1234567);
@@ -172,6 +191,7 @@ def test_ordinary_use_runs_on(kind, monkeypatch):
             INSERT r (net) VALUES (9.99);
             ALTER TABLE c ADD at DATETIME DEFAULT CURRENT_TIMESTAMP;
         """)
+        source("USE s; UPDATE z SET id = id + 2; SET binlog_format = STATEMENT; INSERT o.sums SELECT COUNT(*) FROM p")
         source("USE s; UPDATE p SET a = 7 WHERE id = 1")
         source("USE s; DELETE p, c FROM p JOIN c USING (g) WHERE p.id = 2 AND c.id = 2")
         copy.catch_up()

@@ -10,7 +10,7 @@ import signal
 
 import pytest
 from columns import Columns
-from copies import Copy, connect, gtid_flags
+from copies import LOST_WARNINGS, Copy, connect, gtid_flags
 from databases import MariaDb, MySql, MySql8
 from fleet import has
 from members import wait_until
@@ -28,7 +28,7 @@ ROUNDS = 5
 # After these, the load is left to finish.
 LOAD_ROUNDS = 3
 # What a run says whose session was ended by a worker that had been frozen.
-PASSING = ("nput/output error", "was killed", "onnection closed", "claimed the target")
+PASSING = ("nput/output error", "was killed", "onnection closed", "claimed the target", LOST_WARNINGS)
 
 
 class Workers:
@@ -61,8 +61,7 @@ class Workers:
 
 def running_unit(copy, workers):
     """Whether the worker loads or syncs, once it has written something."""
-    status = copy.status()
-    assert not status["error"] or any(text in status["error"] for text in PASSING), status["error"]
+    status = copy.running_status(PASSING)
 
     has_written = status["lag_seconds"] is not None or (status["load"] or {}).get("rate")
     return status["worker"] == workers.name and has_written and status["unit"]

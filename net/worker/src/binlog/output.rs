@@ -46,17 +46,17 @@ pub(crate) trait Output {
     }
 
     /// Whether a statement that is logged in the place of its rows can be left out.
-    fn ignores(&self, _: &QueryEvent<'_>, _text: &str) -> Result<bool, Unread> {
+    async fn ignores(&mut self, _: &QueryEvent<'_>, _text: &str) -> Result<bool, Unread> {
         Ok(false)
     }
 
     /// Whether a statement is known to change nothing that is wanted, whatever else is odd about it.
-    fn passes_over(&self, _: &QueryEvent<'_>, _text: &str) -> Result<bool, Unread> {
+    fn passes_over(&mut self, _: &QueryEvent<'_>, _text: &str) -> Result<bool, Unread> {
         Ok(false)
     }
 
     /// Sees a statement that begins with `XA`. Returns whether it can be left out.
-    async fn passes_xa(&mut self, _: &Event, _text: &str) -> Result<bool, Unread> {
+    async fn passes_xa(&mut self, _text: &str) -> Result<bool, Unread> {
         Ok(false)
     }
 

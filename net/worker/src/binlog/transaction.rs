@@ -140,7 +140,7 @@ impl Transaction {
             }
             query if query.starts_with("XA ") => {
                 self.is_open |= query.starts_with("XA START");
-                return if output.passes_xa(whole, query).await? {
+                return if output.passes_xa(query).await? {
                     Ok(!self.is_open)
                 } else {
                     Err(XA.to_owned().into())
@@ -158,7 +158,7 @@ impl Transaction {
                 .into());
             }
             query if self.is_open && !is_definition(query) => {
-                if !output.ignores(&event, query)? {
+                if !output.ignores(&event, query).await? {
                     return Err(STATEMENT.to_owned().into());
                 }
                 self.has_variables = false;

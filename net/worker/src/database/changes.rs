@@ -4,7 +4,7 @@ use super::{
     json,
     layout::{Column, Kind, Layout},
     log::RowsEvent,
-    sql,
+    sql, zoned,
 };
 use crate::{
     binlog::{bytes::Input, rows::Image, table::Layout as Stored, value::Cell},
@@ -69,6 +69,8 @@ pub(super) struct TargetTable {
     pub(super) flavor: Flavor,
     /// The places of the columns that foreign keys refer to. `None`: that was not asked yet.
     pub(super) referenced: Option<Vec<usize>>,
+    /// The places of the [columns whose values are checked](zoned).
+    pub(super) zoned: Vec<usize>,
 }
 
 /// A column that both the log and the target have.
@@ -86,6 +88,7 @@ pub(super) struct Renderer<'a> {
     table_sql: String,
     expectation: Expectation,
     columns: Vec<Shared<'a>>,
+    zoned: Vec<Shared<'a>>,
     /// Which of `columns` identify a row. `None`: all of them, and several rows may be equal.
     key: Option<Vec<usize>>,
     input: Input<'a>,
@@ -106,10 +109,14 @@ impl<'a> Renderer<'a> {
         }
 
         let mut columns = Vec::new();
+        let mut zoned = Vec::new();
         for (in_log, logged) in event.table.columns.iter().enumerate() {
             let place = if event.table.has_names { table.layout.place(&logged.name) } else { Some(in_log) };
 
             match place.and_then(|place| Some((place, table.layout.columns.get(place)?))) {
+                Some((in_target, column)) if table.zoned.contains(&in_target) => {
+                    zoned.push(Shared { in_log, in_target, column, quoted: quote(&column.name) });
+                }
                 Some((_, column)) if column.is_generated => {}
                 Some((in_target, column)) => {
                     columns.push(Shared { in_log, in_target, column, quoted: quote(&column.name) });
@@ -123,7 +130,7 @@ impl<'a> Renderer<'a> {
         let shared = |place: &usize| columns.iter().position(|it| it.in_target == *place);
         let key = table.layout.keys.iter().find_map(|key| key.iter().map(shared).collect());
         let input = Input(&event.rows.images);
-        Ok(Self { event, table, table_sql: table.name.to_string(), expectation, columns, key, input })
+        Ok(Self { event, table, table_sql: table.name.to_string(), expectation, columns, zoned, key, input })
     }
 
     /// The statements for the next row; none after the last.
@@ -142,13 +149,33 @@ impl<'a> Renderer<'a> {
         }
 
         let replaces = self.expectation == Expectation::AnyRows && self.key.is_some();
-        match (before, after) {
-            (None, Some(new)) => Ok(vec![self.insert(&new, replaces)?]),
-            (Some(old), None) => Ok(vec![self.delete(&old)?]),
-            (Some(old), Some(new)) if replaces => Ok(vec![self.delete(&old)?, self.insert(&new, true)?]),
-            (Some(old), Some(new)) => Ok(vec![self.update(&old, &new)?]),
+        let mut statements = match (&before, &after) {
+            (None, Some(new)) => vec![self.insert(new, replaces)?],
+            (Some(old), None) => vec![self.delete(old)?],
+            (Some(old), Some(new)) if replaces => vec![self.delete(old)?, self.insert(new, true)?],
+            (Some(old), Some(new)) => vec![self.update(old, new)?],
             (None, None) => unreachable!("a row has an image"),
+        };
+
+        if let Some(new) = after.filter(|_| !self.zoned.is_empty()) {
+            statements.push(self.check_zoned(&new)?);
         }
+        Ok(statements)
+    }
+
+    /// The statement that fails if the target has computed other values for a row than the source.
+    fn check_zoned(&self, row: &Image<'_>) -> Outcome<Statement> {
+        let mut statement = Statement::default();
+        _ = write!(statement.sql, "{}(SELECT TRUE", zoned::CHECK);
+        for shared in &self.zoned {
+            statement.sql.extend_from_slice(b" AND ");
+            self.push_exact_match(&mut statement, shared, row)?;
+        }
+        _ = write!(statement.sql, " AS same FROM {}", self.table_sql);
+
+        let mut sql = self.with_condition(statement, row)?.sql;
+        sql.extend_from_slice(b") AS written WHERE same IS NOT TRUE)");
+        Ok(Statement { sql, ..Statement::default() })
     }
 
     fn insert(&self, row: &Image<'_>, replaces: bool) -> Outcome<Statement> {

@@ -1,25 +1,9 @@
 //! Finds what would make a subtask fail, or surprise its operator. It changes nothing on either server.
 
-use super::{
-    Target, fit,
-    layout::{Column, Layout},
-    session::Session,
-    source::{Described, Source},
-    sql,
-    unseen::Unseen,
-};
+use super::{Target, fit, session::Session, source::{Described, Source}, sql, unseen::Unseen, zoned};
 use crate::mysql::{Flavor, Server};
 use mysql_async::{Conn, prelude::Queryable as _};
-use quorate_migration::{
-    error::{Error, Outcome},
-    name::{TableName, quote},
-    pattern::Pattern,
-    record::CUT_OVER,
-    servers::{Session as _, Table},
-    statement::{Dialect, Statement, collations},
-    subtask::Mode,
-    task::Precondition,
-};
+use quorate_migration::{error::{Error, Outcome}, name::TableName, pattern::Pattern, record::CUT_OVER, servers::{Session as _, Table}, statement::{Dialect, Statement, collations}, subtask::Mode, task::Precondition};
 use quorate_proto::v1 as pb;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -95,24 +79,6 @@ fn is_like(pattern: &str, name: &str) -> bool {
         };
     }
     !name.is_empty() && Pattern::new(&(expression + "$"), true).is_ok_and(|pattern| pattern.matches(name))
-}
-
-/// The stored generated columns whose values may depend on the time zone of the session that writes them.
-fn computed_from_timestamps<'a>(table: &Table, layout: &'a Layout) -> Vec<&'a Column> {
-    let timestamps = layout.columns.iter().filter(|column| column.declared.starts_with("timestamp"));
-    let timestamps = Vec::from_iter(timestamps.map(|column| quote(&column.name)));
-
-    let names_one = |column: &&Column| {
-        let beginning = format!("  {} ", quote(&column.name));
-        let line = table.definition.lines().find_map(|line| line.strip_prefix(&beginning));
-        line.is_some_and(|line| timestamps.iter().any(|name| line.contains(name)))
-    };
-    layout
-        .columns
-        .iter()
-        .filter(|column| column.is_generated && !column.is_virtual)
-        .filter(names_one)
-        .collect()
 }
 
 /// Checks a subtask against its target, and against its source if that is given. `from` is where it is to begin without a load.
@@ -213,10 +179,10 @@ impl Check<'_> {
             ));
         }
 
-        for column in computed_from_timestamps(table, layout) {
+        for (place, _) in zoned::columns(&table.definition, layout) {
             self.warn(format!(
-                "{name} computes {} from a TIMESTAMP, which the target does in UTC",
-                column.name
+                "{name} computes {} from a TIMESTAMP, which the target does in UTC: a row of another time zone pauses the task",
+                layout.columns[place].name
             ));
         }
 

@@ -2,7 +2,7 @@
 
 use super::{
     changes::{Modes, Statement},
-    sql,
+    sql, zoned,
 };
 use crate::{
     endpoint::{Endpoint, quoted},
@@ -255,7 +255,13 @@ impl Connection {
             let text = &packet[queued[place].start..end];
             text.strip_suffix(format!(";{SHOW_WARNINGS}").as_bytes()).unwrap_or(text)
         };
-        let refused = |error, place: usize| self.endpoint.refused(&error, text(place));
+        let refused = |error, place: usize| match (&error, text(place).strip_prefix(zoned::CHECK.as_bytes()))
+        {
+            (mysql_async::Error::Server(it), Some(row)) if it.code == zoned::CHECK_FAILED => {
+                Error::Rejected(format!("{}: {}", zoned::CAUSE, quoted(row)))
+            }
+            _ => self.endpoint.refused(&error, text(place)),
+        };
 
         // All results are read, so that the connection can go on.
         let mut result = self.conn.query_iter(&packet[..]).await.map_err(|error| refused(error, 0))?;

@@ -12,6 +12,7 @@ use quorate_migration::{
 
 const ANSI_QUOTES: u32 = 2;
 const NO_BACKSLASH_ESCAPES: u32 = 20;
+const STRICT: [u32; 2] = [21, 22];
 /// Only MySQL has this bit.
 const TIME_TRUNCATE_FRACTIONAL: u32 = 32;
 /// Only MariaDB has this one.
@@ -26,8 +27,8 @@ const MODES: [(u32, &str); 15] = [
     (7, "NO_DIR_IN_CREATE"),
     (19, "NO_AUTO_VALUE_ON_ZERO"),
     (NO_BACKSLASH_ESCAPES, "NO_BACKSLASH_ESCAPES"),
-    (21, "STRICT_TRANS_TABLES"),
-    (22, "STRICT_ALL_TABLES"),
+    (STRICT[0], "STRICT_TRANS_TABLES"),
+    (STRICT[1], "STRICT_ALL_TABLES"),
     (23, "NO_ZERO_IN_DATE"),
     (24, "NO_ZERO_DATE"),
     (25, "ALLOW_INVALID_DATES"),
@@ -83,6 +84,10 @@ impl Context {
             is_transcoded: false,
             local_time: None,
         }
+    }
+
+    pub(super) fn is_strict(&self) -> bool {
+        STRICT.iter().any(|bit| self.variables.sql_mode >> bit & 1 == 1)
     }
 
     /// A query for the time of the statement in a zone. `None`: the statement needs no zone whose name is unknown.

@@ -1,6 +1,6 @@
 //! What a source has logged between two positions, as far as it concerns a task.
 
-use super::{context, source::Source, xa::Prepared};
+use super::{context, programs::Reach, source::Source, xa::Prepared};
 use crate::{
     Position as FilePosition,
     binlog::skim::{Seen, Skim},
@@ -12,7 +12,7 @@ use quorate_migration::{
     record::Checkpoint,
     rules::Rules,
     servers::{Definition, History},
-    statement::{Statement, changed_table},
+    statement::Statement,
 };
 
 fn in_file(Position { log, offset, fingerprint, .. }: Position) -> FilePosition {
@@ -59,6 +59,7 @@ impl Source {
     pub(super) async fn has_changes(&self, rules: &Rules, after: &Position, end: &Position) -> Outcome<bool> {
         let Some(mut skim) = self.skim(after, end).await? else { return Ok(false) };
         let mut prepared = Prepared::default();
+        let mut reach = Reach::default();
 
         while let Some(seen) = skim.next().await.map_err(from_worker)? {
             let is_change = match seen {
@@ -77,9 +78,9 @@ impl Source {
                 }
                 Seen::Statement { text, schema, variables } => {
                     let dialect = context::dialect(&variables, &self.settings);
-                    let is_ignored = changed_table(&text, &schema, dialect)
-                        .is_some_and(|name| rules.ignores_statements_for(&name));
-                    !is_ignored && Statement::parse(&text, &schema, dialect).concerns(rules)
+                    let at = in_file(after.clone());
+                    Statement::parse(&text, &schema, dialect).concerns(rules)
+                        && reach.doubt((&text, &schema, dialect), &self.server, rules, &at).await?.is_some()
                 }
             };
             if is_change {

@@ -3,6 +3,7 @@
 use super::{
     Databases,
     context::{self, Context},
+    programs::Reach,
     progress::Meter,
     source::Source,
     xa::Prepared,
@@ -19,7 +20,7 @@ use crate::{
         table::Table,
         variables::Variables,
     },
-    endpoint::from_worker,
+    endpoint::{from_worker, to_worker},
     mysql::{Server, Settings},
 };
 use mysql_async::binlog::events::{Event, QueryEvent};
@@ -31,7 +32,7 @@ use quorate_migration::{
     position::Position,
     rules::{self, Rules},
     servers::{self, Change, Definition, Transaction},
-    statement::{Effect, Statement, changed_table},
+    statement::{Effect, Statement},
 };
 use quorate_net::{rt::Tasks, worker::WorkerError};
 use serde_json::Value;
@@ -169,12 +170,15 @@ struct Collector {
     /// The file that is being read.
     file: String,
     prepared: Prepared,
+    reach: Reach,
 
     gtid: Option<Gtid>,
     /// The time of the last event.
     time: u32,
     /// Its flags.
     flags: u16,
+    /// Where it begins, or the payload that it was packed in.
+    offset: u64,
     definition: Option<Definition<Context>>,
     changes: Vec<Change<RowsEvent>>,
     bytes: usize,
@@ -196,7 +200,9 @@ impl Collector {
             rules,
             file: sent.log.clone(),
             prepared: Prepared::default(),
+            reach: Reach::default(),
             flags: 0,
+            offset: 0,
             sent,
             gtids,
             gtid: None,
@@ -222,6 +228,10 @@ impl Collector {
         Ok(self.sender.send(Item::Transaction(Box::new(transaction), self.time, share)).await?)
     }
 
+    fn event_start(&self) -> FilePosition {
+        FilePosition { log: self.file.clone(), offset: self.offset, fingerprint: None }
+    }
+
     /// Moves the position without a transaction. Ids do not move so.
     async fn move_to(&mut self, position: FilePosition) -> crate::Outcome {
         if self.gtids.is_some() || position == self.sent { Ok(()) } else { self.send(position, None).await }
@@ -236,6 +246,7 @@ impl Output for Collector {
         // The events that a server makes up have no time.
         self.time = if header.timestamp() == 0 { self.time } else { header.timestamp() };
         self.flags = header.flags_raw();
+        self.offset = header.log_pos().checked_sub(header.event_size()).map_or(self.offset, u64::from);
         if self.gtids.is_none() {
             return Ok(());
         }
@@ -265,23 +276,26 @@ impl Output for Collector {
         self.rules.selects(&TableName::new(schema, table))
     }
 
-    fn ignores(&self, event: &QueryEvent<'_>, text: &str) -> Result<bool, Unread> {
+    async fn ignores(&mut self, event: &QueryEvent<'_>, text: &str) -> Result<bool, Unread> {
         let dialect = context::dialect(&Variables::of(event)?, &self.settings);
+        let schema = event.schema();
 
-        match changed_table(text, &event.schema(), dialect) {
-            Some(name) if self.rules.ignores_statements_for(&name) => Ok(true),
-            Some(name) if !self.rules.selects(&name) => Err(format!(
-                "it has a statement in the place of rows of {name}. Unless a trigger or a function of that writes to \
-                 tables of the task, let a filter ignore `all dml` of it"
+        let at = self.event_start();
+        match self.reach.doubt((text, &schema, dialect), &self.server, &self.rules, &at).await.map_err(to_worker)? {
+            None => Ok(true),
+            Some(why) => Err(format!(
+                "it has a statement in the place of rows, and {why}: binlog_format must be ROW in every session, or a \
+                 filter must ignore `all dml` of its table: {}",
+                excerpt(text)
             )
             .into()),
-            _ => Ok(false),
         }
     }
 
-    fn passes_over(&self, event: &QueryEvent<'_>, text: &str) -> Result<bool, Unread> {
+    fn passes_over(&mut self, event: &QueryEvent<'_>, text: &str) -> Result<bool, Unread> {
         let dialect = context::dialect(&Variables::of(event)?, &self.settings);
         let statement = Statement::parse(text, &event.schema(), dialect);
+        self.reach.note(&statement, &self.event_start());
 
         // The text is not decoded yet, so other names may be the task's.
         let has_plain_names = match statement.effect {
@@ -295,11 +309,9 @@ impl Output for Collector {
         Ok(has_plain_names && !statement.concerns(&self.rules))
     }
 
-    async fn passes_xa(&mut self, event: &Event, text: &str) -> Result<bool, Unread> {
+    async fn passes_xa(&mut self, text: &str) -> Result<bool, Unread> {
         if let Some(id) = text.strip_prefix("XA COMMIT ") {
-            let offset = event.header().log_pos().saturating_sub(event.header().event_size()).into();
-            let at = FilePosition { log: self.file.clone(), offset, fingerprint: None };
-
+            let at = self.event_start();
             if !self.prepared.is_harmless(id, &self.server, &self.rules, at).await? {
                 return Err("it commits an XA transaction, which may have changed tables of the task"
                     .to_owned()

@@ -12,6 +12,7 @@ mod json;
 mod layout;
 mod log;
 mod merge;
+mod programs;
 mod progress;
 mod ranges;
 mod session;
@@ -22,6 +23,7 @@ mod tidb;
 mod unseen;
 mod verify;
 mod xa;
+mod zoned;
 
 pub use check::{Finding, check};
 pub use connection::is_own_variable;
@@ -238,6 +240,10 @@ impl Servers for Databases {
         let mut session = Session::open(&self.target).await?;
         session.unit = Some(self.unit.clone());
         session.create_records().await.map(|()| session)
+    }
+
+    fn is_strict(context: &Self::Context) -> bool {
+        context.is_strict()
     }
 
     fn resumed(&self) -> u64 {

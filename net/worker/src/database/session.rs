@@ -9,7 +9,7 @@ use super::{
     log::RowsEvent,
     merge::Merger,
     snapshot::Values,
-    sql, tidb,
+    sql, tidb, zoned,
 };
 use mysql_async::prelude::{FromRow, Queryable as _};
 use quorate_migration::{
@@ -191,6 +191,12 @@ impl Session {
             if let Some(obstacle) = status.and_then(|status| status.obstacle.as_ref()) {
                 return Err(Error::Rejected(format!("{name} cannot be written in the target: {obstacle}")));
             }
+
+            let mut zoned = Vec::new();
+            if layout.has_generated() && !self.target.task.ignores(Precondition::TableSchema) {
+                let definition = self.text_of_definition(name).await?.unwrap_or_default();
+                zoned.extend(zoned::columns(&definition, &layout).into_iter().map(|(place, _)| place));
+            }
             self.tables.insert(
                 name.clone(),
                 TargetTable {
@@ -198,6 +204,7 @@ impl Session {
                     layout,
                     flavor: self.connection.settings.flavor(),
                     referenced: None,
+                    zoned,
                 },
             );
         }

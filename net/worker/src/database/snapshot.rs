@@ -7,7 +7,7 @@ use super::{
     layout::{self, Column, Kind},
     ranges::{self, Range},
     source::Source,
-    sql,
+    sql, zoned,
 };
 use crate::{
     Position as FilePosition,
@@ -20,6 +20,7 @@ use quorate_migration::{
     position::Position,
     rules::Rules,
     servers::{self, Chunk, Key, Table},
+    task::Precondition,
 };
 use quorate_net::rt::Tasks;
 use siphasher::sip::SipHasher13;
@@ -80,6 +81,7 @@ impl Snapshot {
         let mut reader = Reader {
             source: Some(source),
             chunk_bytes: target.instance.chunk_bytes as usize,
+            trusts_target: target.task.ignores(Precondition::TableSchema),
             flavor,
             sender,
         };
@@ -211,6 +213,7 @@ struct Reader {
     /// `None` only while it is dropped.
     source: Option<Source>,
     chunk_bytes: usize,
+    trusts_target: bool,
     /// The target's.
     flavor: Flavor,
     sender: mpsc::Sender<Read>,
@@ -238,6 +241,13 @@ impl Reader {
         let lock = format!("ROLLBACK TO SAVEPOINT start; SELECT 1 FROM {} LIMIT 1", table.name);
         source.connection.query_drop(lock).await.map_err(failed)?;
         let layout = source.layout(table).await?.ok_or_else(|| redefined(table))?;
+
+        if let Some(differs) = zoned::differs(&table.definition, &layout).filter(|_| !self.trusts_target) {
+            let query = format!("SELECT 1 FROM {} WHERE {differs} LIMIT 1", table.name);
+            if source.connection.query_first::<u8, _>(query).await.map_err(failed)?.is_some() {
+                return Err(Error::Permanent(format!("in {}, {}", table.name, zoned::CAUSE)));
+            }
+        }
 
         let columns = layout.stored();
         let key = layout.key();

@@ -191,7 +191,7 @@ def test_ordinary_use_runs_on(kind, monkeypatch):
             INSERT r (net) VALUES (9.99);
             ALTER TABLE c ADD at DATETIME DEFAULT CURRENT_TIMESTAMP;
         """)
-        source("USE s; UPDATE z SET id = id + 2; SET binlog_format = STATEMENT; INSERT o.sums SELECT COUNT(*) FROM p")
+        source("USE s; UPDATE z SET id = id + 2; SET binlog_format = STATEMENT; INSERT o.sums SELECT COUNT(*) FROM z")
         source("USE s; UPDATE p SET a = 7 WHERE id = 1")
         source("USE s; DELETE p, c FROM p JOIN c USING (g) WHERE p.id = 2 AND c.id = 2")
         copy.catch_up()

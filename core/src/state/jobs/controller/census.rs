@@ -1,6 +1,7 @@
 //! Counts the tasks of a service by what they mean to a rollout.
 
 use crate::{
+    level::V2_LEVEL,
     state::jobs::{states::is_held, tables::Txn},
     types::{JobId, TaskKey},
 };
@@ -18,6 +19,10 @@ pub(crate) struct Census {
     pub(crate) outdated: u32,
     /// How many tasks of the current version are available.
     pub(crate) proven: u32,
+    /// How many tasks have had room, and were not preempted.
+    pub(crate) placed: u32,
+    /// Whether a task waits because it has failed.
+    pub(crate) has_failing: bool,
     /// How many tasks of the current version are held, but not available.
     pub(crate) on_trial: u32,
     /// The cluster time at which the next task of the current version becomes available.
@@ -42,6 +47,20 @@ pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64
             census.on_trial += 1;
             census.next_ms = census.next_ms.into_iter().chain(is_up.then_some(counts_from)).min();
         }
+    }
+
+    if txn.level() >= V2_LEVEL {
+        let jobs = &txn.tables().jobs;
+        for (_, task) in jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0 && !task.facts.was_preempted) {
+            census.placed += 1;
+            census.has_failing |= task.state() == TaskState::Pending && task.failures > 0;
+        }
+
+        // A task that has just come online may be of a version that is about to fail, so it goes first.
+        let settled_ms = txn.time.0.saturating_sub(healthy_for_ms);
+        census
+            .serving
+            .sort_by_key(|key| jobs.task(key).is_some_and(|task| task.online_since_ms <= settled_ms));
     }
     census
 }

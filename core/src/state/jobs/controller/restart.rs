@@ -3,9 +3,13 @@
 //! There is nothing to go back to, so a restart cannot fail. While its new tasks are not healthy it waits, and stops no others.
 
 use crate::{
-    level::EXTENDED_LEVEL,
+    level::{EXTENDED_LEVEL, V2_LEVEL},
     refuse::precondition,
-    state::jobs::{compat, lifecycle::progress::edit, tables::Txn},
+    state::jobs::{
+        compat,
+        lifecycle::{progress::edit, reservations},
+        tables::Txn,
+    },
     types::JobId,
 };
 use quorate_proto::v1 as pb;
@@ -41,7 +45,9 @@ pub(crate) fn follow_secrets(txn: &mut Txn<'_>) {
         .flat_map(|key| tables.relations.watchers.get(key).into_iter().flatten().map(move |id| (id, key)));
     let running = watchers.filter(|(id, _)| {
         let counts = tables.jobs.counts(id);
-        counts.assigned + counts.online > 0
+        let is_failing =
+            txn.level() >= V2_LEVEL && tables.jobs.tasks(id, 0).any(|(_, task)| task.failures > 0);
+        counts.assigned + counts.online > 0 || is_failing
     });
 
     let events = running.map(|(id, key)| (id.clone(), format!("restarting: the secret {key} has changed")));
@@ -54,6 +60,16 @@ pub(crate) fn follow_secrets(txn: &mut Txn<'_>) {
 fn begin(txn: &mut Txn<'_>, id: &JobId, event: String) {
     debug_assert!(txn.level() >= EXTENDED_LEVEL, "job {id} restarts at a level that knows restarts");
     txn.put(id, pb::Restart { job: id.to_string(), index: txn.index.0 });
+
+    // Whoever restarts a service has mended what its tasks have failed at.
+    if txn.level() >= V2_LEVEL {
+        let waiting = txn.tables().jobs.tasks(id, 0).filter(|(_, task)| {
+            task.failures > 0 && task.start().time().is_some_and(|start| start > txn.time)
+        });
+        for (key, task) in Vec::from_iter(waiting.map(|(key, task)| (key.clone(), task.clone()))) {
+            reservations::end_backoff(txn, &key, task);
+        }
+    }
 
     let now_ms = txn.time.0.max(1);
     let policy = txn.tables().jobs.job(id).and_then(|job| job.options().update).unwrap_or_default();

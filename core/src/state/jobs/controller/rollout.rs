@@ -1,7 +1,8 @@
 //! Brings the tasks of a service to its current version, a few at a time.
 //!
 //! A task is *available* while it is online and not asked to stop; a task of the new version only after `healthy_for`. An old
-//! task is stopped only while fewer than `parallel` are missing from the peak of available tasks since the change began.
+//! task is stopped only while fewer than `parallel` are missing: of all that have had room, and below feature level 10 of the most
+//! that were available since the change began.
 
 use super::{census, restart, system, trial};
 use crate::{
@@ -106,7 +107,8 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     } else if is_change {
         Some(rollout.available.max(1))
     } else {
-        txn.tables().relations.restarts.contains_key(id).then_some(rollout.available)
+        let least = if census.has_failing { tasks } else { census.placed.min(1) };
+        txn.tables().relations.restarts.contains_key(id).then_some(rollout.available.max(least))
     };
     if census.outdated == 0 && needed.is_none_or(|needed| census.on_trial == 0 && census.proven >= needed) {
         complete(txn, id, version, fallback);
@@ -131,7 +133,8 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     }
 
     // Unready tasks serve nobody, so all of them are stopped; serving ones only as far as `parallel` allows.
-    let spare = available.saturating_sub(rollout.available.saturating_sub(policy.parallel));
+    let whole = rollout.available.max(census.placed).min(tasks);
+    let spare = available.saturating_sub(whole.saturating_sub(policy.parallel));
     for key in census.unready.iter().chain(census.serving.iter().take(spare as usize)) {
         let is_restarted = txn.tables().jobs.task(key).is_some_and(|task| task.version == version);
         task::stop(txn, key, if is_restarted { StopCause::Restart } else { StopCause::Replaced(version) });

@@ -17,6 +17,7 @@ use super::{
     tables::{Tables, Txn},
 };
 use crate::{
+    level::V2_LEVEL,
     limits::{CANCEL_TIMEOUT_MS, FAMILY_BYTES, MESSAGE_BYTES, WORKERS},
     offer,
     refuse::{already_exists, exhausted, invalid, precondition, stale},
@@ -174,7 +175,10 @@ fn start_worker(txn: &mut Txn<'_>, caller: &Caller, new: pb::NewWorker) -> Done 
         engine.opens = new.opens;
     });
     let task_time_limit_ms = master.extension().task_time_limit_ms;
-    specification.set_extension(&pb::JobExtension { task_time_limit_ms, ..Default::default() });
+    // A fixed number is the JobMaster's own.
+    let named = master.extension().ports.iter().filter(|_| txn.level() >= V2_LEVEL);
+    let ports = named.map(|port| pb::Port { name: port.name.clone(), number: 0 }).collect();
+    specification.set_extension(&pb::JobExtension { ports, task_time_limit_ms, ..Default::default() });
 
     let limit = WORKERS.min(FAMILY_BYTES / specification.borrowed().bytes());
     if tables.relations.children(&root).take(limit).count() == limit {

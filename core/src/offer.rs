@@ -18,6 +18,8 @@ pub const TASK_USERS: &str = "quorate/task-users";
 pub const DELAYS_STOPS: &str = "quorate/delays-stops";
 /// The label that names the engine with which an executor runs containers. Without it, it gets no job with an image.
 pub const CONTAINERS: &str = "quorate/containers";
+/// Lists the resources that an executor's engine does not enforce; absent if it enforces all.
+pub const CONTAINERS_UNENFORCED: &str = "quorate/containers-unenforced";
 /// With a project's name after it, a label of an executor that gets only the jobs of the projects that it names so. Masters that
 /// would ignore the label refuse it, for the `=` in its name.
 pub const PROJECT: &str = "quorate/project=";

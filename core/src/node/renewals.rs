@@ -46,7 +46,9 @@ impl Node {
         }
 
         let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
-        let new_level = level.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
+        // A service keeps room on a new executor until it is known whether that reads the options of its job.
+        let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));
+        let new_level = known.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
         if let Some((kind, command)) = lead.report(&self.state, &request) {
             self.propose_tracked(kind, command);
         }

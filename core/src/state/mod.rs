@@ -171,6 +171,8 @@ records::kinds! {
     added {
         /// `executor-levels/<executor>`
         ExecutorLevel(ExecutorId) = "executor-levels": v2::ExecutorLevel;
+        /// `service-claims/<job>/<executor>`
+        ServiceClaim((JobId, ExecutorId)) = "service-claims": v2::ServiceClaim;
         /// `orders/<source>/<task>`
         Order(SubtaskKey) = "orders": v2::Order;
         /// `channels/<collection>/<channel>`

@@ -57,6 +57,10 @@ pub const PREEMPTION_DELAY_MS: u64 = 500;
 pub const PREEMPTION_SCAN: usize = 100_000;
 /// Tasks that wait at one time for those that they have preempted to end.
 pub const CLAIMS: usize = 1_024;
+/// Executors on which one service collects room at a time, besides those where its tasks have had it.
+pub const CLAIMED_EXECUTORS: usize = 16;
+/// Executors that one batch job keeps away from.
+pub const SHUNNED_EXECUTORS: usize = 16;
 /// Projects.
 pub const PROJECTS: usize = 1_000;
 /// Registered job types.

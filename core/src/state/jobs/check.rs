@@ -66,7 +66,8 @@ fn check_executor(tables: &Tables, view: &View<'_>, id: ExecutorId) -> Result<()
     };
 
     let held = ledger.held(id).filter_map(|key| Some(tables.jobs.need_of(key, tables.jobs.task(key)?).slots));
-    let used = held.chain(tables.jobs.reservations.on(id).map(|(_, it)| it.slots)).sum();
+    let claimed = tables.service_claims.on(id).map(|(_, it)| it.slots);
+    let used = held.chain(tables.jobs.reservations.on(id).map(|(_, it)| it.slots)).chain(claimed).sum();
     if !ledger.slots_agree(executor, used) {
         return Err(format!(
             "executor {id}: {used} of {} slots are used, and its room is not known so",

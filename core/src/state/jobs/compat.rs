@@ -11,7 +11,7 @@ use super::facts::{
 };
 use crate::{
     state::records::Facts,
-    types::{ClusterTime, Epoch},
+    types::{ClusterTime, Epoch, ExecutorId},
 };
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
@@ -34,6 +34,7 @@ impl StopCause {
             Self::Surplus => "the job has fewer tasks now".to_owned(),
             Self::Preempted => PREEMPTED.to_owned(),
             Self::TimeLimit => OVERDUE.to_owned(),
+            Self::Drained => "its executor is drained".to_owned(),
             Self::Other => "it is asked to end".to_owned(),
         }
     }
@@ -44,7 +45,8 @@ impl StopCause {
         }
 
         let version = stopping.split(' ').nth(1).and_then(|word| word.parse().ok());
-        let plain = [Self::Paused, Self::Restart, Self::Surplus, Self::Preempted, Self::TimeLimit];
+        let plain =
+            [Self::Paused, Self::Restart, Self::Surplus, Self::Preempted, Self::TimeLimit, Self::Drained];
         let mut known = plain.into_iter().chain(version.map(Self::Replaced));
         Some(known.find(|cause| cause.sentence() == stopping).unwrap_or(Self::Other))
     }
@@ -149,16 +151,20 @@ impl Facts<pb::Job> for JobFacts {
     fn read(job: &pb::Job) -> Self {
         Self {
             has_timed_out: is_about_time_limit(&job.message),
+            shunned: Vec::new(),
             extension: Extension::of(job.specification()),
         }
     }
 
     fn tail(&self) -> v2::JobRecordTail {
-        self.extension.record_tail()
+        let mut tail = self.extension.record_tail();
+        tail.shunned.extend(self.shunned.iter().map(|executor| executor.0));
+        tail
     }
 
     fn with_tail(self, tail: v2::JobRecordTail) -> Self {
-        Self { extension: self.extension.with_record_tail(tail), ..self }
+        let shunned = tail.shunned.iter().copied().map(ExecutorId).collect();
+        Self { shunned, extension: self.extension.with_record_tail(tail), ..self }
     }
 }
 

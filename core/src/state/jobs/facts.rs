@@ -2,7 +2,7 @@
 
 use crate::{
     state::records::Stored,
-    types::{ClusterTime, Epoch},
+    types::{ClusterTime, Epoch, ExecutorId},
 };
 use core::{ops::Deref, time::Duration};
 use prost::Message as _;
@@ -14,7 +14,8 @@ pub(crate) type Job = Stored<pb::Job, JobFacts>;
 pub(crate) type JobVersion = Stored<pb::JobVersion, Extension>;
 pub(crate) type Specification = Stored<pb::JobSpecification, Extension>;
 
-/// Why the attempt of a task is asked to end. A cancel and a drain are no such causes: they follow from the job and the executor.
+/// Why the attempt of a task is asked to end. A cancel and the deadline of a drain are no such causes: they follow from the job
+/// and the executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StopCause {
@@ -30,6 +31,8 @@ pub enum StopCause {
     Preempted,
     /// It has run for too long, so its end counts as a failure.
     TimeLimit,
+    /// Its executor is drained, and it has room on another.
+    Drained,
     /// The record has a cause that this program does not give.
     Other,
 }
@@ -61,6 +64,8 @@ pub struct TaskFacts {
 pub struct JobFacts {
     /// It has failed because it has reached its time limit.
     pub has_timed_out: bool,
+    /// The executors on which its tasks keep failing, and which get no more of them.
+    pub shunned: Vec<ExecutorId>,
     pub(crate) extension: Extension,
 }
 

@@ -14,6 +14,7 @@
 //! | `preemption` | which tasks are stopped for others of higher priority |
 //! | `controller` | applied jobs: versions, rollouts, restarts, dependencies, runs, time limits, system jobs |
 //! | `fleet`, `engine` | what executors report and are to run; the calls of JobMasters |
+//! | `service_room` | the room that services get before other work |
 //! | `reconcile`, `discovery` | what follows from an entry: for tasks, and for the keys that say where they listen |
 //! | the others | the feature's interface: commands, queries with their tails, timers, rights, restore and invariants |
 
@@ -34,6 +35,7 @@ mod preemption;
 mod query;
 mod reconcile;
 mod restore;
+mod service_room;
 mod slots;
 mod states;
 mod tables;
@@ -202,6 +204,10 @@ impl Feature for Tables {
         if level == EXTENDED_LEVEL {
             ports::assign_all(&mut txn.with(self));
         }
+        // From this level on, it is an entry that begins the move of a task.
+        if level == V2_LEVEL && self.fleet.draining().next().is_some() {
+            fleet::moving::wake(&mut txn.with(self));
+        }
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
@@ -209,6 +215,14 @@ impl Feature for Tables {
 
         if level == V2_LEVEL {
             levels::forget_all(txn);
+            service_room::release_all(txn);
+            fleet::aside::open_all(txn);
+            fleet::shunning::end_all(txn);
+
+            // Tasks may have waited for claimed room, or as JobMasters.
+            if txn.tables().scheduler.queue.demands().next().is_some() {
+                placement::postpone(txn);
+            }
         }
         if level == PREEMPTION_LEVEL {
             preemption::leave_level(txn);

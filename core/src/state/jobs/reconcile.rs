@@ -4,15 +4,16 @@ use super::{
     controller::{dependencies, rollout, runs, system, time_limits},
     engine,
     facts::{Job, Start},
-    fleet::{aside, moving},
+    fleet::{aside, moving, shunning},
     lifecycle::{job, ports, progress::edit, reservations, resources},
     placement,
     preemption::{claims, round},
+    service_room,
     states::is_active,
     tables::Txn,
 };
 use crate::{
-    level::{EXTENDED_LEVEL, JOBS_LEVEL, SAFEGUARDS_LEVEL},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL, SAFEGUARDS_LEVEL, V2_LEVEL},
     limits::{EXPIRIES, piece},
     state::RecordKey,
     types::JobId,
@@ -33,12 +34,20 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
     round::run_if_due(txn);
     claims::settle(txn);
 
-    if placement::place_due(txn) {
+    if placement::place_due(txn) && (txn.level() < V2_LEVEL || serve_services(txn)) {
         placement::run(txn);
     } else {
         placement::postpone(txn);
     }
     round::plan(txn);
+}
+
+/// Returns false if some tasks of services are left to the next entry.
+fn serve_services(txn: &mut Txn<'_>) -> bool {
+    let is_done = service_room::serve(txn);
+    moving::begin_moves(txn);
+    shunning::end_if_nothing_is_left(txn);
+    is_done
 }
 
 /// Reconciles the applied jobs that this entry has changed or whose wake time has come, and the jobs that those affect.

@@ -3,6 +3,7 @@
 use super::facts::Task;
 use crate::{
     mark::{self, CoverageMark},
+    offer::SLOTS,
     refuse::not_found,
     types::{ExecutorId, JobId, TaskKey},
 };
@@ -27,6 +28,15 @@ pub(crate) const fn is_ended(state: TaskState) -> bool {
 /// Whether a job has neither ended nor is being canceled.
 pub(crate) fn is_active(job: &pb::Job) -> bool {
     matches!(job.state(), JobState::Created | JobState::Running)
+}
+
+pub(crate) fn is_applied_service(job: &pb::Job) -> bool {
+    job.progress.is_some() && job.specification().r#type() == pb::JobType::Service
+}
+
+/// Whether a job's task is a JobMaster.
+pub(crate) fn is_job_master(job: &pb::Job) -> bool {
+    job.options().engine.as_ref().is_some_and(|engine| engine.worker.is_empty())
 }
 
 /// Whether a job's tasks may be placed.
@@ -59,6 +69,23 @@ pub(crate) fn avoided(task: &Task) -> Option<ExecutorId> {
     let gave_back = matches!(task.last_end(), AttemptEnd::Stopped | AttemptEnd::NotStarted);
     let was_asked = task.attempts.last().is_some_and(|attempt| attempt.replaced);
     (gave_back && !was_asked).then_some(ExecutorId(task.last_executor))
+}
+
+/// The executors on which a task has failed more than once since it last ran well.
+pub(crate) fn failed_twice_on(task: &pb::Task) -> Vec<ExecutorId> {
+    let failed = task.attempts.iter().rev().filter(|attempt| !attempt.replaced).take(task.failures as usize);
+    let mut executors = Vec::from_iter(failed.map(|attempt| ExecutorId(attempt.executor)));
+
+    executors.sort_unstable();
+    executors.chunk_by(PartialEq::eq).filter_map(|same| same.get(1).copied()).collect()
+}
+
+/// How much a reservation holds of one resource, or of slots.
+pub(crate) fn reserved(room: &pb::Reservation, name: &str) -> u64 {
+    match name {
+        SLOTS => room.slots.into(),
+        _ => room.resources.iter().find(|it| it.name == name).map_or(0, |it| it.amount),
+    }
 }
 
 /// How a task's last attempt ended, in words: its message, or else a description of the end.

@@ -3,12 +3,13 @@
 use super::{
     facts::{Start, Task},
     fleet::moving,
-    placement::explain,
+    placement::{explain, room},
     preemption,
-    states::{end_description, is_closed},
+    states::{end_description, is_closed, system_task},
     tables::Tables,
 };
 use crate::{
+    level::V2_LEVEL,
     limits::JOB_TASKS,
     state::shared::View,
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
@@ -43,6 +44,9 @@ pub(crate) fn explain(
             _ if let Some(claim) = tables.jobs.reservations.get(&key).filter(|it| it.is_claim()) => {
                 (format!("tasks of lower priority are stopping for it on executor {}", claim.executor), 0)
             }
+            _ if view.level >= V2_LEVEL && is_held_back(tables, &key) => {
+                ("the last room is kept for the workers of the JobMasters that run".to_owned(), 0)
+            }
             _ if tables.jobs.is_system(id) => why_not_placed(tables, &key, time),
             _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
         };
@@ -66,11 +70,23 @@ pub(crate) fn explain(
     all
 }
 
+fn is_held_back(tables: &Tables, key: &TaskKey) -> bool {
+    let demand = tables.jobs.demand(&key.job).filter(|_| tables.scheduler.queue.is_admitted(&key.job));
+    demand.is_some_and(|demand| room::would_starve_workers(tables, key, demand))
+}
+
 /// Why a system job has no task at all, or gets none for further executors.
 fn why_uncovered(tables: &Tables, id: &JobId) -> Option<String> {
     let demand = tables.jobs.demand(id).filter(|_| tables.relations.system_jobs.contains(id))?;
 
     match tables.jobs.counts(id).total() {
+        _ if let Some((last, _)) = tables.fleet.executors.get_max()
+            && system_task(id, *last).is_none() =>
+        {
+            Some(format!(
+                "executor {last} gets no task: the number of a task, which is its executor's id, has 32 bits"
+            ))
+        }
         // No executor has the id 0, so all are looked at.
         0 => Some(explain::why_not(tables, demand, &TaskKey { job: id.clone(), number: 0 })),
         JOB_TASKS.. => Some(format!("further executors get no task: a job has at most {JOB_TASKS} tasks")),

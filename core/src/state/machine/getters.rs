@@ -286,6 +286,11 @@ impl State {
         self.tables.jobs.executor_level(id)
     }
 
+    /// Whether a service has claimed room on an executor that has not named its level.
+    pub(crate) fn awaits_level(&self, id: ExecutorId) -> bool {
+        self.executor_level(id).is_none() && self.tables.jobs.service_claims.on(id).next().is_some()
+    }
+
     /// All executors, in order of their ids.
     pub fn executors(&self) -> impl Iterator<Item = &pb::Executor> {
         self.tables.jobs.fleet.iter()

@@ -126,6 +126,22 @@ impl Name for (JobId, u32) {
     }
 }
 
+/// A job on an executor.
+impl Name for (JobId, ExecutorId) {
+    fn length(&self) -> usize {
+        self.0.as_str().len() + 21
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        write!(key, "{}/{:020}", self.0, self.1.0)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (job, executor) = text.split_once('/')?;
+        Some((JobId::parse(job)?, ExecutorId(executor.parse().ok()?)))
+    }
+}
+
 /// A channel of a collection.
 impl Name for (CollectionId, u32) {
     fn length(&self) -> usize {

@@ -2,6 +2,7 @@
 //! failure, and nothing is placed on such an executor for a while, which doubles for as long as the problem lasts.
 
 use crate::{
+    level::V2_LEVEL,
     limits::ASIDE_MS,
     mark::{self, CoverageMark},
     state::jobs::tables::Txn,
@@ -28,6 +29,51 @@ pub(crate) fn set_aside(txn: &mut Txn<'_>, id: ExecutorId, message: &str) {
 
     txn.put(&id, executor);
     txn.trace(TraceEvent::ExecutorAside { executor: id, for_ms, message: message.to_owned() });
+}
+
+/// Sets an executor aside that has not failed to start a task, but would not hear of one.
+pub(super) fn close(txn: &mut Txn<'_>, id: ExecutorId, why: &str) {
+    let until_ms = txn.time.plus_ms(ASIDE_MS.1).0;
+    txn.edit(&id, |executor: &mut pb::Executor| {
+        executor.aside_until_ms = until_ms;
+        why.clone_into(&mut executor.unable_message);
+    });
+}
+
+/// Undoes [`close`]. An executor that has failed to start tasks gets the shortest rest.
+pub(super) fn open(txn: &mut Txn<'_>, id: ExecutorId) {
+    let until_ms = txn.time.plus_ms(ASIDE_MS.0).0;
+    txn.edit(&id, |executor: &mut pb::Executor| match executor.unable {
+        0 => mend(executor),
+        _ => executor.aside_until_ms = until_ms,
+    });
+}
+
+/// Closes the earlier registrations of an executor that has started again. They stay until their leases end.
+pub(super) fn close_predecessors(txn: &mut Txn<'_>, id: ExecutorId) {
+    for former in predecessors(txn, id) {
+        close(txn, former, "it has started again");
+    }
+}
+
+/// An executor that has outlived its successor is alive: the later registration was a late copy of an old request.
+pub(super) fn open_predecessor(txn: &mut Txn<'_>, id: ExecutorId) {
+    if let Some(former) = predecessors(txn, id).pop().filter(|_| txn.tables().fleet.successor(id).is_none()) {
+        open(txn, former);
+    }
+}
+
+fn predecessors(txn: &Txn<'_>, id: ExecutorId) -> Vec<ExecutorId> {
+    let fleet = &txn.tables().fleet;
+    let twins = fleet.get(id).filter(|_| txn.level() >= V2_LEVEL).into_iter().flat_map(|it| fleet.twins(it));
+    twins.map(|twin| ExecutorId(twin.id)).filter(|twin| *twin < id).collect()
+}
+
+/// Opens the executors that [`close`] has set aside, because the feature level is lowered to one that would not.
+pub(crate) fn open_all(txn: &mut Txn<'_>) {
+    for (_, id) in txn.tables().fleet.asides.clone() {
+        open(txn, id);
+    }
 }
 
 /// Executors that were set aside for long enough get tasks again.

@@ -1,8 +1,8 @@
 //! What follows when an attempt comes online or ends: a retry, a move, or the end of its task and job.
 
-use super::{aside, backoff};
+use super::{aside, backoff, shunning};
 use crate::{
-    level::OPERATED_LEVEL,
+    level::{OPERATED_LEVEL, V2_LEVEL},
     limits::{EXECUTOR_UNABLE, REFUSED_WAIT_MS},
     mark::{self, CoverageMark},
     state::jobs::{
@@ -112,6 +112,9 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
     txn.put(key, task);
     if backs_off {
         reservations::keep_through_backoff(txn, key);
+    }
+    if backs_off && batch && failed.is_none() && txn.level() >= V2_LEVEL {
+        shunning::after_failure(txn, key, retry.max_failures);
     }
 
     match failed {

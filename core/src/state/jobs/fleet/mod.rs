@@ -8,6 +8,7 @@ pub(crate) mod drain;
 pub(crate) mod levels;
 pub(crate) mod moving;
 pub(crate) mod report;
+pub(crate) mod shunning;
 
 use super::{
     lifecycle::reservations,
@@ -19,7 +20,10 @@ use crate::{
     mark::{self, CoverageMark},
     offer,
     refuse::{exhausted, not_found, precondition, stale},
-    state::{feature::Outcome, jobs::facts::Task},
+    state::{
+        feature::Outcome,
+        jobs::{facts::Task, placement::room},
+    },
     trace::TraceEvent,
     types::{ExecutorId, Incarnation, LeaseId},
 };
@@ -93,6 +97,7 @@ pub(crate) fn register(
     };
 
     txn.put(&id, executor);
+    aside::close_predecessors(txn, id);
     txn.trace(TraceEvent::ExecutorRegistered { executor: id });
     Ok(Body::RegisterExecutor(pb::RegisterExecutorReply { executor: id.0, ttl_ms, grace_ms }))
 }
@@ -122,6 +127,8 @@ pub(crate) fn gone(txn: &mut Txn<'_>, id: ExecutorId, lost: bool) {
     }
 
     reservations::release_on(txn, id);
+    room::release_on(txn, id);
+    aside::open_predecessor(txn, id);
     drain::remember_drain(txn, id);
     levels::forget(txn, id);
     txn.delete::<pb::Executor>(&id);

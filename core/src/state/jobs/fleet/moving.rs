@@ -5,14 +5,15 @@
 //! deadline is stopped.
 
 use crate::{
-    level::SAFEGUARDS_LEVEL,
+    level::{SAFEGUARDS_LEVEL, V2_LEVEL},
     mark::{self, CoverageMark},
     state::{
         jobs::{
-            facts::Task,
+            facts::{StopCause, Task},
+            lifecycle::{progress::edit, task},
             placement::{explain, projects, search::Search},
-            states::is_emptied,
-            tables::Tables,
+            states::{is_active, is_applied_service, is_emptied},
+            tables::{Tables, Txn},
         },
         shared::View,
     },
@@ -20,6 +21,7 @@ use crate::{
 };
 use pb::JobType;
 use quorate_proto::v1 as pb;
+use std::collections::BTreeMap;
 
 /// What keeps a task on an executor that is being emptied.
 enum Hindrance {
@@ -41,9 +43,63 @@ pub(crate) fn moves(tables: &Tables, view: &View<'_>, executor: ExecutorId, key:
         return true;
     }
 
+    if is_moved_by_entry(tables, view, &key.job) {
+        return false;
+    }
+
     let moves = hindrance(tables, view, ExecutorId(executor.id), key).is_none();
     mark::hit_if(moves, CoverageMark::DrainMoves);
     moves
+}
+
+/// Whether an entry asks a job's tasks to leave. A change then knows of the move, and does not stop another task meanwhile.
+fn is_moved_by_entry(tables: &Tables, view: &View<'_>, id: &JobId) -> bool {
+    view.level >= V2_LEVEL
+        && tables.jobs.job(id).is_some_and(|job| is_applied_service(job) && is_active(job))
+        && !tables.jobs.is_system(id)
+}
+
+/// The first task of each such service on the executors that are being emptied.
+fn firsts<'a>(tables: &'a Tables, view: &View<'_>) -> BTreeMap<&'a JobId, (ExecutorId, &'a TaskKey)> {
+    let mut firsts = BTreeMap::new();
+    for executor in tables.fleet.draining().filter(|it| is_emptied(it)).map(|it| ExecutorId(it.id)) {
+        for key in tables.jobs.slots.held(executor).filter(|key| is_moved_by_entry(tables, view, &key.job)) {
+            firsts.entry(&key.job).or_insert((executor, key));
+        }
+    }
+    firsts
+}
+
+/// For each service, the task that needs room elsewhere, because it is leaving or is the next to leave.
+pub(crate) fn next(tables: &Tables, view: &View<'_>) -> BTreeMap<JobId, TaskKey> {
+    let next = firsts(tables, view).into_values().filter(|(executor, key)| {
+        tables.jobs.task(key).is_some_and(Task::is_stopping)
+            || matches!(
+                hindrance(tables, view, *executor, key),
+                None | Some(Hindrance::NoRoom | Hindrance::OthersNotSettled)
+            )
+    });
+    next.map(|(_, key)| (key.job.clone(), key.clone())).collect()
+}
+
+/// Stops the tasks whose turn it is to leave, and for which room is claimed.
+pub(crate) fn begin_moves(txn: &mut Txn<'_>) {
+    let view = txn.view();
+    let firsts = firsts(txn.tables(), &view).into_values();
+    let ready = firsts.filter(|(executor, key)| hindrance(txn.tables(), &view, *executor, key).is_none());
+
+    for key in Vec::from_iter(ready.map(|(_, key)| key.clone())) {
+        mark::hit(CoverageMark::DrainMoves);
+        task::stop(txn, &key, StopCause::Drained);
+    }
+}
+
+/// Has the next entry look at the services on executors that are being emptied.
+pub(crate) fn wake(txn: &mut Txn<'_>) {
+    let now_ms = txn.time.0.max(1);
+    for id in Vec::from_iter(firsts(txn.tables(), &txn.view()).into_keys().cloned()) {
+        edit(txn, &id, None, |progress| progress.wake_ms = now_ms);
+    }
 }
 
 /// Tells a user why a task does not leave its executor yet, if the executor is being emptied.
@@ -112,7 +168,14 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     if job.progress().change().is_some() {
         return Some(Hindrance::Change);
     }
-    if projects::is_overdrawn(tables, demand) || Search::new(tables, demand, key).choose().is_none() {
+    let has_claims = view.level >= V2_LEVEL;
+    if has_claims && jobs.tasks(&key.job, 0).any(|(other, task)| other != key && task.is_stopping()) {
+        return Some(Hindrance::AnotherTaskFirst);
+    }
+
+    let search = Search::new(tables, demand, key);
+    let has_room = if has_claims { search.claimed().is_some() } else { search.choose().is_some() };
+    if projects::is_overdrawn(tables, demand) || !has_room {
         return Some(Hindrance::NoRoom);
     }
 

@@ -93,6 +93,7 @@ fn changes(txn: &Txn<'_>) -> Changes {
     let jobs = &txn.tables().jobs;
     let mut changes = Changes { all: txn.tables().scheduler.cursor.unfinished, ..Changes::default() };
     let Changes { all, freed, has_freed_ports, queues, system_tasks } = &mut changes;
+    freed.extend(txn.freed());
 
     for key in txn.touched() {
         match key {

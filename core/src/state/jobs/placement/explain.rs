@@ -2,11 +2,11 @@
 
 use super::{
     projects,
-    search::{Obstacle, Search, obstacle},
+    search::{Obstacle, Search, mismatch, obstacle},
 };
 use crate::{
     limits::EXPLAINED_EXECUTORS,
-    offer::{CPU, MEMORY, SLOTS, shown},
+    offer::{self, CPU, MEMORY, SLOTS, shown},
     state::jobs::{
         states::own_executor,
         tables::{Tables, demand::Demand},
@@ -67,13 +67,22 @@ fn reason(search: &Search<'_>, executor: &pb::Executor) -> Option<String> {
     Some(match obstacle(search.tables, search.demand, host).or_else(|| search.lack_of_ports(host))? {
         Obstacle::TooOld => too_old(),
         Obstacle::Elsewhere => "not where its local resources are".to_owned(),
+        Obstacle::Shunned => "tasks of the job keep failing there".to_owned(),
         Obstacle::Dedicated => "only for other projects".to_owned(),
         Obstacle::NoContainers => "no containers".to_owned(),
         Obstacle::Label(selector) => format!("not {selector}"),
         Obstacle::Closed if executor.aside_until_ms != 0 => "set aside".to_owned(),
         Obstacle::Closed => "drained".to_owned(),
         Obstacle::Lacks(name, amount) => {
-            let of = if host.total(name) < amount { "in all" } else { "free" };
+            let is_claimed =
+                search.tables.service_claims.on(host.id()).any(|(job, _)| *job != search.task.job);
+            let of = if host.total(name) < amount {
+                "in all"
+            } else if is_claimed {
+                "free, beside what is kept for a service"
+            } else {
+                "free"
+            };
             format!("less than {} {name} {of}", shown(name, amount))
         }
         Obstacle::Beside(job) => format!("a task of {job} is there"),
@@ -147,9 +156,7 @@ pub(crate) fn port_warning(
         return None;
     }
 
-    let allowed = tables.scheduler.hosts.iter().filter(|host| {
-        host.serves(&demand.rules.project) && demand.required.iter().all(|it| it.holds(&host.record))
-    });
+    let allowed = tables.scheduler.hosts.iter().filter(|host| mismatch(demand, host).is_none());
     let executors = Vec::from_iter(allowed);
     let hosts = BTreeSet::from_iter(executors.iter().map(|host| host.record.host()));
     hosts.first()?;
@@ -197,6 +204,15 @@ pub(crate) fn unenforced(tables: &Tables, demand: &Demand) -> Option<String> {
     demand.amounts().find(|(name, _)| [CPU, MEMORY].contains(name))?;
     let hosts = tables.scheduler.hosts.iter().take(EXPLAINED_EXECUTORS);
     hosts.filter(|host| demand.required.iter().all(|it| it.holds(&host.record))).find_map(|host| {
+        if demand.has_image {
+            let missing = host.record.label(offer::CONTAINERS_UNENFORCED)?;
+            demand.amounts().find(|(name, _)| missing.split(", ").any(|it| it == *name))?;
+            return Some(format!(
+                "resources are counted, but not enforced in the containers of {}: {missing}",
+                host.record.name
+            ));
+        }
+
         Some(format!(
             "resources are counted, but not enforced on {}: {}",
             host.record.name,

@@ -6,6 +6,7 @@
 mod agenda;
 pub(crate) mod explain;
 pub(crate) mod projects;
+pub(crate) mod room;
 pub(crate) mod search;
 
 use super::{
@@ -14,10 +15,11 @@ use super::{
     tables::{Txn, demand::Demand},
 };
 use crate::{
-    level::SAFEGUARDS_LEVEL,
+    level::{SAFEGUARDS_LEVEL, V2_LEVEL},
     limits::{PLACEMENTS, SEARCHED_PLACEMENTS, piece},
     mark::{self, CoverageMark},
-    types::{ClusterTime, TaskKey},
+    state::jobs::{states::failed_twice_on, tables::Tables},
+    types::{ClusterTime, ExecutorId, TaskKey},
 };
 use agenda::ranked;
 use core::cmp::Reverse;
@@ -52,7 +54,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             if place(txn, &key, &demand) {
                 queues.extend(ranked(txn, demand).filter(|(_, demand)| !demand.is_system));
                 placed += search_cost;
-            } else if is_kept_out_by_port(txn, &key, &demand) {
+            } else if is_kept_out_alone(txn, &key, &demand) {
                 let most = (piece(PLACEMENTS) - placed).div_ceil(search_cost);
                 let count = place_others(txn, &demand, most);
                 queues.extend(ranked(txn, demand).filter(|_| count == most));
@@ -107,35 +109,68 @@ pub(crate) fn place_due(txn: &mut Txn<'_>) -> bool {
 }
 
 /// Places a task of an applied job. Returns whether it fitted.
-fn place(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
+pub(crate) fn place(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
+    if txn.level() < V2_LEVEL {
+        return place_outside(txn, key, demand, &[]);
+    }
+    if room::would_starve_workers(txn.tables(), key, demand) {
+        return false;
+    }
+
+    let excluded = excluded(txn.tables(), key);
+    (!excluded.is_empty() && place_outside(txn, key, demand, &excluded))
+        || place_outside(txn, key, demand, &[])
+}
+
+/// The executors to which a task of a service goes back only if no other has room, whatever its preferences say.
+pub(crate) fn excluded(tables: &Tables, key: &TaskKey) -> Vec<ExecutorId> {
+    let task = tables.jobs.task(key).filter(|task| task.failures > 1 && tables.is_missing(key));
+    task.map(|task| failed_twice_on(task)).unwrap_or_default()
+}
+
+fn place_outside(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand, excluded: &[ExecutorId]) -> bool {
+    room::redeem(txn, key, demand, excluded);
+
     let tables = txn.tables();
     if projects::exceeded(tables, demand).is_some() {
         return false;
     }
 
-    let search =
-        Search { avoid: tables.jobs.task(key).and_then(avoided), ..Search::new(tables, demand, key) };
+    let task = tables.jobs.task(key);
+    let mut search = Search { avoid: task.and_then(avoided), excluded, ..Search::new(tables, demand, key) };
+    if let Some(task) = task.filter(|task| task.epoch != 0 && txn.level() >= V2_LEVEL) {
+        // A new version starts where the old one has worked, so that a bad executor fails no change.
+        let last = ExecutorId(task.last_executor);
+        let is_replaced = tables.jobs.job(&key.job).is_some_and(|job| job.progress().version != task.version);
+
+        search.home = (is_replaced && task.attempts.last().is_some_and(|it| it.replaced)).then_some(last);
+        search.avoid = search.avoid.or((task.failures > 0 && !is_replaced).then_some(last));
+    }
+
     let chosen = search
         .choose()
         .or_else(|| search.choose_draining(txn.time).filter(|_| txn.level() >= SAFEGUARDS_LEVEL));
     chosen.map(|(executor, reasons)| task::assign(txn, key, executor, reasons)).is_some()
 }
 
-/// Whether a task that did not fit lacks only the port that it has by `first_port`, so that others of its queue may fit.
-fn is_kept_out_by_port(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
+/// Whether a task that did not fit is kept out by what is its own, so that others of its queue may fit: by the port that it has by
+/// `first_port`, or as a JobMaster.
+fn is_kept_out_alone(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
     let tables = txn.tables();
-    tables.own_port(key).is_some()
+    let is_held_back = txn.level() >= V2_LEVEL && room::would_starve_workers(tables, key, demand);
+
+    (tables.own_port(key).is_some() || is_held_back)
         && projects::exceeded(tables, demand).is_none()
         && Search { own_port: None, ..Search::new(tables, demand, key) }.choose().is_some()
 }
 
-/// Places at most `most` tasks of a queue whose first task waits for its port. Returns how many it has placed.
+/// Places at most `most` tasks of a queue whose first task is kept out alone. Returns how many it has placed.
 fn place_others(txn: &mut Txn<'_>, demand: &Demand, most: usize) -> usize {
     let mut count = 0;
     for key in Vec::from_iter(txn.tables().scheduler.queue.due(demand, txn.time)) {
         if count < most && place(txn, &key, demand) {
             count += 1;
-        } else if count == most || !is_kept_out_by_port(txn, &key, demand) {
+        } else if count == most || !is_kept_out_alone(txn, &key, demand) {
             break;
         }
     }

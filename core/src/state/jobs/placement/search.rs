@@ -22,6 +22,8 @@ type Source<'a> = Box<dyn Iterator<Item = Option<ExecutorId>> + 'a>;
 pub(crate) enum Obstacle<'a> {
     /// The task is pinned to another executor.
     Elsewhere,
+    /// Tasks of the job keep failing on the executor.
+    Shunned,
     /// The executor is only for other projects.
     Dedicated,
     /// The executor does not meet this required selector.
@@ -51,12 +53,16 @@ pub(crate) struct Search<'a> {
     pub(crate) own_port: Option<u32>,
     /// An executor that is chosen only if no other is as good by the rules.
     pub(crate) avoid: Option<ExecutorId>,
+    /// One that is chosen unless another is better by the rules.
+    pub(crate) home: Option<ExecutorId>,
+    /// Those that are not chosen.
+    pub(crate) excluded: &'a [ExecutorId],
 }
 
 impl<'a> Search<'a> {
     /// The search for the next attempt of a task, which avoids no executor.
     pub(crate) fn new(tables: &'a Tables, demand: &'a Demand, task: &'a TaskKey) -> Self {
-        Self { tables, demand, task, own_port: tables.own_port(task), avoid: None }
+        Self { tables, demand, task, own_port: tables.own_port(task), avoid: None, home: None, excluded: &[] }
     }
 
     /// Chooses the executor, and returns it with the reasons for the task's history.
@@ -118,7 +124,9 @@ impl<'a> Search<'a> {
 
     /// Whether an executor can take the task now.
     pub(crate) fn fits(&self, host: &Host) -> bool {
-        obstacle(self.tables, self.demand, host).is_none() && self.lack_of_ports(host).is_none()
+        obstacle(self.tables, self.demand, host).is_none()
+            && self.lack_of_ports(host).is_none()
+            && !self.excluded.contains(&host.id())
     }
 
     /// The obstacle, if any, that comes from the ports of an executor's host. The task's own do not count: it frees them before
@@ -169,6 +177,9 @@ impl<'a> Search<'a> {
         if let Some(pinned) = demand.only_executor(self.task) {
             return hosts.get(pinned).filter(fits);
         }
+        if let Some(home) = self.home.and_then(|home| hosts.get(home)).filter(fits) {
+            return Some(home);
+        }
 
         let mut sources: Vec<Source<'_>> = vec![Box::new(hosts.serving(&demand.rules.project).map(Some))];
         sources.extend(demand.required.iter().chain(also.iter().copied()).filter_map(|it| source(hosts, it)));
@@ -213,6 +224,9 @@ pub(crate) fn obstacle<'a>(tables: &Tables, demand: &'a Demand, host: &Host) -> 
 pub(crate) fn mismatch<'a>(demand: &'a Demand, host: &Host) -> Option<Obstacle<'a>> {
     if demand.pinned.is_some_and(|pinned| pinned != host.id()) {
         return Some(Obstacle::Elsewhere);
+    }
+    if demand.shunned.contains(&host.id()) {
+        return Some(Obstacle::Shunned);
     }
     if !host.serves(&demand.rules.project) {
         return Some(Obstacle::Dedicated);

@@ -15,6 +15,7 @@ use crate::{
                 projects,
                 search::{self, Search},
             },
+            states::reserved,
             tables::{Tables, Txn},
         },
     },
@@ -105,13 +106,6 @@ fn grown(tables: &Tables, key: &TaskKey) -> Option<pb::Reservation> {
         project: demand.rules.project.clone(),
         ..claim.clone()
     })
-}
-
-fn reserved(claim: &pb::Reservation, name: &str) -> u64 {
-    match name {
-        SLOTS => claim.slots.into(),
-        _ => claim.resources.iter().find(|it| it.name == name).map_or(0, |it| it.amount),
-    }
 }
 
 /// The claims for which this entry may have made a difference.

@@ -12,7 +12,7 @@ use crate::{
         jobs::{
             facts::StopCause,
             lifecycle::{reservations, task},
-            placement::{projects, search::Search},
+            placement::{projects, room, search::Search},
             tables::{Tables, Txn, demand::Demand, hosts::Host, reservations::keys_of, scheduler::Sums},
         },
         records::Delta,
@@ -222,7 +222,10 @@ fn candidates<'a>(tables: &'a Tables, demand: &'a Demand) -> impl Iterator<Item 
         let tasks = (counts.assigned + counts.online > 0).then(|| jobs.tasks(job, 0)).into_iter().flatten();
         let held = tasks.filter(|(key, task)| task.executor != 0 || key.number % SKIPPED_IN_A_STEP == 0);
         let reserved = jobs.reservations.all.range(keys_of(job)).map(|(_, it)| it.executor);
-        held.map(|(_, task)| task.executor).chain(reserved).chain([0])
+        held.map(|(_, task)| task.executor)
+            .chain(reserved)
+            .chain(tables.service_claims.of(job).map(|it| it.0))
+            .chain([0])
     };
 
     let mut seen = BTreeSet::from([0]);
@@ -251,6 +254,11 @@ fn claim_count(txn: &Txn<'_>) -> usize {
 fn preempt(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, victims: Vec<Victim>) {
     mark::hit_if(victims.len() > 1, CoverageMark::PreemptedSeveral);
     for victim in victims {
+        if !victim.is_task {
+            room::release(txn, &victim.key.job, executor);
+            continue;
+        }
+
         if victim.is_held {
             mark::hit(CoverageMark::Preempted);
             task::stop(txn, &victim.key, StopCause::Preempted);

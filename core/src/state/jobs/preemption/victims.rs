@@ -5,7 +5,7 @@ use crate::{
     state::jobs::{
         facts::StopCause,
         placement::{projects, search},
-        states::is_active,
+        states::{is_active, reserved},
         tables::{Tables, demand::Demand, hosts::Host},
     },
     types::{JobId, TaskKey},
@@ -16,6 +16,8 @@ use quorate_proto::v1 as pb;
 /// A task that may be preempted. The fields are in the order in which they protect it: the least goes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Victim {
+    /// Otherwise it stands for the claim of its service, whose end costs nothing.
+    pub(super) is_task: bool,
     pub(super) priority: (i32, i32),
     /// Otherwise it only keeps its room through a backoff.
     pub(super) is_held: bool,
@@ -24,6 +26,27 @@ pub(super) struct Victim {
     /// The newest attempt loses the least work.
     epoch: Reverse<u64>,
     pub(super) key: TaskKey,
+}
+
+impl Victim {
+    fn claim_of(job: &JobId) -> Self {
+        let key = TaskKey { job: job.clone(), number: 0 };
+        Self {
+            is_task: false,
+            priority: (i32::MIN, i32::MIN),
+            is_held: false,
+            is_system: false,
+            is_service: true,
+            epoch: Reverse(0),
+            key,
+        }
+    }
+}
+
+/// Whether a demand may take the room that a service has claimed. That may be what its own missing tasks have collected so far.
+fn yields(tables: &Tables, demand: &Demand, service: &JobId, other: &Demand) -> bool {
+    let is_own = tables.scheduler.queue.head(demand).is_some_and(|(.., first)| first.job == *service);
+    is_own || outranks(tables, demand, other)
 }
 
 /// Whether tasks of one demand may preempt those of another. A job's own priority counts only within its project, because
@@ -92,6 +115,14 @@ pub(super) fn choose(tables: &Tables, demand: &Demand, host: &Host) -> Option<Ve
         candidates.extend(victim.filter(|_| !task.is_stopping()).map(|victim| (victim, frees)));
     }
 
+    for (job, claim) in tables.service_claims.on(host.id()) {
+        if jobs.demand(job).is_some_and(|other| yields(tables, demand, job, other)) {
+            let frees = amounts(&|name| reserved(claim, name));
+            room.iter_mut().zip(&frees).for_each(|(room, freed)| *room += freed);
+            candidates.push((Victim::claim_of(job), frees));
+        }
+    }
+
     let mut surplus = difference(&room, &needed)?;
     let mut victims = Vec::new();
     candidates.sort_unstable();
@@ -115,6 +146,7 @@ fn victim(tables: &Tables, demand: &Demand, key: &TaskKey, task: &pb::Task) -> O
     let job = tables.jobs.job(&key.job).filter(|job| is_active(job))?;
 
     (tables.jobs.demand_of(key, task)?.rules.project == other.rules.project).then(|| Victim {
+        is_task: true,
         priority: projects::priority(tables, other),
         is_held: task.executor != 0,
         is_system: other.is_system,

@@ -59,6 +59,8 @@ pub(crate) struct Demand {
     pub(crate) slots: u32,
     /// The only executor that will do, because it has the job's local resources.
     pub(crate) pinned: Option<ExecutorId>,
+    /// Executors on which tasks of the job keep failing.
+    pub(crate) shunned: Vec<ExecutorId>,
     pub(crate) required: Vec<Condition>,
     pub(crate) preferred: Vec<Condition>,
     /// Jobs with whose tasks the task must not share an executor.
@@ -91,6 +93,7 @@ impl Demand {
         Arc::new(Self {
             slots: specification.slots_per_task.max(1),
             pinned: (pinned != 0).then_some(ExecutorId(pinned)),
+            shunned: Vec::new(),
             required: required.into_iter().map(Condition::new).collect(),
             preferred: preferred.into_iter().map(Condition::new).collect(),
             apart: rules.apart.iter().filter_map(|id| JobId::parse(id)).collect(),
@@ -104,6 +107,13 @@ impl Demand {
         })
     }
 
+    /// The demand of a job's next task.
+    pub(crate) fn of(job: &Job) -> Arc<Self> {
+        let mut demand = Self::new(job.specification(), job.progress().executor);
+        Arc::get_mut(&mut demand).expect("the demand is new").shunned.clone_from(&job.facts.shunned);
+        demand
+    }
+
     /// Whether this is the job's demand. Cheaper than [`Self::new`], which compiles regular expressions.
     pub(crate) fn is_of(&self, job: &Job) -> bool {
         let extension = job.extension();
@@ -113,6 +123,7 @@ impl Demand {
             && self.has_image == extension.container.is_some()
             && self.is_system == extension.system
             && self.pinned.map_or(0, |id| id.0) == job.progress().executor
+            && self.shunned == job.facts.shunned
             && self.rules == *job.options().placement()
             && self.tail.as_ref() == job.specification().tail()
     }
@@ -164,7 +175,7 @@ impl Ord for Demand {
                 it.tail.is_some(),
             )
         };
-        (plain(self), &self.encoded).cmp(&(plain(other), &other.encoded))
+        (plain(self), &self.encoded, &self.shunned).cmp(&(plain(other), &other.encoded, &other.shunned))
     }
 }
 

@@ -72,6 +72,17 @@ impl Table {
             .filter_map(|(_, id)| self.get(*id))
     }
 
+    /// The other registrations of an executor's directory on its host, the oldest first. Only one of all can be alive.
+    pub(crate) fn twins<'a>(&'a self, executor: &'a pb::Executor) -> impl Iterator<Item = &'a pb::Executor> {
+        let all = (executor.directory != 0).then(|| self.with_directory(executor.directory));
+        all.into_iter().flatten().filter(|other| other.id != executor.id && other.host() == executor.host())
+    }
+
+    /// As what an executor has registered again since.
+    pub(crate) fn successor(&self, executor: ExecutorId) -> Option<ExecutorId> {
+        self.twins(self.get(executor)?).map(|twin| ExecutorId(twin.id)).last().filter(|twin| *twin > executor)
+    }
+
     /// The registered executors that an operator has drained, the earliest deadline first.
     pub(crate) fn draining(&self) -> impl Iterator<Item = &pb::Executor> {
         self.deadlines.iter().filter_map(|(_, id)| self.get(*id))

@@ -9,7 +9,7 @@ use crate::{
             facts::{Job, Task},
             legacy::Placer,
             slots::{Need, SlotLedger},
-            states::{is_terminal, may_run},
+            states::{is_applied_service, is_terminal, may_run},
         },
         records::{Delta, Record, Stamp, replacement, require_own_id, set},
     },
@@ -258,7 +258,7 @@ impl Record for Job {
                     .demand(id)
                     .or_else(|| tables.jobs.demand(&JobId::parse(&job.progress().parent)?));
                 let same = known.filter(|demand| demand.is_of(job)).cloned();
-                same.unwrap_or_else(|| Demand::new(job.specification(), job.progress().executor))
+                same.unwrap_or_else(|| Demand::of(job))
             });
 
             let admitted = new.as_ref().filter(|job| may_run(job)).map(|job| job.created_index);
@@ -298,6 +298,7 @@ impl Record for Task {
     fn changed(tables: &mut Tables, key: &TaskKey, new: Option<Self>) {
         let jobs = &tables.jobs;
         let old = tables.jobs.task(key);
+        let service = jobs.job(&key.job).filter(|job| is_applied_service(job));
 
         // An attempt that stays on its executor takes the same room as before.
         let stays = old.zip(new.as_ref()).is_some_and(|(old, new)| {
@@ -311,6 +312,9 @@ impl Record for Task {
                 jobs.demand_of(key, task),
                 delta,
             );
+            if let Some(service) = service {
+                tables.service_claims.list(key, task, service.specification().is_system(), delta);
+            }
         }
 
         tables.jobs.task_changed(key, new.map(Arc::new));

@@ -12,10 +12,11 @@ pub(crate) mod relations;
 pub(crate) mod reservations;
 pub(crate) mod resources;
 pub(crate) mod scheduler;
+pub(crate) mod service_claims;
 
 use crate::{
     state::{RecordKey, txn::ApplyTxn},
-    types::JobId,
+    types::{ExecutorId, JobId},
 };
 use imbl::OrdMap;
 use quorate_proto::v1 as pb;
@@ -31,6 +32,8 @@ pub(crate) struct Tables {
     pub(crate) relations: relations::Table,
     /// What decides where the tasks of applied jobs go.
     pub(crate) scheduler: scheduler::Table,
+    /// The room that is kept for services.
+    pub(crate) service_claims: service_claims::Table,
     /// Which jobs may be preempted.
     pub(crate) preemption: preemption::Table,
     /// The ports of tasks.
@@ -53,6 +56,16 @@ impl Txn<'_> {
     /// Whether a job is still to be reconciled in this entry.
     pub(crate) fn is_dirty(&self, id: &JobId) -> bool {
         self.dirty().contains(&RecordKey::Job(id.clone()))
+    }
+
+    /// Notes that an executor has more room, although none of its released records has changed.
+    pub(crate) fn mark_freed(&mut self, id: ExecutorId) {
+        self.dirty_mut().insert(RecordKey::Executor(id));
+    }
+
+    /// The executors of [`mark_freed`](Self::mark_freed).
+    pub(crate) fn freed(&self) -> impl Iterator<Item = ExecutorId> {
+        self.dirty().iter().filter_map(|key| if let RecordKey::Executor(id) = key { Some(*id) } else { None })
     }
 
     /// Takes the dirty job with the lowest id.

@@ -39,6 +39,8 @@ pub(crate) struct Table {
     pub(crate) failing: OrdSet<JobId>,
     /// The system jobs that have neither ended nor are being canceled.
     pub(crate) system_jobs: OrdSet<JobId>,
+    /// The active jobs that keep away from some executors.
+    pub(crate) shunning: OrdSet<JobId>,
     /// For each key, the services that a put of it restarts.
     pub(crate) watchers: OrdMap<String, OrdSet<JobId>>,
     /// The services that are being restarted, each with the index at which that was asked for.
@@ -70,6 +72,9 @@ impl Table {
             if let Some(cursor) = progress.cursor.filter(|_| may_run(job)) {
                 index(&mut self.next_runs, (cursor.next_wall_ms, id.clone()), delta);
                 index(&mut self.done_runs, (cursor.done_wall_ms, id.clone()), delta);
+            }
+            if !job.facts.shunned.is_empty() {
+                index(&mut self.shunning, id.clone(), delta);
             }
             if job.missed_run().is_some() && !progress.paused {
                 index(&mut self.failing, id.clone(), delta);

@@ -63,7 +63,7 @@ pub(super) struct EngineError {
 
 impl ContainerEngine {
     /// The label of an executor that lists the resources which its engine does not enforce; absent if it enforces all.
-    pub const UNENFORCED: &str = "quorate/containers-unenforced";
+    pub const UNENFORCED: &str = quorate_core::offer::CONTAINERS_UNENFORCED;
 
     /// The name of the program.
     #[must_use]

@@ -86,6 +86,7 @@
 //! can be built and tested without the rest.
 
 pub mod agent;
+mod backoff;
 pub mod calendar;
 pub mod codec;
 pub mod command;

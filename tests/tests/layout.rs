@@ -133,9 +133,9 @@ const BASE_MODULES: [&str; 14] = [
 ];
 
 /// The modules of the core. Each may use only those before it, and the crates below the core.
-const MODULES: [&str; 15] = [
-    "refuse", "calendar", "offer", "command", "codec", "state", "watch", "identity", "lead", "agent",
-    "throttle", "contract", "survivor", "node", "tape",
+const MODULES: [&str; 16] = [
+    "refuse", "backoff", "calendar", "offer", "command", "codec", "state", "watch", "identity", "lead",
+    "agent", "throttle", "contract", "survivor", "node", "tape",
 ];
 
 #[test]

@@ -1,5 +1,7 @@
 //! The attempts that an agent holds, and the state of each.
 
+mod cut_off;
+
 use super::{AgentOutput, FullAgentOutput, ProcessEvent, health::Health};
 use crate::{
     limits,
@@ -9,6 +11,8 @@ use crate::{
 use core::time::Duration;
 use quorate_proto::{v1 as pb, v2};
 use std::collections::{BTreeMap, VecDeque};
+
+use cut_off::Restarts;
 
 const SIGTERM: i32 = 15;
 
@@ -25,7 +29,13 @@ impl Launch {
         Self { specification: Box::new(specification), tail: tail.map(Box::new) }
     }
 
+    /// Whether the attempt needs no lease once it has started.
+    fn outlives_lease(&self) -> bool {
+        self.tail.as_ref().is_some_and(|tail| tail.disconnect.is_some())
+    }
+
     fn start(self, attempt: AttemptId, deadline: Time) -> FullAgentOutput {
+        let deadline = if self.outlives_lease() { Time::FAR } else { deadline };
         let Self { specification, tail } = self;
         match tail {
             Some(tail) => FullAgentOutput::Start { attempt, specification, tail, deadline },
@@ -42,7 +52,8 @@ pub(super) struct Attempt {
     stop_timeout: Duration,
     /// How long a healthy attempt goes on after it was asked to end.
     stop_delay: Duration,
-    /// Kept until the attempt starts.
+    is_system: bool,
+    /// `None`: it was stopped before it was known.
     launch: Option<Launch>,
     /// The newest log index at which the attempt is known to be desired. An older set that does not name it is ignored.
     pub(super) index: Index,
@@ -55,6 +66,7 @@ pub(super) struct Attempt {
     health: Option<Health>,
     /// Set once the health checks have failed: the reason with which the attempt ends as a failure.
     health_failure: Option<String>,
+    restarts: Restarts,
 }
 
 #[derive(Clone, Debug)]
@@ -155,9 +167,8 @@ pub(super) fn slots_of(specification: &pb::JobSpecification) -> u32 {
 }
 
 #[allow(clippy::disallowed_methods, reason = "an attempt arrives in the released encoding")]
-fn stop_delay_of(specification: &pb::JobSpecification) -> Duration {
-    let delay_ms = specification.options().extension().stop_delay_ms;
-    Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(delay_ms))
+fn extension_of(specification: &pb::JobSpecification) -> pb::JobExtension {
+    specification.options().extension()
 }
 
 type Outputs = VecDeque<FullAgentOutput>;
@@ -245,6 +256,7 @@ impl Attempts {
         }
 
         let specification = &launch.specification;
+        let extension = extension_of(specification);
         let stop_ms = match specification.stop_timeout_ms {
             0 => limits::STOP_TIMEOUT_MS.1,
             stated => stated.min(limits::STOP_TIMEOUT_MS.0),
@@ -253,9 +265,11 @@ impl Attempts {
             state: AttemptState::Parked { until, confirmed: false },
             slots: slots_of(specification),
             stop_timeout: Duration::from_millis(stop_ms),
-            stop_delay: stop_delay_of(specification),
+            stop_delay: Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(extension.stop_delay_ms)),
+            is_system: extension.system,
             health: specification.options().health.as_ref().map(Health::new),
             health_failure: None,
+            restarts: Restarts::default(),
             launch: Some(launch),
             index,
             named: true,
@@ -272,8 +286,10 @@ impl Attempts {
             slots: 0,
             stop_timeout: Duration::ZERO,
             stop_delay: Duration::ZERO,
+            is_system: false,
             health: None,
             health_failure: None,
+            restarts: Restarts::default(),
             launch: None,
             index,
             named: true,
@@ -322,7 +338,7 @@ impl Attempts {
             }
 
             let Some(attempt) = self.all.get_mut(&id) else { continue };
-            let Some(launch) = attempt.launch.take() else { continue };
+            let Some(launch) = attempt.launch.clone() else { continue };
             attempt.state = AttemptState::Starting;
             attempt.started = true;
             outputs.push_back(launch.start(id, deadline));
@@ -357,10 +373,25 @@ impl Attempts {
         }
     }
 
-    pub(super) fn stop_all(&mut self, now: Time, outputs: &mut Outputs) {
-        let ids: Vec<AttemptId> = self.all.keys().cloned().collect();
-        for id in ids {
-            self.stop(&id, now, outputs);
+    /// Asks all attempts to end. Those of system jobs serve the others, and so wait for them. Returns whether there is something new
+    /// to report.
+    pub(super) fn stop_all(&mut self, now: Time, outputs: &mut Outputs) -> bool {
+        let has_others = self.all.values().any(|attempt| attempt.is_live() && !attempt.is_system);
+        let due =
+            self.all.iter().filter(|(_, attempt)| !(has_others && attempt.is_system && attempt.is_live()));
+
+        let mut has_news = false;
+        for id in Vec::from_iter(due.map(|(id, _)| id.clone())) {
+            has_news |= self.stop(&id, now, outputs);
+        }
+        has_news
+    }
+
+    /// Records an attempt that this executor will not start, so that the masters send it no more for a while.
+    pub(super) fn give_back(&mut self, id: &AttemptId, index: Index, why: &str) {
+        self.record_never_started(id.clone(), index);
+        if let Some(attempt) = self.all.get_mut(id) {
+            attempt.end(pb::AttemptEnd::NotStarted, limits::EXECUTOR_UNABLE, why);
         }
     }
 
@@ -478,6 +509,7 @@ impl Attempts {
             }
             ProcessEvent::Ended { .. } if let Some(why) = attempt.health_failure.take() => {
                 attempt.end(pb::AttemptEnd::Signaled, SIGTERM, &why);
+                attempt.stopped = false;
             }
             ProcessEvent::NotStarted { message } | ProcessEvent::Unable { message } if attempt.stopped => {
                 attempt.end(pb::AttemptEnd::Stopped, 0, &message);
@@ -493,6 +525,7 @@ impl Attempts {
             ProcessEvent::Ended { end, code, message } => attempt.end(end, code, &message),
         }
 
+        attempt.restarts.ended(now, attempt.launch.as_ref());
         if !attempt.named {
             mark::hit(CoverageMark::EndedUnnamed);
             self.forget(id, outputs);

@@ -91,6 +91,11 @@ impl Agent {
         mark::hit_if(superseded, CoverageMark::SetSuperseded);
         mark::hit_when(|| !superseded && self.no_room(&specification).is_some(), CoverageMark::SetNoRoom);
         mark::hit_if(self.leaving, CoverageMark::SetWhileLeaving);
+        // Otherwise the task would wait for the slowest of those that are stopping here.
+        if self.leaving && self.takes_tails && self.attempts.any_live() && !self.attempts.is_full() {
+            return self.attempts.give_back(&id, index, "its executor is shutting down");
+        }
+
         // An attempt that does not fit waits for a later set: each set names the attempt until it is reported.
         if superseded || self.leaving || self.no_room(&specification).is_some() {
             return;

@@ -59,7 +59,8 @@ pub enum FullAgentOutput {
         specification: Box<pb::JobSpecification>,
         /// The rest. [`JobDefinition::joined`](v2::JobDefinition::joined) makes one definition of both.
         tail: Box<v2::JobDefinition>,
-        /// By the agent's clock.
+        /// By the agent's clock. [`Time::FAR`]: the attempt needs no lease, no [`AgentOutput::Extend`] is meant for it, and it may be
+        /// started again after its end.
         deadline: Time,
     },
 }

@@ -27,7 +27,7 @@ pub(super) struct Serving {
     /// Nothing may start or run from this time on.
     pub(super) deadline: LeaseDeadline,
     /// When the registration is given up: at the deadline. But if registering took longer than the lease, so that nothing could
-    /// start yet, there is one ttl more for the first acknowledgement.
+    /// start yet, there is one ttl more for the first acknowledgement. It is not given up while attempts run on without the lease.
     fence_at: Time,
     sequence: u64,
     /// Heartbeats that are not answered yet.
@@ -78,6 +78,11 @@ impl Serving {
         }
     }
 
+    /// Whether the lease has ended, and some attempts run on.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.fence_at == Time::FAR
+    }
+
     /// When the agent must next send a heartbeat, or fence itself.
     pub(super) fn due(&self, config: &AgentConfig) -> Time {
         self.fence_at.min(self.heartbeat_due(config))
@@ -111,11 +116,16 @@ impl Serving {
 }
 
 impl Agent {
-    /// Fences the agent if its lease is over.
+    /// Fences the agent if its lease is over. With attempts that need no lease, it kills only the others.
     pub(super) fn check_lease(&mut self, now: Time) {
-        if let Stage::Serving(serving) = &self.stage
+        if let Stage::Serving(serving) = &mut self.stage
             && now >= serving.fence_at
         {
+            if self.attempts.any_runs_on() {
+                serving.fence_at = Time::FAR;
+                return self.attempts.kill_leased(&mut self.outputs);
+            }
+
             mark::hit(CoverageMark::FencedByTime);
             let reason = format!("no heartbeat was acknowledged within {:?}", serving.ttl);
             self.fence(reason);

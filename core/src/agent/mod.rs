@@ -3,7 +3,8 @@
 //!
 //! An agent opens a session, registers with a new incarnation, and then sends heartbeats. Its right to run tasks ends `ttl`
 //! after it *sent* the newest heartbeat that was acknowledged. Then it kills everything, and it registers again only when every
-//! process has ended. The desired set in the answers to heartbeats is the truth; calls only speed it up.
+//! process has ended. But if the job of an attempt has a `disconnect` policy, that runs on, and the agent keeps its registration until
+//! a master refuses it. The desired set in the answers to heartbeats is the truth; calls only speed it up.
 //!
 //! Why no attempt starts twice: a desired set that is older than one seen before is ignored; an attempt is forgotten only when
 //! a set of its own log index or later no longer names it; and a call that is not newer than the last set starts only what that
@@ -361,7 +362,8 @@ impl Agent {
             Stage::Leaving(leaving) => Some(leaving.until.min(leaving.request.due().unwrap_or(Time::FAR))),
             Stage::Fenced { .. } | Stage::Stopped => None,
         };
-        stage.into_iter().chain(self.attempts.due()).min()
+        let restart = self.restarts_locally().then(|| self.attempts.restart_due(self.config.slots)).flatten();
+        stage.into_iter().chain(self.attempts.due()).chain(restart).min()
     }
 
     /// The executor's id, once it is registered.
@@ -399,6 +401,16 @@ impl Agent {
     #[must_use]
     pub const fn fenced(&self) -> bool {
         matches!(self.stage, Stage::Fenced { .. })
+    }
+
+    /// Whether its lease has ended, and it runs on with the attempts whose jobs have chosen that.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        matches!(&self.stage, Stage::Serving(serving) if serving.is_cut_off())
+    }
+
+    fn restarts_locally(&self) -> bool {
+        self.is_cut_off() && !self.leaving
     }
 
     /// Every attempt that the agent holds, in order, with the phase that it would report.
@@ -450,6 +462,14 @@ impl Agent {
     /// Does what is due, and moves to the next stage when this one is over.
     fn settle(&mut self, now: Time) {
         self.attempts.expire(now, &mut self.outputs);
+        if self.restarts_locally() {
+            self.attempts.restart_failed(now, self.config.slots, &mut self.outputs);
+        }
+        if self.leaving
+            && let Stage::Serving(serving) = &mut self.stage
+        {
+            serving.changed |= self.attempts.stop_all(now, &mut self.outputs);
+        }
 
         let idle = !self.attempts.any_live();
         match &mut self.stage {

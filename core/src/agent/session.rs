@@ -20,6 +20,8 @@ pub(super) struct SessionRequest {
     pending: Option<RequestKey>,
     retry_at: Time,
     failures: u32,
+    /// How often the request was refused. Opening the next session does not end their backoff.
+    refusals: u32,
 }
 
 /// What an answer means for the request.
@@ -34,7 +36,7 @@ enum Answer {
 
 impl SessionRequest {
     const fn new(now: Time) -> Self {
-        Self { session: None, first_sent: None, pending: None, retry_at: now, failures: 0 }
+        Self { session: None, first_sent: None, pending: None, retry_at: now, failures: 0, refusals: 0 }
     }
 
     pub(super) const fn due(&self) -> Option<Time> {
@@ -69,6 +71,7 @@ impl SessionRequest {
     fn restart(&mut self, now: Time, jitter: &mut Rng) {
         self.session = None;
         self.first_sent = None;
+        self.refusals = self.refusals.saturating_add(1);
         self.pending = None;
         self.later(now, jitter);
     }
@@ -105,7 +108,7 @@ impl SessionRequest {
             }
             Some(client_reply::Body::OpenSession(reply)) if self.session.is_none() && reply.session != 0 => {
                 self.session = Some(SessionId(reply.session));
-                self.failures = 0;
+                self.failures = self.refusals;
                 self.retry_at = now;
                 Answer::Nothing
             }

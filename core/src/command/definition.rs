@@ -4,7 +4,7 @@ use super::{
     field::{Checked, require},
     options::{is_variable, selectors, with_tail},
 };
-use crate::limits::NAME_BYTES;
+use crate::limits::{NAME_BYTES, REPLACE_AFTER_MS};
 use prost::Message as _;
 use quorate_proto::{v1 as pb, v2};
 
@@ -21,12 +21,28 @@ pub fn applied_definition(
         check_placement(placement, given.r#type())?;
     }
 
+    check_service_options(&given)?;
+
     let (specification, tail) = given.split()?;
     let tail_bytes = tail.as_ref().map_or(0, v2::JobDefinition::encoded_len);
     let applied = with_tail(id, Some(&specification), tail_bytes)?;
 
     // The check of a specification has taken 0 tasks for the default.
     Ok((pb::JobSpecification { tasks: specification.tasks, ..applied }, tail))
+}
+
+fn check_service_options(given: &v2::JobDefinition) -> Checked<()> {
+    if let Some(v2::DisconnectPolicy { replace_after_ms, .. }) = given.disconnect {
+        require(
+            given.r#type() != v2::JobType::Batch,
+            "disconnect is set: only a service or a system job can run on",
+        )?;
+        require(
+            (1..=REPLACE_AFTER_MS).contains(&replace_after_ms),
+            &format!("disconnect.replace_after_ms is {replace_after_ms}: it must be 1 to {REPLACE_AFTER_MS}"),
+        )?;
+    }
+    Ok(())
 }
 
 /// Checks the selectors before they are divided, so that a refusal names the place that one has in its list.

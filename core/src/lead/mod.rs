@@ -176,7 +176,15 @@ impl LeaderState {
             match key {
                 RecordKey::Participant(id) => self.ticks.follow(state, *id),
                 RecordKey::Lease(id) => match state.lease(*id) {
-                    Some(lease) => self.leases.grant(now, lease),
+                    Some(lease) => {
+                        // The lease of an executor that is cut off is written again when it has ended.
+                        if let Some(pb::lease::Holder::Executor(executor)) = lease.holder
+                            && state.is_cut_off(ExecutorId(executor))
+                        {
+                            self.leases.forget(*id);
+                        }
+                        self.leases.grant(now, lease);
+                    }
                     None => {
                         self.leases.forget(*id);
                         self.worker_reports.remove(id);
@@ -377,7 +385,8 @@ impl LeaderState {
         level: u32,
     ) -> Option<(FullKind, AddedCommand)> {
         let kind = FullKind::ExecutorLevel(executor);
-        let is_news = state.write_level() >= V2_LEVEL && state.executor_level(executor) != Some(level);
+        let is_news = state.write_level() >= V2_LEVEL
+            && (state.executor_level(executor) != Some(level) || state.is_cut_off(executor));
 
         (is_news && !self.proposed.contains_key(&kind))
             .then_some((kind, AddedCommand::KnowExecutor { executor, incarnation, level }))

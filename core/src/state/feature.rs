@@ -142,6 +142,11 @@ pub(crate) trait Feature {
         None
     }
 
+    /// A lease has expired. Returns whether it is to begin again, because its holder is kept.
+    fn outlives_lease(&mut self, _: &mut ApplyTxn<'_>, _: &pb::Lease) -> bool {
+        false
+    }
+
     /// Ends what depended on a lease, if its holder is one of this feature. The caller then deletes the lease.
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {}
 

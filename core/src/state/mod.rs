@@ -171,6 +171,8 @@ records::kinds! {
     added {
         /// `executor-levels/<executor>`
         ExecutorLevel(ExecutorId) = "executor-levels": v2::ExecutorLevel;
+        /// `executor-absences/<executor>`
+        ExecutorAbsence(ExecutorId) = "executor-absences": v2::ExecutorAbsence;
         /// `service-claims/<job>/<executor>`
         ServiceClaim((JobId, ExecutorId)) = "service-claims": v2::ServiceClaim;
         /// `orders/<source>/<task>`

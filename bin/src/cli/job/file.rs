@@ -182,6 +182,7 @@ fn definition(job: &Keys<'_>, path: &Path) -> JobDefinition {
         health: job.get("health").table(health),
         retry: job.get("retry").table(retry),
         update: job.get("update").table(update),
+        disconnect: job.get("disconnect").table(disconnect),
         stop_delay_ms: job.get("stop_delay").milliseconds(),
         stop_timeout_ms: job.get("stop_timeout").milliseconds(),
         time_limit_ms: job.get("time_limit").milliseconds(),
@@ -362,6 +363,10 @@ fn update(keys: &Keys<'_>) -> v2::UpdatePolicy {
         deadline_ms: keys.get("deadline").milliseconds(),
         halt_on_failure: keys.get("on_failure").parsed(|text| one_of(text, "rule", &rules)),
     })
+}
+
+fn disconnect(keys: &Keys<'_>) -> v2::DisconnectPolicy {
+    message!(v2::DisconnectPolicy { replace_after_ms: keys.get("replace_after").milliseconds() })
 }
 
 /// Reads a schedule: a table, or a text that stands for its `cron`.

@@ -264,6 +264,9 @@ impl Lines {
 
         self.add("time_limit", time(job.time_limit_ms));
         self.add("task_time_limit", time(job.task_time_limit_ms));
+        if let Some(policy) = job.disconnect {
+            self.add("disconnect.replace_after", time(policy.replace_after_ms));
+        }
         self.add("stop_delay", time(job.stop_delay_ms));
         self.add_unless_default("stop_timeout", time(job.stop_timeout_ms));
         self.add_unless_default("keep", time(job.keep_ms));

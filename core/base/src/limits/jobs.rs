@@ -85,3 +85,5 @@ pub const DETAIL_BYTES: usize = 16 * 1024;
 pub const RESOURCES: usize = 100_000;
 /// Keys of deleted jobs that one entry deletes.
 pub const SWEPT_KEYS: usize = 1_024;
+/// The longest `disconnect.replace_after`, in milliseconds.
+pub const REPLACE_AFTER_MS: u64 = 30 * 24 * 3_600_000;

@@ -182,6 +182,11 @@ impl Feature for Tables {
         Some(LeaseClaim::Executor { replaces })
     }
 
+    fn outlives_lease(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) -> bool {
+        let Some(Holder::Executor(executor)) = lease.holder else { return false };
+        fleet::absence::outlives_lease(&mut txn.with(self), ExecutorId(executor))
+    }
+
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {
         if let Some(Holder::Executor(executor)) = lease.holder {
             fleet::gone(&mut txn.with(self), ExecutorId(executor), true);

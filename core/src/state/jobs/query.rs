@@ -27,6 +27,7 @@ use crate::{
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
+use core::time::Duration;
 use pb::{JobState, JobType, client_reply::Body};
 use prost::Message;
 use quorate_proto::{v1 as pb, v2};
@@ -228,7 +229,15 @@ impl Tables {
         let preempts = preemption::outranks_any(self, &demand).then(|| {
             "priority is above that of preemptible jobs: tasks that find no room will stop theirs".to_owned()
         });
-        let notes = explain::unenforced(self, &demand).into_iter().chain(seconds).chain(preempts).collect();
+        let doubles = wanted.borrowed().tail().and_then(|tail| tail.disconnect).map(|policy| {
+format!(
+"disconnect is set: the tasks of a dead machine stay published, and are not replaced, for {:?}; after that, or after \
+                 a change, a task may run twice until its executor is heard again",
+Duration::from_millis(policy.replace_after_ms)
+)
+});
+        let notes =
+            [explain::unenforced(self, &demand), seconds, preempts, doubles].into_iter().flatten().collect();
 
         Ok(Body::PlanJob(pb::PlanJobReply {
             change,

@@ -4,7 +4,7 @@ use super::{
     controller::{dependencies, rollout, runs, system, time_limits},
     engine,
     facts::{Job, Start},
-    fleet::{aside, moving, shunning},
+    fleet::{absence, aside, moving, shunning},
     lifecycle::{job, ports, progress::edit, reservations, resources},
     placement,
     preemption::{claims, round},
@@ -91,6 +91,7 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
 /// Takes the next step of a job's change or trial, and keeps its time limits. Returns when to look again, if not only when
 /// a task changes.
 fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
+    let absence_ms = absence::replace_overdue(txn, id);
     let rollout_ms = rollout::advance(txn, id);
     let limit_ms = time_limits::stop_overdue(txn, id);
 
@@ -118,6 +119,7 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
         rollout_ms,
         Some(settles_ms).filter(|ms| *ms > txn.time.0),
         limit_ms,
+        absence_ms,
         next_task.and_then(|due| Start::of(due).time()).map(|due| due.0),
     ];
     wakes.into_iter().flatten().min()

@@ -2,7 +2,7 @@
 
 use super::{
     facts::{Start, Task},
-    fleet::moving,
+    fleet::{absence, moving},
     placement::{explain, room},
     preemption,
     states::{end_description, is_closed, system_task},
@@ -33,6 +33,11 @@ pub(crate) fn explain(
     for task in tasks {
         let key = TaskKey { job: id.clone(), number: task.number };
         let (mut reason, next_ms) = match task.start() {
+            _ if let Some(since) = tables.fleet.absences.get(&ExecutorId(task.executor)) => {
+                let left_ms =
+                    absence::replaced_at(tables, &key, *since).map_or(0, |at| at.0.saturating_sub(time.0));
+                (format!("executor {} is cut off, and it may run on there", task.executor), left_ms)
+            }
             _ if task.state() != TaskState::Pending => {
                 let Some(reason) = moving::why_it_stays(tables, view, ExecutorId(task.executor), &key) else {
                     continue;

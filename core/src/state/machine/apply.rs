@@ -258,6 +258,9 @@ fn offer_added(
 fn expire_leases(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, leases: &[LeaseId]) {
     for &id in leases.iter().take(piece(EXPIRIES)) {
         match txn.shared().leases.get(id).copied() {
+            Some(lease) if features.iter_mut().any(|feature| feature.outlives_lease(txn, &lease)) => {
+                txn.put(&LeaseId(lease.id), lease);
+            }
             Some(lease) => end_lease(txn, features, &lease),
             None => mark::hit(CoverageMark::LeaseGone),
         }

@@ -286,6 +286,12 @@ impl State {
         self.tables.jobs.executor_level(id)
     }
 
+    /// Whether an executor's lease has ended, and it is kept for the tasks that may run on there.
+    #[must_use]
+    pub fn is_cut_off(&self, id: ExecutorId) -> bool {
+        self.tables.jobs.fleet.absences.contains_key(&id)
+    }
+
     /// Whether a service has claimed room on an executor that has not named its level.
     pub(crate) fn awaits_level(&self, id: ExecutorId) -> bool {
         self.executor_level(id).is_none() && self.tables.jobs.service_claims.on(id).next().is_some()

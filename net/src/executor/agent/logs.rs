@@ -199,6 +199,13 @@ impl LogStore {
         self.append(attempt, b"");
     }
 
+    /// Goes on with the output of an attempt. Returns false if none is kept.
+    pub(super) fn reopen(&self, attempt: &AttemptId) -> bool {
+        let mut logs = self.lock();
+        logs.ended.retain(|ended| ended != attempt);
+        logs.all.contains_key(attempt)
+    }
+
     /// Adds output of an attempt that was opened. What the disk does not take is lost, and the task goes on.
     pub fn append(&self, attempt: &AttemptId, data: &[u8]) {
         let mut logs = self.lock();

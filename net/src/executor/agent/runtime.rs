@@ -31,7 +31,15 @@ use quorate_proto::{
     },
     v2::{self, executor_server::ExecutorServer},
 };
-use std::{collections::BTreeMap, io, ops::ControlFlow, path::PathBuf, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::ControlFlow,
+    path::PathBuf,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 /// Capacity for every order that one attempt can get: an agent gives each kind once.
 const ORDERS: usize = 4;
@@ -100,6 +108,7 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
         contact: Contact::default(),
         deadline: watch::channel(Time(0)).0,
         running: BTreeMap::new(),
+        started: BTreeSet::new(),
         calls: BTreeMap::new(),
         last_call: CallKey(0),
         names,
@@ -130,6 +139,8 @@ struct Runtime<H, M> {
     /// The end of the executor's lease, which every supervisor passes on to its guard.
     deadline: watch::Sender<Time>,
     running: BTreeMap<AttemptId, Running>,
+    /// The attempts that have been started, and are not forgotten.
+    started: BTreeSet<AttemptId>,
     /// Calls from masters that wait for the agent's reply.
     calls: BTreeMap<CallKey, oneshot::Sender<pb::ExecutorCallReply>>,
     last_call: CallKey,
@@ -170,7 +181,11 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 Some(event) = inbox.recv() => self.input(event),
                 () = rt::sleep(wait) => AgentInput::Deadline.into(),
             };
+            let was_cut_off = self.agent.is_cut_off();
             self.agent.step_full(self.shared.machine.now(), input);
+            if self.agent.is_cut_off() && !was_cut_off {
+                tracing::warn!("the lease has ended: only the tasks of jobs with `disconnect` run on");
+            }
         }
     }
 
@@ -252,7 +267,10 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             AgentOutput::Extend { deadline } => {
                 self.deadline.send_replace(deadline);
             }
-            AgentOutput::Forget { attempt } => self.shared.machine.discard(&attempt),
+            AgentOutput::Forget { attempt } => {
+                self.started.remove(&attempt);
+                self.shared.machine.discard(&attempt);
+            }
             AgentOutput::Trace(event) => self.trace(event),
             AgentOutput::Stop => return ControlFlow::Break(()),
         }
@@ -309,7 +327,12 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         deadline: Time,
     ) {
         tracing::info!(attempt = %id, "starting");
-        self.deadline.send_replace(deadline);
+        let deadline = if deadline == Time::FAR {
+            watch::channel(deadline).1
+        } else {
+            self.deadline.send_replace(deadline);
+            self.deadline.subscribe()
+        };
 
         let (orders, inbox) = mpsc::channel(ORDERS);
         let check = Arc::new(Notify::new());
@@ -321,7 +344,8 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 Attempt { id: id.clone(), specification, executor, broker: None },
                 tail,
             ),
-            deadline: self.deadline.subscribe(),
+            deadline,
+            has_output: !self.started.insert(id.clone()),
             orders: inbox,
             check: Arc::clone(&check),
         };

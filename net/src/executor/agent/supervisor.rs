@@ -33,6 +33,8 @@ pub(super) struct Supervisor<H> {
     pub(super) attempt: FullAttempt,
     /// The end of the executor's lease.
     pub(super) deadline: watch::Receiver<Time>,
+    /// The attempt has run before, and its output goes on.
+    pub(super) has_output: bool,
     pub(super) orders: mpsc::Receiver<Order>,
     /// Asks for a health check.
     pub(super) check: Arc<Notify>,
@@ -43,7 +45,13 @@ impl<H: Machine> Supervisor<H> {
     pub(super) async fn supervise(mut self) {
         let logs = self.shared.logs.clone();
         let limit = self.attempt.definition.output_limit_bytes;
-        logs.run_blocking(&self.attempt.id, move |logs, it| logs.open(it, limit)).await;
+        let has_output = self.has_output;
+        logs.run_blocking(&self.attempt.id, move |logs, it| {
+            if !(has_output && logs.reopen(it)) {
+                logs.open(it, limit);
+            }
+        })
+        .await;
 
         let event = self.run().await.unwrap_or_else(|event| event);
 

@@ -35,7 +35,7 @@ pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64
     let restarted_at = txn.tables().relations.restarts.get(id).copied().unwrap_or(0);
 
     for (key, task) in txn.tables().jobs.tasks(id, 0).filter(|(_, task)| is_held(task.state())) {
-        let is_up = task.state() == TaskState::Online && !task.is_stopping();
+        let is_up = txn.tables().is_up(task);
         let counts_from = task.online_since_ms.saturating_add(healthy_for_ms);
 
         if task.version != version || task.epoch < restarted_at {

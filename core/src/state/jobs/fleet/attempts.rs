@@ -1,7 +1,8 @@
 //! What follows when an attempt comes online or ends: a retry, a move, or the end of its task and job.
 
-use super::{aside, backoff, shunning};
+use super::{aside, shunning};
 use crate::{
+    backoff,
     level::{OPERATED_LEVEL, V2_LEVEL},
     limits::{EXECUTOR_UNABLE, REFUSED_WAIT_MS},
     mark::{self, CoverageMark},

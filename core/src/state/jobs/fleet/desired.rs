@@ -8,7 +8,7 @@ use crate::{
         jobs::{
             facts::{Kill, ReservationKind, Specification},
             lifecycle::versions,
-            tables::Tables,
+            tables::{Tables, hosts::Host},
         },
         shared::View,
         store::ValueError,
@@ -98,14 +98,16 @@ impl Tables {
         }
 
         let ports = self.ports.all.get(key).map_or(&[][..], |it| &it.ports);
-        resolve_extension(&mut specification, ports);
+        let executor =
+            self.jobs.task(key).and_then(|task| self.scheduler.hosts.get(ExecutorId(task.executor)));
+        resolve_extension(&mut specification, ports, executor.is_some_and(Host::reads_tails));
         Ok(Some(specification.released))
     }
 }
 
 /// Resolves the extension for an attempt with these ports, as far as possible into fields that every executor knows. What is left
 /// of it, the stop delay and the container, goes only to executors whose labels say that they know it.
-fn resolve_extension(specification: &mut Specification, ports: &[pb::Port]) {
+fn resolve_extension(specification: &mut Specification, ports: &[pb::Port], is_new_executor: bool) {
     if !specification.borrowed().is_extended() {
         return;
     }
@@ -134,6 +136,7 @@ fn resolve_extension(specification: &mut Specification, ports: &[pb::Port]) {
         stop_delay_ms: extension.stop_delay_ms,
         ports: if extension.container.is_some() { ports.to_vec() } else { Vec::new() },
         container: extension.container,
+        system: extension.system && is_new_executor,
         ..Default::default()
     });
 }

@@ -1,8 +1,8 @@
 //! Executors register and leave here. The submodules handle what they report, what they are to run, and their drains.
 
+pub(crate) mod absence;
 pub(crate) mod aside;
 pub(crate) mod attempts;
-pub(crate) mod backoff;
 pub(crate) mod desired;
 pub(crate) mod drain;
 pub(crate) mod levels;

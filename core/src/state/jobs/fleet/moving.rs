@@ -169,7 +169,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
         return Some(Hindrance::Change);
     }
     let has_claims = view.level >= V2_LEVEL;
-    if has_claims && jobs.tasks(&key.job, 0).any(|(other, task)| other != key && task.is_stopping()) {
+    if has_claims && jobs.tasks(&key.job, 0).any(|(other, task)| other != key && !tables.is_up(task)) {
         return Some(Hindrance::AnotherTaskFirst);
     }
 

@@ -3,7 +3,10 @@
 use super::Tables;
 use crate::{
     level::OPERATED_LEVEL,
-    state::records::{Record, Stamp, index, replacement, require_own_id},
+    state::{
+        jobs::facts::Task,
+        records::{Record, Stamp, index, replacement, require_own_id, set},
+    },
     types::{ClusterTime, ExecutorId},
 };
 use imbl::{OrdMap, OrdSet};
@@ -25,6 +28,8 @@ pub(crate) struct Table {
     directories: OrdSet<(u64, ExecutorId)>,
     /// Until when executors are set aside.
     pub(crate) asides: OrdSet<(ClusterTime, ExecutorId)>,
+    /// Since when executors are cut off that are kept for their tasks.
+    pub(crate) absences: OrdMap<ExecutorId, ClusterTime>,
 }
 
 impl Table {
@@ -125,6 +130,15 @@ impl Table {
     }
 }
 
+impl Tables {
+    /// Whether a task is known to serve, and is to go on.
+    pub(crate) fn is_up(&self, task: &Task) -> bool {
+        task.state() == pb::TaskState::Online
+            && !task.is_stopping()
+            && !self.fleet.absences.contains_key(&ExecutorId(task.executor))
+    }
+}
+
 impl Record for pb::Executor {
     type Tables = Tables;
 
@@ -175,6 +189,25 @@ impl Record for v2::ExecutorLevel {
         let mut record = Self::default();
         record.executor = id.0;
         record.level = *tables.scheduler.hosts.levels.get(id)?;
+        Some(record)
+    }
+
+    fn validate(&self, _: &Tables, id: &ExecutorId) -> Result<(), String> {
+        require_own_id(self.executor == id.0)
+    }
+}
+
+impl Record for v2::ExecutorAbsence {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, id: &ExecutorId, new: Option<Self>) {
+        set(&mut tables.fleet.absences, id, new.map(|it| ClusterTime(it.since_ms)));
+    }
+
+    fn stored(tables: &Tables, id: &ExecutorId) -> Option<Self> {
+        let mut record = Self::default();
+        record.executor = id.0;
+        record.since_ms = tables.fleet.absences.get(id)?.0;
         Some(record)
     }
 

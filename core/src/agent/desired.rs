@@ -45,6 +45,7 @@ impl Agent {
         serving.named = wanted.keys().cloned().collect();
 
         self.drop_unnamed(index, &wanted);
+        self.follow_image_orders(&tails.images);
         for (id, one) in wanted {
             self.reconcile_attempt(now, id, index, one, tails);
         }

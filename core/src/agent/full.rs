@@ -26,6 +26,15 @@ pub enum FullAgentInput {
         /// What the master asks.
         request: Box<v2::PreDispatchRequest>,
     },
+    /// A [`FullAgentOutput::Fetch`] has ended, or an attempt has got its own image.
+    Fetched {
+        /// The attempt.
+        attempt: AttemptId,
+        /// That of the output; 0 for the attempt's own image.
+        order: u64,
+        /// Empty unless the image was pulled from its registry. The error says why it is missing.
+        digest: Result<String, String>,
+    },
 }
 
 impl From<AgentInput> for FullAgentInput {
@@ -49,6 +58,16 @@ pub enum FullAgentOutput {
         request: Box<v2::AddedRequest>,
         /// How long to wait.
         timeout: Duration,
+    },
+    /// Fetch the image that is to replace an attempt, and report [`FullAgentInput::Fetched`].
+    #[non_exhaustive]
+    Fetch {
+        /// The attempt.
+        attempt: AttemptId,
+        /// Comes back with the result.
+        order: u64,
+        /// The image, and when it is pulled.
+        container: Box<v2::Container>,
     },
     /// Like [`AgentOutput::Start`], for a job with a tail.
     #[non_exhaustive]

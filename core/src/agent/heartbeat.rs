@@ -1,6 +1,6 @@
 //! A registered agent: its heartbeats, and the lease that their acknowledgements renew.
 
-use super::{Agent, AgentConfig, AgentOutput, AgentTrace, Stage};
+use super::{Agent, AgentConfig, AgentOutput, AgentTrace, Stage, images::Images};
 use crate::{
     level::SHIPPED_LEVEL,
     limits,
@@ -43,6 +43,7 @@ pub(super) struct Serving {
     pub(super) named: BTreeSet<AttemptId>,
     /// While the agent shuts down: until when it tries to report how its last attempts ended.
     pub(super) report_by: Option<Time>,
+    pub(super) images: Images,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +76,7 @@ impl Serving {
             seen: Index(0),
             named: BTreeSet::new(),
             report_by: None,
+            images: Images::new(),
         }
     }
 
@@ -166,6 +168,7 @@ impl Agent {
             let mut request = v2::HeartbeatRequest::default();
             request.released = Some(released);
             request.level = SHIPPED_LEVEL;
+            request.images.extend(serving.images.values().flatten().cloned());
             self.ask_added(request.into(), timeout)
         } else {
             self.ask(client_request::Body::Heartbeat(released), timeout)

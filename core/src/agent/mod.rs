@@ -16,6 +16,7 @@ mod desired;
 mod full;
 mod health;
 mod heartbeat;
+mod images;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -327,6 +328,7 @@ impl Agent {
                 let (reply, tail) = reply.map(|reply| reply.into_parts()).unzip();
                 self.on_reply(now, key, reply, &tail.unwrap_or_default());
             }
+            FullAgentInput::Fetched { attempt, order, digest } => self.on_fetched(attempt, order, digest),
             FullAgentInput::PreDispatch { key, request } => self.on_pre_dispatch(now, key, *request),
         }
 

@@ -12,6 +12,7 @@ pub(super) const FIRST_TAG: u16 = 256;
 mod tag {
     pub(super) const APPLY_JOB: u16 = 256;
     pub(super) const KNOW_EXECUTOR: u16 = 257;
+    pub(super) const REPORT_IMAGES: u16 = 258;
     pub(super) const SKIP: u16 = 272;
     pub(super) const CATALOG: u16 = 288;
     pub(super) const PUBLISH_TICKS: u16 = 289;
@@ -29,6 +30,9 @@ pub(super) fn encode(header: &Header, caller: Option<&pb::Caller>, command: &Add
         }
         AddedCommand::KnowExecutor { executor, incarnation, level } => {
             (tag::KNOW_EXECUTOR, pack(&(front, executor, incarnation, level)))
+        }
+        AddedCommand::ReportImages { executor, reports } => {
+            (tag::REPORT_IMAGES, pack(&(front, executor, Vec::from_iter(reports.iter().map(message)))))
         }
         AddedCommand::Skip { request, report, progress } => {
             let heard = (report.as_ref().map(message), progress.as_ref().map(message));
@@ -55,6 +59,11 @@ pub(super) fn decode(tag: u16, payload: &[u8]) -> Result<(Header, FullCommand), 
         tag::KNOW_EXECUTOR => |fields| {
             let (executor, incarnation, level) = unpack(fields)?;
             Ok(AddedCommand::KnowExecutor { executor, incarnation, level })
+        },
+        tag::REPORT_IMAGES => |fields| {
+            let (executor, reports): (_, Vec<_>) = unpack(fields)?;
+            let reports = reports.into_iter().map(parse_message).collect::<Result<_, _>>()?;
+            Ok(AddedCommand::ReportImages { executor, reports })
         },
         tag::SKIP => |fields| {
             let (request, (report, progress)) = unpack(fields)?;

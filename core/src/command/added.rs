@@ -53,6 +53,14 @@ pub enum AddedCommand {
         /// The newest feature level whose options it knows.
         level: u32,
     },
+    /// An executor has said in a heartbeat which images it has fetched.
+    #[non_exhaustive]
+    ReportImages {
+        /// The executor.
+        executor: ExecutorId,
+        /// What is new.
+        reports: Vec<v2::ImageReport>,
+    },
     /// A request that changes the catalog.
     #[non_exhaustive]
     Catalog {
@@ -184,6 +192,7 @@ impl AddedCommand {
                 Profile { level: V2_LEVEL, sender, grows: matches!(request.body, Some(Body::Load(_))) }
             }
             Self::KnowExecutor { .. }
+            | Self::ReportImages { .. }
             | Self::PublishTicks { .. }
             | Self::TendCatalog
             | Self::PlaceSegments => Profile { level: V2_LEVEL, sender: Sender::Masters, grows: false },
@@ -298,6 +307,7 @@ pub(crate) enum FullKind {
     Released(ProposalKind),
     /// Records which options of jobs one executor knows.
     ExecutorLevel(ExecutorId),
+    Images(ExecutorId),
     PublishTicks,
     TendCatalog,
     PlaceSegments,

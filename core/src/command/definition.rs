@@ -42,6 +42,17 @@ fn check_service_options(given: &v2::JobDefinition) -> Checked<()> {
             &format!("disconnect.replace_after_ms is {replace_after_ms}: it must be 1 to {REPLACE_AFTER_MS}"),
         )?;
     }
+
+    if given.starts_first() {
+        require(
+            given.r#type() == v2::JobType::Service,
+            "update.order is start-first: only a service can have a further task for a while",
+        )?;
+        require(
+            given.first_port == 0,
+            "update.order is start-first: a further task would be outside of the ports from first_port on; use `ports`",
+        )?;
+    }
     Ok(())
 }
 

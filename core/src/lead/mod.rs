@@ -392,6 +392,21 @@ impl LeaderState {
             .then_some((kind, AddedCommand::KnowExecutor { executor, incarnation, level }))
     }
 
+    /// The command for an executor's news about images, unless such a command is in flight.
+    pub(crate) fn images(
+        &self,
+        state: &State,
+        executor: ExecutorId,
+        reports: &[v2::ImageReport],
+    ) -> Option<(FullKind, AddedCommand)> {
+        let kind = FullKind::Images(executor);
+        let reports = state.image_news(executor, reports);
+
+        let is_due =
+            !reports.is_empty() && state.write_level() >= V2_LEVEL && !self.proposed.contains_key(&kind);
+        is_due.then_some((kind, AddedCommand::ReportImages { executor, reports }))
+    }
+
     /// The command that puts the ticks of heartbeats into their feeds, if they have grown enough and none is in flight.
     pub(crate) fn ticks_due(&self, state: &State, proxies: u64) -> Option<(FullKind, AddedCommand)> {
         let kind = FullKind::PublishTicks;

@@ -127,7 +127,7 @@ impl Node {
         match &request.body {
             Some(Body::Heartbeat(beat)) => {
                 let released = beat.released.clone().unwrap_or_default();
-                self.heartbeat(requester, released, Some(beat.level), heard)
+                self.heartbeat(requester, released, Some(beat), heard)
             }
             Some(Body::WorkerHeartbeat(beat)) => {
                 let released = beat.released.clone().unwrap_or_default();

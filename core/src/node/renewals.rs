@@ -6,7 +6,10 @@ use crate::{
     mark::{self, CoverageMark},
     types::{ExecutorId, Incarnation, LeaseId, SessionId, Time},
 };
-use quorate_proto::v1::{self as pb, client_reply};
+use quorate_proto::{
+    v1::{self as pb, client_reply},
+    v2,
+};
 
 impl Node {
     /// Answers an executor's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived. Only one of
@@ -15,9 +18,10 @@ impl Node {
         &mut self,
         requester: Requester,
         request: pb::HeartbeatRequest,
-        level: Option<u32>,
+        added: Option<&v2::HeartbeatRequest>,
         heard: Time,
     ) -> Result<(), pb::Refusal> {
+        let level = added.map(|added| added.level);
         let id = ExecutorId(request.executor);
         let incarnation = Incarnation(request.incarnation);
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
@@ -49,10 +53,11 @@ impl Node {
         // A service keeps room on a new executor until it is known whether that reads the options of its job.
         let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));
         let new_level = known.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
+        let images = added.and_then(|added| lead.images(&self.state, id, &added.images));
         if let Some((kind, command)) = lead.report(&self.state, &request) {
             self.propose_tracked(kind, command);
         }
-        if let Some((kind, command)) = new_level {
+        for (kind, command) in new_level.into_iter().chain(images) {
             self.propose_tracked(kind, command);
         }
 

@@ -173,6 +173,8 @@ records::kinds! {
         ExecutorLevel(ExecutorId) = "executor-levels": v2::ExecutorLevel;
         /// `executor-absences/<executor>`
         ExecutorAbsence(ExecutorId) = "executor-absences": v2::ExecutorAbsence;
+        /// `job-images/<job>/<version>`
+        VersionImage((JobId, u32)) = "job-images": v2::VersionImage;
         /// `service-claims/<job>/<executor>`
         ServiceClaim((JobId, ExecutorId)) = "service-claims": v2::ServiceClaim;
         /// `orders/<source>/<task>`

@@ -165,8 +165,8 @@ impl v2::ReplyTail {
     /// Whether the reply of `quorate.v1` says everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let Self { jobs, wanted, attempts, progress, orders, catalog } = self;
-        let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty();
+        let Self { jobs, wanted, attempts, progress, orders, catalog, images } = self;
+        let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty() && images.is_empty();
         of_jobs && progress.is_empty() && orders.is_empty() && catalog.is_none()
     }
 

@@ -40,7 +40,6 @@ alike! {
     JobFile = File { path, content, executable }
     PublishRule = PublishRule { port, key, value }
     RetryPolicy = RetryPolicy { max_failures, backoff_initial_ms, backoff_max_ms, backoff_growth_percent, reset_after_ms }
-    UpdatePolicy = UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure }
     Schedule = Schedule { cron, time_zone, skip_after_ms, overlap, history }
     Step = Step { name, argv, tasks, after, resources }
 }
@@ -138,6 +137,12 @@ impl JobDefinition {
         definition
     }
 
+    /// Whether it has `update.start_first`. A tail says that too.
+    #[must_use]
+    pub fn starts_first(&self) -> bool {
+        self.update.is_some_and(|update| update.start_first)
+    }
+
     /// Why the number of tasks is not the job's to say, if it is not.
     fn without_own_tasks(&self) -> Option<&'static str> {
         if self.r#type() == v2::JobType::System {
@@ -171,7 +176,11 @@ impl JobDefinition {
         self.files = converted(files);
         self.first_port = first_port;
         self.health = health.map(health_of);
-        self.update = update.map(Into::into);
+        let start_first = self.starts_first();
+        self.update =
+            update.map(|v1::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure }| {
+                v2::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure, start_first }
+            });
         self.schedule = schedule.map(|it| v2::Schedule { cron: crontab_of(&it.cron), ..it.into() });
         self.after = after;
         self.steps = converted(steps);
@@ -236,7 +245,8 @@ impl JobDefinition {
 
         let mut inner_ports = Vec::new();
         if let Some(v1::Container { image, entrypoint, pull, ports }) = container {
-            self.container = Some(v2::Container { image, entrypoint, pull });
+            self.container =
+                Some(v2::Container { image, entrypoint, pull, ..self.container.take().unwrap_or_default() });
             inner_ports = ports;
         }
         for v1::Port { name, number } in ports {
@@ -333,7 +343,7 @@ impl JobDefinition {
     }
 
     fn take_options(&mut self) -> v1::JobOptions {
-        let (ports, container) = ports_and_container(take(&mut self.ports), self.container.take());
+        let (ports, container) = ports_and_container(take(&mut self.ports), self.take_container());
         let (secrets, restart_on) = secrets_and_restarts(take(&mut self.secrets));
         let (health, health_port) = self.health.take().map(health_and_port).unzip();
         let extension = v1::JobExtension {
@@ -355,7 +365,7 @@ impl JobDefinition {
             secrets,
             first_port: take(&mut self.first_port),
             health,
-            update: self.update.take().map(Into::into),
+            update: self.take_update(),
             schedule: self.schedule.take().map(Into::into),
             after: take(&mut self.after),
             steps: converted(take(&mut self.steps)),
@@ -367,6 +377,22 @@ impl JobDefinition {
         };
         options.set_extension(&extension);
         options
+    }
+
+    fn take_update(&mut self) -> Option<v1::UpdatePolicy> {
+        let v2::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure, start_first } =
+            self.update.take()?;
+
+        self.update = start_first.then(|| v2::UpdatePolicy { start_first, ..Default::default() });
+        Some(v1::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure })
+    }
+
+    fn take_container(&mut self) -> Option<v1::Container> {
+        let v2::Container { image, entrypoint, pull, shared_memory_bytes } = self.container.take()?;
+
+        self.container =
+            (shared_memory_bytes != 0).then(|| v2::Container { shared_memory_bytes, ..Default::default() });
+        Some(v1::Container { image, entrypoint, pull, ports: Vec::new() })
     }
 
     fn take_rules(&mut self) -> v1::PlacementRules {
@@ -428,14 +454,8 @@ fn secrets_and_restarts(given: Vec<v2::Secret>) -> (Vec<v1::Secret>, Vec<String>
 /// The ports on the host, and the container with the ports inside it.
 fn ports_and_container(
     given: Vec<v2::Port>,
-    container: Option<v2::Container>,
+    mut container: Option<v1::Container>,
 ) -> (Vec<v1::Port>, Option<v1::Container>) {
-    let mut container = container.map(|v2::Container { image, entrypoint, pull }| v1::Container {
-        image,
-        entrypoint,
-        pull,
-        ports: Vec::new(),
-    });
     let mut ports = Vec::new();
 
     for v2::Port { name, number, container: inner } in given {

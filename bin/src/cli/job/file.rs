@@ -254,6 +254,7 @@ fn container(job: &Keys<'_>) -> Option<v2::Container> {
         image: image.text(),
         entrypoint: entrypoint.list(Field::text),
         pull: pull.parsed(|text| one_of(text, "rule", &PULLS)).into(),
+        shared_memory_bytes: job.get("shared_memory").parsed(parse_size),
     });
     (pull.is_set() || container != v2::Container::default()).then_some(container)
 }
@@ -356,12 +357,14 @@ fn retry(keys: &Keys<'_>) -> v2::RetryPolicy {
 
 fn update(keys: &Keys<'_>) -> v2::UpdatePolicy {
     let rules = [("rollback", false), ("halt", true)];
+    let orders = [("stop-first", false), ("start-first", true)];
 
     message!(v2::UpdatePolicy {
         parallel: keys.get("parallel").count(JOB_TASKS),
         healthy_for_ms: keys.get("healthy_for").milliseconds(),
         deadline_ms: keys.get("deadline").milliseconds(),
         halt_on_failure: keys.get("on_failure").parsed(|text| one_of(text, "rule", &rules)),
+        start_first: keys.get("order").parsed(|text| one_of(text, "order", &orders)),
     })
 }
 

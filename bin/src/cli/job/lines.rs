@@ -139,6 +139,9 @@ impl Lines {
             self.add("image", text(&container.image));
             self.add("entrypoint", texts(&container.entrypoint));
             self.add_unless_default("pull", word(&PULLS, container.pull));
+            if container.shared_memory_bytes != 0 {
+                self.add("shared_memory", shown(MEMORY, container.shared_memory_bytes));
+            }
         }
         self.add("command", texts(&job.argv));
         if let Some(tasks) = job.tasks {
@@ -250,6 +253,9 @@ impl Lines {
                 "update.on_failure",
                 if update.halt_on_failure { "halt" } else { "rollback" },
             );
+            if update.start_first {
+                self.add("update.order", "start-first");
+            }
         }
     }
 

@@ -87,3 +87,5 @@ pub const RESOURCES: usize = 100_000;
 pub const SWEPT_KEYS: usize = 1_024;
 /// The longest `disconnect.replace_after`, in milliseconds.
 pub const REPLACE_AFTER_MS: u64 = 30 * 24 * 3_600_000;
+/// Reports about images in one entry.
+pub const IMAGE_REPORTS: usize = 64;

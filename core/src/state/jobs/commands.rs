@@ -1,7 +1,7 @@
 //! Hands each command about jobs or executors to its rule, and then reconciles.
 
 use super::{
-    controller::{self, apply, runs},
+    controller::{self, apply, images, runs},
     engine::{self, job_store},
     fleet::{self, attempts, drain, levels, report},
     job_types,
@@ -60,6 +60,11 @@ pub(crate) fn apply_added(txn: &mut Txn<'_>, command: Box<AddedCommand>) -> Hand
             if levels::record(txn, executor, incarnation, level) {
                 reconcile::run(txn);
             }
+            Handled::Done
+        }
+        AddedCommand::ReportImages { executor, reports } => {
+            images::apply_reports(txn, executor, reports);
+            reconcile::run(txn);
             Handled::Done
         }
         _ => Handled::Passed(command),

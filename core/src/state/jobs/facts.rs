@@ -131,6 +131,10 @@ impl<'a> SpecificationRef<'a> {
         self.released.tasks == 0
     }
 
+    pub(crate) fn starts_first(self) -> bool {
+        self.tail().is_some_and(v2::JobDefinition::starts_first)
+    }
+
     /// The selectors that must hold, and those that are preferred.
     pub(crate) fn selectors(self) -> [Vec<v2::Selector>; 2] {
         let rules = self.options().placement();

@@ -221,6 +221,7 @@ impl Feature for Tables {
         if level == V2_LEVEL {
             levels::forget_all(txn);
             service_room::release_all(txn);
+            controller::images::forget_all(txn);
             fleet::aside::open_all(txn);
             fleet::shunning::end_all(txn);
 

@@ -1,7 +1,7 @@
 //! Draws the consequences of an entry: brings applied jobs closer to what was asked for, and places tasks.
 
 use super::{
-    controller::{dependencies, rollout, runs, system, time_limits},
+    controller::{dependencies, rollout, runs, stand_ins, system, time_limits},
     engine,
     facts::{Job, Start},
     fleet::{absence, aside, moving, shunning},
@@ -54,6 +54,7 @@ fn serve_services(txn: &mut Txn<'_>) -> bool {
 pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
     resources::lose_with_executors(txn);
     system::follow_executors(txn);
+    stand_ins::follow_executors(txn);
 
     let tables = txn.tables();
     let changed = txn.touched().iter().filter_map(|key| match key {
@@ -72,6 +73,7 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
         if txn.tables().jobs.job(&id).is_some_and(|job| is_active(job)) {
             let is_done = dependencies::check_dependencies(txn, &id);
             runs::forget_old(txn, &id);
+            stand_ins::create(txn, &id);
             rollout::stop_surplus(txn, &id);
             dependencies::release_dependents(txn, &id);
             let wake_ms = if is_done { advance(txn, &id) } else { Some(txn.time.next().0) };

@@ -1,6 +1,6 @@
 //! Adds to an answer the tails of the specifications in it.
 
-use super::{lifecycle::versions, tables::Tables};
+use super::{controller::images, lifecycle::versions, tables::Tables};
 use crate::types::{JobId, TaskKey};
 use quorate_proto::{
     v1::{self as pb, client_reply::Body},
@@ -17,6 +17,14 @@ impl Tables {
                 tail.jobs.extend(plan.change.as_ref().and_then(|it| self.job_tail(&it.id)));
             }
             Body::Heartbeat(answer) => {
+                if !self.relations.images.is_empty() {
+                    let attempts = Vec::from_iter(answer.desired.iter().filter_map(|it| it.attempt.as_ref()));
+                    let jobs = attempts.chunk_by(|one, next| one.job == next.job);
+                    tail.images.extend(
+                        jobs.filter_map(|attempts| images::order(self, attempts[attempts.len() - 1])),
+                    );
+                }
+
                 let told = answer.desired.iter().filter(|it| it.specification.is_some());
                 for attempt in told.filter_map(|it| it.attempt.as_ref()) {
                     let Some(own) = self.attempt_tail(attempt) else { continue };

@@ -292,6 +292,10 @@ impl State {
         self.tables.jobs.fleet.absences.contains_key(&id)
     }
 
+    pub(crate) fn image_news(&self, id: ExecutorId, reports: &[v2::ImageReport]) -> Vec<v2::ImageReport> {
+        self.tables.jobs.image_news(id, reports)
+    }
+
     /// Whether a service has claimed room on an executor that has not named its level.
     pub(crate) fn awaits_level(&self, id: ExecutorId) -> bool {
         self.executor_level(id).is_none() && self.tables.jobs.service_claims.on(id).next().is_some()

@@ -134,6 +134,16 @@ pub trait Machine: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
+    /// Fetches an image ahead of the attempt that will need it. The future may be dropped.
+    fn fetch_image(&self, _container: &v2::Container) -> impl Future<Output = Result<(), String>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// The digest with which this machine has last pulled an image from its registry.
+    fn digest(&self, _image: &str) -> Option<String> {
+        None
+    }
+
     /// Starts a guard, which starts the attempt and kills it at the deadline.
     fn start(
         &self,

@@ -109,6 +109,7 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
         deadline: watch::channel(Time(0)).0,
         running: BTreeMap::new(),
         started: BTreeSet::new(),
+        fetches: BTreeMap::new(),
         calls: BTreeMap::new(),
         last_call: CallKey(0),
         names,
@@ -141,6 +142,8 @@ struct Runtime<H, M> {
     running: BTreeMap<AttemptId, Running>,
     /// The attempts that have been started, and are not forgotten.
     started: BTreeSet<AttemptId>,
+    /// The images that are being fetched, by the attempts that they are to replace.
+    fetches: BTreeMap<AttemptId, Tasks>,
     /// Calls from masters that wait for the agent's reply.
     calls: BTreeMap<CallKey, oneshot::Sender<pb::ExecutorCallReply>>,
     last_call: CallKey,
@@ -232,6 +235,9 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 FullAgentOutput::Start { attempt, specification, tail, deadline, .. } => {
                     self.start(attempt, *specification, Some(*tail), deadline);
                 }
+                FullAgentOutput::Fetch { attempt, order, container, .. } => {
+                    self.fetch(attempt, order, *container)
+                }
                 // Not the output itself: it may have the values of secrets.
                 _ => unreachable!("the agent has an output that the executor does not carry out"),
             }
@@ -269,6 +275,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             }
             AgentOutput::Forget { attempt } => {
                 self.started.remove(&attempt);
+                self.fetches.remove(&attempt);
                 self.shared.machine.discard(&attempt);
             }
             AgentOutput::Trace(event) => self.trace(event),
@@ -353,6 +360,21 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         let mut task = Tasks::default();
         task.spawn(supervisor.supervise());
         self.running.insert(id, Running { orders, check, _supervisor: task });
+    }
+
+    /// Fetches an image in the background, until the attempt that it is to replace has ended, or has another order.
+    fn fetch(&mut self, attempt: AttemptId, order: u64, container: v2::Container) {
+        let shared = Arc::clone(&self.shared);
+        let key = attempt.clone();
+
+        let mut task = Tasks::default();
+        task.spawn(async move {
+            let fetched = shared.machine.fetch_image(&container).await;
+            let digest = fetched.map(|()| shared.machine.digest(&container.image).unwrap_or_default());
+            let _ =
+                shared.events.send(Event::Input(FullAgentInput::Fetched { attempt, order, digest })).await;
+        });
+        self.fetches.insert(key, task);
     }
 
     fn order(&self, attempt: &AttemptId, order: Order) {

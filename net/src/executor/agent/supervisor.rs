@@ -12,7 +12,7 @@ use crate::shared::{
 };
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use quorate_core::{
-    agent::{AgentInput, ProcessEvent},
+    agent::{AgentInput, FullAgentInput, ProcessEvent},
     types::Time,
 };
 use std::sync::Arc;
@@ -80,6 +80,14 @@ impl<H: Machine> Supervisor<H> {
             fetched = machine.fetch(&workplace) => fetched?,
             _end = self.orders.recv() => return Err(ends()),
         }
+        if let Some(digest) =
+            self.attempt.definition.container.as_ref().and_then(|it| machine.digest(&it.image))
+        {
+            let fetched =
+                FullAgentInput::Fetched { attempt: self.attempt.id.clone(), order: 0, digest: Ok(digest) };
+            let _ = self.shared.events.send(Event::Input(fetched)).await;
+        }
+
         let permit = self.permit().await.ok_or_else(ends)?;
 
         let deadline = *self.deadline.borrow_and_update();

@@ -2,6 +2,7 @@
 //!
 //! There is nothing to go back to, so a restart cannot fail. While its new tasks are not healthy it waits, and stops no others.
 
+use super::images;
 use crate::{
     level::{EXTENDED_LEVEL, V2_LEVEL},
     refuse::precondition,
@@ -27,6 +28,7 @@ pub(crate) fn ask(txn: &mut Txn<'_>, id: &JobId) -> Result<(), pb::Refusal> {
     } else if progress.change().is_some_and(|change| !change.failure.is_empty()) {
         "has a change that has halted: resume it, or roll it back"
     } else {
+        images::unpin(txn, id);
         begin(txn, id, "restarting, as asked".to_owned());
         return Ok(());
     };

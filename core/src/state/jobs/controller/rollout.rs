@@ -4,7 +4,7 @@
 //! task is stopped only while fewer than `parallel` are missing: of all that have had room, and below feature level 10 of the most
 //! that were available since the change began.
 
-use super::{census, restart, system, trial};
+use super::{census, images, restart, stand_ins, system, trial};
 use crate::{
     level::SAFEGUARDS_LEVEL,
     state::jobs::{
@@ -31,6 +31,7 @@ pub(crate) fn begin(
     let version = change.version;
     let mut numbers = Vec::from_iter(0..specification.own_tasks());
 
+    images::end_fetches(txn, id);
     versions::switch(txn, id, version, specification);
     if txn.tables().jobs.is_system(id) {
         system::cover_fleet(txn, id);
@@ -85,6 +86,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let version = job.progress().version;
     let fallback = compat::fallback(job.progress());
     let tasks = most_available(txn.tables(), id);
+    let may_lack = if job.specification().starts_first() { 0 } else { policy.parallel };
     let is_scaled_to_zero = job.specification().is_scaled_to_zero();
 
     // A change that has failed replaces no more tasks.
@@ -134,7 +136,10 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
 
     // Unready tasks serve nobody, so all of them are stopped; serving ones only as far as `parallel` allows.
     let whole = rollout.available.max(census.placed).min(tasks);
-    let spare = available.saturating_sub(whole.saturating_sub(policy.parallel));
+    let spare = available.saturating_sub(whole.saturating_sub(may_lack));
+    if is_change {
+        images::fetch_ahead(txn, id, &mut census.serving, policy.parallel);
+    }
     for key in census.unready.iter().chain(census.serving.iter().take(spare as usize)) {
         let is_restarted = txn.tables().jobs.task(key).is_some_and(|task| task.version == version);
         task::stop(txn, key, if is_restarted { StopCause::Restart } else { StopCause::Replaced(version) });
@@ -146,6 +151,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
 
 /// Ends the rollout of `version`, all of whose tasks are there. `fallback` is that of a change.
 fn complete(txn: &mut Txn<'_>, id: &JobId, version: u32, fallback: Option<u32>) {
+    images::end_fetches(txn, id);
     let has_restarted = restart::end(txn, id);
     let event = if fallback.is_some() {
         format!("version {version} is rolled out")
@@ -191,6 +197,9 @@ fn go_back(txn: &mut Txn<'_>, id: &JobId, version: u32) {
         specification.tasks = specification.tasks.max(earlier.tasks);
     }
 
+    // Whoever applies the failed version again has mended something, perhaps its image.
+    images::unpin(txn, id);
+
     let change = pb::JobChange { version, effect: pb::JobEffect::Rolling.into(), ..Default::default() };
     begin(txn, id, &change, specification, format!("going back to version {version}"));
     txn.mark_dirty(id.clone());
@@ -227,7 +236,7 @@ fn surplus(txn: &Txn<'_>, id: &JobId, held: bool) -> Vec<TaskKey> {
         return Vec::new();
     }
 
-    let wanted = jobs.job(id).map_or(0, |job| job.specification().own_tasks());
+    let wanted = stand_ins::size(txn, id);
     let tasks =
         jobs.tasks(id, wanted).filter(|(_, task)| !task.is_stopping() && is_held(task.state()) == held);
     tasks.map(|(key, _)| key.clone()).collect()

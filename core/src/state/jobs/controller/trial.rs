@@ -83,7 +83,7 @@ pub(crate) fn miss_deadline(txn: &mut Txn<'_>, id: &JobId, policy: &pb::UpdatePo
 }
 
 /// Records the first failure of a rollout or trial. A rollback and a restart cannot fail.
-fn fail(txn: &mut Txn<'_>, id: &JobId, why: impl FnOnce() -> String) {
+pub(super) fn fail(txn: &mut Txn<'_>, id: &JobId, why: impl FnOnce() -> String) {
     let Some(progress) = txn.tables().jobs.job(id).map(|job| job.progress()) else { return };
     let can_fail = matches!(progress.rollout_kind(), RolloutKind::Trial | RolloutKind::Change);
     let Some(rollout) = progress.rollout.as_ref().filter(|it| can_fail && it.failure.is_empty()) else {

@@ -6,6 +6,7 @@ use crate::{
     mark::{self, CoverageMark},
     state::{
         jobs::{
+            controller::images,
             facts::{Kill, ReservationKind, Specification},
             lifecycle::versions,
             tables::{Tables, hosts::Host},
@@ -95,6 +96,13 @@ impl Tables {
         for secret in specification.options.iter_mut().flat_map(|options| &mut options.secrets) {
             let version = store.get(secret.key.as_bytes()).filter(|it| it.value_bytes() <= PAIR_VALUE_BYTES);
             secret.value = version.map(|version| store.values.get(version)).transpose()?;
+        }
+
+        if let Some((task, container)) = self.jobs.task(key).zip(specification.extension().container.clone())
+        {
+            let image = images::pinned(self, &(key.job.clone(), task.version), &container.image);
+            let container = Some(pb::Container { image, ..container });
+            specification.set_extension(&pb::JobExtension { container, ..specification.extension().clone() });
         }
 
         let ports = self.ports.all.get(key).map_or(&[][..], |it| &it.ports);

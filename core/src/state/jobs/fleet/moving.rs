@@ -174,7 +174,13 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     }
 
     let search = Search::new(tables, demand, key);
-    let has_room = if has_claims { search.claimed().is_some() } else { search.choose().is_some() };
+    let has_room = if job.specification().starts_first() {
+        counts.online > job.specification().tasks
+    } else if has_claims {
+        search.claimed().is_some()
+    } else {
+        search.choose().is_some()
+    };
     if projects::is_overdrawn(tables, demand) || !has_room {
         return Some(Hindrance::NoRoom);
     }

@@ -209,6 +209,7 @@ fn delete_belongings(txn: &mut Txn<'_>, id: &JobId) {
     for version in versions::replaced(txn.tables(), id).iter().map(|it| it.version).collect::<Vec<_>>() {
         txn.delete::<JobVersion>(&(id.clone(), version));
     }
+    versions::forget_images(txn, id, 0..=u32::MAX);
     resources::lose_with_job(txn, id);
 }
 

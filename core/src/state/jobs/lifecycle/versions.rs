@@ -8,8 +8,8 @@ use crate::{
     },
     types::JobId,
 };
-use core::cmp::Reverse;
-use quorate_proto::v1 as pb;
+use core::{cmp::Reverse, ops::RangeInclusive};
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeSet;
 
 /// The replaced versions of a job, the most recently replaced first.
@@ -64,6 +64,16 @@ pub(crate) fn switch(txn: &mut Txn<'_>, id: &JobId, version: u32, specification:
     let needed: BTreeSet<_> = held.chain(fallback).chain(kept.iter().copied().max()).collect();
     for unused in kept.into_iter().skip(JOB_VERSIONS).filter(|it| !needed.contains(it)) {
         txn.delete::<JobVersion>(&(id.clone(), unused));
+        forget_images(txn, id, unused..=unused);
+    }
+}
+
+/// Deletes what is known of the images of some versions.
+pub(crate) fn forget_images(txn: &mut Txn<'_>, id: &JobId, versions: RangeInclusive<u32>) {
+    let images =
+        txn.tables().relations.images.range((id.clone(), *versions.start())..=(id.clone(), *versions.end()));
+    for key in Vec::from_iter(images.map(|(key, _)| key.clone())) {
+        txn.delete::<v2::VersionImage>(&key);
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
 };
 use core::ops::Bound::{Excluded, Unbounded};
 use imbl::{OrdMap, OrdSet};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// Pairs of a job and a job that is linked to it. `None` is never stored: it is the lower bound of a search.
@@ -24,6 +24,8 @@ type Links = OrdSet<(JobId, Option<JobId>)>;
 pub(crate) struct Table {
     /// Replaced versions, by job and version number.
     pub(crate) versions: OrdMap<(JobId, u32), Arc<JobVersion>>,
+    /// What is known of the images of services, by job and version number.
+    pub(crate) images: OrdMap<(JobId, u32), v2::VersionImage>,
     pub(crate) children: Links,
     /// The children that have not ended.
     pub(crate) open_children: Links,
@@ -138,6 +140,18 @@ impl Record for JobVersion {
 
     fn validate(&self, _: &Tables, (job, version): &(JobId, u32)) -> Result<(), String> {
         require_own_id(self.job == job.as_str() && self.version == *version && *version != 0)
+    }
+}
+
+impl Record for v2::VersionImage {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, id: &(JobId, u32), new: Option<Self>) {
+        set(&mut tables.relations.images, id, new);
+    }
+
+    fn stored(tables: &Tables, id: &(JobId, u32)) -> Option<Self> {
+        tables.relations.images.get(id).cloned()
     }
 }
 

@@ -55,16 +55,21 @@ impl Table {
 }
 
 impl Tables {
-    /// The pending tasks of a service that go before other work, because they have had room and lost it.
+    /// The pending tasks of a service that go before other work, because they have had room and lost it, or stand in for one
+    /// that is to stop.
     pub(crate) fn missing<'a>(&'a self, job: &'a JobId) -> impl Iterator<Item = TaskKey> + 'a {
         let pending = self.service_claims.pending.get(job).into_iter();
-        let numbers = pending.flat_map(|all| all.range(..(true, 0)));
+        let numbers = pending
+            .flat_map(|all| all.range(..(true, 0)).chain(all.range((true, self.jobs.full_size(job))..)));
         numbers.map(|(_, number)| TaskKey { job: job.clone(), number: *number })
     }
 
     /// Whether a task is among the [`missing`](Self::missing).
     pub(crate) fn is_missing(&self, key: &TaskKey) -> bool {
-        self.service_claims.pending.get(&key.job).is_some_and(|all| all.contains(&(false, key.number)))
+        self.service_claims.pending.get(&key.job).is_some_and(|all| {
+            all.contains(&(false, key.number))
+                || (key.number >= self.jobs.full_size(&key.job) && all.contains(&(true, key.number)))
+        })
     }
 }
 

@@ -164,6 +164,14 @@ impl Machine for Processes {
         }
     }
 
+    async fn fetch_image(&self, container: &v2::Container) -> Result<(), String> {
+        self.containers.as_ref().ok_or("its executor has no --containers")?.fetch(container).await
+    }
+
+    fn digest(&self, image: &str) -> Option<String> {
+        self.containers.as_ref()?.digest(image)
+    }
+
     fn start(
         &self,
         _: &Attempt,

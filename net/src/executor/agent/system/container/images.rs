@@ -10,16 +10,24 @@ use crate::shared::{
 };
 use quorate_core::agent::ProcessEvent;
 use quorate_proto::v2;
+use serde_json::Value;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex},
 };
+
+/// Images whose digests are remembered.
+const PULLED_IMAGES: usize = 1_024;
 
 type Turn = Arc<tokio::sync::Mutex<()>>;
 
 /// The images that attempts are waiting for. Those that want the same one take turns, so that it is downloaded once.
 #[derive(Debug, Default)]
-pub(super) struct Images(Mutex<BTreeMap<String, Turn>>);
+pub(super) struct Images {
+    turns: Mutex<BTreeMap<String, Turn>>,
+    /// The images that were pulled by their tags, with their digests; the newest last.
+    pulled: Mutex<VecDeque<(String, String)>>,
+}
 
 impl Images {
     /// Returns when the engine has the image. Dropping the future ends a pull.
@@ -30,7 +38,8 @@ impl Images {
     ) -> Result<(), ProcessEvent> {
         let image = wanted.image.as_str();
         let inspection = ["image", "inspect", "--format={{.Id}}", "--", image];
-        let may_reuse = wanted.pull() != v2::PullPolicy::Always;
+        // A digest never names another image, and a way back must not depend on the registry.
+        let may_reuse = wanted.pull() != v2::PullPolicy::Always || image.contains('@');
 
         if may_reuse {
             let Err(error) = engine.call(&inspection, ENGINE_CALL).await else { return Ok(()) };
@@ -50,6 +59,7 @@ impl Images {
 
         tracing::info!(image, "pulling");
         let Err(error) = engine.call(&["pull", "--quiet", "--", image], IMAGE_PULL).await else {
+            self.note_digest(engine, image).await;
             return Ok(());
         };
 
@@ -58,9 +68,39 @@ impl Images {
         Err(refused(engine, EngineError { message, has_answered: true }).await)
     }
 
+    async fn note_digest(&self, engine: ContainerEngine, image: &str) {
+        lock(&self.pulled).retain(|(name, _)| name != image);
+        let Ok(inspected) = engine.json(&["image", "inspect", "--", image], ENGINE_CALL).await else {
+            return;
+        };
+        let Some(digest) = digest_of(image, &inspected[0]) else { return };
+
+        let mut pulled = lock(&self.pulled);
+        if pulled.len() >= PULLED_IMAGES {
+            pulled.pop_front();
+        }
+        pulled.push_back((image.to_owned(), digest.to_owned()));
+    }
+
+    pub(super) fn digest(&self, image: &str) -> Option<String> {
+        lock(&self.pulled).iter().find(|(name, _)| name == image).map(|(_, digest)| digest.clone())
+    }
+
     fn turn(&self, image: &str) -> Turn {
-        let mut turns = lock(&self.0);
+        let mut turns = lock(&self.turns);
         turns.retain(|_, turn| Arc::strong_count(turn) > 1);
         Arc::clone(turns.entry(image.to_owned()).or_default())
     }
+}
+
+/// The digest under which the repository of a tag has an inspected image. The same image may have another in another repository.
+fn digest_of<'a>(image: &str, inspected: &'a Value) -> Option<&'a str> {
+    let repository =
+        image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name);
+    let listed = inspected["RepoDigests"].as_array()?.iter().filter_map(|it| it.as_str()?.split_once('@'));
+
+    // Docker shortens `docker.io/library/`, and podman adds it.
+    let own =
+        Vec::from_iter(listed.filter(|(name, _)| name.ends_with(repository) || repository.ends_with(name)));
+    own.iter().find(|(_, digest)| inspected["Digest"] == *digest).or(own.first()).map(|(_, digest)| *digest)
 }

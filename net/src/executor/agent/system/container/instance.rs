@@ -137,6 +137,8 @@ impl Container {
         words.extend(variables.arguments);
         words.extend(arguments::fixed(self.engine(), &self.enclosure.mounted()));
         words.extend(arguments::limits(&job.resources, self.shared.enforcement));
+        let shared_memory = self.wanted.shared_memory_bytes;
+        words.extend((shared_memory != 0).then(|| format!("--shm-size={shared_memory}")));
         words.extend(arguments::ports(&job.ports));
         words.extend(arguments::program(self.engine(), &self.wanted, &job.argv));
         words

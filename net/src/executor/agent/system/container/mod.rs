@@ -30,8 +30,8 @@ use super::{
 use crate::shared::limits::{CONTAINER_CREATIONS, ENGINE_CALL};
 use engine::Enforcement;
 use images::Images;
-use quorate_core::offer;
-use quorate_proto::v1 as pb;
+use quorate_core::{agent::ProcessEvent, offer};
+use quorate_proto::{v1 as pb, v2};
 use std::{fs, path::PathBuf, sync::Arc};
 use tokio::sync::Semaphore;
 
@@ -85,6 +85,18 @@ impl Containers {
         let label = |name: &str, value: &str| pb::Pair { name: name.to_owned(), value: value.to_owned() };
         let unenforced = self.enforcement.missing().map(|it| label(ContainerEngine::UNENFORCED, it));
         unenforced.into_iter().chain([label(offer::CONTAINERS, self.engine.name())])
+    }
+
+    /// Fetches an image ahead. A fault of this machine is none of the image, and shows when a task starts here.
+    pub(super) async fn fetch(&self, wanted: &v2::Container) -> Result<(), String> {
+        match self.images.provide(self.engine, wanted).await {
+            Err(ProcessEvent::NotStarted { message }) => Err(message),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    pub(super) fn digest(&self, image: &str) -> Option<String> {
+        self.images.digest(image)
     }
 
     async fn remove_leftovers(&self) -> Result<(), String> {

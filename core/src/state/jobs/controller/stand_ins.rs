@@ -1,0 +1,76 @@
+//! Start first, then stop. A service that chooses this gets further tasks while others are replaced or moved. These *stand-ins* have
+//! the numbers behind its own, so no task runs twice.
+
+use crate::{
+    state::{
+        RecordKey,
+        jobs::{
+            lifecycle::task,
+            states::{is_emptied, may_run},
+            tables::Txn,
+        },
+    },
+    types::{ExecutorId, JobId, TaskKey},
+};
+
+/// How many tasks a service is to have now, with its stand-ins.
+pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
+    let tables = txn.tables();
+    let Some(job) = tables.jobs.job(id) else { return 0 };
+    let tasks = job.specification().own_tasks();
+    if !job.specification().starts_first() || !may_run(job) {
+        return tasks;
+    }
+
+    let policy = job.options().update.unwrap_or_default();
+    let most = policy.parallel.min(tasks);
+    let restarted_at = tables.relations.restarts.get(id).copied().unwrap_or(0);
+
+    let mut wanted = 0;
+    let mut is_whole = true;
+    for (_, task) in tables.jobs.tasks(id, 0).take(tasks as usize) {
+        if task.executor != 0 && (task.version != job.progress().version || task.epoch < restarted_at) {
+            return tasks + most;
+        }
+
+        if tables.fleet.get(ExecutorId(task.executor)).is_some_and(is_emptied) {
+            wanted = 1;
+        }
+        is_whole &=
+            tables.is_up(task) && task.online_since_ms.saturating_add(policy.healthy_for_ms) <= txn.time.0;
+    }
+
+    // Those that serve stay until the service's own tasks have proven themselves.
+    let serving = tables
+        .jobs
+        .tasks(id, tasks)
+        .filter(|(key, task)| !is_whole && key.number < tasks + most && tables.is_up(task));
+    serving.map(|(key, _)| key.number + 1).fold(tasks + wanted, u32::max)
+}
+
+/// Creates the stand-ins that a service lacks.
+pub(crate) fn create(txn: &mut Txn<'_>, id: &JobId) {
+    let tasks = txn.tables().jobs.job(id).map_or(0, |job| job.specification().own_tasks());
+
+    for key in (tasks..size(txn, id)).map(|number| TaskKey { job: id.clone(), number }) {
+        if txn.tables().jobs.task(&key).is_none() {
+            task::create(txn, &key);
+        }
+    }
+}
+
+/// Has the services reconciled that start first, and whose executors this entry may have drained or opened.
+pub(crate) fn follow_executors(txn: &mut Txn<'_>) {
+    let jobs = &txn.tables().jobs;
+    let mut services = Vec::new();
+
+    for key in txn.touched() {
+        if let RecordKey::Executor(executor) = key {
+            let held = jobs.slots.held(*executor).map(|key| &key.job);
+            services.extend(
+                held.filter(|id| jobs.job(id).is_some_and(|job| job.specification().starts_first())).cloned(),
+            );
+        }
+    }
+    services.into_iter().for_each(|id| txn.mark_dirty(id));
+}

@@ -4,16 +4,16 @@ use super::{
     Shared,
     executor_name::{Known, Wanted},
 };
-use crate::config::values::parse_duration;
+use crate::{cluster, config::values::parse_duration, output::services};
 use crate::{
-    cluster::{self, Client},
+    cluster::Client,
     failure::{Failure, Kind},
     output::{self, Format, Table, records},
 };
 use clap::{Args, Subcommand};
 use quorate_core::{limits::DRAIN_DEADLINE_MS, offer};
 use quorate_net::agent::ContainerEngine;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -99,8 +99,9 @@ impl ExecutorCommand {
             Self::List => list(&cluster, shared.output).await,
             Self::Show { executor } => {
                 let executor = id_of(&cluster, &executor, shared.output).await?;
-                let status = cluster.get_executor(executor).await?;
-                show(&status, shared.output)?;
+                let request = pb::GetExecutorRequest { executor, ..Default::default() };
+                let (status, tail) = crate::cluster::call_with_tail(&cluster, request).await?;
+                show(&status, tail.measured.as_ref(), shared.output)?;
                 let reasons = drain_blockers(&cluster, &status, shared.output).await;
                 reasons.iter().try_for_each(|reason| output::line(reason))
             }
@@ -317,9 +318,19 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
     table.print()
 }
 
-fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
+fn show(
+    status: &pb::ExecutorStatus,
+    measured: Option<&v2::Measurement>,
+    format: Format,
+) -> Result<(), Failure> {
     if format == Format::Json {
-        return output::json(&records::executor(status));
+        let mut value = records::executor(status);
+        if let Some(measured) = measured {
+            value["used"] = services::usage_json(measured.used);
+            value["asked"] = services::usage_json(measured.asked);
+            value["usage"] = services::tasks_json(&measured.tasks);
+        }
+        return output::json(&value);
     }
 
     let executor = status.executor.clone().unwrap_or_default();
@@ -341,6 +352,12 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
         )))?;
     }
 
+    if let Some(measured) = measured {
+        let [used, asked] =
+            [measured.used, measured.asked].map(|it| services::cells(it, None).join(" cpu, "));
+        output::line(&format!("its machine uses {used} memory; its tasks have asked for {asked} memory"))?;
+    }
+
     let projects = Vec::from_iter(offer::projects(&executor.labels));
     if !projects.is_empty() {
         output::line(&format!("it takes only the jobs of these projects: {}", projects.join(", ")))?;
@@ -360,8 +377,9 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
         )))?;
     }
 
-    if executor.drain != 0 || executor.unable != 0 {
+    if executor.drain != 0 || executor.unable != 0 || executor.aside_until_ms != 0 {
         let why = match executor.unable {
+            0 if executor.aside_until_ms != 0 => format!("; {}", executor.unable_message),
             0 => String::new(),
             times => {
                 format!("; {times} times in a row it could not start a task: {}", executor.unable_message)
@@ -373,9 +391,11 @@ fn show(status: &pb::ExecutorStatus, format: Format) -> Result<(), Failure> {
     if status.attempts.is_empty() {
         return Ok(());
     }
-    let mut table = Table::new(["JOB", "TASK", "EPOCH"]);
+    let mut table = Table::new(["JOB", "TASK", "EPOCH", "CPU", "MEMORY"]);
     for key in &status.attempts {
-        table.row([key.job.clone(), key.number.to_string(), key.epoch.to_string()]);
+        let own = measured.iter().flat_map(|it| &it.tasks).find(|it| it.attempt.as_ref() == Some(key));
+        let [cpu, memory] = services::cells(own.and_then(|it| it.used), own.and_then(|it| it.asked));
+        table.row([key.job.clone(), key.number.to_string(), key.epoch.to_string(), cpu, memory]);
     }
     table.print()
 }

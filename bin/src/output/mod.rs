@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod failure;
 pub(crate) mod limit;
 pub(crate) mod records;
+pub(crate) mod services;
 pub(crate) mod stderr;
 pub(crate) mod time;
 

@@ -26,6 +26,8 @@ pub enum FullAgentInput {
         /// What the master asks.
         request: Box<v2::PreDispatchRequest>,
     },
+    /// What the machine and the attempts use. The next heartbeat carries it.
+    Measured(Box<v2::Measurement>),
     /// A [`FullAgentOutput::Fetch`] has ended, or an attempt has got its own image.
     Fetched {
         /// The attempt.

@@ -168,6 +168,7 @@ impl Agent {
             let mut request = v2::HeartbeatRequest::default();
             request.released = Some(released);
             request.level = SHIPPED_LEVEL;
+            request.measured = self.measured.take();
             request.images.extend(serving.images.values().flatten().cloned());
             self.ask_added(request.into(), timeout)
         } else {

@@ -254,6 +254,8 @@ pub struct Agent {
     last_key: RequestKey,
     stage: Stage,
     attempts: Attempts,
+    /// The measurement that no heartbeat has carried yet.
+    measured: Option<v2::Measurement>,
     /// Shutdown was asked for.
     leaving: bool,
     /// The cluster that the agent works for, from the configuration or from the first call to this incarnation.
@@ -295,6 +297,7 @@ impl Agent {
             last_key: RequestKey(0),
             stage: Stage::Joining(joining),
             attempts: Attempts::default(),
+            measured: None,
             leaving: false,
             term: Term(0),
             past: VecDeque::new(),
@@ -328,6 +331,7 @@ impl Agent {
                 let (reply, tail) = reply.map(|reply| reply.into_parts()).unzip();
                 self.on_reply(now, key, reply, &tail.unwrap_or_default());
             }
+            FullAgentInput::Measured(measured) => self.measured = Some(*measured),
             FullAgentInput::Fetched { attempt, order, digest } => self.on_fetched(attempt, order, digest),
             FullAgentInput::PreDispatch { key, request } => self.on_pre_dispatch(now, key, *request),
         }

@@ -67,6 +67,8 @@ pub struct LeaderState {
     pub(crate) worker_reports: BTreeMap<LeaseId, Vec<pb::UnitReport>>,
     /// How far the units in those reports are. Workers before feature level 10 do not say.
     pub(crate) worker_progress: BTreeMap<LeaseId, Vec<v2::Progress>>,
+    /// What each executor has last measured, by its lease.
+    pub(crate) measurements: BTreeMap<LeaseId, v2::Measurement>,
 }
 
 /// The former name of [`LeaderState`].
@@ -93,6 +95,7 @@ impl LeaderState {
             wall_ms: 0,
             worker_reports: BTreeMap::new(),
             worker_progress: BTreeMap::new(),
+            measurements: BTreeMap::new(),
         }
     }
 
@@ -134,6 +137,7 @@ impl LeaderState {
             .worker_reports
             .keys()
             .chain(self.worker_progress.keys())
+            .chain(self.measurements.keys())
             .find(|id| state.lease(**id).is_none())
         {
             Some(id) => Err(format!("reports are kept for lease {id}, which has ended")),
@@ -189,6 +193,7 @@ impl LeaderState {
                         self.leases.forget(*id);
                         self.worker_reports.remove(id);
                         self.worker_progress.remove(id);
+                        self.measurements.remove(id);
                     }
                 },
                 RecordKey::Task(key) => self.dispatch.task_changed(state, key),

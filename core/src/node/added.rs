@@ -156,6 +156,7 @@ impl Node {
     pub(super) fn answer_from_state(&mut self, requester: Requester, reply: pb::ClientReply) {
         let mut tail = self.state.tail_of(&reply);
         tail.progress = self.progress_in(&reply);
+        tail.measured = self.measured_in(&reply);
         self.answer_with_tail(requester, reply, tail);
     }
 

@@ -40,6 +40,7 @@ mod tests;
 mod ticks;
 mod timestamps;
 mod transfers;
+mod usage;
 mod values;
 mod waiting;
 mod workers;

@@ -49,6 +49,12 @@ impl Node {
             return Err(refusal(pb::RefusalCode::Stale, message));
         }
 
+        if let Some(measured) = added.and_then(|added| added.measured.as_ref()) {
+            let mut measured = measured.clone();
+            measured.tasks.truncate(executor.slots as usize);
+            lead.measurements.insert(LeaseId(executor.lease), measured);
+        }
+
         let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
         // A service keeps room on a new executor until it is known whether that reads the options of its job.
         let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));

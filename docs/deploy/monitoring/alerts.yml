@@ -191,6 +191,29 @@ groups:
           description: >-
             Compare what `quorate job show` needs with the free slots in `quorate executor list`. Add or undrain executors.
 
+      # These two take averages, because a task in a crash loop is online for a moment now and then.
+      - alert: QuorateServiceDown
+        expr: >-
+          avg by (job, service) (avg_over_time(quorate_service_tasks_healthy{job=~"quorate.*"}[1m])) < 0.5
+          and max by (job, service) (quorate_service_tasks_wanted{job=~"quorate.*"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Service {{ $labels.service }} of {{ $labels.job }} is down."
+          description: >-
+            `quorate job show` says why its tasks wait or fail. After a change, `quorate job rollback` goes back.
+
+      - alert: QuorateServiceDegraded
+        expr: >-
+          max by (job, service) (quorate_service_tasks_wanted{job=~"quorate.*"})
+          - avg by (job, service) (avg_over_time(quorate_service_tasks_healthy{job=~"quorate.*"}[5m])) > 0.5
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Service {{ $labels.service }} of {{ $labels.job }} lacks tasks."
+          description: >-
+            `quorate job show` says why they wait or fail. Add or undrain executors if they find no room.
+
       - alert: QuorateScheduleFailing
         expr: max by (job) (quorate_schedules_failing{job=~"quorate.*"}) > 0
         for: 5m

@@ -307,3 +307,8 @@ pub const METASTORE_LOG_BYTES: u64 = 16 * 1024 * 1024;
 pub const METASTORE_PAGE_KEYS: i64 = 10_000;
 /// The pause before a transaction is sent to the metastore again.
 pub const METASTORE_RETRY: Duration = Duration::from_millis(100);
+
+/// Services that the metrics name.
+pub(crate) const METRIC_SERVICES: usize = 1_000;
+/// How long the metrics wait for the state that has the services.
+pub(crate) const METRICS_STATE_WAIT: Duration = Duration::from_millis(500);

@@ -165,9 +165,16 @@ impl v2::ReplyTail {
     /// Whether the reply of `quorate.v1` says everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let Self { jobs, wanted, attempts, progress, orders, catalog, images } = self;
+        let Self { jobs, wanted, attempts, progress, orders, catalog, images, health, measured } = self;
         let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty() && images.is_empty();
-        of_jobs && progress.is_empty() && orders.is_empty() && catalog.is_none()
+        let of_services = health.is_empty() && measured.is_none();
+        of_jobs && of_services && progress.is_empty() && orders.is_empty() && catalog.is_none()
+    }
+
+    /// The health of a service in the reply, if it is meant to run.
+    #[must_use]
+    pub fn health_of(&self, id: &str) -> Option<&v2::ServiceHealth> {
+        self.health.iter().find(|it| it.job == id)
     }
 
     /// The tail of a job in the reply, if it has one.

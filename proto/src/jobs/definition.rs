@@ -63,7 +63,22 @@ impl v2::Job {
             definition: Some(JobDefinition::joined(specification, tail.of_job(&record.id))),
             rollout: record.progress().rollout_kind().into(),
             missed_run: record.missed_run().unwrap_or_default().to_owned(),
+            health: tail.health_of(&record.id).cloned(),
+            usage: tail.measured.iter().flat_map(|it| &it.tasks).cloned().collect(),
             status: Some(status),
+        }
+    }
+}
+
+impl v2::Health {
+    /// The word that users see.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unspecified => "unknown",
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Down => "down",
         }
     }
 }

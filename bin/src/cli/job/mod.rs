@@ -17,14 +17,14 @@ use crate::{
     cluster::{self, Client},
     config::values::{milliseconds, parse_duration, parse_pair},
     failure::Failure,
-    output::{self, Format, Table, records, time},
+    output::{self, Format, Table, records, services, time},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use futures::StreamExt as _;
 use quorate_core::{limits, types::JobId};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use serde_json::{Value, json};
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 /// Jobs or tasks per request.
 const PAGE: u32 = 1_000;
@@ -306,7 +306,7 @@ async fn delete(cluster: &Client, ids: Vec<String>, ended: bool, format: Format)
 async fn all_ended(cluster: &Client) -> Result<Vec<String>, Failure> {
     let mut ended = Vec::new();
     for state in [pb::JobState::Finished, pb::JobState::Failed, pb::JobState::Canceled] {
-        let jobs =
+        let (jobs, _) =
             list_jobs(cluster, pb::ListJobsRequest { state: state.into(), ..Default::default() }, None)
                 .await?;
         // Runs, steps and workers are deleted with their parents.
@@ -325,7 +325,8 @@ async fn list_jobs(
     cluster: &Client,
     request: pb::ListJobsRequest,
     max_jobs: Option<u32>,
-) -> Result<Vec<pb::JobStatus>, Failure> {
+) -> Result<(Vec<pb::JobStatus>, BTreeMap<String, v2::ServiceHealth>), Failure> {
+    let mut health = BTreeMap::new();
     let max_jobs = max_jobs.map_or(usize::MAX, |max_jobs| max_jobs as usize);
     let mut jobs: Vec<pb::JobStatus> = Vec::new();
     let mut after = String::new();
@@ -333,10 +334,11 @@ async fn list_jobs(
     loop {
         let limit = u32::try_from(max_jobs - jobs.len()).unwrap_or(PAGE).min(PAGE);
         let page = pb::ListJobsRequest { after: std::mem::take(&mut after), limit, ..request.clone() };
-        let reply = cluster.list_jobs(page).await?;
+        let (reply, tail) = cluster::call_with_tail(cluster, page).await?;
+        health.extend(tail.health.into_iter().map(|it| (it.job.clone(), it)));
         jobs.extend(reply.jobs);
         if !reply.more || reply.next.is_empty() || jobs.len() >= max_jobs {
-            return Ok(jobs);
+            return Ok((jobs, health));
         }
         after = reply.next;
     }
@@ -409,15 +411,20 @@ impl ListArgs {
             r#type: self.job_type.map_or(pb::JobType::Unspecified, Into::into).into(),
             ..Default::default()
         };
-        let jobs = list_jobs(cluster, request, self.limit).await?;
+        let (jobs, health) = list_jobs(cluster, request, self.limit).await?;
 
         if format == Format::Json {
-            return output::json(&json!({ "jobs": jobs.iter().map(records::job).collect::<Vec<Value>>() }));
+            let jobs = jobs.iter().map(|status| {
+                let mut value = records::job(status);
+                services::add_health(&mut value, status.job.as_ref().and_then(|job| health.get(&job.id)));
+                value
+            });
+            return output::json(&json!({ "jobs": jobs.collect::<Value>() }));
         }
 
         let mut table = Table::new([
             "ID", "TYPE", "STATE", "TASKS", "PENDING", "RUNNING", "FINISHED", "FAILED", "AGE", "NEXT",
-            "COMMAND",
+            "HEALTH", "COMMAND",
         ]);
         let mut notes = Vec::new();
         for status in jobs {
@@ -440,6 +447,7 @@ impl ListArgs {
                 time::ago(job.created_wall_ms),
                 records::next_run(&job)
                     .map_or_else(|| "-".to_owned(), |next| time::length(next.saturating_sub(time::now()))),
+                health.get(&job.id).map_or("-", |it| it.health().word()).to_owned(),
                 output::short(&records::program(specification), 40),
             ]);
         }

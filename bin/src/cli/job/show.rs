@@ -4,7 +4,7 @@ use super::{PAGE, report, selector};
 use crate::{
     cluster::{self, Client},
     failure::Failure,
-    output::{self, Format, Table, harmless, records, time},
+    output::{self, Format, Table, harmless, records, services, time},
 };
 use quorate_core::calendar::Calendar;
 use quorate_net::ClientError;
@@ -19,26 +19,25 @@ use serde_json::json;
 /// # Errors
 /// An error of the cluster.
 pub(crate) async fn whole(cluster: &Client, id: &str) -> Result<pb::JobStatus, Failure> {
-    with_all_tasks(cluster, id, cluster.get_job(page_request(id, 0)).await?).await
+    Ok(with_tail(cluster, id).await?.0)
 }
 
 fn page_request(id: &str, from_task: u32) -> pb::GetJobRequest {
     pb::GetJobRequest { id: id.to_owned(), tasks: true, from_task, limit: PAGE, stale: false }
 }
 
-/// Adds the further pages of tasks to the first.
-async fn with_all_tasks(
-    cluster: &Client,
-    id: &str,
-    mut status: pb::JobStatus,
-) -> Result<pb::JobStatus, Failure> {
+/// Like [`whole`], with the tails of all pages as one.
+async fn with_tail(cluster: &Client, id: &str) -> Result<(pb::JobStatus, v2::ReplyTail), Failure> {
+    let (mut status, mut tail) = cluster::call_with_tail(cluster, page_request(id, 0)).await?;
+
     while let (true, Some(last)) = (status.more_tasks, status.tasks.last()) {
-        let page = cluster.get_job(page_request(id, last.number + 1)).await?;
+        let (page, more) = cluster::call_with_tail(cluster, page_request(id, last.number + 1)).await?;
+        tail.measured.get_or_insert_default().tasks.extend(more.measured.into_iter().flat_map(|it| it.tasks));
         status.more_tasks = page.more_tasks && !page.tasks.is_empty();
         status.tasks.extend(page.tasks);
         status.waiting.extend(page.waiting);
     }
-    Ok(status)
+    Ok((status, tail))
 }
 
 /// A job's events, versions and all its children.
@@ -89,8 +88,8 @@ pub(super) async fn family(cluster: &Client, id: &str) -> Result<Vec<pb::JobStat
 }
 
 pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<(), Failure> {
-    let (first_page, tail) = cluster::call_with_tail(cluster, page_request(id, 0)).await?;
-    let status = with_all_tasks(cluster, id, first_page).await?;
+    let (status, tail) = with_tail(cluster, id).await?;
+    let usage = tail.measured.as_ref().map_or(&[][..], |it| &it.tasks);
     let job = status.job.clone().unwrap_or_default();
     let definition = JobDefinition::joined(job.specification().clone(), tail.of_job(id));
 
@@ -109,6 +108,10 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
 
     if format == Format::Json {
         let mut value = records::job(&status);
+        services::add_health(&mut value, tail.health_of(id));
+        if !usage.is_empty() {
+            value["usage"] = services::tasks_json(usage);
+        }
         if !endpoints.is_empty() {
             value["endpoints"] = endpoints.iter().map(records::endpoint).collect();
         }
@@ -122,12 +125,21 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
     }
 
     report(&status, format)?;
+    if let Some(health) = tail.health_of(id) {
+        output::line(&format!(
+            "health: {}, {} of {} tasks serve",
+            health.health().word(),
+            health.healthy,
+            health.wanted
+        ))?;
+    }
     facts(&job, &definition, &more.versions).iter().try_for_each(|fact| output::line(&harmless(fact)))?;
     if !status.tasks.is_empty() {
         tasks(&status.tasks)?;
     }
     merged(status.waiting).iter().try_for_each(|waiting| output::line(&why(waiting)))?;
 
+    services::print_tasks(usage)?;
     if !endpoints.is_empty() {
         addresses(&endpoints)?;
     }

@@ -26,6 +26,7 @@ mod discovery;
 mod engine;
 mod facts;
 mod fleet;
+mod health;
 mod job_types;
 mod legacy;
 mod lifecycle;

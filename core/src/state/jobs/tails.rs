@@ -11,8 +11,14 @@ impl Tables {
     /// See [`Feature::add_tail`](crate::state::feature::Feature::add_tail).
     pub(super) fn add_tails(&self, reply: &Body, tail: &mut v2::ReplyTail) {
         match reply {
-            Body::Job(status) => tail.jobs.extend(self.tail_in(status)),
-            Body::ListJobs(list) => tail.jobs.extend(list.jobs.iter().filter_map(|it| self.tail_in(it))),
+            Body::Job(status) => {
+                tail.jobs.extend(self.tail_in(status));
+                tail.health.extend(self.health_in(status));
+            }
+            Body::ListJobs(list) => {
+                tail.jobs.extend(list.jobs.iter().filter_map(|it| self.tail_in(it)));
+                tail.health.extend(list.jobs.iter().filter_map(|it| self.health_in(it)));
+            }
             Body::PlanJob(plan) => {
                 tail.jobs.extend(plan.change.as_ref().and_then(|it| self.job_tail(&it.id)));
             }
@@ -55,6 +61,10 @@ impl Tables {
 
     fn tail_in(&self, status: &pb::JobStatus) -> Option<v2::JobTail> {
         self.job_tail(&status.job.as_ref()?.id)
+    }
+
+    fn health_in(&self, status: &pb::JobStatus) -> Option<v2::ServiceHealth> {
+        self.health(&JobId::parse(&status.job.as_ref()?.id)?)
     }
 
     fn job_tail(&self, id: &str) -> Option<v2::JobTail> {

@@ -296,6 +296,15 @@ impl State {
         self.tables.jobs.image_news(id, reports)
     }
 
+    /// The health of each service that is meant to run. This reads all their tasks.
+    pub fn services(&self) -> impl Iterator<Item = v2::ServiceHealth> {
+        self.jobs().filter_map(|(id, _)| self.tables.jobs.health(id))
+    }
+
+    pub(crate) fn asked_by(&self, attempt: &pb::AttemptKey) -> Option<v2::Usage> {
+        self.tables.jobs.asked(attempt)
+    }
+
     /// Whether a service has claimed room on an executor that has not named its level.
     pub(crate) fn awaits_level(&self, id: ExecutorId) -> bool {
         self.executor_level(id).is_none() && self.tables.jobs.service_claims.on(id).next().is_some()

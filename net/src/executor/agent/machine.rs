@@ -153,6 +153,11 @@ pub trait Machine: Send + Sync + 'static {
         output: Output,
     ) -> Result<Self::Guard, ProcessEvent>;
 
+    /// Waits for the next measurement of the machine and its attempts. By default there is never one.
+    fn measure(&self) -> impl Future<Output = v2::Measurement> + Send {
+        std::future::pending()
+    }
+
     /// Makes one health check, and returns why it has failed.
     fn check(&self, attempt: &Attempt, workplace: &Self::Workplace) -> BoxFuture<'static, Option<String>>;
 

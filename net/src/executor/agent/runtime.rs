@@ -33,6 +33,7 @@ use quorate_proto::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     io,
     ops::ControlFlow,
     path::PathBuf,
@@ -101,6 +102,7 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
     } else {
         Agent::new(config, seed, machine.now())
     };
+    let measuring = measure(Arc::clone(&machine), events.clone());
     let runtime = Runtime {
         agent,
         shared: Arc::new(Shared { machine, broker: Arc::clone(&broker), logs, events, starts }),
@@ -118,8 +120,17 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
 
     select! {
         result = runtime.run(inbox, check, shutdown) => result,
+        never = measuring => match never {},
         () = broker.run() => Err(AgentError::System { source: io::Error::other("the port of its broker was closed") }),
         () = server => Err(AgentError::Listen { address, source: io::Error::other("it was closed") }),
+    }
+}
+
+async fn measure(machine: Arc<impl Machine>, events: mpsc::Sender<Event>) -> Infallible {
+    loop {
+        let measured = FullAgentInput::Measured(Box::new(machine.measure().await));
+        // A loop that is behind gets the next one.
+        let _ = events.try_send(Event::Input(measured));
     }
 }
 

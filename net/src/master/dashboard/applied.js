@@ -32,6 +32,7 @@ export const TONES = {
   created: "warn", pending: "warn", canceling: "warn", waiting: "warn", paused: "warn",
   running: "busy", online: "busy", rolling: "busy", scheduled: "good", finished: "good",
   failed: "bad", failing: "bad", halted: "bad",
+  healthy: "good", degraded: "warn", down: "bad",
 };
 
 /** @param {string} state */

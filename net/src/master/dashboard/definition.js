@@ -11,7 +11,7 @@ import { code, number, word } from "./dom.js";
  *   secrets: {key: string}[], slots_per_task: number, resources: Amount[], project: string,
  *   placement?: {required: Selector[], preferred: Selector[]}, ports: {name: string}[], first_port: number, publish: {key: string}[],
  *   time_limit_ms: string, task_time_limit_ms: string, after: string[], schedule?: {cron: string, time_zone: string},
- *   engine?: {type: string}}} Definition
+ *   engine?: {type: string}, update?: {start_first: boolean}, disconnect?: {replace_after_ms: string}}} Definition
  */
 
 /** The type as a job's file names it. @param {Definition} definition */
@@ -56,6 +56,8 @@ export const options = (definition) => ({
   Resources: amountsText(definition.resources),
   Requires: conditions(definition.placement?.required),
   Prefers: conditions(definition.placement?.preferred),
+  "Order of a change": definition.update?.start_first && "start first",
+  "If cut off, replaced after": definition.disconnect && exactly(definition.disconnect.replace_after_ms),
   "Time limit": exactly(definition.time_limit_ms),
   "Time limit of a task": exactly(definition.task_time_limit_ms),
   Schedule: definition.schedule && code(`${definition.schedule.cron} ${definition.schedule.time_zone}`),

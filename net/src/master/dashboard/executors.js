@@ -1,10 +1,11 @@
 // The executors, and what they run.
 
-import { amountsText } from "./amounts.js";
+import { amountsText, usageText } from "./amounts.js";
 import { PAGE_ITEMS, call, readMany } from "./api.js";
 import { action, badge, facts, gauge, h, heading, link, number, search, shorten, time } from "./dom.js";
 import { area, linkToJob, may, thing } from "./rights.js";
 import { Extent, Table } from "./table.js";
+/** @import { TaskUsage, Usage } from "./amounts.js" */
 /** @import { Tone, View } from "./dom.js" */
 
 /**
@@ -145,6 +146,10 @@ export function executorsView() {
 export function executorView(id) {
   /** @type {Status} */
   let status;
+  /** @type {{used?: Usage, asked?: Usage, tasks: TaskUsage[]} | undefined} */
+  let measured;
+  /** @param {Attempt} task */
+  const usage = (task) => measured?.tasks.find(({ attempt }) => attempt.job === task.job && attempt.number === task.number);
   /** @type {Table<Attempt>} */
   const table = new Table({
     title: "Tasks",
@@ -155,11 +160,12 @@ export function executorView(id) {
       { title: "Job", cell: taskLink },
       { title: "Task", kind: "number", cell: (attempt) => String(attempt.number) },
       { title: "Epoch", kind: "number", cell: (attempt) => number(attempt.epoch) },
+      { title: "Uses", cell: (attempt) => usageText(usage(attempt)) },
     ],
   });
   return {
     async load() {
-      status = await call("/v1/fleet/get", { executor: id });
+      ({ status, measured } = await call("/v2/fleet/get", { executor: id }));
     },
     head: () => heading(`Executor ${id}`, search("Search tasks"), status && drainOrUndrain(status.executor)),
     body: () => [
@@ -169,6 +175,8 @@ export function executorView(id) {
         "Could not start": status.executor.unable_message,
         Slots: slots(status),
         ...offer(status.executor),
+        "Asked for": usageText({ used: measured?.asked }),
+        "Machine uses": usageText({ used: measured?.used }),
         Address: status.executor.address,
         Labels: labels(status.executor),
         Registered: time(status.executor.registered_wall_ms),

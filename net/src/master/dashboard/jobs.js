@@ -1,5 +1,6 @@
 // Jobs, their tasks, why these wait or failed, and what they wrote.
 
+import { usageText } from "./amounts.js";
 import { BATCH_REQUESTS, Code, Failure, PAGE_ITEMS, bytesOf, call, readMany, stream } from "./api.js";
 import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
 import { isService, options, program, typeOf } from "./definition.js";
@@ -11,18 +12,20 @@ import { Extent, Table } from "./table.js";
 /** @import { Attempt, Progress } from "./applied.js" */
 /** @import { Definition } from "./definition.js" */
 /** @import { View } from "./dom.js" */
+/** @import { TaskUsage } from "./amounts.js" */
 /** @import { Range } from "./ranges.js" */
 
 /**
  * @typedef {{id: string, state: string, created_wall_ms: string, ended_wall_ms: string, message: string, created_index: string,
  *   progress?: Progress}} JobRecord
- * @typedef {JobRecord & {definition: Definition, rollout: string, missed_run: string}} Job
+ * @typedef {JobRecord & {definition: Definition, rollout: string, missed_run: string, health?: {health: string},
+ *   usage: TaskUsage[]}} Job
  * @typedef {{number: number, state: string, epoch: string, executor: string, failures_total: number, last_end: string, last_code: number,
  *   last_message: string, last_executor: string, since_wall_ms: string, starts: number, version: number, stopping: string,
  *   attempts: Attempt[]}} Task
  * @typedef {{tasks: number[], reason: string, next_ms: string}} Waiting
  * @typedef {{job: Job, counts: Record<string, number>, tasks: Task[], more_tasks: boolean, waiting: Waiting[]}} Status
- * @typedef {{definition: Definition, rollout: string, missed_run: string, status: Status}} Reply a Job of quorate.v2
+ * @typedef {Omit<Job, keyof JobRecord> & {status: Status}} Reply a Job of quorate.v2
  */
 
 const RECORDS = "/_frame/jobs/";
@@ -40,7 +43,13 @@ const STATES = ["created", "running", "failed", "finished", "canceling", "cancel
 const RARE_STATES = ["waiting", "scheduled", "rolling", "paused", "halted", "failing"];
 
 /** A job's status, with all else that is known of the job in its record. @param {Reply} reply @returns {Status} */
-const statusOf = ({ definition, rollout, missed_run, status }) => ({ ...status, job: { ...status.job, definition, rollout, missed_run } });
+const statusOf = ({ definition, rollout, missed_run, health, usage, status }) =>
+  ({ ...status, job: { ...status.job, definition, rollout, missed_run, health, usage } });
+
+/** @param {Job} job */
+const healthOf = ({ health }) => health?.health.replace("HEALTH_", "").toLowerCase() ?? "";
+/** @param {Job} job */
+const healthBadge = (job) => Boolean(job.health) && stateBadge(healthOf(job));
 
 /** @param {object} request a GetJobRequest */
 const readJob = async (request) => statusOf(await call("/v2/jobs/get", request));
@@ -150,6 +159,8 @@ class Mirror {
     // An applied job can change without a new version. A submitted one, which has no progress, never does.
     const known = this.jobs.get(id)?.job;
     if (!known || standing(known) !== standing(status.job) || (hasChanged && known.progress)) return false;
+    // The health of a service follows its tasks, which change without its record.
+    if (known.health && this.jobs.get(id)?.counts.online !== status.counts.online) return false;
 
     this.jobs.set(id, statusOf({ ...known, status }));
     return true;
@@ -270,10 +281,12 @@ export function jobsView() {
     none: "No jobs here. Submit one with “quorate job submit”.",
     key: ({ job }) => job.id,
     text: ({ job, job: { definition } }) =>
-      [job.id, phase(job), typeOf(definition), project(job), trouble(job), definition.container?.image, ...definition.argv].join(" "),
+      [job.id, phase(job), healthOf(job), typeOf(definition), project(job), trouble(job), definition.container?.image, ...definition.argv]
+        .join(" "),
     columns: [
       { title: "Job", kind: "text", cell: jobLink, order: ({ job }) => job.id },
       { title: "State", cell: ({ job }) => stateBadge(phase(job)), order: ({ job }) => phase(job) },
+      { title: "Health", optional: true, cell: ({ job }) => healthBadge(job), order: ({ job }) => healthOf(job) },
       { title: "Type", cell: ({ job }) => typeOf(job.definition), order: ({ job }) => typeOf(job.definition) },
       { title: "Project", optional: true, cell: ({ job }) => project(job), order: ({ job }) => project(job) },
       { title: "Tasks", cell: progress },
@@ -405,7 +418,7 @@ export function jobView(id) {
   let status;
   /** @type {Status | undefined} */
   let parent;
-  /** @type {(Task & {waits: string})[]} */
+  /** @type {(Task & {waits: string, uses: string})[]} */
   let tasks = [];
   /** @type {Output} */
   let output;
@@ -423,6 +436,7 @@ export function jobView(id) {
       { title: "State", cell: (task) => stateBadge(word(task.state)), order: (task) => task.state },
       { title: "Version", kind: "number", optional: true, cell: (task) => task.version > 0 && String(task.version) },
       { title: "Since", cell: (task) => time(task.since_wall_ms) },
+      { title: "Uses", optional: true, cell: (task) => task.uses },
       {
         title: "Executor",
         cell(task) {
@@ -453,7 +467,8 @@ export function jobView(id) {
     status = await readPage(from_task, limit);
     const reasons = new Map(status.waiting.flatMap(({ tasks, reason, next_ms }) =>
       tasks.map((task) => [task, next_ms === "0" ? reason : `${reason}; next try in ${duration(Math.max(1000, Number(next_ms)))}`])));
-    return status.tasks.map((task) => ({ ...task, waits: reasons.get(task.number) ?? "" }));
+    const uses = new Map(status.job.usage.map((usage) => [usage.attempt.number, usageText(usage)]));
+    return status.tasks.map((task) => ({ ...task, waits: reasons.get(task.number) ?? "", uses: uses.get(task.number) ?? "" }));
   }
 
   return {
@@ -482,6 +497,7 @@ export function jobView(id) {
         ...status.waiting.filter((waiting) => waiting.tasks.length === 0).map(({ reason }) => notice("warn", "Why it waits:", reason)),
         facts({
           State: stateBadge(phase(job)),
+          Health: healthBadge(job),
           Type: `${typeOf(job.definition)}, ${count(job.definition.slots_per_task || 1, "slot")} for each task`,
           Tasks: taskCounts(status),
           ...details.facts(status, tasks),

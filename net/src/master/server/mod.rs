@@ -470,6 +470,7 @@ fn services(api: Api) -> Routes {
         .add_service(Readable(JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(JobControlServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(JobOperationsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES))
+        .add_service(v2::fleet_server::FleetServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES))
         .add_service(v2::jobs_server::JobsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES))
         .add_service(Readable(TimestampsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))
         .add_service(Readable(CollectionsServer::new(api.clone()).max_decoding_message_size(DECODE_BYTES)))

@@ -1,12 +1,30 @@
-//! The service `quorate.v2.Jobs`, in which a job has only ordinary fields. Each reply is one of `quorate.v1` joined with its tail.
+//! The services `quorate.v2.Jobs`, in which a job has only ordinary fields, and `Fleet`.
+//! Each reply is one of `quorate.v1` joined with its tail.
 
 use super::Api;
 use crate::master::messages::Asked;
 use quorate_proto::{
     v1 as pb,
-    v2::{self, jobs_server::Jobs},
+    v2::{self, fleet_server::Fleet, jobs_server::Jobs},
 };
 use tonic::{Request, Response, Status};
+
+#[tonic::async_trait]
+impl Fleet for Api {
+    async fn get(
+        &self,
+        request: Request<pb::GetExecutorRequest>,
+    ) -> Result<Response<v2::ExecutorStatus>, Status> {
+        let answer = self.answer_full::<pb::GetExecutorRequest>(request.map(Asked::released)).await?;
+
+        Ok(answer.map(|(status, tail)| {
+            let mut reply = v2::ExecutorStatus::default();
+            reply.status = Some(status);
+            reply.measured = tail.measured;
+            reply
+        }))
+    }
+}
 
 #[tonic::async_trait]
 impl Jobs for Api {

@@ -15,6 +15,7 @@ mod object_store;
 mod process;
 mod remove;
 mod run;
+mod usage;
 mod users;
 
 pub use address::own_address;

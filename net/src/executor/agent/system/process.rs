@@ -8,6 +8,7 @@ use super::{
     fault::{is_of_the_machine, not_started},
     guard::{Adoption, GuardCommand, Mode, Report, Terms, enclosure, groups_in_session, user},
     health, inputs,
+    usage::{Meter, Root},
     users::{TaskUser, UserPool},
 };
 use crate::{
@@ -61,6 +62,7 @@ pub(super) struct Processes {
     /// Variables that no task inherits.
     pub(super) withheld: &'static [&'static str],
     pub(super) containers: Option<Arc<Containers>>,
+    pub(super) meter: Arc<Meter>,
 }
 
 /// What is prepared for an attempt before it starts.
@@ -168,6 +170,10 @@ impl Machine for Processes {
         self.containers.as_ref().ok_or("its executor has no --containers")?.fetch(container).await
     }
 
+    async fn measure(&self) -> v2::Measurement {
+        Arc::clone(&self.meter).next().await
+    }
+
     fn digest(&self, image: &str) -> Option<String> {
         self.containers.as_ref()?.digest(image)
     }
@@ -194,7 +200,13 @@ impl Machine for Processes {
         let output = tokio::spawn(keep(child.stderr.take().ok_or_else(missing)?, output));
 
         let container = workplace.container.clone();
-        let container_start = container.clone().map(|it| it.started().boxed().shared());
+        let container_start = container.clone().map(|it| self.started(&attempt.id, it).boxed().shared());
+        if let Some(guard) =
+            child.id().and_then(|id| Pid::from_raw(id.cast_signed())).filter(|_| container.is_none())
+        {
+            lock(&self.meter.roots).insert(attempt.id.clone(), Root::Guard(guard));
+        }
+
         Ok(RunningGuard {
             child,
             orders,
@@ -235,6 +247,7 @@ impl Machine for Processes {
         };
 
         drop(guard.container_start);
+        lock(&self.meter.roots).remove(&workplace.attempt.id);
         drop(guard.orders);
         let _ = guard.child.wait().await;
         if let Some(container) = &workplace.container {
@@ -276,6 +289,22 @@ impl Processes {
     pub(super) async fn finish_removals(&self) {
         let mut removals = std::mem::take(&mut *lock(&self.removals));
         while removals.join_next().await.is_some() {}
+    }
+
+    /// Waits until a container runs, and has it measured from then on.
+    fn started(
+        &self,
+        attempt: &AttemptId,
+        container: Arc<Container>,
+    ) -> impl Future<Output = Result<Pid, String>> + use<> {
+        let meter = Arc::clone(&self.meter);
+        let attempt = attempt.clone();
+
+        async move {
+            let first = container.started().await?;
+            lock(&meter.roots).insert(attempt, Root::Container(first));
+            Ok(first)
+        }
     }
 
     /// The user of a new attempt, if tasks run as others. The job may then have only its own project's files of secrets.

@@ -129,6 +129,7 @@ pub async fn run_agent_on<M: MasterLink>(
         secrets: host.secrets,
         users: host.users.map(|users| UserPool::new(users, rt::random() as u32)),
         withheld,
+        meter: Arc::default(),
         containers,
     });
     let parts = ExecutorParts {

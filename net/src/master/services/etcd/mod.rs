@@ -315,7 +315,7 @@ impl Etcd {
     }
 
     /// This master's state, which may be behind.
-    async fn state(&self) -> Answer<State> {
+    pub(in crate::master) async fn state(&self) -> Answer<State> {
         self.catch_up(ETCD_CATCH_UP).await;
         Ok(self.api.node.snapshot().await.map_err(status)?.state)
     }

@@ -8,10 +8,10 @@ use crate::{
         view::{DiskBytes, TickGauges},
         work::WorkDone,
     },
-    shared::rt::lock,
+    shared::{limits::METRIC_SERVICES, rt::lock},
 };
 use quorate_core::state::Stats;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{fmt::Debug, sync::atomic::Ordering::Relaxed};
 
 pub(super) fn describe(page: &mut Page, node: &NodeHandle) {
@@ -101,6 +101,19 @@ fn keys(page: &mut Page, node: &NodeHandle, state: &Stats) {
     page.gauge("etcd_debugging_mvcc_watcher_total", "Watches at this master", watches as u64);
     page.gauge("quorate_leases", "Leases of keys", state.key_leases);
     page.gauge("quorate_sessions", "Sessions of clients", state.sessions);
+}
+
+/// Names a bounded number of services, the worst first.
+#[rustfmt::skip]
+pub(super) fn services(page: &mut Page, all: &[v2::ServiceHealth]) {
+    let count = |health| all.iter().filter(|it| it.health as usize == health).count() as u64;
+    page.gauges("quorate_services", "Services that are meant to run", "health", each::<v2::Health>(count));
+
+    let mut named = Vec::from_iter(all);
+    named.sort_by_key(|it| -it.health);
+    named.truncate(METRIC_SERVICES);
+    page.gauges("quorate_service_tasks_healthy", "Tasks of each service that serve", "service", named.iter().map(|it| (&it.job, it.healthy.into())));
+    page.gauges("quorate_service_tasks_wanted", "Tasks that each service is to have", "service", named.iter().map(|it| (&it.job, it.wanted.into())));
 }
 
 #[rustfmt::skip]

@@ -35,7 +35,10 @@ use prometheus_client::{
     registry::Registry,
 };
 use quorate_core::types::NodeId;
-use quorate_proto::v1::{self as pb, discovery_client::DiscoveryClient};
+use quorate_proto::{
+    v1::{self as pb, discovery_client::DiscoveryClient},
+    v2,
+};
 use std::sync::{
     Arc, Mutex,
     atomic::{AtomicU64, Ordering::Relaxed},
@@ -150,6 +153,7 @@ impl Metrics {
 
     pub(super) fn text(
         &self,
+        services: &[v2::ServiceHealth],
         operations: &Operations,
         quotas: &QuotaRegistry,
         logins: &Logins,
@@ -158,6 +162,7 @@ impl Metrics {
         let mut page = Page::default();
         let mut text = String::new();
         cluster::describe(&mut page, &self.node);
+        cluster::services(&mut page, services);
         self.describe_calls(&mut page);
         describe_operations(&mut page, operations);
         self.describe_network(&mut page, quotas, logins, security);

@@ -23,8 +23,8 @@ use crate::{
         security::Security,
     },
     shared::{
-        limits::CALL_BYTES,
-        rt::Duration,
+        limits::{CALL_BYTES, METRICS_STATE_WAIT},
+        rt::{self, Duration},
         serving::pages::{self, OPEN_METRICS, is_grpc, page, turned_away},
     },
 };
@@ -36,7 +36,7 @@ use hyper::{
     header::{AUTHORIZATION, CONNECTION, HeaderValue},
 };
 use quorate_core::{key_error::KeyError, node::Refused, throttle::Traffic};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use routes::Target;
 use std::sync::Arc;
 use tonic::{Status, body::Body, service::Routes};
@@ -182,7 +182,13 @@ impl Port {
             Some(Target::Metrics) => page(
                 StatusCode::OK,
                 OPEN_METRICS,
-                self.metrics.text(self.etcd.operations(), &self.quotas, &self.logins, &self.security),
+                self.metrics.text(
+                    &self.services().await,
+                    self.etcd.operations(),
+                    &self.quotas,
+                    &self.logins,
+                    &self.security,
+                ),
             ),
             Some(Target::OpenApi) => page(
                 StatusCode::OK,
@@ -203,6 +209,12 @@ impl Port {
                 "404 page not found: there are /health, /livez, /readyz, /version and /metrics\n",
             ),
         })
+    }
+
+    /// The health of all services. Metrics matter most when the loop hangs, so they do not wait long for it.
+    async fn services(&self) -> Vec<v2::ServiceHealth> {
+        let state = rt::timeout(METRICS_STATE_WAIT, self.etcd.state()).await.and_then(Result::ok);
+        state.iter().flat_map(|state| state.services()).collect()
     }
 
     /// Identifies the caller, applies its limits, and checks that it is let in, all before the body is read. Returns the memory

@@ -149,13 +149,22 @@ pub(super) fn job(job: &pb::Job, tail: &v2::ReplyTail, with_config: bool) -> Val
 
     let config =
         job.options().engine.as_ref().filter(|_| with_config).map(|engine| STANDARD.encode(&engine.config));
+
+    // tiflow has no state for a job that runs and does not serve.
+    let down = tail
+        .health_of(&job.id)
+        .filter(|it| it.health() == v2::Health::Down && job.state() == JobState::Running);
+    let message = down.map_or_else(
+        || job.message.clone(),
+        |it| format!("it is down: 0 of {} tasks are healthy", it.wanted),
+    );
     json!({
         "id": job.id,
         "type": type_of(job),
         "state": name_of(&job.state(), &STATES),
         "config": config.unwrap_or_default(),
         "detail": STANDARD.encode(&job.progress().detail),
-        "error": (!job.message.is_empty()).then(|| json!({ "code": "DFLOW:ErrWorkerFailed", "message": job.message })),
+        "error": (!message.is_empty()).then(|| json!({ "code": "DFLOW:ErrWorkerFailed", "message": message })),
         "selectors": required.iter().map(selector).collect::<Value>(),
     })
 }

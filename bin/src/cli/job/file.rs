@@ -24,7 +24,7 @@ use quorate_proto::{
     v2::{self, JobDefinition, JobType, Overlap, PullPolicy},
 };
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::BTreeMap,
     fs::File,
     io::Read as _,
@@ -162,6 +162,7 @@ fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
 }
 
 fn definition(job: &Keys<'_>, path: &Path) -> JobDefinition {
+    let has_text = Cell::new(job.get("command").is_text());
     let mut definition = message!(JobDefinition {
         argv: command(&job.get("command")),
         container: container(job),
@@ -189,11 +190,15 @@ fn definition(job: &Keys<'_>, path: &Path) -> JobDefinition {
         task_time_limit_ms: job.get("task_time_limit").milliseconds(),
         after: job.get("after").list(Field::text),
         schedule: schedule(&job.get("schedule")),
-        steps: tables(&job.get("steps"), step),
+        steps: tables(&job.get("steps"), |keys| {
+            has_text.set(has_text.get() || keys.get("command").is_text());
+            step(keys)
+        }),
         output_limit_bytes: job.get("output_limit").parsed(parse_size),
         keep_ms: job.get("keep").milliseconds(),
     });
     add_type(job, &mut definition);
+    bypass_entrypoint(job, has_text.get(), &mut definition);
 
     // A job of steps or of a registered type has no number of tasks, but its file may spell out the default.
     if definition.engine.is_some() || !definition.steps.is_empty() {
@@ -257,6 +262,26 @@ fn container(job: &Keys<'_>) -> Option<v2::Container> {
         shared_memory_bytes: job.get("shared_memory").parsed(parse_size),
     });
     (pull.is_set() || container != v2::Container::default()).then_some(container)
+}
+
+/// Keeps a command from becoming arguments of the image's entrypoint: if it is a text for a shell, or if `entrypoint` is an empty list.
+fn bypass_entrypoint(job: &Keys<'_>, has_text: bool, definition: &mut JobDefinition) {
+    let Some(container) = &mut definition.container else { return };
+    let entrypoint = job.get("entrypoint");
+
+    if !container.entrypoint.is_empty() {
+        if has_text {
+            entrypoint.fail("it would get `sh -c` as arguments: write the command as a list");
+        }
+    } else if !has_text && !entrypoint.is_list() {
+        // The command is meant for the image's entrypoint.
+    } else if !definition.steps.is_empty() {
+        container.entrypoint = ["sh", "-c", "exec \"$@\"", "sh"].map(str::to_owned).into();
+    } else if definition.argv.is_empty() {
+        entrypoint.fail("it is empty, so there must be a command");
+    } else {
+        container.entrypoint = definition.argv.drain(..if has_text { 2 } else { 1 }).collect();
+    }
 }
 
 fn variable(name: &str, value: &Field<'_>) -> pb::Pair {

@@ -4,7 +4,7 @@
 use crate::{failure::Failure, process::NAME};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use signal_hook::{
-    consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2},
+    consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGURG, SIGUSR1, SIGUSR2},
     iterator::Signals,
 };
 use std::{
@@ -27,7 +27,7 @@ pub(crate) fn is_first() -> bool {
 /// The child cannot be started.
 pub(crate) fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
     // The handlers are installed before the child is started, so that its end cannot be missed.
-    let mut signals = Signals::new([SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2])?;
+    let mut signals = Signals::new([SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGURG, SIGUSR1, SIGUSR2])?;
     let child = Command::new("/proc/self/exe").arg0(NAME).args(arguments).spawn()?;
     let child = Pid::from_child(&child);
 

@@ -14,6 +14,7 @@ use crate::{
     process,
 };
 use clap::Args;
+use quorate_net::agent::{Restart, RestartStep};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -42,6 +43,26 @@ pub(super) struct AgentArgs {
     exit_with_parent: bool,
     #[command(flatten)]
     settings: Flags<AgentRole>,
+    /// What the executor that is restarting in place has started this process for.
+    #[arg(long, hide = true, value_parser = ["check", "resume"])]
+    restart_step: Option<String>,
+}
+
+/// How this process starts itself again: with its own arguments, and as the program that is then installed under its path.
+fn restart(step: Option<&str>) -> Result<Restart, Failure> {
+    const FLAG: &str = "--restart-step";
+    let mut words = std::env::args_os();
+
+    // The path may lead through a link that an upgrade moves.
+    let called = words.next().map(PathBuf::from).filter(|path| path.components().count() > 1);
+    let program = called.map_or_else(std::env::current_exe, Ok)?;
+
+    let arguments = words.take_while(|word| word != FLAG).chain([FLAG.into()]).collect();
+    Ok(Restart::new(
+        program,
+        arguments,
+        step.map(|step| if step == "check" { RestartStep::Check } else { RestartStep::Resume }),
+    ))
 }
 
 impl AgentArgs {
@@ -51,7 +72,7 @@ impl AgentArgs {
             flags.set(keys::SHARED, endpoints.clone(), Origin::Flag(keys::SHARED));
         }
         let layer = config::gather::<AgentRole>(self.config.as_deref(), flags)?;
-        let settings = AgentSettings::resolve(&layer, ENDPOINT_DEFAULT)?;
+        let mut settings = AgentSettings::resolve(&layer, ENDPOINT_DEFAULT)?;
 
         if self.check {
             settings.tls.as_ref().map(TlsSettings::of_executor).transpose()?;
@@ -60,6 +81,11 @@ impl AgentArgs {
                 super::block(async move { engine.check(&settings.data_dir).await.map_err(refused) }, false)?;
             }
             return done(shared.output, &json!({ "checked": true }), "the settings are right");
+        }
+
+        // The handover takes the place of stdin, by which such a process learns of its parent's end.
+        if !self.exit_with_parent {
+            settings.host.restart = Some(restart(self.restart_step.as_deref())?);
         }
 
         settings.logs.start();

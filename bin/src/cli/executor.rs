@@ -100,7 +100,7 @@ impl ExecutorCommand {
             Self::Show { executor } => {
                 let executor = id_of(&cluster, &executor, shared.output).await?;
                 let request = pb::GetExecutorRequest { executor, ..Default::default() };
-                let (status, tail) = crate::cluster::call_with_tail(&cluster, request).await?;
+                let (status, tail) = cluster::call_with_tail(&cluster, request).await?;
                 show(&status, tail.measured.as_ref(), shared.output)?;
                 let reasons = drain_blockers(&cluster, &status, shared.output).await;
                 reasons.iter().try_for_each(|reason| output::line(reason))

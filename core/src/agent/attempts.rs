@@ -1,8 +1,11 @@
 //! The attempts that an agent holds, and the state of each.
 
 mod cut_off;
+mod handover;
 
-use super::{AgentOutput, FullAgentOutput, ProcessEvent, health::Health};
+pub(super) use handover::HandedAttempt;
+
+use super::{AgentOutput, FullAgentOutput, ProcessEvent, health::Health, keys::attempt_key};
 use crate::{
     limits,
     mark::{self, CoverageMark},
@@ -94,6 +97,30 @@ enum AttemptState {
 }
 
 impl Attempt {
+    fn parked(launch: Launch, index: Index, until: Time) -> Self {
+        let specification = &launch.specification;
+        let extension = extension_of(specification);
+        let stop_ms = match specification.stop_timeout_ms {
+            0 => limits::STOP_TIMEOUT_MS.1,
+            stated => stated.min(limits::STOP_TIMEOUT_MS.0),
+        };
+        Self {
+            state: AttemptState::Parked { until, confirmed: false },
+            slots: slots_of(specification),
+            stop_timeout: Duration::from_millis(stop_ms),
+            stop_delay: Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(extension.stop_delay_ms)),
+            is_system: extension.system,
+            health: specification.options().health.as_ref().map(Health::new),
+            health_failure: None,
+            restarts: Restarts::default(),
+            launch: Some(launch),
+            index,
+            named: true,
+            started: false,
+            stopped: false,
+        }
+    }
+
     /// Whether processes of the attempt may exist.
     fn is_live(&self) -> bool {
         match self.state {
@@ -126,10 +153,11 @@ impl Attempt {
     }
 
     fn report(&self, id: &AttemptId) -> pb::AttemptReport {
-        let attempt =
-            pb::AttemptKey { job: id.task.job.to_string(), number: id.task.number, epoch: id.epoch.0 };
-        let mut report =
-            pb::AttemptReport { attempt: Some(attempt), phase: self.phase().into(), ..Default::default() };
+        let mut report = pb::AttemptReport {
+            attempt: Some(attempt_key(id)),
+            phase: self.phase().into(),
+            ..Default::default()
+        };
         if let AttemptState::Ended { end, code, message } = &self.state {
             report.end = (*end).into();
             report.code = *code;
@@ -255,27 +283,7 @@ impl Attempts {
             }
         }
 
-        let specification = &launch.specification;
-        let extension = extension_of(specification);
-        let stop_ms = match specification.stop_timeout_ms {
-            0 => limits::STOP_TIMEOUT_MS.1,
-            stated => stated.min(limits::STOP_TIMEOUT_MS.0),
-        };
-        let attempt = Attempt {
-            state: AttemptState::Parked { until, confirmed: false },
-            slots: slots_of(specification),
-            stop_timeout: Duration::from_millis(stop_ms),
-            stop_delay: Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(extension.stop_delay_ms)),
-            is_system: extension.system,
-            health: specification.options().health.as_ref().map(Health::new),
-            health_failure: None,
-            restarts: Restarts::default(),
-            launch: Some(launch),
-            index,
-            named: true,
-            started: false,
-            stopped: false,
-        };
+        let attempt = Attempt::parked(launch, index, until);
         self.all.insert(id, attempt);
     }
 

@@ -5,7 +5,7 @@
 //! the attempt; or if this very process has ended all work of the incarnation that is called. In any other case (another
 //! process's incarnation, an older term, no lease), the refusal is PRECONDITION, which decides nothing.
 
-use super::{Agent, AgentOutput, Stage, attempts::Launch, desired::attempt_id};
+use super::{Agent, AgentOutput, Stage, attempts::Launch, keys::attempt_id};
 use crate::{
     limits,
     mark::{self, CoverageMark},

@@ -3,21 +3,15 @@
 use super::{
     Agent, AgentTrace, Stage,
     attempts::{self, Launch},
+    keys::attempt_id,
 };
 use crate::{
     limits,
     mark::{self, CoverageMark},
-    types::{AttemptId, Epoch, Index, JobId, TaskKey, Time},
+    types::{AttemptId, Index, Time},
 };
 use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
-
-/// Parses the id of an attempt from a message. `None` if it is missing or invalid.
-pub(super) fn attempt_id(key: Option<&pb::AttemptKey>) -> Option<AttemptId> {
-    let key = key?;
-    let task = TaskKey { job: JobId::parse(&key.job)?, number: key.number };
-    Some(AttemptId { task, epoch: Epoch(key.epoch) })
-}
 
 impl Agent {
     /// Makes the attempts here match the desired set. A set that is older than one seen before is ignored.

@@ -61,6 +61,18 @@ pub enum FullAgentOutput {
         /// How long to wait.
         timeout: Duration,
     },
+    /// Go on with the guard of an attempt that the last program has [handed over](super::Agent::hand_over), as after a start.
+    #[non_exhaustive]
+    Adopt {
+        /// The attempt.
+        attempt: AttemptId,
+        /// What it runs.
+        specification: Box<pb::JobSpecification>,
+        /// The tail of its job.
+        tail: Option<Box<v2::JobDefinition>>,
+        /// As in [`Start`](Self::Start).
+        deadline: Time,
+    },
     /// Fetch the image that is to replace an attempt, and report [`FullAgentInput::Fetched`].
     #[non_exhaustive]
     Fetch {

@@ -13,13 +13,13 @@ pub(super) struct Health {
     interval: Duration,
     start_within: Duration,
     failure_limit: u32,
-    started: Time,
+    pub(super) started: Time,
     /// When the next check is due; `None` before the start, and while a check is under way.
     pub(super) next: Option<Time>,
     /// Whether any check has passed so far.
     pub(super) has_passed: bool,
     /// How many checks have failed in a row.
-    failures: u32,
+    pub(super) failures: u32,
 }
 
 impl Health {

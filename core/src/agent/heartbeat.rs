@@ -23,7 +23,7 @@ const HEARTBEAT_TRIES: u32 = 4;
 pub(super) struct Serving {
     pub(super) executor: ExecutorId,
     pub(super) incarnation: Incarnation,
-    ttl: Duration,
+    pub(super) ttl: Duration,
     /// Nothing may start or run from this time on.
     pub(super) deadline: LeaseDeadline,
     /// When the registration is given up: at the deadline. But if registering took longer than the lease, so that nothing could

@@ -1,8 +1,11 @@
 //! The images that an agent fetches ahead of a change, and what it tells the masters of those that it has.
 
-use super::{Agent, FullAgentOutput, Stage, desired::attempt_id};
+use super::{
+    Agent, FullAgentOutput, Stage,
+    keys::{attempt_id, attempt_key},
+};
 use crate::{limits::MESSAGE_BYTES, types::AttemptId};
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::v2;
 use std::collections::{BTreeMap, btree_map::Entry};
 
 /// The order of a report about an attempt's own image.
@@ -37,11 +40,9 @@ impl Agent {
 
     pub(super) fn on_fetched(&mut self, attempt: AttemptId, order: u64, digest: Result<String, String>) {
         let Stage::Serving(serving) = &mut self.stage else { return };
-        let AttemptId { task, epoch } = &attempt;
 
         let mut report = v2::ImageReport::default();
-        report.attempt =
-            Some(pb::AttemptKey { job: task.job.to_string(), number: task.number, epoch: epoch.0 });
+        report.attempt = Some(attempt_key(&attempt));
         report.order = order;
         match digest {
             Ok(digest) => report.digest = digest,

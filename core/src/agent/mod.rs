@@ -14,9 +14,11 @@ mod attempts;
 mod calls;
 mod desired;
 mod full;
+mod handover;
 mod health;
 mod heartbeat;
 mod images;
+mod keys;
 mod session;
 #[cfg(test)]
 mod tests;

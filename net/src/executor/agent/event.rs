@@ -7,7 +7,12 @@ use tokio::sync::oneshot;
 /// What the loop receives.
 pub(super) enum Event {
     Input(FullAgentInput),
-    Call { call: Call, reply: oneshot::Sender<pb::ExecutorCallReply> },
+    /// The executor is to go on as another program.
+    Restart,
+    Call {
+        call: Call,
+        reply: oneshot::Sender<pb::ExecutorCallReply>,
+    },
 }
 
 /// What a master asks, in either package.

@@ -7,7 +7,7 @@ use quorate_core::{
     types::{AttemptId, ExecutorId, Now, Time},
 };
 use quorate_proto::{v1 as pb, v2};
-use std::{fmt::Debug, io, ops::Deref, path::Path};
+use std::{fmt::Debug, io, ops::Deref, os::fd::OwnedFd, path::Path};
 
 /// An attempt, with all that its processes are told.
 #[derive(Clone, Debug)]
@@ -171,6 +171,40 @@ pub trait Machine: Send + Sync + 'static {
 
     /// Removes what an ended attempt has left, in the background.
     fn discard(&self, attempt: &AttemptId);
+
+    /// Waits until the executor is to go on as another program. By default it never is, and the methods below are not called.
+    fn restart_asked(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
+    /// What that program needs of a guard that has reported its start. `None`: the guard has more to report first.
+    fn lend(&self, _guard: &mut Self::Guard, _workplace: &Self::Workplace) -> Option<Loan> {
+        None
+    }
+
+    /// Becomes that program, which gets the agent's bytes and the guards. Returns only the reason why that has failed.
+    fn restart(&self, _agent: Vec<u8>, _guards: Vec<Loan>) -> impl Future<Output = io::Error> + Send {
+        std::future::ready(io::ErrorKind::Unsupported.into())
+    }
+
+    /// In the new program: the agent's bytes.
+    fn inheritance(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// In the new program: the guard of an attempt, with its workplace.
+    fn adopt(&self, _attempt: &FullAttempt, _output: Output) -> Option<(Self::Guard, Self::Workplace)> {
+        None
+    }
+}
+
+/// A guard on its way to the executor's next program.
+#[non_exhaustive]
+pub struct Loan {
+    /// What its machine has to know of it.
+    pub description: serde_json::Value,
+    /// Its orders, its reports and its output.
+    pub pipes: [OwnedFd; 3],
 }
 
 /// The connection to a guard. Dropping it kills the attempt.

@@ -27,6 +27,7 @@ mod logs;
 #[doc(hidden)]
 pub mod machine;
 mod resources;
+mod roster;
 mod runtime;
 mod service;
 mod supervisor;
@@ -42,6 +43,6 @@ pub use runtime::{ExecutorParts, run_executor};
 #[cfg(not(madsim))]
 pub use system::{
     Account, AgentRuntimeConfig, CgroupChoice, ContainerEngine, GuardCommand, Guarded, HostConfig, Left,
-    ObjectStore, TaskUsers, ignores_hangup, own_address, remove_tree, run_agent, run_agent_on,
-    run_agent_with, run_guard, run_guard_os,
+    ObjectStore, Restart, RestartStep, TaskUsers, ignores_hangup, own_address, remove_tree, run_agent,
+    run_agent_on, run_agent_with, run_guard, run_guard_os,
 };

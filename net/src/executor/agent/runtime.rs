@@ -9,6 +9,7 @@ use super::{
     logs::LogStore,
     machine::{Attempt, Bucket, Files, FullAttempt, Machine, Order},
     resources::Storage,
+    roster::Roster,
     service::{Names, Service},
     supervisor::{Shared, Supervisor},
 };
@@ -46,6 +47,9 @@ use std::{
 const ORDERS: usize = 4;
 /// Tasks that are started at the same time. Starting hundreds at once would take all processors for seconds, and the lease would expire.
 const STARTS: usize = 8;
+
+/// How long a restart waits for attempts that are starting or ending. No other starts meanwhile.
+const RESTART_WAIT: Duration = Duration::from_secs(30);
 
 /// The parts of an executor, in production and in a simulation.
 pub struct ExecutorParts<H> {
@@ -97,15 +101,26 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
 
     let check = config.lease.check;
     let starts = Arc::new(Semaphore::new(STARTS));
-    let agent = if machine.takes_tails() {
+    let agent = if let Some(bytes) = machine.inheritance() {
+        let unread = |why| AgentError::System { source: io::Error::other(format!("its restart: {why}")) };
+        Agent::resume(config, seed, machine.now(), &bytes).map_err(unread)?
+    } else if machine.takes_tails() {
         Agent::full(config, seed, machine.now())
     } else {
         Agent::new(config, seed, machine.now())
     };
     let measuring = measure(Arc::clone(&machine), events.clone());
+    let restarts = await_restarts(Arc::clone(&machine), events.clone());
     let runtime = Runtime {
         agent,
-        shared: Arc::new(Shared { machine, broker: Arc::clone(&broker), logs, events, starts }),
+        shared: Arc::new(Shared {
+            machine,
+            broker: Arc::clone(&broker),
+            logs,
+            events,
+            starts,
+            roster: Roster::default(),
+        }),
         masters,
         contact: Contact::default(),
         deadline: watch::channel(Time(0)).0,
@@ -116,11 +131,13 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
         last_call: CallKey(0),
         names,
         refused: None,
+        restart_by: None,
     };
 
     select! {
         result = runtime.run(inbox, check, shutdown) => result,
         never = measuring => match never {},
+        never = restarts => match never {},
         () = broker.run() => Err(AgentError::System { source: io::Error::other("the port of its broker was closed") }),
         () = server => Err(AgentError::Listen { address, source: io::Error::other("it was closed") }),
     }
@@ -131,6 +148,13 @@ async fn measure(machine: Arc<impl Machine>, events: mpsc::Sender<Event>) -> Inf
         let measured = FullAgentInput::Measured(Box::new(machine.measure().await));
         // A loop that is behind gets the next one.
         let _ = events.try_send(Event::Input(measured));
+    }
+}
+
+async fn await_restarts(machine: Arc<impl Machine>, events: mpsc::Sender<Event>) -> Infallible {
+    loop {
+        machine.restart_asked().await;
+        let _ = events.send(Event::Restart).await;
     }
 }
 
@@ -161,6 +185,8 @@ struct Runtime<H, M> {
     names: Names,
     /// Why the cluster has refused the registration as invalid. That ends the executor.
     refused: Option<String>,
+    /// While a restart waits for the supervisors to rest: when it is given up.
+    restart_by: Option<Time>,
 }
 
 impl<H: Machine, M: MasterLink> Runtime<H, M> {
@@ -181,6 +207,8 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             if has_stopped {
                 return Ok(());
             }
+
+            self.restart_if_calm().await;
 
             // Timers stop while the machine is suspended, so a long one would fire too late.
             let now = self.shared.machine.now().time;
@@ -203,6 +231,30 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         }
     }
 
+    /// Goes on as the next program if that is asked for, and all guards are lent.
+    async fn restart_if_calm(&mut self) {
+        let Some(restart_by) = self.restart_by else { return };
+        let Shared { machine, roster, .. } = &*self.shared;
+        let now = machine.now();
+
+        let handed = match roster.busy() {
+            Some(attempt) => Err(format!("{attempt} is still starting or ending")),
+            None => self
+                .agent
+                .hand_over(now, |attempt| roster.has_guard(attempt))
+                .ok_or_else(|| "it is not heard by the masters, or is ending".to_owned()),
+        };
+        let why = match handed {
+            Ok(agent) => machine.restart(agent, roster.loans()).await.to_string(),
+            Err(why) if now.time >= restart_by => why,
+            Err(_) => return,
+        };
+
+        tracing::error!(why, "the executor does not restart, and goes on as it is");
+        self.restart_by = None;
+        roster.set_resting(false);
+    }
+
     /// Notes what an event means for the runtime, and turns it into the agent's input.
     fn input(&mut self, event: Event) -> FullAgentInput {
         match event {
@@ -211,11 +263,17 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                     && !matches!(event, ProcessEvent::Started | ProcessEvent::Checked { .. })
                 {
                     self.running.remove(attempt);
+                    self.shared.roster.leave(attempt);
                 }
                 if let FullAgentInput::Reply { reply, .. } = &input {
                     self.heard(reply.as_ref().and_then(|reply| reply.released.as_ref()));
                 }
                 input
+            }
+            Event::Restart => {
+                self.restart_by = Some(self.shared.machine.now().time + RESTART_WAIT);
+                self.shared.roster.set_resting(true);
+                AgentInput::Deadline.into()
             }
             Event::Call { call, reply } => {
                 self.last_call = self.last_call.next();
@@ -245,6 +303,10 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 }
                 FullAgentOutput::Start { attempt, specification, tail, deadline, .. } => {
                     self.start(attempt, *specification, Some(*tail), deadline);
+                }
+                FullAgentOutput::Adopt { attempt, specification, tail, deadline, .. } => {
+                    self.shared.roster.add(&attempt);
+                    self.start(attempt, *specification, tail.map(|tail| *tail), deadline);
                 }
                 FullAgentOutput::Fetch { attempt, order, container, .. } => {
                     self.fetch(attempt, order, *container)
@@ -344,7 +406,9 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         tail: Option<v2::JobDefinition>,
         deadline: Time,
     ) {
-        tracing::info!(attempt = %id, "starting");
+        let is_adopted = self.shared.roster.has_guard(&id);
+        tracing::info!(attempt = %id, "{}", if is_adopted { "taken over" } else { "starting" });
+
         let deadline = if deadline == Time::FAR {
             watch::channel(deadline).1
         } else {
@@ -363,6 +427,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 tail,
             ),
             deadline,
+            is_adopted,
             has_output: !self.started.insert(id.clone()),
             orders: inbox,
             check: Arc::clone(&check),

@@ -5,6 +5,7 @@ use super::{
     event::Event,
     logs::LogStore,
     machine::{FullAttempt, Guard as _, Machine, Order, Output},
+    roster::Roster,
 };
 use crate::shared::{
     limits::{LAST_OUTPUT, START_ALONE},
@@ -25,6 +26,7 @@ pub(super) struct Shared<H> {
     pub(super) events: mpsc::Sender<Event>,
     /// Limits how many attempts start at the same time, so that the executor itself can keep its lease meanwhile.
     pub(super) starts: Arc<Semaphore>,
+    pub(super) roster: Roster,
 }
 
 /// The supervisor of one attempt.
@@ -35,6 +37,8 @@ pub(super) struct Supervisor<H> {
     pub(super) deadline: watch::Receiver<Time>,
     /// The attempt has run before, and its output goes on.
     pub(super) has_output: bool,
+    /// Its guard is from the executor's last program.
+    pub(super) is_adopted: bool,
     pub(super) orders: mpsc::Receiver<Order>,
     /// Asks for a health check.
     pub(super) check: Arc<Notify>,
@@ -45,7 +49,7 @@ impl<H: Machine> Supervisor<H> {
     pub(super) async fn supervise(mut self) {
         let logs = self.shared.logs.clone();
         let limit = self.attempt.definition.output_limit_bytes;
-        let has_output = self.has_output;
+        let has_output = self.has_output || self.is_adopted;
         logs.run_blocking(&self.attempt.id, move |logs, it| {
             if !(has_output && logs.reopen(it)) {
                 logs.open(it, limit);
@@ -53,7 +57,8 @@ impl<H: Machine> Supervisor<H> {
         })
         .await;
 
-        let event = self.run().await.unwrap_or_else(|event| event);
+        let event =
+            if self.is_adopted { self.go_on().await } else { self.run().await.unwrap_or_else(|event| event) };
 
         timeout(LAST_OUTPUT, logs.run_blocking(&self.attempt.id, |logs, it| logs.ended(it))).await;
         self.say(event).await;
@@ -89,11 +94,26 @@ impl<H: Machine> Supervisor<H> {
         }
 
         let permit = self.permit().await.ok_or_else(ends)?;
+        self.shared.roster.enter(&self.attempt.id).await;
 
         let deadline = *self.deadline.borrow_and_update();
         let mut guard = machine.start(&self.attempt, &workplace, deadline, self.output())?;
-        let reported = self.watch(&mut guard, permit, &workplace).await;
+        let reported = self.watch(&mut guard, Some(permit), &workplace).await;
         Ok(machine.finish(guard, &workplace, reported).await)
+    }
+
+    /// Takes over the guard of the attempt, and returns how that ended.
+    async fn go_on(&mut self) -> ProcessEvent {
+        let machine = Arc::clone(&self.shared.machine);
+        let (mut guard, workplace) =
+            machine.adopt(&self.attempt, self.output()).expect("its guard was handed over with it");
+
+        // The last program may not have passed on all that it had heard.
+        self.deadline.mark_changed();
+        self.say(ProcessEvent::Started).await;
+
+        let reported = self.watch(&mut guard, None, &workplace).await;
+        machine.finish(guard, &workplace, reported).await
     }
 
     /// Gives a JobMaster or a job worker its access to the broker.
@@ -123,15 +143,19 @@ impl<H: Machine> Supervisor<H> {
     async fn watch(
         &mut self,
         guard: &mut H::Guard,
-        permit: OwnedSemaphorePermit,
+        mut permit: Option<OwnedSemaphorePermit>,
         workplace: &H::Workplace,
     ) -> Option<ProcessEvent> {
         let mut checks = FuturesUnordered::new();
-        let mut permit = Some(permit);
+        let mut turns = self.shared.roster.turns();
         let permit_ends = Instant::now() + START_ALONE;
 
         loop {
+            let is_lent =
+                self.shared.roster.offer(&self.attempt.id, || self.shared.machine.lend(guard, workplace));
+
             select! {
+                _ = turns.changed() => {}
                 Some(order) = self.orders.recv() => guard.order(order).await,
                 Ok(()) = self.deadline.changed() => {
                     let deadline = *self.deadline.borrow_and_update();
@@ -140,7 +164,7 @@ impl<H: Machine> Supervisor<H> {
                 () = self.check.notified() => checks.push(self.shared.machine.check(&self.attempt, workplace)),
                 Some(failure) = checks.next() => self.say(ProcessEvent::Checked { failure }).await,
                 () = sleep_until(permit_ends), if permit.is_some() => drop(permit.take()),
-                report = guard.report() => {
+                report = guard.report(), if !is_lent => {
                     drop(permit.take());
                     match report {
                         Some(ProcessEvent::Started) => self.say(ProcessEvent::Started).await,

@@ -1,7 +1,20 @@
-//! Finds the address at which masters reach an executor that listens on all addresses of its machine.
+//! Finds the addresses at which others reach an executor and its tasks.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use tokio::net::{UdpSocket, lookup_host};
+use super::environment;
+use crate::executor::agent::machine::FullAttempt;
+use quorate_proto::{v1 as pb, v2};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    net::{UdpSocket, lookup_host},
+    time::timeout,
+};
+
+/// How long an executor waits for the address of its own name. After a restart in place, its lease is running.
+const LOOKUP: Duration = Duration::from_secs(1);
 
 /// The address from which this machine reaches the masters, so that they can reach it in turn. A route to a master on another
 /// machine is preferred: a loopback address would lead the other masters to themselves. `family`: the address that the executor
@@ -21,6 +34,62 @@ pub async fn own_address(masters: &[String], family: IpAddr) -> Option<IpAddr> {
         }
     }
     own
+}
+
+/// The host in an executor's address, under which the ports of its tasks are published.
+pub(super) struct OwnHost {
+    name: String,
+    /// The address of this machine at which others arrive by that name.
+    local: IpAddr,
+}
+
+impl OwnHost {
+    pub(super) async fn of(address: &str) -> Self {
+        let name = address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned();
+
+        // Tasks that listen on all addresses often mean those of IPv4.
+        let found = timeout(LOOKUP, lookup_host(address))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .min_by_key(SocketAddr::is_ipv6);
+        let local = match found {
+            Some(found) if UdpSocket::bind((found.ip(), 0)).await.is_ok() => Some(found.ip()),
+            // A router translates the address.
+            Some(found) => way_to(found).await,
+            None => None,
+        };
+        Self { name, local: local.unwrap_or(Ipv4Addr::LOCALHOST.into()) }
+    }
+
+    /// The attempt with the variables that say where others reach it, unless its job sets them itself.
+    pub(super) fn tell(&self, attempt: &FullAttempt) -> Arc<FullAttempt> {
+        let mut attempt = attempt.clone();
+        let job = &mut attempt.definition;
+
+        let ports = job
+            .ports
+            .iter()
+            .map(|port| (format!("QUORATE_HOST_PORT_{}", port.name.to_uppercase()), port.number.to_string()));
+        let own = ports.chain([("QUORATE_HOST".to_owned(), self.name.clone())]);
+        job.environment.splice(..0, own.map(|(name, value)| pb::Pair { name, value }));
+        Arc::new(attempt)
+    }
+
+    /// Where a health check connects: for a named port, to the address that discovery publishes.
+    pub(super) fn checked(&self, attempt: &FullAttempt, check: &v2::HealthCheck) -> SocketAddr {
+        let job = &attempt.definition;
+        let number = if check.port == 0 { environment::port(attempt) } else { check.port };
+
+        // A plain process has its named ports only as variables.
+        let is_named = job.ports.iter().any(|port| port.number == number)
+            || job
+                .environment
+                .iter()
+                .any(|it| it.name.starts_with("PORT_") && it.value == number.to_string());
+        SocketAddr::new(if is_named { self.local } else { Ipv4Addr::LOCALHOST.into() }, number as u16)
+    }
 }
 
 /// The source address of this machine's route to `master`.

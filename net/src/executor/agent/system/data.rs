@@ -23,6 +23,7 @@ use std::{
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
 };
 
 const MARK: &str = "executor";
@@ -36,6 +37,7 @@ const TRASH: &str = "trash";
 const LOST_AND_FOUND: &str = "lost+found";
 /// The size of a directory's id.
 const ID_BITS: u32 = 48;
+const RELOCK_PAUSE: Duration = Duration::from_millis(200);
 const PRIVATE_DIRECTORY: u32 = 0o700;
 const PRIVATE_FILE: u32 = 0o600;
 /// The right of other users to pass through a directory, without listing it.
@@ -84,6 +86,20 @@ impl DataDirectory {
         for name in [WORK, TRASH] {
             clear(&path.join(name)).map_err(failed)?;
         }
+        Ok(Self { path, id, lock })
+    }
+
+    /// Locks the directory of an executor that has restarted in place, and leaves all in it as it is.
+    pub(super) fn reopen(given: &Path) -> Result<Self, AgentError> {
+        let failed = |source| AgentError::Data { path: given.to_owned(), source };
+        let path = fs::canonicalize(given).map_err(failed)?;
+        let id = look(&path)?.ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
+
+        // A child of the last program may share its lock for an instant.
+        let lock = lock(&path).or_else(|_| {
+            std::thread::sleep(RELOCK_PAUSE);
+            lock(&path)
+        })?;
         Ok(Self { path, id, lock })
     }
 
@@ -190,6 +206,15 @@ pub(super) fn make_place(directory: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => fs::create_dir_all(directory),
         made => made,
     }
+}
+
+/// Closes an attempt's directory to all but its owner, and lets that owner reach it whatever the executor's umask is.
+pub(super) fn make_reachable(directory: &Path) -> io::Result<()> {
+    for above in directory.ancestors().skip(1).take(2) {
+        let mode = fs::metadata(above)?.permissions().mode();
+        fs::set_permissions(above, Permissions::from_mode(mode | OTHERS_PASS))?;
+    }
+    make_private(directory)
 }
 
 /// Closes a directory to all but its owner.

@@ -3,7 +3,7 @@
 use super::guard::Report;
 use futures::future::BoxFuture;
 use quorate_proto::v2;
-use std::{net::Ipv4Addr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, copy, sink},
     net::TcpStream,
@@ -17,19 +17,22 @@ const QUOTED_BYTES: u64 = 200;
 pub(super) type Verdict = BoxFuture<'static, Result<(), String>>;
 
 /// Runs one check, and returns why it has failed; `None` if it has passed. `command` is that of the check, if it has one.
-pub(super) async fn check(check: v2::HealthCheck, own_port: u32, command: Option<Verdict>) -> Option<String> {
-    let port = if check.port == 0 { own_port } else { check.port } as u16;
+pub(super) async fn check(
+    address: SocketAddr,
+    check: v2::HealthCheck,
+    command: Option<Verdict>,
+) -> Option<String> {
     let limit = Duration::from_millis(check.timeout_ms);
 
     let passed = async {
         match command {
             Some(command) => command.await,
-            None if check.http.is_empty() => TcpStream::connect((Ipv4Addr::LOCALHOST, port))
+            None if check.http.is_empty() => TcpStream::connect(address)
                 .await
                 .map(drop)
-                .map_err(|error| format!("port {port}: {error}")),
+                .map_err(|error| format!("port {} of {}: {error}", address.port(), address.ip())),
             None => {
-                let url = format!("http://127.0.0.1:{port}{}", check.http);
+                let url = format!("http://{address}{}", check.http);
                 let asked = tokio::task::spawn_blocking(move || {
                     get(&url, limit).map_err(|error| format!("GET {url}: {error}"))
                 });

@@ -4,6 +4,7 @@ use super::{
     cgroups::{self, CgroupChoice},
     container::ContainerEngine,
     object_store::ObjectStore,
+    restart::Restart,
     users::TaskUsers,
 };
 use crate::executor::agent::error::AgentError;
@@ -29,6 +30,8 @@ pub struct HostConfig {
     pub users: Option<TaskUsers>,
     /// What runs the tasks of jobs with an image. `None`: the executor gets no such tasks.
     pub containers: Option<ContainerEngine>,
+    /// How it restarts while its tasks run on. `None`: it does not.
+    pub restart: Option<Restart>,
 }
 
 impl HostConfig {

@@ -1,20 +1,26 @@
 //! The real processes of attempts: each has a directory, an environment, a control group and a guard.
 
+mod adoption;
+
+pub(super) use adoption::Adopted;
+
 use super::{
+    address::OwnHost,
     cgroups::{self, Group},
     container::{Container, Containers},
-    data::{WorkDirectories, make_place, make_private},
-    environment::{Environment, port},
+    data::{WorkDirectories, make_place, make_reachable},
+    environment::Environment,
     fault::{is_of_the_machine, not_started},
     guard::{Adoption, GuardCommand, Mode, Report, Terms, enclosure, groups_in_session, user},
     health, inputs,
+    restart::Restarter,
     usage::{Meter, Root},
     users::{TaskUser, UserPool},
 };
 use crate::{
     executor::agent::{
         clock,
-        machine::{Attempt, FullAttempt, Guard, Machine, Order, Output},
+        machine::{Attempt, FullAttempt, Guard, Loan, Machine, Order, Output},
     },
     shared::{
         limits::{LAST_OUTPUT, START_ALONE},
@@ -35,6 +41,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use std::{
     ffi::OsString,
     io,
+    os::fd::OwnedFd,
     path::PathBuf,
     process::Stdio,
     sync::{Arc, Mutex},
@@ -42,8 +49,10 @@ use std::{
 };
 use tokio::{
     fs,
-    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Lines},
-    process::{Child, ChildStderr, ChildStdin, ChildStdout, Command},
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
+    net::unix::pipe,
+    process::{Child, Command},
+    sync::RwLock,
     task::{JoinHandle, JoinSet},
     time::timeout,
 };
@@ -63,6 +72,11 @@ pub(super) struct Processes {
     pub(super) withheld: &'static [&'static str],
     pub(super) containers: Option<Arc<Containers>>,
     pub(super) meter: Arc<Meter>,
+    pub(super) own_host: OwnHost,
+    pub(super) restarter: Option<Restarter>,
+    pub(super) adopted: Mutex<Adopted>,
+    /// Shared by those who have read output and not stored it yet. A restart takes it for itself.
+    pub(super) outputs: Arc<RwLock<()>>,
 }
 
 /// What is prepared for an attempt before it starts.
@@ -95,9 +109,12 @@ impl Workplace {
 
 /// A running guard. Dropping it closes the guard's stdin, which kills the attempt.
 pub(super) struct RunningGuard {
-    child: Child,
-    orders: ChildStdin,
-    reports: Lines<BufReader<ChildStdout>>,
+    id: Pid,
+    /// `None`: the executor's last program has started it.
+    child: Option<Child>,
+    orders: pipe::Sender,
+    reports: Lines<BufReader<pipe::Receiver>>,
+    printed: Arc<pipe::Receiver>,
     /// The task's first process, once the guard has reported it.
     process: Option<i32>,
     /// The tokio task that stores the attempt's output, and returns the beginning of it.
@@ -107,6 +124,34 @@ pub(super) struct RunningGuard {
     container_start: Option<Shared<BoxFuture<'static, Result<Pid, String>>>>,
     /// A container that is asked to end before it is known to run gets its signal then.
     is_asked_to_end: bool,
+}
+
+/// The ends of a guard's stdin, stdout and stderr.
+struct Pipes {
+    orders: pipe::Sender,
+    reports: pipe::Receiver,
+    printed: pipe::Receiver,
+}
+
+impl Pipes {
+    fn new([orders, reports, printed]: [OwnedFd; 3]) -> io::Result<Self> {
+        Ok(Self {
+            orders: pipe::Sender::from_owned_fd(orders)?,
+            reports: pipe::Receiver::from_owned_fd(reports)?,
+            printed: pipe::Receiver::from_owned_fd(printed)?,
+        })
+    }
+
+    /// Takes those of a guard that was just started, and returns them with its id.
+    fn of(child: &mut Child) -> io::Result<(Pid, Self)> {
+        let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        let (Some(id), Some(orders), Some(reports), Some(printed)) =
+            (id, child.stdin.take(), child.stdout.take(), child.stderr.take())
+        else {
+            return Err(io::ErrorKind::NotFound.into());
+        };
+        Ok((id, Self::new([orders.into_owned_fd()?, reports.into_owned_fd()?, printed.into_owned_fd()?])?))
+    }
 }
 
 impl Machine for Processes {
@@ -126,7 +171,7 @@ impl Machine for Processes {
     }
 
     async fn prepare_full(&self, attempt: &FullAttempt) -> Result<Workplace, ProcessEvent> {
-        let attempt = Arc::new(attempt.clone());
+        let attempt = self.own_host.tell(attempt);
         if attempt.definition.container.is_some() {
             let container = self.prepare_container(&attempt).await?;
             return Ok(Workplace { container: Some(Arc::new(container)), ..Workplace::new(attempt) });
@@ -147,7 +192,7 @@ impl Machine for Processes {
             let owner = user.as_ref().map(|it| it.account).filter(|_| is_own_directory);
             let failed = |error| not_started(true, format!("{}: {error}", directory.display()));
 
-            owner.map_or(Ok(()), |_| make_private(&directory)).map_err(failed)?;
+            owner.map_or(Ok(()), |_| make_reachable(&directory)).map_err(failed)?;
             let secrets = inputs::provide(&attempt, &directory, secrets.as_deref())?;
             owner.map_or(Ok(()), |owner| owner.take_over(&directory)).map_err(failed)?;
 
@@ -194,29 +239,12 @@ impl Machine for Processes {
         command.envs(workplace.group.iter().map(|group| (cgroups::VARIABLE, &group.path)));
         let mut child = command.spawn().map_err(|error| no_guard(attempt, &error))?;
 
-        let missing = || not_started(true, "a pipe to its guard is missing".to_owned());
-        let orders = child.stdin.take().ok_or_else(missing)?;
-        let reports = BufReader::new(child.stdout.take().ok_or_else(missing)?).lines();
-        let output = tokio::spawn(keep(child.stderr.take().ok_or_else(missing)?, output));
+        let (id, pipes) = Pipes::of(&mut child)
+            .map_err(|error| not_started(true, format!("a pipe to its guard: {error}")))?;
 
-        let container = workplace.container.clone();
-        let container_start = container.clone().map(|it| self.started(&attempt.id, it).boxed().shared());
-        if let Some(guard) =
-            child.id().and_then(|id| Pid::from_raw(id.cast_signed())).filter(|_| container.is_none())
-        {
-            lock(&self.meter.roots).insert(attempt.id.clone(), Root::Guard(guard));
-        }
-
-        Ok(RunningGuard {
-            child,
-            orders,
-            reports,
-            process: None,
-            output,
-            container,
-            container_start,
-            is_asked_to_end: false,
-        })
+        let container_start =
+            workplace.container.clone().map(|it| self.started(&attempt.id, it).boxed().shared());
+        Ok(RunningGuard { child: Some(child), container_start, ..self.connect(id, pipes, workplace, output) })
     }
 
     fn check(&self, _: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
@@ -231,7 +259,7 @@ impl Machine for Processes {
 
         // A task of its own, because starting a command blocks while its directory is on a disk that hangs.
         let mut task = JoinSet::new();
-        task.spawn(health::check(check, port(attempt), command));
+        task.spawn(health::check(self.own_host.checked(attempt, &check), check, command));
         async move { task.join_next().await?.unwrap_or_else(|error| Some(error.to_string())) }.boxed()
     }
 
@@ -243,13 +271,16 @@ impl Machine for Processes {
     ) -> ProcessEvent {
         let event = match reported {
             Some(event) => event,
-            None => orphaned(guard.process, &guard.child).await,
+            None => orphaned(guard.process, guard.id).await,
         };
 
         drop(guard.container_start);
         lock(&self.meter.roots).remove(&workplace.attempt.id);
         drop(guard.orders);
-        let _ = guard.child.wait().await;
+        match &mut guard.child {
+            Some(child) => _ = child.wait().await,
+            None => adoption::reap(guard.id).await,
+        }
         if let Some(container) = &workplace.container {
             // The guard has done this, unless it was killed.
             container.kill().await;
@@ -274,6 +305,33 @@ impl Machine for Processes {
         })
     }
 
+    async fn restart_asked(&self) {
+        match &self.restarter {
+            Some(restarter) => restarter.asked().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn lend(&self, guard: &mut RunningGuard, workplace: &Workplace) -> Option<Loan> {
+        adoption::lend(guard, workplace)
+    }
+
+    async fn restart(&self, agent: Vec<u8>, guards: Vec<Loan>) -> io::Error {
+        let restarter = self.restarter.as_ref().expect("a restart was asked for");
+        match timeout(LAST_OUTPUT, self.outputs.write()).await {
+            Ok(_stored) => restarter.restart(&agent, &guards),
+            Err(_) => io::Error::other("its disk is slow to take the output of tasks"),
+        }
+    }
+
+    fn inheritance(&self) -> Option<Vec<u8>> {
+        lock(&self.adopted).agent.take()
+    }
+
+    fn adopt(&self, attempt: &FullAttempt, output: Output) -> Option<(RunningGuard, Workplace)> {
+        self.take_over(attempt, output)
+    }
+
     fn discard(&self, attempt: &AttemptId) {
         let mut removals = lock(&self.removals);
         while removals.try_join_next().is_some() {}
@@ -289,6 +347,27 @@ impl Processes {
     pub(super) async fn finish_removals(&self) {
         let mut removals = std::mem::take(&mut *lock(&self.removals));
         while removals.join_next().await.is_some() {}
+    }
+
+    /// Begins to store a guard's output, and to measure its processes.
+    fn connect(&self, id: Pid, pipes: Pipes, workplace: &Workplace, output: Output) -> RunningGuard {
+        if workplace.container.is_none() {
+            lock(&self.meter.roots).insert(workplace.attempt.id.clone(), Root::Guard(id));
+        }
+
+        let printed = Arc::new(pipes.printed);
+        RunningGuard {
+            id,
+            child: None,
+            orders: pipes.orders,
+            reports: BufReader::new(pipes.reports).lines(),
+            process: None,
+            output: tokio::spawn(keep(Arc::clone(&printed), Arc::clone(&self.outputs), output)),
+            printed,
+            container: workplace.container.clone(),
+            container_start: None,
+            is_asked_to_end: false,
+        }
     }
 
     /// Waits until a container runs, and has it measured from then on.
@@ -474,13 +553,11 @@ fn no_guard(attempt: &FullAttempt, error: &io::Error) -> ProcessEvent {
 ///
 /// A guard can die between starting its task and reporting it. The task is then found in the guard's session, whose id is not
 /// reused before the guard is reaped.
-async fn orphaned(reported: Option<i32>, guard: &Child) -> ProcessEvent {
-    let groups = match (reported.and_then(Pid::from_raw), guard.id()) {
-        (Some(group), _) => vec![group],
-        (None, Some(session)) => {
-            tokio::task::spawn_blocking(move || groups_in_session(session)).await.unwrap_or_default()
-        }
-        (None, None) => Vec::new(),
+async fn orphaned(reported: Option<i32>, guard: Pid) -> ProcessEvent {
+    let session = guard.as_raw_pid().cast_unsigned();
+    let groups = match reported.and_then(Pid::from_raw) {
+        Some(group) => vec![group],
+        None => tokio::task::spawn_blocking(move || groups_in_session(session)).await.unwrap_or_default(),
     };
     if groups.is_empty() {
         return not_started(true, "its guard ended before it started anything".to_owned());
@@ -494,10 +571,18 @@ async fn orphaned(reported: Option<i32>, guard: &Child) -> ProcessEvent {
 }
 
 /// Stores what the task writes until both its outputs are closed. Returns the beginning, where an engine says why it has failed.
-async fn keep(mut pipe: ChildStderr, output: Output) -> Vec<u8> {
+async fn keep(pipe: Arc<pipe::Receiver>, outputs: Arc<RwLock<()>>, output: Output) -> Vec<u8> {
     let mut beginning = Vec::new();
     let mut buffer = vec![0; limits::OUTPUT_CHUNK_BYTES];
-    while let Ok(length @ 1..) = pipe.read(&mut buffer).await {
+
+    while pipe.readable().await.is_ok() {
+        let _storing = outputs.read().await;
+        let length = match pipe.try_read(&mut buffer) {
+            Ok(length @ 1..) => length,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
+            Ok(0) | Err(_) => break,
+        };
+
         beginning.extend(buffer[..length].iter().take(limits::GUARD_REPORT_BYTES - beginning.len()));
         output(buffer[..length].to_vec()).await;
     }

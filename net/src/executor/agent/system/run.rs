@@ -1,13 +1,15 @@
 //! Starts an executor on this machine.
 
 use super::{
+    address::OwnHost,
     container::{self, Containers},
     data::DataDirectory,
     files::LocalFiles,
     guard::GuardCommand,
     host::HostConfig,
     object_store,
-    process::Processes,
+    process::{Adopted, Processes},
+    restart::{self, Findings, Inheritance, RestartStep, Restarter},
     users::UserPool,
 };
 use crate::{
@@ -24,7 +26,15 @@ use crate::{
     tls::Acceptor,
 };
 use quorate_core::agent::AgentConfig;
-use std::{io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use quorate_proto::v1 as pb;
+use serde_json::{Value, json};
+use std::{
+    io::{self, Write as _},
+    net::SocketAddr,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Files that an executor has open for each task: three pipes and one descriptor of the guard's process.
@@ -85,34 +95,36 @@ pub async fn run_agent_on<M: MasterLink>(
     masters: M,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), AgentError> {
-    // If SIGCHLD is ignored, as some shells leave it, the system does not report how a child ended. A handler prevents that, and children
-    // do not inherit it.
-    let _children = signal(SignalKind::child()).map_err(|source| AgentError::System { source })?;
-    let open_files = raise_descriptors();
-    check_files(config.agent.slots);
-
-    let data = DataDirectory::open(&config.data)?;
-    tracing::info!(directory = %config.data.display(), id = format!("{:012x}", data.id()), "data directory");
-    config.agent.directory = data.id();
-
-    container::kill_leftovers(&data);
-    let (cgroup, mut labels) = host.prepare()?;
-    if host.users.is_some() {
-        data.admit_tasks().map_err(|source| AgentError::Data { path: config.data.clone(), source })?;
+    let system = |source| AgentError::System { source };
+    let terms = terms(&config, &host);
+    let step = host.restart.as_ref().and_then(|restart| restart.step);
+    if step == Some(RestartStep::Check) {
+        return writeln!(io::stdout(), "{terms}").map_err(system);
     }
 
-    let containers = open_containers(&host, &data).await?;
-    labels.extend(containers.iter().flat_map(|it| it.labels()));
+    // If SIGCHLD is ignored, as some shells leave it, the system does not report how a child ended. A handler prevents that, and children
+    // do not inherit it.
+    let _children = signal(SignalKind::child()).map_err(system)?;
+    let users = host.users.clone().map(|users| UserPool::new(users, rt::random() as u32));
+    let Beginning { data, containers, mut findings, adopted } = if step == Some(RestartStep::Resume) {
+        resume(&config, &host, users.as_ref())?
+    } else {
+        begin(&config, &host).await?
+    };
 
+    config.agent.directory = data.id();
+    let labels =
+        Vec::from_iter(findings.labels.iter().cloned().map(|(name, value)| pb::Pair { name, value }));
     let withheld = if host.object_store.is_some() { object_store::KEYS } else { &[] };
     config.agent.labels.retain(|own| labels.iter().all(|label| label.name != own.name));
     config.agent.labels.extend(labels);
 
-    let address = config.listen;
+    let address = findings.bound;
     let listener = Listener::bind(&address.to_string())
         .await
         .map_err(|source| AgentError::Listen { address, source })?;
     let bound = listener.address().map_err(|source| AgentError::Listen { address, source })?;
+    findings.bound = bound;
     if config.agent.address.is_empty() {
         config.agent.address = bound.to_string();
     } else if let Some(host) = config.agent.address.strip_suffix(":0") {
@@ -124,10 +136,18 @@ pub async fn run_agent_on<M: MasterLink>(
         work: data.work(),
         removals: Default::default(),
         guard: config.guard,
-        open_files,
-        cgroup,
+        open_files: findings.open_files,
+        cgroup: findings.cgroup.clone(),
+        own_host: OwnHost::of(&config.agent.address).await,
+        restarter: host
+            .restart
+            .map(|how| Restarter::new(how, terms, findings))
+            .transpose()
+            .map_err(system)?,
+        adopted: adopted.into(),
+        outputs: Arc::default(),
         secrets: host.secrets,
-        users: host.users.map(|users| UserPool::new(users, rt::random() as u32)),
+        users,
         withheld,
         meter: Arc::default(),
         containers,
@@ -146,6 +166,58 @@ pub async fn run_agent_on<M: MasterLink>(
 
     rt::timeout(LAST_REMOVALS, machine.finish_removals()).await;
     Ok(())
+}
+
+/// What an executor has before it listens.
+struct Beginning {
+    data: DataDirectory,
+    containers: Option<Arc<Containers>>,
+    findings: Findings,
+    adopted: Adopted,
+}
+
+/// Clears away what an earlier run has left, and finds out what the machine offers.
+async fn begin(config: &AgentRuntimeConfig, host: &HostConfig) -> Result<Beginning, AgentError> {
+    let open_files = raise_descriptors();
+    check_files(config.agent.slots);
+
+    let data = DataDirectory::open(&config.data)?;
+    tracing::info!(directory = %config.data.display(), id = format!("{:012x}", data.id()), "data directory");
+    container::kill_leftovers(&data, &[]);
+
+    let (cgroup, mut labels) = host.prepare()?;
+    if host.users.is_some() {
+        data.admit_tasks().map_err(|source| AgentError::Data { path: config.data.clone(), source })?;
+    }
+    let containers = open_containers(host, &data).await?;
+    labels.extend(containers.iter().flat_map(|it| it.labels()));
+
+    let findings = Findings {
+        bound: config.listen,
+        labels: labels.into_iter().map(|label| (label.name, label.value)).collect(),
+        open_files,
+        cgroup,
+        enforcement: containers.as_ref().map(|it| it.enforcement).unwrap_or_default(),
+    };
+    Ok(Beginning { data, containers, findings, adopted: Adopted::default() })
+}
+
+/// Goes on where the last program was. The lease is running, so nothing here waits for an engine.
+fn resume(
+    config: &AgentRuntimeConfig,
+    host: &HostConfig,
+    users: Option<&Arc<UserPool>>,
+) -> Result<Beginning, AgentError> {
+    let failed = |error| AgentError::System { source: io::Error::other(format!("its restart: {error}")) };
+    let Inheritance { findings, agent, guards } = Inheritance::receive().map_err(failed)?;
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), tasks = guards.len(), "has restarted");
+
+    let adopted = Adopted::new(agent, guards, users).map_err(failed)?;
+    let data = DataDirectory::reopen(&config.data)?;
+    let containers = host
+        .containers
+        .map(|engine| Containers::resume(engine, findings.enforcement, &data, &adopted.containers()));
+    Ok(Beginning { data, containers, findings, adopted })
 }
 
 async fn open_containers(
@@ -170,4 +242,22 @@ fn check_files(slots: u32) {
             "the limit of open files leaves room for fewer tasks: raise it (ulimit -Hn)"
         );
     }
+}
+
+/// The settings that the masters have registered, or with which running tasks were started. A restart in place cannot change them.
+fn terms(AgentRuntimeConfig { agent, listen, data, .. }: &AgentRuntimeConfig, host: &HostConfig) -> Value {
+    json!({
+        "the format of its handover": restart::FORMAT,
+        "name": agent.name,
+        "listen or advertise": [listen.to_string(), agent.address],
+        "data_dir": data.to_string_lossy(),
+        "slots": agent.slots,
+        "labels or projects": Vec::from_iter(agent.labels.iter().map(|it| [&it.name, &it.value])),
+        "resources": Vec::from_iter(host.resources.iter().map(|it| (&it.name, it.amount))),
+        "lease": [agent.lease.check, agent.lease.kill],
+        "cgroup": format!("{:?}", host.cgroup),
+        "task_users": host.users.as_ref().map(|users| &users.ids),
+        "containers": host.containers.map(super::ContainerEngine::name),
+        "object_store": host.object_store.as_ref().map(super::ObjectStore::url),
+    })
 }

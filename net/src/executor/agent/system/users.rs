@@ -173,6 +173,12 @@ impl UserPool {
         Some(TaskUser { account, pool: Arc::clone(self) })
     }
 
+    /// The account that an attempt has had before the executor's restart.
+    pub(super) fn take_again(self: &Arc<Self>, [user, group]: [u32; 2]) -> TaskUser {
+        lock(&self.state).in_use.insert(user);
+        TaskUser { account: Account { user, group }, pool: Arc::clone(self) }
+    }
+
     fn take_free(&self) -> Option<Account> {
         let first = *self.users.ids.start();
         let count = u64::from(self.users.ids.end().checked_sub(first)?) + 1;

@@ -35,8 +35,8 @@ pub enum ContainerEngine {
 }
 
 /// Which limits an engine can enforce.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Enforcement {
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub(in crate::executor::agent) struct Enforcement {
     pub(super) cpu: bool,
     pub(super) memory: bool,
 }

@@ -80,6 +80,15 @@ struct Running {
     stop_signal: String,
 }
 
+/// What the executor's next program has to know of a running container.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(in crate::executor::agent) struct LentContainer {
+    pub(in crate::executor::agent) name: String,
+    pub(in crate::executor::agent) first: i32,
+    id: String,
+    stop_signal: String,
+}
+
 impl Container {
     /// Writes the attempt's files and variables. This blocks, and does not call the engine.
     pub(in crate::executor::agent) fn prepare(
@@ -87,15 +96,22 @@ impl Container {
         attempt: &FullAttempt,
         secrets: Option<&Path>,
     ) -> Result<Self, ProcessEvent> {
-        let job = &attempt.definition;
-        let wanted = job.container.clone().expect("only a job with an image gets a container");
         let task = &attempt.id.task;
         let name = format!("{}{}-{}-{:08x}", shared.prefix, task.job, task.number, rt::random() as u32);
+        let mut container = Self::named(shared, attempt, &name);
+
+        let variables = container.write_inputs(attempt, secrets)?;
+        container.creation = container.arguments(attempt, variables);
+        Ok(container)
+    }
+
+    fn named(shared: Arc<Containers>, attempt: &FullAttempt, name: &str) -> Self {
+        let job = &attempt.definition;
         let memory = job.resources.iter().find(|it| it.name == MEMORY);
 
-        let mut container = Self {
+        Self {
             enclosure: Enclosure::new(shared.directory.join(name)),
-            wanted,
+            wanted: job.container.clone().expect("only a job with an image gets a container"),
             ports: job.ports.clone(),
             creation: Vec::new(),
             memory: memory.map(|it| it.amount).filter(|_| shared.enforcement.memory),
@@ -103,10 +119,35 @@ impl Container {
             running: OnceLock::new(),
             checks: Checks::default(),
             shared,
-        };
-        let variables = container.write_inputs(attempt, secrets)?;
-        container.creation = container.arguments(attempt, variables);
-        Ok(container)
+        }
+    }
+
+    /// `None`: it is not known to run yet.
+    pub(in crate::executor::agent) fn lend(&self) -> Option<LentContainer> {
+        let Running { first, stop_signal } = self.running.get()?;
+        Some(LentContainer {
+            name: self.enclosure.name().to_owned(),
+            id: self.enclosure.id.get()?.clone(),
+            first: first.as_raw_pid(),
+            stop_signal: stop_signal.clone(),
+        })
+    }
+
+    /// The inverse of [`lend`](Self::lend).
+    pub(in crate::executor::agent) fn adopt(
+        shared: Arc<Containers>,
+        attempt: &FullAttempt,
+        lent: LentContainer,
+    ) -> Self {
+        let container = Self::named(shared, attempt, &lent.name);
+        container.may_exist.store(true, Relaxed);
+        _ = container.enclosure.id.set(lent.id);
+
+        if let Some(first) = Pid::from_raw(lent.first) {
+            container.enclosure.adopt(first);
+            _ = container.running.set(Running { first, stop_signal: lent.stop_signal });
+        }
+        container
     }
 
     fn write_inputs(&self, attempt: &FullAttempt, secrets: Option<&Path>) -> Result<Variables, ProcessEvent> {
@@ -120,7 +161,10 @@ impl Container {
 
         let mut environment = Environment::default();
         environment.add_own(attempt, &secrets);
-        let variables = Variables::new(&environment, &secrets).map_err(|why| not_started(false, why))?;
+        let mut variables = Variables::new(&environment, &secrets).map_err(|why| not_started(false, why))?;
+        if self.engine() == ContainerEngine::Docker {
+            variables.keep_out_proxies(&environment, &secrets).map_err(|why| not_started(false, why))?;
+        }
         inputs::write(directory, VARIABLES, variables.file.as_bytes(), 0o600).map_err(failed)?;
         Ok(variables)
     }
@@ -346,7 +390,7 @@ const fn is_success(event: &ProcessEvent) -> bool {
     matches!(event, ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code: 0, .. })
 }
 
-async fn keep_removing(engine: ContainerEngine, name: String) {
+pub(super) async fn keep_removing(engine: ContainerEngine, name: String) {
     for _ in 0..CONTAINER_REMOVALS {
         if remove(engine, &name, ENGINE_CALL).await {
             return;

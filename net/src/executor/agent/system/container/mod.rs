@@ -19,7 +19,8 @@ mod listening;
 mod variables;
 
 pub use engine::ContainerEngine;
-pub(super) use instance::Container;
+pub(super) use engine::Enforcement;
+pub(super) use instance::{Container, LentContainer};
 
 use super::{
     cgroups::CgroupChoice,
@@ -28,7 +29,6 @@ use super::{
     remove::remove_tree,
 };
 use crate::shared::limits::{CONTAINER_CREATIONS, ENGINE_CALL};
-use engine::Enforcement;
 use images::Images;
 use quorate_core::{agent::ProcessEvent, offer};
 use quorate_proto::{v1 as pb, v2};
@@ -39,7 +39,7 @@ use tokio::sync::Semaphore;
 #[derive(Debug)]
 pub(super) struct Containers {
     engine: ContainerEngine,
-    enforcement: Enforcement,
+    pub(super) enforcement: Enforcement,
     directory: PathBuf,
     /// The beginning of the names of this executor's containers. It has the id of the data directory.
     prefix: String,
@@ -63,14 +63,7 @@ impl Containers {
         let made = fs::create_dir_all(&directory).and_then(|()| make_private(&directory));
         made.map_err(|error| format!("{}: {error}", directory.display()))?;
 
-        let containers = Self {
-            engine,
-            enforcement,
-            directory,
-            prefix: prefix(data),
-            images: Images::default(),
-            creations: Semaphore::new(CONTAINER_CREATIONS),
-        };
+        let containers = Self::new(engine, enforcement, data);
         containers.remove_leftovers().await?;
 
         tracing::info!(%engine, "tasks with an image run in containers");
@@ -78,6 +71,30 @@ impl Containers {
             tracing::warn!(resources, "in containers, these are counted, but not enforced");
         }
         Ok(Arc::new(containers))
+    }
+
+    fn new(engine: ContainerEngine, enforcement: Enforcement, data: &DataDirectory) -> Self {
+        Self {
+            engine,
+            enforcement,
+            directory: data.containers(),
+            prefix: prefix(data),
+            images: Images::default(),
+            creations: Semaphore::new(CONTAINER_CREATIONS),
+        }
+    }
+
+    /// After a restart in place. The containers that are not `kept` were never started, or have ended.
+    pub(super) fn resume(
+        engine: ContainerEngine,
+        enforcement: Enforcement,
+        data: &DataDirectory,
+        kept: &[&str],
+    ) -> Arc<Self> {
+        for name in kill_leftovers(data, kept) {
+            tokio::spawn(instance::keep_removing(engine, name));
+        }
+        Arc::new(Self::new(engine, enforcement, data))
     }
 
     /// The labels that tell the masters of the engine.
@@ -120,14 +137,20 @@ fn prefix(data: &DataDirectory) -> String {
 }
 
 /// Kills the containers that have outlived both an earlier run and their guards, and removes their files. This needs no engine.
-pub(super) fn kill_leftovers(data: &DataDirectory) {
+/// Returns their names.
+pub(super) fn kill_leftovers(data: &DataDirectory, kept: &[&str]) -> Vec<String> {
+    let mut names = Vec::new();
     let entries = fs::read_dir(data.containers()).into_iter().flatten().flatten();
     let enclosures = entries.map(|entry| Enclosure::new(entry.path()));
 
-    for enclosure in enclosures.filter(|it| it.name().starts_with(&prefix(data))) {
+    for enclosure in
+        enclosures.filter(|it| it.name().starts_with(&prefix(data)) && !kept.contains(&it.name()))
+    {
         if enclosure.kill() {
             tracing::warn!(name = enclosure.name(), "killed a container of an earlier run");
         }
         super::data::tell(&remove_tree(&enclosure.directory));
+        names.push(enclosure.name().to_owned());
     }
+    names
 }

@@ -1,4 +1,5 @@
-//! The messages between an agent and its guards. Both run the same binary, so the protocol has no versions.
+//! The messages between an agent and its guards. After a restart in place, a guard is of an older program than its agent: so
+//! none may change.
 
 use crate::executor::agent::machine::Order;
 use quorate_core::{limits, types::Time};

@@ -47,6 +47,9 @@ pub(super) fn switch(command: &mut Command) -> io::Result<()> {
         command.current_dir(directory);
     }
 
+    // Whatever has started the executor may have left it files that are not for tasks.
+    close_fds::set_fds_cloexec(3, &[]);
+
     // The task may open its output again, as `/dev/stderr`.
     fchown(io::stderr(), Some(user), Some(group))?;
     umask(Mode::from_raw_mode(UMASK));

@@ -1,0 +1,129 @@
+//! The guards that one program of an executor lends, and the next takes over.
+
+use super::{Pipes, Processes, RunningGuard, Workplace};
+use crate::{
+    executor::agent::{
+        logs::name_of,
+        machine::{FullAttempt, Loan, Output},
+        system::{
+            cgroups::Group,
+            container::{Container, LentContainer},
+            usage::{Root, Tree},
+            users::{TaskUser, UserPool},
+        },
+    },
+    shared::rt::lock,
+};
+use rustix::{
+    io::retry_on_intr,
+    process::{Pid, WaitOptions, getpid, waitpid},
+};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, ffi::OsString, io, os::fd::AsFd as _, sync::Arc};
+
+#[derive(Serialize, Deserialize)]
+struct Description {
+    attempt: String,
+    guard: i32,
+    process: i32,
+    directory: OsString,
+    secrets: Vec<(String, OsString)>,
+    /// The ids of its user and its group.
+    account: Option<[u32; 2]>,
+    container: Option<LentContainer>,
+}
+
+/// What the last program has handed over, until it is taken.
+#[derive(Default)]
+pub(in crate::executor::agent) struct Adopted {
+    pub(super) agent: Option<Vec<u8>>,
+    guards: BTreeMap<String, (Description, Pipes, Option<TaskUser>)>,
+}
+
+pub(super) fn lend(guard: &mut RunningGuard, workplace: &Workplace) -> Option<Loan> {
+    let reports = guard.reports.get_ref();
+    if !reports.buffer().is_empty() || guard.container_start.is_some() {
+        return None;
+    }
+
+    let description = Description {
+        attempt: name_of(&workplace.attempt.id),
+        guard: guard.id.as_raw_pid(),
+        process: guard.process?,
+        directory: workplace.directory.clone().into(),
+        secrets: workplace.secrets.clone(),
+        account: workplace.user.as_ref().map(|user| [user.account.user, user.account.group]),
+        container: workplace.container.as_ref().and_then(|container| container.lend()),
+    };
+    let [orders, reports, printed] = [guard.orders.as_fd(), reports.get_ref().as_fd(), guard.printed.as_fd()]
+        .map(|pipe| pipe.try_clone_to_owned().ok());
+    Some(Loan { description: serde_json::to_value(description).ok()?, pipes: [orders?, reports?, printed?] })
+}
+
+impl Adopted {
+    /// This must come before the program starts a child, or gives out the id of a user.
+    pub(in crate::executor::agent) fn new(
+        agent: Vec<u8>,
+        loans: Vec<Loan>,
+        users: Option<&Arc<UserPool>>,
+    ) -> io::Result<Self> {
+        let mut children = Tree::read().children.remove(&getpid().as_raw_pid()).unwrap_or_default();
+        let mut guards = BTreeMap::new();
+
+        for Loan { description, pipes } in loans {
+            let description: Description = serde_json::from_value(description)?;
+            let user = users.zip(description.account).map(|(users, account)| users.take_again(account));
+
+            children.retain(|child| *child != description.guard);
+            guards.insert(description.attempt.clone(), (description, Pipes::new(pipes)?, user));
+        }
+
+        // The others were health checks and calls of an engine.
+        for child in children.into_iter().filter_map(Pid::from_raw) {
+            std::thread::Builder::new().spawn(move || wait(child))?;
+        }
+        Ok(Self { agent: Some(agent), guards })
+    }
+
+    /// The names of the containers that run on.
+    pub(in crate::executor::agent) fn containers(&self) -> Vec<&str> {
+        self.guards.values().filter_map(|(guard, ..)| Some(guard.container.as_ref()?.name.as_str())).collect()
+    }
+}
+
+fn wait(child: Pid) {
+    _ = retry_on_intr(|| waitpid(Some(child), WaitOptions::empty()));
+}
+
+/// Waits for the end of a child that the last program has started.
+pub(super) async fn reap(child: Pid) {
+    _ = tokio::task::spawn_blocking(move || wait(child)).await;
+}
+
+impl Processes {
+    pub(super) fn take_over(
+        &self,
+        attempt: &FullAttempt,
+        output: Output,
+    ) -> Option<(RunningGuard, Workplace)> {
+        let (Description { guard, process, directory, secrets, container, .. }, pipes, user) =
+            lock(&self.adopted).guards.remove(&name_of(&attempt.id))?;
+        let mut workplace = Workplace {
+            directory: directory.into(),
+            secrets,
+            user,
+            ..Workplace::new(self.own_host.tell(attempt))
+        };
+
+        if let Some(lent) = container {
+            lock(&self.meter.roots).insert(attempt.id.clone(), Root::Container(Pid::from_raw(lent.first)?));
+            workplace.container = Some(Arc::new(Container::adopt(self.containers.clone()?, attempt, lent)));
+        } else if let Some(below) = &self.cgroup {
+            // The group is there, and gets the limits that it has.
+            workplace.group = Group::create(below, &attempt.id, &attempt.definition.resources).ok().flatten();
+        }
+
+        let guard = self.connect(Pid::from_raw(guard)?, pipes, &workplace, output);
+        Some((RunningGuard { process: Some(process), ..guard }, workplace))
+    }
+}

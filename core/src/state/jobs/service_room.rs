@@ -173,7 +173,10 @@ fn place_missing(txn: &mut Txn<'_>, id: &JobId, survey: &Survey, budget: &mut us
             return false;
         }
 
+        let left = txn.tables().jobs.task(&key).map(|task| ExecutorId(task.last_executor));
         if placement::place(txn, &key, &demand) {
+            // Placement does not see which room a task has left that is held again.
+            left.into_iter().for_each(|executor| txn.mark_freed(executor));
             *budget -= 1;
         } else if !demand.is_system && txn.tables().own_port(&key).is_none() {
             // The others are alike.

@@ -40,6 +40,12 @@ pub(super) fn close(txn: &mut Txn<'_>, id: ExecutorId, why: &str) {
     });
 }
 
+/// Whether the reason to [`close`] an executor holds.
+pub(super) fn is_deaf(txn: &Txn<'_>, id: ExecutorId) -> bool {
+    let fleet = &txn.tables().fleet;
+    txn.level() >= V2_LEVEL && (fleet.absences.contains_key(&id) || fleet.successor(id).is_some())
+}
+
 /// Undoes [`close`]. An executor that has failed to start tasks gets the shortest rest.
 pub(super) fn open(txn: &mut Txn<'_>, id: ExecutorId) {
     let until_ms = txn.time.plus_ms(ASIDE_MS.0).0;

@@ -49,7 +49,7 @@ pub(crate) fn drain(
     for mut executor in registrations(&txn.tables().fleet, &machine) {
         executor.set_drain(drain);
         executor.drain_deadline_ms = if is_undrain { 0 } else { txn.time.plus_ms(deadline_ms).0.max(1) };
-        if is_undrain {
+        if is_undrain && !aside::is_deaf(txn, ExecutorId(executor.id)) {
             aside::mend(&mut executor);
         }
         txn.put(&ExecutorId(executor.id), executor);

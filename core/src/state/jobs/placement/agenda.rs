@@ -2,11 +2,12 @@
 
 use super::{projects, search};
 use crate::{
+    level::V2_LEVEL,
     limits::PLACEMENT_TIES,
     state::{
         RecordKey,
         jobs::{
-            states::{is_held, own_executor, system_task},
+            states::{is_held, is_job_master, own_executor, system_task},
             tables::{Txn, demand::Demand, queue, scheduler::Table},
         },
     },
@@ -147,10 +148,20 @@ fn worth_a_search(txn: &Txn<'_>, changes: &Changes) -> BTreeSet<Arc<Demand>> {
         };
         // A task that ended on any executor may have freed the project's quota.
         let has_quota = |demand: &Demand| !projects::quota(tables, demand).is_empty();
+        // And it may have left room for workers, for which a JobMaster was held back.
+        let is_of_master = |demand: &Demand| {
+            txn.level() >= V2_LEVEL
+                && queue
+                    .head(demand)
+                    .and_then(|(.., key)| tables.jobs.job(&key.job))
+                    .is_some_and(|job| is_job_master(job))
+        };
         worth.extend(
             queue
                 .demands()
-                .filter(|it| all || freed.len() > PLACEMENT_TIES || has_quota(it) || fits_there(it))
+                .filter(|it| {
+                    all || freed.len() > PLACEMENT_TIES || has_quota(it) || fits_there(it) || is_of_master(it)
+                })
                 .cloned(),
         );
     }

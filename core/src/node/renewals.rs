@@ -43,6 +43,11 @@ impl Node {
         }
 
         if executor.removing || !lead.renew(LeaseId(executor.lease), heard) {
+            // The entry that ends its lease may keep it, and a refusal as stale would kill all its tasks.
+            if !executor.removing && self.state.may_outlive_lease(id) {
+                return Err(self.unavailable("the end of the executor's lease is being decided"));
+            }
+
             mark::hit_if(executor.removing, CoverageMark::HeartbeatRemoving);
             mark::hit_if(!executor.removing, CoverageMark::HeartbeatBehindExpiry);
             let message = format!("executor {id} is being removed: stop its work, then register anew");

@@ -292,6 +292,10 @@ impl State {
         self.tables.jobs.fleet.absences.contains_key(&id)
     }
 
+    pub(crate) fn may_outlive_lease(&self, id: ExecutorId) -> bool {
+        self.tables.jobs.may_outlive_lease(id)
+    }
+
     pub(crate) fn image_news(&self, id: ExecutorId, reports: &[v2::ImageReport]) -> Vec<v2::ImageReport> {
         self.tables.jobs.image_news(id, reports)
     }

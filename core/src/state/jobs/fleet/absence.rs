@@ -23,6 +23,18 @@ pub(crate) fn replaced_at(tables: &Tables, key: &TaskKey, since: ClusterTime) ->
     Some(since.plus_ms(tables.version_tail(&key.job, task.version)?.disconnect?.replace_after_ms))
 }
 
+impl Tables {
+    /// Whether an executor has a task whose job has chosen to run on.
+    pub(crate) fn may_outlive_lease(&self, id: ExecutorId) -> bool {
+        let mut tails = self
+            .jobs
+            .slots
+            .held(id)
+            .filter_map(|key| self.version_tail(&key.job, self.jobs.task(key)?.version));
+        tails.any(|tail| tail.disconnect.is_some())
+    }
+}
+
 /// The lease of an executor has ended. Returns whether it stays.
 pub(crate) fn outlives_lease(txn: &mut Txn<'_>, id: ExecutorId) -> bool {
     let tables = txn.tables();

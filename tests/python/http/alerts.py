@@ -35,6 +35,8 @@ CASES = [
     ("ExecutorsLost", "quorate_events_total event='executor_lost' ?", "0+0.1", "0+0.3"),
     ("ExecutorsSetAside", "quorate_executors_set_aside ?", "0", "1"),
     ("TasksWait", "quorate_tasks state='pending' 1; quorate_events_total event='task_placed' ?", "0+1", "7"),
+    ("ServiceDown", "quorate_service_tasks_wanted 2; quorate_service_tasks_healthy ?", "1", "0"),
+    ("ServiceDegraded", "quorate_service_tasks_wanted 2; quorate_service_tasks_healthy ?", "2", "1"),
     ("ScheduleFailing", "quorate_schedules_failing ?", "0", "1"),
     ("TickStuck", "quorate_tick_lag_seconds of='proxies' ?", "29", "30"),
     ("TickStuck", "quorate_tick_lag_seconds of='proxies' 0; quorate_tick_lag_seconds of='writers' ?", "29", "30"),

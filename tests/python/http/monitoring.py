@@ -3,7 +3,6 @@
 import json
 import pathlib
 import re
-import shutil
 import urllib.parse
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -40,7 +39,13 @@ class Prometheus:
         probes = [f"127.0.0.1:{master.probes.port}" for master in cluster.masters]
         config["scrape_configs"].append({"job_name": "probes", "static_configs": [{"targets": probes}]})
         (cluster.place / "prometheus.yml").write_text(yaml.safe_dump(config))
-        shutil.copy(FILES / "alerts.yml", cluster.place)
+        # The rules of services count seconds for minutes, so that they fire and end within the test.
+        rules = [
+            yaml.safe_load(re.sub(r"(\d+)m\b", lambda minutes: f"{2 * int(minutes[1])}s", yaml.safe_dump(rule)))
+            if rule["alert"].startswith("QuorateService") else rule
+            for rule in RULES
+        ]
+        (cluster.place / "alerts.yml").write_text(yaml.safe_dump({"groups": [{"name": "quorate", "rules": rules}]}))
         self.web = Member("prometheus")
         running = Running(
             *(tools / "prometheus/usr/bin/prometheus", "--config.file", cluster.place / "prometheus.yml"),
@@ -187,6 +192,12 @@ def troubles(cluster: Secured, prometheus: Prometheus) -> Iterator[str]:
     yield "a healthy cluster has no alert"
 
     yield from troubles_of_collections(cluster, prometheus)
+
+    cluster.quorate("job", "submit", "--id", "crashes", "--type", "service", "--", "false")
+    prometheus.gives("ALERTS{alertname='QuorateServiceDown', alertstate='firing', service='crashes'}", 1)
+    cluster.quorate("job", "cancel", "crashes")
+    becomes("alerts", prometheus.alerts, set())
+    yield "a service in a crash loop fires an alert with its name"
 
     first, second, _leader = sorted(cluster.masters, key=lambda master: master.probes.metric("etcd_server_is_leader"))
     first.running.kill()

@@ -156,6 +156,7 @@ def jobs(api: Api) -> None:
     for method in ("plan", "apply"):
         api.call(f"/v2/jobs/{method}", id="nightly", definition=definition)
     api.call("/v2/jobs/list")
+    api.call("/v2/fleet/get", executor=executor)
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")
 

@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 from collections.abc import Iterator
 from typing import Any
 
@@ -49,6 +50,13 @@ def started() -> Iterator[Fleet]:
         fleet.start_masters()
         fleet("kv put ready yes")
         yield fleet
+
+
+def reload(executor: Running) -> None:
+    """Restarts an executor in place, and waits until the new program serves."""
+    known = len(executor.output())
+    executor.process.send_signal(signal.SIGURG)
+    wait_until("the restart", lambda: re.search("has restarted.*registered", executor.output()[known:], re.DOTALL))
 
 
 def has(text: str, *parts: str) -> None:

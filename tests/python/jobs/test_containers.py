@@ -10,7 +10,7 @@ import signal
 
 import pytest
 from engines import CREATE_FLAGS, Engine, processes
-from fleet import has, started
+from fleet import has, reload, started
 from members import run, wait_until
 from programs import PROGRAM
 from test_users import EXECUTOR, RANGE, as_the_unit
@@ -113,6 +113,8 @@ def test_command_and_entrypoint_replace_those_of_the_image(fleet, engine):
         "entry --privileged": {"command": ["--privileged"]},
         "": {"entrypoint": ["echo"]},
         "other word": {"entrypoint": ["echo", "other"], "command": ["word"]},
+        "2": {"command": "echo $((1 + 1))"},
+        "alone": {"entrypoint": [], "command": ["echo", "alone"]},
     }
     for number, (said, job) in enumerate(jobs.items()):
         fleet.apply(id=f"j{number}", image=image, **job)
@@ -227,6 +229,60 @@ def test_pull_says_whether_a_tag_is_fetched_again(fleet, engine):
         image = engine.registry.publish("moving", Cmd=["echo", str(version)])
         fleet.apply(id=f"j{version}", image=image, pull=pull)
         assert fleet(f"job logs j{version}").strip() == said
+
+
+def test_a_change_pulls_before_it_stops_and_a_version_keeps_its_image(fleet, engine):
+    def publish(seconds):
+        return engine.registry.publish("kept", Cmd=["sleep", seconds])
+
+    job = {"id": "web", "type": "service", "pull": "always", "stop_timeout": "100ms", "update": {"healthy_for": "2s"}}
+    image = publish("7001")
+    fleet.apply(**job, image=image)
+    (first,) = processes("sleep", "7001")
+
+    fleet.apply(code=1, **job, image=f"{image}-missing")
+    has(fleet("job events web"), "manifest unknown")
+    assert processes("sleep", "7001") == [first]
+
+    publish("7002")
+    with engine.marked("hold-pull"):
+        fleet.apply("", **job, image=image, environment={"VERSION": "2"})
+        engine.until_held("pull")
+        has(fleet("job show web"), "health: healthy")
+        assert processes("sleep", "7001") == [first]
+    wait_until("the new image runs", lambda: processes("sleep", "7002"))
+
+    fleet("job rollback web")
+    wait_until("the old image runs", lambda: processes("sleep", "7001"))
+
+
+def test_a_container_outlives_the_restart_of_its_executor(fleet, engine):
+    start_sleepers(fleet, engine, type="service", health={"command": "echo checked >/proc/1/fd/1", "timeout": "20s"})
+    before = processes(*SLEEPER)
+
+    reload(fleet.executor)
+    fleet.until("job logs sleepers", fleet("job logs sleepers") + "checked")
+    (task,) = wait_until("a measurement", lambda: fleet.json("job show sleepers").get("usage"))
+    assert task["used"]["memory_bytes"] > 0
+    assert processes(*SLEEPER) == before
+
+    fleet("job cancel sleepers")
+    fleet.until("job list", "canceled")
+    assert not processes(*SLEEPER)
+
+
+def test_a_container_has_its_shared_memory_and_its_address_and_no_proxy_of_the_executor(bare, engine):
+    (engine.place / "client").mkdir(exist_ok=True)
+    variables = (*engine.environment, f"DOCKER_CONFIG={engine.place}/client")
+
+    with engine.marked("client/config.json", '{"proxies": {"default": {"httpProxy": "http://me:hush@127.0.0.1:1"}}}'):
+        bare.agent("a", "--containers", engine.name, environment=variables)
+        ports = {"http": {"host": 8712, "container": 80}}
+        bare.apply(id="look", image=engine.image, command="df -m /dev/shm; env", shared_memory="200MiB", ports=ports)
+
+    said = bare("job logs look")
+    has(said, " 200 ", "QUORATE_HOST=127.0.0.1\n", "QUORATE_HOST_PORT_HTTP=8712\n")
+    assert "hush" not in said
 
 
 def test_a_slow_pull_holds_up_nothing_and_is_not_part_of_the_start(fleet, engine):

@@ -8,10 +8,12 @@ import re
 import subprocess
 import tempfile
 
+from members import wait_until
 from programs import DOCS, TARGET
 
 SOON = 40
 PACKAGE = TARGET / "package/quorate.deb"
+DROP_IN = "etc/systemd/system/quorate-agent.service.d/task-users.conf"
 
 
 def run(*words, **options):
@@ -36,16 +38,26 @@ def account(root, name):
     return {"user": int(user), "group": int(group), "extra_groups": []}
 
 
+def lines_of(root, name):
+    """The settings of a unit with its drop-ins."""
+    files = [root / f"usr/lib/systemd/system/{name}.service", *root.glob(f"etc/systemd/system/{name}.service.d/*")]
+    return dict(re.findall(r"^(\w+)=(.*)", "\n".join(file.read_text() for file in files), re.MULTILINE))
+
+
 def unit(root, name):
     """Starts what a unit does, as its user, with all paths below the folder."""
-    text = (root / "usr/lib/systemd/system" / f"{name}.service").read_text()
-    service = dict(re.findall(r"^(\w+)=(.*)", text, re.MULTILINE))
+    service = lines_of(root, name)
     words = [f"{root}{word}" if word.startswith("/") else word for word in service["ExecStart"].split()]
     owner, state = account(root, service["User"]), root / "var/lib" / service["StateDirectory"]
     state.mkdir(int(service["StateDirectoryMode"], 8), exist_ok=True)
     os.chown(state, owner["user"], owner["group"])
     log = (root / f"{name}.log").open("w")
-    return subprocess.Popen(words, stdout=log, stderr=log, cwd=root, **owner)
+
+    kept = "".join(f",+{it.removeprefix('CAP_').lower()}" for it in service.get("AmbientCapabilities", "").split())
+    sets = [f"--{kind}=-all{kept}" for kind in ("inh-caps", "ambient-caps", "bounding-set")]
+    user = ["setpriv", f"--reuid={owner['user']}", f"--regid={owner['group']}", "--clear-groups", "--no-new-privs"]
+    variables = ["env", *service.get("Environment", "").split()]
+    return subprocess.Popen([*variables, *user, *sets, *words], stdout=log, stderr=log, cwd=root)
 
 
 def manual(pattern):
@@ -63,9 +75,27 @@ def turn_tls_on(root, certs):
         run(*line.replace("/etc/", f"{root}/etc/").split(), cwd=certs)
     for file in (root / "etc/quorate").glob("*.toml"):
         file.write_text(re.sub(r"^# (?=\[tls\]|(ca|cert|key) = )", "", file.read_text(), flags=re.MULTILINE))
-    # Tasks run as the executor's user.
+    # Without the drop-in, tasks run as the executor's user.
     run("test", "!", "-r", root / "etc/quorate/tls/master-key.pem", **account(root, "quorate-agent"))
     return [f"--cacert={certs}/ca.pem", f"--cert={certs}/root.pem", f"--key={certs}/root-key.pem"]
+
+
+def outlives_an_upgrade(root, quorate, executor, job):
+    run(*quorate, "job", "submit", "--id", job, "--", "sh", "-c", "echo $$ $(id -u); exec sleep 600")
+    wait_until("the task runs", lambda: " online " in run(*quorate, "job", "show", job))
+    task, user = wait_until("its output", lambda: run(*quorate, "job", "logs", job)).split()
+    assert (int(user) != account(root, "quorate-agent")["user"]) == (root / DROP_IN).exists()
+
+    install(PACKAGE, root)
+    program = pathlib.Path(f"/proc/{executor.pid}/exe")
+    assert not program.samefile(root / "usr/bin/quorate")
+    command = lines_of(root, "quorate-agent")["ExecReload"].replace("$MAINPID", str(executor.pid))
+    run("sh", "-c", command, **account(root, "quorate-agent"))
+    wait_until("the restart", lambda: "taken over" in (root / "quorate-agent.log").read_text())
+    assert program.samefile(root / "usr/bin/quorate") and os.path.exists(f"/proc/{task}")
+
+    run(*quorate, "job", "cancel", job)
+    wait_until("the task ends", lambda: not os.path.exists(f"/proc/{task}"))
 
 
 def runs_a_job(root, job, flags=(), first=()):
@@ -76,6 +106,7 @@ def runs_a_job(root, job, flags=(), first=()):
         for line in first:
             run(*quorate, *line.split()[1:], input="the password of root\n")
         processes.append(unit(root, "quorate-agent"))
+        outlives_an_upgrade(root, quorate, processes[-1], f"long-{job}")
         run(*quorate, "job", "submit", "--id", job, "--watch", "--", "echo", "hello")
         said = run(*quorate, "job", "logs", job)
         assert said == "hello\n", said
@@ -120,6 +151,11 @@ def test_the_package_runs_as_its_units_say():
         # An upgrade leaves the certificates alone.
         install(file, root)
         runs_a_job(root, "secure", flags, manual("quorate (user|role|auth) "))
+
+        # A new installation has task users. An upgrade does not bring them to one that has none.
+        (root / DROP_IN).unlink()
+        runs_a_job(root, "shared", flags)
+        assert not (root / DROP_IN).exists()
 
 
 def test_the_package_has_manual_pages_and_completions(tmp_path):

@@ -1,6 +1,6 @@
 //! What a cut-over asks of the servers of one subtask.
 
-use super::{Databases, Target, check::Grants, layout, session::Session, source::Source, sql};
+use super::{Databases, Target, grants::Grants, layout, session::Session, source::Source, sql};
 use crate::mysql::Server;
 use mysql_async::{Conn, prelude::Queryable as _};
 use quorate_migration::{

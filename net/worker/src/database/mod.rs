@@ -7,6 +7,7 @@ mod context;
 mod cutover;
 mod defaults;
 mod fit;
+mod grants;
 mod history;
 mod json;
 mod layout;

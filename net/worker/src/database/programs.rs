@@ -1,6 +1,6 @@
 //! Asks a source for its triggers, views and routines, to judge the changes that it has logged as statements.
 
-use super::{check::Grants, context, source::Source};
+use super::{context, grants::Grants, source::Source};
 use crate::{
     Position as FilePosition,
     binlog::skim::{Seen, Skim},

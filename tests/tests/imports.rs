@@ -29,7 +29,7 @@ fn no_modules_import_each_other_in_a_circle() {
 const STATE_LAYERS: [&str; 8] = ["hash", "store", "records", "page", "rights", "shared", "txn", "feature"];
 
 /// The modules of the feature `jobs`, the lowest first. All others are its interface, and stand above them.
-const JOB_LAYERS: [&str; 14] = [
+const JOB_LAYERS: [&str; 15] = [
     "facts",
     "compat",
     "states",
@@ -43,6 +43,7 @@ const JOB_LAYERS: [&str; 14] = [
     "controller",
     "fleet",
     "engine",
+    "service_room",
     "reconcile",
 ];
 

@@ -99,7 +99,7 @@ impl ExecutorCommand {
             Self::List => list(&cluster, shared.output).await,
             Self::Show { executor } => {
                 let executor = id_of(&cluster, &executor, shared.output).await?;
-                let request = pb::GetExecutorRequest { executor, ..Default::default() };
+                let request = pb::GetExecutorRequest { executor };
                 let (status, tail) = cluster::call_with_tail(&cluster, request).await?;
                 show(&status, tail.measured.as_ref(), shared.output)?;
                 let reasons = drain_blockers(&cluster, &status, shared.output).await;

@@ -191,11 +191,15 @@ impl Agent {
 
         match reply.and_then(|reply| reply.body) {
             Some(client_reply::Body::Heartbeat(reply)) if reply.sequence == sent.sequence => {
+                let was_cut_off = serving.is_cut_off();
                 let from = sent.at;
                 if let Some(deadline) = serving.acknowledged(from) {
                     self.outputs.push_back(AgentOutput::Extend { deadline }.into());
                 }
                 self.check_lease(now);
+                if was_cut_off && !self.is_cut_off() {
+                    self.attempts.stop_unproven(now, &mut self.outputs);
+                }
                 self.reconcile(now, Index(reply.index), reply.desired, tail);
             }
             Some(client_reply::Body::Refusal(refusal))

@@ -68,7 +68,7 @@ fn image(image: &str) -> Checked<()> {
     static GRAMMAR: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(REFERENCE).ok());
     require(
         !image.is_empty(),
-        "image is missing: `entrypoint`, `pull` and the ports of a container need one",
+        "image is missing: `entrypoint`, `pull`, `shared_memory` and the ports of a container need one",
     )?;
 
     let wrong = |why| format!("image is \"{image:.80}\": {why}");

@@ -39,7 +39,9 @@ fn check_service_options(given: &v2::JobDefinition) -> Checked<()> {
         )?;
         require(
             (1..=REPLACE_AFTER_MS).contains(&replace_after_ms),
-            &format!("disconnect.replace_after_ms is {replace_after_ms}: it must be 1 to {REPLACE_AFTER_MS}"),
+            &format!(
+                "disconnect.replace_after_ms is {replace_after_ms}: it must be 1 to {REPLACE_AFTER_MS}, which is 30 days"
+            ),
         )?;
     }
 

@@ -165,9 +165,20 @@ impl v2::ReplyTail {
     /// Whether the reply of `quorate.v1` says everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let Self { jobs, wanted, attempts, progress, orders, catalog, images, health, measured } = self;
+        let Self {
+            jobs,
+            wanted,
+            attempts,
+            progress,
+            orders,
+            catalog,
+            images,
+            health,
+            measured,
+            failed_stand_in,
+        } = self;
         let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty() && images.is_empty();
-        let of_services = health.is_empty() && measured.is_none();
+        let of_services = health.is_empty() && measured.is_none() && failed_stand_in.is_none();
         of_jobs && of_services && progress.is_empty() && orders.is_empty() && catalog.is_none()
     }
 

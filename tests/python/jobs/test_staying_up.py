@@ -102,12 +102,19 @@ def test_traefik_loses_no_request_of_a_service_with_one_task():
 
 def test_only_a_service_that_chooses_it_runs_on_and_is_restarted_without_masters():
     with started() as fleet:
-        fleet.agent("a")
+        executor = fleet.agent("a")
+        check = {"command": f"test ! -e {fleet.place}/ill", "interval": "500ms", "start_within": "1h"}
+        fleet.apply(id="ill", command="exec sleep 7000", health=check, disconnect={"replace_after": "1h"}, **QUICK)
         fleet.apply(id="leased", command="exec sleep 7001", **QUICK)
         fleet.apply(id="free", command="echo start; exec sleep 7002", disconnect={"replace_after": "1h"}, **QUICK)
 
         fleet.masters[0].running.kill()
         wait_until("the lease ends", lambda: not sleepers(7001))
+        executor.process.send_signal(signal.SIGURG)
+        executor.says("does not restart")
+        pathlib.Path("ill").touch()
+        executor.says("is started again here")
+
         (first,) = sleepers(7002)
         os.kill(first, signal.SIGKILL)
         second = wait_until("a new process", lambda: set(sleepers(7002)) - {first})
@@ -116,6 +123,19 @@ def test_only_a_service_that_chooses_it_runs_on_and_is_restarted_without_masters
         wait_until("the other service is back", lambda: sleepers(7001))
         assert set(sleepers(7002)) == second
         assert fleet("job logs free") == "start\nstart\n"
+        fleet.until("job show ill", "health: down")
+
+
+def test_a_bad_version_that_starts_first_stops_nothing_and_leaves_its_output():
+    job = {**QUICK, "id": "web", "update": {"order": "start-first", "healthy_for": "2s"}}
+    with started() as fleet:
+        fleet.agent("a")
+        fleet.apply(**job, command="exec sleep 7007")
+        (old,) = sleepers(7007)
+
+        fleet.apply(code=1, **job, command="echo boom; exit 1")
+        has(fleet("job logs web --all --attempts"), "boom")
+        assert sleepers(7007) == [old]
 
 
 def test_of_two_copies_the_one_stops_that_was_cut_off():

@@ -394,7 +394,14 @@ fn update(keys: &Keys<'_>) -> v2::UpdatePolicy {
 }
 
 fn disconnect(keys: &Keys<'_>) -> v2::DisconnectPolicy {
-    message!(v2::DisconnectPolicy { replace_after_ms: keys.get("replace_after").milliseconds() })
+    let replace_after = keys.get("replace_after");
+    if !replace_after.is_set() {
+        replace_after.fail(
+            "it is missing: say when a task that is cut off is started elsewhere, such as after \"5m\"",
+        );
+    }
+
+    message!(v2::DisconnectPolicy { replace_after_ms: replace_after.milliseconds() })
 }
 
 /// Reads a schedule: a table, or a text that stands for its `cron`.

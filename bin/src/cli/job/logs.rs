@@ -2,7 +2,7 @@
 
 use super::{checked_id, show};
 use crate::{
-    cluster::Client,
+    cluster::{self, Client},
     failure::Failure,
     output::{self, Format, records},
 };
@@ -69,7 +69,7 @@ impl LogsArgs {
             limit: 1,
             stale: false,
         };
-        let status = cluster.call(one.clone()).await?;
+        let (status, tail) = cluster::call_with_tail(cluster, one.clone()).await?;
         let size = status.size();
         let is_system = status.job.as_ref().is_some_and(|job| job.specification().is_system());
         if is_system && size == 0 {
@@ -95,7 +95,9 @@ impl LogsArgs {
         let mut is_first = true;
         loop {
             let jobs = if self.all {
-                show::family(cluster, &self.id).await?
+                let mut jobs = show::family(cluster, &self.id).await?;
+                jobs[0].tasks.extend(tail.failed_stand_in.clone().filter(|_| self.attempts));
+                jobs
             } else {
                 let mut status = cluster.call(one.clone()).await?;
                 status.tasks.retain(|task| task.number == one.from_task);

@@ -47,6 +47,15 @@ impl Attempts {
         }
     }
 
+    /// Stops the attempts that were started again, and are not healthy yet. The masters would count them as online.
+    pub(in crate::agent) fn stop_unproven(&mut self, now: Time, outputs: &mut Outputs) {
+        let unproven =
+            self.all.iter().filter(|(_, attempt)| attempt.restarts.failures > 0 && !attempt.is_healthy());
+        for id in Vec::from_iter(unproven.map(|(id, _)| id.clone())) {
+            self.stop(&id, now, outputs);
+        }
+    }
+
     /// The failed attempts that are to start again. One whose slots the masters have given away is not.
     fn failed(&self, slots: u32) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
         self.all.iter().filter(move |(id, attempt)| {

@@ -152,19 +152,22 @@ impl Facts<pb::Job> for JobFacts {
         Self {
             has_timed_out: is_about_time_limit(&job.message),
             shunned: Vec::new(),
+            failed_stand_in: None,
             extension: Extension::of(job.specification()),
         }
     }
 
     fn tail(&self) -> v2::JobRecordTail {
         let mut tail = self.extension.record_tail();
+        tail.failed_stand_in = self.failed_stand_in.as_deref().cloned();
         tail.shunned.extend(self.shunned.iter().map(|executor| executor.0));
         tail
     }
 
     fn with_tail(self, tail: v2::JobRecordTail) -> Self {
         let shunned = tail.shunned.iter().copied().map(ExecutorId).collect();
-        Self { shunned, extension: self.extension.with_record_tail(tail), ..self }
+        let failed_stand_in = tail.failed_stand_in.clone().map(Arc::new);
+        Self { shunned, failed_stand_in, extension: self.extension.with_record_tail(tail), ..self }
     }
 }
 

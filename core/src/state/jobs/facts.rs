@@ -66,6 +66,8 @@ pub struct JobFacts {
     pub has_timed_out: bool,
     /// The executors on which its tasks keep failing, and which get no more of them.
     pub shunned: Vec<ExecutorId>,
+    /// The last stand-in that was deleted after it had failed.
+    pub(crate) failed_stand_in: Option<Arc<pb::Task>>,
     pub(crate) extension: Extension,
 }
 

@@ -223,6 +223,7 @@ impl Feature for Tables {
             levels::forget_all(txn);
             service_room::release_all(txn);
             controller::images::forget_all(txn);
+            controller::stand_ins::forget_all(txn);
             fleet::aside::open_all(txn);
             fleet::shunning::end_all(txn);
 

@@ -289,7 +289,10 @@ Duration::from_millis(policy.replace_after_ms)
             };
             not_found(format!("job {} has no task {}: {numbering}", key.job, key.number))
         };
-        let task = self.jobs.task(&key).ok_or_else(none)?;
+        let stand_in = job.facts.failed_stand_in.as_deref().filter(|it| it.number == key.number);
+        let remembered = stand_in.filter(|it| it.attempts.iter().any(|attempt| attempt.epoch == asked.epoch));
+        let task =
+            remembered.or(self.jobs.task(&key).map(|task| &task.released)).or(stand_in).ok_or_else(none)?;
 
         let epoch = if asked.epoch == 0 { task.epoch } else { asked.epoch };
         if epoch == 0 {

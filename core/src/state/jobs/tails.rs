@@ -14,6 +14,7 @@ impl Tables {
             Body::Job(status) => {
                 tail.jobs.extend(self.tail_in(status));
                 tail.health.extend(self.health_in(status));
+                tail.failed_stand_in = self.failed_stand_in(status);
             }
             Body::ListJobs(list) => {
                 tail.jobs.extend(list.jobs.iter().filter_map(|it| self.tail_in(it)));
@@ -61,6 +62,10 @@ impl Tables {
 
     fn tail_in(&self, status: &pb::JobStatus) -> Option<v2::JobTail> {
         self.job_tail(&status.job.as_ref()?.id)
+    }
+
+    fn failed_stand_in(&self, status: &pb::JobStatus) -> Option<pb::Task> {
+        self.jobs.job(&JobId::parse(&status.job.as_ref()?.id)?)?.facts.failed_stand_in.as_deref().cloned()
     }
 
     fn health_in(&self, status: &pb::JobStatus) -> Option<v2::ServiceHealth> {

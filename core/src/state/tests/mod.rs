@@ -28,6 +28,7 @@ mod sessions;
 mod snapshot;
 mod sources;
 mod statistics;
+mod staying_up;
 mod system;
 mod tails;
 mod ticks;

@@ -246,7 +246,8 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         };
         let why = match handed {
             Ok(agent) => machine.restart(agent, roster.loans()).await.to_string(),
-            Err(why) if now.time >= restart_by => why,
+            // No task starts during the wait, so one that fails without the masters would stay down.
+            Err(why) if now.time >= restart_by || self.agent.is_cut_off() => why,
             Err(_) => return,
         };
 
@@ -309,7 +310,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                     self.start(attempt, *specification, tail.map(|tail| *tail), deadline);
                 }
                 FullAgentOutput::Fetch { attempt, order, container, .. } => {
-                    self.fetch(attempt, order, *container)
+                    self.fetch(attempt, order, *container);
                 }
                 // Not the output itself: it may have the values of secrets.
                 _ => unreachable!("the agent has an output that the executor does not carry out"),
@@ -406,6 +407,9 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         tail: Option<v2::JobDefinition>,
         deadline: Time,
     ) {
+        if self.started.contains(&id) {
+            tracing::warn!(attempt = %id, "has ended while the masters do not answer, and is started again here");
+        }
         let is_adopted = self.shared.roster.has_guard(&id);
         tracing::info!(attempt = %id, "{}", if is_adopted { "taken over" } else { "starting" });
 

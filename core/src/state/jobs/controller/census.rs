@@ -15,7 +15,9 @@ pub(crate) struct Census {
     pub(crate) serving: Vec<TaskKey>,
     /// Tasks of other versions that are not online yet, or are stopping.
     pub(crate) unready: Vec<TaskKey>,
-    /// How many tasks of other versions are held: `serving` and `unready` together.
+    /// Tasks of other versions that may serve, although their executors are cut off.
+    pub(crate) unheard: Vec<TaskKey>,
+    /// How many tasks of other versions are held: those of the three lists together.
     pub(crate) outdated: u32,
     /// How many tasks of the current version are available.
     pub(crate) proven: u32,
@@ -40,6 +42,10 @@ pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64
 
         if task.version != version || task.epoch < restarted_at {
             census.outdated += 1;
+            if !is_up && task.state() == TaskState::Online && !task.is_stopping() {
+                census.unheard.push(key.clone());
+                continue;
+            }
             if is_up { &mut census.serving } else { &mut census.unready }.push(key.clone());
         } else if is_up && counts_from <= txn.time.0 {
             census.proven += 1;
@@ -51,8 +57,13 @@ pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64
 
     if txn.level() >= V2_LEVEL {
         let jobs = &txn.tables().jobs;
-        for (_, task) in jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0 && !task.facts.was_preempted) {
+        let starts_first = jobs.job(id).is_some_and(|job| job.specification().starts_first());
+        for (key, task) in jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0 && !task.facts.was_preempted)
+        {
             census.placed += 1;
+            // A stand-in does not make up for a task that has yet to start.
+            census.on_trial +=
+                u32::from(starts_first && task.executor == 0 && key.number < jobs.full_size(id));
             census.has_failing |= task.state() == TaskState::Pending && task.failures > 0;
         }
 

@@ -38,6 +38,9 @@ pub(crate) fn begin(
         numbers.extend(txn.tables().jobs.tasks(id, 0).map(|(key, _)| key.number));
     }
 
+    if txn.tables().jobs.job(id).is_some_and(|job| job.specification().starts_first()) {
+        numbers.extend(txn.tables().jobs.tasks(id, numbers.len() as u32).map(|(key, _)| key.number));
+    }
     for key in numbers.into_iter().map(|number| TaskKey { job: id.clone(), number }) {
         match txn.tables().jobs.task(&key) {
             None => task::create(txn, &key),
@@ -140,6 +143,10 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     if is_change {
         images::fetch_ahead(txn, id, &mut census.serving, policy.parallel);
     }
+    // One that is cut off counts as serving when it is to stop, and as missing when another is.
+    let unheard = (available + census.unheard.len() as u32).saturating_sub(whole.saturating_sub(may_lack));
+    census.unready.extend(census.unheard.into_iter().take(unheard as usize));
+
     for key in census.unready.iter().chain(census.serving.iter().take(spare as usize)) {
         let is_restarted = txn.tables().jobs.task(key).is_some_and(|task| task.version == version);
         task::stop(txn, key, if is_restarted { StopCause::Restart } else { StopCause::Replaced(version) });
@@ -225,7 +232,10 @@ pub(crate) fn stop_surplus(txn: &mut Txn<'_>, id: &JobId) {
 /// that has them.
 pub(crate) fn delete_surplus(txn: &mut Txn<'_>, id: &JobId) {
     if !txn.is_dirty(id) {
-        surplus(txn, id, false).into_iter().for_each(|key| txn.delete::<Task>(&key));
+        for key in surplus(txn, id, false) {
+            stand_ins::remember_if_failed(txn, &key);
+            txn.delete::<Task>(&key);
+        }
     }
 }
 

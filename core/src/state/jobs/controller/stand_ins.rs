@@ -5,6 +5,7 @@ use crate::{
     state::{
         RecordKey,
         jobs::{
+            facts::Job,
             lifecycle::task,
             states::{is_emptied, may_run},
             tables::Txn,
@@ -12,6 +13,8 @@ use crate::{
     },
     types::{ExecutorId, JobId, TaskKey},
 };
+use quorate_proto::v2;
+use std::sync::Arc;
 
 /// How many tasks a service is to have now, with its stand-ins.
 pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
@@ -56,6 +59,25 @@ pub(crate) fn create(txn: &mut Txn<'_>, id: &JobId) {
         if txn.tables().jobs.task(&key).is_none() {
             task::create(txn, &key);
         }
+    }
+}
+
+/// Keeps the record of a stand-in that is about to be deleted, since its output says why a change has failed.
+pub(super) fn remember_if_failed(txn: &mut Txn<'_>, key: &TaskKey) {
+    let tables = txn.tables();
+    let Some(task) = tables.jobs.task(key).filter(|task| task.failures_total > 0) else { return };
+
+    if tables.version_tail(&key.job, task.version).is_some_and(v2::JobDefinition::starts_first) {
+        let task = Arc::new(task.released.clone());
+        txn.edit(&key.job, |job: &mut Job| job.facts.failed_stand_in = Some(task));
+    }
+}
+
+/// Forgets the failed stand-ins, because the feature level is lowered to one without them.
+pub(crate) fn forget_all(txn: &mut Txn<'_>) {
+    let jobs = txn.tables().jobs.jobs().filter(|(_, job)| job.facts.failed_stand_in.is_some());
+    for id in Vec::from_iter(jobs.map(|(id, _)| id.clone())) {
+        txn.edit(&id, |job: &mut Job| job.facts.failed_stand_in = None);
     }
 }
 

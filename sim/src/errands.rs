@@ -5,7 +5,7 @@ use crate::{
     declared::{self, one_in, pick},
     migration::operator,
     plan::{ActionKind, JobEdit},
-    rare_requests,
+    rare_requests, site,
     wire::{Answer, Request},
 };
 use pb::{client_reply::Body, client_request::Body as Ask};
@@ -33,10 +33,13 @@ impl Errand {
             ActionKind::DatabaseTask { .. } => Request::Released(operator::database_source()),
             ActionKind::Skip { .. } => Request::Released(pb::ListSourcesRequest::default().into()),
             ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
+            ActionKind::Deploy { site, step, luck, .. } => site::request(site, step, luck),
             ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. }
             | ActionKind::Metastore { .. }
-            | ActionKind::Store { .. } => {
+            | ActionKind::Store { .. }
+            | ActionKind::Upgrade { .. }
+            | ActionKind::Spoil { .. } => {
                 unreachable!("it is no request")
             }
             #[cfg(test)]

@@ -110,6 +110,10 @@ pub struct Executor {
     pub(crate) graces: BTreeMap<u64, Grace>,
     /// Whether its program knows `quorate.v2`. Otherwise it is that of version 0.3.0 or older.
     pub(crate) reads_tails: bool,
+    /// How many actions make its processes fail.
+    pub(crate) spoilers: u32,
+    /// While its agent restarts in place: what that has handed over.
+    pub(crate) handover: Option<Vec<u8>>,
     held_added: HeldAdded<FullAgentInput>,
     next_call: u64,
 }
@@ -145,6 +149,8 @@ impl Executor {
             id: None,
             graces: BTreeMap::new(),
             reads_tails: false,
+            spoilers: 0,
+            handover: None,
             held_added: HeldAdded::new(),
             next_call: 0,
         }
@@ -195,6 +201,7 @@ impl Executor {
     /// Ends the agent, and drops everything that was only in its memory.
     pub fn stop(&mut self) {
         self.agent = None;
+        self.handover = None;
         self.take_held();
         self.wake = u64::MAX;
         self.asked.clear();

@@ -50,6 +50,7 @@ pub mod rows;
 pub mod run;
 pub mod seeds;
 pub mod shrink;
+mod site;
 mod situation;
 #[cfg(madsim)]
 pub mod stack;

@@ -11,6 +11,7 @@ use quorate_core::{
     codec,
     command::{AddedCommand, Command, FullCommand, FullProposal, Proposal},
     level::FEATURE_LEVEL,
+    types::Incarnation,
 };
 use quorate_proto::{
     v1 as pb,
@@ -132,6 +133,8 @@ pub(crate) fn of_agent_input(input: &FullAgentInput) -> Cow<'_, AgentInput> {
         FullAgentInput::PreDispatch { key, request } => {
             Cow::Owned(AgentInput::Call { key: *key, call: Box::new(of_call(request)) })
         }
+        // Neither starts nor stops an attempt.
+        FullAgentInput::Fetched { .. } | FullAgentInput::Measured(_) => Cow::Owned(AgentInput::Deadline),
         other => unreachable!("no oracle knows the input {other:?}"),
     }
 }
@@ -164,6 +167,9 @@ fn of_command(command: &AddedCommand) -> Command {
         // Both record what a heartbeat has said, and then place tasks.
         AddedCommand::KnowExecutor { executor, incarnation, .. } => {
             Command::ReportAttempts { executor: *executor, incarnation: *incarnation, reports: Vec::new() }
+        }
+        AddedCommand::ReportImages { executor, .. } => {
+            Command::ReportAttempts { executor: *executor, incarnation: Incarnation(0), reports: Vec::new() }
         }
         AddedCommand::Catalog { request, at, .. } => {
             Command::Catalog { request: Box::new(of_request(request)), at: *at }

@@ -192,6 +192,8 @@ impl World {
             FullAgentOutput::Start { attempt, specification, deadline, .. } => {
                 self.start_attempt(index, attempt, &specification, deadline);
             }
+            // A pull may take for ever.
+            FullAgentOutput::Fetch { .. } => {}
             other => unreachable!("this driver does not carry out {other:?}"),
         }
     }

@@ -1,6 +1,7 @@
 //! Checks how an agent follows calls and desired sets, in whatever order they arrive.
 
 use super::{Ledger, Rule};
+use crate::declared::SYSTEM_JOBS;
 use pb::{AttemptPhase, executor_call::Body as Call, executor_call_reply::Body as Answer};
 use quorate_core::{
     agent::{Agent, AgentInput},
@@ -57,6 +58,10 @@ fn attempt_id(key: Option<&pb::AttemptKey>) -> Option<AttemptId> {
     let key = key?;
     let task = TaskKey { job: JobId::parse(&key.job)?, number: key.number };
     Some(AttemptId { task, epoch: Epoch(key.epoch) })
+}
+
+fn is_system(attempt: &AttemptId) -> bool {
+    SYSTEM_JOBS.contains(&attempt.task.job.as_str())
 }
 
 fn serves(agent: &Agent) -> Option<ExecutorId> {
@@ -157,7 +162,10 @@ impl AgentRules {
             Instruction::Stop(id, _) => stops(ledger, who, &id, &held),
             Instruction::Begin(..) => {}
             Instruction::Shutdown => {
-                for id in held.keys() {
+                // The tasks of system jobs may wait for the others.
+                let has_others =
+                    held.iter().any(|(id, phase)| !is_system(id) && *phase == AttemptPhase::Stopping);
+                for id in held.keys().filter(|id| !(has_others && is_system(id))) {
                     stops(ledger, who, id, &held);
                 }
             }

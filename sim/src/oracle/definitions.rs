@@ -214,7 +214,10 @@ impl Definitions {
 
         let of_catalog = catalog_left(state);
 
+        let kinds: [&[u8]; 3] =
+            [b"/_frame/service-claims/", b"/_frame/job-images/", b"/_frame/executor-absences/"];
         let is_clean = of_catalog.is_none()
+            && kinds.iter().all(|kind| records::<()>(state, kind).is_empty())
             && job.is_none()
             && tails.is_empty()
             && orders.is_empty()

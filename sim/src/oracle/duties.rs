@@ -16,7 +16,7 @@ use quorate_core::{
 use quorate_proto::v1::{
     self as pb, JobState, TaskState, client_request::Body as Ask, envelope::Body as Peer,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// With a smaller limit of uncommitted bytes, a leader postpones its own proposals while clients write.
 const CROWDED_BYTES: usize = 1024 * 1024;
@@ -64,6 +64,7 @@ struct Leadership {
     applied: (Index, Time),
     /// When each executor was last heard.
     heard: BTreeMap<ExecutorId, Time>,
+    cut_off: BTreeSet<ExecutorId>,
     /// Since when each duty waits.
     due: BTreeMap<Duty, Time>,
 }
@@ -166,6 +167,14 @@ fn due(node: &Node, leadership: &mut Leadership, now: Time, wall_ms: u64) -> Vec
     let mut duties = Vec::new();
     for executor in state.executors() {
         let id = ExecutorId(executor.id);
+        // The lease of one that is cut off begins again and again, while it has a task that may run on.
+        if !state.is_cut_off(id) {
+            leadership.cut_off.remove(&id);
+        } else if leadership.cut_off.insert(id)
+            || state.held(id).any(|key| state.task_facts(key).stop.is_none())
+        {
+            leadership.heard.insert(id, now);
+        }
         let heard = *leadership.heard.entry(id).or_insert(now);
         let lease = state.leases().find(|lease| lease.id == executor.lease);
         let most = lease.map_or(u64::MAX, |lease| lease.ttl_ms.saturating_add(lease.grace_ms));
@@ -216,7 +225,7 @@ fn placeable(state: &State, time: u64) -> Option<TaskKey> {
             }
         }
     }
-    for reservation in pages::reservations(state) {
+    for reservation in pages::kept_room(state) {
         if (1..=time).contains(&reservation.until_ms) {
             return Some(TaskKey { job: JobId::parse(&reservation.job)?, number: reservation.number });
         }

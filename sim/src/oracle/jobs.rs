@@ -3,14 +3,20 @@
 pub use super::{reading::job_ended, results::Claim};
 
 use super::{
-    Ledger, Rule, declared::keeps_system_tasks, delays, fleet::Fleet, job_retention::JobRetention,
-    reading::refusal, reservations::Backoffs, results,
+    Ledger, Rule,
+    declared::keeps_system_tasks,
+    delays,
+    fleet::Fleet,
+    job_retention::JobRetention,
+    reading::{record, refusal},
+    reservations::Backoffs,
+    results,
 };
 use crate::situation::Situation;
 use quorate_core::{
     command::{Command, Proposal},
     contract::LogPosition,
-    level::SAFEGUARDS_LEVEL,
+    level::{SAFEGUARDS_LEVEL, V2_LEVEL},
     limits::REFUSED_WAIT_MS,
     state::{Applied, RecordKey, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, SessionId, TaskKey, Term},
@@ -422,8 +428,11 @@ impl Jobs {
                 if is_system { !keeps_system_tasks(it) } else { it.removing || (it.drain != 0 && !is_pinned) }
             });
             ledger.hold(Rule::Removing, !leaves, || format!("{}; that executor is to leave", told()));
+            let is_restarted = state.feature_level() >= V2_LEVEL
+                && record::<pb::Restart>(state, &RecordKey::Restart(key.job.clone()))
+                    .is_some_and(|it| it.index == index.0);
             // The longest wait is that for the job's id, which has no time.
-            if from == TaskState::Pending && !is_switched && old.not_before_ms != u64::MAX {
+            if from == TaskState::Pending && !is_switched && !is_restarted && old.not_before_ms != u64::MAX {
                 ledger.hold(Rule::Backoff, state.time().0 >= old.not_before_ms, || {
                     format!(
                         "{} at cluster time {}, and was to wait until {}",

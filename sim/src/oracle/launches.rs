@@ -10,7 +10,7 @@ use bytes::Bytes;
 use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::{AddedCommand, Command},
-    level::EXTENDED_LEVEL,
+    level::{EXTENDED_LEVEL, V2_LEVEL},
     state::{Applied, RecordKey, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId},
 };
@@ -63,7 +63,11 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
         Vec::from_iter(options.secrets.iter().map(|it| (&it.variable, &it.path, &it.key, &it.file)));
     // The cluster adds variables for the ports, which have rules of their own.
     let environment = Vec::from_iter(it.environment.iter().filter(|it| !it.name.starts_with("PORT")));
-    let pb::JobExtension { stop_delay_ms, container, .. } = options.extension();
+    let pb::JobExtension { stop_delay_ms, mut container, .. } = options.extension();
+    // So has the digest that it adds to an image.
+    if let Some(pb::Container { image, .. }) = &mut container {
+        image.truncate(image.find('@').unwrap_or(image.len()));
+    }
     (
         command,
         container,
@@ -151,7 +155,7 @@ impl Launches {
         (command, added): (&Command, Option<&AddedCommand>),
         applied: &Applied,
     ) {
-        if let Some(AddedCommand::KnowExecutor { executor, .. }) = added {
+        if let Some(AddedCommand::KnowExecutor { executor, level: V2_LEVEL.., .. }) = added {
             self.tail_readers.insert(*executor);
         }
 

@@ -7,6 +7,7 @@ mod added_rules;
 mod admission;
 pub mod agent_rules;
 pub mod answers;
+pub(crate) mod availability;
 mod barriers;
 mod compat;
 pub mod contact;

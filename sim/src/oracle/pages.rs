@@ -9,7 +9,7 @@ use quorate_core::{
     limits::{JOBS_SCANNED, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, piece},
     state::State,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
 
 const DRAINED: &[u8] = b"/_frame/drained/";
@@ -20,11 +20,11 @@ const TASKS: &[u8] = b"/_frame/tasks/";
 const VERSIONS: &[u8] = b"/_frame/job-versions/";
 
 /// The records of one kind, sorted by key.
-pub(crate) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]) -> Vec<T> {
+pub(crate) fn records<T: Message + Default>(state: &State, prefix: &[u8]) -> Vec<T> {
     let (mut found, mut after) = (Vec::new(), Bytes::new());
     loop {
         let ask = pb::ListRequest {
-            prefix: Bytes::from_static(prefix),
+            prefix: Bytes::copy_from_slice(prefix),
             after,
             limit: PAGE_ITEMS as u32,
             ..pb::ListRequest::default()
@@ -43,6 +43,19 @@ pub(crate) fn records<T: Message + Default>(state: &State, prefix: &'static [u8]
 pub(crate) fn reservations(state: &State) -> Vec<pb::Reservation> {
     records(state, RESERVATIONS)
 }
+
+/// The room that services have claimed. It has no task's number.
+pub(crate) fn service_claims(state: &State) -> Vec<pb::Reservation> {
+    let claims = records::<v2::ServiceClaim>(state, b"/_frame/service-claims/").into_iter();
+    claims.filter_map(|claim| Some(pb::Reservation { number: NO_TASK, ..claim.room? })).collect()
+}
+
+/// All room that is neither free nor held by a task.
+pub(crate) fn kept_room(state: &State) -> Vec<pb::Reservation> {
+    [reservations(state), service_claims(state)].concat()
+}
+
+pub(crate) const NO_TASK: u32 = u32::MAX;
 
 /// The replaced versions of all jobs.
 pub(super) fn versions(state: &State) -> Vec<pb::JobVersion> {
@@ -98,7 +111,7 @@ impl Known {
             drained: records(state, DRAINED),
             jobs: jobs.into_iter().map(|job| (job.id.clone(), job)).collect(),
             tasks,
-            reservations: reservations(state),
+            reservations: kept_room(state),
             versions: versions(state),
             index: state.index().0,
         }

@@ -47,11 +47,41 @@ pub(crate) enum ActionKind {
     BreakStreams { client: u8, luck: u32 },
     /// On the core level, a client runs a process of a small vector store, which is killed when the action ends.
     Store { client: u8, part: StorePart, luck: u32 },
+    /// On the core level, a client takes a step with a website that must stay up.
+    Deploy { client: u8, site: Site, step: SiteStep, luck: u32 },
+    /// On the core level, an executor restarts in place, and does nothing until the action ends.
+    Upgrade { executor: u8 },
+    /// On the core level, each process of an executor fails.
+    Spoil { executor: u8 },
     /// On the stack level, something happens to an etcd. The masters of a plan with this action keep their files there.
     Metastore { trouble: EtcdTrouble, luck: u32 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
+}
+
+/// What the user of a website has chosen. It is the same in all steps of a plan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Site {
+    pub(crate) tasks: u8,
+    pub(crate) parallel: u8,
+    pub(crate) starts_first: bool,
+    pub(crate) has_image: bool,
+    /// 0: its tasks need their leases.
+    pub(crate) replace_after_ms: u16,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum SiteStep {
+    /// Apply a version that works, perhaps slowly, and perhaps of another size.
+    Good,
+    /// Apply one that never becomes healthy.
+    Bad,
+    Restart,
+    /// Apply more batch tasks than the cluster has room for.
+    Backlog,
 }
 
 /// What happens to the etcd of external mode.
@@ -169,6 +199,9 @@ impl ActionKind {
             Self::Tls { .. } => "tls",
             Self::BreakStreams { .. } => "break_streams",
             Self::Store { .. } => "store",
+            Self::Deploy { .. } => "deploy",
+            Self::Upgrade { .. } => "upgrade",
+            Self::Spoil { .. } => "spoil",
             Self::Metastore { .. } => "metastore",
             #[cfg(test)]
             Self::Idle { .. } => "idle",

@@ -17,7 +17,9 @@ mod steps;
 mod tests;
 mod validate;
 
-pub(crate) use action::{Action, ActionKind, EtcdTrouble, JobEdit, RareRequest, StorePart, TlsStep};
+pub(crate) use action::{
+    Action, ActionKind, EtcdTrouble, JobEdit, RareRequest, Site, SiteStep, StorePart, TlsStep,
+};
 pub use damageable::Damageable;
 pub use fault::{Fault, FaultKind, MessageKind, Way};
 pub use full::FullPlan;

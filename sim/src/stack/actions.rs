@@ -15,7 +15,11 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         // The workers of this level write to no database.
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
         // The oracles for these are those of the core level.
-        ActionKind::Rare { .. } | ActionKind::Store { .. } => None,
+        ActionKind::Rare { .. }
+        | ActionKind::Store { .. }
+        | ActionKind::Deploy { .. }
+        | ActionKind::Upgrade { .. }
+        | ActionKind::Spoil { .. } => None,
         ActionKind::Metastore { .. } => None,
         #[cfg(test)]
         ActionKind::Idle { .. } => None,
@@ -58,6 +62,9 @@ impl Simulation {
             | ActionKind::Skip { .. }
             | ActionKind::Rare { .. }
             | ActionKind::Store { .. }
+            | ActionKind::Deploy { .. }
+            | ActionKind::Upgrade { .. }
+            | ActionKind::Spoil { .. }
             | ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. } => client_of(&action.kind).is_some(),
             #[cfg(test)]
@@ -75,6 +82,9 @@ impl Simulation {
             | ActionKind::Skip { .. }
             | ActionKind::Rare { .. }
             | ActionKind::Store { .. }
+            | ActionKind::Deploy { .. }
+            | ActionKind::Upgrade { .. }
+            | ActionKind::Spoil { .. }
             | ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. }
             | ActionKind::Metastore { .. } => {}

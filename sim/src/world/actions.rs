@@ -38,12 +38,17 @@ impl World {
 
     /// Returns whether the action had an effect.
     fn begin_action(&mut self, kind: &ActionKind) -> bool {
+        if let ActionKind::Deploy { site, .. } = kind {
+            self.availability.choose(*site);
+        }
+
         match *kind {
             ActionKind::Define { client, .. }
             | ActionKind::PlanJob { client, .. }
             | ActionKind::EditJob { client, .. }
             | ActionKind::DatabaseTask { client, .. }
             | ActionKind::Skip { client, .. }
+            | ActionKind::Deploy { client, .. }
             | ActionKind::Rare { client, .. } => {
                 let master = again(self.plan.seed, self.time + u64::from(client)) % self.masters.len() as u64;
                 self.clients[usize::from(client)].errands.push_back((Errand::of(kind), master as u8));
@@ -53,6 +58,11 @@ impl World {
             ActionKind::Store { client, part, luck } => {
                 self.store.start(client, part, luck);
                 self.queue.push(self.time, Event::ClientNext { client });
+                true
+            }
+            ActionKind::Upgrade { executor } => self.begin_upgrade(executor),
+            ActionKind::Spoil { executor } => {
+                self.spoil(executor);
                 true
             }
             // This level has no connections.
@@ -71,11 +81,14 @@ impl World {
                     self.store.kill(client);
                 }
             }
+            ActionKind::Upgrade { executor } => self.end_upgrade(executor),
+            ActionKind::Spoil { executor } => self.executors[usize::from(executor)].spoilers -= 1,
             ActionKind::Define { .. }
             | ActionKind::PlanJob { .. }
             | ActionKind::EditJob { .. }
             | ActionKind::DatabaseTask { .. }
             | ActionKind::Skip { .. }
+            | ActionKind::Deploy { .. }
             | ActionKind::Rare { .. }
             | ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. }

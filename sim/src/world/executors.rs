@@ -78,6 +78,9 @@ impl World {
             }
             return;
         }
+        if matches!(input, FullAgentInput::Released(AgentInput::Shutdown)) {
+            agent.attempts().for_each(|(attempt, _)| self.availability.doom(&attempt));
+        }
         if let Some(oracles) = &mut self.oracles {
             oracles.agent_rules.takes((at as u8, executor.run), agent, &outline::of_agent_input(&input));
         }
@@ -85,10 +88,11 @@ impl World {
         self.agent_stepped(at);
     }
 
-    fn agent_stepped(&mut self, at: usize) {
+    pub(super) fn agent_stepped(&mut self, at: usize) {
+        let mut answers = Vec::new();
         self.ledger.step += 1;
         while let Some(output) = self.executors[at].agent.as_mut().and_then(Agent::poll_full) {
-            self.full_agent_output(at, output);
+            answers.extend(self.full_agent_output(at, output));
         }
         let executor = &self.executors[at];
         if let (Some(oracles), Some(agent)) = (&mut self.oracles, &executor.agent) {
@@ -97,7 +101,9 @@ impl World {
         self.own_lease(at);
         self.healthy_first(at);
         self.follow_stop_delays(at);
+        self.watch_cut_off(at);
         self.arm_agent(at);
+        answers.into_iter().for_each(|input| self.step_agent(at, input));
     }
 
     /// Checks that an agent whose lease has expired has no running tasks.
@@ -111,7 +117,9 @@ impl World {
 
         // An agent without a deadline has given its lease up, and is killing what still runs.
         let serves = agent.deadline().is_some();
-        let runs = agent.attempts().find(|(_, phase)| serves && *phase == pb::AttemptPhase::Running);
+        let runs = agent
+            .attempts()
+            .find(|(id, phase)| serves && *phase == pb::AttemptPhase::Running && !self.unleased.contains(id));
         let until = executor.lease_until;
         self.ledger.hold(Rule::OwnLease, runs.is_none(), || {
             format!("machine {at} keeps {runs:?} at {local:?}; its lease lasted until {until:?}")
@@ -152,6 +160,8 @@ impl World {
 
     /// Continues a stopped agent.
     pub(super) fn resume_agent(&mut self, at: usize) {
+        // An upgrade that has not ended by now is given up.
+        self.executors[at].handover = None;
         self.executors[at].beat_at = Time(0);
         for input in self.executors[at].take_held() {
             self.step_agent(at, input);
@@ -159,7 +169,8 @@ impl World {
         self.step_agent(at, AgentInput::Deadline);
     }
 
-    fn full_agent_output(&mut self, at: usize, output: FullAgentOutput) {
+    /// Returns what the machine answers at once.
+    fn full_agent_output(&mut self, at: usize, output: FullAgentOutput) -> Option<FullAgentInput> {
         match output {
             FullAgentOutput::Released(output) => self.agent_output(at, output),
             FullAgentOutput::Request { key, request, timeout, .. } => {
@@ -168,8 +179,18 @@ impl World {
             FullAgentOutput::Start { attempt, specification, tail, deadline, .. } => {
                 self.start_process(at, attempt, (&specification, Some(&tail)), deadline);
             }
+            FullAgentOutput::Fetch { attempt, order, container, .. } => {
+                return Some(self.fetch_image(at, attempt, order, &container.image));
+            }
+            FullAgentOutput::Adopt { attempt, deadline, .. } => {
+                if deadline != Time::FAR {
+                    self.extend(at, deadline);
+                }
+                return Some(Self::measured(&attempt));
+            }
             other => unreachable!("the simulator does not carry out {other:?}"),
         }
+        None
     }
 
     fn agent_output(&mut self, at: usize, output: AgentOutput) {
@@ -213,6 +234,7 @@ impl World {
             }
             AgentOutput::Terminate { attempt } => {
                 self.line(Endpoint::Executor(place), "terminate", || attempt.to_string());
+                self.availability.terminated(&mut self.ledger, &attempt);
                 self.oracles.iter_mut().for_each(|oracles| oracles.process_rules.ordered(&attempt));
                 for serial in self.serials_of(at, &attempt) {
                     self.check_stop_delay(at, serial);
@@ -221,6 +243,7 @@ impl World {
             }
             AgentOutput::Kill { attempt } => {
                 self.line(Endpoint::Executor(place), "kill", || attempt.to_string());
+                self.watch_kill(&attempt);
                 self.oracles.iter_mut().for_each(|oracles| oracles.process_rules.ordered(&attempt));
                 for serial in self.serials_of(at, &attempt) {
                     self.check_grace(at, serial);
@@ -247,7 +270,10 @@ impl World {
     /// Checks a kill that only the passing of time has brought, by an agent that still has its lease.
     fn check_grace(&mut self, at: usize, serial: u64) {
         let executor = &self.executors[at];
-        let has_lease = executor.agent.as_ref().is_some_and(|agent| agent.deadline().is_some());
+        let has_lease = executor
+            .agent
+            .as_ref()
+            .is_some_and(|agent| agent.deadline() > Some(executor.clock.local(self.time)));
         let Some(kill_from) = executor.graces[&serial].ends else { return };
         if !executor.woke || !has_lease {
             return;

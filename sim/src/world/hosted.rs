@@ -47,6 +47,9 @@ impl World {
         let failure = hosted.check(&mut self.ledger, &process.attempt);
         if let (None, Some(oracles)) = (&failure, &mut self.oracles) {
             oracles.process_rules.passed(&process.attempt);
+            if !process.asked && !process.killed {
+                self.availability.passed_check(&process.attempt, place);
+            }
         }
         self.tell_process(place, serial, ProcessEvent::Checked { failure });
     }

@@ -21,6 +21,7 @@ pub mod recoverable;
 mod recovery;
 mod removed;
 mod requests;
+mod services;
 mod settle;
 mod states;
 pub(crate) mod steps;
@@ -44,7 +45,7 @@ use crate::{
     master::Master,
     meter::Cost,
     network::Network,
-    oracle::{Ledger, Oracles, Register, Rule, log},
+    oracle::{Ledger, Oracles, Register, Rule, availability::Availability, log},
     outcome::{FullOutcome, Outcome, Sink},
     plan::{Action, CorePlan, Damageable, FullPlan, Plan, Settings},
     record::Shared,
@@ -57,7 +58,7 @@ use core::hash::Hasher;
 use quorate_core::{
     contract::Timing,
     raft::membership::Membership,
-    types::{Index, NodeId, Term},
+    types::{AttemptId, Index, NodeId, Term},
 };
 use siphasher::sip::SipHasher13;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,6 +84,9 @@ pub struct World {
     clients: Vec<Client>,
     rows: SharedRows,
     store: Store,
+    availability: Availability,
+    /// The attempts whose jobs have chosen to run on without a lease, and so to run twice at worst.
+    unleased: BTreeSet<AttemptId>,
     oracles: Option<Box<Oracles>>,
     ledger: Ledger,
     chain: SipHasher13,
@@ -187,6 +191,8 @@ impl World {
             clients,
             rows,
             store: Store::new(plan.seed),
+            availability: Availability::default(),
+            unleased: BTreeSet::new(),
             oracles: oracles.then(|| Box::new(Oracles::of(&plan))),
             ledger: Ledger::default(),
             chain: SipHasher13::new(),

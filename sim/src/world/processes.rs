@@ -11,6 +11,7 @@ use crate::{
     marks::SimMark,
     oracle::{Rule, launches::Machine, processes::ProcessReport},
     plan::Behaviour,
+    site,
     time::MILLISECOND,
 };
 use quorate_core::{
@@ -41,10 +42,22 @@ impl World {
         self.executors[at].unforgotten.insert(attempt.clone());
         self.serial += 1;
         let serial = self.serial;
+        self.unleased.extend(tail.and_then(|tail| tail.disconnect).map(|_| attempt.clone()));
+        self.watch_start(at, &attempt, specification);
         if let Some(oracles) = &mut self.oracles {
             let slots = specification.slots_per_task.max(1);
-            oracles.process_rules.start(&mut self.ledger, place, &attempt, slots);
-            oracles.process_rules.deadline(&mut self.ledger, place, deadline, self.executors[at].lease_until);
+            if self.unleased.contains(&attempt) {
+                // It may have several processes in a row, of which the masters hear of any one's end.
+                oracles.process_rules.ordered(&attempt);
+            } else {
+                oracles.process_rules.start(&mut self.ledger, place, &attempt, slots);
+                oracles.process_rules.deadline(
+                    &mut self.ledger,
+                    place,
+                    deadline,
+                    self.executors[at].lease_until,
+                );
+            }
             oracles.reference.launched(&mut self.ledger, &attempt, specification);
             let machine = Machine { labels: &labels(place), reads_tails: self.executors[at].reads_tails };
             oracles.reference.launches.started_with_tail(&mut self.ledger, &attempt, tail, machine);
@@ -85,10 +98,13 @@ impl World {
         executor.processes.insert(serial, process);
         let stop_timeout = Duration::from_millis(specification.stop_timeout_ms);
         executor.graces.insert(serial, Grace { stop_timeout, ends: None });
-        let guard = executor.clock.true_time(deadline).max(self.time);
-        let starts = self.time + within(again(luck, 4), 1, 20) * MILLISECOND;
+        let guard = (deadline != Time::FAR).then(|| executor.clock.true_time(deadline).max(self.time));
+        let starts =
+            self.time + (within(again(luck, 4), 1, 20) + site::start_ms(specification)) * MILLISECOND;
         self.queue.push(starts, Event::ProcessUp { executor: place, serial });
-        self.queue.push(guard, Event::Guard { executor: place, serial });
+        if let Some(guard) = guard {
+            self.queue.push(guard, Event::Guard { executor: place, serial });
+        }
     }
 
     pub(super) fn extend(&mut self, at: usize, deadline: Time) {
@@ -96,7 +112,11 @@ impl World {
         if let Some(oracles) = &mut self.oracles {
             oracles.process_rules.deadline(&mut self.ledger, at as u8, deadline, executor.lease_until);
         }
-        for process in executor.processes.values_mut().filter(|process| process.run == executor.run) {
+        for process in executor
+            .processes
+            .values_mut()
+            .filter(|process| process.run == executor.run && process.deadline != Time::FAR)
+        {
             process.deadline = deadline;
         }
     }
@@ -114,6 +134,10 @@ impl World {
                 "no space left on device".into(),
             );
         }
+        if executor.spoilers > 0 {
+            process.behaviour.runs_ms = 1;
+            process.behaviour.code = 1;
+        }
         let Behaviour { unstartable, runs_ms, end, code, message, .. } = process.behaviour.clone();
         if unstartable {
             return self.not_started(place, serial, |message| ProcessEvent::NotStarted { message }, message);
@@ -126,7 +150,7 @@ impl World {
         self.mark(28, place, serial, &[]);
         self.line(Endpoint::Executor(place), "up", || attempt.to_string());
         self.count("process started");
-        if let Some(oracles) = &mut self.oracles {
+        if let Some(oracles) = self.oracles.as_mut().filter(|_| !self.unleased.contains(&attempt)) {
             // An epoch is a log index, so it shows which job of this name the attempt belongs to.
             let created = oracles.reference.jobs.created(attempt.task.job.as_str(), Index(attempt.epoch.0));
             let seen =
@@ -175,6 +199,9 @@ impl World {
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
         self.executors[at].graces.remove(&serial);
         self.mark(29, place, serial, &[]);
+        let failed_at =
+            (!process.asked && !process.killed).then(|| self.executors[at].clock.local(self.time));
+        self.availability.ended(&process.attempt, failed_at);
         self.line(Endpoint::Executor(place), "down", || format!("{} {event:?}", process.attempt));
         if let Some(oracles) = &mut self.oracles {
             oracles.process_rules.down(serial);
@@ -237,6 +264,7 @@ impl World {
             self.ledger.hold(Rule::GuardFed, until.is_none_or(|until| until <= local), || {
                 format!("machine {place}: a guard kills process {serial} at {local:?}; its agent's lease lasts until {until:?}")
             });
+            self.watch_kill(&process.attempt.clone());
             self.mark(30, place, serial, &[]);
             self.count("killed by its guard");
             self.marks.hit(SimMark::GuardKilled);

@@ -10,7 +10,7 @@ use crate::{
     executor::Executor,
     marks::SimMark,
     master::Master,
-    oracle::{AddedRule, Rule, keys::unswept_key, pages::reservations, reading::job_ended},
+    oracle::{AddedRule, Rule, keys::unswept_key, pages::kept_room, reading::job_ended},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
     time::MILLISECOND,
 };
@@ -85,6 +85,7 @@ impl World {
             }
         }
         self.store.settle();
+        self.availability.settle();
         for place in 0..self.clients.len() {
             let client = &mut self.clients[place];
             client.doubles.clear();
@@ -375,7 +376,7 @@ impl World {
         let state = self.newest().filter(|_| jobs_have_ended)?.state();
         let keys = state.key_status();
 
-        let reserved = || reservations(state).pop().map(|it| format!("{it:?} stays"));
+        let reserved = || kept_room(state).pop().map(|it| format!("{it:?} stays"));
         let unswept = || unswept_key(state).map(|key| format!("{key:?} stays"));
         let expired = || {
             state.key_leases().find(|it| it.ends_ms < state.time().0).map(|it| format!("{it:?} has expired"))

@@ -5,15 +5,15 @@ use super::{
     preemption::is_preempted,
     system::{has_no_successor, most_available, size},
 };
-use crate::oracle::{Ledger, Rule, reading::record};
+use crate::oracle::{Ledger, Rule, pages::records, reading::record};
 use pb::TaskState;
 use quorate_core::{
     command::Command,
     level::{EXTENDED_LEVEL, SAFEGUARDS_LEVEL},
-    state::{RecordKey, State},
+    state::{RecordKey, State, StopCause},
     types::{ExecutorId, JobId, TaskKey},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 pub(super) fn check(
     ledger: &mut Ledger,
@@ -22,7 +22,7 @@ pub(super) fn check(
     memory: &mut Memory,
 ) {
     let progress = job.progress();
-    let tasks = first_surplus(job);
+    let tasks = first_surplus(step.after, id, job);
     let says = || describe(step, id, job);
     memory.peak = memory.peak.min(most_available(step, id, job));
 
@@ -76,9 +76,9 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
     let version = job.progress().version;
     let says = || describe(step, id, job);
     let online = || {
-        step.after
-            .tasks(id)
-            .filter(|(key, task)| task.state() == TaskState::Online && key.number < first_surplus(job))
+        step.after.tasks(id).filter(|(key, task)| {
+            task.state() == TaskState::Online && key.number < first_surplus(step.after, id, job)
+        })
     };
     let counts = |task: &pb::Task| {
         task.version != version || task.epoch < memory.restarted_at || is_proven(step.after, job, task)
@@ -89,7 +89,9 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
     let is_up =
         |key, task: &pb::Task| task.stopping.is_empty() || (is_preempted(step.after, key) && was_up(key));
     let available = online().filter(|(key, task)| is_up(key, task) && counts(task)).count() as u32;
-    let stopped = Vec::from_iter(online().filter(|(key, task)| was_up(key) && !is_up(key, task)));
+    let stopped = Vec::from_iter(online().filter(|(key, task)| {
+        was_up(key) && !is_up(key, task) && !step.after.is_cut_off(ExecutorId(task.executor))
+    }));
 
     let is_trial = job.progress().change().is_some_and(|it| it.fallback != 0);
     let works = online().any(|(_, task)| task.version == version && counts(task));
@@ -100,13 +102,21 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
     memory.peak = memory.peak.max(available + stopped.len() as u32).min(most_available(step, id, job));
     ledger.hold(Rule::RollsGently, stopped.is_empty() || available + parallel >= memory.peak, says);
 
-    let must_keep_all = online().all(|(_, task)| has_no_successor(step.after, job, task));
+    let is_fetching = records::<v2::VersionImage>(step.after, format!("/_frame/job-images/{id}/").as_bytes())
+        .iter()
+        .any(|it| !it.fetching.is_empty());
+    let has_absent = online().any(|(_, task)| step.after.is_cut_off(ExecutorId(task.executor)));
+    let must_keep_all =
+        is_fetching || has_absent || online().all(|(_, task)| has_no_successor(step.after, job, task));
     ledger.hold(Rule::RollsOn, available < step.after.tasks(id).count() as u32 || must_keep_all, says);
 }
 
 /// The number from which on tasks are left over from a larger size.
-fn first_surplus(job: &pb::Job) -> u32 {
-    if job.specification().is_system() { u32::MAX } else { job.specification().own_tasks() }
+fn first_surplus(state: &State, id: &JobId, job: &pb::Job) -> u32 {
+    let starts_first =
+        state.job_tail(id, job.progress().version).is_some_and(v2::JobDefinition::starts_first);
+    let stand_ins = if starts_first { job.options().update.unwrap_or_default().parallel } else { 0 };
+    if job.specification().is_system() { u32::MAX } else { job.specification().own_tasks() + stand_ins }
 }
 
 fn describe(step: &Step<'_>, id: &JobId, job: &pb::Job) -> String {
@@ -241,42 +251,68 @@ pub(in crate::oracle) fn told(
             continue;
         }
 
-        let order = |job: &pb::Job| (job.specification().is_system(), job.options().placement().drain_order);
-        let is_first = state
-            .held(executor)
-            .filter_map(|other| job(state, other.job.as_str()))
-            .all(|other| order(other) >= order(own));
-        if own.specification().is_system() {
-            ledger.hold(Rule::DrainKind, is_first, || {
-                format!("{key} leaves executor {executor} before others")
-            });
-            continue;
-        }
-
-        let is_emptied = |it: &pb::Executor| it.drain != 0 && it.drain() != pb::ExecutorDrain::Closed;
-        let mut staying = state
-            .tasks(&key.job)
-            .filter(|(_, it)| !state.executor(ExecutorId(it.executor)).is_some_and(is_emptied));
-        let is_careful =
-            state.feature_level() < SAFEGUARDS_LEVEL || staying.all(|(_, it)| is_proven(state, own, it));
-        ledger.hold(Rule::DrainCareful, is_careful, || {
-            format!("{key} leaves executor {executor} before the others have settled")
-        });
-
-        let sets = state
-            .executors()
-            .map(|it| ExecutorId(it.id))
-            .filter(|id| has_time(*id))
-            .flat_map(|id| state.desired(id, &[]));
-        let moves = |it: &pb::AttemptKey| {
-            it.job == own.id
-                && state
-                    .task(&TaskKey { number: it.number, ..key.clone() })
-                    .is_some_and(|task| task.stopping.is_empty() && task.epoch == it.epoch)
-        };
-        let moving = sets.filter(|it| it.stop && it.attempt.as_ref().is_some_and(moves)).count();
-        ledger.hold(Rule::DrainKind, is_first && moving == 1, || {
-            format!("{key} leaves executor {executor} out of turn; {moving} of its job move")
-        });
+        check_move(ledger, state, executor, key, own);
     }
+}
+
+fn is_drained(state: &State, key: &TaskKey) -> bool {
+    state.task_facts(key).stop == Some(StopCause::Drained)
+}
+
+/// Checks the moves that an entry has begun.
+pub(super) fn check_moves(ledger: &mut Ledger, step: &Step<'_>) {
+    let state = step.after;
+
+    for executor in state.executors() {
+        let id = ExecutorId(executor.id);
+        for key in state.held(id).filter(|key| is_drained(state, key) && !is_drained(step.before, key)) {
+            ledger.hold(Rule::DrainKind, !super::keeps_system_tasks(executor), || {
+                format!("{key} leaves {executor:?}")
+            });
+            if let Some(own) = state.job(&key.job).filter(|_| state.time().0 < executor.drain_deadline_ms) {
+                check_move(ledger, state, id, key, own);
+            }
+        }
+    }
+}
+
+/// Checks a task that leaves a drained executor before the deadline.
+fn check_move(ledger: &mut Ledger, state: &State, executor: ExecutorId, key: &TaskKey, own: &pb::Job) {
+    let has_time = |id| state.executor(id).is_some_and(|it| state.time().0 < it.drain_deadline_ms);
+    let order = |job: &pb::Job| (job.specification().is_system(), job.options().placement().drain_order);
+    let is_first = state
+        .held(executor)
+        .filter_map(|other| job(state, other.job.as_str()))
+        .all(|other| order(other) >= order(own));
+    if own.specification().is_system() {
+        ledger.hold(Rule::DrainKind, is_first, || format!("{key} leaves executor {executor} before others"));
+        return;
+    }
+
+    let is_emptied = |it: &pb::Executor| it.drain != 0 && it.drain() != pb::ExecutorDrain::Closed;
+    let mut staying = state
+        .tasks(&key.job)
+        .filter(|(_, it)| !state.executor(ExecutorId(it.executor)).is_some_and(is_emptied));
+    let is_careful =
+        state.feature_level() < SAFEGUARDS_LEVEL || staying.all(|(_, it)| is_proven(state, own, it));
+    ledger.hold(Rule::DrainCareful, is_careful, || {
+        format!("{key} leaves executor {executor} before the others have settled")
+    });
+
+    let sets = state
+        .executors()
+        .map(|it| ExecutorId(it.id))
+        .filter(|id| has_time(*id))
+        .flat_map(|id| state.desired(id, &[]));
+    let moves = |it: &pb::AttemptKey| {
+        it.job == own.id
+            && state.task(&TaskKey { number: it.number, ..key.clone() }).is_some_and(|task| {
+                (task.stopping.is_empty() || is_drained(state, &TaskKey { number: it.number, ..key.clone() }))
+                    && task.epoch == it.epoch
+            })
+    };
+    let moving = sets.filter(|it| it.stop && it.attempt.as_ref().is_some_and(moves)).count();
+    ledger.hold(Rule::DrainKind, is_first && moving == 1, || {
+        format!("{key} leaves executor {executor} out of turn; {moving} of its job move")
+    });
 }

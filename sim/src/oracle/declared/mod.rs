@@ -5,6 +5,7 @@ mod engine;
 mod family;
 mod placement;
 mod preemption;
+mod site;
 mod system;
 mod time_limits;
 
@@ -185,6 +186,8 @@ impl Declared {
                 changes::check(ledger, &step, (id, job), memory);
             }
         }
+        site::check(ledger, &step);
+        changes::check_moves(ledger, &step);
         placement::check(ledger, &step);
         self.preemption.check(ledger, &step, took_effect);
         self.engine.check(ledger, &step, took_effect);

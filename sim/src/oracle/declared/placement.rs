@@ -5,7 +5,7 @@ use crate::{
     oracle::{
         Ledger, Rule,
         definitions::absent,
-        pages::{records, reservations},
+        pages::{NO_TASK, kept_room, records, reservations, service_claims},
         reading::record,
     },
     situation::Situation,
@@ -77,6 +77,28 @@ impl<'a> Contender<'a> {
         (self.specification.is_system() && !state.task_facts(self.key).was_preempted, self.priority(state))
     }
 
+    /// Whether this is a JobMaster beside others, after which no executor would have lasting room for a worker.
+    pub(super) fn would_starve_workers(&self, others: &[&Self]) -> bool {
+        let is_master = |it: &Self| it.job.options().engine.as_ref().is_some_and(|it| it.worker.is_empty());
+        if !is_master(self) || self.state.feature_level() < V2_LEVEL || !others.iter().any(|it| is_master(it))
+        {
+            return false;
+        }
+
+        let lasting = Vec::from_iter(
+            others
+                .iter()
+                .copied()
+                .filter(|it| is_master(it) || it.specification.r#type() == pb::JobType::Service),
+        );
+        let open = Vec::from_iter(self.state.executors().filter(|it| self.fits(it, &lasting)));
+        let [only] = open[..] else { return open.is_empty() };
+
+        let task = pb::Task { executor: only.id, ..self.task.clone() };
+        let placed = Contender { task: &task, ..self.clone() };
+        !self.has_room(only, &[&lasting[..], &[&placed]].concat())
+    }
+
     pub(super) fn is_within_quota(&self, state: &State, others: &[&Self]) -> bool {
         self.project(state).quota.iter().all(|pb::Amount { name, amount }| {
             let used: u64 = others
@@ -142,15 +164,20 @@ impl<'a> Contender<'a> {
             && !others
                 .iter()
                 .any(|it| it.task.executor == executor.id && self.rules().apart.contains(&it.job.id))
-            && !self
-                .reserved
-                .iter()
-                .any(|it| it.executor == executor.id && self.rules().apart.contains(&it.job))
+            && !self.reserved.iter().any(|it| {
+                it.executor == executor.id && it.number != NO_TASK && self.rules().apart.contains(&it.job)
+            })
+            && self
+                .state
+                .job_facts(&self.key.job)
+                .is_none_or(|it| !it.shunned.contains(&ExecutorId(executor.id)))
             && self.has_ports(executor, others)
     }
 
     fn is_placeable(&self, state: &State, others: &[&Self]) -> bool {
-        state.executors().any(|executor| self.fits(executor, others)) && self.is_within_quota(state, others)
+        state.executors().any(|executor| self.fits(executor, others))
+            && self.is_within_quota(state, others)
+            && !self.would_starve_workers(others)
     }
 }
 
@@ -243,7 +270,7 @@ fn ports(state: &State) -> Rc<[pb::TaskPorts]> {
 }
 
 pub(super) fn placeable(state: &State, time: u64) -> Option<TaskKey> {
-    let reserved = reservations(state);
+    let reserved = kept_room(state);
     let mut waiting = waiting(state, &reserved, time).peekable();
     let held = waiting.peek().map(|_| held(state, &reserved))?;
     let held: Vec<_> = held.iter().collect();
@@ -272,7 +299,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         ledger
             .hold(Rule::PlacedSoon, left.is_none(), || step.says(format_args!("task {left:?} still waits")));
     }
-    let reserved = reservations(state);
+    let reserved = kept_room(state);
     let held = held(state, &reserved);
     let (new, old): (Vec<_>, Vec<_>) = held.iter().partition(|it| step.is_placed(it.key, it.task));
     for placed in new.iter().filter(|it| it.job.progress.is_some()) {
@@ -292,7 +319,15 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         ledger.hold(Rule::Fits, placed.fits(&opened, &earlier) && placed.has_room(executor, &others), says);
         ledger.hold(Rule::QuotaKept, placed.is_within_quota(state, &others), says);
         // A task takes the room that it had claimed, wherever else there is some by now.
-        if new.len() == 1 && !state.task_facts(placed.key).has_preempted {
+        // So does one of a service, which also leaves an executor where it keeps failing.
+        let keeps_failing = placed.task.failures > 1
+            || step
+                .before
+                .task(placed.key)
+                .is_some_and(|old| old.failures + u32::from(old.executor != 0) > 1);
+        let had_no_choice =
+            is_missed(step, placed) && (keeps_failing || !service_claims(step.before).is_empty());
+        if new.len() == 1 && !state.task_facts(placed.key).has_preempted && !had_no_choice {
             let best = is_best(ledger, step, placed, executor, &old);
             ledger.hold(Rule::Preferred, best, says);
         }
@@ -306,6 +341,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             .task(it.key)
             .is_some_and(|old| old.executor != 0 && (old.version != it.task.version || has_gone_back));
         has_failed
+            || is_missed(step, it)
             || state.task_facts(it.key).has_preempted
             || record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()
     };
@@ -317,6 +353,16 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             step.says(format_args!("task {} is passed over", left.key))
         });
     }
+}
+
+/// Whether a task that the entry has placed is one that its service has lacked, and so goes before others.
+fn is_missed(step: &Step<'_>, placed: &Contender<'_>) -> bool {
+    let has_run = step.before.task(placed.key).is_some_and(|old| old.epoch != 0)
+        && !step.before.task_facts(placed.key).was_preempted;
+
+    step.after.feature_level() >= V2_LEVEL
+        && placed.specification.r#type() == pb::JobType::Service
+        && (has_run || placed.key.number >= placed.specification.own_tasks())
 }
 
 /// Whether no executor that a task prefers to its own had room for it.

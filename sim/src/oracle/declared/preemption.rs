@@ -7,7 +7,7 @@ use super::{
 use crate::{
     oracle::{
         Ledger, Rule,
-        pages::{records, reservations},
+        pages::{records, reservations, service_claims},
         reading::record,
     },
     situation::Situation,
@@ -71,7 +71,12 @@ impl Preemption {
         self.check_victims(ledger, step, &held, &claims, &others);
         self.check_claims(ledger, step, &held, &claims);
         if step.has_tended && claims.is_empty() && next_round(step.after).is_none() {
-            self.check_none_is_left(ledger, step, &held, &others);
+            self.check_none_is_left(
+                ledger,
+                step,
+                &held,
+                &[others.clone(), service_claims(step.after)].concat(),
+            );
         }
     }
 
@@ -122,8 +127,12 @@ impl Preemption {
                 let spared = Vec::from_iter(
                     held.iter().filter(|it| it.key == victim.key || !is_preempted(state, it.key)),
                 );
-                ledger
-                    .hold(Rule::PreemptsFairly, !claimant.has_room(executor, &spared), || says("needlessly"));
+                let is_claimed = service_claims(step.before).iter().any(|it| it.executor == executor.id);
+                ledger.hold(
+                    Rule::PreemptsFairly,
+                    is_claimed || !claimant.has_room(executor, &spared),
+                    || says("needlessly"),
+                );
             }
         }
     }
@@ -139,7 +148,9 @@ impl Preemption {
         let state = step.after;
         let all = Vec::from_iter(held);
 
-        for task in waiting(state, others, state.time().0).filter(|it| it.is_within_quota(state, &all)) {
+        for task in waiting(state, others, state.time().0)
+            .filter(|it| it.is_within_quota(state, &all) && !it.would_starve_workers(&all))
+        {
             let safe = Vec::from_iter(held.iter().filter(|it| !self.outranks(state, &task, it)));
             let chance = state.executors().find(|it| task.may_join(it, &all) && task.has_room(it, &safe));
             ledger.hold(Rule::PreemptsSoon, chance.is_none(), || {
@@ -159,6 +170,8 @@ impl Preemption {
         let has_ended_reservation = step.touched.iter().any(|key| {
             matches!(key, RecordKey::Reservation(_)) && record::<pb::Reservation>(step.after, key).is_none()
         });
+        let has_ended_reservation =
+            has_ended_reservation || service_claims(step.before) != service_claims(step.after);
         let claimants = claims.iter().filter_map(key_of);
         self.passed_by =
             claimants.filter(|key| has_ended_reservation || self.passed_by.contains(key)).collect();

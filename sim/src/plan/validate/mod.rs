@@ -129,6 +129,9 @@ impl ActionKind {
             | Self::Tls { .. }
             | Self::BreakStreams { .. }
             | Self::Metastore { .. }
+            | Self::Deploy { .. }
+            | Self::Upgrade { .. }
+            | Self::Spoil { .. }
             | Self::Store { .. } => Ok(()),
             #[cfg(test)]
             Self::Idle { .. } => Ok(()),

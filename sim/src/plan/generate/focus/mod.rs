@@ -12,6 +12,7 @@ mod levels;
 mod marathons;
 mod metastore;
 mod neighbours;
+mod site;
 mod stage;
 mod store;
 
@@ -89,6 +90,16 @@ pub(super) fn of_store(seed: u64) -> Option<&'static Focus> {
     const STORE: Focus = focus(THREE, &[store::vector_store, jobs::unheard_registrations]);
 
     matches!(seed % 50, 36 | 46).then_some(&STORE)
+}
+
+/// A website needs a full cluster for itself. Three seeds of fifty have it in the place of a mixed plan.
+pub(super) fn of_site(seed: u64) -> Option<&'static Focus> {
+    const SITES: [Focus; 3] = [
+        focus(THREE, &[site::stops_first]),
+        focus(THREE, &[site::starts_first_or_fails]),
+        focus(THREE, &[site::runs_on]),
+    ];
+    [34, 42, 44].iter().position(|own| *own == seed % 50).map(|place| &SITES[place])
 }
 
 /// The subject of a seed on the stack level: four seeds of fifty have one.

@@ -23,6 +23,8 @@ pub(super) struct Stage {
     pub(super) actions: Vec<Action>,
     /// The most items in a piece of work, if a scene does not leave that to the seed.
     pub(super) piece_items: Option<usize>,
+    /// Whether all executors know `quorate.v2`, whatever the seed says.
+    pub(super) has_new_executors: bool,
     /// How many earlier seeds have had this subject.
     turn: u64,
 }
@@ -60,7 +62,8 @@ impl Stage {
             operations: Vec::new(),
         }];
 
-        let mut stage = Self { draws, plan, actions: Vec::new(), piece_items: None, turn };
+        let mut stage =
+            Self { draws, plan, actions: Vec::new(), piece_items: None, has_new_executors: false, turn };
         stage.executors(2, 4_000);
         stage
     }
@@ -209,7 +212,7 @@ impl Stage {
     }
 
     pub(super) fn finish(self) -> FullPlan {
-        let Self { mut plan, actions, piece_items, .. } = self;
+        let Self { mut plan, actions, piece_items, has_new_executors, .. } = self;
 
         for client in &mut plan.clients {
             for planned in &mut client.operations {
@@ -224,7 +227,10 @@ impl Stage {
 
         let plan = FullPlan { base: plan, settings: None, actions };
         let drawn = plan.settings();
-        let settings = Settings { piece_items: piece_items.unwrap_or(drawn.piece_items), ..drawn };
+        let new_executors =
+            if has_new_executors { plan.base.executors.clocks.len() as u8 } else { drawn.new_executors };
+        let settings =
+            Settings { new_executors, piece_items: piece_items.unwrap_or(drawn.piece_items), ..drawn };
         FullPlan { settings: Some(settings), ..plan }
     }
 }

@@ -1,0 +1,59 @@
+//! Checks each task of the backlog that is placed against what the [website](crate::site) lacks, by adding up slots.
+
+use super::{
+    Step, is_active, job,
+    placement::{Contender, held, suits},
+};
+use crate::{
+    oracle::{AddedRule, Ledger},
+    site::{BACKLOG, SERVICE},
+};
+use quorate_core::{
+    offer::SLOTS,
+    types::{ExecutorId, JobId},
+};
+use quorate_proto::v1 as pb;
+
+pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
+    let state = step.after;
+    let Some((id, site)) = JobId::parse(SERVICE).zip(job(state, SERVICE).filter(|it| is_active(it))) else {
+        return;
+    };
+    let need = u64::from(site.specification().slots_per_task);
+    let held = held(state, &[]);
+
+    // One that has failed waits for its backoff, in room of its own.
+    let pending = Vec::from_iter(
+        state.tasks(&id).map(|(_, task)| task).filter(|task| task.executor == 0 && task.epoch != 0),
+    );
+    let is_short = pending.iter().any(|task| task.not_before_ms <= state.time().0);
+
+    for placed in held.iter().filter(|it| it.job.id == BACKLOG && step.is_placed(it.key, it.task)) {
+        let executor = state.executor(ExecutorId(placed.task.executor)).expect("a task is on an executor");
+        let left = |counts: fn(&Contender<'_>) -> bool| {
+            let there = held.iter().filter(|it| it.task.executor == executor.id && counts(it));
+            u64::from(executor.slots).saturating_sub(there.map(|it| it.takes(SLOTS)).sum())
+        };
+
+        // The processes of a machine's last agent have died with it, although the masters cannot know that yet.
+        let is_former = |other: &pb::Executor| {
+            other.directory == executor.directory && other.directory != 0 && other.id < executor.id
+        };
+        let dead = held.iter().filter(|it| {
+            it.job.id == SERVICE && state.executor(ExecutorId(it.task.executor)).is_some_and(is_former)
+        });
+        let backs_off = pending
+            .iter()
+            .any(|task| task.not_before_ms > state.time().0 && task.last_executor == executor.id);
+        let could_fit =
+            left(|it| it.job.id == SERVICE) >= need && !backs_off && suits(site.specification(), executor);
+
+        let wanted = need * (dead.count() as u64).max((is_short && could_fit).into());
+        ledger.hold_added(AddedRule::RoomFirst, left(|_| true) >= wanted, || {
+            step.says(format_args!(
+                "{} takes a slot of executor {}, where the service needs {wanted}",
+                placed.key, executor.id
+            ))
+        });
+    }
+}

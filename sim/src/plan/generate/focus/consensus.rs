@@ -108,6 +108,7 @@ pub(super) fn directories(stage: &mut Stage) {
         |stage| stage.play(directories::founders_gone),
         founder_replaced,
         |stage| stage.play(members::come_and_go),
+        replacement_missed,
     ]);
     variant(stage);
     stage.steady_writes(1, 200);
@@ -121,6 +122,22 @@ fn founder_replaced(stage: &mut Stage) {
         change(stage, 0, at_ms, &[(MemberAction::Replace, 0)]);
         change(stage, 0, at_ms + 700, &[(MemberAction::Promote, 0)]);
     }
+}
+
+/// A learner misses the replacement of another. It rejects the new directory, which starts again without a log that would correct it.
+fn replacement_missed(stage: &mut Stage) {
+    stage.plan.masters.founders = stage.masters().end;
+    change(stage, 0, READY_MS, &[(MemberAction::Demote, 1), (MemberAction::Demote, 2)]);
+
+    stage.fault(READY_MS + 500, 1_000, FaultKind::Crash { master: 2 });
+    for what in [MessageKind::Append, MessageKind::Snapshot] {
+        stage.fault(READY_MS + 550, 1_500, FaultKind::Filter { from: vec![0], to: vec![1], what });
+    }
+    change(stage, 0, READY_MS + 600, &[(MemberAction::Replace, 1)]);
+
+    stage.fault(READY_MS + 1_400, 800, FaultKind::Crash { master: 0 });
+    stage.fault(READY_MS + 1_400, 200, FaultKind::Crash { master: 1 });
+    change(stage, 0, READY_MS + 3_500, &[(MemberAction::Promote, 1), (MemberAction::Promote, 2)]);
 }
 
 /// Followers that need snapshots again and again, on disks that rot and fill.

@@ -143,6 +143,7 @@ pub(super) fn executors(stage: &mut Stage) {
 
     let lease_ms = stage.range(500, 900);
     stage.executors(3, lease_ms);
+    let last_ms = stage.plan.duration_ms.saturating_sub(lease_ms + 60);
     stage.plan.network.call_ppm = 400_000;
     stage.plan.network.call_late_ms = stage.pick(&[100, 1_200]);
     stage.some_failovers();
@@ -175,7 +176,14 @@ pub(super) fn executors(stage: &mut Stage) {
         let executor = stage.executor();
         let for_ms = stage.range(20, 2 * lease_ms);
         let kind = stage.pick(&kinds)(stage, executor);
-        stage.fault(at_ms, for_ms, kind);
+        if at_ms + for_ms < last_ms {
+            stage.fault(at_ms, for_ms, kind);
+        }
+    }
+
+    // Whichever kinds were drawn, all lose their leases in the end, and must come back by themselves.
+    for executor in 0..3 {
+        stage.fault(last_ms, lease_ms + 50, FaultKind::CutExecutor { executor });
     }
 }
 

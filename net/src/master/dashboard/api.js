@@ -55,7 +55,8 @@ async function post(path, request, end) {
   const signal = typeof end === "number" ? AbortSignal.timeout(end) : end;
   // An array is a stream of requests.
   const requests = [request].flat().map((one) => JSON.stringify(one));
-  const response = await fetch(path, { method: "POST", headers, body: requests.join("\n"), signal }).catch(noAnswer);
+  // Relative to the page, which a proxy may serve below a path.
+  const response = await fetch(`.${path}`, { method: "POST", headers, body: requests.join("\n"), signal }).catch(noAnswer);
   if (response.ok) return response;
   // A proxy in between may answer with anything.
   const body = await response.json().catch(() => null);

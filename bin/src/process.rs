@@ -2,10 +2,11 @@
 
 use crate::failure::Failure;
 use futures::{FutureExt as _, future::BoxFuture};
+use quorate_net::agent::ignores_hangup;
 use rustix::thread;
 use std::{
     ffi::{CStr, CString},
-    io::Read as _,
+    io::{IsTerminal as _, Read as _},
     time::Duration,
 };
 use tokio::{
@@ -63,6 +64,7 @@ pub(crate) fn stop_signal(parent: bool) -> Result<BoxFuture<'static, ()>, Failur
     let stop = async move {
         tokio::select! {
             () = interrupt() => {}
+            () = hangup() => {}
             () = gone => {}
         }
     };
@@ -82,6 +84,26 @@ pub(crate) fn lasting_stop_signal(parent: bool) -> Result<BoxFuture<'static, ()>
         drop(sender);
     })?;
     Ok(receiver.map(drop).boxed())
+}
+
+/// Resolves when the terminal of this process is closed. Without one, SIGHUP comes from logrotate or a reload by habit.
+async fn hangup() {
+    let has_terminal = std::io::stderr().is_terminal();
+
+    // Tasks are to inherit what `nohup` has set.
+    if !ignores_hangup().unwrap_or(false)
+        && let Ok(mut hangups) = signal(SignalKind::hangup())
+    {
+        while hangups.recv().await.is_some() {
+            if has_terminal {
+                return;
+            }
+            tracing::info!(
+                "SIGHUP is ignored: certificates are read when they change, and settings at a start"
+            );
+        }
+    }
+    std::future::pending().await
 }
 
 /// Resolves at SIGINT or SIGTERM. Must be polled within a runtime.

@@ -4,7 +4,7 @@ use crate::{
     config::{agent::AgentSettings, server::ServerSettings, tls::TlsSettings},
     connect::client_with,
     failure::Failure,
-    service_manager,
+    known_masters, service_manager,
 };
 use futures::future::BoxFuture;
 use quorate_core::{agent::AgentConfig, key_error::KeyError};
@@ -249,12 +249,16 @@ pub(crate) async fn run_executor(
         credentials.unwrap_or_default(),
     )?;
 
+    known_masters::recall(&client, &settings.data_dir);
+    let all_masters =
+        Vec::from_iter(client.endpoints().into_iter().chain(client.heard_members().into_values()));
+
     let label = |(name, value): &(String, String)| pb::Pair { name: name.clone(), value: value.clone() };
     let dedications = settings.projects.iter().map(|project| quorate_core::offer::dedication(project));
     let listen = resolve(&settings.listen)?;
     let address = match &settings.advertise {
         Some(address) => address.clone(),
-        None => advertised(listen, &client.endpoints()).await?,
+        None => advertised(listen, &all_masters).await?,
     };
 
     let config = AgentRuntimeConfig {
@@ -276,6 +280,7 @@ pub(crate) async fn run_executor(
     tokio::select! {
         ended = quorate_net::agent::run_agent_on(config, settings.host.clone(), tls, masters, stop) => Ok(ended?),
         never = client.follow_members() => match never {},
+        never = known_masters::keep(&client, &settings.data_dir) => match never {},
     }
 }
 

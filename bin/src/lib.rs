@@ -13,6 +13,7 @@ mod failure;
 #[doc(hidden)]
 pub mod fuzzing;
 mod init;
+mod known_masters;
 mod local;
 mod output;
 mod process;

@@ -7,6 +7,7 @@ use crate::{
         values::{milliseconds, parse_period, parse_size},
     },
     failure::Failure,
+    known_masters,
     output::{self, Format, Table},
     process,
 };
@@ -98,7 +99,11 @@ impl RunArgs {
             relay_ttl_ms: self.relay_lease.map_or(0, milliseconds),
         };
         let stop = process::stop_signal(self.exit_with_parent)?;
-        Ok(worker.run(&cluster, registration, stop).await?)
+        known_masters::recall(&cluster, &self.data_dir);
+        tokio::select! {
+            ended = worker.run(&cluster, registration, stop) => Ok(ended?),
+            never = known_masters::keep(&cluster, &self.data_dir) => match never {},
+        }
     }
 
     fn open(&self) -> Result<Worker, Failure> {

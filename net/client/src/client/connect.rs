@@ -14,6 +14,7 @@ use crate::{
 };
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask};
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, Mutex, Weak, atomic::AtomicU64},
 };
@@ -113,6 +114,17 @@ impl Client {
             };
             rt::sleep(pause).await;
         }
+    }
+
+    /// The client addresses of the members that this client has last heard of, by their ids.
+    #[must_use]
+    pub fn heard_members(&self) -> BTreeMap<u64, String> {
+        lock(&self.inner.endpoints).members().clone()
+    }
+
+    /// Takes the [members](Self::heard_members) of an earlier run, to go on with if all endpoints fail.
+    pub fn fall_back_on(&self, members: BTreeMap<u64, String>) {
+        lock(&self.inner.endpoints).fall_back_on(members.into_iter());
     }
 
     /// Ends the session, so that the cluster need not keep it; the next change opens another. Gives up after

@@ -53,6 +53,10 @@ impl Endpoints {
         &self.list
     }
 
+    pub(crate) const fn members(&self) -> &BTreeMap<u64, String> {
+        &self.members
+    }
+
     /// Moves on to the next endpoint, unless another request already did.
     pub(crate) fn failed(&mut self, endpoint: &str) {
         if self.pick() == endpoint {

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 47] = [
+const FILES: [&str; 48] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -43,6 +43,7 @@ const FILES: [&str; 47] = [
     "proto/quorate/v2/job_definition.proto",
     "proto/quorate/v2/jobs.proto",
     "proto/quorate/v2/services.proto",
+    "proto/quorate/v2/doctor.proto",
     "proto/quorate/v2/sources.proto",
     "proto/quorate/v2/channels.proto",
     "proto/quorate/v2/places.proto",

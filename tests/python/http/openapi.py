@@ -264,6 +264,7 @@ def administration(api: Api) -> None:
     api.call("cluster/change-members", changes=[{"priority": {"id": "1", "priority": 1}}])
     api.call("cluster/transfer-leader", to="1")
     api.stream("cluster/save-snapshot")
+    api.call("/v2/doctor/examine")
     for route in "users/list overview/get cluster/status cluster/leader cluster/members cluster/hold-level cluster/disarm-alarm".split():
         api.call(route)
 

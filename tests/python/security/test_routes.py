@@ -15,7 +15,7 @@ from members import b64
 NEEDS = {
     "nothing": "Authenticate AuthStatus HealthCheck",
     "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases GetRegistry "
-    "ListPolicies",
+    "ListPolicies Examine",
     "read keys": "Get List Range Watch Leader LeaseTimeToLive",
     "write keys": "Put Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
     "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",

@@ -14,6 +14,7 @@ use quorate_proto::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
         compare_and_set_request,
     },
+    v2::{self, doctor_client::DoctorClient},
 };
 
 /// The prefix of the keys that hold alarms.
@@ -316,6 +317,16 @@ impl Client {
     /// See [`ClientError`].
     pub async fn leader(&self) -> Result<pb::GetLeaderReply, ClientError> {
         self.call(pb::GetLeaderRequest {}).await
+    }
+
+    /// What one of the masters finds wrong with the cluster. Works without a leader as well.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn examine(&self) -> Result<v2::Examination, ClientError> {
+        let ask =
+            |channel| async move { DoctorClient::new(channel).examine(v2::ExamineRequest::default()).await };
+        Ok(self.inner.with_retries(self.inner.deadline(), ask).await?.into_inner())
     }
 
     /// The status of one master. Only one try, because that master may be down.

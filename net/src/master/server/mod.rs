@@ -67,7 +67,7 @@ use quorate_proto::{
         takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
         users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
     },
-    v2,
+    v2::{self, doctor_server::DoctorServer},
 };
 
 use std::{
@@ -431,6 +431,7 @@ fn peer_services(overview: &OverviewService, node: &NodeHandle, takeover: Takeov
         .add_service(DiscoveryServer::new(api.clone()))
         .add_service(TakeoverServer::new(takeover))
         .add_service(ValuesServer::new(ValuesService(node.clone())).max_decoding_message_size(BATCH_BYTES))
+        .add_service(DoctorServer::new(OverviewService { api: api.clone(), ..overview.clone() }))
         .add_service(OverviewServer::new(OverviewService { api, ..overview.clone() }))
 }
 
@@ -449,6 +450,7 @@ fn open_port(
     let services = services(api.clone())
         .add_service(HealthServer::new(HealthService::new(node.clone())))
         .add_service(UsersServer::new(api.clone()))
+        .add_service(DoctorServer::new(overview.clone()))
         .add_service(OverviewServer::new(overview.clone()));
 
     let port = Arc::new(Port::new(overview, services, request_timeout));

@@ -4,6 +4,7 @@ mod backup;
 mod catalog;
 mod cluster;
 mod collections;
+mod doctor;
 mod etcd;
 mod feeds;
 mod fleet;

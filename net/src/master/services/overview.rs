@@ -53,7 +53,7 @@ impl OverviewService {
             .ok_or_else(|| Status::unavailable("it does not know yet that it is a member"))
     }
 
-    async fn report(&self, member: pb::Member) -> pb::MasterReport {
+    pub(super) async fn report(&self, member: pb::Member) -> pb::MasterReport {
         let is_own = member.id == self.api.node.identity().node.0;
         let report = if is_own { self.own().await } else { self.of_peer(&member.peer_address).await };
 

@@ -1,0 +1,236 @@
+//! Judges the masters by their reports.
+
+use super::findings::Findings;
+use quorate_proto::v1::{self as pb, MemberPart};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
+
+const DAY_MS: u64 = 86_400_000;
+const MIB: u64 = 1 << 20;
+/// These three are the thresholds of the shipped alerts.
+const CERTIFICATE_DAYS: u64 = 14;
+const FREE_BYTES: u64 = 2_048 * MIB;
+const QUOTA_PERCENT: u64 = 80;
+/// From this difference on, a change of the leader visibly moves schedules and timestamps.
+const CLOCK_MS: u64 = 1_000;
+
+pub(super) struct Master {
+    pub(super) member: pb::Member,
+    pub(super) report: pb::MasterReport,
+    /// By how much at least its clock differs from that of the examining master.
+    pub(super) clock_off_ms: Option<u64>,
+}
+
+fn statuses(masters: &[Master]) -> impl Iterator<Item = &pb::StatusReply> {
+    masters.iter().filter_map(|it| it.report.status.as_ref())
+}
+
+/// How many more voters may fail. `None`: there is no majority.
+pub(super) fn spare_voters(masters: &[Master]) -> Option<usize> {
+    let voters = Vec::from_iter(masters.iter().filter(|it| it.member.part() == MemberPart::Voter));
+    let voting =
+        voters.iter().filter_map(|it| it.report.status.as_ref()).filter(|it| it.role() != pb::Role::NoVote);
+    voting.count().checked_sub(voters.len() / 2 + 1)
+}
+
+pub(super) fn has_leader(masters: &[Master]) -> bool {
+    spare_voters(masters).is_some() && statuses(masters).any(|it| it.role() == pb::Role::Leader)
+}
+
+/// `own` is the examining master, and `wall_ms` its clock.
+pub(super) fn examine(findings: &mut Findings, masters: &[Master], own: u64, wall_ms: u64) {
+    majority(findings, masters);
+    alarms(findings, masters);
+    programs(findings, masters);
+
+    for Master { member, report, clock_off_ms } in masters {
+        let id = member.id;
+        if report.status.is_none() {
+            let cause = format!(
+                "master {own} does not reach master {id} at {}: {}",
+                member.peer_address, report.error
+            );
+            findings.warning(
+                "master-away",
+                cause,
+                &format!("start it; if its machine is gone for good, run `quorate member remove {id}`"),
+            );
+            continue;
+        }
+
+        addresses(findings, member);
+        disk(findings, id, report);
+        certificate(findings, id, report.certificate_ends_ms, wall_ms);
+        match clock_off_ms {
+            Some(off_ms @ CLOCK_MS..) => findings.warning(
+                "clock",
+                format!("the clocks of masters {own} and {id} differ by {} s", off_ms / 1_000),
+                "have both machines follow NTP: `timedatectl set-ntp true`",
+            ),
+            Some(_) => {}
+            None => findings.skip(&format!("the clock of master {id}"), "it does not say"),
+        }
+    }
+}
+
+fn majority(findings: &mut Findings, masters: &[Master]) {
+    let voters = masters.iter().filter(|it| it.member.part() == MemberPart::Voter).count();
+
+    if !has_leader(masters) {
+        findings.critical("no-leader", format!("no master leads, so nothing can be changed: {} of the {voters} voters must run and reach each other", voters / 2 + 1), "start those that are away; if they are gone for good, see \"A majority is lost\" in docs/recovery.md");
+    } else if voters > 1 && spare_voters(masters) == Some(0) {
+        let next = if voters == 2 {
+            "add a third: `quorate member add --help`"
+        } else {
+            "bring back those that are away, before you stop another"
+        };
+        findings.warning("no-spare-master", "the cluster stops if one more master fails".to_owned(), next);
+    }
+}
+
+fn alarms(findings: &mut Findings, masters: &[Master]) {
+    let mut reporters = BTreeMap::<_, Vec<_>>::new();
+    for status in statuses(masters) {
+        for alarm in &status.alarms {
+            reporters.entry(alarm).or_default().push(status.node.to_string());
+        }
+    }
+
+    for (alarm, ids) in reporters {
+        findings.critical(
+            "alarm",
+            format!("at master {}: {alarm}", ids.join(", ")),
+            "run `quorate alarm list`, and follow the runbook in docs/recovery.md",
+        );
+    }
+}
+
+fn programs(findings: &mut Findings, masters: &[Master]) {
+    if BTreeSet::from_iter(statuses(masters).map(|it| (&it.version, it.program_level))).len() > 1 {
+        let each = Vec::from_iter(
+            statuses(masters)
+                .map(|it| format!("master {} runs {} (level {})", it.node, it.version, it.program_level)),
+        );
+        findings.warning(
+            "versions",
+            each.join(", "),
+            "finish the upgrade: restart each master with the same program",
+        );
+        return;
+    }
+
+    // A master that is away may be what keeps the level down.
+    let newest = statuses(masters)
+        .max_by_key(|it| it.applied_index)
+        .filter(|_| has_leader(masters) && statuses(masters).count() == masters.len());
+    if let Some(status) = newest.filter(|it| it.feature_level < it.program_level) {
+        findings.warning(
+            "level",
+            format!(
+                "the cluster is at feature level {}, and all masters know {}",
+                status.feature_level, status.program_level
+            ),
+            "when you need no way back any more, run `quorate level release`",
+        );
+    }
+}
+
+fn addresses(findings: &mut Findings, pb::Member { id, peer_address, client_address, .. }: &pb::Member) {
+    for address in [peer_address, client_address] {
+        if address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified()) {
+            findings.warning(
+                "address",
+                format!("master {id} is listed at {address}, which names no machine"),
+                &format!("run `quorate member update {id} --peer HOST:PORT --client HOST:PORT`"),
+            );
+        }
+    }
+}
+
+fn disk(findings: &mut Findings, id: u64, report: &pb::MasterReport) {
+    let pb::MasterReport { disk_used_bytes: used, disk_free_bytes: free, disk_quota_bytes: quota, .. } =
+        *report;
+
+    if used != 0 && free < FREE_BYTES {
+        findings.warning(
+            "disk",
+            format!("master {id} has {} MiB free on its disk", free / MIB),
+            "free or add space there",
+        );
+    }
+    if quota != 0 && used / QUOTA_PERCENT > quota / 100 {
+        findings.warning(
+            "disk",
+            format!("master {id} uses {} of its {} MiB", used / MIB, quota / MIB),
+            "restart it with a higher disk.quota",
+        );
+    }
+}
+
+fn certificate(findings: &mut Findings, id: u64, ends_ms: u64, wall_ms: u64) {
+    const NEXT: &str = "run `quorate certs issue certs master --renew`, and install the new files; renew those of executors and users too";
+
+    match ends_ms.checked_sub(wall_ms).map(|left_ms| left_ms.div_ceil(DAY_MS)) {
+        Some(days @ ..=CERTIFICATE_DAYS) => findings.warning(
+            "certificate",
+            format!("the certificate of master {id} ends within {days} days"),
+            NEXT,
+        ),
+        None if ends_ms != 0 => {
+            findings.critical("certificate", format!("the certificate of master {id} has ended"), NEXT);
+        }
+        Some(_) | None => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The kinds of findings about three good masters, of which the last is changed.
+    fn kinds(change: impl FnOnce(&mut Master)) -> Vec<String> {
+        let mut masters = [1, 2, 3].map(|id| {
+            let role = if id == 1 { pb::Role::Leader } else { pb::Role::Follower };
+            let status = Some(pb::StatusReply { node: id, role: role.into(), ..Default::default() });
+            Master {
+                member: pb::Member { id, part: MemberPart::Voter.into(), ..Default::default() },
+                report: pb::MasterReport {
+                    status,
+                    disk_used_bytes: 80 * MIB,
+                    disk_free_bytes: FREE_BYTES,
+                    disk_quota_bytes: 100 * MIB,
+                    certificate_ends_ms: 16 * DAY_MS,
+                    ..Default::default()
+                },
+                clock_off_ms: Some(CLOCK_MS - 1),
+            }
+        });
+        change(&mut masters[2]);
+
+        let mut findings = Findings::default();
+        examine(&mut findings, &masters, 1, DAY_MS);
+        findings.all.into_iter().map(|it| it.kind).collect()
+    }
+
+    #[test]
+    fn each_finding_begins_at_its_threshold() {
+        assert!(kinds(|_| ()).is_empty());
+        assert_eq!(kinds(|it| it.clock_off_ms = Some(CLOCK_MS)), ["clock"]);
+        assert_eq!(kinds(|it| it.report.disk_free_bytes -= 1), ["disk"]);
+        assert_eq!(kinds(|it| it.report.disk_used_bytes += MIB), ["disk"]);
+        assert_eq!(kinds(|it| it.report.certificate_ends_ms -= DAY_MS), ["certificate"]);
+        assert_eq!(kinds(|it| it.report.certificate_ends_ms = 1), ["certificate"]);
+        assert_eq!(kinds(|it| it.report.status.as_mut().unwrap().program_level += 1), ["versions"]);
+    }
+
+    #[test]
+    fn only_a_master_that_votes_is_a_spare_one() {
+        assert_eq!(kinds(|it| it.member.set_part(MemberPart::Learner)), ["no-spare-master"]);
+        assert_eq!(
+            kinds(|it| it.report.status.as_mut().unwrap().set_role(pb::Role::NoVote)),
+            ["no-spare-master"]
+        );
+    }
+}

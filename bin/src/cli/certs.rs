@@ -5,7 +5,7 @@ use crate::{
     cluster::storage::{make_directory, private_file},
     config::{identity::random_id, tls::DOMAIN},
     failure::Failure,
-    output::Format,
+    output::{self, Format},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_net::{
@@ -299,6 +299,11 @@ impl Set {
         if !self.hosts.is_empty() {
             hosts.retain(|host| is_own_name(kind, host));
             hosts.extend(new);
+            for dropped in old.hosts.iter().filter(|host| !hosts.contains(host) && !is_own_name(kind, host)) {
+                output::note(&format!(
+                    "note: the new certificate lacks {dropped}: --hosts replaces the old list"
+                ));
+            }
         }
 
         Ok(Holder {

@@ -1,7 +1,8 @@
 //! `quorate member`: the masters of the cluster.
 
-use super::Shared;
+use super::{Shared, learners};
 use crate::{
+    config::values::{names_no_machine, parse_address},
     failure::Failure,
     output::{self, Format, Table, records},
 };
@@ -40,7 +41,11 @@ Examples:
 pub(super) enum MemberCommand {
     /// List the masters, what each does, and which of them leads
     #[command(after_help = EXAMPLES)]
-    List,
+    List {
+        /// As the master that is asked knows them; this needs no majority
+        #[arg(long)]
+        stale: bool,
+    },
     /// Add a master: it gets the log, and votes when it is promoted
     #[command(after_help = EXAMPLES)]
     Add(Place),
@@ -52,6 +57,12 @@ pub(super) enum MemberCommand {
         /// Take these masters out in the same change, so that the number of voters stays as it is
         #[arg(long, value_name = "ID", value_delimiter = ',')]
         instead_of: Vec<u64>,
+        /// Wait for it to start and to catch up, for as long as --timeout
+        #[arg(long)]
+        wait: bool,
+        /// Although its client address cannot be used from this machine
+        #[arg(long)]
+        force: bool,
     },
     /// Take a master's vote; it still gets the log
     #[command(after_help = EXAMPLES)]
@@ -113,37 +124,60 @@ pub(super) struct Place {
     #[arg(value_name = "ID")]
     id: u64,
     /// Where other masters reach it
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = listed_address)]
     peer: String,
     /// Where clients reach it
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = listed_address)]
     client: String,
 }
 
+/// An address at which others are to reach a master.
+fn listed_address(text: &str) -> Result<String, String> {
+    let address = parse_address(text, false)?;
+    if names_no_machine(&address) {
+        return Err("that names no machine: write the address at which others reach this master".to_owned());
+    }
+    Ok(address)
+}
+
 impl Place {
-    fn member(self) -> pb::AddMember {
-        pb::AddMember { id: self.id, peer_address: self.peer, client_address: self.client }
+    fn member(self) -> Result<pb::AddMember, Failure> {
+        if self.peer == self.client {
+            return Err(Failure::usage(format!(
+                "--peer and --client are both {}: each needs a port of its own",
+                self.peer
+            )));
+        }
+        Ok(pb::AddMember { id: self.id, peer_address: self.peer, client_address: self.client })
     }
 }
 
 impl MemberCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         let changes = match self {
-            Self::List => return show(shared, shared.cluster()?.members().await?),
-            Self::Add(place) => vec![Change::Add(place.member())],
-            Self::Promote { which, instead_of } => {
+            Self::List { stale: true } => return show(shared, shared.cluster()?.known_members().await?),
+            Self::List { stale: false } => return show(shared, shared.cluster()?.members().await?),
+            Self::Add(place) => vec![Change::Add(place.member()?)],
+            Self::Promote { which, instead_of, wait, force } => {
                 if let Some(id) = instead_of.iter().find(|id| which.ids.contains(id)) {
                     return Err(Failure::usage(format!(
                         "--instead-of names {id}, which is to be promoted: name another one"
                     )));
                 }
+                if wait {
+                    learners::wait(shared, &which.ids).await?;
+                }
+                if !force {
+                    learners::require_usable(shared, &which.ids).await?;
+                }
+
                 let gone = instead_of.into_iter().map(Change::Remove);
                 which.each(Change::Promote).into_iter().chain(gone).collect()
             }
             Self::Demote(which) => which.each(Change::Demote),
             Self::Remove(which) => which.each(Change::Remove),
             Self::Replace(which) => vec![Change::Replace(which.id)],
-            Self::Update(place) => vec![Change::Update(place.member())],
+            Self::Update(place) => vec![Change::Update(place.member()?)],
             Self::SetPriority { id, priority } => vec![Change::Priority(pb::MemberPriority { id, priority })],
             Self::TransferLeader { id } => {
                 shared.cluster()?.transfer_leader(id).await?;
@@ -153,7 +187,7 @@ impl MemberCommand {
 
         let cluster = shared.cluster()?;
         let endpoints = cluster.endpoints().join(",");
-        let has_tls = shared.credentials.load()?.tls.is_some();
+        let has_tls = shared.has_tls()?;
         let next: Vec<String> =
             changes.iter().filter_map(|change| next(change, &endpoints, has_tls)).collect();
 
@@ -182,6 +216,11 @@ fn next(change: &Change, endpoints: &str, has_tls: bool) -> Option<String> {
     };
 
     match change {
+        Change::Add(member) if has_tls => Some(format!(
+            "give it a certificate with the host of {}, and {}",
+            member.client_address,
+            begin(member.id)
+        )),
         Change::Add(member) => Some(begin(member.id)),
         Change::Replace(id) => Some(begin(*id)),
         Change::Remove(id) => {

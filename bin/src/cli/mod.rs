@@ -10,6 +10,7 @@ mod collection;
 pub(crate) mod configuration;
 pub(crate) mod credentials;
 mod demo;
+mod doctor;
 mod elect;
 pub(crate) mod etcd;
 mod executor;
@@ -22,6 +23,7 @@ mod import_users;
 pub(crate) mod job;
 mod job_type;
 mod kv;
+mod learners;
 mod lease;
 mod leased;
 mod level;
@@ -173,6 +175,10 @@ impl Shared {
         Ok(cluster)
     }
 
+    fn has_tls(&self) -> Result<bool, Failure> {
+        Ok(self.loaded.get_or_init(|| self.credentials.load()).clone()?.tls.is_some())
+    }
+
     /// Runs a command, then closes the sessions that it opened in the cluster.
     async fn closing(&self, command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
         let result = command.await;
@@ -298,6 +304,8 @@ enum Command {
     Level(level::LevelCommand),
     /// Show what each master says of itself
     Status(status::StatusArgs),
+    /// Say what is wrong with the cluster, and what to do about it
+    Doctor(doctor::DoctorArgs),
     /// Save the state of the cluster to a file, and make a new cluster of it
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
@@ -375,7 +383,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         }
         Command::Demo(args) => block(demo::run(args, shared.output), true),
         Command::Dev(args) => block(dev::run(args, shared.output), true),
-        Command::Server(args) => args.run(),
+        Command::Server(args) => args.run(shared.output),
         Command::Etcd { flags } => etcd::run(flags),
         Command::Agent(args) => args.run(&shared),
         Command::Job(command) => block(shared.closing(command.run(&shared)), false),
@@ -414,6 +422,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Alarm(command) => block(shared.closing(command.run(&shared)), false),
         Command::Level(command) => block(shared.closing(command.run(&shared)), false),
         Command::Status(args) => block(args.run(&shared), false),
+        Command::Doctor(args) => block(args.run(&shared), false),
         Command::Snapshot(command) => command.run(&shared),
         Command::Recover(args) => args.run(shared.output),
         Command::Wal(command) => command.run(shared.output),

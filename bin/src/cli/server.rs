@@ -1,6 +1,9 @@
 //! `quorate server`: one master.
 
-use super::standby::{Standby, unless_stopped};
+use super::{
+    kv::done,
+    standby::{Standby, unless_stopped},
+};
 use crate::{
     cluster,
     config::{
@@ -9,15 +12,18 @@ use crate::{
         known::{self, Known},
         layer::{Layer, Origin},
         pod::Pod,
+        reachable,
         server::{ServerRole, ServerSettings, security},
         values::{Members, format_members, parse_members, parse_number},
     },
     failure::Failure,
-    output, process, service_manager,
+    output::{self, Format},
+    process, service_manager,
 };
 use clap::Args;
 use futures::FutureExt as _;
 use quorate_core::types::NodeId;
+use serde_json::json;
 use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
@@ -47,6 +53,9 @@ pub(super) struct ServerArgs {
     /// Print the effective settings as TOML, and do not start
     #[arg(long)]
     print_config: bool,
+    /// Check the settings, the certificates and the addresses, and do not start
+    #[arg(long, conflicts_with = "print_config")]
+    check: bool,
     /// Stop when stdin is closed
     #[arg(long, hide = true)]
     exit_with_parent: bool,
@@ -55,7 +64,8 @@ pub(super) struct ServerArgs {
 }
 
 impl ServerArgs {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    pub(super) fn run(self, format: Format) -> Result<(), Failure> {
+        let starts = !self.print_config && !self.check;
         let mut layer = config::gather::<ServerRole>(self.config.as_deref(), self.settings.layer)?;
         let external = config::metastore::resolve(&layer)?;
         let security = security(&layer)?;
@@ -64,7 +74,7 @@ impl ServerArgs {
 
         // In Kubernetes, the pod finds out whether it founds a cluster or joins one.
         let mut joins = None;
-        if let Some(pod) = pod.as_mut().filter(|_| !self.print_config) {
+        if let Some(pod) = pod.as_mut().filter(|_| starts) {
             // Wrong settings are reported now, and not after the wait for other pods.
             ServerSettings::resolve(&layer, None)?;
             let found = async {
@@ -78,9 +88,7 @@ impl ServerArgs {
         }
 
         // In external mode, the master waits until no other process holds its files.
-        let waited = external
-            .filter(|_| !self.print_config)
-            .map(|it| Standby::wait(&layer, it, self.exit_with_parent));
+        let waited = external.filter(|_| starts).map(|it| Standby::wait(&layer, it, self.exit_with_parent));
         let Some(mut standby) = waited.unwrap_or_else(|| Ok(Some(Standby::default())))? else {
             return Ok(());
         };
@@ -94,7 +102,7 @@ impl ServerArgs {
 
         // At the first start with `join`, the running cluster says who the members are.
         if begun.is_none() && pod.is_none() && layer.get("join").is_some() {
-            let fill = config::join::fill(&mut layer, credentials.clone(), metastore, !self.print_config);
+            let fill = config::join::fill(&mut layer, credentials.clone(), metastore, starts);
             let Some(told) = unless_stopped(&mut standby.stop, fill)? else { return Ok(()) };
             joins = told;
         }
@@ -111,7 +119,19 @@ impl ServerArgs {
         let joined = begun.as_ref().filter(|_| !settings.join.is_empty()).map(|known| known.cluster);
         settings.begun = begun;
 
+        let doubts = reachable::doubts(&layer, &settings)?;
+        if self.check {
+            reachable::check_ports(&settings)?;
+            if !doubts.is_empty() {
+                return Err(Failure::refused(doubts.join("; ")));
+            }
+            return done(format, &json!({ "checked": true }), "the settings are right");
+        }
+
         settings.logs.start();
+        for doubt in doubts {
+            tracing::warn!("{doubt}");
+        }
         if let Some(cluster) = joined {
             tracing::info!(%cluster, "the data directory is of a cluster already: `join` says nothing any more");
         }
@@ -149,10 +169,13 @@ impl ServerArgs {
 fn begun(layer: &mut Layer, known: Option<Known>) -> Result<Option<Known>, Failure> {
     let members = layer.read("members", Members::new(), parse_members)?;
 
-    // A master that has joined may have a copy of the founders' settings, which does not name it.
+    // A master that has joined, or was restored in the place of one that had, may have a copy of the founders' settings, which does not name it.
     let node = layer.read("node", None, |text| parse_number(text, 1, u64::MAX).map(|id| Some(NodeId(id))))?;
     let is_left_out = node.is_some_and(|node| !members.contains_key(&node));
-    if let Some(known) = known.as_ref().filter(|known| members.is_empty() || (known.joined && is_left_out)) {
+    if let Some(known) = known.as_ref().filter(|known| {
+        members.is_empty()
+            || (is_left_out && node.is_some_and(|node| known.joined || known.members.contains_key(&node)))
+    }) {
         layer.set("members", format_members(&known.members), Origin::Flag("data-dir"));
     }
     Ok(known)

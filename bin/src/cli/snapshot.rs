@@ -15,13 +15,14 @@ use crate::{
         known::Known,
         layer::{Layer, Origin},
         server::ServerRole,
-        values::{parse_members, parse_number},
+        values::{Members, format_members, parse_members, parse_number},
     },
     failure::Failure,
     output::{self, Format, records},
 };
 use clap::{Args, Subcommand};
 use quorate_core::{
+    contract::MemberAddress,
     limits,
     types::{NodeId, StorageId},
 };
@@ -240,13 +241,10 @@ impl RestoreArgs {
         let members = layer.read("members", Default::default(), parse_members)?;
         let node = NodeId(layer.read("node", 0, |text| parse_number(text, 1, u64::MAX))?);
 
-        if !members.contains_key(&node) {
-            let known: Vec<String> = members.keys().map(ToString::to_string).collect();
-            let blame = layer.blame("node");
-            return Err(Failure::usage(format!(
-                "{blame}node is {node}, but the members are {}",
-                known.join(", ")
-            )));
+        // Flags say what the new cluster is to be. Settings may only say how the old one began.
+        let is_meant = layer.get("members").is_some_and(|it| matches!(it.origin, Origin::Flag(_)));
+        if is_meant {
+            require_member(&layer, &members, node)?;
         }
         if members.len() > limits::VOTERS {
             let blame = layer.blame("members");
@@ -261,6 +259,8 @@ impl RestoreArgs {
         let (saved, _) = snapshot_file::read(&self.file, Purpose::Restore)?;
         let keys = saved.state.sizes().2;
         let from = saved.header.identity.cluster;
+        let members = if is_meant { members } else { newest_members(members, &saved, node, &token) };
+        require_member(&layer, &members, node)?;
 
         let options = RestoreOptions {
             node,
@@ -321,6 +321,43 @@ impl RestoreArgs {
             records::hex(from.0),
         ))
     }
+}
+
+fn require_member(layer: &Layer, members: &Members, node: NodeId) -> Result<(), Failure> {
+    if !members.contains_key(&node) {
+        let known: Vec<String> = members.keys().map(ToString::to_string).collect();
+        let blame = layer.blame("node");
+        return Err(Failure::usage(format!(
+            "{blame}node is {node}, but the members are {}",
+            known.join(", ")
+        )));
+    }
+    Ok(())
+}
+
+/// The voters of a backup, if the settings have the old cluster's founders or lack this master. Otherwise those of the settings.
+fn newest_members(configured: Members, saved: &Saved, node: NodeId, token: &str) -> Members {
+    let records = saved.state.members().into_iter().flat_map(|members| members.iter());
+    let voters: Members = records
+        .filter(|(_, it)| it.part() == pb::MemberPart::Voter)
+        .map(|(id, it)| {
+            (id, MemberAddress { peer: it.peer_address.clone(), client: it.client_address.clone() })
+        })
+        .collect();
+    if voters.is_empty() || voters == configured {
+        return configured;
+    }
+
+    let are_founders = identity::cluster_id(&configured, token) == saved.header.identity.cluster;
+    let are_outdated = are_founders || (!configured.contains_key(&node) && voters.contains_key(&node));
+    let (taken, whose) = if are_outdated { (&voters, "backup") } else { (&configured, "settings") };
+
+    output::note(&format!(
+        "note: the backup has the masters {}, and the settings {}: the new cluster gets those of the {whose}, unless you give --members",
+        format_members(&voters),
+        format_members(&configured)
+    ));
+    taken.clone()
 }
 
 impl From<RestoreError> for Failure {

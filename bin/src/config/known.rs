@@ -95,11 +95,11 @@ impl Known {
         let common = |(node, address): (&NodeId, _)| self.members.get(node) == Some(address);
         if !members.iter().any(common) && !has_moved_to(files, members) {
             return Err(Failure::refused(format!(
-                "{place} is the data directory of another cluster: its cluster is {}, with the masters {known}, and the settings name \
+                "the masters have moved, or {place} is the data directory of another cluster: its cluster is {}, with the masters {known}, and the settings name \
                  none of these",
                 self.cluster
             ))
-            .with_next("choose another directory, or leave `members` as they were at the first start"));
+            .with_next("if the masters have moved to new addresses, see \"All addresses have changed\" in docs/recovery.md; otherwise choose another directory, or leave `members` as they were at the first start"));
         }
 
         Ok((*members != self.members).then(|| {

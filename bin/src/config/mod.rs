@@ -17,6 +17,7 @@ pub(crate) mod metastore;
 mod moved_modules;
 mod paths;
 pub(crate) mod pod;
+pub(crate) mod reachable;
 pub(crate) mod reader;
 pub(crate) mod server;
 mod task_users;

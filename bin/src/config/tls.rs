@@ -89,6 +89,11 @@ impl TlsSettings {
         Ok((tls, format!("master.{}", self.domain)))
     }
 
+    /// Whether a client that calls this host accepts the certificate.
+    pub(super) fn serves(&self, host: &str) -> Result<bool, Failure> {
+        Ok(Tls::load(self.files.clone())?.check_own_as_server(host).is_ok())
+    }
+
     /// The acceptors and connectors of a master. `clients` says how a client must prove who it is.
     pub(super) fn of_master(&self, clients: ClientAuth) -> Result<Security, Failure> {
         let (tls, masters) = self.load("master")?;

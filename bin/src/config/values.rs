@@ -193,6 +193,11 @@ pub(crate) fn parse_address(text: &str, any_port: bool) -> Result<String, String
     Ok(text.to_owned())
 }
 
+/// Whether an address is one like `0.0.0.0:7701`, at which a server can listen, and which nobody else can call.
+pub(crate) fn names_no_machine(address: &str) -> bool {
+    address.parse::<std::net::SocketAddr>().is_ok_and(|it| it.ip().to_canonical().is_unspecified())
+}
+
 /// Parses a comma-separated list of addresses, such as `127.0.0.1:7701,127.0.0.1:7711`.
 ///
 /// # Errors

@@ -1,0 +1,118 @@
+//! `quorate doctor`: what is wrong, and what to do about it.
+
+use super::Shared;
+use crate::{
+    cluster::Client,
+    failure::Failure,
+    output::{self, Format, harmless},
+};
+use clap::Args;
+use futures::future::join_all;
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, Severity},
+};
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "\
+Examples:
+  See whether anything is wrong:
+    quorate doctor
+
+  From cron, which then sends mail only if there is:
+    quorate doctor --quiet
+
+Exit codes:
+  0  nothing was found
+  1  something was found
+  2  wrong use
+  3  no master answers";
+
+/// Looks at the masters and at what they run.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct DoctorArgs {
+    /// Print nothing if all was looked at, and nothing was found
+    #[arg(long, short)]
+    quiet: bool,
+}
+
+impl DoctorArgs {
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let cluster = shared.cluster()?;
+        let mut examination = cluster.examine().await?;
+        let from_here = join_all(examination.masters.iter().map(|member| reach(&cluster, member))).await;
+        examination.findings.extend(from_here.into_iter().flatten());
+
+        let found = examination.findings.len();
+        if self.quiet && found == 0 && examination.unchecked.is_empty() {
+            return Ok(());
+        }
+
+        // The exit code must be right even if nobody reads the output.
+        let printed = if shared.output == Format::Json {
+            output::json(&to_json(&examination))
+        } else {
+            print(&examination)
+        };
+        match found {
+            0 => printed,
+            1 => Err(Failure::refused("one thing needs attention")),
+            _ => Err(Failure::refused(format!("{found} things need attention"))),
+        }
+    }
+}
+
+/// Calls a running master as a client would: at the address that the cluster names, and with that name in its certificate.
+async fn reach(cluster: &Client, pb::Member { id, client_address, .. }: &pb::Member) -> Option<v2::Finding> {
+    let why = match cluster.status(client_address).await {
+        Ok(status) if status.node == *id => return None,
+        Ok(status) => format!("master {} answers there", status.node),
+        Err(error) => error.to_string(),
+    };
+
+    let mut finding = v2::Finding::default();
+    finding.set_severity(Severity::Warning);
+    finding.kind = "client-address".into();
+    finding.cause =
+        format!("master {id} runs, and cannot be used from this machine at {client_address}: {why}");
+    finding.next = format!(
+        "if its certificate lacks that host, run `quorate certs issue certs master --renew --hosts LIST`; if the address is wrong, `quorate member update {id} --peer HOST:PORT --client HOST:PORT`"
+    );
+    Some(finding)
+}
+
+fn severity(finding: &v2::Finding) -> &'static str {
+    if finding.severity() == Severity::Warning { "warning" } else { "critical" }
+}
+
+fn to_json(examination: &v2::Examination) -> Value {
+    let findings = examination
+        .findings
+        .iter()
+        .map(|it| json!({ "kind": it.kind, "severity": severity(it), "cause": it.cause, "next": it.next }));
+    json!({ "findings": findings.collect::<Value>(), "unchecked": examination.unchecked, "spare_voters": examination.spare_voters })
+}
+
+fn print(examination: &v2::Examination) -> Result<(), Failure> {
+    for finding in &examination.findings {
+        output::line(&format!(
+            "{}: {}\n  next: {}",
+            severity(finding),
+            harmless(&finding.cause),
+            harmless(&finding.next)
+        ))?;
+    }
+    for unchecked in &examination.unchecked {
+        output::line(&format!("not checked: {}", harmless(unchecked)))?;
+    }
+
+    if examination.findings.is_empty() {
+        output::line(&format!(
+            "nothing was found; masters that may fail: {} of {}",
+            examination.spare_voters,
+            examination.masters.len()
+        ))?;
+    }
+    Ok(())
+}

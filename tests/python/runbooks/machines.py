@@ -21,8 +21,8 @@ from programs import DOCS, PROGRAM
 INSTALL = (DOCS / "install.md").read_text()
 PAGES = " ".join(" ".join((DOCS / f"{page}.md").read_text().split()) for page in ("operations", "recovery", "security"))
 SERVER, AGENT = re.findall(r"```toml\n(.*?)```", INSTALL, re.DOTALL)
-# The machines of the page, and one more. The tests have a network of their own, in which these are on loopback.
-ADDRESSES = [f"10.0.0.{node}" for node in range(1, 5)]
+# The machines of the page, and three more. The tests have a network of their own, in which these are on loopback.
+ADDRESSES = [f"10.0.0.{node}" for node in range(1, 7)]
 # The defaults of the timing suit machines that do nothing else.
 PATIENT = '[timing]\nelection_min = "1s"\nelection_max = "1500ms"\ndisk_stall = "1400ms"\n[disk]\nreserve = 0\n'
 
@@ -126,6 +126,23 @@ class Installed(Cluster):
         """Runs a command that a runbook has, word for word."""
         assert line in PAGES, line
         return self(line)
+
+    def join(self, node: int, name: str = "", host: str = "") -> Machine:
+        """Adds a master as a learner, and starts it."""
+        host = host or f"10.0.0.{node}"
+        member = self.json("member list")["members"][0]["client_address"]
+        self(f"member add {node} --peer {host}:7702 --client {host}:7701")
+
+        machine = self.machines[node] = self.machine(node, name)
+        machine.edit(f"node = {node}", f'node = {node}\njoin = "{member}"')
+        machine.start()
+        return machine
+
+    def renew(self, hosts: list[str]) -> str:
+        return self(f"certs issue certs master --renew --hosts {','.join(hosts)}")
+
+    def ask_at(self, hosts: list[str]) -> None:
+        self.environment.append("QUORATE_ENDPOINTS=" + ",".join(f"{host}:7701" for host in hosts))
 
     def promote(self, line: str) -> None:
         assert line in PAGES, line

@@ -14,6 +14,7 @@ def test_status_says_at_once_who_is_missing_before_the_cluster_has_begun() -> No
 
 def test_a_master_is_added_put_in_the_place_of_another_and_removed() -> None:
     with installed() as cluster:
+        cluster.as_written("certs issue certs master --renew --hosts 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4")
         assert "--tls-cert" in cluster.as_written("member add 4 --peer 10.0.0.4:7702 --client 10.0.0.4:7701")
         new = cluster.machine(4)
         new.edit("node = 4", 'node = 4\njoin = "10.0.0.1:7701"')

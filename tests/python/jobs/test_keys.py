@@ -61,11 +61,14 @@ def test_each_key_has_a_test() -> None:
     keys |= set(keys_in('{"zzzzzz": 1}')) - set(tables)
 
     # test_tasks.py and test_services.py have secrets and the inherited environment, test_engine.py the config of
-    # a job type, and test_containers.py the keys of an image.
+    # a job type, test_containers.py the keys of an image, and test_staying_up.py what keeps a service up.
     elsewhere = {
         "image",
         "entrypoint",
         "pull",
+        "shared_memory",
+        "disconnect",
+        "update.order",
         "inherit_environment",
         "config",
         "config_base64",

@@ -11,7 +11,7 @@ use quorate_core::{
     types::{ExecutorId, JobId},
 };
 use quorate_proto::{v1 as pb, v2};
-use tonic::Status;
+use tonic::{Code, Status};
 
 pub(super) async fn examine(findings: &mut Findings, api: &Api) {
     let outcomes = [
@@ -24,6 +24,9 @@ pub(super) async fn examine(findings: &mut Findings, api: &Api) {
     for (what, outcome) in outcomes {
         match outcome {
             Some(Ok(())) => {}
+            Some(Err(status)) if status.code() == Code::PermissionDenied => {
+                findings.skip(what, "that needs the right to read all of them")
+            }
             Some(Err(status)) => findings.skip(what, &describe(&status)),
             None => findings.skip(what, "no answer in time"),
         }

@@ -202,6 +202,12 @@ impl Machine {
                 let command =
                     AddedCommand::know_executor(ExecutorId(executor), Incarnation(incarnation), beat.level);
                 self.propose(command, None);
+                if !beat.images.is_empty() {
+                    self.propose(
+                        AddedCommand::report_images(ExecutorId(executor), beat.images.clone()),
+                        None,
+                    );
+                }
             }
             Some(Added::WorkerHeartbeat(beat)) => {
                 self.heard = beat.clone();

@@ -162,6 +162,12 @@ impl AddedCommand {
         Self::KnowExecutor { executor, incarnation, level }
     }
 
+    /// A [`ReportImages`](Self::ReportImages), for a driver that has no leader to make it.
+    #[must_use]
+    pub fn report_images(executor: ExecutorId, reports: Vec<v2::ImageReport>) -> Self {
+        Self::ReportImages { executor, reports }
+    }
+
     /// Adds to a skip what the leader has heard from the subtask's worker. Other commands stay as they are.
     pub fn set_report(&mut self, heard: Option<pb::UnitReport>, heard_progress: Option<v2::Progress>) {
         if let Self::Skip { report, progress, .. } = self {

@@ -62,6 +62,9 @@ const fn is_new(index: usize) -> bool {
 fn agent_of(index: usize, run: u64, now: Now) -> Agent {
     let mut labels = offer::labels(&[pb::Amount { name: offer::CPU.to_owned(), amount: 2_000 }]);
     labels.push(pb::Pair { name: "zone".to_owned(), value: ["a", "b"][index].to_owned() });
+    labels.extend(
+        is_new(index).then(|| pb::Pair { name: offer::CONTAINERS.to_owned(), value: "podman".to_owned() }),
+    );
     labels.sort_by(|one, other| one.name.cmp(&other.name));
 
     let config = AgentConfig {
@@ -192,8 +195,12 @@ impl World {
             FullAgentOutput::Start { attempt, specification, deadline, .. } => {
                 self.start_attempt(index, attempt, &specification, deadline);
             }
-            // A pull may take for ever.
-            FullAgentOutput::Fetch { .. } => {}
+            FullAgentOutput::Fetch { attempt, order, .. } => {
+                self.step_executor(
+                    index,
+                    FullAgentInput::Fetched { attempt, order, digest: Ok(format!("sha256:{order:064x}")) },
+                );
+            }
             other => unreachable!("this driver does not carry out {other:?}"),
         }
     }

@@ -1,7 +1,7 @@
 //! The requests of `quorate.v2`.
 
 use super::{Variant, jobs, sources};
-use quorate_core::{level::V2_LEVEL, state::State};
+use quorate_core::{level::V2_LEVEL, state::State, types::ExecutorId};
 use quorate_proto::{v1 as pb, v2};
 
 /// The name that seeds use for a kind of request, and how it is made.
@@ -13,6 +13,7 @@ pub(super) const KINDS: &[Kind] = &[
     ("name-level", |state, it| heartbeat(state, it).into()),
     ("worker-progress", |state, it| worker_heartbeat(state, it).into()),
     ("skip", |_, it| skip(it).into()),
+    ("apply-image", |_, it| apply_image(it).into()),
 ];
 
 /// Where subtasks pause.
@@ -45,6 +46,19 @@ fn apply(variant: &mut Variant) -> v2::ApplyJobRequest {
     request
 }
 
+/// A service in a container, which may start first.
+fn apply_image(variant: &mut Variant) -> v2::ApplyJobRequest {
+    let mut request = v2::ApplyJobRequest::default();
+    request.id = variant.name();
+
+    let mut definition = v2::JobDefinition::default();
+    definition.set_type(v2::JobType::Service);
+    definition.container.get_or_insert_default().image = variant.name();
+    definition.update.get_or_insert_default().start_first = variant.flag();
+    request.definition = Some(definition);
+    request
+}
+
 fn plan(variant: &mut Variant) -> v2::PlanJobRequest {
     let mut request = v2::PlanJobRequest::default();
     request.id = variant.name();
@@ -52,13 +66,20 @@ fn plan(variant: &mut Variant) -> v2::PlanJobRequest {
     request
 }
 
-/// An executor says which options of jobs it knows.
+/// An executor says which options of jobs it knows, and which images it has.
 fn heartbeat(state: &State, variant: &mut Variant) -> v2::HeartbeatRequest {
     let pb::Executor { id, incarnation, .. } = jobs::executor(state, variant);
 
     let mut request = v2::HeartbeatRequest::default();
     request.released = Some(pb::HeartbeatRequest { executor: id, incarnation, ..Default::default() });
     request.level = variant.among([V2_LEVEL, V2_LEVEL - 1, 0, u32::MAX]);
+
+    for desired in state.desired(ExecutorId(id), &[]) {
+        let mut report = v2::ImageReport::default();
+        report.attempt = desired.attempt;
+        report.digest = format!("sha256:{id:064x}");
+        request.images.push(report);
+    }
     request
 }
 

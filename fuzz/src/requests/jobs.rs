@@ -99,6 +99,7 @@ fn registration(variant: &mut Variant) -> pb::RegisterExecutorRequest {
     let name = variant.name();
     let mut labels = offer::labels(&[pb::Amount { name: offer::CPU.into(), amount: 2_000 }]);
     labels.push(pb::Pair { name: "zone".into(), value: name.clone() });
+    labels.push(pb::Pair { name: offer::CONTAINERS.into(), value: "podman".into() });
 
     pb::RegisterExecutorRequest {
         address: format!("{name}:1"),

@@ -58,7 +58,7 @@ def test_a_halted_change_goes_back_to_a_chosen_version(tab: Tab, cluster: Backen
         serve(cluster, "web", f"echo version {version}; sleep 600", *policy)
         tab.go("jobs/web")
         expect(tab.rows("Tasks", "online").locator("[data-title=Version]")).to_have_text([str(version)] * 2)
-        expect(tab.main.locator(".facts .badge")).to_have_text("running")
+        expect(tab.main.locator(".facts .badge")).to_have_text(["running", "healthy"])
 
     serve(cluster, "web", "echo cannot read web.conf; exit 3", *policy)
     tab.shows("halted", "version 3 has failed", "next try in")

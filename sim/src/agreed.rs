@@ -37,3 +37,6 @@ pub(crate) const DATABASE_CONFIGS: [&str; 2] = [
 pub(crate) const SERVICES: [&str; 2] = ["web", "api"];
 /// The ids of their jobs with a JobMaster.
 pub(crate) const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
+
+/// The batch job that fills the cluster of a website.
+pub(crate) const BACKLOG: &str = "backlog";

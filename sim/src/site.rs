@@ -1,6 +1,7 @@
 //! A website in a full cluster: one service that must stay up, and a backlog of batch tasks that takes all other room.
 
 use crate::{
+    agreed::BACKLOG,
     draw::again,
     plan::{Site, SiteStep},
     wire::Request,
@@ -8,7 +9,6 @@ use crate::{
 use quorate_proto::{v1 as pb, v2};
 
 pub(crate) const SERVICE: &str = "site";
-pub(crate) const BACKLOG: &str = "backlog";
 /// The variable that says how long a process takes to start, in milliseconds.
 const START: &str = "START_MS";
 /// The name of images that no registry has.

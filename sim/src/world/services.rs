@@ -1,12 +1,7 @@
 //! What keeps services up on a machine, and what gets in the way: restarts in place, images, and processes that fail.
 
 use super::World;
-use crate::{
-    event::Event,
-    oracle::AddedRule,
-    plan::ActionKind,
-    site::{BACKLOG, MISSING_IMAGE},
-};
+use crate::{agreed::BACKLOG, event::Event, oracle::AddedRule, plan::ActionKind, site::MISSING_IMAGE};
 use quorate_core::{
     agent::{Agent, FullAgentInput, ProcessEvent},
     types::{AttemptId, Time},

@@ -5,8 +5,9 @@ use super::{
     placement::{Contender, held, suits},
 };
 use crate::{
+    agreed::BACKLOG,
     oracle::{AddedRule, Ledger},
-    site::{BACKLOG, SERVICE},
+    site::SERVICE,
 };
 use quorate_core::{
     offer::SLOTS,

@@ -1,9 +1,12 @@
 //! A website in a full cluster, through changes, drains, upgrades and the absence of its masters.
 
 use super::stage::{READY_MS, Stage};
-use crate::plan::{
-    FaultKind, Look, Operation,
-    action::{Action, ActionKind, Site, SiteStep},
+use crate::{
+    agreed::BACKLOG,
+    plan::{
+        FaultKind, Look, Operation,
+        action::{Action, ActionKind, Site, SiteStep},
+    },
 };
 
 const LEASE_MS: u64 = 800;
@@ -27,7 +30,7 @@ fn begin(stage: &mut Stage, site: Site) {
     deploy(stage, READY_MS, site, SiteStep::Good);
     deploy(stage, READY_MS + 100, site, SiteStep::Backlog);
     let end_ms = stage.plan.duration_ms;
-    stage.ask(0, end_ms, Operation::Cancel { id: crate::site::BACKLOG.into(), timeout_ms: 500 });
+    stage.ask(0, end_ms, Operation::Cancel { id: BACKLOG.into(), timeout_ms: 500 });
 
     for at_ms in stage.times(500, 2_500) {
         let kind = ActionKind::Upgrade { executor: stage.executor() };
@@ -160,5 +163,12 @@ pub(super) fn runs_on(stage: &mut Stage) {
         changes(stage, site, 6_000);
         drains(stage, 5_000);
         crashes(stage, 5_000);
+    }
+
+    // No wall clock may shorten `replace_after`.
+    if stage.in_turn(&[false, false, false, true]) {
+        for master in stage.masters() {
+            stage.throughout(FaultKind::WallResync { master, by_ms: 2_000, period_ms: 700 });
+        }
     }
 }

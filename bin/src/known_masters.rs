@@ -26,7 +26,7 @@ pub(crate) fn recall(client: &Client, directory: &Path) {
         Ok((endpoints, members)) if endpoints == client.endpoints() => client.fall_back_on(members),
         Ok(_) => {}
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "only the endpoints of the settings are asked")
+            tracing::warn!(path = %path.display(), %error, "only the endpoints of the settings are asked");
         }
     }
 }

@@ -103,7 +103,7 @@ async fn hangup() {
             );
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Resolves at SIGINT or SIGTERM. Must be polled within a runtime.

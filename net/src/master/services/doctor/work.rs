@@ -25,7 +25,7 @@ pub(super) async fn examine(findings: &mut Findings, api: &Api) {
         match outcome {
             Some(Ok(())) => {}
             Some(Err(status)) if status.code() == Code::PermissionDenied => {
-                findings.skip(what, "that needs the right to read all of them")
+                findings.skip(what, "that needs the right to read all of them");
             }
             Some(Err(status)) => findings.skip(what, &describe(&status)),
             None => findings.skip(what, "no answer in time"),

@@ -145,6 +145,7 @@ impl Agent {
 
     /// Sends a heartbeat, if it is time for one.
     pub(super) fn heartbeat(&mut self, now: Time) {
+        let restarts_locally = self.restarts_locally();
         let Stage::Serving(serving) = &mut self.stage else { return };
         if serving.heartbeat_due(&self.config) > now {
             return;
@@ -161,7 +162,11 @@ impl Agent {
             executor: serving.executor.0,
             incarnation: serving.incarnation.0,
             sequence: sent.sequence,
-            reports: self.attempts.reports(),
+            reports: if restarts_locally {
+                self.attempts.reports_while_cut_off()
+            } else {
+                self.attempts.reports()
+            },
         };
 
         let key = if self.takes_tails {
@@ -192,6 +197,7 @@ impl Agent {
         match reply.and_then(|reply| reply.body) {
             Some(client_reply::Body::Heartbeat(reply)) if reply.sequence == sent.sequence => {
                 let was_cut_off = serving.is_cut_off();
+                serving.changed |= was_cut_off;
                 let from = sent.at;
                 if let Some(deadline) = serving.acknowledged(from) {
                     self.outputs.push_back(AgentOutput::Extend { deadline }.into());

@@ -7,6 +7,7 @@ use crate::{
     types::{AttemptId, Time},
 };
 use core::time::Duration;
+use quorate_proto::v1 as pb;
 
 /// How often an attempt has failed here, and when it may start again.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,6 +46,23 @@ impl Attempts {
         for id in Vec::from_iter(leased.map(|(id, _)| id.clone())) {
             self.kill(&id, outputs);
         }
+    }
+
+    /// The reports of an executor that is cut off. They leave out the failures that it mends itself: a heartbeat may arrive after the
+    /// restart, and the masters would then replace a healthy process.
+    pub(in crate::agent) fn reports_while_cut_off(&self) -> Vec<pb::AttemptReport> {
+        let report = |(id, attempt): (&AttemptId, &Attempt)| {
+            let report = attempt.report(id);
+            if !attempt.runs_on() || attempt.is_healthy() {
+                return report;
+            }
+            pb::AttemptReport {
+                attempt: report.attempt,
+                phase: pb::AttemptPhase::Starting.into(),
+                ..Default::default()
+            }
+        };
+        self.all.iter().map(report).collect()
     }
 
     /// Stops the attempts that were started again, and are not healthy yet. The masters would count them as online.

@@ -33,6 +33,15 @@ pub(super) fn open(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId) {
     txn.put(key, ReservationKind::Claim.reserving(room));
 }
 
+/// Gives up the claims whose tasks no longer wait, so that nobody is preempted for what those lack.
+pub(super) fn release_void(txn: &mut Txn<'_>) {
+    for key in affected(txn) {
+        if grown(txn.tables(), &key).is_none() {
+            reservations::release(txn, &key);
+        }
+    }
+}
+
 /// How much of a resource the claims of these tasks still lack together.
 pub(super) fn outstanding<'a>(
     tables: &Tables,

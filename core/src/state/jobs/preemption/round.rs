@@ -5,6 +5,7 @@ use super::{
     victims::{self, Victim},
 };
 use crate::{
+    level::V2_LEVEL,
     limits::{CLAIMS, PLACEMENT_TIES, PREEMPTION_DELAY_MS, PREEMPTION_SCAN, SEARCHED_PLACEMENTS, piece},
     mark::{self, CoverageMark},
     state::{
@@ -50,6 +51,9 @@ pub(crate) fn run_if_due(txn: &mut Txn<'_>) {
         return;
     }
     txn.delete::<pb::PreemptionRound>(&());
+    if txn.level() >= V2_LEVEL {
+        claims::release_void(txn);
+    }
 
     // The scans read this clone while the entry writes.
     let before = txn.tables().clone();

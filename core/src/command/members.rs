@@ -52,9 +52,20 @@ fn prioritized(wanted: &pb::MemberPriority) -> Checked<u64> {
     Ok(wanted.id)
 }
 
+/// Checks that others could connect to an address. One that they cannot even read keeps every new master from joining.
+fn dialable(field: &str, text: &str) -> Checked<()> {
+    address(field, text)?;
+    if text.contains(['/', ',', '=', '@']) || text.contains(char::is_whitespace) {
+        return Err(invalid(format!(
+            "{field} is {text:?}: it must be one host:port, without a scheme or a path"
+        )));
+    }
+    Ok(())
+}
+
 /// Checks a member's addresses, and returns the member's id.
 fn addressed(field: &str, member: &pb::AddMember) -> Checked<u64> {
-    address(&format!("{field}.peer_address"), &member.peer_address)?;
-    address(&format!("{field}.client_address"), &member.client_address)?;
+    dialable(&format!("{field}.peer_address"), &member.peer_address)?;
+    dialable(&format!("{field}.client_address"), &member.client_address)?;
     Ok(member.id)
 }

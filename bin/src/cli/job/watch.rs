@@ -7,7 +7,13 @@ use crate::{
 };
 use futures::StreamExt as _;
 use quorate_proto::v1 as pb;
-use std::io::{IsTerminal as _, Write as _};
+use std::{
+    io::{IsTerminal as _, Write as _},
+    time::Duration,
+};
+
+/// After so long in which all tasks wait, the watch says why.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Prints each change of a job until it has ended.
 ///
@@ -38,9 +44,22 @@ pub(super) async fn until_ended(
 ) -> Result<pb::JobStatus, Failure> {
     let mut changes = cluster.watch_job(&id);
     let mut line = Line::new(format);
+    let mut is_unexplained = false;
 
-    while let Some(status) = changes.next().await {
+    loop {
+        let status = tokio::select! {
+            next = changes.next() => next,
+            () = tokio::time::sleep(EXPLAIN_AFTER), if is_unexplained => {
+                is_unexplained = false;
+                line.explain(cluster, &id).await;
+                continue;
+            }
+        };
+        let Some(status) = status else { break };
         let status = status.inspect_err(|_| line.end())?;
+
+        is_unexplained = format == Format::Table
+            && status.counts.is_some_and(|it| it.pending > 0 && it.online + it.assigned == 0);
         line.show(&status)?;
         if status.job.as_ref().is_some_and(|job| records::is_terminal(job.state)) {
             line.end();
@@ -110,6 +129,17 @@ impl Line {
         }
         self.shown = text;
         Ok(())
+    }
+
+    /// Says why the job's tasks wait, if the cluster can tell.
+    async fn explain(&mut self, cluster: &Client, id: &str) {
+        let request = pb::GetJobRequest { id: id.to_owned(), tasks: true, ..Default::default() };
+        let Ok(status) = cluster.call(request).await else { return };
+        let Some(waiting) = status.waiting.first() else { return };
+
+        self.end();
+        self.shown.clear();
+        output::note(&output::harmless(&format!("it waits: {}", waiting.reason)));
     }
 
     fn end(&self) {

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 48] = [
+const FILES: [&str; 50] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -44,6 +44,8 @@ const FILES: [&str; 48] = [
     "proto/quorate/v2/jobs.proto",
     "proto/quorate/v2/services.proto",
     "proto/quorate/v2/doctor.proto",
+    "proto/quorate/v2/backups.proto",
+    "proto/quorate/v2/logins.proto",
     "proto/quorate/v2/sources.proto",
     "proto/quorate/v2/channels.proto",
     "proto/quorate/v2/places.proto",

@@ -71,7 +71,7 @@ fn of_catalog_request(request: Option<Added>) -> Ask {
             | Added::DeleteSegment(v2::DeleteSegmentRequest { request_id, .. }),
         ) => pb::ConfigureRequest { request_id, ..Default::default() }.into(),
         // The same without a session.
-        Some(Added::ReportCopies(_) | Added::ForgetGarbage(_)) => {
+        Some(Added::ReportCopies(_) | Added::ForgetGarbage(_) | Added::NoteBackup(_)) => {
             pb::ReportStatisticsRequest::default().into()
         }
         // A linearizable read, whose answer has no released body.
@@ -174,6 +174,7 @@ fn of_command(command: &AddedCommand) -> Command {
         AddedCommand::Catalog { request, at, .. } => {
             Command::Catalog { request: Box::new(of_request(request)), at: *at }
         }
+        AddedCommand::NoteBackup => Command::ForgetJobs { jobs: Vec::new() },
         AddedCommand::PublishTicks { .. } => Command::RaiseTimestampBound { until_ms: 0 },
         AddedCommand::TendCatalog | AddedCommand::PlaceSegments => Command::CleanCatalog,
         other => unreachable!("no oracle knows the command {other:?}"),

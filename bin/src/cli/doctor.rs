@@ -3,6 +3,7 @@
 use super::Shared;
 use crate::{
     cluster::Client,
+    config::values::parse_duration,
     failure::Failure,
     output::{self, Format, harmless},
 };
@@ -13,6 +14,7 @@ use quorate_proto::{
     v2::{self, Severity},
 };
 use serde_json::{Value, json};
+use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -35,12 +37,19 @@ pub(super) struct DoctorArgs {
     /// Print nothing if all was looked at, and nothing was found
     #[arg(long, short)]
     quiet: bool,
+    /// How old the last backup may be [default: 192h, which are 8 days]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    backup_within: Option<Duration>,
 }
 
 impl DoctorArgs {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let mut request = v2::ExamineRequest::default();
+        request.backup_within_ms =
+            self.backup_within.map_or(0, |it| it.as_millis().clamp(1, u64::MAX.into()) as u64);
+
         let cluster = shared.cluster()?;
-        let mut examination = cluster.examine().await?;
+        let mut examination = cluster.examine(request).await?;
         let from_here = join_all(examination.masters.iter().map(|member| reach(&cluster, member))).await;
         examination.findings.extend(from_here.into_iter().flatten());
 

@@ -141,14 +141,15 @@ impl ExecutorCommand {
 
 /// The id of the executor that the user has named.
 async fn id_of(cluster: &Client, wanted: &Wanted, format: Format) -> Result<u64, Failure> {
-    let (present, away) = match (present_and_away(cluster).await, wanted) {
+    let Listing { present, away, lost } = match (listing(cluster).await, wanted) {
         // An id needs no list, so it is for the command's own request to be refused.
         (Err(failure), Wanted::Id(id)) if failure.kind == Kind::Refused => return Ok(*id),
         (listed, _) => listed?,
     };
 
     let present = present.into_iter().filter_map(|status| status.executor).map(Known::from);
-    let known: Vec<Known> = present.chain(away.into_iter().map(Known::from)).collect();
+    let mut known: Vec<Known> = present.chain(away.into_iter().map(Known::from)).collect();
+    Known::add_lost(&mut known, lost);
     let (id, note) = wanted.find(&known)?;
 
     if let (Some(note), Format::Table) = (note, format) {
@@ -249,33 +250,40 @@ async fn drain_blockers(cluster: &Client, status: &pb::ExecutorStatus, format: F
 /// # Errors
 /// An error of the cluster.
 pub(crate) async fn all(cluster: &Client) -> Result<Vec<pb::ExecutorStatus>, Failure> {
-    Ok(present_and_away(cluster).await?.0)
+    Ok(listing(cluster).await?.present)
 }
 
-/// All registered executors, and the absent ones that an operator has drained or removed.
-async fn present_and_away(
-    cluster: &Client,
-) -> Result<(Vec<pb::ExecutorStatus>, Vec<pb::DrainedExecutor>), Failure> {
+/// All executors that the cluster knows.
+struct Listing {
+    present: Vec<pb::ExecutorStatus>,
+    /// The absent ones that an operator has drained or removed.
+    away: Vec<pb::DrainedExecutor>,
+    lost: Vec<v2::LostExecutor>,
+}
+
+async fn listing(cluster: &Client) -> Result<Listing, Failure> {
     let mut executors: Vec<pb::ExecutorStatus> = Vec::new();
     loop {
         let last =
             executors.last().and_then(|status| status.executor.as_ref()).map_or(0, |executor| executor.id);
-        let reply = cluster.call(pb::ListExecutorsRequest { after: last, limit: PAGE }).await?;
+        let (reply, tail) =
+            cluster::call_with_tail(cluster, pb::ListExecutorsRequest { after: last, limit: PAGE }).await?;
 
         let empty = reply.executors.is_empty();
         executors.extend(reply.executors);
         if empty || !reply.more {
-            return Ok((executors, reply.drained));
+            return Ok(Listing { present: executors, away: reply.drained, lost: tail.lost });
         }
     }
 }
 
 async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
-    let (executors, away) = present_and_away(cluster).await?;
+    let Listing { present: executors, away, lost } = listing(cluster).await?;
     if format == Format::Json {
         return output::json(&json!({
             "executors": executors.iter().map(records::executor).collect::<Vec<Value>>(),
             "away": away.iter().map(records::away).collect::<Vec<Value>>(),
+            "lost": lost.iter().map(records::lost).collect::<Vec<Value>>(),
         }));
     }
 
@@ -301,19 +309,15 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
         ]);
     }
 
+    let mut absent = |id: u64, name: String, address: String, state: &str| {
+        table.row([&id.to_string(), &name, &address, "-", "-", "-", state, "-"].map(str::to_owned));
+    };
     for away in away {
         let state = if away.drain() == pb::ExecutorDrain::Leaving { "removed" } else { "away, drained" };
-        let none = || "-".to_owned();
-        table.row([
-            away.executor.to_string(),
-            away.name,
-            away.address,
-            none(),
-            none(),
-            none(),
-            state.to_owned(),
-            none(),
-        ]);
+        absent(away.executor, away.name, away.address, state);
+    }
+    for lost in lost {
+        absent(lost.executor, lost.name, lost.address, "lost");
     }
     table.print()
 }

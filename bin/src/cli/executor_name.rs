@@ -1,7 +1,7 @@
 //! Finds the executor that a user means. An id changes whenever its executor registers again, and a name does not.
 
 use crate::{failure::Failure, output};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::str::FromStr;
 
 /// Marks a name that would be read as an id.
@@ -54,6 +54,14 @@ impl From<pb::DrainedExecutor> for Known {
 }
 
 impl Known {
+    /// Adds the lost executors. A name that another one has goes on meaning that one.
+    pub(super) fn add_lost(known: &mut Vec<Self>, mut lost: Vec<v2::LostExecutor>) {
+        lost.retain(|lost| known.iter().all(|other| other.name != lost.name));
+        for v2::LostExecutor { executor, name, address, directory, .. } in lost {
+            known.push(pb::DrainedExecutor { executor, name, address, directory, drain: 0 }.into());
+        }
+    }
+
     /// Whether this is a later registration of the same executor. The earlier one stays until its lease ends.
     fn succeeds(&self, earlier: &Self) -> bool {
         let is_same = match (self.directory, earlier.directory) {

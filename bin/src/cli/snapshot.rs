@@ -45,6 +45,8 @@ Examples:
     quorate snapshot restore backup.snapshot --node 1 --members 1=127.0.0.1:7702/127.0.0.1:7701 --data-dir ./new-1
     quorate server --node 1 --members 1=127.0.0.1:7702/127.0.0.1:7701 --data-dir ./new-1";
 
+const STALE: &str = "stale: no majority has confirmed it, so it may lack acknowledged changes";
+
 /// What can be done with snapshots.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
@@ -69,6 +71,9 @@ pub(super) struct SaveArgs {
     /// Replace the file if it is there
     #[arg(long)]
     overwrite: bool,
+    /// Without a majority: take what one master has. It may lack acknowledged changes, and the file says so
+    #[arg(long)]
+    stale: bool,
 }
 
 /// Which file.
@@ -128,14 +133,16 @@ impl From<SavedError> for Failure {
 
 impl SaveArgs {
     async fn run(self, shared: &Shared) -> Result<(), Failure> {
-        let Self { file, overwrite } = self;
+        let Self { file, overwrite, stale } = self;
         let stream = snapshot_file::stream(&file)?;
         if stream.is_none() && !overwrite && file.exists() {
             return Err(Failure::refused(format!("{} is there already", file.display()))
                 .with_next("choose another name, or give --overwrite"));
         }
 
-        let parts = shared.cluster()?.save_snapshot().await?;
+        let cluster = shared.cluster()?;
+        let parts =
+            if stale { cluster.save_stale_snapshot().await? } else { cluster.save_snapshot().await? };
         let checked = match stream {
             Some(mut out) => snapshot_file::copy(parts, &mut *out, &file).await?,
             None => snapshot_file::save(parts, &file, overwrite).await?,
@@ -156,7 +163,11 @@ impl StatusArgs {
     }
 }
 
-fn describe(file: &Path, (Saved { header, state }, size): &Checked, format: Format) -> String {
+fn describe(
+    file: &Path,
+    Checked { saved: Saved { header, state }, size, label }: &Checked,
+    format: Format,
+) -> String {
     let members = state.members().map(|members| members.record().members).unwrap_or_default();
     let (executors, jobs, keys) = state.sizes();
     let (sessions, tasks) = state.sessions_and_tasks();
@@ -166,6 +177,7 @@ fn describe(file: &Path, (Saved { header, state }, size): &Checked, format: Form
     let at = header.at;
     let revision = state.revision().0;
     let hash = format!("{:032x}", state.hash().0);
+    let is_stale = label.is_some_and(|it| it.is_stale);
 
     if format == Format::Json {
         let member = |it: &pb::MemberRecord| {
@@ -180,7 +192,7 @@ fn describe(file: &Path, (Saved { header, state }, size): &Checked, format: Form
             "cluster": records::hex(identity.cluster.0), "node": identity.node.0, "index": at.index.0,
             "term": at.term.0, "revision": revision, "hash": hash, "bytes": size, "members": members,
             "keys": keys, "jobs": jobs, "tasks": tasks, "executors": executors, "leases": leases,
-            "sessions": sessions, "alarms": alarms,
+            "sessions": sessions, "alarms": alarms, "saved_wall_ms": label.map(|it| it.wall_ms), "stale": is_stale,
         });
         return format!("{value:#}");
     }
@@ -189,14 +201,15 @@ fn describe(file: &Path, (Saved { header, state }, size): &Checked, format: Form
         format!("{} ({}, {}/{})", it.id, records::part(it.part()), it.peer_address, it.client_address)
     };
     let members: Vec<String> = members.iter().map(member).collect();
+    let date = label.map_or_else(String::new, |it| format!(" at {}", output::time::utc(it.wall_ms)));
     let lines = [
         format!("{}: {size} bytes, format {}, state hash {hash}", file.display(), identity.format),
-        format!("cluster {}, written by node {}", records::hex(identity.cluster.0), identity.node),
+        format!("cluster {}, written by node {}{date}", records::hex(identity.cluster.0), identity.node),
         format!("index {}, term {}, revision {revision}", at.index, at.term),
         format!("{keys} keys, {jobs} jobs with {tasks} tasks, {executors} executors"),
         format!("{sessions} sessions, {leases} leases, {alarms} alarms"),
         format!("members: {}", if members.is_empty() { "none".to_owned() } else { members.join(", ") }),
-        "whole".to_owned(),
+        if is_stale { format!("whole, but {STALE}") } else { "whole".to_owned() },
     ];
     lines.join("\n")
 }
@@ -256,7 +269,11 @@ impl RestoreArgs {
 
         let token = layer.read("cluster_token", String::new(), |text| Ok(text.to_owned()))?;
         let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
-        let (saved, _) = snapshot_file::read(&self.file, Purpose::Restore)?;
+        let Checked { saved, label, .. } = snapshot_file::read(&self.file, Purpose::Restore)?;
+        if label.is_some_and(|it| it.is_stale) {
+            output::note(&format!("note: the backup is {STALE}"));
+        }
+
         let keys = saved.state.sizes().2;
         let from = saved.header.identity.cluster;
         let members = if is_meant { members } else { newest_members(members, &saved, node, &token) };
@@ -335,7 +352,8 @@ fn require_member(layer: &Layer, members: &Members, node: NodeId) -> Result<(), 
     Ok(())
 }
 
-/// The voters of a backup, if the settings have the old cluster's founders or lack this master. Otherwise those of the settings.
+/// The voters of a backup, if the settings have the old cluster's founders, name a master that it has removed, or lack this one.
+/// Otherwise those of the settings.
 fn newest_members(configured: Members, saved: &Saved, node: NodeId, token: &str) -> Members {
     let records = saved.state.members().into_iter().flat_map(|members| members.iter());
     let voters: Members = records
@@ -349,7 +367,18 @@ fn newest_members(configured: Members, saved: &Saved, node: NodeId, token: &str)
     }
 
     let are_founders = identity::cluster_id(&configured, token) == saved.header.identity.cluster;
-    let are_outdated = are_founders || (!configured.contains_key(&node) && voters.contains_key(&node));
+
+    // The id of a cluster that was itself restored does not follow from its founders.
+    let removed = saved.state.members().map(|members| members.record().former).unwrap_or_default();
+    let name_removed = removed
+        .iter()
+        .map(|it| NodeId(it.id))
+        .any(|id| configured.contains_key(&id) && !voters.contains_key(&id));
+    let are_outdated = are_founders
+        || match configured.get(&node) {
+            Some(own) => name_removed && voters.get(&node) == Some(own),
+            None => voters.contains_key(&node),
+        };
     let (taken, whose) = if are_outdated { (&voters, "backup") } else { (&configured, "settings") };
 
     output::note(&format!(

@@ -6,7 +6,7 @@ use crate::{
         storage::{
             DiskError,
             etcd_backup::{self, EtcdBackup, SIGNATURE_BYTES, Source, begins_as_database},
-            frames::begins_as_snapshot,
+            frames::{BackupLabel, begins_as_snapshot},
             saved::{Saved, SavedError, check_saved, read_saved, read_saved_file},
         },
     },
@@ -19,7 +19,7 @@ use std::{
     fmt::Display,
     fs::{self, File},
     io::{self, IsTerminal as _, Read, Write},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{FileExt, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::mpsc::{Receiver, sync_channel},
     thread,
@@ -33,8 +33,12 @@ const LINKS: usize = 40;
 /// The most parts that wait for the thread that checks them.
 const PARTS: usize = 4;
 
-/// A snapshot that was read completely, and its size.
-pub(super) type Checked = (Saved, u64);
+/// A snapshot that was read completely.
+pub(super) struct Checked {
+    pub(super) saved: Saved,
+    pub(super) size: u64,
+    pub(super) label: Option<BackupLabel>,
+}
 
 /// Why a snapshot is read. A stream cannot be read again, so its values stay in memory if they are needed.
 #[derive(Clone, Copy, Debug)]
@@ -234,7 +238,15 @@ pub(super) fn read(path: &Path, purpose: Purpose) -> Result<Checked, Failure> {
             source.read_to_end(&mut bytes).map_err(failed)?;
             read_database(&name, &bytes)
         }
-        (false, Some(file)) => Ok((read_saved_file(path)?, file.size().map_err(failed)?)),
+        (false, Some(file)) => {
+            let saved = read_saved_file(path)?;
+            let size = file.size().map_err(failed)?;
+
+            let mut end = [0; BackupLabel::BYTES];
+            FileExt::read_exact_at(file, &mut end, size.saturating_sub(BackupLabel::BYTES as u64))
+                .map_err(failed)?;
+            Ok(Checked { saved, size, label: BackupLabel::at_end(&end) })
+        }
         (false, None) => Ok(read_stream(&name, Read::chain(&bytes[..], source), purpose)?),
     }
 }
@@ -246,7 +258,7 @@ fn read_database(name: &str, source: &dyn Source) -> Result<Checked, Failure> {
             "{name} has no checksum: if it is the `db` of a member, it lacks what was only in that member's log"
         ));
     }
-    Ok((saved, source.size()?))
+    Ok(Checked { saved, size: source.size()?, label: None })
 }
 
 /// Reads and checks a snapshot from a stream.
@@ -269,7 +281,7 @@ fn read_stream(name: &str, mut from: impl Read, purpose: Purpose) -> Result<Chec
         Purpose::Check => check_saved(name, read)?,
         Purpose::Restore => read_saved(name, read)?,
     };
-    Ok((saved, begin + bytes.len() as u64))
+    Ok(Checked { saved, size: begin + bytes.len() as u64, label: BackupLabel::at_end(&bytes) })
 }
 
 /// Reads the parts of a snapshot from a channel.

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_core::{calendar::NEVER, offer};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use serde_json::{Map, Value, json};
 
 /// The name of a job's type.
@@ -266,6 +266,11 @@ pub(crate) fn away(away: &pb::DrainedExecutor) -> Value {
         "address": away.address,
         "removed": away.drain() == pb::ExecutorDrain::Leaving,
     })
+}
+
+/// An executor whose lease has ended.
+pub(crate) fn lost(lost: &v2::LostExecutor) -> Value {
+    json!({ "id": lost.executor, "name": lost.name, "address": lost.address, "lost_wall_ms": lost.lost_wall_ms })
 }
 
 /// Whether an executor takes tasks, and otherwise why not.

@@ -131,6 +131,12 @@ pub const DRAIN_DEADLINE_MS: (u64, u64) = (2_592_000_000, 3_600_000);
 /// Drained or removed executors that are remembered while they are away; beyond that, the one that registered first is
 /// forgotten.
 pub const DRAINED_EXECUTORS: usize = 1_024;
+/// Lost executors that are listed. Beyond that, the one that was lost first is forgotten.
+pub const LOST_EXECUTORS: usize = 256;
+/// For how long a lost executor is listed, in milliseconds: a day.
+pub const LOST_LISTED_MS: u64 = 86_400_000;
+/// Logouts of one user that are remembered singly. Beyond that, all tokens end that are older than theirs.
+pub const ENDED_LOGINS: usize = 64;
 /// How long no task is placed on an executor that could not start one, in milliseconds: the first time, and the maximum; it
 /// doubles each time.
 pub const ASIDE_MS: (u64, u64) = (1_000, 300_000);

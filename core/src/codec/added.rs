@@ -18,6 +18,9 @@ mod tag {
     pub(super) const PUBLISH_TICKS: u16 = 289;
     pub(super) const TEND_CATALOG: u16 = 290;
     pub(super) const PLACE_SEGMENTS: u16 = 291;
+
+    pub(super) const NOTE_BACKUP: u16 = 304;
+    pub(super) const END_LOGIN: u16 = 305;
 }
 
 /// Returns the tag and the payload of a command.
@@ -44,6 +47,8 @@ pub(super) fn encode(header: &Header, caller: Option<&pb::Caller>, command: &Add
         }
         AddedCommand::TendCatalog => (tag::TEND_CATALOG, pack(&front)),
         AddedCommand::PlaceSegments => (tag::PLACE_SEGMENTS, pack(&front)),
+        AddedCommand::NoteBackup => (tag::NOTE_BACKUP, pack(&front)),
+        AddedCommand::EndLogin(request) => (tag::END_LOGIN, pack(&(front, message(request)))),
     }
 }
 
@@ -80,6 +85,8 @@ pub(super) fn decode(tag: u16, payload: &[u8]) -> Result<(Header, FullCommand), 
         },
         tag::TEND_CATALOG => |fields| unpack(fields).map(|()| AddedCommand::TendCatalog),
         tag::PLACE_SEGMENTS => |fields| unpack(fields).map(|()| AddedCommand::PlaceSegments),
+        tag::NOTE_BACKUP => |fields| unpack(fields).map(|()| AddedCommand::NoteBackup),
+        tag::END_LOGIN => |fields| parse_message(unpack(fields)?).map(AddedCommand::EndLogin),
         _ => return Err(super::unknown(tag)),
     };
 

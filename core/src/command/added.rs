@@ -81,6 +81,10 @@ pub enum AddedCommand {
     TendCatalog,
     /// Gives some segments places on query nodes, or better ones.
     PlaceSegments,
+    /// A master has sent a whole backup to a client.
+    NoteBackup,
+    /// A user has logged out.
+    EndLogin(v2::EndLoginRequest),
 }
 
 impl AddedCommand {
@@ -111,12 +115,15 @@ impl AddedCommand {
             Some(Body::ReplaceSegments(it)) => Self::catalog(places::replace(it)?),
             Some(Body::DeleteSegment(it)) => Self::catalog(*it),
             Some(Body::ForgetGarbage(it)) => Self::catalog(places::forget_garbage(it)?),
+            Some(Body::NoteBackup(_)) => Self::NoteBackup,
+            Some(Body::EndLogin(it)) => Self::EndLogin(it.clone()),
             Some(Body::Describe(it)) => {
                 return catalog::name("the collection's name", &it.collection).map(|()| None);
             }
             Some(Body::ParticipantHeartbeat(it)) => return participants::heartbeat(it).map(|()| None),
             Some(
                 Body::PlanJob(_)
+                | Body::GetVersion(_)
                 | Body::Heartbeat(_)
                 | Body::ListChannels(_)
                 | Body::GetTicks(_)
@@ -196,6 +203,9 @@ impl AddedCommand {
             Self::Catalog { request, .. } => {
                 let sender = if request.id_field().is_some() { Sender::Session } else { Sender::Client };
                 Profile { level: V2_LEVEL, sender, grows: matches!(request.body, Some(Body::Load(_))) }
+            }
+            Self::NoteBackup | Self::EndLogin(_) => {
+                Profile { level: V2_LEVEL, sender: Sender::Client, grows: false }
             }
             Self::KnowExecutor { .. }
             | Self::ReportImages { .. }

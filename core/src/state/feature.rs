@@ -21,6 +21,11 @@ pub(crate) type Outcome = Result<pb::client_reply::Body, pb::Refusal>;
 /// Like [`Outcome`], for a read of `quorate.v2`.
 pub(crate) type AddedOutcome = Result<Option<pb::client_reply::Body>, pb::Refusal>;
 
+/// The reply that stands for `v2::Done`.
+pub(crate) fn done() -> pb::client_reply::Body {
+    pb::client_reply::Body::Configure(pb::ConfigureReply::default())
+}
+
 /// What a feature has done with a command.
 #[allow(clippy::large_enum_variant, reason = "a box would cost each entry an allocation")]
 pub(crate) enum Handled<C = Command> {

@@ -197,6 +197,12 @@ records::kinds! {
         TenantNodes(String) = "tenant-nodes": v2::TenantNodes;
         /// `place-search/`
         PlaceSearch(()) = "place-search": v2::PlaceSearch;
+        /// `lost-executors/<executor>`
+        LostExecutor(ExecutorId) = "lost-executors": v2::LostExecutor;
+        /// `last-backup/`
+        LastBackup(()) = "last-backup": v2::LastBackup;
+        /// `~ended-logins/<user>`
+        EndedLogins(String) = "~ended-logins": v2::EndedLogins;
     }
 }
 

@@ -20,7 +20,7 @@ const STORIES: [(&str, &str); 16] = [
     ("etcd", "import limit-keys grant-lease grant-lease:1 txn:12 txn-once txn-if txn-nested keep-lease renew-leases read-lease revoke-lease:1 \
         compact:3 quota-alarm name-member txn +wait expire-keys compact-keys:6"),
     ("logins", "add-user add-user:1 add-role add-role:1 grant-role grant-role:3 grant:1 revoke:1 set-password:1 revoke-role:3 limit \
-        audit-keys delete-role:1 delete-user:1 enable-logins @open-session @put @disable-logins"),
+        end-login note-backup audit-keys delete-role:1 delete-user:1 enable-logins @open-session @put @disable-logins"),
     ("executors", "register register:1 submit:1 refuse-attempt report get-job drain cancel +wait force-cancel +wait forget \
         submit +end report:1 delete-job list-executors remove-executor:1 deregister +shutdown"),
     ("applied-jobs", "register set-project apply-service report apply-service:2 report:3 plan-job describe-job control control:1 \
@@ -42,7 +42,7 @@ const STORIES: [(&str, &str); 16] = [
         register-worker:1 transfer-source:2 rebalance enable-source list-sources list-workers delete-source:2 leave-worker:1 \
         remove-worker:1 remove-worker"),
     ("definitions-and-orders", "register-worker create-source start-task worker-progress skip skip:8 list-sources register name-level \
-        plan-definition apply-definition report get-job apply-service apply-definition:2 list-jobs apply-definition:1"),
+        plan-definition apply-definition report get-job apply-service apply-definition:2 list-jobs get-version apply-definition:1"),
 ];
 
 /// The stories as inputs of `command`, where requests are applied at once, and masters do only what a story says.

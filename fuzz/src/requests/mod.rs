@@ -9,6 +9,7 @@ mod jobs;
 mod keys;
 mod places;
 mod sources;
+mod upkeep;
 
 use crate::choices::Choices;
 use prost::Message;
@@ -103,7 +104,7 @@ fn kinds() -> impl Iterator<Item = &'static Kind> {
 }
 
 fn added_kinds() -> impl Iterator<Item = &'static added::Kind> {
-    added::KINDS.iter().chain(places::KINDS)
+    added::KINDS.iter().chain(places::KINDS).chain(upkeep::KINDS)
 }
 
 /// The byte that chooses the request of this name.

@@ -146,6 +146,38 @@ pub fn padding(length: u64) -> Vec<u8> {
     MARK.into_iter().chain((marked..marked.next_multiple_of(512)).map(|_| 0)).collect()
 }
 
+/// What a backup says of itself, behind its trailer: a mark, the time (u64), whether it is stale (u32), and a checksum of these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupLabel {
+    /// When it was taken, in Unix milliseconds.
+    pub wall_ms: u64,
+    /// No majority has confirmed it, so it may lack acknowledged changes.
+    pub is_stale: bool,
+}
+
+impl BackupLabel {
+    /// Its size in a file.
+    pub const BYTES: usize = 24;
+    const MARK: &[u8] = b"QRTLBL01";
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let mut bytes =
+            [Self::MARK, &self.wall_ms.to_le_bytes(), &u32::from(self.is_stale).to_le_bytes()].concat();
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        bytes
+    }
+
+    /// The label with which these bytes end, if they do.
+    #[must_use]
+    pub fn at_end(bytes: &[u8]) -> Option<Self> {
+        let last = bytes.last_chunk::<{ Self::BYTES }>()?;
+        let mut cursor = Cursor::new(last.strip_prefix(Self::MARK)?);
+        let label = Self { wall_ms: cursor.u64()?, is_stale: cursor.u32()? != 0 };
+        (label.encode() == last).then_some(label)
+    }
+}
+
 /// The place of a chunk in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FramePlace {
@@ -212,13 +244,14 @@ impl<R: FnMut(u64, usize) -> Result<Vec<u8>, DiskError>> FrameReader<R> {
         if length == TRAILER {
             const SHA_256_BYTES: usize = 32;
             let body = offset + FRAME_HEADER_BYTES as u64;
-            // The file ends after the number of chunks, or goes on with the padding and hash for etcd's tools.
+            // The file ends after the number of chunks, or goes on with a label, or with the padding and hash for etcd's tools.
             let count = number.to_le_bytes();
             let padded = [&count[..], &padding(body + count.len() as u64)].concat();
             let rest = (self.read)(body, padded.len() + SHA_256_BYTES + 1)?;
 
-            let ends_right =
-                rest == count || (rest.starts_with(&padded) && rest.len() == padded.len() + SHA_256_BYTES);
+            let label = BackupLabel::at_end(&rest).map_or_else(Vec::new, BackupLabel::encode);
+            let ends_right = rest == [&count[..], &label].concat()
+                || (rest.starts_with(&padded) && rest.len() == padded.len() + SHA_256_BYTES);
             let right =
                 ends_right && frame_checksum(number, previous, length, &count) == checksum && number > 0;
             self.done = right;

@@ -39,6 +39,9 @@ added! {
     DeleteSegment(DeleteSegmentRequest),
     ListGarbage(ListGarbageRequest),
     ForgetGarbage(ForgetGarbageRequest),
+    NoteBackup(NoteBackupRequest),
+    EndLogin(EndLoginRequest),
+    GetVersion(GetVersionRequest),
 }
 
 impl AddedRequest {
@@ -119,7 +122,10 @@ impl AddedRequest {
                 | Body::ReplaceSegments(_)
                 | Body::DeleteSegment(_)
                 | Body::ListGarbage(_)
-                | Body::ForgetGarbage(_),
+                | Body::ForgetGarbage(_)
+                | Body::NoteBackup(_)
+                | Body::EndLogin(_)
+                | Body::GetVersion(_),
             ) => None,
             // Every master refuses the empty request.
             None => return Ok(Some(v1::ClientRequest::default())),
@@ -176,10 +182,13 @@ impl v2::ReplyTail {
             health,
             measured,
             failed_stand_in,
+            lost,
+            version,
         } = self;
         let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty() && images.is_empty();
         let of_services = health.is_empty() && measured.is_none() && failed_stand_in.is_none();
-        of_jobs && of_services && progress.is_empty() && orders.is_empty() && catalog.is_none()
+        let of_history = lost.is_empty() && version.is_none();
+        of_jobs && of_services && of_history && progress.is_empty() && orders.is_empty() && catalog.is_none()
     }
 
     /// The health of a service in the reply, if it is meant to run.

@@ -1,4 +1,4 @@
-//! The requests of `quorate.v2` about the catalog, each with its reply.
+//! The requests of `quorate.v2` that have replies of their own. Most are about the catalog.
 
 use crate::{
     v1::{self, client_reply::Body},
@@ -61,6 +61,16 @@ done! {
     DrainQueryNodeRequest,
     DeleteSegmentRequest,
     ForgetGarbageRequest,
+    NoteBackupRequest,
+    EndLoginRequest,
+}
+
+impl AddedCall for v2::GetVersionRequest {
+    type Reply = v2::JobDefinition;
+
+    fn reply(reply: FullReply) -> Option<Self::Reply> {
+        reply.tail?.version
+    }
 }
 
 impl AddedCall for v2::JoinRequest {

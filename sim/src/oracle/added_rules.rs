@@ -40,6 +40,7 @@ added_rules! {
     StaysUp = "J8 a service lacks no more healthy processes than its user allows" within RollsGently,
     RoomFirst = "J9 a service gets its processes back before waiting work starts" within PriorityKept,
     RunsOn = "J10 a process outlives the masters and its executor's upgrade as promised" within GuardFed,
+    LossListed = "J11 a machine is listed as lost from the end of its last lease until it is back" within Drained,
     SkipOrdered = "DS14 a worker skips only what an order names, and once" within TargetWhole,
     OrderKept = "DS15 one pause takes one order, which stays and reaches its worker" within StageFollows,
     SkipAlone = "DS16 a skip changes no other subtask" within SourcesWhole,

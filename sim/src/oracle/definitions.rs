@@ -214,8 +214,13 @@ impl Definitions {
 
         let of_catalog = catalog_left(state);
 
-        let kinds: [&[u8]; 3] =
-            [b"/_frame/service-claims/", b"/_frame/job-images/", b"/_frame/executor-absences/"];
+        let kinds: [&[u8]; 5] = [
+            b"/_frame/service-claims/",
+            b"/_frame/job-images/",
+            b"/_frame/executor-absences/",
+            b"/_frame/lost-executors/",
+            b"/_frame/last-backup/",
+        ];
         let is_clean = of_catalog.is_none()
             && kinds.iter().all(|kind| records::<()>(state, kind).is_empty())
             && job.is_none()

@@ -1,12 +1,13 @@
 //! Tracks drained executors, and executors that cannot start tasks, from the committed log, independently of the state's own tables.
 
-use super::{Ledger, Rule, reading::refusal};
+use super::{AddedRule, Ledger, Rule, reading::refusal};
 use pb::{AttemptEnd, ExecutorDrain, JobState, TaskState};
 use quorate_core::{
     command::{Command, Proposal},
-    level::OPERATED_LEVEL,
+    level::{OPERATED_LEVEL, V2_LEVEL},
     limits::{ASIDE_MS, EXECUTOR_UNABLE},
     state::{Applied, State},
+    trace::TraceEvent,
     types::{ExecutorId, Index, JobId},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body};
@@ -37,6 +38,9 @@ impl Fleet {
         if state.feature_level() < OPERATED_LEVEL {
             self.wanted.clear();
             self.unable.clear();
+        }
+        if state.feature_level() >= V2_LEVEL {
+            self.losses_listed(ledger, state, applied);
         }
         if !took_effect || refusal(&applied.reply).is_some() {
             return;
@@ -78,6 +82,27 @@ impl Fleet {
                 self.wants(*executor, ExecutorDrain::Leaving);
             }
             _ => {}
+        }
+    }
+
+    /// Checks that a machine which has lost its lease is registered, drained or listed as lost, and that none is both back and lost.
+    fn losses_listed(&self, ledger: &mut Ledger, state: &State, applied: &Applied) {
+        for event in &applied.trace {
+            let name = match event {
+                TraceEvent::ExecutorGone { executor, lost: true } => self.names.get(executor),
+                TraceEvent::ExecutorRegistered { executor } => state.executor(*executor).map(|it| &it.name),
+                _ => None,
+            };
+            let Some(name) = name else { continue };
+
+            let is_missed = !self.wanted.contains_key(name) && state.executors().all(|it| it.name != *name);
+            let listed = state.lost_executors().filter(|it| it.name == *name).count();
+            ledger.hold_added(AddedRule::LossListed, listed == usize::from(is_missed), || {
+                format!(
+                    "after entry {}, {name} is listed as lost {listed} times; it is missed: {is_missed}",
+                    state.index()
+                )
+            });
         }
     }
 

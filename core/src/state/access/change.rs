@@ -1,6 +1,6 @@
 //! Changes of users, roles and limits.
 
-use super::{ROOT, Tables, Txn, is_root};
+use super::{ROOT, Tables, Txn, is_root, logouts};
 use crate::{
     command::is_bcrypt,
     key_error::KeyError,
@@ -59,10 +59,12 @@ pub(crate) fn apply(txn: &mut Txn<'_>, change: Change) -> Outcome {
         Change::DeleteUser(name) => {
             access.user(&name)?;
             txn.delete::<pb::User>(&name);
+            logouts::forget(txn, &name);
         }
         Change::SetPassword(pb::Password { user, hash }) => {
             let changed = pb::User { password_hash: hash, since, ..access.user(&user)?.clone() };
             txn.put(&user, changed);
+            logouts::forget(txn, &user);
         }
         Change::GrantRole(it) => grant_role(txn, &it.user, it.role)?,
         Change::RevokeRole(it) => revoke_role(txn, &it.name, &it.role)?,

@@ -5,6 +5,7 @@
 
 pub(crate) mod audit;
 mod change;
+mod logouts;
 pub(crate) mod owners;
 
 use super::{
@@ -16,14 +17,14 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::{Command, is_bcrypt},
+    command::{AddedCommand, Command, is_bcrypt},
     key_error::KeyError,
-    level::{BCRYPT_LEVEL, DEDICATED_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL},
+    level::{BCRYPT_LEVEL, DEDICATED_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL, V2_LEVEL},
     refuse::precondition,
 };
 use imbl::OrdMap;
 use pb::change_users_request::Change;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// The user that must exist, and the role that may do everything.
@@ -39,6 +40,7 @@ pub struct Access {
     settings: pb::AccessSettings,
     users: OrdMap<String, Arc<pb::User>>,
     roles: Roles,
+    ended_logins: OrdMap<String, Arc<v2::EndedLogins>>,
 }
 
 pub(crate) type Tables = Access;
@@ -183,6 +185,15 @@ impl Feature for Access {
         Some(audit::users(change))
     }
 
+    fn apply_added(
+        &mut self,
+        txn: &mut ApplyTxn<'_>,
+        command: Box<AddedCommand>,
+    ) -> Handled<Box<AddedCommand>> {
+        let AddedCommand::EndLogin(request) = &*command else { return Handled::Passed(command) };
+        Handled::Answered(logouts::end(&mut txn.with(self), request))
+    }
+
     fn downgrade_blocker(&self, view: &View<'_>, level: u32) -> Option<pb::Refusal> {
         let loses_bcrypt = view.level >= BCRYPT_LEVEL && level < BCRYPT_LEVEL;
         change::downgrade_blocker(self, level)
@@ -194,6 +205,10 @@ impl Feature for Access {
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
+        if level == V2_LEVEL {
+            logouts::forget_all(&mut txn.with(self));
+        }
+
         if level == USERS_LEVEL {
             txn.with(self).delete::<pb::AccessSettings>(&());
             txn.shared().owners.leases().iter().for_each(|lease| txn.delete::<pb::Owner>(lease));

@@ -8,7 +8,7 @@ use crate::{
     command::level_of,
     level::{TICKS_LEVEL, TIMESTAMPS_LEVEL},
     refuse::{invalid, precondition},
-    state::feature::Outcome,
+    state::feature::{Outcome, done},
     types::Timestamp,
 };
 use pb::{client_reply::Body, client_request::Body as Request};
@@ -74,5 +74,5 @@ pub(crate) fn change_added(txn: &mut Txn<'_>, request: &v2::AddedRequest, now: T
     }
 
     // It stands for `v2::Done`.
-    Ok(Body::Configure(pb::ConfigureReply::default()))
+    Ok(done())
 }

@@ -15,17 +15,33 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::Command,
+    command::{AddedCommand, Command},
+    level::V2_LEVEL,
     mark::{self, CoverageMark},
     refuse::precondition,
+    state::{feature::done, records::Record},
     types::SessionId,
 };
 use pb::{client_request::Body as Request, lease::Holder};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
-/// This feature has no tables of its own.
+/// What no other feature reads.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Tables;
+pub(crate) struct Tables {
+    pub(crate) last_backup: Option<v2::LastBackup>,
+}
+
+impl Record for v2::LastBackup {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, (): &(), new: Option<Self>) {
+        tables.last_backup = new;
+    }
+
+    fn stored(tables: &Tables, (): &()) -> Option<Self> {
+        tables.last_backup
+    }
+}
 
 impl Feature for Tables {
     fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
@@ -44,6 +60,25 @@ impl Feature for Tables {
             other => return Handled::Passed(other),
         }
         Handled::Done
+    }
+
+    fn apply_added(
+        &mut self,
+        txn: &mut ApplyTxn<'_>,
+        command: Box<AddedCommand>,
+    ) -> Handled<Box<AddedCommand>> {
+        let AddedCommand::NoteBackup = *command else { return Handled::Passed(command) };
+
+        let mut backup = v2::LastBackup::default();
+        backup.wall_ms = txn.wall_ms;
+        txn.with(self).put(&(), backup);
+        Handled::Answered(Ok(done()))
+    }
+
+    fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
+        if level == V2_LEVEL && self.last_backup.is_some() {
+            txn.with(self).delete::<v2::LastBackup>(&());
+        }
     }
 
     fn authorize_command(&self, view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {

@@ -134,8 +134,11 @@ impl Feature for Tables {
         request: &AddedRequest,
         tail: &mut v2::ReplyTail,
     ) -> Option<AddedOutcome> {
-        let AddedRequest::PlanJob(request) = request else { return None };
-        Some(self.plan_definition(view, request, tail).map(Some))
+        Some(match request {
+            AddedRequest::PlanJob(request) => self.plan_definition(view, request, tail).map(Some),
+            AddedRequest::GetVersion(request) => self.get_version(request, tail).map(|()| None),
+            _ => return None,
+        })
     }
 
     fn add_tail(&self, reply: &Reply, tail: &mut v2::ReplyTail) {
@@ -221,6 +224,7 @@ impl Feature for Tables {
 
         if level == V2_LEVEL {
             levels::forget_all(txn);
+            fleet::lost::forget_all(txn);
             service_room::release_all(txn);
             controller::images::forget_all(txn);
             controller::stand_ins::forget_all(txn);

@@ -91,6 +91,7 @@ pub(crate) fn authorize_added_request(
         AddedRequest::Heartbeat(it) => {
             may_execute(tables, view, rights, it.released.as_ref().map_or(0, |beat| beat.executor))
         }
+        AddedRequest::GetVersion(it) => rights.job(Read, &it.id),
         AddedRequest::PlanJob(it) => {
             // A definition that cannot be divided is refused for that.
             let parts = it.definition.clone().and_then(|definition| definition.split().ok());

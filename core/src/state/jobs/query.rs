@@ -77,7 +77,12 @@ impl Tables {
     pub(crate) fn get_executor(&self, request: &pb::GetExecutorRequest) -> Outcome {
         let id = request.executor;
         let executor = self.fleet.get(ExecutorId(id)).ok_or_else(|| {
-            not_found(format!("executor {id}: there is none of this id; it never was, or it is gone"))
+            not_found(match self.fleet.lost.get(&ExecutorId(id)) {
+                Some(lost) => {
+                    format!("executor {id} ({}) at {} is lost: its lease has ended", lost.name, lost.address)
+                }
+                None => format!("executor {id}: there is none of this id; it never was, or it is gone"),
+            })
         })?;
         Ok(Body::GetExecutor(fleet::status(self, executor, true)))
     }
@@ -255,6 +260,19 @@ Duration::from_millis(policy.replace_after_ms)
         Ok(Body::DescribeJob(pb::JobDescription { events: job.events.clone(), versions, children, more }))
     }
 
+    pub(crate) fn get_version(
+        &self,
+        request: &v2::GetVersionRequest,
+        tail: &mut v2::ReplyTail,
+    ) -> Result<(), pb::Refusal> {
+        let (id, _) = find(self, &request.id)?;
+        let version = versions::get(self, &id, request.version)
+            .ok_or_else(|| not_found(format!("job {id} keeps no version {}", request.version)))?;
+
+        tail.version = Some(v2::JobDefinition::joined(pb::JobSpecification::clone(&version), version.tail()));
+        Ok(())
+    }
+
     /// The projects that a caller may read, and the job types if it may apply or read some job.
     pub(crate) fn registry(&self, rights: &Rights<'_>) -> Body {
         let may_read =
@@ -312,9 +330,10 @@ Duration::from_millis(policy.replace_after_ms)
             task.attempts.iter().find(|attempt| attempt.epoch == epoch).map(|it| (it.executor, it.directory));
         let (holder, directory) =
             remembered.unwrap_or((if held { task.executor } else { task.last_executor }, 0));
-        let newest = (directory != 0).then(|| self.fleet.with_directory(directory).last()).flatten();
-        let gone = || not_found(format!("executor {holder}, which kept the output, is gone"));
-        let executor = newest.or_else(|| self.fleet.get(ExecutorId(holder))).ok_or_else(gone)?;
+        let executor = self
+            .fleet
+            .keeper(ExecutorId(holder), directory)
+            .ok_or_else(|| not_found(format!("executor {holder}, which kept the output, is gone")))?;
 
         let attempt = Some(pb::AttemptKey { epoch, ..asked });
         Ok(Body::LocateAttempt(pb::AttemptPlace {

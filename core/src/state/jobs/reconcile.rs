@@ -4,7 +4,7 @@ use super::{
     controller::{dependencies, rollout, runs, stand_ins, system, time_limits},
     engine,
     facts::{Job, Start},
-    fleet::{absence, aside, moving, shunning},
+    fleet::{absence, aside, lost, moving, shunning},
     lifecycle::{job, ports, progress::edit, reservations, resources},
     placement,
     preemption::{claims, round},
@@ -25,6 +25,7 @@ use std::collections::BTreeSet;
 /// Ends every entry that changes jobs or executors: does what follows from that, and places tasks that are due and fit.
 pub(crate) fn run(txn: &mut Txn<'_>) {
     aside::end_aside(txn);
+    lost::forget_old(txn);
     if txn.level() >= JOBS_LEVEL {
         reconcile_jobs(txn);
     }

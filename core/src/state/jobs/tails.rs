@@ -1,4 +1,4 @@
-//! Adds to an answer the tails of the specifications in it.
+//! Adds to an answer about jobs or executors what it has no field for.
 
 use super::{controller::images, lifecycle::versions, tables::Tables};
 use crate::types::{JobId, TaskKey};
@@ -19,6 +19,9 @@ impl Tables {
             Body::ListJobs(list) => {
                 tail.jobs.extend(list.jobs.iter().filter_map(|it| self.tail_in(it)));
                 tail.health.extend(list.jobs.iter().filter_map(|it| self.health_in(it)));
+            }
+            Body::ListExecutors(page) if !page.more => {
+                tail.lost.extend(self.fleet.lost.values().map(|lost| lost.as_ref().clone()));
             }
             Body::PlanJob(plan) => {
                 tail.jobs.extend(plan.change.as_ref().and_then(|it| self.job_tail(&it.id)));

@@ -292,6 +292,23 @@ impl State {
         self.tables.jobs.fleet.absences.contains_key(&id)
     }
 
+    /// The executors that were lost of late and have not come back, in order of their last ids.
+    pub fn lost_executors(&self) -> impl Iterator<Item = &v2::LostExecutor> {
+        self.tables.jobs.fleet.lost.values().map(AsRef::as_ref)
+    }
+
+    /// An earlier executor that has the data directory of this one, although it is another machine.
+    #[must_use]
+    pub fn original_of(&self, executor: &pb::Executor) -> Option<&pb::Executor> {
+        self.tables.jobs.fleet.original_of(executor)
+    }
+
+    /// When a master last sent a whole backup, in Unix milliseconds.
+    #[must_use]
+    pub fn last_backup_ms(&self) -> Option<u64> {
+        self.tables.cluster.last_backup.map(|it| it.wall_ms)
+    }
+
     pub(crate) fn may_outlive_lease(&self, id: ExecutorId) -> bool {
         self.tables.jobs.may_outlive_lease(id)
     }

@@ -15,6 +15,7 @@ mod inherit;
 mod jobs;
 mod keys;
 mod keyvalue;
+mod logouts;
 mod members;
 mod operated;
 mod orders;

@@ -4,7 +4,7 @@
 use super::*;
 use crate::{
     level::{FIRST_LEVEL, OPERATED_LEVEL},
-    limits::{ASIDE_MS, DRAIN_DEADLINE_MS, EXECUTOR_UNABLE},
+    limits::{ASIDE_MS, DRAIN_DEADLINE_MS, EXECUTOR_UNABLE, LOST_EXECUTORS, LOST_LISTED_MS},
 };
 use pb::ExecutorDrain as Drain;
 
@@ -232,4 +232,65 @@ fn a_job_says_why_it_waits() {
     world.drain(large, Drain::Closed);
     world.submit("third", |it| it.slots_per_task = 4);
     assert!(reason(&world, "third").starts_with("no executor takes tasks"), "{}", reason(&world, "third"));
+}
+
+impl World {
+    fn lost_names(&self) -> Vec<&str> {
+        self.state.lost_executors().map(|it| it.name.as_str()).collect()
+    }
+
+    fn lose_machine(&mut self, directory: u64) -> ExecutorId {
+        let id = self.machine(directory, 1).unwrap();
+        self.expire(id);
+        id
+    }
+}
+
+#[test]
+fn a_lost_executor_is_listed_until_it_is_back_or_removed_or_a_day_is_over() {
+    let mut world = World::at_level_10();
+    let [_, second, _] = [1, 2, 3].map(|directory| world.lose_machine(directory));
+    assert_eq!(world.lost_names(), ["m1", "m2", "m3"]);
+
+    world.machine(1, 1).unwrap();
+    world.client(Command::RemoveExecutor { executor: second });
+    assert_eq!(world.machine(2, 1), Err(RefusalCode::Precondition));
+
+    world.later(LOST_LISTED_MS - 1_000);
+    assert_eq!(world.lost_names(), ["m3"]);
+    world.later(1_000);
+    assert!(world.lost_names().is_empty());
+}
+
+#[test]
+fn the_first_of_too_many_lost_executors_is_forgotten() {
+    let mut world = World::at_level_10();
+    for directory in 0..=LOST_EXECUTORS as u64 {
+        world.lose_machine(directory);
+    }
+    assert_eq!((world.lost_names().len(), world.lost_names()[0]), (LOST_EXECUTORS, "m1"));
+}
+
+#[test]
+fn machines_with_copies_of_one_directory_are_drained_singly_from_level_10_on() {
+    for (mut world, of_copy) in
+        [(World::operated(), Drain::Moving), (World::at_level_10(), Drain::Unspecified)]
+    {
+        let original = world.machine(1, 1).unwrap();
+        let request = pb::RegisterExecutorRequest {
+            name: "copy".into(),
+            address: "copy:1".into(),
+            slots: 1,
+            incarnation: 7,
+            directory: 1,
+            ..Default::default()
+        };
+        world.client(Command::RegisterExecutor { request, ttl_ms: 5_000, grace_ms: 2_000 });
+        world.drain(original, Drain::Moving);
+
+        assert_eq!(
+            Vec::from_iter(world.state.executors().map(pb::Executor::drain)),
+            [Drain::Moving, of_copy]
+        );
+    }
 }

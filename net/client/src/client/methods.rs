@@ -323,9 +323,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn examine(&self) -> Result<v2::Examination, ClientError> {
-        let ask =
-            |channel| async move { DoctorClient::new(channel).examine(v2::ExamineRequest::default()).await };
+    pub async fn examine(&self, request: v2::ExamineRequest) -> Result<v2::Examination, ClientError> {
+        let ask = |channel| async move { DoctorClient::new(channel).examine(request).await };
         Ok(self.inner.with_retries(self.inner.deadline(), ask).await?.into_inner())
     }
 

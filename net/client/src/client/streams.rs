@@ -9,8 +9,12 @@ use crate::{
     rt::{self, lock, timeout},
 };
 use futures::{Stream, StreamExt, stream};
-use quorate_proto::v1::{
-    self as pb, cluster_client::ClusterClient, job_control_client::JobControlClient, jobs_client::JobsClient,
+use quorate_proto::{
+    v1::{
+        self as pb, cluster_client::ClusterClient, job_control_client::JobControlClient,
+        jobs_client::JobsClient,
+    },
+    v2::backups_client::BackupsClient,
 };
 use std::{pin::Pin, sync::Arc};
 use tonic::{Status, Streaming};
@@ -83,6 +87,20 @@ impl Client {
         let open = |channel| async move {
             let mut client = ClusterClient::new(channel).max_decoding_message_size(REPLY_BYTES);
             client.save_snapshot(pb::SaveSnapshotRequest {}).await
+        };
+        let stream = self.inner.with_retries(self.inner.deadline(), open).await?.into_inner();
+        Ok(parts(stream, self.inner.pick()).boxed())
+    }
+
+    /// Like [`save_snapshot`](Self::save_snapshot), but needs no leader: the copy is of one master's state, and may lack
+    /// acknowledged changes.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn save_stale_snapshot(&self) -> Result<ClientStream<pb::SnapshotPart>, ClientError> {
+        let open = |channel| async move {
+            let mut client = BackupsClient::new(channel).max_decoding_message_size(REPLY_BYTES);
+            client.save_stale(pb::SaveSnapshotRequest {}).await
         };
         let stream = self.inner.with_retries(self.inner.deadline(), open).await?.into_inner();
         Ok(parts(stream, self.inner.pick()).boxed())

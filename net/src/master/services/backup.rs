@@ -5,31 +5,38 @@ use crate::{
     errors::status_of,
     master::driver::audit,
     shared::{
-        limits::{BACKUP_POLL, BACKUP_STALL, BACKUP_WAIT, BACKUPS, STREAM_QUEUE},
+        limits::{BACKUP_POLL, BACKUP_STALL, BACKUP_WAIT, BACKUPS, CALL_TIMEOUT, STREAM_QUEUE},
         rt::{self, Instant, OwnedSemaphorePermit, mpsc, oneshot, select, timeout},
     },
     storage::{
         Identity,
-        frames::{FrameWriter, SnapshotHeader},
+        frames::{BackupLabel, FrameWriter, SnapshotHeader},
     },
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorate_core::{
     command::is_bcrypt,
     contract::Snapshot,
-    level::KEYS_LEVEL,
+    level::{KEYS_LEVEL, V2_LEVEL},
     limits::SNAPSHOT_CHUNK_BYTES,
     state::{State, ValueError},
     types::Index,
 };
-use quorate_proto::v1::{self as pb, RefusalCode};
+use quorate_proto::{
+    v1::{self as pb, RefusalCode},
+    v2,
+};
 use std::sync::Arc;
-use tonic::Status;
+use tonic::{Request, Response, Status};
 
 /// The kind of file that a client gets.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Format {
     Own,
+    /// Without a label, because the padding for etcd's tools is to follow.
+    Bare,
+    /// Of this master's state as it is.
+    Stale,
     Etcd,
 }
 
@@ -41,14 +48,15 @@ pub(super) struct Part {
 }
 
 /// Streams a snapshot file of Quorate's own.
-pub(super) async fn start(api: &Api) -> Result<BoxStream<pb::SnapshotPart>, Status> {
-    Ok(start_as(api, Format::Own).await?.map_ok(|part| pb::SnapshotPart { data: part.data.into() }).boxed())
+pub(super) async fn start(api: &Api, format: Format) -> Result<BoxStream<pb::SnapshotPart>, Status> {
+    Ok(start_as(api, format).await?.map_ok(|part| pb::SnapshotPart { data: part.data.into() }).boxed())
 }
 
 /// Takes the state with everything committed so far, and streams it. The node keeps running: its state is shared, not locked.
 pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part>, Status> {
-    // A linearizable read: everything acknowledged before it is at or below this index.
-    let (index, _) = api.ask(pb::ListMembersRequest { stale: false }).await?;
+    let is_stale = matches!(format, Format::Stale);
+    // Unless the read is stale, everything acknowledged before it is at or below this index.
+    let (index, _) = api.ask(pb::ListMembersRequest { stale: is_stale }).await?;
     let snapshot = caught_up(api, Index(index)).await?;
 
     snapshot
@@ -72,6 +80,12 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
         audit(api.caller(), "save a snapshot", None, None);
     }
 
+    // Programs of lower levels refuse a label, and must be able to restore the backups of their level.
+    let is_recent = snapshot.state.feature_level() >= V2_LEVEL;
+    let has_label = is_stale || (is_recent && matches!(format, Format::Own));
+    let label = has_label.then(|| BackupLabel { wall_ms: rt::wall_ms(), is_stale });
+    let recorder = (is_recent && !is_stale).then(|| api.as_master());
+
     let me = api.node.identity();
     let identity = Identity::new(me.cluster, me.node, me.storage);
     let (sender, stream) = mpsc::channel(STREAM_QUEUE);
@@ -80,7 +94,9 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     let send = async move {
         let header = SnapshotHeader { identity, at: snapshot.at };
         let is_whole = match format {
-            Format::Own => upload.send_own(header, &snapshot.state).await,
+            Format::Own | Format::Bare | Format::Stale => {
+                upload.send_own(header, &snapshot.state, label).await
+            }
             Format::Etcd => upload.send_as_etcd(header, &snapshot.state).await,
         };
         drop(upload);
@@ -90,12 +106,39 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     rt::dedicated("quorate-backup", send)
         .map_err(|error| refuse(RefusalCode::Exhausted, format!("cannot start a thread: {error}")))?;
 
-    // A snapshot that is cut off must end in an error, because etcd's tools cannot see that the trailer is missing.
-    let end = futures::stream::once(sent).filter_map(|whole| {
-        let cut = || Err(refuse(RefusalCode::Unavailable, "the snapshot was cut off: save it again"));
-        std::future::ready((!whole.unwrap_or(false)).then(cut))
-    });
+    let end = futures::stream::once(finish(sent, recorder))
+        .filter_map(|ended| std::future::ready(ended.err().map(Err)));
     Ok(rt::stream_of(stream).chain(end).boxed())
+}
+
+/// Runs when the client has taken the last part, and tells the cluster of the backup.
+async fn finish(is_whole: oneshot::Receiver<bool>, recorder: Option<Api>) -> Result<(), Status> {
+    // A snapshot that is cut off must end in an error, because etcd's tools cannot see that the trailer is missing.
+    if !is_whole.await.unwrap_or(false) {
+        return Err(refuse(RefusalCode::Unavailable, "the snapshot was cut off: save it again"));
+    }
+
+    if let Some(api) = recorder
+        && !matches!(
+            timeout(CALL_TIMEOUT, api.ask_added(v2::NoteBackupRequest::default())).await,
+            Some(Ok(_))
+        )
+    {
+        tracing::warn!("a backup is whole, but the cluster could not be told of it");
+    }
+    Ok(())
+}
+
+#[tonic::async_trait]
+impl v2::backups_server::Backups for Api {
+    type SaveStaleStream = BoxStream<pb::SnapshotPart>;
+
+    async fn save_stale(
+        &self,
+        request: Request<pb::SaveSnapshotRequest>,
+    ) -> Result<Response<Self::SaveStaleStream>, Status> {
+        Ok(Response::new(start(&self.of(&request), Format::Stale).await?))
+    }
 }
 
 /// The node's state once it has applied everything up to an index. A follower may need a moment.
@@ -127,7 +170,7 @@ struct Upload {
 impl Upload {
     /// Sends the whole snapshot. Returns false if it ends without its trailer: the client accepted nothing for
     /// too long, or the node stopped.
-    async fn send_own(&self, header: SnapshotHeader, state: &State) -> bool {
+    async fn send_own(&self, header: SnapshotHeader, state: &State, label: Option<BackupLabel>) -> bool {
         let (mut writer, bytes) = FrameWriter::begin(&header);
         if !self.send(bytes, 0).await {
             return false;
@@ -143,7 +186,10 @@ impl Upload {
                 return false;
             }
         }
-        self.send(writer.finish(), 0).await
+
+        let mut end = writer.finish();
+        end.extend(label.into_iter().flat_map(BackupLabel::encode));
+        self.send(end, 0).await
     }
 
     /// Like [`send_own`](Self::send_own), for a file that etcd restores.

@@ -19,7 +19,7 @@ impl Cluster for Api {
         &self,
         request: Request<pb::SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
-        Ok(Response::new(backup::start(&self.of(&request)).await?))
+        Ok(Response::new(backup::start(&self.of(&request), backup::Format::Own).await?))
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusReply>, Status> {

@@ -1,7 +1,7 @@
 //! The services `quorate.v2.Jobs`, in which a job has only ordinary fields, and `Fleet`.
 //! Each reply is one of `quorate.v1` joined with its tail.
 
-use super::Api;
+use super::{Api, unary};
 use crate::master::messages::Asked;
 use quorate_proto::{
     v1 as pb,
@@ -11,6 +11,19 @@ use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
 impl Fleet for Api {
+    async fn list(
+        &self,
+        request: Request<pb::ListExecutorsRequest>,
+    ) -> Result<Response<v2::ListExecutorsReply>, Status> {
+        let answer = self.answer_full::<pb::ListExecutorsRequest>(request.map(Asked::released)).await?;
+        Ok(answer.map(|(page, tail)| {
+            let mut reply = v2::ListExecutorsReply::default();
+            reply.page = Some(page);
+            reply.lost = tail.lost;
+            reply
+        }))
+    }
+
     async fn get(
         &self,
         request: Request<pb::GetExecutorRequest>,
@@ -28,6 +41,8 @@ impl Fleet for Api {
 
 #[tonic::async_trait]
 impl Jobs for Api {
+    unary!(added get_version, v2::GetVersionRequest);
+
     async fn get(&self, request: Request<v2::GetJobRequest>) -> Result<Response<v2::Job>, Status> {
         let request = request.map(|v2::GetJobRequest { id, tasks, from_task, limit, stale, .. }| {
             Asked::released(pb::GetJobRequest { id, tasks, from_task, limit, stale })

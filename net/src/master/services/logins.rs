@@ -1,6 +1,6 @@
 //! Finds the user behind a password or a token. Credentials that were checked once are remembered by their digest.
 
-use super::{Api, Link};
+use super::{Api, Link, refuse};
 use crate::{
     master::{
         passwords::Scheme,
@@ -14,7 +14,7 @@ use crate::{
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use quorate_core::{key_error::KeyError, node::Refused, state::Access, throttle::Traffic};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use ring::digest::{Context, SHA256};
 use std::{
     collections::HashMap,
@@ -23,6 +23,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
+use tonic::{Request, Response, Status};
 
 type Checked<T> = Result<T, Refused>;
 
@@ -51,7 +52,11 @@ fn digest(access: &Access, header: &str) -> Vec<u8> {
 fn is_valid(access: &Access, claims: &Claims) -> bool {
     let caller =
         pb::Caller { user: claims.user.clone(), password_since: claims.password_since, ..Default::default() };
-    access.settings().enabled && access.rights(&caller).is_ok() && rt::wall_ms() < claims.ends_ms
+    let has_ended = claims.login.is_some_and(|login| access.has_ended(&claims.user, login));
+    access.settings().enabled
+        && !has_ended
+        && access.rights(&caller).is_ok()
+        && rt::wall_ms() < claims.ends_ms
 }
 
 fn is_enabled(access: &Access) -> Result<(), pb::Refusal> {
@@ -80,6 +85,25 @@ impl Drop for LoginAttempt<'_> {
         self.failures.fetch_add(1, Relaxed);
         tracing::warn!(user = self.user, address = self.quota.caller.address, "a login has failed");
         rt::spawn_detached(|| async move { drop((rt::sleep(WRONG_PASSWORD_PAUSE).await, turn)) });
+    }
+}
+
+#[tonic::async_trait]
+impl v2::logins_server::Logins for Logins {
+    async fn log_out(&self, request: Request<v2::LogOutRequest>) -> Result<Response<v2::Done>, Status> {
+        let claims = self.tokens.check(&self.api.access().settings().token_key, &request.get_ref().token);
+        let Some(Claims { user, login: Some(login), .. }) = claims else {
+            return Err(refuse(pb::RefusalCode::Precondition, "token is none that this cluster has issued"));
+        };
+
+        let mut end = v2::EndLoginRequest::default();
+        end.user = user;
+        end.login = login;
+        let (_, done) = self.api.as_master().ask_added(end).await?;
+
+        // So that at least this master refuses the token's very next call.
+        drop(self.api.catch_up(ETCD_CATCH_UP).await);
+        Ok(Response::new(done))
     }
 }
 
@@ -201,7 +225,7 @@ impl Logins {
         }
 
         let _turn = attempt.turn.take();
-        let claims = Claims { user: name, password_since: since, ends_ms: self.tokens.end_ms() };
+        let claims = Claims { user: name, password_since: since, ends_ms: self.tokens.end_ms(), login: None };
         header.inspect(|header| self.remember(&access, header, &claims));
         Ok(claims)
     }

@@ -30,6 +30,8 @@ pub(crate) struct Claims {
     pub(crate) password_since: u64,
     /// When the token expires, in Unix milliseconds.
     pub(crate) ends_ms: u64,
+    /// Tells the token from others of its user. `None`: the caller has sent the password itself.
+    pub(crate) login: Option<u64>,
 }
 
 impl Default for Tokens {
@@ -85,7 +87,7 @@ impl Tokens {
     pub(crate) fn issue(&self, cluster_key: &[u8], user: &str, password_since: u64) -> Option<String> {
         let end = self.end_ms().div_ceil(1_000);
         let cluster = self.cluster.to_string();
-        let claims = json!({ "username": user, "revision": password_since, "exp": end, "aud": cluster });
+        let claims = json!({ "username": user, "revision": password_since, "exp": end, "aud": cluster, "login": rt::wall_ms() });
 
         self.keys(cluster_key)?.sign(&claims)
     }
@@ -101,6 +103,8 @@ impl Tokens {
             user: claims["username"].as_str()?.to_owned(),
             password_since: claims["revision"].as_u64().filter(|since| *since > 0)?,
             ends_ms: claims["exp"].as_u64()?.saturating_mul(1_000),
+            // A token of an earlier release has only its end to be known by.
+            login: claims["login"].as_u64().or(claims["exp"].as_u64()),
         })
     }
 }

@@ -5,20 +5,18 @@
 
 use super::{aside, find};
 use crate::{
+    level::V2_LEVEL,
     limits::DRAINED_EXECUTORS,
     mark::{self, CoverageMark},
     refuse::precondition,
     state::{
         RecordKey,
-        jobs::tables::{
-            Txn,
-            executors::{Table, without_operators},
-        },
+        jobs::tables::{Txn, executors::without_operators},
     },
     types::ExecutorId,
 };
 use pb::ExecutorDrain;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 /// Drains an executor, or with `Unspecified` lets it take tasks again. In the second case it is no longer set aside either.
 pub(crate) fn drain(
@@ -28,14 +26,15 @@ pub(crate) fn drain(
     deadline_ms: u64,
 ) -> Result<(), pb::Refusal> {
     let is_undrain = drain == ExecutorDrain::Unspecified;
-    let machine = match txn.tables().fleet.drained(id) {
-        Some(away) => away.clone(),
+    let level = txn.level();
+    let machine = match take_lost(txn, id, drain).or_else(|| txn.tables().fleet.drained(id).cloned()) {
+        Some(away) => away,
         None => away(find(txn, id)?.as_ref()),
     };
 
     // One machine may be registered several times: after a restart, its old registration stays until that lease expires.
     let fleet = &txn.tables().fleet;
-    let same = |other: &&pb::DrainedExecutor| is_same(other, &machine);
+    let same = |other: &&pb::DrainedExecutor| is_same(level, other, &machine);
     for away in fleet.all_drained().filter(same).cloned().collect::<Vec<_>>() {
         mark::hit(CoverageMark::DrainedAway);
         let id = ExecutorId(away.executor);
@@ -46,7 +45,7 @@ pub(crate) fn drain(
         }
     }
 
-    for mut executor in registrations(&txn.tables().fleet, &machine) {
+    for mut executor in registrations(txn, &machine) {
         executor.set_drain(drain);
         executor.drain_deadline_ms = if is_undrain { 0 } else { txn.time.plus_ms(deadline_ms).0.max(1) };
         if is_undrain && !aside::is_deaf(txn, ExecutorId(executor.id)) {
@@ -57,14 +56,28 @@ pub(crate) fn drain(
     Ok(())
 }
 
+/// Takes an executor off the list of the lost, because an operator has decided about it.
+fn take_lost(txn: &mut Txn<'_>, id: ExecutorId, drain: ExecutorDrain) -> Option<pb::DrainedExecutor> {
+    let v2::LostExecutor { executor, name, address, directory, .. } =
+        txn.tables().fleet.lost.get(&id)?.as_ref().clone();
+    let machine = pb::DrainedExecutor { executor, name, address, directory, drain: drain.into() };
+
+    txn.delete::<v2::LostExecutor>(&id);
+    if drain != ExecutorDrain::Unspecified {
+        remember(txn, machine.clone());
+    }
+    Some(machine)
+}
+
 /// All registrations of a machine, in order.
-fn registrations(fleet: &Table, machine: &pb::DrainedExecutor) -> Vec<pb::Executor> {
+fn registrations(txn: &Txn<'_>, machine: &pb::DrainedExecutor) -> Vec<pb::Executor> {
+    let fleet = &txn.tables().fleet;
     let mut likely: Vec<_> = match machine.directory {
         0 => fleet.iter().collect(),
         directory => fleet.with_directory(directory).chain(fleet.with_directory(0)).collect(),
     };
     likely.sort_by_key(|executor| executor.id);
-    likely.into_iter().filter(|executor| is_same(&away(executor), machine)).cloned().collect()
+    likely.into_iter().filter(|executor| is_same(txn.level(), &away(executor), machine)).cloned().collect()
 }
 
 /// The record that remembers an executor's drain while the executor is away.
@@ -79,11 +92,12 @@ fn away(executor: &pb::Executor) -> pb::DrainedExecutor {
 }
 
 /// Whether both are the same machine: by their data directory, or by name and address if one of them has not named its
-/// directory.
-fn is_same(one: &pb::DrainedExecutor, other: &pb::DrainedExecutor) -> bool {
+/// directory. Machines from one image have copies of a directory, and differ in both name and address.
+fn is_same(level: u32, one: &pb::DrainedExecutor, other: &pb::DrainedExecutor) -> bool {
     let named = one.directory != 0 && other.directory != 0;
     let nameless = !named && (&one.name, &one.address) == (&other.name, &other.address);
-    one.executor == other.executor || (named && one.directory == other.directory) || nameless
+    let is_copy = level >= V2_LEVEL && one.name != other.name && one.address != other.address;
+    one.executor == other.executor || (named && one.directory == other.directory && !is_copy) || nameless
 }
 
 /// Removes an executor as feature level 1 does: its heartbeats are refused, and it is gone when its lease expires.
@@ -120,12 +134,16 @@ pub(crate) fn remove_empty(txn: &mut Txn<'_>) {
 pub(crate) fn remember_drain(txn: &mut Txn<'_>, id: ExecutorId) {
     let fleet = &txn.tables().fleet;
     let Some(gone) = fleet.get(id).filter(|executor| executor.drain != 0).map(away) else { return };
-    if registrations(fleet, &gone).iter().any(|executor| executor.id != id.0) {
+    if registrations(txn, &gone).iter().any(|executor| executor.id != id.0) {
         mark::hit(CoverageMark::DrainBackBefore);
         return;
     }
 
-    txn.put(&id, gone);
+    remember(txn, gone);
+}
+
+fn remember(txn: &mut Txn<'_>, gone: pb::DrainedExecutor) {
+    txn.put(&ExecutorId(gone.executor), gone);
     let drained = &txn.tables().fleet.drained;
     if drained.len() > DRAINED_EXECUTORS
         && let Some(first) = drained.keys().next().copied()
@@ -150,7 +168,8 @@ pub(crate) fn restore_drain(
     let fleet = &txn.tables().fleet;
     // The executor's previous registration may not have expired yet.
     let here = fleet.draining().map(away);
-    let known = fleet.all_drained().cloned().chain(here).filter(|known| is_same(known, &returning));
+    let known =
+        fleet.all_drained().cloned().chain(here).filter(|known| is_same(txn.level(), known, &returning));
     let Some(known) = known.max_by_key(|known| known.executor) else { return Ok(ExecutorDrain::Unspecified) };
 
     let id = known.executor;

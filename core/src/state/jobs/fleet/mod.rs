@@ -6,6 +6,7 @@ pub(crate) mod attempts;
 pub(crate) mod desired;
 pub(crate) mod drain;
 pub(crate) mod levels;
+pub(crate) mod lost;
 pub(crate) mod moving;
 pub(crate) mod report;
 pub(crate) mod shunning;
@@ -77,6 +78,7 @@ pub(crate) fn register(
         return Err(exhausted(format!("{limit} executors are registered: that is the limit; remove some")));
     }
     let drain = drain::restore_drain(txn, &request)?;
+    lost::found(txn, &request.name, request.directory);
 
     let id = txn.next_executor_id();
     let lease = txn.grant_lease(ttl_ms, grace_ms, Holder::Executor(id.0));
@@ -129,6 +131,9 @@ pub(crate) fn gone(txn: &mut Txn<'_>, id: ExecutorId, lost: bool) {
     reservations::release_on(txn, id);
     room::release_on(txn, id);
     aside::open_predecessor(txn, id);
+    if lost {
+        lost::list(txn, id);
+    }
     drain::remember_drain(txn, id);
     levels::forget(txn, id);
     txn.delete::<pb::Executor>(&id);

@@ -30,6 +30,9 @@ pub(crate) struct Table {
     pub(crate) asides: OrdSet<(ClusterTime, ExecutorId)>,
     /// Since when executors are cut off that are kept for their tasks.
     pub(crate) absences: OrdMap<ExecutorId, ClusterTime>,
+    pub(crate) lost: OrdMap<ExecutorId, Arc<v2::LostExecutor>>,
+    /// Until when the lost ones are listed.
+    pub(crate) lost_until: OrdSet<(ClusterTime, ExecutorId)>,
 }
 
 impl Table {
@@ -71,7 +74,7 @@ impl Table {
     }
 
     /// The executors with this data directory, the oldest registration first.
-    pub(crate) fn with_directory(&self, directory: u64) -> impl Iterator<Item = &pb::Executor> {
+    pub(crate) fn with_directory(&self, directory: u64) -> impl DoubleEndedIterator<Item = &pb::Executor> {
         self.directories
             .range((directory, ExecutorId(0))..=(directory, ExecutorId(u64::MAX)))
             .filter_map(|(_, id)| self.get(*id))
@@ -80,7 +83,20 @@ impl Table {
     /// The other registrations of an executor's directory on its host, the oldest first. Only one of all can be alive.
     pub(crate) fn twins<'a>(&'a self, executor: &'a pb::Executor) -> impl Iterator<Item = &'a pb::Executor> {
         let all = (executor.directory != 0).then(|| self.with_directory(executor.directory));
-        all.into_iter().flatten().filter(|other| other.id != executor.id && other.host() == executor.host())
+        all.into_iter().flatten().filter(|other| other.id != executor.id && is_twin(other, executor))
+    }
+
+    /// See [`State::original_of`](crate::state::State::original_of).
+    pub(crate) fn original_of(&self, executor: &pb::Executor) -> Option<&pb::Executor> {
+        self.with_directory(executor.directory)
+            .next()
+            .filter(|first| first.directory != 0 && !is_twin(first, executor))
+    }
+
+    /// The executor that now has what an earlier registration wrote into this directory.
+    pub(crate) fn keeper(&self, writer: ExecutorId, directory: u64) -> Option<&pb::Executor> {
+        let own = self.get(self.successor(writer).unwrap_or(writer));
+        own.or_else(|| self.with_directory(directory).next_back().filter(|_| directory != 0))
     }
 
     /// As what an executor has registered again since.
@@ -111,12 +127,16 @@ impl Table {
         self.drained.values().map(Arc::as_ref)
     }
 
-    /// When the next drain deadline after `time` passes, or the next executor is no longer set aside.
+    /// When the next drain deadline after `time` passes, or the next executor is no longer set aside or listed as lost.
     pub(crate) fn next_wake(&self, time: ClusterTime) -> Option<ClusterTime> {
         // Search no range unless a deadline is ahead: a leader asks at every step, and a range allocates.
         let ahead = self.deadlines.get_max().filter(|(last, _)| *last > time);
         let deadline = ahead.and_then(|_| self.deadlines.range((time.next(), ExecutorId(0))..).next());
-        [deadline, self.asides.get_min()].into_iter().flatten().map(|(at, _)| *at).min()
+        [deadline, self.asides.get_min(), self.lost_until.get_min()]
+            .into_iter()
+            .flatten()
+            .map(|(at, _)| *at)
+            .min()
     }
 
     /// How many executors are set aside.
@@ -128,6 +148,11 @@ impl Table {
     pub(crate) fn len(&self) -> usize {
         self.executors.len()
     }
+}
+
+/// Whether two registrations of one directory are of one machine. Machines that were made from one image have copies of it.
+fn is_twin(one: &pb::Executor, other: &pb::Executor) -> bool {
+    one.host() == other.host() && (one.name == other.name || one.address == other.address)
 }
 
 impl Tables {
@@ -171,6 +196,26 @@ impl Record for pb::DrainedExecutor {
 
     fn stored(tables: &Tables, id: &ExecutorId) -> Option<Self> {
         tables.fleet.drained(*id).cloned()
+    }
+
+    fn validate(&self, _: &Tables, id: &ExecutorId) -> Result<(), String> {
+        require_own_id(self.executor == id.0)
+    }
+}
+
+impl Record for v2::LostExecutor {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, id: &ExecutorId, new: Option<Self>) {
+        let Table { lost, lost_until, .. } = &mut tables.fleet;
+        for (record, delta) in replacement(lost.get(id).map(Arc::as_ref), new.as_ref()) {
+            index(lost_until, (ClusterTime(record.listed_until_ms), *id), delta);
+        }
+        set(lost, id, new.map(Arc::new));
+    }
+
+    fn stored(tables: &Tables, id: &ExecutorId) -> Option<Self> {
+        tables.fleet.lost.get(id).map(|lost| lost.as_ref().clone())
     }
 
     fn validate(&self, _: &Tables, id: &ExecutorId) -> Result<(), String> {

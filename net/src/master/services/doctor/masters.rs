@@ -35,6 +35,10 @@ pub(super) fn spare_voters(masters: &[Master]) -> Option<usize> {
     voting.count().checked_sub(voters.len() / 2 + 1)
 }
 
+pub(super) fn longest_uptime_ms(masters: &[Master]) -> u64 {
+    statuses(masters).filter_map(|it| Some(it.work.as_ref()?.uptime_us / 1_000)).max().unwrap_or(0)
+}
+
 pub(super) fn has_leader(masters: &[Master]) -> bool {
     spare_voters(masters).is_some() && statuses(masters).any(|it| it.role() == pb::Role::Leader)
 }

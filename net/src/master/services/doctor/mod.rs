@@ -55,9 +55,9 @@ impl Doctor for OverviewService {
             let mut findings = Findings::default();
             masters::examine(&mut findings, &all, answer.node, wall_ms());
             if masters::has_leader(&all) {
-                work::examine(&mut findings, &api).await;
+                work::examine(&mut findings, &api, request.get_ref(), masters::longest_uptime_ms(&all)).await;
             } else {
-                findings.skip("executors, services, ticks and migrations", "there is no leader");
+                findings.skip("backups, executors, services, ticks and migrations", "there is no leader");
             }
 
             findings.all.sort_by_key(|finding| -finding.severity);

@@ -3,9 +3,13 @@
 use super::{super::Api, findings::Findings};
 use crate::{
     errors::{describe, status_of},
-    shared::{limits::CALL_TIMEOUT, rt::timeout},
+    shared::{
+        limits::CALL_TIMEOUT,
+        rt::{Duration, sleep, timeout, wall_ms},
+    },
 };
 use quorate_core::{
+    level::V2_LEVEL,
     limits::PAGE_ITEMS,
     state::{Area, Mode, State},
     types::{ExecutorId, JobId},
@@ -13,8 +17,19 @@ use quorate_core::{
 use quorate_proto::{v1 as pb, v2};
 use tonic::{Code, Status};
 
-pub(super) async fn examine(findings: &mut Findings, api: &Api) {
+/// How old the last backup may be by default: a weekly one is enough.
+const BACKUP_WITHIN_MS: u64 = 8 * 86_400_000;
+/// The first writer after a pause begins far behind, and has caught up by then.
+const SECOND_LOOK: Duration = Duration::from_millis(500);
+
+pub(super) async fn examine(
+    findings: &mut Findings,
+    api: &Api,
+    request: &v2::ExamineRequest,
+    uptime_ms: u64,
+) {
     let outcomes = [
+        ("backups", timeout(CALL_TIMEOUT, backups(findings, api, request.backup_within_ms, uptime_ms)).await),
         ("executors", timeout(CALL_TIMEOUT, executors(findings, api)).await),
         ("services", timeout(CALL_TIMEOUT, services(findings, api)).await),
         ("ticks", timeout(CALL_TIMEOUT, ticks(findings, api)).await),
@@ -44,6 +59,38 @@ async fn state_for(api: &Api, area: Area) -> Result<State, Status> {
     Ok(state)
 }
 
+/// A length of time in the largest unit of which it has two.
+fn roughly(ms: u64) -> String {
+    match ms / 1_000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} minutes", seconds / 60),
+        seconds @ ..172_800 => format!("{} hours", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+async fn backups(findings: &mut Findings, api: &Api, within_ms: u64, uptime_ms: u64) -> Result<(), Status> {
+    let state = api.node.snapshot().await.map_err(|refused| status_of(&refused))?.state;
+    if state.feature_level() < V2_LEVEL {
+        findings.skip("backups", &format!("they are recorded from feature level {V2_LEVEL} on"));
+        return Ok(());
+    }
+
+    // A new cluster is not yet late. Its own time stands still while its log is idle.
+    let (age_ms, what) = match state.last_backup_ms() {
+        Some(taken_ms) => (wall_ms().saturating_sub(taken_ms), "the last backup is"),
+        None => (state.time().0.max(uptime_ms), "no backup is known, and the cluster is"),
+    };
+    if age_ms > if within_ms == 0 { BACKUP_WITHIN_MS } else { within_ms } {
+        findings.warning(
+            "backup",
+            format!("{what} {} old", roughly(age_ms)),
+            "run `quorate snapshot save backup.snapshot`, and keep that file on another machine",
+        );
+    }
+    Ok(())
+}
+
 async fn executors(findings: &mut Findings, api: &Api) -> Result<(), Status> {
     const START: &str = "on an executor's machine, run `systemctl start quorate-agent`; its log says if it cannot reach the masters";
     let state = state_for(api, Area::Executors).await?;
@@ -51,6 +98,20 @@ async fn executors(findings: &mut Findings, api: &Api) -> Result<(), Status> {
     let stats = state.stats();
     if stats.executors == 0 && stats.tasks[pb::TaskState::Pending as usize] > 0 {
         findings.critical("no-executor", "tasks wait, and no executor is registered".to_owned(), START);
+    }
+
+    for v2::LostExecutor { executor, name, address, .. } in state.lost_executors() {
+        findings.warning(
+            "executor-lost",
+            format!("executor {executor} ({name}) at {address} is lost"),
+            &format!("start it; if its machine is gone for good, run `quorate executor remove {executor}`"),
+        );
+    }
+
+    for copy @ pb::Executor { id, name, .. } in state.executors() {
+        if let Some(original) = state.original_of(copy) {
+            findings.warning("executor-copy", format!("executor {id} ({name}) has a copy of the data directory of executor {} ({})", original.id, original.name), "stop it, empty its data directory, and start it again; leave that directory out of machine images");
+        }
     }
 
     for pb::Executor { id, name, unable, unable_message, .. } in
@@ -101,7 +162,11 @@ async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
     if state_for(api, Area::Collections).await?.participants().next().is_none() {
         return Ok(());
     }
-    let (_, status) = api.ask_added(v2::GetTicksRequest::default()).await?;
+    let (_, mut status) = api.ask_added(v2::GetTicksRequest::default()).await?;
+    if status.writers.as_ref().is_some_and(|it| it.stuck) {
+        sleep(SECOND_LOOK).await;
+        (_, status) = api.ask_added(v2::GetTicksRequest::default()).await?;
+    }
 
     for (of, barrier) in [("proxies", status.proxies), ("writers", status.writers)] {
         let Some(v2::Barrier { lag_ms, slowest, slowest_name, unread, .. }) = barrier.filter(|it| it.stuck)
@@ -119,6 +184,9 @@ async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
 }
 
 async fn migrations(findings: &mut Findings, api: &Api) -> Result<(), Status> {
+    // Checked here, because the leader logs each request that it denies.
+    state_for(api, Area::Sources).await?;
+
     let mut request = pb::ListSourcesRequest { limit: PAGE_ITEMS as u32, ..Default::default() };
 
     loop {

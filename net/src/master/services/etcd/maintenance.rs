@@ -197,7 +197,7 @@ impl Etcd {
     async fn own_snapshot(&self) -> Answer<BoxStream<SnapshotResponse>> {
         let expected = self.newest_state().await?.bytes();
 
-        let begun = (backup::start(&self.api).await?, Sha256::new(), 0);
+        let begun = (backup::start(&self.api, Format::Bare).await?, Sha256::new(), 0);
         let parts = stream::try_unfold(Some(begun), move |open| async move {
             let Some((mut parts, mut hash, mut sent)) = open else { return Ok(None) };
             let part = SnapshotResponse { version: ETCD_VERSION.to_owned(), ..Default::default() };

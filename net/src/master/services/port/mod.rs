@@ -36,7 +36,10 @@ use hyper::{
     header::{AUTHORIZATION, CONNECTION, HeaderValue},
 };
 use quorate_core::{key_error::KeyError, node::Refused, throttle::Traffic};
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, logins_server::LoginsServer},
+};
 use routes::Target;
 use std::sync::Arc;
 use tonic::{Status, body::Body, service::Routes};
@@ -64,6 +67,7 @@ impl Port {
     ) -> Self {
         let quotas = Arc::new(QuotaRegistry::new(Arc::clone(api.node.view())));
         let logins = Arc::new(Logins::new(api.clone(), security.tokens.clone()));
+        let services = services.add_service(LoginsServer::from_arc(Arc::clone(&logins)));
         let has_tls =
             etcd::PortsWithTls { peers: security.peers.is_some(), clients: security.clients.is_some() };
         let etcd = Arc::new(Etcd::new(&api, Arc::clone(&logins), has_tls));

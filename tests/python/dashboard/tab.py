@@ -17,6 +17,7 @@ class Tab:
         self.main = self.page.get_by_role("main")
         self.dialog = self.page.get_by_role("dialog")
         self.troubles = self.page.locator("#troubles")
+        self.findings = self.page.get_by_role("region", name="Findings")
         self.outcome = self.page.get_by_role("status")
         # The browser logs each failed request. A test names those that it causes; any other error fails it.
         self.expected: list[str] = []
@@ -73,7 +74,7 @@ class Tab:
     def fits(self, name: str) -> None:
         """Takes a screenshot in each look, and asserts that neither the page nor a table has to be scrolled sideways."""
         too_wide = "[...document.querySelectorAll('html, .rows')].filter(box => box.scrollWidth > box.clientWidth).length"
-        for look, width in [("narrow", 375), ("dark", 1280), ("light", 1280)]:
+        for look, width in [("narrow", 375), ("half", 960), ("dark", 1400), ("light", 1280)]:
             self.page.emulate_media(color_scheme="dark" if look == "dark" else "light")
             self.page.set_viewport_size({"width": width, "height": 800})
             self.shot(f"{look}-{name}")

@@ -58,7 +58,7 @@ def test_a_lost_connection_is_shown_and_mended(tab: Tab, cluster: Backend) -> No
     cluster.submit("before", "true")
     tab.go("jobs")
     tab.shows("before")
-    expect(tab.page.get_by_role("banner")).to_contain_text("healthy")
+    expect(tab.page.get_by_role("banner")).to_contain_text("1 finding")
     cluster.kill(1)
     expect(tab.troubles).to_contain_text("Connection lost. What you see is from")
     tab.shot("connection-lost")
@@ -105,8 +105,18 @@ def test_login_and_rights(tab: Tab, cluster: Backend) -> None:
     expect(tab.rows("Submitted")).to_contain_text("created")
     expect(tab.main).not_to_contain_text("may appear late")
 
-    tab.click("Log out")
+    second = Tab(tab.page.context, cluster)
+    second.go("jobs")
+    second.shows("guarded")
+    token = {"Authorization": tab.page.evaluate("sessionStorage.getItem('quorate-token')")}
+    assert tab.page.request.post(f"{cluster.url()}/v2/jobs/list", headers=token, data={}).status == 200
+
+    with tab.page.expect_navigation():
+        tab.click("Log out")
     tab.shows("Log in")
+    second.shows("Log in")
+    second.page.close()
+    assert tab.page.request.post(f"{cluster.url()}/v2/jobs/list", headers=token, data={}).status == 401
     assert tab.page.evaluate("sessionStorage.length + localStorage.length") == 0
     log_in("root", "open sesame")
     tab.act(tab.main, "Cancel", "/v1/jobs/cancel")
@@ -119,7 +129,7 @@ def test_login_and_rights(tab: Tab, cluster: Backend) -> None:
 def test_an_alarm_is_shown_and_disarmed(tab: Tab, cluster: Backend) -> None:
     cluster.call("/v3/maintenance/alarm", action="ACTIVATE", alarm="NOSPACE")
     tab.go("cluster")
-    expect(tab.troubles).to_contain_text("Alarm at master 1")
+    expect(tab.findings).to_contain_text("At master 1:")
     tab.act(tab.main, "Disarm", "/v1/cluster/disarm-alarm")
     expect(tab.outcome).to_contain_text("Disarmed 1 alarm.")
     tab.shows("No alarms")
@@ -211,3 +221,39 @@ def test_applied_jobs_show_their_true_state_and_can_be_operated(tab: Tab, cluste
     tab.go("jobs")
     expect(tab.rows("Submitted")).to_contain_text(["nightly", "nightly.run-", ".export", ".report", "paused"])
     tab.fits("applied-jobs")
+
+
+def test_back_keeps_the_order_and_the_place(tab, cluster):
+    cluster.change_many("submit_job", [{"id": f"job-{n:02}", "specification": {"type": 1, "argv": ["true"]}} for n in range(50)])
+    tab.go("jobs")
+    expect(tab.troubles).to_contain_text("no executor")
+    tab.click("Job")
+    link = tab.page.get_by_role("link", name="job-49")
+    expect(link).not_to_be_in_viewport()
+
+    link.click()
+    tab.shows("Job job-49")
+    tab.page.go_back()
+    expect(tab.rows("Submitted").first).to_contain_text("job-00")
+    expect(link).to_be_in_viewport()
+
+
+def test_the_first_page_has_what_doctor_finds(tab, cluster):
+    tab.expected = ["404"]
+    tab.go("cluster")
+    expect(tab.page.get_by_role("banner")).to_contain_text("healthy")
+
+    cluster.call("/v1/fleet/register", name="rack7", address="127.0.0.1:1", slots=1, incarnation=1)
+    cluster.submit("web", "true", type="JOB_TYPE_SERVICE")
+    expect(tab.findings).to_contain_text("quorate executor remove 1", timeout=120_000)
+    causes = [it["cause"] for it in cluster.call("/v2/doctor/examine")["findings"]]
+    expect(tab.findings.locator("strong")).to_contain_text(causes, ignore_case=True)
+    expect(tab.page.get_by_role("banner")).to_contain_text("3 findings")
+    tab.fits("findings")
+
+    tab.go("jobs/web")
+    expect(tab.rows("Tasks")).to_contain_text("rack7")
+    tab.act(tab.main, "Cancel", "/v1/jobs/cancel")
+    tab.go("executors")
+    tab.act(tab.rows("Lost", "rack7"), "Remove", "/v1/fleet/remove")
+    expect(tab.page.get_by_role("banner")).to_contain_text("healthy")

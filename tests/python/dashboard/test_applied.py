@@ -144,3 +144,30 @@ def test_a_system_job_follows_its_executors(tab: Tab, cluster: Backend) -> None:
     tab.click("Output", tab.rows("Tasks").last)
     tab.shows(f"task {cluster.executor('two')['id']} collects")
     tab.fits("system")
+
+
+def test_versions_are_compared_and_an_earlier_attempt_is_downloaded(tab, cluster):
+    cluster.start_executor("rack7", "zone=a")
+    noise = b"\x1b]0;title\x07\x1b[?25l10 %\r\x1b[2K100 %\r\n\x1b[1A\x1b[31mmode\x1b(B\x1b[m "
+    (cluster.place / "noise").write_bytes(noise)
+    for mode, more in [("old", ""), ("new", f', ADDED = "{MARKUP}"')]:
+        environment = f'environment = {{ MODE = "{mode}", SAME = "0"{more} }}'
+        serve(cluster, "web", f"cat {cluster.place}/noise; echo $MODE; sleep 600", environment, 'update = { healthy_for = "100ms" }')
+        tab.go("jobs/web")
+        expect(tab.page.locator("#output")).to_have_text(f"100 %\nmode {mode}")
+
+    definition = tab.page.get_by_role("region", name="Definition")
+    expect(definition).to_contain_text("environment[SAME]0")
+    expect(tab.rows("Tasks").get_by_role("link")).to_have_text("rack7")
+    tab.fits("definition")
+    definition.get_by_label("Compared with").select_option("1")
+    expect(definition.locator("dt")).to_have_text(["environment[MODE]", "environment[ADDED]"])
+    expect(definition.locator("del")).to_have_text(["old"])
+    expect(definition.locator("ins")).to_have_text(["new", MARKUP])
+
+    tab.page.get_by_label("Attempt").select_option(index=1)
+    expect(tab.page.locator("#output")).to_contain_text("mode old")
+    with tab.page.expect_download() as download:
+        tab.click("Download")
+    assert download.value.path().read_bytes() == noise + b"old\n"
+    tab.fits("difference")

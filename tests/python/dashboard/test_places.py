@@ -158,14 +158,15 @@ def test_query_nodes_are_shown_and_drained(tab: Tab, cluster: Backend) -> None:
     assert not cluster.call("/v2/query-nodes/list")["nodes"][0]["draining"]
 
 
-def test_a_stuck_tick_names_its_culprit_above_every_view(tab: Tab, cluster: Backend) -> None:
+def test_a_stuck_tick_is_shown_above_every_view(tab: Tab, cluster: Backend) -> None:
     proxy = join(cluster, "PROXY", MARKUP)
     tab.go("jobs")
     expect(tab.page.get_by_role("banner")).to_contain_text("healthy")
 
-    expect(tab.troubles).to_contain_text("The tick of the proxies is stuck at 20")
-    expect(tab.troubles).to_contain_text(f"It waits for proxy {proxy} ({MARKUP}).")
+    expect(tab.troubles).to_contain_text("Reads wait for the tick of the proxies")
     expect(tab.page).to_have_title("⚠ Jobs · Quorate")
+    tab.troubles.get_by_role("link").click()
+    expect(tab.findings).to_contain_text(f"Restart {MARKUP}, or run quorate participant remove {proxy}")
     tab.go("segments")
     expect(column(tab, "Ticks", "State")).to_have_text(["stuck", ""])
     tab.fits("stuck")
@@ -189,11 +190,11 @@ def test_a_tick_that_is_stuck_at_one_look_is_no_trouble(tab: Tab, cluster: Backe
     until("the first look", lambda: tab.main.inner_text() and held)
     held.pop().fulfill(json=stuck)
     expect(column(tab, "Ticks", "Lag")).to_have_text(["", "5 min"])
-    assert tab.troubles.inner_text() == ""
+    expect(column(tab, "Ticks", "State")).to_have_count(0)
 
     until("the second look", lambda: tab.main.inner_text() and held)
     held.pop().fulfill(json=stuck)
-    expect(tab.troubles).to_contain_text("writers is stuck. It waits for channel 1 of photos")
+    expect(tab.rows("Ticks", "stuck")).to_contain_text("channel 1 of photos")
 
 
 def test_a_cluster_below_level_10_shows_its_segments(tab: Tab, cluster: Backend) -> None:

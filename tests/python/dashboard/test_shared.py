@@ -276,14 +276,12 @@ def test_another_origin_is_refused(tab: Tab, cluster: Backend) -> None:
 def test_warnings_and_refusals_from_altered_answers(tab: Tab, cluster: Backend) -> None:
     """What a real cluster cannot be made to show at a chosen moment."""
     overview = cluster.call("/v1/overview/get")
-    first, second, third = overview["masters"]
-    first["certificate_ends_ms"] = str(int(time.time() + 3 * 86_400) * 1000)
+    _, second, third = overview["masters"]
     second["status"].update(applied_index="1", alarms=[MARKUP])
     third.update(disk_used_bytes=str(950 << 20), disk_quota_bytes=str(1 << 30))
     tab.page.route("**/v1/overview/get", lambda route: route.fulfill(json=overview))
     tab.go("cluster")
-    for words in ["certificate of master 1 ends in 3 days", "Master 2 is behind", "Master 3 is short of disk space", MARKUP]:
-        expect(tab.troubles).to_contain_text(words)
+    tab.shows(" behind", "950 MiB of 1 GiB", MARKUP)
     tab.shot("warnings")
 
     tab.expected = ["429"]
@@ -312,10 +310,10 @@ def test_the_leader_is_changed_and_killed(tab: Tab, cluster: Backend) -> None:
     tab.act(tab.rows("Masters").nth(new - 1), "Make leader", "/v1/cluster/transfer-leader")
     expect(leads).to_have_attribute("data-key", str(new))
     cluster.kill(new)
-    expect(tab.troubles).to_contain_text(f"Master {new} is away")
+    expect(tab.findings).to_contain_text(f"does not reach master {new}")
     expect(leads).to_have_attribute("data-key", re.compile(f"{old}|{other}"))
     cluster.kill(other)
-    expect(tab.troubles).to_contain_text("No leader")
+    expect(tab.findings).to_contain_text("No master leads")
     expect(tab.page).to_have_title("⚠ Cluster · Quorate")
     tab.shot("no-leader")
 

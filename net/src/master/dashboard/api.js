@@ -1,6 +1,6 @@
 // Calls to the master that served the page. 64-bit numbers arrive as strings, and bytes in base64.
 
-const TOKEN = "quorate-token";
+export const TOKEN = "quorate-token";
 const PATIENCE_MS = 30_000;
 /** The most items on a page of a list, and the most requests in a batch. */
 export const PAGE_ITEMS = 1000;
@@ -117,21 +117,6 @@ export async function readMany(reads) {
     if (code === Code.NOT_FOUND) return null;
     throw new Failure(code, reply.refusal.message);
   });
-}
-
-export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
-
-/** Loads the page anew, so that nothing stays of what another user has read. @param {string} name @param {string} password */
-export async function logIn(name, password) {
-  sessionStorage.removeItem(TOKEN);
-  const { token } = await call("/v3/auth/authenticate", { name, password });
-  sessionStorage.setItem(TOKEN, token);
-  location.reload();
-}
-
-export function logOut() {
-  sessionStorage.removeItem(TOKEN);
-  location.reload();
 }
 
 /** @param {string} base64 */

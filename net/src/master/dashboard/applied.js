@@ -41,6 +41,9 @@ export const stateBadge = (state) => badge(TONES[state] ?? "quiet", state);
 /** The change of versions, or the restart, that is under way. A first version's trial is none. @param {Job} job */
 const change = ({ progress, rollout }) => (rollout === "ROLLOUT_KIND_TRIAL" ? undefined : progress?.rollout);
 
+/** @param {{state: string}} jobOrTask */
+export const hasEnded = ({ state }) => ["finished", "failed", "canceled"].includes(word(state));
+
 /** @param {Job} job */
 const isActive = (job) => ["created", "running"].includes(word(job.state));
 

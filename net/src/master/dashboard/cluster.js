@@ -1,10 +1,11 @@
-// The masters, and what is wrong with them.
+// The first page: what is wrong, and the masters.
 
 import { call } from "./api.js";
-import { action, badge, count, duration, gauge, h, heading, notice, number, search, size, time, word } from "./dom.js";
+import { action, badge, count, duration, gauge, h, heading, number, search, size, time, word } from "./dom.js";
+import { findingsPanel } from "./findings.js";
 import { area, may } from "./rights.js";
 import { Table } from "./table.js";
-/** @import { Child, Tone, View } from "./dom.js" */
+/** @import { Tone, View } from "./dom.js" */
 
 /**
  * @typedef {{role: string, term: string, leader: string, commit_index: string, applied_index: string, feature_level: number,
@@ -14,10 +15,10 @@ import { Table } from "./table.js";
  *   disk_free_bytes: string, disk_quota_bytes: string, watches: string, watch_streams: string, certificate_ends_ms: string}} Master
  */
 
-const CERTIFICATE_WARNING_MS = 14 * 86_400_000;
 const CATCH_UP_MS = 900;
-const QUOTA_WARNING_SHARE = 0.9;
-const DISK_WARNING_BYTES = 1024 ** 3;
+/** The thresholds of the finding `disk`. */
+const QUOTA_WARNING_SHARE = 0.8;
+const DISK_WARNING_BYTES = 2 * 1024 ** 3;
 
 /** The last answer. @type {{node: string, masters: Master[], user: string}} */
 export let overview = { node: "", masters: [], user: "" };
@@ -74,29 +75,6 @@ function disk(master) {
     text: `${size(used)}${quota ? ` of ${size(quota)}` : ""} used, ${size(free)} free`,
     short: (free > 0 && free < DISK_WARNING_BYTES) || (quota > 0 && used >= quota * QUOTA_WARNING_SHARE),
   };
-}
-
-/** @param {Master} master @returns {Child[]} */
-function troublesOf(master) {
-  const { id } = master.member;
-  if (!master.status) return [notice("bad", `Master ${id} is away.`, master.error)];
-  const space = disk(master);
-  const left = (Number(master.certificate_ends_ms) || Infinity) - Date.now();
-  const ends = `The certificate of master ${id} ${left > 0 ? `ends in ${duration(left)}` : "has ended"}.`;
-  return [
-    lag(master) > 0 && notice("warn", `Master ${id} is behind.`, "It has not applied all that is committed."),
-    space?.short && notice("warn", `Master ${id} is short of disk space.`, `${space.text}.`),
-    left < CERTIFICATE_WARNING_MS && notice(left > 0 ? "warn" : "bad", ends, `Valid until ${time(master.certificate_ends_ms)}.`),
-  ];
-}
-
-/** What is shown above every view. @returns {Child[]} */
-export function troubles() {
-  return [
-    !leader() && notice("bad", "No leader.", "Nothing can be changed until a majority of the masters has elected one."),
-    ...alarms().map(({ text, by }) => notice("bad", `Alarm at ${by}.`, text)),
-    ...overview.masters.flatMap(troublesOf),
-  ].filter(Boolean);
 }
 
 /** @param {Master} master @returns {[Tone, string]} */
@@ -197,6 +175,7 @@ export function clusterView() {
   return {
     head: () => heading("Cluster", search("Search masters and alarms")),
     body: () => [
+      findingsPanel(),
       figures(),
       masters.draw(overview.masters),
       raised.draw(alarms(), alarms().length > 0 && disarm()),

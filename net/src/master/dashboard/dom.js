@@ -177,6 +177,13 @@ export function search(label, name = "q") {
   return h("input", { ...field, name, value: parameter(name), placeholder: label, "aria-label": label, oninput });
 }
 
+/** A list whose choice is kept in the address. @param {string} label @param {string} name @param {string[][]} options values with texts */
+export function chooser(label, name, options) {
+  const onchange = (/** @type {{target: HTMLSelectElement}} */ event) => setParameter(name, event.target.value);
+  const all = options.map(([value, text]) => h("option", { key: value, value, selected: value === parameter(name) }, text));
+  return h("select", { "aria-label": label, onchange }, ...all);
+}
+
 // ---- Actions
 
 /**

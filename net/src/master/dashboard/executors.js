@@ -14,6 +14,7 @@ import { Extent, Table } from "./table.js";
  * @typedef {{job: string, number: number, epoch: string}} Attempt
  * @typedef {{executor: Executor, slots_used: number, attempts: Attempt[]}} Status
  * @typedef {{executor: string, name: string, address: string, drain: string}} Away
+ * @typedef {{executor: string, name: string, address: string, lost_wall_ms: string}} Lost
  */
 
 const OPEN = "EXECUTOR_DRAIN_UNSPECIFIED";
@@ -80,12 +81,41 @@ function jobLinks(attempts = []) {
   return jobs.length > 0 && h("span", {}, ...named, jobs.length > JOBS_NAMED && ` and ${jobs.length - JOBS_NAMED} more`);
 }
 
+/** @param {Lost} lost */
+const remove = ({ executor, name }) => may("write", area("executors")) && action({
+  label: "Remove",
+  question: `Remove executor ${executor} (${name})?`,
+  effect: "It no longer counts as lost. If it returns, it is kept out until it is undrained.",
+  async run() {
+    await call("/v1/fleet/remove", { executor });
+    return `Executor ${executor} is removed.`;
+  },
+});
+
+/** @returns {Table<Lost>} */
+const tableOfLost = () => new Table({
+  title: "Lost",
+  none: "No executor is lost.",
+  key: (row) => row.executor,
+  text: (row) => `${row.executor} ${row.name} ${row.address} lost`,
+  columns: [
+    { title: "Name", kind: "text", cell: (row) => row.name },
+    { title: "Last id", cell: (row) => row.executor },
+    { title: "Since", cell: (row) => time(row.lost_wall_ms) || "the restore" },
+    { title: "Address", cell: (row) => row.address },
+    { title: "Action", kind: "actions", cell: remove },
+  ],
+});
+
 /** @returns {View} */
 export function executorsView() {
   /** @type {Status[]} */
   let executors = [];
   /** @type {Away[]} */
   let away = [];
+  /** @type {Lost[]} */
+  let lost = [];
+  const lostTable = tableOfLost();
   /** Of the busy executors on the page. @type {Map<string, Attempt[]>} */
   let attempts = new Map();
   const extent = new Extent();
@@ -128,9 +158,10 @@ export function executorsView() {
   return {
     async load() {
       executors = await extent.read(async (/** @type {Status | undefined} */ last) => {
-        const reply = await call("/v1/fleet/list", { after: last?.executor.id, limit: PAGE_ITEMS });
-        away = reply.drained;
-        return [reply.executors, reply.more];
+        const reply = await call("/v2/fleet/list", { after: last?.executor.id, limit: PAGE_ITEMS });
+        away = reply.page.drained;
+        lost = reply.lost;
+        return [reply.page.executors, reply.page.more];
       });
       table.select(executors);
       const busy = table.shown.filter((row) => row.slots_used > 0).map((row) => row.executor.id);
@@ -138,7 +169,11 @@ export function executorsView() {
       attempts = new Map(busy.map((id, place) => [id, replies[place]?.get_executor.attempts]));
     },
     head: () => heading("Executors", search("Search name, label, state")),
-    body: () => [table.draw(executors, extent.draw(executors.length)), away.length > 0 && awayTable.draw(away)],
+    body: () => [
+      lost.length > 0 && lostTable.draw(lost),
+      table.draw(executors, extent.draw(executors.length)),
+      away.length > 0 && awayTable.draw(away),
+    ],
   };
 }
 

@@ -1,14 +1,17 @@
-// Jobs, their tasks, why these wait or failed, and what they wrote.
+// Jobs, their tasks, and why these wait or have failed.
 
 import { usageText } from "./amounts.js";
-import { BATCH_REQUESTS, Code, Failure, PAGE_ITEMS, bytesOf, call, readMany, stream } from "./api.js";
-import { Details, TONES, controls, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
+import { BATCH_REQUESTS, Code, Failure, PAGE_ITEMS, call, readMany, stream } from "./api.js";
+import { Details, TONES, controls, hasEnded, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
 import { isService, options, program, typeOf } from "./definition.js";
-import { action, badge, button, buttons, code, count, duration, empty, facts, gauge, h, heading, link, notice, number } from "./dom.js";
-import { panel, parameter, redraw, refresh, search, setParameter, shorten, size, time, word } from "./dom.js";
+import { action, badge, button, buttons, code, count, duration, facts, gauge, h, heading, link, notice, number } from "./dom.js";
+import { parameter, refresh, search, setParameter, shorten, time, word } from "./dom.js";
+import { learnNames, linkToExecutor } from "./executor-names.js";
+import { Output } from "./output.js";
 import { toEtcd } from "./ranges.js";
-import { area, linkToExecutor, may, permitted, thing } from "./rights.js";
+import { area, may, permitted, thing } from "./rights.js";
 import { Extent, Table } from "./table.js";
+import { Versions } from "./versions.js";
 /** @import { Attempt, Progress } from "./applied.js" */
 /** @import { Definition } from "./definition.js" */
 /** @import { View } from "./dom.js" */
@@ -35,9 +38,6 @@ const RELIST_MS_PER_JOB = 6;
 const WATCHED_RANGES = 16;
 /** Jobs whose definitions are read at the same time. A browser has six connections to a master. */
 const READ_AT_ONCE = 4;
-const OUTPUT_SHOWN_BYTES = 256 * 1024;
-/** Output can only be read as a whole: the more there is, the less often. */
-const OUTPUT_BYTES_PER_MS = 100;
 const STATES = ["created", "running", "failed", "finished", "canceling", "canceled"];
 /** These get a button only while a job is in them. */
 const RARE_STATES = ["waiting", "scheduled", "rolling", "paused", "halted", "failing"];
@@ -214,9 +214,6 @@ class Mirror {
 
 const mirror = new Mirror();
 
-/** @param {{state: string}} jobOrTask */
-const hasEnded = ({ state }) => ["finished", "failed", "canceled"].includes(word(state));
-
 /** @param {Job} job */
 const project = (job) => job.definition.project;
 
@@ -329,69 +326,13 @@ export function jobsView() {
   };
 }
 
-/** The end of what one task wrote. */
-class Output {
-  #text = "";
-  #omitted = 0;
-  #note = "Loading…";
-  /** The attempt and its state when it was last read. */
-  #version = "";
-  #readAt = 0;
-  #reading = false;
+/** Where a task runs, or has run last. @param {Task} task */
+const executorOf = (task) => (task.executor === "0" ? task.last_executor : task.executor);
 
-  /** @param {string} id @param {number} task */
-  constructor(id, task) {
-    this.id = id;
-    this.task = task;
-  }
-
-  /** Reads it if there may be more, unless somebody has selected some of it. @param {Task | undefined} task */
-  async update(task) {
-    if (!task || task.epoch === "0") {
-      this.#note = task ? "The task has not started." : "There is no such task.";
-      return;
-    }
-    const version = `${task.epoch} ${task.state}`;
-    const selected = getSelection()?.type === "Range" && getSelection()?.anchorNode?.parentElement?.id === "output";
-    if (this.#reading || selected || (version === this.#version && performance.now() < this.#readAt)) return;
-    this.#reading = true;
-    try {
-      const bytes = await this.#read();
-      this.#version = version;
-      this.#readAt = task.executor === "0" || hasEnded(task) ? Infinity : performance.now() + bytes / OUTPUT_BYTES_PER_MS;
-      this.#note = bytes ? "" : "The task has written nothing.";
-    } catch (error) {
-      this.#note = `The output cannot be read: ${Failure.of(error).message}`;
-    }
-    this.#reading = false;
-    // The end stays in sight, unless the reader has scrolled away from it.
-    const box = document.getElementById("output");
-    const follows = !box || box.scrollHeight - box.scrollTop - box.clientHeight < 2;
-    redraw();
-    const grown = document.getElementById("output");
-    if (follows) grown?.scrollTo(0, grown.scrollHeight);
-  }
-
-  async #read() {
-    const chunks = [];
-    let dropped = 0;
-    for await (const chunk of stream("/v1/jobs/logs", { id: this.id, task: this.task })) {
-      chunks.push(bytesOf(chunk.data));
-      dropped += Number(chunk.dropped_bytes);
-    }
-    const all = new Blob(chunks);
-    const end = all.slice(-OUTPUT_SHOWN_BYTES);
-    // Without a terminal's codes for colors.
-    this.#text = (await end.text()).replace(/\x1b\[[\d;]*[mK]/g, "");
-    this.#omitted = dropped + all.size - end.size;
-    return all.size;
-  }
-
-  draw() {
-    const omitted = this.#omitted > 0 && h("span", { class: "quiet" }, `The first ${size(this.#omitted)} are not shown.`);
-    const text = this.#text && h("pre", { id: "output", tabindex: 0 }, this.#text);
-    return panel(`Output of task ${this.task}`, [omitted], this.#note && empty(this.#note), text);
-  }
+/** @param {Task} task */
+function showOutput(task) {
+  setParameter("attempt", "");
+  setParameter("task", String(task.number));
 }
 
 /** @param {Task} task */
@@ -424,6 +365,7 @@ export function jobView(id) {
   let output;
   const extent = new Extent();
   const details = new Details(id);
+  const versions = new Versions();
   /** @type {Table<typeof tasks[0]>} */
   const table = new Table({
     title: "Tasks",
@@ -437,13 +379,7 @@ export function jobView(id) {
       { title: "Version", kind: "number", optional: true, cell: (task) => task.version > 0 && String(task.version) },
       { title: "Since", cell: (task) => time(task.since_wall_ms) },
       { title: "Uses", optional: true, cell: (task) => task.uses },
-      {
-        title: "Executor",
-        cell(task) {
-          const executor = task.executor === "0" ? task.last_executor : task.executor;
-          return executor !== "0" && linkToExecutor(executor);
-        },
-      },
+      { title: "Executor", cell: (task) => executorOf(task) !== "0" && linkToExecutor(executorOf(task)) },
       { title: "Ports", optional: true, cell: (task) => details.addresses(task) },
       { title: "Starts", kind: "number", cell: (task) => number(task.starts) },
       { title: "Failures", kind: "number", cell: (task) => number(task.failures_total), order: (task) => task.failures_total },
@@ -452,7 +388,7 @@ export function jobView(id) {
       {
         title: "Output",
         kind: "actions",
-        cell: (task) => button("Output", () => setParameter("task", String(task.number)), {
+        cell: (task) => button("Output", () => showOutput(task), {
           "aria-pressed": String(task.number === output.task),
         }),
       },
@@ -476,6 +412,10 @@ export function jobView(id) {
       tasks = await extent.read(async (/** @type {typeof tasks[0] | undefined} */ last) =>
         [await readTasks(last ? last.number + 1 : 0, PAGE_ITEMS), status.more_tasks]);
       await details.load(status.job);
+      await versions.load(status.job, details.versions);
+      table.select(tasks);
+      await learnNames(table.shown.map(executorOf));
+
       const above = status.job.progress?.parent;
       if (above && may("read", thing("jobs", above))) parent = await readJob({ id: above });
 
@@ -483,7 +423,7 @@ export function jobView(id) {
       const shown = tasks.find((task) => task.number === output?.task);
       const usual = (shown ?? tasks.find((task) => task.state === "TASK_STATE_FAILED") ?? tasks.at(0))?.number ?? 0;
       const chosen = /^\d{1,9}$/.test(parameter("task")) ? Number(parameter("task")) : usual;
-      if (output?.task !== chosen) output = new Output(id, chosen);
+      if (output?.task !== chosen || output.epoch !== parameter("attempt")) output = new Output(id, chosen, parameter("attempt"));
       const isChosen = (/** @type {Task} */ task) => task.number === chosen;
       // Not awaited: an executor that does not answer must not hold up the rest.
       void output.update(tasks.find(isChosen) ?? (await readPage(chosen, 1)).tasks.find(isChosen));
@@ -509,6 +449,7 @@ export function jobView(id) {
         tasks.length > 0 && table.draw(tasks, extent.draw(tasks.length)),
         tasks.length > 0 && output.draw(),
         details.events(tasks),
+        versions.draw(),
       ];
     },
   };

@@ -1,16 +1,18 @@
-// The frame around the views: routes, refreshing, login, theme and keyboard.
+// The frame around the views: routes, refreshing, theme and keyboard.
 
-import { Code, Failure, hasToken, logIn, logOut } from "./api.js";
-import { loadOverview, overview, troubles } from "./cluster.js";
+import { Code, Failure } from "./api.js";
+import { loadOverview, overview } from "./cluster.js";
 import { badge, button, empty, h, heading, notice, part, patch, time } from "./dom.js";
+import { hasFindings, loadFindings, verdict, worstFinding } from "./findings.js";
+import { hasToken, logOut, loginForm } from "./login.js";
 import { areRightsKnown, loadRights } from "./rights.js";
 import { ROUTES, home, mayOpen } from "./routes.js";
-import { loadTicks, stuckTicks } from "./ticks.js";
+import { loadTicks } from "./ticks.js";
 /** @import { Child, View } from "./dom.js" */
 /** @import { Route } from "./routes.js" */
 
 /** The pause after a read is `factor` times as long as the read took, so that a busy master is asked less. */
-const PAUSE = { factor: 4, leastMs: 1000, mostMs: 10_000, overviewMostMs: 2000, hurriedMs: 150 };
+const PAUSE = { factor: 4, leastMs: 1000, mostMs: 10_000, overviewMostMs: 2000, findingsLeastMs: 3000, hurriedMs: 150 };
 /** After so long without an answer, the page says that what it shows is old. */
 const OVERDUE_MS = 7000;
 const THEME = "quorate-theme";
@@ -24,15 +26,17 @@ class Poller {
   failure = null;
   #load;
   #mostMs;
+  #leastMs;
   #running = new AbortController();
   #timer = 0;
   #busy = false;
   #hurried = false;
 
   /** @param {(signal: AbortSignal) => Promise<void>} load @param {number} mostMs the longest pause */
-  constructor(load, mostMs) {
+  constructor(load, mostMs, leastMs = PAUSE.leastMs) {
     this.#load = load;
     this.#mostMs = mostMs;
+    this.#leastMs = leastMs;
   }
 
   start() {
@@ -74,7 +78,7 @@ class Poller {
     }
     this.#busy = false;
     clearTimeout(overdue);
-    const pause = Math.min(this.#mostMs, Math.max(PAUSE.leastMs, PAUSE.factor * (performance.now() - begun)));
+    const pause = Math.min(this.#mostMs, Math.max(this.#leastMs, PAUSE.factor * (performance.now() - begun)));
     this.#schedule(this.#hurried ? PAUSE.hurriedMs : pause);
     if (mustLogIn()) startOrStop();
     draw();
@@ -89,10 +93,12 @@ const access = new Poller(async () => {
 }, PAUSE.mostMs);
 /** These need a leader too. */
 const ticks = new Poller(loadTicks, PAUSE.mostMs);
+const findings = new Poller(loadFindings, PAUSE.mostMs, PAUSE.findingsLeastMs);
 /** The address of each list as it was left, with its search. @type {Map<string, string>} */
 const lists = new Map();
+/** How far each address was scrolled when it was left. @type {Map<string, number>} */
+const scrolled = new Map();
 let current = open();
-let loginRefusal = "";
 
 const mustLogIn = () => frame.failure?.code === Code.UNAUTHENTICATED;
 
@@ -117,12 +123,14 @@ function open() {
   } catch {
     // The item is malformed: there is no such page.
   }
-  return { route, item, view, poller: route && view.load ? new Poller((signal) => loadView(route, view, signal), PAUSE.mostMs) : frame };
+  const poller = route && view.load ? new Poller((signal) => loadView(route, view, signal), PAUSE.mostMs) : frame;
+  return { route, item, view, poller, address: location.hash };
 }
 
 function startOrStop() {
-  for (const poller of new Set([frame, access, ticks, current.poller])) {
-    if (document.hidden || mustLogIn()) poller.stop();
+  for (const poller of new Set([frame, access, findings, ticks, current.poller])) {
+    const isIdle = poller === ticks && current.route?.name !== "segments";
+    if (isIdle || document.hidden || mustLogIn()) poller.stop();
     else poller.start();
   }
 }
@@ -138,37 +146,13 @@ function navigate() {
   draw();
 }
 
-/** The error by which etcd's API says that nobody has logged in, and the first letter of the explanation behind it. */
-const NO_USER = /^user name is empty: (.)/;
-
-function loginForm() {
-  /** @param {SubmitEvent & {target: HTMLFormElement}} event */
-  async function onsubmit(event) {
-    event.preventDefault();
-    const fields = new FormData(event.target);
-    try {
-      await logIn(String(fields.get("user")), String(fields.get("password")));
-    } catch (error) {
-      loginRefusal = Failure.of(error).message;
-      draw();
-    }
-  }
-  return h("form", { class: "panel login", onsubmit },
-    h("h1", {}, "Log in"),
-    h("p", { class: "quiet" }, frame.failure?.message.replace(NO_USER, (_, first) => first.toUpperCase())),
-    h("label", {}, "User", h("input", { id: "user", name: "user", autocomplete: "username", autocapitalize: "none", required: true })),
-    h("label", {}, "Password", h("input", { name: "password", type: "password", autocomplete: "current-password" })),
-    loginRefusal && h("div", { role: "alert" }, notice("bad", "Not logged in.", loginRefusal)),
-    h("button", { class: "primary busy" }, "Log in"));
-}
-
 /** @param {Poller} poller */
 const age = ({ loadedAt }) => (loadedAt ? ` What you see is from ${time(loadedAt)}.` : "");
 
 /** @returns {Child[]} */
 function banners() {
   const { failure, loadedAt } = frame;
-  if (!failure) return loadedAt ? [...troubles(), ...stuckTicks()] : [];
+  if (!failure) return loadedAt && current.route?.name !== "cluster" ? worstFinding() : [];
   if (failure.code === Code.DENIED || mustLogIn()) return [];
   const others = overview.masters.filter(({ member }) => member.id !== overview.node).map(({ member }) => member.client_address);
   const title = failure.code === Code.NO_ANSWER ? "Connection lost." : failure.title;
@@ -189,8 +173,8 @@ function content() {
   ];
 }
 
-/** @param {number} problems @returns {Child[]} */
-function account(problems) {
+/** @returns {Child[]} */
+function account() {
   const theme = document.documentElement.dataset.theme ?? "auto";
   const nextTheme = () => {
     const next = THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length];
@@ -199,7 +183,7 @@ function account(problems) {
     draw();
   };
   return [
-    frame.loadedAt > 0 && (problems ? badge("bad", frame.failure ? "old data" : "trouble") : badge("good", "healthy")),
+    frame.loadedAt > 0 && (frame.failure ? badge("bad", "old data") : verdict()),
     !mustLogIn() && overview.user && h("bdi", {}, overview.user),
     !mustLogIn() && hasToken() && button("Log out", logOut),
     button(`Theme: ${theme}`, nextTheme),
@@ -211,16 +195,22 @@ function draw() {
   const main = part("view");
   const [focused, hadForm] = [document.activeElement, Boolean(part("user"))];
   const problems = banners();
-  document.title = `${problems.length ? "⚠ " : ""}${route ? `${route.title} · ` : ""}Quorate`;
+  document.title = `${problems.length || hasFindings() ? "⚠ " : ""}${route ? `${route.title} · ` : ""}Quorate`;
   patch(part("views"), offered().map((to) => h("a", { key: to.name, href: `#/${to.name}`, "aria-current": to === route && "page" }, to.title)));
   part("views").hidden = mustLogIn();
-  patch(part("account"), account(problems.length));
+  patch(part("account"), account());
   patch(part("troubles"), problems);
-  patch(main, mustLogIn() ? [loginForm()] : content());
+  patch(main, mustLogIn() ? [loginForm(frame.failure?.message ?? "")] : content());
   main.classList.toggle("old", !mustLogIn() && Boolean(poller.failure || frame.failure?.uncertain));
   main.classList.toggle("gone", !poller.loadedAt);
   if (mustLogIn() && !hadForm) part("user").focus();
   else if (!focused?.isConnected) main.focus({ preventScroll: true });
+
+  // Only a view that has its rows is long enough.
+  if (poller.loadedAt && scrolled.has(current.address)) {
+    scrollTo(0, scrolled.get(current.address) ?? 0);
+    scrolled.delete(current.address);
+  }
 }
 
 /** @param {number} step */
@@ -256,6 +246,7 @@ addEventListener("keydown", (event) => {
 });
 addEventListener("hashchange", ({ oldURL }) => {
   if (current.route && !current.item) lists.set(`#/${current.route.name}`, new URL(oldURL).hash);
+  scrolled.set(new URL(oldURL).hash, scrollY);
   navigate();
 });
 addEventListener("redraw", draw);
@@ -265,6 +256,7 @@ addEventListener("refresh", () => {
 });
 document.addEventListener("visibilitychange", startOrStop);
 
+history.scrollRestoration = "manual";
 document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "auto";
 startOrStop();
 draw();

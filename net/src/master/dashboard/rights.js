@@ -71,6 +71,3 @@ export const mayReadSome = (range) => permitted("read", range).length > 0;
 
 /** A link to a job, or only its label if the user could not follow it. @param {string} id */
 export const linkToJob = (id, label = id) => (may("read", thing("jobs", id)) ? link("jobs", id, label) : label);
-
-/** A link to an executor, or only its id if the user could not follow it. @param {string} id */
-export const linkToExecutor = (id) => (may("read", area("executors")) ? link("executors", id) : id);

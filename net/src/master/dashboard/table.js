@@ -24,11 +24,16 @@ import { button, empty, h, number, panel, parameter, refresh } from "./dom.js";
  * @property {number} [pageRows]
  */
 
+/** The order and page of each table as it was last drawn. @type {Map<string, {sorted?: string, direction: number, first: number, query: string}>} */
+const remembered = new Map();
+
 /** @template Row */
 export class Table {
   /** The rows on the page, for views that read more about just these. @type {Row[]} */
   shown = [];
   #layout;
+  /** Its view and title. */
+  #place;
   #first = 0;
   #query = "";
   /** @type {Column<Row> | undefined} */
@@ -38,6 +43,12 @@ export class Table {
   /** @param {Layout<Row>} layout */
   constructor(layout) {
     this.#layout = { pageRows: 50, ...layout };
+    this.#place = `${location.hash.split("?")[0]} ${layout.title}`;
+
+    const before = remembered.get(this.#place);
+    if (!before) return;
+    this.#sorted = layout.columns.find((column) => column.title === before.sorted);
+    ({ direction: this.#direction, first: this.#first, query: this.#query } = before);
   }
 
   /** Goes to the first page. */
@@ -63,6 +74,7 @@ export class Table {
       this.#first = Math.max(0, place - this.shown.findIndex((row) => key(row) === focused));
     }
     this.shown = found.slice(this.#first, this.#first + pageRows);
+    remembered.set(this.#place, { sorted: this.#sorted?.title, direction: this.#direction, first: this.#first, query: this.#query });
     return found.length;
   }
 

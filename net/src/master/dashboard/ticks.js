@@ -1,13 +1,12 @@
-// The ticks of proxies and writers, and whom they wait for. A stuck one holds up all reads, so it is shown above every view.
+// The ticks of proxies and writers, and whom they wait for. A stuck one holds up all reads.
 
 import { callAdded, readMany } from "./api.js";
 import { leaderKnows } from "./cluster.js";
-import { badge, duration, notice, number } from "./dom.js";
+import { badge, duration, number } from "./dom.js";
 import { timeOf } from "./participants.js";
 import { area, loadRights, may } from "./rights.js";
 import { Table } from "./table.js";
 /** @import { Ownership } from "./channels.js" */
-/** @import { Child } from "./dom.js" */
 
 /**
  * @typedef {{tick: string, lag_ms: string, registered: number, slowest: string, slowest_name: string, unread?: Ownership,
@@ -61,13 +60,6 @@ const isStuck = (tick) => tick.stuck && tick.wasStuck;
 
 /** Whether anybody sends it, or should. @param {Tick} tick */
 const isInUse = (tick) => tick.registered > 0 || Boolean(tick.unread);
-
-/** What is shown above every view. It has no lag, or a screen reader would say it again each second. @returns {Child[]} */
-export const stuckTicks = () => ticks.filter(isStuck).map((tick) => notice(
-  "bad",
-  `The tick of the ${tick.of} is stuck${tick.tick === "0" ? "" : ` at ${timeOf(tick.tick)}`}.`,
-  `${tick.culprit && `It waits for ${tick.culprit}. `}Reads wait, and no segment is flushed.`,
-));
 
 export class Ticks {
   /** @type {Table<Tick>} */

@@ -1,0 +1,55 @@
+// What `quorate doctor` finds. "Healthy" means that this list is empty.
+
+import { call } from "./api.js";
+import { badge, code, count, empty, h, panel } from "./dom.js";
+/** @import { Child } from "./dom.js" */
+
+/** @typedef {{kind: string, severity: string, cause: string, next: string}} Finding */
+
+/** The last answer, the worst finding first; null while there is none. @type {{findings: Finding[], unchecked: string[]} | null} */
+let examination = null;
+
+export async function loadFindings() {
+  try {
+    examination = await call("/v2/doctor/examine");
+  } catch (error) {
+    examination = null;
+    throw error;
+  }
+}
+
+/** @param {Finding} finding */
+const tone = ({ severity }) => (severity === "SEVERITY_WARNING" ? "warn" : "bad");
+
+/** @param {string} text */
+const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
+
+/** Advice has its commands between backticks. @param {string} text */
+const withCommands = (text) => text.split("`").map((piece, place) => (place % 2 ? code(piece) : piece));
+
+export const hasFindings = () => Boolean(examination?.findings.length);
+
+export function verdict() {
+  if (!examination) return badge("quiet", "not examined");
+
+  const { findings } = examination;
+  return findings.length > 0 ? badge(tone(findings[0]), count(findings.length, "finding")) : badge("good", "healthy");
+}
+
+/** One line for the views that do not have the list. @returns {Child[]} */
+export function worstFinding() {
+  const [worst, ...others] = examination?.findings ?? [];
+  const more = h("a", { href: "#/cluster" }, others.length > 0 ? `What to do, and ${others.length} more` : "What to do");
+  return worst ? [h("p", { class: `notice ${tone(worst)}` }, h("strong", {}, sentence(worst.cause)), " ", more)] : [];
+}
+
+export function findingsPanel() {
+  if (!examination) return panel("Findings", [], empty("The master has not said yet."));
+
+  const { findings, unchecked } = examination;
+  const rows = findings.map((finding) => h("div", { class: "finding" },
+    badge(tone(finding), tone(finding) === "warn" ? "warning" : "critical"),
+    h("div", {}, h("p", {}, h("strong", {}, sentence(finding.cause))), h("p", {}, ...withCommands(sentence(finding.next))))));
+  const gaps = unchecked.map((line) => h("p", { class: "finding quiet" }, `Not checked: ${line}.`));
+  return panel("Findings", [], rows.length === 0 && empty("Nothing was found."), ...rows, ...gaps);
+}

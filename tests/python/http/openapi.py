@@ -36,6 +36,7 @@ NEVER_DONE = {
     "jobs/logs": "it needs an agent; an example of docs/http.md calls it",
     "job-control/read-output": "it needs an agent; the stage jobs reads output",
     "/v2/sources/skip": "it needs a worker that has paused; the stage sources skips",
+    "/v2/logins/log-out": "it needs a token; the stage dashboard logs out",
 }
 
 
@@ -156,6 +157,8 @@ def jobs(api: Api) -> None:
     for method in ("plan", "apply"):
         api.call(f"/v2/jobs/{method}", id="nightly", definition=definition)
     api.call("/v2/jobs/list")
+    api.call("/v2/jobs/get-version", id="nightly", version=1)
+    api.call("/v2/fleet/list")
     api.call("/v2/fleet/get", executor=executor)
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")
@@ -264,6 +267,7 @@ def administration(api: Api) -> None:
     api.call("cluster/change-members", changes=[{"priority": {"id": "1", "priority": 1}}])
     api.call("cluster/transfer-leader", to="1")
     api.stream("cluster/save-snapshot")
+    api.stream("/v2/backups/save-stale")
     api.call("/v2/doctor/examine")
     for route in "users/list overview/get cluster/status cluster/leader cluster/members cluster/hold-level cluster/disarm-alarm".split():
         api.call(route)

@@ -45,8 +45,8 @@ class Fleet(Cluster):
 
 
 @contextlib.contextmanager
-def started() -> Iterator[Fleet]:
-    with Fleet() as fleet:
+def started(size: int = 1) -> Iterator[Fleet]:
+    with Fleet(size) as fleet:
         fleet.start_masters()
         fleet("kv put ready yes")
         yield fleet

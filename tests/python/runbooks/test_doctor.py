@@ -4,12 +4,15 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
+import time
 
 import fleet
+import pytest
 from machines import ADDRESSES, installed
 from members import run, wait_until
-from programs import PROGRAM
+from programs import NEXT, PROGRAM
 
 
 def finds(cluster, *kinds):
@@ -48,6 +51,8 @@ def test_masters_that_are_away():
         cluster.machines[2].running.kill()
         assert "no master leads" in cluster.tries("doctor").stdout
         assert "10.0.0.3:7702" in cluster("member list --stale")
+        cluster("snapshot save last --stale")
+        fleet.has(cluster("snapshot status last"), "whole, but stale")
 
         cluster.machines[2].start()
         follow(cluster, finds(cluster, "master-away", "no-spare-master")["master-away"])
@@ -103,6 +108,8 @@ def test_an_address_that_names_no_machine_and_a_full_disk():
         finds(cluster, "address")
         for wrong in ("0.0.0.0:1", "http://127.0.0.1:1", peer):
             fleet.has(cluster(f"member update 1 --peer {peer} --client {wrong}", code=2), wrong)
+        url = {"changes": [{"add": {"id": 2, "peer_address": "http://127.0.0.1:1", "client_address": "127.0.0.1:2"}}]}
+        fleet.has(master.request("/v1/cluster/change-members", json.dumps(url))[1], "without a scheme")
         cluster(f"member update 1 --peer {peer} --client {master.client}")
 
         for size, kinds in [("1500m", ["disk"]), ("500m", ["disk", "alarm"]), ("3g", [])]:
@@ -159,4 +166,61 @@ def test_a_migration_without_a_worker_and_without_its_file():
         finding = finds(cluster, "migration-paused")["migration-paused"]
         pathlib.Path("s.log").touch()
         follow(cluster, finding)
+        finds(cluster)
+
+
+def test_executors_that_are_lost_or_copies():
+    with fleet.started() as cluster:
+        first = cluster.agent("a")
+        shutil.copytree("a", "b")
+        copy = cluster.agent("b")
+        fleet.has(finds(cluster, "executor-copy")["executor-copy"]["cause"], "(b) has a copy")
+        copy.process.terminate()
+        copy.process.wait()
+        shutil.rmtree("b")
+        second = cluster.agent("b")
+        finds(cluster)
+
+        first.kill()
+        second.kill()
+        wait_until("both are lost", lambda: len(cluster.json("executor list")["lost"]) == 2)
+        fleet.has(cluster("executor show b", code=1), "(b)", "is lost")
+        cluster.agent("a")
+        wait_until("one is back", lambda: cluster.json("executor list")["executors"])
+        follow(cluster, finds(cluster, "executor-lost")["executor-lost"])
+        finds(cluster)
+
+
+def test_the_age_of_the_last_backup():
+    with fleet.started() as cluster:
+        line = "doctor --backup-within 5s"
+        advice = cluster.until(line, "no backup is known")
+        cluster("snapshot save unconfirmed --stale")
+        cluster(line, code=1)
+
+        follow(cluster, {"next": advice})
+        cluster(line)
+        status = cluster.json("snapshot status backup.snapshot")
+        assert abs(status["saved_wall_ms"] / 1000 - time.time()) < 600 and not status["stale"]
+        cluster.until(line, "the last backup is")
+
+
+def test_a_watch_says_why_its_job_waits():
+    with fleet.started() as cluster:
+        cluster.start(*cluster.words, "job", "submit", "--watch", "--", "true").says("it waits: no executor")
+
+
+@pytest.mark.parametrize("kind", ["clock", "versions"])
+def test_a_master_with_another_clock_or_program(kind):
+    (library,) = pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
+    ahead = ["env", f"LD_PRELOAD={library}", "FAKETIME=+90", "FAKETIME_DONT_FAKE_MONOTONIC=1", PROGRAM]
+    with fleet.started(3) as cluster:
+        finds(cluster)
+        master = cluster.masters[2]
+        master.running.kill()
+        odd = cluster.spawn(*(ahead if kind == "clock" else [NEXT]), *cluster.server(master))
+        finds(cluster, kind)
+
+        odd.kill()
+        cluster.start_master(master)
         finds(cluster)

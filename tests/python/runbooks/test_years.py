@@ -4,12 +4,13 @@ import concurrent.futures
 import contextlib
 import itertools
 import json
+import pathlib
 import shutil
 import signal
 import threading
 
 from engines import processes
-from fleet import reload
+from fleet import reload, started
 from machines import ADDRESSES, installed
 from members import run, wait_until
 from programs import PROGRAM
@@ -122,3 +123,31 @@ def test_all_addresses_change_at_once():
             cluster.join(other, f"moved-{other}", NEW[other - 1])
             cluster(f"member promote {other} --wait")
         assert cluster.voters() == [1, 2, 3] and cluster.holds_its_key()
+
+
+def test_a_restored_cluster_loses_a_member_and_is_restored_again():
+    with installed() as cluster:
+        for leaving in (None, 3):
+            if leaving:
+                cluster.machines.pop(leaving).stop()
+                cluster(f"member remove {leaving}")
+
+            cluster("snapshot save backup.snapshot --overwrite")
+            for machine in cluster.machines.values():
+                machine.lose_disk()
+                cluster(f"snapshot restore backup.snapshot --config {machine.settings}")
+            for machine in cluster.machines.values():
+                machine.start()
+            assert cluster.holds_its_key() and cluster.voters() == list(cluster.machines)
+
+
+def test_a_worker_starts_again_when_the_master_of_its_flags_is_gone():
+    with started(3) as cluster:
+        first = cluster.masters[0]
+        words = [PROGRAM, "--endpoints", first.client, "worker", "run", "--name", "w", "--shared-dir", ".", "--data-dir", "w"]
+        worker = cluster.start(*words)
+        wait_until("it knows the masters", pathlib.Path("w/.quorate-masters").exists)
+        worker.kill()
+        first.running.kill()
+
+        cluster.start(*words).says("registered")

@@ -15,11 +15,11 @@ from members import b64
 NEEDS = {
     "nothing": "Authenticate AuthStatus HealthCheck",
     "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases GetRegistry "
-    "ListPolicies Examine",
+    "ListPolicies Examine LogOut",
     "read keys": "Get List Range Watch Leader LeaseTimeToLive",
     "write keys": "Put Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
     "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",
-    "read jobs": "GetJob ListJobs WatchJob JobLogs DescribeJob LocateAttempt ReadOutput ListEndpoints",
+    "read jobs": "GetJob ListJobs WatchJob JobLogs DescribeJob LocateAttempt ReadOutput ListEndpoints GetVersion",
     "write jobs": "SubmitJob DeleteJob ApplyJob ApplyExtended ControlJob RunJob",
     "readwrite jobs": "CancelJob PlanJob",
     "read executors": "ListExecutors GetExecutor",

@@ -54,6 +54,7 @@ pub(crate) const RUSTFMT: Need =
     Need::Other { probe: "cargo fmt --version", advice: "run `rustup component add rustfmt`" };
 pub(crate) const SYSTEMD: Need =
     package("command -v systemd-analyze && command -v systemd-sysusers", "systemd");
+pub(crate) const FAKETIME: Need = package("command -v faketime", "faketime");
 pub(crate) const XZ: Need = package("command -v xz", "xz-utils");
 
 impl Need {

@@ -5,8 +5,8 @@ use crate::{
     builds::{HISTORY, NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, TESTS, TRACES},
     checks, coverage,
     needs::{
-        self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, IP, Need, OPENSSL, QEMU, RUSTFMT,
-        SYSTEMD, XZ,
+        self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, FAKETIME, IP, Need, OPENSSL, QEMU,
+        RUSTFMT, SYSTEMD, XZ,
     },
     replay, share,
     step::{
@@ -114,7 +114,7 @@ pub(crate) static STAGES: [Stage; 44] = [
     Stage { tier: LONG, about: "Kubernetes' API server on Quorate, and Quorate as a StatefulSet",
         step: Step { name: "kubernetes", load: Waits, needs: &[Need::Root, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &KUBERNETES], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "the runbooks, on the cluster of install.md",
-        step: Step { name: "runbooks", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&SHIPPED, &PYTHON], action: Pytest("runbooks") } },
+        step: Step { name: "runbooks", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL, FAKETIME], after: &[&SHIPPED, &NEXT, &PYTHON], action: Pytest("runbooks") } },
     Stage { tier: LONG, about: "etcd's Go client keeps 100,000 leases through a stall and a change of leader",
         step: Step { name: "leases", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &GO], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "migrations between real servers of MariaDB and MySQL",

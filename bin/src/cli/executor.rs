@@ -149,7 +149,7 @@ async fn id_of(cluster: &Client, wanted: &Wanted, format: Format) -> Result<u64,
 
     let present = present.into_iter().filter_map(|status| status.executor).map(Known::from);
     let mut known: Vec<Known> = present.chain(away.into_iter().map(Known::from)).collect();
-    Known::add_lost(&mut known, lost);
+    known.extend(lost.into_iter().map(Known::from));
     let (id, note) = wanted.find(&known)?;
 
     if let (Some(note), Format::Table) = (note, format) {

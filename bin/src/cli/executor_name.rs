@@ -53,15 +53,13 @@ impl From<pb::DrainedExecutor> for Known {
     }
 }
 
-impl Known {
-    /// Adds the lost executors. A name that another one has goes on meaning that one.
-    pub(super) fn add_lost(known: &mut Vec<Self>, mut lost: Vec<v2::LostExecutor>) {
-        lost.retain(|lost| known.iter().all(|other| other.name != lost.name));
-        for v2::LostExecutor { executor, name, address, directory, .. } in lost {
-            known.push(pb::DrainedExecutor { executor, name, address, directory, drain: 0 }.into());
-        }
+impl From<v2::LostExecutor> for Known {
+    fn from(v2::LostExecutor { executor, name, address, directory, .. }: v2::LostExecutor) -> Self {
+        pb::DrainedExecutor { executor, name, address, directory, drain: 0 }.into()
     }
+}
 
+impl Known {
     /// Whether this is a later registration of the same executor. The earlier one stays until its lease ends.
     fn succeeds(&self, earlier: &Self) -> bool {
         let is_same = match (self.directory, earlier.directory) {

@@ -278,7 +278,7 @@ fn machines_with_copies_of_one_directory_are_drained_singly_from_level_10_on() {
     {
         let original = world.machine(1, 1).unwrap();
         let request = pb::RegisterExecutorRequest {
-            name: "copy".into(),
+            name: "m1".into(),
             address: "copy:1".into(),
             slots: 1,
             incarnation: 7,
@@ -293,4 +293,20 @@ fn machines_with_copies_of_one_directory_are_drained_singly_from_level_10_on() {
             [Drain::Moving, of_copy]
         );
     }
+}
+
+#[test]
+fn a_namesake_with_another_directory_and_address_is_not_the_lost_executor() {
+    let mut world = World::at_level_10();
+    world.lose_machine(1);
+
+    let request = pb::RegisterExecutorRequest {
+        name: "m1".into(),
+        address: "other:1".into(),
+        slots: 1,
+        directory: 2,
+        ..Default::default()
+    };
+    world.client(Command::RegisterExecutor { request, ttl_ms: 5_000, grace_ms: 2_000 });
+    assert_eq!((world.state.executors().count(), world.lost_names()), (1, vec!["m1"]));
 }

@@ -77,6 +77,12 @@ fn registrations(txn: &Txn<'_>, machine: &pb::DrainedExecutor) -> Vec<pb::Execut
         directory => fleet.with_directory(directory).chain(fleet.with_directory(0)).collect(),
     };
     likely.sort_by_key(|executor| executor.id);
+
+    // A copy may have the name too. While both are registered, their hosts tell them apart.
+    if txn.level() >= V2_LEVEL {
+        let own = pb::Executor { address: machine.address.clone(), ..Default::default() };
+        likely.retain(|executor| executor.host() == own.host());
+    }
     likely.into_iter().filter(|executor| is_same(txn.level(), &away(executor), machine)).cloned().collect()
 }
 

@@ -4,7 +4,7 @@ use crate::{
     level::V2_LEVEL,
     limits::{LOST_EXECUTORS, LOST_LISTED_MS},
     state::jobs::tables::Txn,
-    types::ExecutorId,
+    types::{ExecutorId, LeaseId},
 };
 use quorate_proto::{v1 as pb, v2};
 
@@ -13,13 +13,7 @@ pub(super) fn list(txn: &mut Txn<'_>, id: ExecutorId) {
     let fleet = &txn.tables().fleet;
     let Some(executor) = fleet.get(id).filter(|_| txn.level() >= V2_LEVEL) else { return };
 
-    let is_namesake = |other: &pb::Executor| other.id != id.0 && other.name == executor.name;
-    let is_back = match executor.directory {
-        // No index finds it then, but a new registration is among the last.
-        0 => fleet.executors.values().rev().take(LOST_EXECUTORS).any(|other| is_namesake(other)),
-        directory => fleet.with_directory(directory).any(is_namesake),
-    };
-    if is_back || executor.drain != 0 {
+    if is_back(txn, executor) || executor.drain != 0 {
         return;
     }
 
@@ -34,10 +28,33 @@ pub(super) fn list(txn: &mut Txn<'_>, id: ExecutorId) {
     forget_old(txn);
 }
 
-/// An executor registers. A machine that was installed anew has only its name left.
-pub(super) fn found(txn: &mut Txn<'_>, name: &str, directory: u64) {
-    let namesakes = txn.tables().fleet.lost.values().filter(|lost| lost.name == name);
-    if let Some(lost) = namesakes.max_by_key(|lost| lost.directory == directory) {
+/// Whether the machine of a lost executor has another registration.
+fn is_back(txn: &Txn<'_>, lost: &pb::Executor) -> bool {
+    let fleet = &txn.tables().fleet;
+    if lost.directory == 0 {
+        // No index finds it then, but a new registration is among the last.
+        let mut newest = fleet.executors.values().rev().take(LOST_EXECUTORS);
+        return newest.any(|other| other.id != lost.id && other.name == lost.name);
+    }
+
+    // One with another name or host has moved, if it came just now. A copy has run beside it for longer.
+    let lease_ms =
+        txn.shared().leases.get(LeaseId(lost.lease)).map_or(0, |it| it.ttl_ms.saturating_add(it.grace_ms));
+    let has_moved = |other: &pb::Executor| {
+        other.id > lost.id && txn.wall_ms.saturating_sub(other.registered_wall_ms) <= lease_ms
+    };
+    fleet.with_directory(lost.directory).next_back().is_some_and(has_moved)
+        || fleet.twins(lost).next().is_some()
+}
+
+/// An executor registers. It is a lost one if two of name, address and directory are the same.
+pub(super) fn found(txn: &mut Txn<'_>, new: &pb::RegisterExecutorRequest) {
+    let same = txn.tables().fleet.lost.values().filter(|lost| {
+        let agreements =
+            [lost.name == new.name, lost.address == new.address, lost.directory == new.directory];
+        agreements.into_iter().filter(|agrees| *agrees).count() >= 2
+    });
+    if let Some(lost) = same.max_by_key(|lost| lost.address == new.address) {
         txn.delete::<v2::LostExecutor>(&ExecutorId(lost.executor));
     }
 }

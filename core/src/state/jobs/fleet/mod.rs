@@ -78,7 +78,7 @@ pub(crate) fn register(
         return Err(exhausted(format!("{limit} executors are registered: that is the limit; remove some")));
     }
     let drain = drain::restore_drain(txn, &request)?;
-    lost::found(txn, &request.name, request.directory);
+    lost::found(txn, &request);
 
     let id = txn.next_executor_id();
     let lease = txn.grant_lease(ttl_ms, grace_ms, Holder::Executor(id.0));

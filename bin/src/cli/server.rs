@@ -122,6 +122,8 @@ impl ServerArgs {
         let doubts = reachable::doubts(&layer, &settings)?;
         if self.check {
             reachable::check_ports(&settings)?;
+            directory.as_deref().map(reachable::check_directory).transpose()?;
+            reachable::check_owner(&*files, settings.node)?;
             if !doubts.is_empty() {
                 return Err(Failure::refused(doubts.join("; ")));
             }

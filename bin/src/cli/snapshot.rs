@@ -238,9 +238,12 @@ impl RestoreArgs {
         } else {
             "data_dir"
         };
-        for (name, flag, _) in
-            given.into_iter().filter(|(name, ..)| ["node", "members", place].contains(name))
-        {
+
+        // A master that has joined gets its members from the backup.
+        let is_needed = |name: &str| {
+            name == "node" || name == place || (name == "members" && layer.get("join").is_none())
+        };
+        for (name, flag, _) in given.into_iter().filter(|(name, ..)| is_needed(name)) {
             if layer.get(name).is_none_or(|setting| setting.text.is_empty()) {
                 return Err(Failure::usage(format!("{name} is missing: it says what the new master is"))
                     .with_next(format!("give --{flag}, as `quorate server` will be told")));

@@ -1,8 +1,10 @@
-//! Whether others could use a master with these settings.
+//! Whether a master could start with these settings, and others could use it.
 
 use super::{layer::Layer, server::ServerSettings, tls::TlsSettings, values::names_no_machine};
 use crate::failure::Failure;
-use std::{io::ErrorKind, net::TcpListener};
+use quorate_core::types::NodeId;
+use quorate_net::storage::{Disk, Identity};
+use std::{collections::BTreeSet, io::ErrorKind, net::TcpListener, path::Path};
 
 /// What keeps other machines from using this master, although it runs.
 pub(crate) fn doubts(layer: &Layer, settings: &ServerSettings) -> Result<Vec<String>, Failure> {
@@ -26,8 +28,15 @@ pub(crate) fn doubts(layer: &Layer, settings: &ServerSettings) -> Result<Vec<Str
 
 /// Fails if the master could not listen. A port that is in use may be its own.
 pub(crate) fn check_ports(settings: &ServerSettings) -> Result<(), Failure> {
+    let mut seen = BTreeSet::new();
     for address in [&settings.listen_peer, &settings.listen_client].into_iter().chain(&settings.listen_probes)
     {
+        if !seen.insert(address) && !address.ends_with(":0") {
+            return Err(Failure::refused(format!(
+                "{address} is named twice: peers, clients and probes each need a port of their own"
+            )));
+        }
+
         if let Err(error) = TcpListener::bind(address)
             && error.kind() != ErrorKind::AddrInUse
         {
@@ -36,4 +45,27 @@ pub(crate) fn check_ports(settings: &ServerSettings) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Fails if a data directory could not be there.
+pub(crate) fn check_directory(path: &Path) -> Result<(), Failure> {
+    match path.ancestors().find(|above| above.exists()) {
+        Some(found) if !found.is_dir() => {
+            Err(Failure::refused(format!("data_dir: {} is no directory", found.display())))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Fails if these are the files of another master.
+pub(crate) fn check_owner(files: &dyn Disk, node: NodeId) -> Result<(), Failure> {
+    match Identity::load(files) {
+        Ok(Some(own)) if own.node != node => Err(Failure::refused(format!(
+            "node is {node}, but {} is the data directory of node {}",
+            files.location(),
+            own.node
+        ))),
+        // Whoever checks may have no right to read them, or they are yet to be made.
+        Ok(_) | Err(_) => Ok(()),
+    }
 }

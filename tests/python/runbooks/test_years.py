@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import json
 import pathlib
+import re
 import shutil
 import signal
 import threading
@@ -81,6 +82,8 @@ def test_a_cluster_lives_through_its_years():
             executor.start("--cgroup", "off")
             (task,) = wait_until("the service is back", service)
 
+        joined = cluster.machines[6]
+        joined.settings.write_text(re.sub(r"\[members\][^[]*", "", joined.settings.read_text()))
         cluster.as_written("snapshot save backup.snapshot")
         for machine in cluster.machines.values():
             machine.stop()

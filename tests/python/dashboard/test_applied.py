@@ -151,7 +151,7 @@ def test_versions_are_compared_and_an_earlier_attempt_is_downloaded(tab, cluster
     noise = b"\x1b]0;title\x07\x1b[?25l10 %\r\x1b[2K100 %\r\n\x1b[1A\x1b[31mmode\x1b(B\x1b[m "
     (cluster.place / "noise").write_bytes(noise)
     for mode, more in [("old", ""), ("new", f', ADDED = "{MARKUP}"')]:
-        environment = f'environment = {{ MODE = "{mode}", SAME = "0"{more} }}'
+        environment = f'environment = {{ MODE = "{mode}", SAME = "0", TEXT = "a\\n{mode}\\nz"{more} }}'
         serve(cluster, "web", f"cat {cluster.place}/noise; echo $MODE; sleep 600", environment, 'update = { healthy_for = "100ms" }')
         tab.go("jobs/web")
         expect(tab.page.locator("#output")).to_have_text(f"100 %\nmode {mode}")
@@ -161,9 +161,9 @@ def test_versions_are_compared_and_an_earlier_attempt_is_downloaded(tab, cluster
     expect(tab.rows("Tasks").get_by_role("link")).to_have_text("rack7")
     tab.fits("definition")
     definition.get_by_label("Compared with").select_option("1")
-    expect(definition.locator("dt")).to_have_text(["environment[MODE]", "environment[ADDED]"])
-    expect(definition.locator("del")).to_have_text(["old"])
-    expect(definition.locator("ins")).to_have_text(["new", MARKUP])
+    expect(definition.locator("dt")).to_have_text(["environment[MODE]", "environment[TEXT]", "environment[ADDED]"])
+    expect(definition.locator("del")).to_have_text(["old", "2: old"])
+    expect(definition.locator("ins")).to_have_text(["new", "2: new", MARKUP])
 
     tab.page.get_by_label("Attempt").select_option(index=1)
     expect(tab.page.locator("#output")).to_contain_text("mode old")

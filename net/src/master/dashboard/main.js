@@ -257,6 +257,8 @@ addEventListener("refresh", () => {
 document.addEventListener("visibilitychange", startOrStop);
 
 history.scrollRestoration = "manual";
+addEventListener("beforeunload", () => history.replaceState({ scrollY }, ""));
+if (history.state?.scrollY) scrolled.set(location.hash, history.state.scrollY);
 document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "auto";
 startOrStop();
 draw();

@@ -58,7 +58,8 @@ def test_masters_that_are_away():
         follow(cluster, finds(cluster, "master-away", "no-spare-master")["master-away"])
         finds(cluster, "no-spare-master")
         cluster.join(3, "new-3")
-        cluster("member promote 3 --wait")
+        wait_until("it is a learner", lambda: "promote 3" in cluster.tries("doctor").stdout)
+        follow(cluster, finds(cluster, "no-spare-master")["no-spare-master"])
         finds(cluster)
 
 
@@ -223,4 +224,38 @@ def test_a_master_with_another_clock_or_program(kind):
 
         odd.kill()
         cluster.start_master(master)
+        finds(cluster)
+
+
+def test_a_master_with_a_lost_disk_and_one_that_is_removed():
+    with installed() as cluster:
+        machine = cluster.machines[3]
+        assert "of node 3" in run(PROGRAM, "server", "--config", machine.settings, "--node", 2, "--check", check=False).stderr
+        machine.lose_disk()
+        machine.start()
+        follow(cluster, finds(cluster, "no-vote", "no-spare-master")["no-vote"])
+        machine.lose_disk()
+        machine.start("--join", "10.0.0.1:7701")
+        cluster("member promote 3 --wait")
+        finds(cluster)
+
+        cluster("job submit -- true")
+        cluster("member remove 1")
+        finds(cluster, "no-spare-master", "no-executor")
+
+
+def test_work_that_has_failed_or_has_only_drained_executors():
+    with fleet.started() as cluster:
+        cluster.agent("a")
+        cluster("executor drain a")
+        job = {"command": f"test -e {cluster.place}/mended", "retry": {"max_failures": 1}}
+        cluster.apply("", id="nightly", schedule={"cron": "@yearly"}, **job)
+        cluster("job run nightly")
+        follow(cluster, finds(cluster, "no-executor")["no-executor"])
+
+        cluster.apply("", id="web", type="service", **job)
+        found = finds(cluster, "service-failed", "schedule-failing")
+        pathlib.Path("mended").touch()
+        for finding in found.values():
+            follow(cluster, finding)
         finds(cluster)

@@ -56,11 +56,13 @@ pub(super) fn examine(findings: &mut Findings, masters: &[Master], own: u64, wal
                 "master {own} does not reach master {id} at {}: {}",
                 member.peer_address, report.error
             );
-            findings.warning(
-                "master-away",
-                cause,
-                &format!("start it; if its machine is gone for good, run `quorate member remove {id}`"),
-            );
+            let next = match has_leader(masters) {
+                true => {
+                    format!("start it; if its machine is gone for good, run `quorate member remove {id}`")
+                }
+                false => "start it".to_owned(),
+            };
+            findings.warning("master-away", cause, &next);
             continue;
         }
 
@@ -84,19 +86,29 @@ fn majority(findings: &mut Findings, masters: &[Master]) {
 
     if !has_leader(masters) {
         findings.critical("no-leader", format!("no master leads, so nothing can be changed: {} of the {voters} voters must run and reach each other", voters / 2 + 1), "start those that are away; if they are gone for good, see \"A majority is lost\" in docs/recovery.md");
-    } else if voters > 1 && spare_voters(masters) == Some(0) {
-        let next = if voters == 2 {
-            "add a third: `quorate member add --help`"
-        } else {
-            "bring back those that are away, before you stop another"
+    } else if masters.len() > 1 && spare_voters(masters) == Some(0) {
+        let learner =
+            masters.iter().find(|it| it.member.part() == MemberPart::Learner && it.report.status.is_some());
+        let next = match learner {
+            _ if voters > 2 => {
+                "bring back those that are away or do not vote, before you stop another".to_owned()
+            }
+            Some(learner) => format!("run `quorate member promote {} --wait`", learner.member.id),
+            None => "add masters until three vote: `quorate member add --help`".to_owned(),
         };
-        findings.warning("no-spare-master", "the cluster stops if one more master fails".to_owned(), next);
+        findings.warning("no-spare-master", "the cluster stops if one more master fails".to_owned(), &next);
     }
 }
 
 fn alarms(findings: &mut Findings, masters: &[Master]) {
     let mut reporters = BTreeMap::<_, Vec<_>>::new();
     for status in statuses(masters) {
+        if status.role() == pb::Role::NoVote && !status.alarms.is_empty() {
+            let id = status.node;
+            findings.critical("no-vote", format!("master {id} does not vote: {}", status.alarms.join("; ")), &format!("if its directory is lost or wrong, run `quorate member replace {id}`, and go on with \"A lost disk\" in docs/recovery.md"));
+            continue;
+        }
+
         for alarm in &status.alarms {
             reporters.entry(alarm).or_default().push(status.node.to_string());
         }

@@ -55,7 +55,8 @@ impl Doctor for OverviewService {
             let mut findings = Findings::default();
             masters::examine(&mut findings, &all, answer.node, wall_ms());
             if masters::has_leader(&all) {
-                work::examine(&mut findings, &api, request.get_ref(), masters::longest_uptime_ms(&all)).await;
+                work::examine(&mut findings, &api, request.get_ref(), masters::longest_uptime_ms(&all))
+                    .await?;
             } else {
                 findings.skip("backups, executors, services, ticks and migrations", "there is no leader");
             }

@@ -12,51 +12,59 @@ use quorate_core::{
     level::V2_LEVEL,
     limits::PAGE_ITEMS,
     state::{Area, Mode, State},
-    types::{ExecutorId, JobId},
+    types::{ExecutorId, JobId, LeaseId},
 };
 use quorate_proto::{v1 as pb, v2};
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// How old the last backup may be by default: a weekly one is enough.
 const BACKUP_WITHIN_MS: u64 = 8 * 86_400_000;
 /// The first writer after a pause begins far behind, and has caught up by then.
 const SECOND_LOOK: Duration = Duration::from_millis(500);
 
+/// Fails if this master serves nothing, so that the client asks another.
 pub(super) async fn examine(
     findings: &mut Findings,
     api: &Api,
     request: &v2::ExamineRequest,
     uptime_ms: u64,
-) {
-    let outcomes = [
-        ("backups", timeout(CALL_TIMEOUT, backups(findings, api, request.backup_within_ms, uptime_ms)).await),
-        ("executors", timeout(CALL_TIMEOUT, executors(findings, api)).await),
-        ("services", timeout(CALL_TIMEOUT, services(findings, api)).await),
-        ("ticks", timeout(CALL_TIMEOUT, ticks(findings, api)).await),
-        ("migrations", timeout(CALL_TIMEOUT, migrations(findings, api)).await),
-    ];
+) -> Result<(), Status> {
+    let state = api.node.snapshot().await.map_err(|refused| status_of(&refused))?.state;
+    backups(findings, &state, request.backup_within_ms, uptime_ms);
 
-    for (what, outcome) in outcomes {
-        match outcome {
-            Some(Ok(())) => {}
-            Some(Err(status)) if status.code() == Code::PermissionDenied => {
-                findings.skip(what, "that needs the right to read all of them");
-            }
-            Some(Err(status)) => findings.skip(what, &describe(&status)),
-            None => findings.skip(what, "no answer in time"),
+    // Rights are checked here, because the leader logs each request that it denies.
+    let may_read = |findings: &mut Findings, what, area| {
+        let verdict = state.access().rights(api.caller()).and_then(|rights| rights.area(Mode::Read, area));
+        if verdict.is_err() {
+            findings.skip(what, "that needs the right to read all of them");
         }
+        verdict.is_ok()
+    };
+
+    if may_read(findings, "executors", Area::Executors) {
+        executors(findings, &state);
     }
+    if may_read(findings, "services", Area::Jobs) {
+        services(findings, &state);
+        failures(findings, &state);
+    }
+    if may_read(findings, "ticks", Area::Collections) && state.participants().next().is_some() {
+        let outcome = timeout(CALL_TIMEOUT, ticks(findings, api)).await;
+        skip_unanswered(findings, "ticks", outcome);
+    }
+    if may_read(findings, "migrations", Area::Sources) {
+        let outcome = timeout(CALL_TIMEOUT, migrations(findings, api)).await;
+        skip_unanswered(findings, "migrations", outcome);
+    }
+    Ok(())
 }
 
-/// This master's state, if the caller may read all of an area.
-async fn state_for(api: &Api, area: Area) -> Result<State, Status> {
-    let state = api.node.snapshot().await.map_err(|refused| status_of(&refused))?.state;
-    state
-        .access()
-        .rights(api.caller())
-        .and_then(|rights| rights.area(Mode::Read, area))
-        .map_err(|refused| status_of(&refused))?;
-    Ok(state)
+fn skip_unanswered(findings: &mut Findings, what: &str, outcome: Option<Result<(), Status>>) {
+    match outcome {
+        Some(Ok(())) => {}
+        Some(Err(status)) => findings.skip(what, &describe(&status)),
+        None => findings.skip(what, "no answer in time"),
+    }
 }
 
 /// A length of time in the largest unit of which it has two.
@@ -69,11 +77,10 @@ fn roughly(ms: u64) -> String {
     }
 }
 
-async fn backups(findings: &mut Findings, api: &Api, within_ms: u64, uptime_ms: u64) -> Result<(), Status> {
-    let state = api.node.snapshot().await.map_err(|refused| status_of(&refused))?.state;
+fn backups(findings: &mut Findings, state: &State, within_ms: u64, uptime_ms: u64) {
     if state.feature_level() < V2_LEVEL {
         findings.skip("backups", &format!("they are recorded from feature level {V2_LEVEL} on"));
-        return Ok(());
+        return;
     }
 
     // A new cluster is not yet late. Its own time stands still while its log is idle.
@@ -88,16 +95,24 @@ async fn backups(findings: &mut Findings, api: &Api, within_ms: u64, uptime_ms: 
             "run `quorate snapshot save backup.snapshot`, and keep that file on another machine",
         );
     }
-    Ok(())
 }
 
-async fn executors(findings: &mut Findings, api: &Api) -> Result<(), Status> {
+fn executors(findings: &mut Findings, state: &State) {
     const START: &str = "on an executor's machine, run `systemctl start quorate-agent`; its log says if it cannot reach the masters";
-    let state = state_for(api, Area::Executors).await?;
 
-    let stats = state.stats();
-    if stats.executors == 0 && stats.tasks[pb::TaskState::Pending as usize] > 0 {
-        findings.critical("no-executor", "tasks wait, and no executor is registered".to_owned(), START);
+    if state.stats().tasks[pb::TaskState::Pending as usize] > 0 && state.executors().all(|it| it.drain != 0) {
+        match state.executors().next() {
+            None => findings.critical(
+                "no-executor",
+                "tasks wait, and no executor is registered".to_owned(),
+                START,
+            ),
+            Some(pb::Executor { id, .. }) => findings.critical(
+                "no-executor",
+                "tasks wait, and all executors are drained".to_owned(),
+                &format!("start another, or run `quorate executor undrain {id}`"),
+            ),
+        }
     }
 
     for v2::LostExecutor { executor, name, address, .. } in state.lost_executors() {
@@ -109,7 +124,9 @@ async fn executors(findings: &mut Findings, api: &Api) -> Result<(), Status> {
     }
 
     for copy @ pb::Executor { id, name, .. } in state.executors() {
-        if let Some(original) = state.original_of(copy) {
+        if let Some(original) =
+            state.original_of(copy).filter(|original| has_outlasted(state, original, copy))
+        {
             findings.warning("executor-copy", format!("executor {id} ({name}) has a copy of the data directory of executor {} ({})", original.id, original.name), "stop it, empty its data directory, and start it again; leave that directory out of machine images");
         }
     }
@@ -131,15 +148,19 @@ async fn executors(findings: &mut Findings, api: &Api) -> Result<(), Status> {
             );
         }
     }
-    Ok(())
 }
 
-async fn services(findings: &mut Findings, api: &Api) -> Result<(), Status> {
-    let state = state_for(api, Area::Jobs).await?;
+/// Whether an executor has renewed its lease since a later one came, which therefore is not the same under a new name.
+fn has_outlasted(state: &State, earlier: &pb::Executor, later: &pb::Executor) -> bool {
+    let age_ms = wall_ms().saturating_sub(later.registered_wall_ms);
+    !state.is_cut_off(ExecutorId(earlier.id))
+        && state.lease(LeaseId(earlier.lease)).is_some_and(|lease| age_ms / 2 > lease.ttl_ms + lease.grace_ms)
+}
 
+fn services(findings: &mut Findings, state: &State) {
     for v2::ServiceHealth { job, healthy, wanted, .. } in state.services().filter(|it| it.healthy < it.wanted)
     {
-        let cause = format!("service {job} has {healthy} of its {wanted} tasks");
+        let cause = format!("service {job} lacks healthy tasks: it has {healthy} of {wanted}");
         let next = format!("run `quorate job show {job}`, which says why they wait or fail");
 
         // A change takes tasks on purpose, and has a deadline of its own.
@@ -155,13 +176,30 @@ async fn services(findings: &mut Findings, api: &Api) -> Result<(), Status> {
             findings.warning("service-degraded", cause, &next);
         }
     }
-    Ok(())
+}
+
+/// Services that have given up, and schedules whose last run has failed.
+fn failures(findings: &mut Findings, state: &State) {
+    for (id, job) in state.jobs().filter(|(_, job)| job.progress().parent.is_empty()) {
+        if job.state() == pb::JobState::Failed && job.specification().r#type() == pb::JobType::Service {
+            findings.critical(
+                "service-failed",
+                format!("service {id} has failed: {}", job.message),
+                &format!("mend that, run `quorate job delete {id}`, and apply it again"),
+            );
+        }
+
+        if let Some(why) = job.missed_run().filter(|_| job.ended_wall_ms == 0 && !job.progress().paused) {
+            findings.warning(
+                "schedule-failing",
+                format!("schedule {id} is failing: {why}"),
+                &format!("mend that, and run `quorate job run {id}`"),
+            );
+        }
+    }
 }
 
 async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
-    if state_for(api, Area::Collections).await?.participants().next().is_none() {
-        return Ok(());
-    }
     let (_, mut status) = api.ask_added(v2::GetTicksRequest::default()).await?;
     if status.writers.as_ref().is_some_and(|it| it.stuck) {
         sleep(SECOND_LOOK).await;
@@ -184,9 +222,6 @@ async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
 }
 
 async fn migrations(findings: &mut Findings, api: &Api) -> Result<(), Status> {
-    // Checked here, because the leader logs each request that it denies.
-    state_for(api, Area::Sources).await?;
-
     let mut request = pb::ListSourcesRequest { limit: PAGE_ITEMS as u32, ..Default::default() };
 
     loop {

@@ -131,3 +131,25 @@ fn an_agent_of_a_released_driver_starts_nothing_that_has_a_tail() {
     assert_eq!(world.starts(), [attempt(1, 5)]);
     assert!(world.outputs.iter().any(|it| matches!(it, AgentOutput::Trace(AgentTrace::BadSet { .. }))));
 }
+
+#[test]
+fn a_failure_during_a_cut_is_reported_only_once_the_masters_answer() {
+    let mut world = World::serving_full();
+    let (key, heartbeat) = world.added_heartbeat();
+    let mut reply = set_of_two(heartbeat.released.unwrap().sequence);
+    reply.tail.as_mut().unwrap().attempts[0].tail.as_mut().unwrap().disconnect.get_or_insert_default();
+    world.step_full(FullAgentInput::Reply { key, reply: Some(Box::new(reply)) });
+
+    let id = attempt(0, 5);
+    world.process(&id, ProcessEvent::Started);
+    world.now = world.now + ms(5_000);
+    world.process(&id, ended(1));
+
+    let (key, heartbeat) = world.added_heartbeat();
+    let heartbeat = heartbeat.released.unwrap();
+    assert_eq!(heartbeat.reports[0].phase(), pb::AttemptPhase::Starting);
+
+    world.acknowledge(key, heartbeat.sequence, 5, vec![wanted(&id)]);
+    world.pass(ms(100));
+    assert_eq!(world.added_heartbeat().1.released.unwrap().reports[0].phase(), pb::AttemptPhase::Ended);
+}

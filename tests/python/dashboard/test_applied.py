@@ -152,7 +152,8 @@ def test_versions_are_compared_and_an_earlier_attempt_is_downloaded(tab, cluster
     (cluster.place / "noise").write_bytes(noise)
     for mode, more in [("old", ""), ("new", f', ADDED = "{MARKUP}"')]:
         environment = f'environment = {{ MODE = "{mode}", SAME = "0", TEXT = "a\\n{mode}\\nz"{more} }}'
-        serve(cluster, "web", f"cat {cluster.place}/noise; echo $MODE; sleep 600", environment, 'update = { healthy_for = "100ms" }')
+        script = f"cat {cluster.place}/noise; echo $MODE; sleep 600"
+        serve(cluster, "web", script, environment, 'update = { healthy_for = "100ms" }')
         tab.go("jobs/web")
         expect(tab.page.locator("#output")).to_have_text(f"100 %\nmode {mode}")
 

@@ -230,7 +230,9 @@ def test_a_master_with_another_clock_or_program(kind):
 def test_a_master_with_a_lost_disk_and_one_that_is_removed():
     with installed() as cluster:
         machine = cluster.machines[3]
-        assert "of node 3" in run(PROGRAM, "server", "--config", machine.settings, "--node", 2, "--check", check=False).stderr
+        checked = run(PROGRAM, "server", "--config", machine.settings, "--node", 2, "--check", check=False)
+        assert "of node 3" in checked.stderr
+
         machine.lose_disk()
         machine.start()
         follow(cluster, finds(cluster, "no-vote", "no-spare-master")["no-vote"])

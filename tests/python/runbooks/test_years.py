@@ -147,7 +147,7 @@ def test_a_restored_cluster_loses_a_member_and_is_restored_again():
 def test_a_worker_starts_again_when_the_master_of_its_flags_is_gone():
     with started(3) as cluster:
         first = cluster.masters[0]
-        words = [PROGRAM, "--endpoints", first.client, "worker", "run", "--name", "w", "--shared-dir", ".", "--data-dir", "w"]
+        words = [PROGRAM, *f"--endpoints {first.client} worker run --name w --shared-dir . --data-dir w".split()]
         worker = cluster.start(*words)
         wait_until("it knows the masters", pathlib.Path("w/.quorate-masters").exists)
         worker.kill()

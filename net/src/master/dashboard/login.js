@@ -63,6 +63,7 @@ export function loginForm(why) {
     h("button", { class: "primary busy" }, "Log in"));
 }
 
+/** @param {{data: {kind: string, token: string | null}}} message */
 tabs.onmessage = ({ data: { kind, token } }) => {
   if (kind === "wanted" && hasToken()) tabs.postMessage({ kind: "offered", token: sessionStorage.getItem(TOKEN) });
   if (kind === "changed" || (kind === "offered" && !hasToken())) adopt(token);

@@ -1,4 +1,5 @@
 // What an attempt of a task has written.
+/* eslint-disable no-control-regex -- the codes of a terminal are control characters */
 
 import { Failure, bytesOf, stream } from "./api.js";
 import { hasEnded } from "./applied.js";

@@ -75,7 +75,7 @@ impl Errand {
                 Request::Added(operator::skip(luck, list, &tail)?.into())
             }
             (&ActionKind::Rare { request, luck, .. }, answer) => {
-                Request::Released(rare_requests::second(request, luck, answer)?)
+                rare_requests::second(request, luck, answer)?
             }
             _ => return None,
         };

@@ -71,12 +71,13 @@ fn of_catalog_request(request: Option<Added>) -> Ask {
             | Added::DeleteSegment(v2::DeleteSegmentRequest { request_id, .. }),
         ) => pb::ConfigureRequest { request_id, ..Default::default() }.into(),
         // The same without a session.
-        Some(Added::ReportCopies(_) | Added::ForgetGarbage(_) | Added::NoteBackup(_)) => {
-            pb::ReportStatisticsRequest::default().into()
-        }
+        Some(
+            Added::ReportCopies(_) | Added::ForgetGarbage(_) | Added::NoteBackup(_) | Added::EndLogin(_),
+        ) => pb::ReportStatisticsRequest::default().into(),
         // A linearizable read, whose answer has no released body.
         Some(
             Added::ListChannels(_)
+            | Added::GetVersion(_)
             | Added::GetTicks(_)
             | Added::Describe(_)
             | Added::GetSegment(_)
@@ -174,7 +175,7 @@ fn of_command(command: &AddedCommand) -> Command {
         AddedCommand::Catalog { request, at, .. } => {
             Command::Catalog { request: Box::new(of_request(request)), at: *at }
         }
-        AddedCommand::NoteBackup => Command::ForgetJobs { jobs: Vec::new() },
+        AddedCommand::NoteBackup | AddedCommand::EndLogin(_) => Command::ForgetJobs { jobs: Vec::new() },
         AddedCommand::PublishTicks { .. } => Command::RaiseTimestampBound { until_ms: 0 },
         AddedCommand::TendCatalog | AddedCommand::PlaceSegments => Command::CleanCatalog,
         other => unreachable!("no oracle knows the command {other:?}"),

@@ -14,7 +14,7 @@ use pb::{
 use quorate_core::random::Rng;
 use quorate_proto::{
     etcd::{CompactionRequest, KeyValue},
-    v1 as pb, v2,
+    message, v1 as pb, v2,
 };
 
 /// The collection with several channels.
@@ -85,9 +85,24 @@ pub(crate) fn first(request: RareRequest, luck: u32) -> Request {
 }
 
 /// The request that follows on the answer to the first one, if there is one.
-pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<Ask> {
+pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<Request> {
     let draws = &mut Rng::new(luck.into(), 4);
 
+    Some(Request::Added(match request {
+        RareRequest::ReadMaster => v2::NoteBackupRequest::default().into(),
+        RareRequest::Users => {
+            let user = pick(draws, &GUESTS).to_owned();
+            message!(v2::EndLoginRequest { user: user, login: draws.range(1, 3) }).into()
+        }
+        RareRequest::RollBack => {
+            let id = pick(draws, &SERVICES).to_owned();
+            message!(v2::GetVersionRequest { id: id, version: draws.range(1, 3) as u32 }).into()
+        }
+        _ => return released_second(draws, request, luck, answer).map(Request::Released),
+    }))
+}
+
+fn released_second(draws: &mut Rng, request: RareRequest, luck: u32, answer: &Body) -> Option<Ask> {
     match (request, answer) {
         (RareRequest::FreeKeys, _) => Some(keys(Call::QuotaAlarm(false))),
         // Later jobs name them again.

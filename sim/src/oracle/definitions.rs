@@ -263,6 +263,7 @@ impl Definitions {
                     || format!("{sent:?} is carried out in quorate.v1, and refused: {refusal:?}"),
                 );
             }
+            (_, Some(Added::GetVersion(asked)), None) => self.version_read(ledger, asked, answer),
             (_, Some(Added::PlanJob(sent)), Some(Body::PlanJob(plan))) => {
                 self.planned(ledger, sent, plan, answer);
             }
@@ -276,6 +277,21 @@ impl Definitions {
             }
             _ => {}
         }
+    }
+
+    /// Checks that a version has the command and the environment with which it was applied.
+    fn version_read(&self, ledger: &mut Ledger, asked: &v2::GetVersionRequest, answer: &Answer) {
+        let Some(tail) = &answer.tail else { return };
+        let versions = self.history.get(&asked.id).into_iter().flatten().filter_map(|(_, it)| it.as_ref());
+        let mut applied = versions.filter(|it| it.number == asked.version).map(|it| &it.definition);
+
+        let holds = tail
+            .version
+            .as_ref()
+            .is_some_and(|read| applied.any(|it| it.argv == read.argv && it.environment == read.environment));
+        ledger.hold_added(AddedRule::ReadsBack, holds, || {
+            format!("{asked:?} is answered with {:?}", tail.version)
+        });
     }
 
     fn read(&self, ledger: &mut Ledger, status: &pb::JobStatus, answer: &Answer) {

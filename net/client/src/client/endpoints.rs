@@ -16,6 +16,8 @@ pub(crate) struct Endpoints {
     members: BTreeMap<u64, String>,
     /// Members that were not given, in the order in which they are tried.
     spare: VecDeque<String>,
+    /// The leader that was last named, and how often it has failed since it was first.
+    named: Option<(String, u32)>,
 }
 
 impl Endpoints {
@@ -27,7 +29,14 @@ impl Endpoints {
             return Err(ClientError::BadEndpoint { endpoint: String::new(), why });
         };
 
-        Ok(Self { list, current, preferred: None, members: BTreeMap::new(), spare: VecDeque::new() })
+        Ok(Self {
+            list,
+            current,
+            preferred: None,
+            members: BTreeMap::new(),
+            spare: VecDeque::new(),
+            named: None,
+        })
     }
 
     /// The endpoint to ask now.
@@ -59,17 +68,32 @@ impl Endpoints {
 
     /// Moves on to the next endpoint, unless another request already did.
     pub(crate) fn failed(&mut self, endpoint: &str) {
-        if self.pick() == endpoint {
-            self.preferred = None;
-            if self.list.get(self.current).is_some_and(|listed| listed == endpoint) {
-                self.current = (self.current + 1) % self.list.len();
+        if self.pick() != endpoint {
+            return;
+        }
+        self.preferred = None;
 
-                // One spare member in each round, no more: behind a load balancer, the members' own addresses may lead nowhere.
-                if self.current == 0 && !self.spare.is_empty() {
-                    self.preferred = self.spare.front().cloned();
-                    self.spare.rotate_left(1);
-                }
+        // A master that was removed names the same leader for ever, wherever that is by now. So it is left after the second time.
+        if let Some((_, failures)) = self.named.as_mut().filter(|(named, _)| named == endpoint) {
+            *failures += 1;
+            if *failures > 1 {
+                self.named = None;
+                self.advance();
             }
+        }
+
+        if self.list[self.current] == endpoint {
+            self.advance();
+        }
+    }
+
+    fn advance(&mut self) {
+        self.current = (self.current + 1) % self.list.len();
+
+        // One spare member in each round, no more: behind a load balancer, the members' own addresses may lead nowhere.
+        if self.current == 0 && !self.spare.is_empty() && self.preferred.is_none() {
+            self.preferred = self.spare.front().cloned();
+            self.spare.rotate_left(1);
         }
     }
 
@@ -83,6 +107,10 @@ impl Endpoints {
     pub(crate) fn hint(&mut self, leader: u64) -> bool {
         let address = self.members.get(&leader).cloned();
         let known = address.is_some();
+        if self.named.as_ref().map(|(named, _)| named) != address.as_ref() {
+            self.named = address.clone().map(|address| (address, 0));
+        }
+
         self.preferred = address.or_else(|| self.preferred.take());
         known
     }
@@ -186,5 +214,21 @@ mod tests {
         }
         assert!(Endpoints::new(&[], 0).is_err());
         assert_eq!(parse("[::1]:80").unwrap(), "[::1]:80");
+    }
+
+    #[test]
+    fn a_master_that_keeps_naming_a_dead_leader_is_left() {
+        let given = ["removed:1", "listed:1", "good:1"].map(str::to_owned);
+        for (dead, next) in [("moved:1", "listed:1"), ("listed:1", "good:1")] {
+            let mut endpoints = Endpoints::new(&given, 0).unwrap();
+            endpoints.learn([(1, dead.to_owned())].into_iter());
+
+            for _ in 0..2 {
+                assert_eq!(endpoints.pick(), "removed:1");
+                assert!(endpoints.hint(1));
+                endpoints.failed(dead);
+            }
+            assert_eq!(endpoints.pick(), next);
+        }
     }
 }

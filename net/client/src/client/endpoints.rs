@@ -16,7 +16,7 @@ pub(crate) struct Endpoints {
     members: BTreeMap<u64, String>,
     /// Members that were not given, in the order in which they are tried.
     spare: VecDeque<String>,
-    /// The leader that was last named, and how often it has failed since it was first.
+    /// The leader that was last named, and how often it has failed.
     named: Option<(String, u32)>,
 }
 
@@ -68,21 +68,22 @@ impl Endpoints {
 
     /// Moves on to the next endpoint, unless another request already did.
     pub(crate) fn failed(&mut self, endpoint: &str) {
-        if self.pick() != endpoint {
-            return;
-        }
-        self.preferred = None;
-
-        // A master that was removed names the same leader for ever, wherever that is by now. So it is left after the second time.
-        if let Some((_, failures)) = self.named.as_mut().filter(|(named, _)| named == endpoint) {
-            *failures += 1;
-            if *failures > 1 {
-                self.named = None;
-                self.advance();
-            }
+        if self.preferred.take_if(|preferred| preferred == endpoint).is_some() {
+            self.leader_failed(endpoint);
         }
 
+        // Also while a leader is preferred: this very endpoint may have named it, and is not to be asked next.
         if self.list[self.current] == endpoint {
+            self.advance();
+        }
+    }
+
+    /// A master that was removed names the same leader for ever, wherever that is by now. So it is left after the second time.
+    fn leader_failed(&mut self, endpoint: &str) {
+        let Some((_, failures)) = self.named.as_mut().filter(|(named, _)| named == endpoint) else { return };
+        *failures += 1;
+        if *failures > 1 {
+            self.named = None;
             self.advance();
         }
     }
@@ -230,5 +231,14 @@ mod tests {
             }
             assert_eq!(endpoints.pick(), next);
         }
+    }
+
+    #[test]
+    fn a_master_that_names_a_dead_leader_and_answers_nothing_is_left() {
+        let mut endpoints = Endpoints::new(&["removed:1", "good:1", "dead:1"].map(str::to_owned), 0).unwrap();
+        endpoints.leads("dead:1");
+        endpoints.failed("removed:1");
+        endpoints.failed("dead:1");
+        assert_eq!(endpoints.pick(), "good:1");
     }
 }

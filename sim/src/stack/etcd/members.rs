@@ -6,7 +6,7 @@ use crate::{
     plan::ServiceStep,
     stack::{SimulatedClient, Simulation, World, addresses::address},
 };
-use quorate_core::{random::Rng, types::NodeId};
+use quorate_core::{level::KEYS_LEVEL, random::Rng, types::NodeId};
 use quorate_net::{
     RunningNode,
     rt::{Duration, spawn},
@@ -63,6 +63,11 @@ impl World {
             self.ledger.hold(Rule::AddedAsAsked, !votes || may_vote, || {
                 format!("{record:?} was added as a learner")
             });
+
+            // A cluster that is held below this level has no names, and refuses the announcement.
+            if self.commits.reference.state.feature_level() < KEYS_LEVEL {
+                continue;
+            }
 
             let named = self.commits.reference.state.member_name(NodeId(record.id));
             let is_announced = named.is_some_and(|it| it.name == name(place) && !it.promotes)

@@ -49,8 +49,12 @@ impl Node {
 
     /// Alarms were raised or taken back. `before`: the members that had diverged according to the alarms until now.
     pub(super) fn alarms_changed(&mut self, before: &[NodeId]) {
-        // A new snapshot lets the log be compacted, which frees disk space.
-        self.save();
+        // A new snapshot lets the log be compacted, which frees disk space. Without an alarm, a follower's snapshot goes first.
+        if self.state.alarms().next().is_some() {
+            self.save();
+        } else {
+            self.save_unless_sending();
+        }
 
         // An alarm for disk space takes the place of the one about the state, and takes nothing back.
         let taken_back = |node: &&NodeId| self.state.alarms().all(|alarm| alarm.node != node.0);

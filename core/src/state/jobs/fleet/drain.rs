@@ -11,7 +11,7 @@ use crate::{
     refuse::precondition,
     state::{
         RecordKey,
-        jobs::tables::{Txn, executors::without_operators},
+        jobs::tables::{Txn, executors::without_operators, machine::Machine},
     },
     types::ExecutorId,
 };
@@ -78,10 +78,8 @@ fn registrations(txn: &Txn<'_>, machine: &pb::DrainedExecutor) -> Vec<pb::Execut
     };
     likely.sort_by_key(|executor| executor.id);
 
-    // A copy may have the name too. While both are registered, their hosts tell them apart.
     if txn.level() >= V2_LEVEL {
-        let own = pb::Executor { address: machine.address.clone(), ..Default::default() };
-        likely.retain(|executor| executor.host() == own.host());
+        likely.retain(|&executor| Machine::from(executor).is_twin(machine.into()));
     }
     likely.into_iter().filter(|executor| is_same(txn.level(), &away(executor), machine)).cloned().collect()
 }
@@ -97,13 +95,12 @@ fn away(executor: &pb::Executor) -> pb::DrainedExecutor {
     }
 }
 
-/// Whether both are the same machine: by their data directory, or by name and address if one of them has not named its
-/// directory. Machines from one image have copies of a directory, and differ in both name and address.
+/// Whether a drain of one holds for the other. Below feature level 10, it holds for all copies of a directory.
 fn is_same(level: u32, one: &pb::DrainedExecutor, other: &pb::DrainedExecutor) -> bool {
-    let named = one.directory != 0 && other.directory != 0;
-    let nameless = !named && (&one.name, &one.address) == (&other.name, &other.address);
-    let is_copy = level >= V2_LEVEL && one.name != other.name && one.address != other.address;
-    one.executor == other.executor || (named && one.directory == other.directory && !is_copy) || nameless
+    let machine = Machine::from(one);
+    one.executor == other.executor
+        || machine.is_same(other.into())
+        || (level < V2_LEVEL && machine.shares_directory(other.into()))
 }
 
 /// Removes an executor as feature level 1 does: its heartbeats are refused, and it is gone when its lease expires.

@@ -3,7 +3,7 @@
 use crate::{
     level::V2_LEVEL,
     limits::{LOST_EXECUTORS, LOST_LISTED_MS},
-    state::jobs::tables::Txn,
+    state::jobs::tables::{Txn, machine::Machine},
     types::{ExecutorId, LeaseId},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -38,6 +38,7 @@ fn is_back(txn: &Txn<'_>, lost: &pb::Executor) -> bool {
     }
 
     // One with another name or host has moved, if it came just now. A copy has run beside it for longer.
+    // A wrong wall clock can only spoil this list, which is for people.
     let lease_ms =
         txn.shared().leases.get(LeaseId(lost.lease)).map_or(0, |it| it.ttl_ms.saturating_add(it.grace_ms));
     let has_moved = |other: &pb::Executor| {
@@ -47,12 +48,14 @@ fn is_back(txn: &Txn<'_>, lost: &pb::Executor) -> bool {
         || fleet.twins(lost).next().is_some()
 }
 
-/// An executor registers. It is a lost one if two of name, address and directory are the same.
+/// Takes an executor off the list that comes back, or is replaced, with this registration.
 pub(super) fn found(txn: &mut Txn<'_>, new: &pb::RegisterExecutorRequest) {
-    let same = txn.tables().fleet.lost.values().filter(|lost| {
-        let agreements =
-            [lost.name == new.name, lost.address == new.address, lost.directory == new.directory];
-        agreements.into_iter().filter(|agrees| *agrees).count() >= 2
+    let machine = Machine::from(new);
+    let all = txn.tables().fleet.lost.values().map(AsRef::as_ref);
+    let same = all.filter(|&lost: &&v2::LostExecutor| {
+        machine.is_same(lost.into())
+            || machine.replaces(lost.into())
+            || (lost.directory == 0 && lost.name == new.name)
     });
     if let Some(lost) = same.max_by_key(|lost| lost.address == new.address) {
         txn.delete::<v2::LostExecutor>(&ExecutorId(lost.executor));

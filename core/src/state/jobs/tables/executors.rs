@@ -1,6 +1,6 @@
 //! Executors by id, and by the deadlines that concern them.
 
-use super::Tables;
+use super::{Tables, machine::Machine};
 use crate::{
     level::OPERATED_LEVEL,
     state::{
@@ -83,14 +83,17 @@ impl Table {
     /// The other registrations of an executor's directory on its host, the oldest first. Only one of all can be alive.
     pub(crate) fn twins<'a>(&'a self, executor: &'a pb::Executor) -> impl Iterator<Item = &'a pb::Executor> {
         let all = (executor.directory != 0).then(|| self.with_directory(executor.directory));
-        all.into_iter().flatten().filter(|other| other.id != executor.id && is_twin(other, executor))
+        let machine = Machine::from(executor);
+        all.into_iter()
+            .flatten()
+            .filter(move |&other| other.id != executor.id && machine.is_twin(other.into()))
     }
 
     /// See [`State::original_of`](crate::state::State::original_of).
     pub(crate) fn original_of(&self, executor: &pb::Executor) -> Option<&pb::Executor> {
         self.with_directory(executor.directory)
             .next()
-            .filter(|first| first.directory != 0 && !is_twin(first, executor))
+            .filter(|&first| first.directory != 0 && !Machine::from(first).is_twin(executor.into()))
     }
 
     /// The executor that now has what an earlier registration wrote into this directory.
@@ -148,11 +151,6 @@ impl Table {
     pub(crate) fn len(&self) -> usize {
         self.executors.len()
     }
-}
-
-/// Whether two registrations of one directory are of one machine. Machines that were made from one image have copies of it.
-fn is_twin(one: &pb::Executor, other: &pb::Executor) -> bool {
-    one.host() == other.host() && (one.name == other.name || one.address == other.address)
 }
 
 impl Tables {

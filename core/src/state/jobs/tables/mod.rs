@@ -5,6 +5,7 @@ pub(crate) mod executors;
 pub(crate) mod history;
 pub(crate) mod hosts;
 pub(crate) mod jobs;
+pub(crate) mod machine;
 pub(crate) mod ports;
 pub(crate) mod preemption;
 pub(crate) mod queue;

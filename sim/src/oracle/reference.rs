@@ -284,6 +284,7 @@ impl Reference {
         self.session(ledger, entry.index, &proposal, &applied);
         let anew = self.is_asked_anew(&proposal, &applied.reply) && !is_denial(&applied.reply);
         if anew {
+            self.rights.follow_logouts(&self.state, added.filter(|_| refusal(&applied.reply).is_none()));
             self.alarms.applied_full(ledger, &self.state, (&proposal.command, added), &applied.reply);
             self.segments.applied(ledger, &self.state, (&proposal.command, added), &applied);
             self.feeds.applied(ledger, (&self.state, &self.segments), (&proposal.command, added), &applied);

@@ -6,7 +6,8 @@ use super::keys::{Keys, within};
 use bytes::Bytes;
 use pb::{change_users_request::Change, client_request::Body as Ask, keys_request::Call};
 use quorate_core::{
-    command::Command,
+    command::{AddedCommand, Command},
+    level::V2_LEVEL,
     state::{ROOT, State},
     types::{Index, SessionId},
 };
@@ -26,6 +27,8 @@ pub(super) struct Model {
     pub(super) owners: BTreeMap<u64, String>,
     /// Whose sessions are limited.
     limited: BTreeSet<Limited>,
+    /// The users that have logged out since their passwords were set.
+    logged_out: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,9 +46,13 @@ impl Model {
         match change {
             Change::Enable(_) => self.enabled = true,
             Change::Disable(_) => self.enabled = false,
-            Change::AddUser(it) | Change::SetPassword(it) => self.users.entry(it.user).or_default().0 = index,
+            Change::AddUser(it) | Change::SetPassword(it) => {
+                self.logged_out.remove(&it.user);
+                self.users.entry(it.user).or_default().0 = index;
+            }
             Change::DeleteUser(name) => {
                 self.users.remove(&name);
+                self.logged_out.remove(&name);
                 self.limited.remove(&Limited::User(name));
             }
             Change::GrantRole(it) => _ = self.users.entry(it.user).or_default().1.insert(it.role),
@@ -212,6 +219,7 @@ impl Rights {
             permissions: BTreeMap::new(),
             owners: BTreeMap::new(),
             limited: BTreeSet::new(),
+            logged_out: BTreeSet::new(),
         };
         self.0.range(..=index).next_back().map_or(&NONE, |(_, model)| model)
     }
@@ -228,6 +236,21 @@ impl Rights {
 
     pub(super) fn may_watch(&self, index: Index, caller: &pb::Caller, key: &Bytes, end: &Bytes) -> bool {
         self.at(index).allows(caller, None, || Some(vec![(Type::Read, key.clone(), end.clone())]))
+    }
+
+    /// A token that was logged out never counts again. Below feature level 10, that takes the end of all tokens of its user.
+    pub(super) fn follow_logouts(&mut self, state: &State, accepted: Option<&AddedCommand>) {
+        let index = state.index();
+        if let Some(AddedCommand::EndLogin(request)) = accepted {
+            self.from(index).logged_out.insert(request.user.clone());
+        }
+
+        if state.feature_level() < V2_LEVEL && !self.at(index).logged_out.is_empty() {
+            let model = self.from(index);
+            for user in std::mem::take(&mut model.logged_out) {
+                model.users.entry(user).and_modify(|(since, _)| *since = index.0);
+            }
+        }
     }
 
     /// Sessions that have ended have no owner.

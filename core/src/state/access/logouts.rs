@@ -36,9 +36,13 @@ pub(super) fn end(
     }
     txn.put(user, ended);
 
-    // By this number a driver sees that it must look at the users again.
-    txn.edit(&(), |settings: &mut pb::AccessSettings| settings.changes = settings.changes.wrapping_add(1));
+    count_change(txn);
     Ok(done())
+}
+
+/// By this number a driver sees that it must look at the users again.
+fn count_change(txn: &mut Txn<'_>) {
+    txn.edit(&(), |settings: &mut pb::AccessSettings| settings.changes = settings.changes.wrapping_add(1));
 }
 
 /// Forgets the logouts of a user, all of whose tokens end anyway.
@@ -48,10 +52,15 @@ pub(super) fn forget(txn: &mut Txn<'_>, user: &String) {
     }
 }
 
-/// Forgets all logouts, because the cluster goes below the feature level that has them.
+/// Forgets all logouts, because the cluster goes below the feature level that has them. All tokens of their users end instead.
 pub(super) fn forget_all(txn: &mut Txn<'_>) {
     for user in Vec::from_iter(txn.tables().ended_logins.keys().cloned()) {
         forget(txn, &user);
+
+        if let Ok(record) = txn.tables().user(&user) {
+            txn.put(&user, pb::User { since: txn.index.0, ..record.clone() });
+            count_change(txn);
+        }
     }
 }
 

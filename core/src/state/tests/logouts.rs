@@ -30,3 +30,21 @@ fn a_logout_ends_one_login_and_holds_when_the_list_is_full() {
     world.client(Command::Users { change: Change::SetPassword(ann()).into() });
     assert_eq!(ended(&world), [false; 3]);
 }
+
+#[test]
+fn a_downgrade_ends_the_tokens_of_those_who_have_logged_out() {
+    let mut world = World::at_level_10();
+    for user in ["ann", "bob"] {
+        let password = pb::Password { user: user.into(), hash: String::new() };
+        world.client(Command::Users { change: Change::AddUser(password).into() });
+    }
+    let mut request = v2::EndLoginRequest::default();
+    request.user = "ann".into();
+    request.login = 1;
+    world.apply_full(None, AddedCommand::EndLogin(request).into());
+    let issued = world.state.index().0;
+
+    world.client(Command::HoldLevel { most: 9 });
+    let is_ended = |user| world.state.access().user(user).unwrap().since > issued;
+    assert_eq!(["ann", "bob"].map(is_ended), [true, false]);
+}

@@ -3,6 +3,7 @@
 use super::{Api, Link, refuse};
 use crate::{
     master::{
+        driver::audit,
         passwords::Scheme,
         quotas::CallerQuota,
         tokens::{Claims, Tokens},
@@ -97,9 +98,10 @@ impl v2::logins_server::Logins for Logins {
         };
 
         let mut end = v2::EndLoginRequest::default();
-        end.user = user;
+        end.user.clone_from(&user);
         end.login = login;
         let (_, done) = self.api.as_master().ask_added(end).await?;
+        audit(&pb::Caller { user, ..self.api.of(&request).caller().clone() }, "log out", None, None);
 
         // So that at least this master refuses the token's very next call.
         drop(self.api.catch_up(ETCD_CATCH_UP).await);

@@ -3,7 +3,7 @@
 use super::{layer::Layer, server::ServerSettings, tls::TlsSettings, values::names_no_machine};
 use crate::failure::Failure;
 use quorate_core::types::NodeId;
-use quorate_net::storage::{Disk, Identity};
+use quorate_net::storage::{Disk, Identity, OpenError};
 use std::{collections::BTreeSet, io::ErrorKind, net::TcpListener, path::Path};
 
 /// What keeps other machines from using this master, although it runs.
@@ -57,7 +57,7 @@ pub(crate) fn check_directory(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Fails if these are the files of another master.
+/// Fails if these are the files of another master, or do not say whose they are.
 pub(crate) fn check_owner(files: &dyn Disk, node: NodeId) -> Result<(), Failure> {
     match Identity::load(files) {
         Ok(Some(own)) if own.node != node => Err(Failure::refused(format!(
@@ -66,6 +66,7 @@ pub(crate) fn check_owner(files: &dyn Disk, node: NodeId) -> Result<(), Failure>
             own.node
         ))),
         // Whoever checks may have no right to read them, or they are yet to be made.
-        Ok(_) | Err(_) => Ok(()),
+        Ok(_) | Err(OpenError::Disk(_)) => Ok(()),
+        Err(damaged) => Err(Failure::refused(damaged.to_string())),
     }
 }

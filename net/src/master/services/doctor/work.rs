@@ -15,7 +15,7 @@ use quorate_core::{
     types::{ExecutorId, JobId, LeaseId},
 };
 use quorate_proto::{v1 as pb, v2};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// How old the last backup may be by default: a weekly one is enough.
 const BACKUP_WITHIN_MS: u64 = 8 * 86_400_000;
@@ -50,20 +50,25 @@ pub(super) async fn examine(
     }
     if may_read(findings, "ticks", Area::Collections) && state.participants().next().is_some() {
         let outcome = timeout(CALL_TIMEOUT, ticks(findings, api)).await;
-        skip_unanswered(findings, "ticks", outcome);
+        judge_silence(findings, "ticks", outcome);
     }
     if may_read(findings, "migrations", Area::Sources) {
         let outcome = timeout(CALL_TIMEOUT, migrations(findings, api)).await;
-        skip_unanswered(findings, "migrations", outcome);
+        judge_silence(findings, "migrations", outcome);
     }
     Ok(())
 }
 
-fn skip_unanswered(findings: &mut Findings, what: &str, outcome: Option<Result<(), Status>>) {
+/// A refusal, as at a lower feature level, leaves something unchecked. No answer at all is a finding.
+fn judge_silence(findings: &mut Findings, what: &str, outcome: Option<Result<(), Status>>) {
     match outcome {
         Some(Ok(())) => {}
-        Some(Err(status)) => findings.skip(what, &describe(&status)),
-        None => findings.skip(what, "no answer in time"),
+        Some(Err(status)) if status.code() != Code::Unavailable => findings.skip(what, &describe(&status)),
+        Some(Err(_)) | None => findings.critical(
+            "no-leader",
+            format!("the leader does not answer a question about {what}"),
+            "run `quorate status`, and read the leader's log",
+        ),
     }
 }
 

@@ -45,6 +45,7 @@ fn a_downgrade_ends_the_tokens_of_those_who_have_logged_out() {
     let issued = world.state.index().0;
 
     world.client(Command::HoldLevel { most: 9 });
+    world.internal(Command::SetLevel { level: 9 });
     let is_ended = |user| world.state.access().user(user).unwrap().since > issued;
     assert_eq!(["ann", "bob"].map(is_ended), [true, false]);
 }

@@ -12,6 +12,7 @@ mod history;
 mod load;
 mod pages;
 pub(crate) mod range;
+mod recent;
 mod span;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ use bytes::Bytes;
 use imbl::OrdSet;
 use std::collections::BTreeSet;
 use tree::{Slot, Tree};
+use version::Tally;
 
 /// Names one of the two stores: the user store, or the system store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -276,23 +278,29 @@ impl Store {
 
     /// Keeps sum, size and leases in step with the live keys. Returns the digest of the old version, or 0.
     fn account(&mut self, old: Option<&Version>, new: Option<&Version>) -> u128 {
-        let replaced = old.map_or(0, Version::digest);
-        let leased = |it: &Version| {
-            let lease = it.lease();
-            (lease != 0).then(|| (lease, Bytes::copy_from_slice(it.key())))
-        };
+        let attached = |lease, version: &Version| (lease, Bytes::copy_from_slice(version.key()));
+        let mut replaced = 0;
 
-        if let Some(old) = old.filter(|it| it.is_live()) {
-            self.bytes -= old.bytes();
-            self.sum.take(replaced);
-            if let Some(attached) = leased(old) {
-                self.leased.remove(&attached);
+        if let Some(old) = old {
+            let Tally { is_live, lease, bytes, digest } = old.tally();
+            replaced = digest;
+            if is_live {
+                self.bytes -= bytes;
+                self.sum.take(replaced);
+            }
+            if is_live && lease != 0 {
+                self.leased.remove(&attached(lease, old));
             }
         }
-        if let Some(new) = new.filter(|it| it.is_live()) {
-            self.bytes += new.bytes();
-            self.sum.add(new.digest());
-            self.leased.extend(leased(new));
+
+        if let Some(new) = new
+            && let Tally { is_live: true, lease, bytes, digest } = new.tally()
+        {
+            self.bytes += bytes;
+            self.sum.add(digest);
+            if lease != 0 {
+                self.leased.insert(attached(lease, new));
+            }
         }
         replaced
     }

@@ -4,7 +4,7 @@
 //! files always have those below one serial, and memory has the rest. Nothing in the tree or the history changes when a value
 //! leaves memory, or moves from one file to another.
 
-use super::{Numbers, Space, Version, version::ValueTag};
+use super::{Numbers, Space, Version, recent::Recent, version::ValueTag};
 use crate::{
     limits::COLD_ANSWER_BYTES,
     refuse::{exhausted, unavailable},
@@ -12,7 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use core::{any::Any, fmt};
-use imbl::{OrdMap, Vector};
+use imbl::Vector;
 use quorate_proto::v1 as pb;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -103,7 +103,7 @@ pub(crate) struct Values {
     /// The running total of the bytes of all values that were added.
     added_bytes: u64,
     /// The versions from `stored` on, with their values.
-    recent: OrdMap<u64, (Version, Bytes)>,
+    recent: Recent,
     files: Option<Arc<dyn ValueFiles>>,
     /// The files have the versions below this serial.
     stored: u64,
@@ -153,7 +153,7 @@ impl Values {
             space,
             next: 0,
             added_bytes: 0,
-            recent: OrdMap::new(),
+            recent: Recent::default(),
             files: None,
             stored: 0,
             sealed: 0,
@@ -193,7 +193,7 @@ impl Values {
         }
 
         let version = Version::new(key, numbers, tag, &[]);
-        self.recent.insert(self.next, (version.clone(), keep()));
+        self.recent.push(self.next, version.clone(), keep());
         self.next += 1;
         self.added_bytes += value.len() as u64;
         version
@@ -207,7 +207,7 @@ impl Values {
 
         let serial = version.serial();
         if serial >= self.stored {
-            self.recent.remove(&serial);
+            self.recent.remove(serial);
         }
         if serial < self.sealed {
             let bytes = version.snapshot_bytes();
@@ -229,7 +229,7 @@ impl Values {
         if serial < self.stored {
             return self.lent.as_ref()?.get(&serial).cloned();
         }
-        let (_, value) = self.recent.get(&serial).expect("a version that is kept has its value");
+        let value = self.recent.get(serial).expect("a version that is kept has its value");
         Some(value.clone())
     }
 
@@ -285,7 +285,7 @@ impl Values {
 
     /// The versions that no file has yet, with their values, in order.
     pub(crate) fn recent(&self) -> impl Iterator<Item = &(Version, Bytes)> {
-        self.recent.values()
+        self.recent.from(0).map(|(_, recent)| recent)
     }
 
     pub(crate) fn freed(&self) -> impl Iterator<Item = Freed> {
@@ -313,7 +313,7 @@ impl Values {
             "a checkpoint is of this store, and is its newest"
         );
 
-        self.recent = self.recent.range(end..).map(|(serial, recent)| (*serial, recent.clone())).collect();
+        self.recent.remove_below(end);
         self.freed = self.freed.skip(freed);
         self.freed_bytes = self.freed.iter().map(|freed| freed.bytes).sum();
         self.files = Some(files);
@@ -333,11 +333,11 @@ impl Values {
     /// Whether memory has the values of exactly those of these versions that no file has. For oracles: takes time.
     pub(super) fn matches<'a>(&self, kept: impl Iterator<Item = &'a Version>) -> bool {
         if self.space == Space::System {
-            return self.recent.is_empty();
+            return self.recent().next().is_none();
         }
 
         let mut unstored = Vec::from_iter(kept.map(Version::serial).filter(|serial| *serial >= self.stored));
         unstored.sort_unstable();
-        unstored.iter().eq(self.recent.keys())
+        unstored.iter().eq(self.recent.from(0).map(|(serial, _)| serial))
     }
 }

@@ -43,6 +43,16 @@ pub(super) struct ValueTag {
     pub(super) digest: u128,
 }
 
+/// What a store counts of a version.
+#[derive(Clone, Copy)]
+pub(super) struct Tally {
+    pub(super) is_live: bool,
+    pub(super) lease: i64,
+    /// See [`Version::bytes`].
+    pub(super) bytes: u64,
+    pub(super) digest: u128,
+}
+
 /// The varints that follow the key, in their order. Those that searches read come first.
 #[derive(Clone, Copy)]
 enum Field {
@@ -184,6 +194,19 @@ impl Version {
         let age = take_number(&mut fields);
         let lease = take_number(&mut fields).cast_signed();
         Numbers { created: Revision(revision.wrapping_sub(age)), revision: Revision(revision), puts, lease }
+    }
+
+    /// Reads the fields once, where each getter would begin at the first.
+    pub(super) fn tally(&self) -> Tally {
+        let (key, mut rest) = self.split_key();
+        let fields: [u64; FIELDS] = core::array::from_fn(|_| take_number(&mut rest));
+
+        Tally {
+            is_live: fields[Field::Puts as usize] > 0,
+            lease: fields[Field::Lease as usize].cast_signed(),
+            bytes: key.len() as u64 + fields[Field::ValueBytes as usize] + COUNTED_BYTES,
+            digest: rest.first_chunk().map_or(0, |digest| u128::from_le_bytes(*digest)),
+        }
     }
 
     /// False for a deletion.

@@ -1,8 +1,10 @@
 //! One outgoing stream to each peer, with priorities and batches. A broken one is replaced.
 
+mod codec;
 mod links;
 mod outbox;
 
+pub(crate) use codec::BatchCodec;
 pub(crate) use links::{Directory, IncomingPeer, Known, Links};
 pub(crate) use outbox::Outbox;
 
@@ -26,7 +28,6 @@ use quorate_core::{Input, types::NodeId};
 use quorate_proto::v2;
 use std::{pin::pin, sync::Arc};
 use tonic::{Request, Status, Streaming, client::Grpc, codegen::http::uri::PathAndQuery};
-use tonic_prost::ProstCodec;
 
 /// The route of the streams between masters, which every version serves. They carry [`v2::PeerBatch`], whose bytes are those of
 /// `quorate.v1` until both ends know more. The generated client and server take only the latter, so neither is used.
@@ -165,7 +166,7 @@ impl Link {
                 .map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
             let request = Request::new(batches.take_until(replaced));
             let route = PathAndQuery::from_static(EXCHANGE);
-            let answers = client.streaming(request, route, ProstCodec::default()).await?.into_inner();
+            let answers = client.streaming(request, route, BatchCodec).await?.into_inner();
             Ok(Exchange { answers, sending, renewal })
         };
 

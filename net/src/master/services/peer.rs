@@ -5,7 +5,7 @@ use crate::{
     master::{
         driver::{Identity, NodeHandle},
         messages::PeerMessage,
-        peers::{Directory, EXCHANGE, IncomingPeer, Known},
+        peers::{BatchCodec, Directory, EXCHANGE, IncomingPeer, Known},
     },
     shared::{
         limits::{BATCH_BYTES, PEER_ALIVE, STREAM_QUEUE, VISITORS},
@@ -29,7 +29,6 @@ use tonic::{
     codegen::{Service, http},
     server::{Grpc, NamedService, StreamingService},
 };
-use tonic_prost::ProstCodec;
 
 /// The service on the peer port.
 #[derive(Clone, Debug)]
@@ -174,7 +173,7 @@ impl Service<http::Request<Body>> for PeerService {
                 return Ok(Status::unimplemented(format!("unknown method {path}")).into_http());
             }
 
-            let mut grpc = Grpc::new(ProstCodec::default()).max_decoding_message_size(BATCH_BYTES);
+            let mut grpc = Grpc::new(BatchCodec).max_decoding_message_size(BATCH_BYTES);
             Ok(grpc.streaming(service, request).await)
         })
     }

@@ -5,9 +5,14 @@
 
 use super::routes::Target;
 use crate::{errors::refusal, master::driver::NodeHandle};
-use hyper::http::{request::Parts, uri::Authority};
+use hyper::{
+    header::{HOST, HeaderName, ORIGIN, USER_AGENT},
+    http::{request::Parts, uri::Authority},
+};
 use quorate_proto::v1 as pb;
 use std::net::IpAddr;
+
+const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 fn host_of(address: &str) -> Option<String> {
     Some(address.parse::<Authority>().ok()?.host().trim_matches(['[', ']']).to_ascii_lowercase())
@@ -19,20 +24,20 @@ pub(super) fn check(
     has_tls: bool,
     node: &NodeHandle,
 ) -> Result<(), pb::Refusal> {
-    let header = |name| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let origin = header("origin");
-    let site = header("sec-fetch-site");
+    let header = |name: HeaderName| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let origin = header(ORIGIN);
+    let site = header(SEC_FETCH_SITE);
 
     // Without TLS a browser sends neither header with a GET, so only its user agent shows that it reads the metrics.
     let reads_metrics = matches!(target, Some(Target::Metrics))
-        && header("user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
+        && header(USER_AGENT).is_some_and(|it| it.starts_with("Mozilla/"));
     // The dashboard's files hold no data, and links on other sites may lead to them.
     if (origin.is_none() && site.is_none() && !reads_metrics) || matches!(target, Some(Target::File(..))) {
         return Ok(());
     }
 
     let denied = |why: &str| Err(refusal(pb::RefusalCode::Denied, why));
-    let address = head.uri.authority().map(Authority::as_str).or_else(|| header("host")).unwrap_or_default();
+    let address = head.uri.authority().map(Authority::as_str).or_else(|| header(HOST)).unwrap_or_default();
     let is_own = |origin: &str| {
         origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://").filter(|_| !has_tls))
             == Some(address)

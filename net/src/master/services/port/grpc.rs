@@ -23,10 +23,13 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::{
     HeaderMap, Request, Response,
     body::Frame,
-    header::{CONTENT_TYPE, HeaderValue},
+    header::{CONTENT_TYPE, HeaderName, HeaderValue},
 };
 use std::sync::Arc;
 use tonic::{Code, Status, body::Body, codegen::Service as _, metadata::GRPC_CONTENT_TYPE};
+
+/// With this header, etcd's clients would rather fail than wait for a leader.
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 impl Port {
     /// Calls a tonic service in this process as a gRPC client would, for the gateway.
@@ -64,7 +67,7 @@ impl Port {
             return Ok(response);
         };
 
-        let needs_leader = request.headers().get("hasleader").is_some_and(|it| it == "true");
+        let needs_leader = request.headers().get(HAS_LEADER).is_some_and(|it| it == "true");
         let body = match method
             .call(
                 self.etcd.as_caller(quota),

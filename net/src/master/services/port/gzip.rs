@@ -3,11 +3,11 @@
 use crate::master::services::etcd::methods::{PREFIX_BYTES, prefix};
 use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::read::GzDecoder;
-use hyper::HeaderMap;
+use hyper::{HeaderMap, header::HeaderName};
 use std::io::Read as _;
 use tonic::Status;
 
-const ENCODING: &str = "grpc-encoding";
+const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Whether a request's messages may be compressed. Removes the header that says so: the services get them inflated.
 pub(super) fn take_header(headers: &mut HeaderMap) -> bool {

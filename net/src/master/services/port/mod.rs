@@ -33,7 +33,7 @@ use drain::Drain;
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode, Version,
     body::{Body as _, Incoming},
-    header::{AUTHORIZATION, CONNECTION, HeaderValue},
+    header::{AUTHORIZATION, CONNECTION, HeaderName, HeaderValue},
 };
 use quorate_core::{key_error::KeyError, node::Refused, throttle::Traffic};
 use quorate_proto::{
@@ -43,6 +43,9 @@ use quorate_proto::{
 use routes::Target;
 use std::sync::Arc;
 use tonic::{Status, body::Body, service::Routes};
+
+/// Where etcd's clients put their tokens.
+const TOKEN: HeaderName = HeaderName::from_static("token");
 
 /// What the client ports of one master have in common.
 #[derive(Debug)]
@@ -230,10 +233,8 @@ impl Port {
         is_open: bool,
         route: Option<&Route>,
     ) -> Result<Held, Refused> {
-        let header = headers
-            .get("token")
-            .or_else(|| headers.get(AUTHORIZATION))
-            .filter(|it| !is_open && !it.is_empty());
+        let header =
+            headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION)).filter(|it| !is_open && !it.is_empty());
         let claims = match header.map(|header| header.to_str().unwrap_or_default()) {
             Some(header) => self.logins.identify(link, header).await?,
             None => None,

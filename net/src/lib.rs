@@ -43,6 +43,8 @@ mod released_paths;
 
 pub use released_paths::*;
 pub use shared::progress;
+#[doc(hidden)]
+pub use tools::floor::serve_floor;
 
 use quorate_client::dial;
 #[cfg(all(madsim, not(feature = "simulated-tls")))]

@@ -3,6 +3,7 @@
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod certificates;
+pub(crate) mod floor;
 #[doc(hidden)]
 pub mod import;
 #[cfg(not(madsim))]

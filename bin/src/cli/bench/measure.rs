@@ -96,7 +96,8 @@ impl Measure {
         tokio::pin!(asking, progress);
 
         let baseline = tokio::select! {
-            _ = &mut asking => return Err(Failure::usage("the duration is over before it began: allow a longer --duration")),
+            // Without a warm-up, no request goes uncounted.
+            _ = &mut asking, if !self.warm_up.is_zero() => return Err(Failure::usage("the duration is over before it began: allow a longer --duration")),
             started = self.start(load, pace) => started,
         };
         tokio::select! {

@@ -8,11 +8,14 @@ mod measure;
 mod report;
 
 use super::Shared;
-use crate::{cluster::Client, config::values::parse_duration, failure::Failure};
+use crate::{
+    cluster::Client, config::values::parse_duration, failure::Failure, output, process::stop_signal,
+};
 use clap::{Args, Subcommand, ValueEnum};
 use failover::FailoverArgs;
 use load::{Load, Pace};
 use measure::Measure;
+use quorate_net::rt::Listener;
 use report::Report;
 use std::time::Duration;
 
@@ -95,6 +98,11 @@ pub(super) enum BenchCommand {
     Assign(LoadArgs),
     /// Start three masters here, and measure how long writes wait when the leader goes
     Failover(FailoverArgs),
+    /// Answer every call at once and do nothing, to see what the machine and HTTP/2 alone allow
+    Floor {
+        /// Where to listen, as HOST:PORT
+        address: String,
+    },
 }
 
 impl BenchCommand {
@@ -109,7 +117,7 @@ impl BenchCommand {
             | Self::Submit(load)
             | Self::Timestamp(load)
             | Self::Assign(load) => load.threads,
-            Self::Failover(_) => 1,
+            Self::Failover(_) | Self::Floor { .. } => 1,
         }
     }
 
@@ -127,8 +135,22 @@ impl BenchCommand {
             Self::Timestamp(load) => load.run(Kind::Timestamp, shared).await,
             Self::Assign(load) => load.run(Kind::Assign, shared).await,
             Self::Failover(failover) => failover.run(shared.output).await,
+            Self::Floor { address } => floor(&address).await,
         }
     }
+}
+
+async fn floor(address: &str) -> Result<(), Failure> {
+    let stop = stop_signal(false)?;
+    let listener = Listener::bind(address)
+        .await
+        .map_err(|error| Failure::refused(format!("address is {address}: {error}")))?;
+
+    output::line(&format!(
+        "serving at {address}: measure it with `quorate bench put --api etcd --endpoints {address}`"
+    ))?;
+    quorate_net::serve_floor(listener, stop).await;
+    Ok(())
 }
 
 /// How a cluster is asked.
@@ -215,7 +237,7 @@ impl LoadArgs {
         };
         let clusters: Vec<Client> = (0..connections).map(connect).collect::<Result<_, Failure>>()?;
         let mut load = Load::new(kind, clusters, &self);
-        crate::output::note(&format!(
+        output::note(&format!(
             "{}: {} client(s) on {connections} connection(s), at {}",
             kind.name(),
             self.clients,

@@ -19,7 +19,7 @@ use std::{io, net::SocketAddr, sync::Arc};
 pub(crate) type Admission = Arc<dyn Fn(SocketAddr) -> Option<Ticket> + Send + Sync>;
 
 /// The admission of a port that has no limit for each address.
-pub(super) fn everybody() -> Admission {
+pub(crate) fn everybody() -> Admission {
     Arc::new(|_| Some(Box::new(())))
 }
 

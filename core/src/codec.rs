@@ -344,7 +344,7 @@ pub fn decode_full(bytes: &Bytes, known: u32) -> Result<FullProposal, CodecError
     let (header, command) = if tag < added::FIRST_TAG {
         decode_command(tag, &bytes.slice_ref(payload)).map(|(header, command)| (header, command.into()))?
     } else {
-        added::decode(tag, payload)?
+        added::decode(tag, &bytes.slice_ref(payload))?
     };
     if command.level() > known {
         return Err(unknown(tag));

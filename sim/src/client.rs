@@ -342,7 +342,12 @@ impl Client {
             Operation::CloseSession {} => {
                 Ask::CloseSession(pb::CloseSessionRequest { session: self.session.take()? })
             }
-            _ => return self.request_builder.request(operation),
+            _ => match self.request_builder.request(operation)? {
+                Ask::Keys(call) if let Some(batch) = outline::put_batch(&call) => {
+                    self.outlined(Request::Added(batch.into()))?
+                }
+                ask => ask,
+            },
         })
     }
 

@@ -71,7 +71,8 @@ impl EtcdClient {
         let puts = |count: i64, value: &Bytes| {
             let put = |member| PutRequest {
                 lease: id,
-                prev_kv: true,
+                // Puts that ask for nothing can travel as a batch.
+                prev_kv: step != EtcdStep::AddMany || !luck.is_multiple_of(2),
                 ..PutRequest::of(format!("etcd/2/b{member}"), value.clone())
             };
             TxnRequest {

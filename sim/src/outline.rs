@@ -14,7 +14,8 @@ use quorate_core::{
     types::Incarnation,
 };
 use quorate_proto::{
-    v1 as pb,
+    etcd::{PutRequest, TxnRequest, request_op},
+    message, v1 as pb,
     v2::{self, added_request::Body as Added},
 };
 use std::borrow::Cow;
@@ -38,9 +39,34 @@ pub(crate) fn of_request(request: &v2::AddedRequest) -> pb::ClientRequest {
         }
         Some(Added::Heartbeat(beat)) => beat.released.unwrap_or_default().into(),
         Some(Added::WorkerHeartbeat(beat)) => beat.released.unwrap_or_default().into(),
+        Some(Added::PutBatch(batch)) => of_puts(&batch.puts).into(),
         other => of_catalog_request(other),
     };
     pb::ClientRequest { body: Some(body) }
+}
+
+/// The transaction with the same puts. Only the revisions that they get are others.
+pub(crate) fn of_puts(puts: &[v2::BatchedPut]) -> pb::KeysRequest {
+    let success = puts
+        .iter()
+        .map(|it| PutRequest { lease: it.lease, ..PutRequest::of(it.key.clone(), it.value.clone()) }.into());
+    TxnRequest { success: success.collect(), ..Default::default() }.into()
+}
+
+/// The batch of several puts whose outline this is, if there is one.
+pub(crate) fn put_batch(request: &pb::KeysRequest) -> Option<v2::PutBatch> {
+    let Some(pb::keys_request::Call::Txn(txn)) = &request.call else { return None };
+
+    let mut batch = v2::PutBatch::default();
+    for operation in &txn.success {
+        let Some(request_op::Request::RequestPut(put)) = &operation.request else { return None };
+        batch.puts.push(message!(v2::BatchedPut {
+            key: put.key.clone(),
+            value: put.value.clone(),
+            lease: put.lease
+        }));
+    }
+    (batch.puts.len() > 1 && of_puts(&batch.puts) == *request).then_some(batch)
 }
 
 fn of_catalog_request(request: Option<Added>) -> Ask {
@@ -176,6 +202,9 @@ fn of_command(command: &AddedCommand) -> Command {
             Command::Catalog { request: Box::new(of_request(request)), at: *at }
         }
         AddedCommand::NoteBackup | AddedCommand::EndLogin(_) => Command::ForgetJobs { jobs: Vec::new() },
+        AddedCommand::PutBatch(batch) => {
+            Command::Keys { request: Box::new(of_puts(&batch.puts)), once: false }
+        }
         AddedCommand::PublishTicks { .. } => Command::RaiseTimestampBound { until_ms: 0 },
         AddedCommand::TendCatalog | AddedCommand::PlaceSegments => Command::CleanCatalog,
         other => unreachable!("no oracle knows the command {other:?}"),

@@ -176,6 +176,10 @@ pub const OUTPUT_BYTES: u64 = 16 * 1024 * 1024;
 pub const TURN_INPUTS: usize = 256;
 /// Entries applied in one step; the next step applies the others.
 pub const APPLY_ENTRIES: usize = 1_024;
+/// The work after which a turn applies no further entry, in records of tasks and executors that were written.
+pub const TURN_RECORDS: usize = 128;
+/// Puts of etcd's API that share one entry.
+pub const BATCHED_PUTS: usize = 128;
 /// Replicas compare the hashes of their states at every multiple of this index.
 pub const CHECKPOINT_ENTRIES: u64 = 256;
 /// State hashes that a node keeps for this comparison.

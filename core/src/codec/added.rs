@@ -1,7 +1,8 @@
 //! The payloads of the commands from feature level 10 on: the header, the caller if there is one, and the command's fields.
 
 use super::{Blob, CodecError, Header, message, pack, parse_message, unpack, unpack_front};
-use crate::command::{AddedCommand, FullCommand};
+use crate::command::{AddedCommand, FullCommand, keys};
+use bytes::Bytes;
 use prost::Message;
 use quorate_proto::v1 as pb;
 
@@ -21,6 +22,7 @@ mod tag {
 
     pub(super) const NOTE_BACKUP: u16 = 304;
     pub(super) const END_LOGIN: u16 = 305;
+    pub(super) const PUT_BATCH: u16 = 320;
 }
 
 /// Returns the tag and the payload of a command.
@@ -49,11 +51,12 @@ pub(super) fn encode(header: &Header, caller: Option<&pb::Caller>, command: &Add
         AddedCommand::PlaceSegments => (tag::PLACE_SEGMENTS, pack(&front)),
         AddedCommand::NoteBackup => (tag::NOTE_BACKUP, pack(&front)),
         AddedCommand::EndLogin(request) => (tag::END_LOGIN, pack(&(front, message(request)))),
+        AddedCommand::PutBatch(batch) => (tag::PUT_BATCH, pack(&(front, message(batch)))),
     }
 }
 
-pub(super) fn decode(tag: u16, payload: &[u8]) -> Result<(Header, FullCommand), CodecError> {
-    type Decode = fn(&[u8]) -> Result<AddedCommand, CodecError>;
+pub(super) fn decode(tag: u16, payload: &Bytes) -> Result<(Header, FullCommand), CodecError> {
+    type Decode = fn(&Bytes) -> Result<AddedCommand, CodecError>;
 
     // An unknown tag is named as such, whatever its payload is.
     let decode_fields: Decode = match tag {
@@ -87,12 +90,19 @@ pub(super) fn decode(tag: u16, payload: &[u8]) -> Result<(Header, FullCommand), 
         tag::PLACE_SEGMENTS => |fields| unpack(fields).map(|()| AddedCommand::PlaceSegments),
         tag::NOTE_BACKUP => |fields| unpack(fields).map(|()| AddedCommand::NoteBackup),
         tag::END_LOGIN => |fields| parse_message(unpack(fields)?).map(AddedCommand::EndLogin),
+        tag::PUT_BATCH => |fields| {
+            // The values stay parts of the entry, so that memory holds each once.
+            let batch = parse_message(Blob(fields.slice_ref(unpack(fields)?)))?;
+            keys::check_batch(&batch)
+                .map_err(|why| CodecError(format!("a batch of puts: {}", why.message)))?;
+            Ok(AddedCommand::PutBatch(batch))
+        },
         _ => return Err(super::unknown(tag)),
     };
 
     let ((header, caller), used) = unpack_front(payload)?;
     let caller = optional::<pb::Caller>(caller)?.map(Into::into);
-    Ok((header, FullCommand::Added(Box::new(decode_fields(&payload[used..])?), caller)))
+    Ok((header, FullCommand::Added(Box::new(decode_fields(&payload.slice(used..))?), caller)))
 }
 
 fn optional<M: Message + Default>(blob: Option<Blob>) -> Result<Option<M>, CodecError> {

@@ -5,7 +5,7 @@
 
 use super::{
     Command, Profile, Proposal, ProposalKind, RequestId, Sender, catalog, definition, field::Checked, jobs,
-    participants, places, sources, validate,
+    keys, participants, places, sources, validate,
 };
 use crate::{
     level::V2_LEVEL,
@@ -85,6 +85,8 @@ pub enum AddedCommand {
     NoteBackup,
     /// A user has logged out.
     EndLogin(v2::EndLoginRequest),
+    /// Puts of etcd's API, each with a revision of its own.
+    PutBatch(v2::PutBatch),
 }
 
 impl AddedCommand {
@@ -117,6 +119,7 @@ impl AddedCommand {
             Some(Body::ForgetGarbage(it)) => Self::catalog(places::forget_garbage(it)?),
             Some(Body::NoteBackup(_)) => Self::NoteBackup,
             Some(Body::EndLogin(it)) => Self::EndLogin(it.clone()),
+            Some(Body::PutBatch(it)) => keys::check_batch(it).map(|()| Self::PutBatch(it.clone()))?,
             Some(Body::Describe(it)) => {
                 return catalog::name("the collection's name", &it.collection).map(|()| None);
             }
@@ -204,6 +207,7 @@ impl AddedCommand {
                 let sender = if request.id_field().is_some() { Sender::Session } else { Sender::Client };
                 Profile { level: V2_LEVEL, sender, grows: matches!(request.body, Some(Body::Load(_))) }
             }
+            Self::PutBatch(_) => Profile { level: V2_LEVEL, sender: Sender::Client, grows: true },
             Self::NoteBackup | Self::EndLogin(_) => {
                 Profile { level: V2_LEVEL, sender: Sender::Client, grows: false }
             }
@@ -258,6 +262,12 @@ impl FullCommand {
             Self::Released(command) => Some(command),
             Self::Added(..) => None,
         }
+    }
+
+    /// The puts, if the command is a batch of them.
+    pub(crate) fn put_batch(&self) -> Option<&v2::PutBatch> {
+        let Self::Added(command, _) = self else { return None };
+        if let AddedCommand::PutBatch(batch) = &**command { Some(batch) } else { None }
     }
 
     /// The same command, as this caller has asked for it.

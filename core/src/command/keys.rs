@@ -7,7 +7,10 @@ use super::{
 use crate::{
     key_error::KeyError,
     level::{KEYS_LEVEL, SHARED_RENEWALS_LEVEL},
-    limits::{FRAME_PREFIX, KEY_LEASE_TTL, MEMBER_NAME_BYTES, RENEWED_LEASES, TXN_DEPTH, TXN_OPERATIONS},
+    limits::{
+        BATCHED_PUTS, FRAME_PREFIX, KEY_LEASE_TTL, MEMBER_NAME_BYTES, RENEWED_LEASES, TXN_DEPTH,
+        TXN_OPERATIONS,
+    },
     refuse::invalid,
 };
 use bytes::Bytes;
@@ -20,7 +23,7 @@ use quorate_proto::{
         range_request::{SortOrder, SortTarget},
         request_op::Request,
     },
-    v1 as pb,
+    v1 as pb, v2,
 };
 
 /// The command for a call; `None` if it only reads.
@@ -79,6 +82,14 @@ pub(crate) fn check(request: &pb::KeysRequest, writes: bool) -> Checked<()> {
         Some(Call::Renew(renew)) => at_most("ids", &renew.ids, RENEWED_LEASES),
         Some(_) => Ok(()),
     }
+}
+
+pub(crate) fn check_batch(batch: &v2::PutBatch) -> Checked<()> {
+    if batch.puts.is_empty() {
+        return Err(invalid("puts is empty: a batch has at least one".to_owned()));
+    }
+    at_most("puts", &batch.puts, BATCHED_PUTS)?;
+    batch.puts.iter().try_for_each(|put| key(&put.key, true))
 }
 
 fn refuse_if(wrong: bool, error: KeyError) -> Checked<()> {

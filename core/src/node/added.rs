@@ -13,7 +13,7 @@ use crate::{
     limits::REQUEST_BYTES,
     raft::Role,
     refuse::lacks_level,
-    types::{NodeId, Time},
+    types::{NodeId, Term, Time},
 };
 use prost::Message as _;
 use quorate_proto::{
@@ -101,14 +101,7 @@ impl Node {
 
         let from = NodeId(head.from);
         match body {
-            envelope::Body::Forward(forward) => {
-                let caller = Caller(forward.caller.map(Into::into));
-                self.added_asked(
-                    Requester::Peer { node: from, id: forward.id },
-                    caller,
-                    forward.request.unwrap_or_default(),
-                );
-            }
+            envelope::Body::Forward(forward) => self.added_forward_asked(from, Term(head.term), forward),
             envelope::Body::ForwardReply(answer) => {
                 let (reply, tail) = answer.reply.unwrap_or_default().into_parts();
                 self.forward_answered_with(from, answer.id, (reply, tail), RefusalReason::Unspecified);

@@ -80,7 +80,10 @@ impl Node {
         // Applying consumes the proposal and may change the alarms, so what is needed afterwards is noted first.
         let session = proposal.request.map(|request| request.session);
         let ticked = released.and_then(|command| ticks::sender(command.bare()));
-        if matches!(released.map(Command::bare), Some(Command::Keys { .. } | Command::ExpireKeyLeases)) {
+        let puts = proposal.command.put_batch().map_or(0, |batch| batch.puts.len());
+        if puts > 0
+            || matches!(released.map(Command::bare), Some(Command::Keys { .. } | Command::ExpireKeyLeases))
+        {
             self.keys_changed();
         }
         let diverged = self.diverged_members();

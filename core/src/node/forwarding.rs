@@ -19,6 +19,11 @@ use quorate_proto::{
     v2,
 };
 
+/// A batch of puts has no request id, and does harm if it is applied twice.
+const fn is_put_batch(request: &v2::AddedRequest) -> bool {
+    matches!(request.body, Some(v2::added_request::Body::PutBatch(_)))
+}
+
 impl Node {
     /// The client whose request is forwarded, and the leader that gets it.
     fn forwarding_target(&self, requester: Requester) -> Result<(RequestKey, NodeId), Refused> {
@@ -34,12 +39,25 @@ impl Node {
         Ok((key, leader))
     }
 
-    /// Notes that a client's request goes to the leader, and returns its id. `released`: its body, if it is of `quorate.v1`.
-    fn note_forwarded(&mut self, key: RequestKey, leader: NodeId, released: Option<&Body>) -> u64 {
-        let id = self.waiting.token();
-        let opens_session = matches!(released, Some(Body::OpenSession(_)));
-        let is_unrepeatable = matches!(released, Some(Body::Keys(call)) if is_unrepeatable(call));
+    /// A change over etcd's API has no id and cannot be retried, so it is not sent where it would probably be lost.
+    fn require_connected_leader(&self) -> Result<(), pb::Refusal> {
+        if self.raft.has_lost_leader() {
+            return Err(
+                self.unavailable("this node does not lead, and has lost its connection to the leader")
+            );
+        }
+        Ok(())
+    }
 
+    /// Notes that a client's request goes to the leader, and returns its id.
+    fn note_forwarded(
+        &mut self,
+        key: RequestKey,
+        leader: NodeId,
+        opens_session: bool,
+        is_unrepeatable: bool,
+    ) -> u64 {
+        let id = self.waiting.token();
         self.waiting
             .forwarded
             .insert(id, Forwarded { leader, key: Some(key), opens_session, is_unrepeatable });
@@ -55,14 +73,13 @@ impl Node {
         request: pb::ClientRequest,
     ) -> Result<(), Refused> {
         let (key, leader) = self.forwarding_target(requester)?;
-        // A change over etcd's API has no id and cannot be retried, so it is not sent where it would probably be lost.
-        if matches!(request.body, Some(Body::Keys(_))) && self.raft.has_lost_leader() {
-            return Err(self
-                .unavailable("this node does not lead, and has lost its connection to the leader")
-                .into());
+        if matches!(request.body, Some(Body::Keys(_))) {
+            self.require_connected_leader()?;
         }
 
-        let id = self.note_forwarded(key, leader, request.body.as_ref());
+        let opens_session = matches!(request.body, Some(Body::OpenSession(_)));
+        let is_unrepeatable = matches!(&request.body, Some(Body::Keys(call)) if is_unrepeatable(call));
+        let id = self.note_forwarded(key, leader, opens_session, is_unrepeatable);
         let body = envelope::Body::Forward(pb::ForwardRequest {
             id,
             request: Some(request),
@@ -81,8 +98,13 @@ impl Node {
     ) -> Result<(), Refused> {
         let (key, leader) = self.forwarding_target(requester)?;
 
+        let is_unrepeatable = is_put_batch(&request);
+        if is_unrepeatable {
+            self.require_connected_leader()?;
+        }
+
         let mut forward = v2::ForwardRequest::default();
-        forward.id = self.note_forwarded(key, leader, None);
+        forward.id = self.note_forwarded(key, leader, false, is_unrepeatable);
         forward.request = Some(request);
         forward.caller = caller.0.as_deref().cloned();
         self.send_added(leader, v2::envelope::Body::Forward(forward));
@@ -94,16 +116,10 @@ impl Node {
         let requester = Requester::Peer { node: from, id: forward.id };
 
         let body = forward.request.as_ref().and_then(|request| request.body.as_ref());
-        if matches!(body, Some(Body::Keys(call)) if is_unrepeatable(call)) {
-            match self.repeats.note(from, term, forward.id) {
-                Arrival::First => {}
-                // The first one is answered.
-                Arrival::Repeated => return,
-                Arrival::Unknown => {
-                    let why = self.unavailable("the leader changed; the request may have been applied");
-                    return self.answer(requester, refused(why));
-                }
-            }
+        if matches!(body, Some(Body::Keys(call)) if is_unrepeatable(call))
+            && !self.is_first_arrival(from, term, forward.id)
+        {
+            return;
         }
 
         match Forward::of(forward.request) {
@@ -111,6 +127,31 @@ impl Node {
                 self.asked(requester, Caller(forward.caller.map(Into::into)), request);
             }
             Forward::ReadIndex => self.index_asked(requester),
+        }
+    }
+
+    /// Like [`forward_asked`](Self::forward_asked), for a request of `quorate.v2`.
+    pub(super) fn added_forward_asked(&mut self, from: NodeId, term: Term, forward: v2::ForwardRequest) {
+        let request = forward.request.unwrap_or_default();
+        if is_put_batch(&request) && !self.is_first_arrival(from, term, forward.id) {
+            return;
+        }
+
+        let caller = Caller(forward.caller.map(Into::into));
+        self.added_asked(Requester::Peer { node: from, id: forward.id }, caller, request);
+    }
+
+    /// Whether a forwarded change without a request id is certain to be new here. One that may not be is refused.
+    fn is_first_arrival(&mut self, from: NodeId, term: Term, id: u64) -> bool {
+        match self.repeats.note(from, term, id) {
+            Arrival::First => true,
+            // The first one is answered.
+            Arrival::Repeated => false,
+            Arrival::Unknown => {
+                let why = self.unavailable("the leader changed; the request may have been applied");
+                self.answer(Requester::Peer { node: from, id }, refused(why));
+                false
+            }
         }
     }
 

@@ -165,7 +165,8 @@ impl Node {
             }
         };
 
-        let is_unrepeatable = matches!(command.released(), Some(Command::Keys { request, once: false }) if is_unrepeatable(request));
+        let is_unrepeatable = matches!(command.released(), Some(Command::Keys { request, once: false }) if is_unrepeatable(request))
+            || command.put_batch().is_some();
         let registration = ticks::registration(&command);
         let command = self.with_caller(caller, command)?;
         let index = self.propose(request, command).map_err(|error| self.not_taken(error))?;

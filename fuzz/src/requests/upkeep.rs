@@ -1,4 +1,4 @@
-//! The requests of `quorate.v2` about backups, logouts and the versions of jobs.
+//! The requests of `quorate.v2` about backups, logouts, batches of puts and the versions of jobs.
 
 use super::{USERS, added::Kind};
 use quorate_proto::{message, v2};
@@ -10,5 +10,16 @@ pub(super) const KINDS: &[Kind] = &[
     }),
     ("get-version", |_, it| {
         message!(v2::GetVersionRequest { id: it.name(), version: it.among([1, 2, 0]) }).into()
+    }),
+    ("put-batch", |_, it| {
+        let count = it.among([2, 1, 0, 5]);
+        let puts = (0..count).map(|_| {
+            message!(v2::BatchedPut {
+                key: it.name().into(),
+                value: it.name().into(),
+                lease: it.among([0, 1])
+            })
+        });
+        message!(v2::PutBatch { puts: puts.collect() }).into()
     }),
 ];

@@ -312,3 +312,5 @@ pub const METASTORE_RETRY: Duration = Duration::from_millis(100);
 pub(crate) const METRIC_SERVICES: usize = 1_000;
 /// How long the metrics wait for the state that has the services.
 pub(crate) const METRICS_STATE_WAIT: Duration = Duration::from_millis(500);
+/// The largest put of etcd's API that shares an entry with others, in bytes.
+pub(crate) const BATCHED_PUT_BYTES: usize = 8 * 1024;

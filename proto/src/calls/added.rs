@@ -42,6 +42,7 @@ added! {
     NoteBackup(NoteBackupRequest),
     EndLogin(EndLoginRequest),
     GetVersion(GetVersionRequest),
+    PutBatch(PutBatch),
 }
 
 impl AddedRequest {
@@ -125,6 +126,7 @@ impl AddedRequest {
                 | Body::ForgetGarbage(_)
                 | Body::NoteBackup(_)
                 | Body::EndLogin(_)
+                | Body::PutBatch(_)
                 | Body::GetVersion(_),
             ) => None,
             // Every master refuses the empty request.

@@ -294,7 +294,7 @@ impl Reference {
             self.key(ledger, entry.index, &proposal, &applied.reply);
         }
         if anew {
-            self.etcd_keys(ledger, &proposal.command, &applied);
+            self.etcd_keys(ledger, (&proposal.command, added), &applied);
         }
         self.useful(ledger, entry, &proposal.command, &applied, has_touched);
 
@@ -313,8 +313,13 @@ impl Reference {
     }
 
     /// Both APIs have the same keys.
-    fn etcd_keys(&mut self, ledger: &mut Ledger, command: &Command, applied: &Applied) {
-        let events = self.etcd.applied(ledger, &self.state, command, applied);
+    fn etcd_keys(
+        &mut self,
+        ledger: &mut Ledger,
+        (command, added): (&Command, Option<&AddedCommand>),
+        applied: &Applied,
+    ) {
+        let events = self.etcd.applied(ledger, &self.state, (command, added), applied);
         if !matches!(command, Command::Put { .. } | Command::CompareAndSet { .. } | Command::Delete { .. }) {
             note_events(&mut self.keys, self.state.index(), events);
         }

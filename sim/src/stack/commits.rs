@@ -13,7 +13,7 @@ use crate::{
 use core::hash::Hasher;
 use prost::bytes::Bytes;
 use quorate_core::{
-    command::Command,
+    command::{AddedCommand, Command},
     contract::{Entry, HardState, LogPosition, Recovered, Write},
     limits::PROMOTED_PERCENT,
     types::{Index, NodeId, StorageId, Term},
@@ -350,13 +350,28 @@ impl Commits {
     }
 
     fn commit(&mut self, ledger: &mut Ledger, entry: Entry) {
-        let proposal = outline::proposal_in(&entry.data);
+        let (proposal, added) = outline::of_entry(&entry.data).unzip();
+        let added = added.flatten();
         let revision = self.reference.revision().cast_signed();
-        if let Some(proposal) = &proposal {
+        if let Some(proposal) = proposal.as_ref().filter(|_| added.is_none()) {
             self.etcd_answers.committed(ledger, &self.reference.state, entry.index, proposal);
         }
 
         self.reference.apply(ledger, &entry, None);
+        if let Some(AddedCommand::PutBatch(batch)) = added.as_deref() {
+            // The model says which revisions the batch has made: none, if it was refused.
+            for (put, made) in
+                batch.puts.chunks(1).zip(revision.unsigned_abs() + 1..=self.reference.revision())
+            {
+                self.etcd_answers.put_in_batch(
+                    ledger,
+                    entry.index,
+                    &outline::of_puts(put),
+                    made.cast_signed(),
+                );
+                self.revisions.insert(made, entry.index);
+            }
+        }
         self.passwords.applied(&self.reference.state);
         if let Some(proposal) = proposal {
             self.queue.applied(ledger, &self.reference.etcd, revision, &proposal.command.split().1);

@@ -8,7 +8,10 @@ use crate::{
     raft::Role,
 };
 use pb::RefusalReason::{Busy, NotProposed, Unspecified};
-use quorate_proto::etcd::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, TxnRequest};
+use quorate_proto::{
+    etcd::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, TxnRequest},
+    message,
+};
 
 /// A cluster whose leader is past the time in which it ends no lease.
 fn settled(members: u64) -> Cluster {
@@ -76,6 +79,21 @@ fn a_forwarded_change_that_is_delivered_twice_is_proposed_once() {
 
     assert_eq!(cluster.nodes[&leader].raft.last_index(), before.next());
     assert!(matches!(cluster.replies[&RequestKey(1)].body, Some(Reply::Keys(_))));
+}
+
+#[test]
+fn a_forwarded_batch_that_is_delivered_twice_is_proposed_once() {
+    let (mut cluster, leader, follower, id) = forwarding(V2_LEVEL);
+    let before = cluster.nodes[&leader].raft.last_index();
+    let batch = message!(v2::PutBatch { puts: vec![message!(v2::BatchedPut { key: "a".into() }); 2] });
+
+    for _ in 0..2 {
+        let forward = message!(v2::ForwardRequest { id: id, request: Some(batch.clone().into()) });
+        cluster.nodes.get_mut(&follower).unwrap().send_added(leader, v2::envelope::Body::Forward(forward));
+        cluster.settle();
+    }
+
+    assert_eq!(cluster.nodes[&leader].raft.last_index(), before.next());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The users' keys: Quorate's own requests about them, and the calls of etcd's API with their leases.
 
+mod batch;
 mod calls;
 mod leases;
 mod names;
@@ -17,7 +18,7 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::Command,
+    command::{AddedCommand, Command},
     level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL},
     limits::{FREED_CHANGES, piece},
     refuse::precondition,
@@ -102,6 +103,30 @@ impl Feature for Tables {
 
     fn audit(&self, command: &Command, with_keys: bool) -> Option<String> {
         permissions::audit(command, with_keys)
+    }
+
+    fn apply_added(
+        &mut self,
+        txn: &mut ApplyTxn<'_>,
+        command: Box<AddedCommand>,
+    ) -> Handled<Box<AddedCommand>> {
+        let AddedCommand::PutBatch(puts) = &*command else { return Handled::Passed(command) };
+        Handled::Answered(batch::apply(&mut txn.with(self), puts))
+    }
+
+    fn authorize_added_command(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        command: &AddedCommand,
+    ) -> Option<Verdict> {
+        let AddedCommand::PutBatch(puts) = command else { return None };
+        Some(batch::authorize(view.user_keys, rights, puts))
+    }
+
+    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
+        let AddedCommand::PutBatch(puts) = command else { return None };
+        Some(batch::audit(puts))
     }
 
     fn downgrade_blocker(&self, view: &View<'_>, level: u32) -> Option<pb::Refusal> {

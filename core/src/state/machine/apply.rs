@@ -190,6 +190,7 @@ impl State {
         let with_keys = self.access().settings().audits_keys;
         self.tables.features().iter().find_map(|feature| match command {
             FullCommand::Released(command) => feature.audit(command, with_keys),
+            FullCommand::Added(..) if !with_keys && command.put_batch().is_some() => None,
             FullCommand::Added(command, _) => feature.audit_added(command),
         })
     }

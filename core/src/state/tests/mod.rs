@@ -21,6 +21,7 @@ mod operated;
 mod orders;
 mod places;
 mod preemption;
+mod put_batches;
 mod queries;
 mod random;
 mod safeguards;

@@ -23,6 +23,12 @@ impl Operations {
         }
     }
 
+    /// Counts puts that have each made a revision.
+    pub(crate) fn count_puts(&self, puts: u64) {
+        self.changes.fetch_add(puts, Relaxed);
+        self.puts.fetch_add(puts, Relaxed);
+    }
+
     fn count_in(&self, txn: &TxnResponse) {
         for response in txn.responses.iter().filter_map(|it| it.response.as_ref()) {
             match response {

@@ -17,12 +17,13 @@ use super::{
 use crate::{
     agreed::{CHOSEN_IDS, ELECTION_KEY, ELECTION_WORK},
     etcd_client::FENCED,
+    outline,
 };
 use limits::Limits;
 use model::Model;
 use published::Published;
 use quorate_core::{
-    command::Command,
+    command::{AddedCommand, Command},
     key_error::KeyError,
     level::KEYS_LEVEL,
     limits::{EXPIRED_KEYS, KEY_LEASE_GRACE_MS, KEY_LEASE_TTL, piece},
@@ -34,6 +35,7 @@ use quorate_proto::{
     v1::{
         self as pb, client_reply::Body, client_request::Body as Ask, keys_reply::Answer, keys_request::Call,
     },
+    v2,
 };
 use retention::Retention;
 use std::{collections::BTreeMap, fmt::Debug};
@@ -148,7 +150,7 @@ impl Keys {
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        command: &Command,
+        (command, added): (&Command, Option<&AddedCommand>),
         Applied { reply, touched, .. }: &Applied,
     ) -> &[Event] {
         let mut may_change = true;
@@ -166,6 +168,9 @@ impl Keys {
             }
             (Command::Delete { key }, Some(Body::Delete(_))) => {
                 _ = self.model.delete(next, |it| it.key == key);
+            }
+            _ if let Some(AddedCommand::PutBatch(batch)) = added => {
+                self.put_batch(ledger, state, batch, reply);
             }
             (Command::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
             (Command::ExpireKeyLeases, _) => self.expire(ledger, state.time()),
@@ -295,6 +300,39 @@ impl Keys {
         }
         let writes = matches!(request.call, Some(Call::Txn(_))) && !request.only_reads();
         self.last = if writes { known.ok().map(|whole| (request.clone(), whole)) } else { None };
+    }
+
+    /// A batch does what its puts would do one after the other, or nothing.
+    fn put_batch(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        batch: &v2::PutBatch,
+        reply: &pb::ClientReply,
+    ) {
+        let Some(said) = said(reply) else { return };
+        self.used = true;
+
+        let known =
+            if batch.puts.iter().any(|put| put.lease != 0 && !self.model.leases.contains_key(&put.lease)) {
+                Err(KeyError::LeaseNotFound)
+            } else {
+                self.limits.admit(&self.model, &outline::of_puts(&batch.puts[..1]))
+            };
+        for put in batch.puts.iter().filter(|_| known.is_ok()) {
+            let put = PutRequest { lease: put.lease, ..PutRequest::of(put.key.clone(), put.value.clone()) };
+            self.model.put(self.model.revision + 1, &put);
+        }
+
+        let known = known.map(|()| self.model.revision);
+        let said = said.map(|it| it.revision);
+        ledger.hold(Rule::KeysAnswer, said == known, || {
+            format!(
+                "entry {}, {}, is answered {said:?}; the model says {known:?}",
+                state.index(),
+                short(batch)
+            )
+        });
     }
 
     /// `drawn`: the id that the cluster has chosen for a lease.

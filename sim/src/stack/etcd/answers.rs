@@ -15,7 +15,10 @@ use quorate_core::{
     types::Index,
 };
 use quorate_net::{limits::ETCD_CATCH_UP, rt::Duration};
-use quorate_proto::v1::{self as pb, client_reply::Body, keys_request::Call as Kind};
+use quorate_proto::{
+    etcd::{PutResponse, ResponseHeader, ResponseOp, TxnResponse, response_op},
+    v1::{self as pb, client_reply::Body, keys_request::Call as Kind},
+};
 use std::collections::BTreeMap;
 use tonic::Status;
 
@@ -74,6 +77,25 @@ impl Answers {
 
         change.applied.push((index, pb::KeysReply { changed: false, ..whole }));
         change.check_count(ledger, &request);
+    }
+
+    /// Notes a put that a committed batch has made.
+    pub(in crate::stack) fn put_in_batch(
+        &mut self,
+        ledger: &mut Ledger,
+        index: Index,
+        request: &pb::KeysRequest,
+        revision: i64,
+    ) {
+        let Some(change) = self.changes.get_mut(&request.encode_to_vec()) else { return };
+
+        let put = PutResponse { header: ResponseHeader::at(revision), prev_kv: None };
+        let responses = vec![ResponseOp { response: Some(response_op::Response::ResponsePut(put)) }];
+        let txn = TxnResponse { header: ResponseHeader::at(0), succeeded: true, responses };
+        let answer = Some(pb::keys_reply::Answer::Txn(txn));
+
+        change.applied.push((index, pb::KeysReply { revision, answer, ..Default::default() }));
+        change.check_count(ledger, request);
     }
 }
 

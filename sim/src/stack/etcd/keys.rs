@@ -1,8 +1,8 @@
 //! Sends a call on keys or leases with the method of etcd's API that carries it, and has the answer checked.
 
 use super::answers::Call;
-use crate::{oracle::reading::short, stack::SimulatedClient};
-use futures::{TryStreamExt as _, stream};
+use crate::{oracle::reading::short, outline, stack::SimulatedClient};
+use futures::{TryStreamExt as _, future::join_all, stream};
 use quorate_net::Connection;
 use quorate_proto::{
     etcd::{
@@ -10,12 +10,19 @@ use quorate_proto::{
         kv_client::KvClient, lease_client::LeaseClient, request_op::Request, response_op::Response as Done,
     },
     v1::{self as pb, client_reply::Body, keys_reply::Answer, keys_request::Call as Kind},
+    v2,
 };
 use tonic::{Response, Status};
+
+const PUTS_AT_ONCE: usize = 8;
 
 impl SimulatedClient {
     /// Makes a call over etcd's API, once.
     pub(in crate::stack) async fn call_etcd(&mut self, request: pb::KeysRequest) {
+        if let Some(batch) = outline::put_batch(&request) {
+            return self.put_at_once(&batch).await;
+        }
+
         let request = simplified(request);
         let server = self.connections.server();
         let call = {
@@ -35,6 +42,26 @@ impl SimulatedClient {
         world.count(if answer.is_ok() { "etcd: done" } else { "etcd: failed" });
         world.event(&self.name, "answered", || short(&answer.as_ref().map_err(Status::message)));
         call.end(&mut world, &answer);
+    }
+
+    /// Sends some puts without waiting for their answers, so that the master may make a batch of them.
+    async fn put_at_once(&mut self, batch: &v2::PutBatch) {
+        let server = self.connections.server();
+        let requests = Vec::from_iter(batch.puts.chunks(1).take(PUTS_AT_ONCE).map(outline::of_puts));
+        let calls = Vec::from_iter(
+            requests.iter().map(|it| Call::begin(&mut self.simulation.world(), it.clone(), server)),
+        );
+
+        let connection = self.connections.connection();
+        let all = join_all(requests.into_iter().map(|request| send(connection.clone(), request)));
+        let answers = self.connections.answer(self.patience, async { Ok(Response::new(all.await)) }).await;
+
+        let mut world = self.simulation.world();
+        for (call, answer) in calls.into_iter().zip(answers.into_iter().flatten()) {
+            let answer = answer.map(Response::into_inner);
+            world.event(&self.name, "put at once", || short(&answer.as_ref().map_err(Status::message)));
+            call.end(&mut world, &answer);
+        }
     }
 }
 

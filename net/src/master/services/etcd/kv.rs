@@ -19,6 +19,7 @@ use quorate_proto::{
     },
     v1 as pb,
 };
+use std::sync::Arc;
 use tonic::Status;
 
 /// What a range has found.
@@ -78,8 +79,13 @@ impl Etcd {
         Ok(pages.map_ok(|page| RangeStreamResponse { range_response: Some(page) }).boxed())
     }
 
-    pub(super) async fn put(&self, put: PutRequest) -> Answer<PutResponse> {
-        match single(self.call(TxnRequest::of(put), Repeat::Never).await?) {
+    pub(super) async fn put(self: Arc<Self>, put: PutRequest) -> Answer<PutResponse> {
+        if let Some(revision) = self.put_in_batch(&put).await {
+            return Ok(PutResponse { header: self.header(revision?), prev_kv: None });
+        }
+
+        // Boxed, so that the future of each put stays small.
+        match single(Box::pin(self.call(TxnRequest::of(put), Repeat::Never)).await?) {
             (revision, Some(Response::ResponsePut(done))) => {
                 Ok(PutResponse { header: self.header(revision), ..done })
             }

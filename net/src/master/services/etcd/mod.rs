@@ -4,6 +4,7 @@
 //! services that tonic generates, because those encode a whole answer before they send any of it, and a range may have gigabytes.
 
 mod auth;
+mod batches;
 mod cluster;
 mod kv;
 mod lease;
@@ -12,6 +13,7 @@ mod maintenance;
 pub(super) mod methods;
 mod pages;
 pub(super) mod probes;
+mod puts;
 mod renewals;
 mod watch;
 
@@ -20,7 +22,7 @@ pub use cluster::{address_of_url, unknown_address};
 use super::{Api, logins::Logins, operations::Operations};
 use crate::{
     errors::grpc_code,
-    master::{passwords::Scheme, quotas::CallerQuota, view::Standing},
+    master::{messages::Asked, passwords::Scheme, quotas::CallerQuota, view::Standing},
     shared::{
         limits::{
             ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_OVERHEAD_BYTES, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT,
@@ -29,6 +31,7 @@ use crate::{
         rt::{self, Duration, Instant, Semaphore, select, timeout},
     },
 };
+use batches::Batches;
 use pb::{RefusalCode, RefusalReason};
 use prost::Message as _;
 use quorate_core::{
@@ -38,7 +41,11 @@ use quorate_core::{
     node::Refused,
     state::{Rights, State},
 };
-use quorate_proto::{calls::Call, etcd::ResponseHeader, v1 as pb};
+use quorate_proto::{
+    calls::Call,
+    etcd::{LeaseKeepAliveResponse, ResponseHeader},
+    v1 as pb, v2,
+};
 use std::sync::{
     Arc, OnceLock,
     atomic::{AtomicU64, Ordering::Relaxed},
@@ -67,7 +74,8 @@ struct Shared {
     request_bytes: OnceLock<usize>,
     operations: Operations,
     watch_pace: watch::Pace,
-    renewals: renewals::Batches,
+    renewals: Batches<i64, LeaseKeepAliveResponse>,
+    puts: Batches<v2::BatchedPut, i64>,
     logins: Arc<Logins>,
     has_tls: PortsWithTls,
 }
@@ -84,6 +92,8 @@ pub(super) struct PortsWithTls {
 enum Repeat {
     Harmless,
     Never,
+    /// Not even when it has reached no log: the caller sees to that.
+    ByCaller,
 }
 
 pub(super) fn error(error: KeyError) -> Status {
@@ -134,7 +144,8 @@ impl Etcd {
                 request_bytes,
                 operations,
                 watch_pace,
-                renewals: renewals::Batches::default(),
+                renewals: Batches::default(),
+                puts: Batches::default(),
                 logins,
                 has_tls,
             }),
@@ -226,18 +237,27 @@ impl Etcd {
 
     /// Sends a request to the cluster, and retries through an election, because etcd's clients do not repeat a change.
     async fn ask<C: Call + Clone>(&self, request: &C, repeat: Repeat) -> Result<C::Reply, Refused> {
+        self.ask_as::<C>(|| Asked::released(request.clone()), repeat).await
+    }
+
+    /// Like [`ask`](Self::ask), for a request of either package that gets the same reply as `C`.
+    async fn ask_as<C: Call>(
+        &self,
+        request: impl Fn() -> Asked,
+        repeat: Repeat,
+    ) -> Result<C::Reply, Refused> {
         let until = Instant::now() + ETCD_TIMEOUT;
         let mut pause = ETCD_RETRY.0;
         loop {
-            let reason = match self
-                .api
-                .node
-                .request_as(self.api.caller.clone(), pb::ClientRequest { body: Some(request.clone().into()) })
-                .await
-            {
-                Ok(reply) => {
+            let reason = match self.api.node.request_full(self.api.caller.clone(), request()).await {
+                Ok((reply, _)) => {
                     self.shared.answered.fetch_max(reply.index, Relaxed);
                     return reply.body.and_then(C::reply).ok_or_else(|| KeyError::TimedOut.into());
+                }
+                Err(refused)
+                    if repeat == Repeat::ByCaller && refused.reason == RefusalReason::NotProposed =>
+                {
+                    return Err(refused);
                 }
                 Err(refused) if refused.refusal.code() == RefusalCode::Unavailable => refused.reason,
                 Err(refused) => return Err(refused),
@@ -248,7 +268,7 @@ impl Etcd {
                 return Err(KeyError::Stopped.into());
             }
             // The outcome is unknown. "Leader changed" or "no leader" would be wrong: some clients take these for "not applied".
-            if repeat == Repeat::Never && reason != RefusalReason::NotProposed {
+            if repeat != Repeat::Harmless && reason != RefusalReason::NotProposed {
                 return Err(KeyError::TimedOut.into());
             }
             if Instant::now() >= until {

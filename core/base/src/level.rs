@@ -14,6 +14,8 @@
 //! clears them. When the level is lowered, fields that influence decisions are removed from the state at once; a field that is
 //! only shown stays until its record is written again.
 
+use crate::limits;
+
 /// The level at which every cluster begins.
 pub const FIRST_LEVEL: u32 = 1;
 
@@ -103,4 +105,10 @@ pub const VERSION: u8 = 1;
 #[inline]
 pub const fn version(level: u32) -> u8 {
     if level > SHIPPED_LEVEL { 2 } else { VERSION }
+}
+
+/// Tasks of applied jobs that one entry places at a feature level.
+#[must_use]
+pub fn searched_placements(level: u32) -> usize {
+    limits::piece(if level < V2_LEVEL { limits::SEARCHED_PLACEMENTS } else { limits::ENTRY_PLACEMENTS })
 }

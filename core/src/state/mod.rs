@@ -203,6 +203,8 @@ records::kinds! {
         LastBackup(()) = "last-backup": v2::LastBackup;
         /// `~ended-logins/<user>`
         EndedLogins(String) = "~ended-logins": v2::EndedLogins;
+        /// `preemption-sweep/`
+        PreemptionSweep(()) = "preemption-sweep": v2::PreemptionSweep;
     }
 }
 

@@ -4,8 +4,7 @@ use super::{Ledger, Rule};
 use pb::{JobState, JobType, TaskState};
 use quorate_core::{
     command::Command,
-    level::SAFEGUARDS_LEVEL,
-    limits::{SEARCHED_PLACEMENTS, piece},
+    level::{SAFEGUARDS_LEVEL, searched_placements},
     state::{RecordKey, State},
     types::{ExecutorId, TaskKey},
 };
@@ -36,7 +35,9 @@ impl Backoffs {
         let places = matches!(command, Command::Place)
             || (!touched.is_empty() && matches!(command, Command::ReportAttempts { .. }));
         let released = touched.iter().filter(|key| matches!(key, RecordKey::Reservation(_))).count();
-        for (key, failed) in self.0.iter().filter(|_| places && released < piece(SEARCHED_PLACEMENTS)) {
+        for (key, failed) in
+            self.0.iter().filter(|_| places && released < searched_placements(state.feature_level()))
+        {
             ledger.hold(Rule::PlaceKept, state.time().0 < failed.not_before_ms, || {
                 format!(
                     "entry {}: the backoff of task {key} is over, and it has lost its place",

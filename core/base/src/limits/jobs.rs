@@ -41,8 +41,14 @@ pub const EVENT_BYTES: usize = 256;
 /// Once an entry has written this many records, it leaves the reconciling of further jobs to the next entry.
 pub const TENDED_RECORDS: usize = 16 * 1024;
 
-/// Tasks of applied jobs that one entry places: each costs a search.
+/// Tasks of applied jobs that one entry places below feature level 10.
 pub const SEARCHED_PLACEMENTS: usize = 256;
+/// The same from feature level 10 on.
+pub const ENTRY_PLACEMENTS: usize = 64;
+/// Executors that one search finds for the further tasks of a job.
+pub const SHORTLIST: usize = 24;
+/// Executors that one entry looks at for a new version of a system job.
+pub const COVERED_EXECUTORS: usize = 1_024;
 /// Executors without a task of the job, of which placement takes the least loaded.
 pub const PLACEMENT_CHOICES: usize = 4;
 /// Executors that placement looks at in each index to follow a preference, and values of a label that it tries for a spread.
@@ -55,6 +61,10 @@ pub const SYSTEM_JOBS: usize = 100;
 pub const PREEMPTION_DELAY_MS: u64 = 500;
 /// Tasks that one round of preemption looks at.
 pub const PREEMPTION_SCAN: usize = 100_000;
+/// The same from feature level 10 on, counting executors too. Further rounds sweep the rest of a larger fleet.
+pub const PREEMPTION_WINDOW: usize = 4_096;
+/// The time from a round that has left work to the next one, in milliseconds.
+pub const PREEMPTION_PAUSE_MS: u64 = 20;
 /// Tasks that wait at one time for those that they have preempted to end.
 pub const CLAIMS: usize = 1_024;
 /// Executors on which one service collects room at a time, besides those where its tasks have had it.

@@ -153,6 +153,7 @@ impl Facts<pb::Job> for JobFacts {
             has_timed_out: is_about_time_limit(&job.message),
             shunned: Vec::new(),
             failed_stand_in: None,
+            uncovered_from: None,
             extension: Extension::of(job.specification()),
         }
     }
@@ -160,6 +161,7 @@ impl Facts<pb::Job> for JobFacts {
     fn tail(&self) -> v2::JobRecordTail {
         let mut tail = self.extension.record_tail();
         tail.failed_stand_in = self.failed_stand_in.as_deref().cloned();
+        tail.uncovered_from = self.uncovered_from.map_or(0, |executor| executor.0);
         tail.shunned.extend(self.shunned.iter().map(|executor| executor.0));
         tail
     }
@@ -167,7 +169,14 @@ impl Facts<pb::Job> for JobFacts {
     fn with_tail(self, tail: v2::JobRecordTail) -> Self {
         let shunned = tail.shunned.iter().copied().map(ExecutorId).collect();
         let failed_stand_in = tail.failed_stand_in.clone().map(Arc::new);
-        Self { shunned, failed_stand_in, extension: self.extension.with_record_tail(tail), ..self }
+        let uncovered_from = (tail.uncovered_from != 0).then_some(ExecutorId(tail.uncovered_from));
+        Self {
+            shunned,
+            failed_stand_in,
+            uncovered_from,
+            extension: self.extension.with_record_tail(tail),
+            ..self
+        }
     }
 }
 

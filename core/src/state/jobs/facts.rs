@@ -68,6 +68,8 @@ pub struct JobFacts {
     pub shunned: Vec<ExecutorId>,
     /// The last stand-in that was deleted after it had failed.
     pub(crate) failed_stand_in: Option<Arc<pb::Task>>,
+    /// Of a system job: the executors from this one on may still lack their tasks.
+    pub(crate) uncovered_from: Option<ExecutorId>,
     pub(crate) extension: Extension,
 }
 

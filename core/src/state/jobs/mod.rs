@@ -23,6 +23,7 @@ mod commands;
 mod compat;
 mod controller;
 mod discovery;
+mod effort;
 mod engine;
 mod facts;
 mod fleet;
@@ -230,6 +231,8 @@ impl Feature for Tables {
             controller::stand_ins::forget_all(txn);
             fleet::aside::open_all(txn);
             fleet::shunning::end_all(txn);
+            controller::system::cover_all(txn);
+            preemption::sweep::end(txn);
 
             // Tasks may have waited for claimed room, or as JobMasters.
             if txn.tables().scheduler.queue.demands().next().is_some() {

@@ -193,7 +193,7 @@ impl Tables {
             controller::require_level(view, EXTENDED_LEVEL)?;
         }
         let id = JobId::parse(id).ok_or_else(|| missing(id))?;
-        let change = Some(apply::decide(self, &id, &mut wanted, with)?);
+        let change = Some(apply::decide(self, view.level, &id, &mut wanted, with)?);
 
         let demand = Demand::new(wanted.borrowed(), 0);
         let mut warnings = explain::warnings(self, &demand);

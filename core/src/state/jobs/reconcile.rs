@@ -95,7 +95,8 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
 /// a task changes.
 fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let absence_ms = absence::replace_overdue(txn, id);
-    let rollout_ms = rollout::advance(txn, id);
+    let rollout_ms =
+        if system::cover_in_turn(txn, id) { rollout::advance(txn, id) } else { Some(txn.time.0.max(1)) };
     let limit_ms = time_limits::stop_overdue(txn, id);
 
     // A drain waits for the time at which the tasks have settled, and cluster time passes only with entries.

@@ -15,7 +15,8 @@ use super::{
     tables::{Tables, Txn, demand::Demand, hosts::Host},
 };
 use crate::{
-    limits::{CLAIMED_EXECUTORS, SEARCHED_PLACEMENTS, piece},
+    level::searched_placements,
+    limits::{CLAIMED_EXECUTORS, SEARCHED_PLACEMENTS},
     offer::SLOTS,
     state::RecordKey,
     types::{ExecutorId, JobId, TaskKey},
@@ -48,7 +49,7 @@ struct Survey {
 
 /// Places the missing tasks of services, and claims room for the others. Returns false if some are left to the next entry.
 pub(crate) fn serve(txn: &mut Txn<'_>) -> bool {
-    let mut budget = piece(SEARCHED_PLACEMENTS);
+    let mut budget = searched_placements(txn.level());
 
     // What one service gives up, an earlier one may need.
     for _ in 0..2 {
@@ -167,6 +168,7 @@ fn place_missing(txn: &mut Txn<'_>, id: &JobId, survey: &Survey, budget: &mut us
         tables.scheduler.queue.is_admitted(id) && tables.scheduler.cursor.not_before_ms <= txn.time.0;
     let Some(demand) = tables.jobs.demand(id).filter(|_| may_start).cloned() else { return true };
 
+    let known = &mut placement::Shortlists::default();
     let due = survey.missing(tables, id).filter(|key| is_due(txn, key));
     for key in Vec::from_iter(due.take(SEARCHED_PLACEMENTS + 1)) {
         if *budget == 0 {
@@ -174,7 +176,7 @@ fn place_missing(txn: &mut Txn<'_>, id: &JobId, survey: &Survey, budget: &mut us
         }
 
         let left = txn.tables().jobs.task(&key).map(|task| ExecutorId(task.last_executor));
-        if placement::place(txn, &key, &demand) {
+        if placement::place(txn, &key, &demand, known) {
             // Placement does not see which room a task has left that is held again.
             left.into_iter().for_each(|executor| txn.mark_freed(executor));
             *budget -= 1;

@@ -4,7 +4,7 @@ use super::{State, level};
 use crate::{
     key_error::KeyError,
     state::{
-        JobFacts, TaskFacts,
+        JobFacts, RecordKey, TaskFacts,
         access::Access,
         keys::KeyStatus,
         rights::{Mode, Rights},
@@ -101,6 +101,20 @@ impl State {
     #[must_use]
     pub fn no_room(&self) -> Option<pb::Refusal> {
         self.out_of_space()
+    }
+
+    /// How long an entry has taken that has touched these records, in the unit of [`TURN_RECORDS`](crate::limits::TURN_RECORDS).
+    pub(crate) fn effort(&self, touched: &[RecordKey]) -> usize {
+        self.tables.jobs.effort(touched)
+    }
+
+    /// The same for the end of a lease, before it is applied.
+    pub(crate) fn effort_of_expiry(&self, id: LeaseId) -> usize {
+        let Some(pb::lease::Holder::Executor(executor)) = self.lease(id).and_then(|lease| lease.holder)
+        else {
+            return 0;
+        };
+        self.tables.jobs.effort_of_loss(ExecutorId(executor))
     }
 
     /// One lease.

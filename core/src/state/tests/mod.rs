@@ -15,6 +15,7 @@ mod inherit;
 mod jobs;
 mod keys;
 mod keyvalue;
+mod large_fleets;
 mod logouts;
 mod members;
 mod operated;

@@ -5,14 +5,14 @@ use crate::state::{StopCause, TaskFacts};
 use crate::{level::SAFEGUARDS_LEVEL, limits::PREEMPTION_DELAY_MS, offer::SLOTS};
 use pb::change_registry_request::Change;
 
-fn of(project: &str, priority: i32, mut job: pb::JobSpecification) -> pb::JobSpecification {
+pub(super) fn of(project: &str, priority: i32, mut job: pb::JobSpecification) -> pb::JobSpecification {
     let rules = job.options.as_mut().unwrap().placement.get_or_insert_default();
     rules.project = project.into();
     rules.priority = priority;
     job
 }
 
-fn sized(tasks: u32, slots_per_task: u32) -> pb::JobSpecification {
+pub(super) fn sized(tasks: u32, slots_per_task: u32) -> pb::JobSpecification {
     pb::JobSpecification { slots_per_task, ..service("serve", tasks) }
 }
 
@@ -27,12 +27,12 @@ impl World {
         (world, executor)
     }
 
-    fn project(&mut self, name: &str, priority: i32, slots: u64) {
+    pub(super) fn project(&mut self, name: &str, priority: i32, slots: u64) {
         let quota = vec![pb::Amount { name: SLOTS.into(), amount: slots }];
         self.change_registry(Change::SetProject(pb::Project { name: name.into(), priority, quota }));
     }
 
-    fn preemptible(&mut self, preemptible: bool) {
+    pub(super) fn preemptible(&mut self, preemptible: bool) {
         self.change_registry(Change::SetPolicy(pb::ProjectPolicy { project: "spare".into(), preemptible }));
     }
 

@@ -18,7 +18,8 @@ use crate::agreed::SECRET_KEY;
 use pb::{ExecutorDrain, JobState};
 use quorate_core::{
     command::{Command, Proposal},
-    limits::{EXPIRIES, SEARCHED_PLACEMENTS, TENDED_RECORDS, piece, several_pieces},
+    level::searched_placements,
+    limits::{EXPIRIES, TENDED_RECORDS, piece, several_pieces},
     state::{Applied, RecordKey, State},
     types::{JobId, TaskKey},
 };
@@ -94,7 +95,7 @@ fn is_full(before: &State, after: &State, touched: &[RecordKey]) -> bool {
     };
     let woken = before.jobs().filter(|(_, job)| (1..=after.time().0).contains(&job.progress().wake_ms));
 
-    touched.iter().filter(is_tried).count() >= piece(SEARCHED_PLACEMENTS)
+    touched.iter().filter(is_tried).count() >= searched_placements(after.feature_level())
         || woken.count() > piece(EXPIRIES)
         || touched.len() >= several_pieces(TENDED_RECORDS)
 }

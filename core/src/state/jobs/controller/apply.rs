@@ -128,7 +128,7 @@ pub(crate) fn is_plain_batch(job: &pb::Job) -> bool {
 
 /// Carries out what [`decide`] decides. `verb` begins the text of the job's event.
 fn apply_specification(txn: &mut Txn<'_>, id: &JobId, mut wanted: Specification, verb: &str) -> Changed {
-    let change = decide(txn.tables(), id, &mut wanted, &[])?;
+    let change = decide(txn.tables(), txn.level(), id, &mut wanted, &[])?;
     match txn.tables().jobs.job(id) {
         None => family::create(txn, id, &wanted, None),
         Some(_) if change.effect() == JobEffect::Unspecified => {}
@@ -157,7 +157,13 @@ fn apply_specification(txn: &mut Txn<'_>, id: &JobId, mut wanted: Specification,
 /// Decides what applying `wanted` would do to a job, without writing. Fills in the command of a registered job type.
 ///
 /// `coming` names jobs that count as existing, because they are planned together with this one.
-pub(crate) fn decide(tables: &Tables, id: &JobId, wanted: &mut Specification, coming: &[String]) -> Changed {
+pub(crate) fn decide(
+    tables: &Tables,
+    level: u32,
+    id: &JobId,
+    wanted: &mut Specification,
+    coming: &[String],
+) -> Changed {
     if let Some(engine) = wanted.options().engine.as_ref().filter(|_| wanted.argv.is_empty()) {
         wanted.argv = job_types::named(tables, &engine.r#type)?.argv.clone();
     }
@@ -179,7 +185,7 @@ pub(crate) fn decide(tables: &Tables, id: &JobId, wanted: &mut Specification, co
     }
 
     if wanted.is_system() && job.is_none_or(|job| job.specification() != wanted.borrowed()) {
-        system::has_room(tables, id, wanted)?;
+        system::has_room(tables, level, id, wanted)?;
     }
 
     let Some(job) = job else {

@@ -4,13 +4,14 @@
 //! executor, or by that executor's drain.
 
 use crate::{
-    limits::{JOB_TASKS, SYSTEM_JOBS},
+    level::V2_LEVEL,
+    limits::{COVERED_EXECUTORS, ENTRY_PLACEMENTS, JOB_TASKS, SYSTEM_JOBS},
     refuse::exhausted,
     state::{
         RecordKey,
         jobs::{
-            facts::{Specification, Task},
-            lifecycle::{job, task},
+            facts::{Job, Specification, Task},
+            lifecycle::{job, progress::edit, task},
             placement::search::mismatch,
             states::{is_emptied, own_executor, system_task},
             tables::{Tables, Txn, demand::Demand, hosts::Host, reservations::keys_of},
@@ -19,18 +20,29 @@ use crate::{
     types::{ExecutorId, JobId, TaskKey},
 };
 use pb::TaskState;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeSet;
 
 /// Refuses a system job that is one too many, or that matches more executors than a job may have tasks.
-pub(crate) fn has_room(tables: &Tables, id: &JobId, wanted: &Specification) -> Result<(), pb::Refusal> {
+pub(crate) fn has_room(
+    tables: &Tables,
+    level: u32,
+    id: &JobId,
+    wanted: &Specification,
+) -> Result<(), pb::Refusal> {
     let all = &tables.relations.system_jobs;
     if all.len() >= SYSTEM_JOBS && !all.contains(id) {
         return Err(exhausted(format!("type is system: {SYSTEM_JOBS} such jobs run, which is the limit")));
     }
 
     let demand = Demand::new(wanted.borrowed(), 0);
-    let matching = tables.scheduler.hosts.iter().filter(|host| wants_task(&demand, host)).count() as u32;
+    let has_pattern = demand.required.iter().any(|it| it.selector.comparison() == v2::Comparison::Matches);
+    let matching = if level >= V2_LEVEL && has_pattern && tables.fleet.len() > COVERED_EXECUTORS {
+        // Matching them all takes too long for one entry, so `cover_further` notices if they are too many.
+        JOB_TASKS.min(tables.fleet.len() as u32)
+    } else {
+        tables.scheduler.hosts.iter().filter(|host| wants_task(&demand, host)).count() as u32
+    };
     if matching > JOB_TASKS {
         return Err(exhausted(format!(
             "placement.required holds for {matching} executors, and a job has at most {JOB_TASKS} tasks: divide them among several jobs, such as by zone"
@@ -39,10 +51,67 @@ pub(crate) fn has_room(tables: &Tables, id: &JobId, wanted: &Specification) -> R
     job::has_room(tables, 0, matching.saturating_sub(tables.jobs.counts(id).total()))
 }
 
-/// Creates the tasks that a system job lacks, because it is new or has another version.
+/// Creates the tasks that a system job lacks, because it is new or has another version. More than one entry can place are
+/// left to [`cover_further`].
 pub(crate) fn cover_fleet(txn: &mut Txn<'_>, id: &JobId) {
+    if txn.level() >= V2_LEVEL && txn.tables().fleet.len() > ENTRY_PLACEMENTS {
+        txn.edit(id, |job: &mut Job| job.facts.uncovered_from = Some(ExecutorId(1)));
+        return;
+    }
+
     let executors = Vec::from_iter(txn.tables().scheduler.hosts.iter().map(Host::id));
     create_tasks(txn, id, &executors);
+}
+
+/// Like [`cover_further`], unless this entry has done enough for other system jobs.
+pub(crate) fn cover_in_turn(txn: &mut Txn<'_>, id: &JobId) -> bool {
+    let jobs = &txn.tables().jobs;
+    if jobs.job(id).is_none_or(|job| job.facts.uncovered_from.is_none()) {
+        return true;
+    }
+
+    let written =
+        txn.touched().iter().filter(|key| matches!(key, RecordKey::Task(it) if jobs.is_system(&it.job)));
+    written.count() < ENTRY_PLACEMENTS && cover_further(txn, id)
+}
+
+/// Creates the tasks for the next executors that [`cover_fleet`] has left. Returns whether none is left after that.
+fn cover_further(txn: &mut Txn<'_>, id: &JobId) -> bool {
+    let tables = txn.tables();
+    let first = tables.jobs.job(id).and_then(|job| job.facts.uncovered_from);
+    let Some((first, demand)) = first.zip(tables.jobs.demand(id)) else { return true };
+
+    let mut hosts = tables.scheduler.hosts.from(first);
+    let missing = Vec::from_iter(
+        missing_tasks(tables, id, demand, hosts.by_ref().take(COVERED_EXECUTORS)).take(ENTRY_PLACEMENTS),
+    );
+    let room = JOB_TASKS.saturating_sub(tables.jobs.counts(id).total()) as usize;
+    let next = hosts.next().map(Host::id).filter(|_| missing.len() <= room);
+    drop(hosts);
+
+    missing.iter().take(room).for_each(|key| task::create(txn, key));
+    txn.edit(id, |job: &mut Job| job.facts.uncovered_from = next);
+    if missing.len() > room {
+        edit(
+            txn,
+            id,
+            Some(format!("it has {JOB_TASKS} tasks, which is the limit: further executors get none")),
+            |_| {},
+        );
+    }
+    next.is_none()
+}
+
+/// Creates all tasks that are left, because the feature level is lowered to one that would not.
+pub(crate) fn cover_all(txn: &mut Txn<'_>) {
+    for id in txn.tables().relations.system_jobs.clone() {
+        while !cover_further(txn, &id) {}
+    }
+
+    let ended = txn.tables().jobs.jobs().filter(|(_, job)| job.facts.uncovered_from.is_some());
+    for id in Vec::from_iter(ended.map(|(id, _)| id.clone())) {
+        txn.edit(&id, |job: &mut Job| job.facts.uncovered_from = None);
+    }
 }
 
 /// Creates the tasks for executors that this entry has registered or undrained, and has all system jobs look for those that left.
@@ -110,11 +179,19 @@ fn create_tasks(txn: &mut Txn<'_>, id: &JobId, executors: &[ExecutorId]) {
     debug_assert!(demand.is_system, "job {id} is a system job");
 
     let hosts = executors.iter().filter_map(|executor| tables.scheduler.hosts.get(*executor));
-    let wanted = hosts.filter(|host| wants_task(demand, host)).filter_map(|host| system_task(id, host.id()));
-    let missing = wanted.filter(|key| tables.jobs.task(key).is_none());
-
+    let missing = missing_tasks(tables, id, demand, hosts);
     let room = JOB_TASKS.saturating_sub(tables.jobs.counts(id).total());
     Vec::from_iter(missing.take(room as usize)).iter().for_each(|key| task::create(txn, key));
+}
+
+fn missing_tasks<'a>(
+    tables: &Tables,
+    id: &JobId,
+    demand: &Demand,
+    hosts: impl Iterator<Item = &'a Host>,
+) -> impl Iterator<Item = TaskKey> {
+    let wanted = hosts.filter(|host| wants_task(demand, host)).filter_map(|host| system_task(id, host.id()));
+    wanted.filter(|key| tables.jobs.task(key).is_none())
 }
 
 /// Whether an executor is to have a task of a system job with this demand, however full it is.

@@ -3,7 +3,7 @@
 use super::{projects, search};
 use crate::{
     level::V2_LEVEL,
-    limits::PLACEMENT_TIES,
+    limits::{ENTRY_PLACEMENTS, PLACEMENT_TIES},
     state::{
         RecordKey,
         jobs::{
@@ -51,11 +51,7 @@ pub(super) fn of_entry(txn: &Txn<'_>) -> BTreeMap<Rank, Arc<Demand>> {
         if !demand.is_system {
             agenda.extend(ranked(txn, demand));
         } else if projects::exceeded(tables, &demand).is_none() {
-            let has_room = |key: &TaskKey| {
-                let host = tables.scheduler.hosts.get(own_executor(key));
-                host.is_some_and(|host| search::obstacle(tables, &demand, host).is_none())
-            };
-            changes.system_tasks.extend(tables.scheduler.queue.due(&demand, txn.time).filter(has_room));
+            changes.system_tasks.extend(fitting_system_tasks(txn, &demand));
         }
     }
 
@@ -64,6 +60,24 @@ pub(super) fn of_entry(txn: &Txn<'_>) -> BTreeMap<Rank, Arc<Demand>> {
     }
     agenda.extend(changes.system_tasks.into_iter().filter_map(|key| ranked_system_task(txn, key)));
     agenda
+}
+
+/// The due tasks of a system job that have room. From feature level 10 on, only a few more than one entry places.
+fn fitting_system_tasks(txn: &Txn<'_>, demand: &Demand) -> Vec<TaskKey> {
+    let tables = txn.tables();
+    let due = tables.scheduler.queue.due(demand, txn.time);
+    let host = |key: &TaskKey| tables.scheduler.hosts.get(own_executor(key));
+
+    if txn.level() < V2_LEVEL {
+        return due
+            .filter(|key| host(key).is_some_and(|host| search::obstacle(tables, demand, host).is_none()))
+            .collect();
+    }
+    let fits =
+        |key: &TaskKey| host(key).is_some_and(|host| search::Search::new(tables, demand, key).fits(host));
+    // A port that one task takes may keep those of many other executors on its host from fitting.
+    let most = if demand.ports.is_empty() { 2 * ENTRY_PLACEMENTS } else { usize::MAX };
+    due.filter(fits).take(most).collect()
 }
 
 /// A queue with the rank of its first task, if that task is due.

@@ -186,7 +186,11 @@ pub(crate) fn resource_warnings(tables: &Tables, demand: &Demand, name: &str, am
 
     let hosts = tables.scheduler.hosts.iter();
     let allowed = hosts.filter(|host| demand.required.iter().all(|it| it.holds(&host.record)));
-    if let Some(most) = allowed.map(|host| host.total(name)).max().filter(|most| *most < amount) {
+    // The first executor that has enough ends the search.
+    let most = allowed
+        .map(|host| host.total(name))
+        .try_fold(None, |most, total| (total < amount).then_some(Some(total).max(most)));
+    if let Some(most) = most.flatten() {
         warnings.push(format!("{asked}: the most that an executor has is {}", shown(name, most)));
     }
 

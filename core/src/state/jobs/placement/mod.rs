@@ -8,6 +8,9 @@ pub(crate) mod explain;
 pub(crate) mod projects;
 pub(crate) mod room;
 pub(crate) mod search;
+mod shortlists;
+
+pub(crate) use shortlists::Shortlists;
 
 use super::{
     lifecycle::{reservations, task},
@@ -15,8 +18,8 @@ use super::{
     tables::{Txn, demand::Demand},
 };
 use crate::{
-    level::{SAFEGUARDS_LEVEL, V2_LEVEL},
-    limits::{PLACEMENTS, SEARCHED_PLACEMENTS, piece},
+    level::{SAFEGUARDS_LEVEL, V2_LEVEL, searched_placements},
+    limits::{ENTRY_PLACEMENTS, PLACEMENTS, piece},
     mark::{self, CoverageMark},
     state::jobs::{states::failed_twice_on, tables::Tables},
     types::{ClusterTime, ExecutorId, TaskKey},
@@ -33,8 +36,10 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
     let is_open = txn.time.0 >= cursor.not_before_ms;
     let mut queues = if is_open { agenda::of_entry(txn) } else { BTreeMap::new() };
 
-    let search_cost = piece(PLACEMENTS) / piece(SEARCHED_PLACEMENTS);
+    let search_cost = piece(PLACEMENTS) / searched_placements(txn.level());
     let mut placed = 0;
+    let mut placed_submitted = 0;
+    let known = &mut Shortlists::default();
     while placed < piece(PLACEMENTS) {
         let tables = txn.tables();
         let submitted = tables.jobs.legacy.next(&tables.jobs.slots, txn.time);
@@ -51,7 +56,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             let claims = tables.jobs.reservations.claims.len();
 
             // If a queue's first task does not fit, none of its tasks does, so the queue stays out for this entry.
-            if place(txn, &key, &demand) {
+            if place(txn, &key, &demand, known) {
                 queues.extend(ranked(txn, demand).filter(|(_, demand)| !demand.is_system));
                 placed += search_cost;
             } else if is_kept_out_alone(txn, &key, &demand) {
@@ -67,21 +72,24 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             }
         } else if submitted.is_some_and(|(key, slots)| place_submitted(txn, &key, slots)) {
             placed += 1;
+            placed_submitted += 1;
         } else {
             break;
         }
     }
 
+    // The agenda has only the first tasks of a system job, and these may have taken the room of them all.
+    let is_unfinished = !queues.is_empty()
+        || (txn.level() >= V2_LEVEL
+            && placed_submitted >= ENTRY_PLACEMENTS
+            && !txn.tables().relations.system_jobs.is_empty());
+
     // Record what was tried, so that the leader proposes another entry only if that can place something.
     let has_failed = txn.tables().scheduler.next_due().is_some_and(|due| due <= txn.time);
-    if is_open && (has_failed || cursor.unfinished || !queues.is_empty()) {
+    if is_open && (has_failed || cursor.unfinished || is_unfinished) {
         txn.put(
             &(),
-            pb::PlacementCursor {
-                tried_before_ms: txn.time.next().0,
-                unfinished: !queues.is_empty(),
-                ..cursor
-            },
+            pb::PlacementCursor { tried_before_ms: txn.time.next().0, unfinished: is_unfinished, ..cursor },
         );
     }
 }
@@ -94,14 +102,14 @@ pub(crate) fn place_due(txn: &mut Txn<'_>) -> bool {
         (*until <= txn.time).then(|| key.clone())
     };
 
-    for _ in 0..piece(SEARCHED_PLACEMENTS) {
+    for _ in 0..searched_placements(txn.level()) {
         let Some(key) = due(txn) else { break };
         reservations::release(txn, &key);
 
         // A task that a lowered quota or a new neighbour keeps out waits like any other.
         let jobs = &txn.tables().jobs;
         match jobs.demand(&key.job).cloned() {
-            Some(demand) => place(txn, &key, &demand),
+            Some(demand) => place(txn, &key, &demand, &mut Shortlists::default()),
             None => place_submitted(txn, &key, jobs.need(&key.job).slots),
         };
     }
@@ -109,17 +117,17 @@ pub(crate) fn place_due(txn: &mut Txn<'_>) -> bool {
 }
 
 /// Places a task of an applied job. Returns whether it fitted.
-pub(crate) fn place(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
+pub(crate) fn place(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand, known: &mut Shortlists) -> bool {
     if txn.level() < V2_LEVEL {
-        return place_outside(txn, key, demand, &[]);
+        return place_outside(txn, key, demand, &[], &mut Shortlists::default());
     }
     if room::would_starve_workers(txn.tables(), key, demand) {
         return false;
     }
 
     let excluded = excluded(txn.tables(), key);
-    (!excluded.is_empty() && place_outside(txn, key, demand, &excluded))
-        || place_outside(txn, key, demand, &[])
+    (!excluded.is_empty() && place_outside(txn, key, demand, &excluded, known))
+        || place_outside(txn, key, demand, &[], known)
 }
 
 /// The executors to which a task of a service goes back only if no other has room, whatever its preferences say.
@@ -128,7 +136,16 @@ pub(crate) fn excluded(tables: &Tables, key: &TaskKey) -> Vec<ExecutorId> {
     task.map(|task| failed_twice_on(task)).unwrap_or_default()
 }
 
-fn place_outside(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand, excluded: &[ExecutorId]) -> bool {
+fn place_outside(
+    txn: &mut Txn<'_>,
+    key: &TaskKey,
+    demand: &Demand,
+    excluded: &[ExecutorId],
+    known: &mut Shortlists,
+) -> bool {
+    // A claim that ends frees room of which earlier searches know nothing.
+    let has_claim = txn.tables().service_claims.of(&key.job).next().is_some()
+        || txn.tables().jobs.reservations.get(key).is_some();
     room::redeem(txn, key, demand, excluded);
 
     let tables = txn.tables();
@@ -147,8 +164,12 @@ fn place_outside(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand, excluded: &[
         search.avoid = search.avoid.or((task.failures > 0 && !is_replaced).then_some(last));
     }
 
+    let avoids_any = !excluded.is_empty() || search.avoid.is_some_and(|it| tables.fleet.get(it).is_some());
+    let is_like_others = !has_claim && !avoids_any && search.own_port.is_none();
+    known.turn_to(is_like_others.then_some(&key.job));
+
     let chosen = search
-        .choose()
+        .choose_with(known)
         .or_else(|| search.choose_draining(txn.time).filter(|_| txn.level() >= SAFEGUARDS_LEVEL));
     chosen.map(|(executor, reasons)| task::assign(txn, key, executor, reasons)).is_some()
 }
@@ -168,7 +189,7 @@ fn is_kept_out_alone(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
 fn place_others(txn: &mut Txn<'_>, demand: &Demand, most: usize) -> usize {
     let mut count = 0;
     for key in Vec::from_iter(txn.tables().scheduler.queue.due(demand, txn.time)) {
-        if count < most && place(txn, &key, demand) {
+        if count < most && place(txn, &key, demand, &mut Shortlists::default()) {
             count += 1;
         } else if count == most || !is_kept_out_alone(txn, &key, demand) {
             break;

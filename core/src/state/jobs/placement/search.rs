@@ -3,8 +3,9 @@
 //! Every resource and label that a task asks for has an index, and an executor that fits is in all of them. The indexes are read
 //! in turns, until enough executors fit or one index ends. So the shortest index bounds the cost, not the size of the fleet.
 
+use super::shortlists::{Rating, Shortlist, Shortlists};
 use crate::{
-    limits::{PLACEMENT_CHOICES, PLACEMENT_TIES, PREFERENCE_SCAN},
+    limits::{PLACEMENT_CHOICES, PLACEMENT_TIES, PREFERENCE_SCAN, SHORTLIST},
     offer,
     state::jobs::tables::{
         Tables,
@@ -13,7 +14,9 @@ use crate::{
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
+use core::cmp::Reverse;
 use quorate_proto::v2::{self, Comparison};
+use std::collections::BTreeSet;
 
 /// The executors of one index. An item `None` is a step that found no executor, but counts towards the search's limit.
 type Source<'a> = Box<dyn Iterator<Item = Option<ExecutorId>> + 'a>;
@@ -67,7 +70,12 @@ impl<'a> Search<'a> {
 
     /// Chooses the executor, and returns it with the reasons for the task's history.
     pub(crate) fn choose(&self) -> Option<(ExecutorId, String)> {
-        let mut best = self.best(&[], usize::MAX)?;
+        self.choose_with(&mut Shortlists::default())
+    }
+
+    /// Like [`choose`](Self::choose), with what was found for earlier tasks.
+    pub(super) fn choose_with(&self, known: &mut Shortlists) -> Option<(ExecutorId, String)> {
+        let mut best = self.best(&[], usize::MAX, known)?;
         let mut reasons: Vec<_> =
             self.demand.required.iter().map(|it| format!("{} is required", it.selector)).collect();
         if self.demand.is_system {
@@ -83,7 +91,7 @@ impl<'a> Search<'a> {
             followed.push(preference);
             let found = Some(best)
                 .filter(|it| preference.holds(&it.record))
-                .or_else(|| self.best(&followed, PREFERENCE_SCAN));
+                .or_else(|| self.best(&followed, PREFERENCE_SCAN, known));
             if let Some(found) = found {
                 best = found;
                 reasons.push(format!("{} is preferred", preference.selector));
@@ -95,7 +103,7 @@ impl<'a> Search<'a> {
 
         let label = &self.demand.rules.spread;
         if !label.is_empty() {
-            best = self.spread(best, &followed);
+            best = self.spread(best, &followed, known);
             reasons.extend(
                 best.record.label(label).map(|value| format!("{label} {value} had the fewest of its tasks")),
             );
@@ -145,16 +153,17 @@ impl<'a> Search<'a> {
     }
 
     /// An executor with room whose value of the spread label has fewer tasks of the job than the value of `best`; else `best`.
-    fn spread(&self, best: &'a Host, followed: &[&Condition]) -> &'a Host {
+    fn spread(&self, best: &'a Host, followed: &[&Condition], known: &mut Shortlists) -> &'a Host {
         let scheduler = &self.tables.scheduler;
         let label = &self.demand.rules.spread;
-        let count = |value| scheduler.spread.get(self.task.job.as_str(), value);
+        let count = |value: &str| scheduler.spread.get(self.task.job.as_str(), value);
         let to_beat = best.record.label(label).map_or(u64::MAX, count);
         if to_beat == 0 {
             return best;
         }
 
-        let values = scheduler.hosts.values(label).take(PREFERENCE_SCAN).map(|value| (count(value), value));
+        let values = known.spread_values.get_or_insert_with(|| self.allowed_values(label).into()).clone();
+        let values = values.iter().map(|value| (count(value), value.as_str()));
         let mut emptier: Vec<_> = values.filter(|(count, _)| *count < to_beat).collect();
         emptier.sort_unstable();
 
@@ -163,23 +172,68 @@ impl<'a> Search<'a> {
             selector.label.clone_from(label);
             selector.set_comparison(Comparison::In);
             selector.values.push(value.to_owned());
-            self.best(&[followed, &[&Condition::new(selector)]].concat(), PREFERENCE_SCAN)
+            self.best(&[followed, &[&Condition::new(selector)]].concat(), PREFERENCE_SCAN, known)
         });
         found.unwrap_or(best)
     }
 
-    /// The best of the first executors that fit and meet `also`: not the avoided one, then the fewest tasks of the job, then the
-    /// least load. Reads each index at most `rounds` times.
-    fn best(&self, also: &[&Condition], rounds: usize) -> Option<&'a Host> {
+    /// The first values that a label has among executors with a free slot, as far as the job allows them.
+    fn allowed_values(&self, label: &str) -> Vec<String> {
+        let about_it = || self.demand.required.iter().filter(|it| it.selector.label == label);
+        let values = self.tables.scheduler.hosts.values(label).take(PREFERENCE_SCAN);
+        values.filter(|value| about_it().all(|it| it.takes(Some(value)))).map(str::to_owned).collect()
+    }
+
+    fn rate(&self, host: &Host) -> Rating {
+        let id = host.id();
+        let penalty = (Some(id) == self.avoid, self.tables.jobs.slots.held_of(id, &self.task.job));
+        Rating { penalty, load: host.load(), executor: id }
+    }
+
+    /// The best of the first executors that fit and meet `also`. Reads each index at most `rounds` times.
+    fn best(&self, also: &[&Condition], rounds: usize, known: &mut Shortlists) -> Option<&'a Host> {
         let Self { tables, demand, .. } = *self;
         let hosts = &tables.scheduler.hosts;
-        let fits = |host: &&Host| also.iter().all(|it| it.holds(&host.record)) && self.fits(host);
+        let fits = |host: &&Host| self.fits_with(also, host);
         if let Some(pinned) = demand.only_executor(self.task) {
             return hosts.get(pinned).filter(fits);
         }
         if let Some(home) = self.home.and_then(|home| hosts.get(home)).filter(fits) {
             return Some(home);
         }
+
+        let shortlist = known.under(&also.iter().map(|it| &it.selector));
+        let choices = match shortlist {
+            Shortlist::NotSearched => PLACEMENT_CHOICES,
+            Shortlist::NoRoom => return None,
+            Shortlist::Found(ratings) => {
+                while let Some(rating) = ratings.last() {
+                    let unchanged = hosts.get(rating.executor).filter(|host| self.rate(host) == *rating);
+                    if let Some(host) = unchanged.filter(fits) {
+                        return Some(host);
+                    }
+                    ratings.pop();
+                }
+                SHORTLIST
+            }
+        };
+
+        let mut found = self.scan(also, rounds, choices);
+        found.sort_unstable_by_key(|rating| Reverse(*rating));
+        let Some(&best) = found.last() else {
+            *shortlist = Shortlist::NoRoom;
+            return None;
+        };
+
+        found.retain(|rating| rating.penalty == best.penalty);
+        *shortlist = Shortlist::Found(found);
+        hosts.get(best.executor)
+    }
+
+    /// Reads the indexes until `choices` executors without a penalty fit, or enough with one.
+    fn scan(&self, also: &[&Condition], rounds: usize, choices: usize) -> Vec<Rating> {
+        let Self { tables, demand, .. } = *self;
+        let hosts = &tables.scheduler.hosts;
 
         let mut sources: Vec<Source<'_>> = vec![Box::new(hosts.serving(&demand.rules.project).map(Some))];
         sources.extend(demand.required.iter().chain(also.iter().copied()).filter_map(|it| source(hosts, it)));
@@ -192,24 +246,25 @@ impl<'a> Search<'a> {
             sources.push(Box::new(hosts.tagged(offer::CONTAINERS).map(Some)));
         }
 
-        let penalty = |id| (Some(id) == self.avoid, tables.jobs.slots.held_of(id, &self.task.job));
-        let mut found = Vec::<(_, &Host)>::new();
+        let mut found = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut unpenalized = 0;
         for turn in (0..sources.len()).cycle().take(rounds.saturating_mul(sources.len())) {
-            let is_enough = found.len() == PLACEMENT_TIES || unpenalized == PLACEMENT_CHOICES;
+            let is_enough = found.len() == PLACEMENT_TIES.max(choices) || unpenalized == choices;
             let Some(step) = sources[turn].next().filter(|_| !is_enough) else { break };
-            let new = step.filter(|id| found.iter().all(|(_, known)| known.id() != *id));
-            if let Some(host) = new.and_then(|id| hosts.get(id)).filter(fits) {
-                let penalty = penalty(host.id());
-                unpenalized += usize::from(penalty == (false, 0));
-                found.push((penalty, host));
+
+            let new = step.filter(|id| seen.insert(*id)).and_then(|id| hosts.get(id));
+            if let Some(host) = new.filter(|host| self.fits_with(also, host)) {
+                let rating = self.rate(host);
+                unpenalized += usize::from(rating.penalty == (false, 0));
+                found.push(rating);
             }
         }
-
         found
-            .into_iter()
-            .min_by_key(|(penalty, host)| (*penalty, host.load(), host.id()))
-            .map(|(_, host)| host)
+    }
+
+    fn fits_with(&self, also: &[&Condition], host: &Host) -> bool {
+        also.iter().all(|it| it.holds(&host.record)) && self.fits(host)
     }
 }
 

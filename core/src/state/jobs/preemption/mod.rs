@@ -6,6 +6,7 @@
 
 pub(crate) mod claims;
 pub(crate) mod round;
+pub(crate) mod sweep;
 mod victims;
 
 pub(crate) use victims::outranks_any;

@@ -2,11 +2,14 @@
 
 use super::{
     claims,
+    sweep::{self, Window},
     victims::{self, Victim},
 };
 use crate::{
-    level::V2_LEVEL,
-    limits::{CLAIMS, PLACEMENT_TIES, PREEMPTION_DELAY_MS, PREEMPTION_SCAN, SEARCHED_PLACEMENTS, piece},
+    level::{V2_LEVEL, searched_placements},
+    limits::{
+        CLAIMS, ENTRY_PLACEMENTS, PLACEMENT_TIES, PREEMPTION_DELAY_MS, PREEMPTION_PAUSE_MS, PREEMPTION_SCAN,
+    },
     mark::{self, CoverageMark},
     state::{
         RecordKey,
@@ -14,12 +17,13 @@ use crate::{
             facts::StopCause,
             lifecycle::{reservations, task},
             placement::{projects, room, search::Search},
+            states::own_executor,
             tables::{Tables, Txn, demand::Demand, hosts::Host, reservations::keys_of, scheduler::Sums},
         },
         records::Delta,
     },
     trace::TraceEvent,
-    types::{ExecutorId, TaskKey},
+    types::{ExecutorId, JobId, TaskKey},
 };
 use core::cmp::Reverse;
 use quorate_proto::v1 as pb;
@@ -34,12 +38,16 @@ const SKIPPED_IN_A_STEP: u32 = 32;
 /// Plans a round if this entry has changed anything, and a waiting task outranks some job. A round that finds nothing to do changes
 /// only its own record, so an idle cluster writes no entries.
 pub(crate) fn plan(txn: &mut Txn<'_>) {
+    let has_changed = txn.touched().iter().any(|key| *key != RecordKey::Preemption);
+    if has_changed {
+        sweep::extend(txn);
+    }
+
     let tables = txn.tables();
     if tables.preemption.policies.is_empty() || tables.preemption.next_round.is_some() {
         return;
     }
 
-    let has_changed = txn.touched().iter().any(|key| *key != RecordKey::Preemption);
     if has_changed && outranking(tables).next().is_some() {
         txn.put(&(), pb::PreemptionRound { due_ms: txn.time.plus_ms(PREEMPTION_DELAY_MS).0 });
     }
@@ -63,8 +71,9 @@ pub(crate) fn run_if_due(txn: &mut Txn<'_>) {
     });
 
     let mut round = Round {
+        window: Window::next(&before, txn.level(), queues.len()),
         before: &before,
-        most_claims: CLAIMS.min(before.jobs.reservations.claims.len() + piece(SEARCHED_PLACEMENTS)),
+        most_claims: CLAIMS.min(before.jobs.reservations.claims.len() + searched_placements(txn.level())),
         steps: 0,
         promised: Promised::default(),
     };
@@ -73,6 +82,19 @@ pub(crate) fn run_if_due(txn: &mut Txn<'_>) {
     for demand in &queues {
         round.steps = PREEMPTION_SCAN.div_ceil(queues.len());
         round.serve(txn, demand);
+    }
+
+    // A round that has made all the claims that it may has not seen all of its window.
+    let is_full = txn.level() >= V2_LEVEL
+        && claim_count(txn) >= before.jobs.reservations.claims.len() + ENTRY_PLACEMENTS;
+    let pause_ms = match round.window {
+        _ if is_full => Some(PREEMPTION_PAUSE_MS),
+        Some(window) if claim_count(txn) < CLAIMS => window.pass(txn),
+        _ => None,
+    };
+    match pause_ms {
+        Some(ms) => txn.put(&(), pb::PreemptionRound { due_ms: txn.time.plus_ms(ms).0 }),
+        None => sweep::end(txn),
     }
 }
 
@@ -83,6 +105,7 @@ fn outranking(tables: &Tables) -> impl Iterator<Item = &Arc<Demand>> {
 
 struct Round<'a> {
     before: &'a Tables,
+    window: Option<Window<'a>>,
     /// The number of claims at which the round ends.
     most_claims: usize,
     /// How many more tasks the current queue may look at.
@@ -94,17 +117,33 @@ impl Round<'_> {
     /// Gives claims to the tasks of one queue.
     fn serve(&mut self, txn: &mut Txn<'_>, demand: &Demand) {
         let before = self.before;
-        let due = before.scheduler.queue.due(demand, txn.time);
+        let in_window = self
+            .window
+            .as_ref()
+            .filter(|_| demand.is_system)
+            .map(|it| BTreeSet::from_iter(it.executors.clone()));
+        let due = before
+            .scheduler
+            .queue
+            .due(demand, txn.time)
+            .filter(|key| in_window.as_ref().is_none_or(|all| all.contains(&own_executor(key))));
         let mut waiting = due.filter(|key| before.jobs.reservations.get(key).is_none()).peekable();
 
         // Room that this entry has freed goes first. Placement takes it, and plans another round.
-        if waiting.peek().is_none_or(|first| Search::new(txn.tables(), demand, first).choose().is_some()) {
+        let Some(first) = waiting.peek() else { return };
+        if Search::new(txn.tables(), demand, first).choose().is_some() {
             return;
         }
 
         let most_claims =
             self.most_claims.min(claim_count(txn).saturating_add(within_quota(txn.tables(), demand)));
-        let mut candidates = candidates(before, demand);
+        // A task that has only one executor has no choice of victims elsewhere.
+        let all =
+            demand.only_executor(first).is_none().then(|| candidates(before, demand)).into_iter().flatten();
+        let mut candidates: Box<dyn Iterator<Item = _>> = match &mut self.window {
+            Some(window) => Box::new(window.turn_to(demand, &first.job, all).into_iter()),
+            None => Box::new(all.map(|(_, executor)| executor)),
+        };
         let mut offers = BTreeMap::new();
         for key in waiting {
             if claim_count(txn) >= most_claims || self.steps == 0 {
@@ -164,7 +203,11 @@ impl Round<'_> {
         }
 
         self.steps = self.steps.saturating_sub(tables.jobs.slots.held(host.id()).count());
-        Some((host.id(), victims::choose(tables, demand, host)?))
+        let victims = victims::choose(tables, demand, host)?;
+
+        let highest = victims.iter().map(|victim| victim.priority).max();
+        let is_spared = self.window.as_mut().zip(highest).is_some_and(|(window, it)| window.spares(it));
+        (!is_spared).then(|| (host.id(), victims))
     }
 
     /// The best offer: that with the lowest priority of its victims, then as placement would choose, then with the fewest victims.
@@ -217,9 +260,12 @@ impl Promised {
     }
 }
 
-/// The executors on which the jobs that a demand outranks take room, each once, those of the lowest priority first. An item `None`
-/// is a step that found no new executor.
-fn candidates<'a>(tables: &'a Tables, demand: &'a Demand) -> impl Iterator<Item = Option<ExecutorId>> {
+/// The executors on which the jobs that a demand outranks take room, each once, those of the lowest priority first, with
+/// those jobs. `None` is a step that found no new executor.
+fn candidates<'a>(
+    tables: &'a Tables,
+    demand: &'a Demand,
+) -> impl Iterator<Item = (&'a JobId, Option<ExecutorId>)> {
     let jobs = &tables.jobs;
     let of_job = |job| {
         let counts = jobs.counts(job);
@@ -230,11 +276,12 @@ fn candidates<'a>(tables: &'a Tables, demand: &'a Demand) -> impl Iterator<Item 
             .chain(reserved)
             .chain(tables.service_claims.of(job).map(|it| it.0))
             .chain([0])
+            .map(move |executor| (job, executor))
     };
 
     let mut seen = BTreeSet::from([0]);
     let executors = victims::outranked_jobs(tables, demand).flat_map(of_job);
-    executors.map(move |executor| seen.insert(executor).then_some(ExecutorId(executor)))
+    executors.map(move |(job, executor)| (job, seen.insert(executor).then_some(ExecutorId(executor))))
 }
 
 /// How many more tasks of a demand its project's quota allows, once all claims are redeemed.

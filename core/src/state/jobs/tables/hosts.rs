@@ -169,6 +169,11 @@ impl Hosts {
         self.all.values()
     }
 
+    /// The hosts from this id on, in order.
+    pub(crate) fn from(&self, first: ExecutorId) -> impl Iterator<Item = &Host> {
+        self.all.range(first..).map(|(_, host)| host)
+    }
+
     /// The listed executors with a tag, the least loaded first.
     pub(crate) fn tagged(&self, tag: &str) -> impl Iterator<Item = ExecutorId> + use<'_> {
         listed(&self.by_tag, tag.into(), u64::MAX)

@@ -140,10 +140,11 @@ impl Table {
         self.demand(job).is_some_and(|demand| demand.is_system)
     }
 
-    /// How many tasks make a service whole. A system job that matches no executor is not whole.
+    /// How many tasks make a service whole. A system job that matches no executor, or still gets its tasks, is not whole.
     pub(crate) fn full_size(&self, id: &JobId) -> u32 {
         if self.is_system(id) {
-            self.counts(id).total().max(1)
+            let is_partial = self.job(id).is_some_and(|job| job.facts.uncovered_from.is_some());
+            (self.counts(id).total() + u32::from(is_partial)).max(1)
         } else {
             self.job(id).map_or(0, |job| job.specification().tasks)
         }

@@ -9,7 +9,7 @@ use crate::{
     types::{ClusterTime, JobId},
 };
 use imbl::{OrdMap, OrdSet};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
@@ -17,6 +17,7 @@ pub(crate) struct Table {
     pub(crate) policies: OrdMap<String, pb::ProjectPolicy>,
     /// When the next round is due, if anything has changed since the last one.
     pub(crate) next_round: Option<ClusterTime>,
+    pub(crate) sweep: Option<v2::PreemptionSweep>,
     /// The active jobs of each project, by their priorities.
     jobs: OrdMap<String, OrdSet<(i32, JobId)>>,
 }
@@ -73,5 +74,17 @@ impl Record for pb::PreemptionRound {
 
     fn stored(tables: &Tables, (): &()) -> Option<Self> {
         tables.preemption.next_round.map(|due| Self { due_ms: due.0 })
+    }
+}
+
+impl Record for v2::PreemptionSweep {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, (): &(), new: Option<Self>) {
+        tables.preemption.sweep = new;
+    }
+
+    fn stored(tables: &Tables, (): &()) -> Option<Self> {
+        tables.preemption.sweep.clone()
     }
 }

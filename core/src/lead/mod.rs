@@ -251,7 +251,7 @@ impl LeaderState {
             CoverageMark::ExpiryWaits,
         );
         timers.poll(ProposalKind::Expire, || {
-            let leases = self.leases.expired(now);
+            let leases = self.expired_leases(now, state);
             mark::hit_if(leases.len() > 1, CoverageMark::ExpirySeveral);
             (!leases.is_empty()).then_some(Command::ExpireLeases { leases })
         });
@@ -271,6 +271,23 @@ impl LeaderState {
 
         due.sort_by_key(|(kind, _)| kind.rank());
         due
+    }
+
+    /// The leases that have expired; of executors, only as many as one turn can end.
+    fn expired_leases(&self, now: Time, state: &State) -> Vec<LeaseId> {
+        let mut leases = self.leases.expired(now);
+
+        // Tapes of lower levels must replay as they were recorded.
+        if state.feature_level() >= V2_LEVEL {
+            let mut effort = 0;
+            leases.retain(|lease| {
+                let own = state.effort_of_expiry(*lease);
+                let has_room = own == 0 || effort < limits::TURN_RECORDS;
+                effort += own;
+                has_room
+            });
+        }
+        leases
     }
 
     /// A higher bound for timestamps, if one is due.

@@ -5,6 +5,7 @@ use crate::{
     codec,
     command::Command,
     contract::{Entry, FullOutput, Output, StopReason},
+    level::V2_LEVEL,
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
@@ -13,6 +14,9 @@ use crate::{
     types::{Index, JobId, NodeId},
 };
 use std::collections::BTreeSet;
+
+/// So many puts take as long as writing the record of a task.
+const PUTS_IN_A_RECORD: usize = 16;
 
 /// The changes of a run of entries that watchers must be told of.
 #[derive(Default)]
@@ -28,12 +32,19 @@ impl Node {
         let several = self.raft.commit() > self.state.index().next();
         let one = several && self.raft.points.fires(Failpoint::ApplyOne);
 
+        self.has_backlog = false;
         for _ in 0..if one { 1 } else { limits::APPLY_ENTRIES } {
             let index = self.state.index().next();
             let commit = self.raft.commit();
             if index > commit || self.stopped || self.values.fetching.is_some() {
                 break;
             }
+            // Tapes of lower levels must replay as they were recorded.
+            if self.turn_effort >= limits::TURN_RECORDS && self.config.level >= V2_LEVEL {
+                self.has_backlog = true;
+                break;
+            }
+
             let Some(entry) = self.raft.entry(index).cloned() else { break };
             self.apply(&entry, &mut changed);
         }
@@ -99,6 +110,7 @@ impl Node {
         // A put that keeps the value of its key adds more to memory than to the log.
         self.unsaved_bytes += entry_bytes(entry).max(self.state.values().added_bytes() - added_before);
 
+        self.turn_effort += self.state.effort(&applied.touched) + puts / PUTS_IN_A_RECORD;
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());
         for event in applied.trace {
             self.trace(event);

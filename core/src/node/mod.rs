@@ -99,6 +99,10 @@ pub struct Node {
     saved: Index,
     /// The size of the entries that were applied since the last snapshot was begun, in bytes.
     unsaved_bytes: u64,
+    /// The effort of the entries that were applied since the last step has ended.
+    turn_effort: usize,
+    /// Committed entries wait for a later turn, because of the effort of those before them.
+    has_backlog: bool,
     /// The approximate size of the last snapshot, in bytes.
     saved_bytes: u64,
     /// The log is compacted up to this entry as soon as the entry is durable, even if followers still lack part of the log. A
@@ -219,6 +223,8 @@ impl Node {
             mending: None,
             saved: snapshot.map_or(Index(0), |at| at.index),
             unsaved_bytes: 0,
+            turn_effort: 0,
+            has_backlog: false,
             saved_bytes: 0,
             compact_through: Index(0),
             trims: false,
@@ -273,6 +279,7 @@ impl Node {
         self.begin(now);
         self.take_full(input);
         self.finish();
+        self.turn_effort = 0;
         self.end_step();
     }
 

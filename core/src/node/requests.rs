@@ -153,6 +153,7 @@ impl Node {
         }
 
         self.check_unstored(&command)?;
+        self.check_backlog(&command)?;
 
         let command = match command {
             FullCommand::Released(command) => self.prepare(request, command)?.into(),
@@ -177,6 +178,15 @@ impl Node {
         self.waiting.proposals.insert(index, (self.raft.term(), requester));
         self.waiting.unrepeatable.extend(is_unrepeatable.then_some(index));
         self.wait(WaitsFor::Proposal(index), requester);
+        Ok(())
+    }
+
+    /// Refuses further work while entries are committed faster than they are applied.
+    fn check_backlog(&self, command: &FullCommand) -> Result<(), Refused> {
+        let waiting = self.raft.commit().0.saturating_sub(self.state.index().0);
+        if self.has_backlog && waiting > limits::PENDING_REQUESTS as u64 && command.takes_room() {
+            return Err(Refused::busy(format!("{waiting} entries wait to be applied; try again later")));
+        }
         Ok(())
     }
 
@@ -224,12 +234,12 @@ impl Node {
     }
 
     /// A majority has confirmed a read, which is answered when the state has applied `index`. But leases are renewed at once while
-    /// the log waits for a disk, because they would end meanwhile.
+    /// the log waits for a disk or for heavy entries, because they would end meanwhile.
     pub(super) fn read_confirmed(&mut self, token: u64, index: Index) {
         let Some(read) = self.waiting.reads.remove(&token) else { return };
 
-        let is_held_up =
-            self.values.fetching.is_some() && self.lead.as_ref().is_some_and(LeaderState::is_active);
+        let is_held_up = (self.values.fetching.is_some() || self.has_backlog)
+            && self.lead.as_ref().is_some_and(LeaderState::is_active);
         let index = if is_held_up && read.question.renews_lease() { self.state.index() } else { index };
         self.waiting.confirmed.insert((index, token), read);
     }

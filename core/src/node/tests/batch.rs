@@ -164,3 +164,30 @@ fn a_transfer_behind_writes_of_the_same_batch_needs_no_timeout() {
         assert_eq!(cluster.nodes[&to].raft().role(), Role::Leader, "behind {puts} puts");
     }
 }
+
+#[test]
+fn a_turn_leaves_heavy_entries_to_the_next_ones() {
+    let mut cluster = Cluster::new(1);
+    let (leader, session) = leads(&mut cluster);
+    let submit = |sequence| {
+        let request_id = Some(pb::RequestId { session, sequence, lowest_open: 1 });
+        let job = pb::JobSpecification {
+            r#type: pb::JobType::Batch.into(),
+            argv: vec!["true".into()],
+            tasks: 600,
+            ..Default::default()
+        };
+        let body =
+            Some(pb::SubmitJobRequest { request_id, id: String::new(), specification: Some(job) }.into());
+        Input::Request { key: RequestKey(1_000 + sequence), request: Box::new(pb::ClientRequest { body }) }
+    };
+    cluster.settle_fed([(leader, (1..=3).map(submit).collect())].into());
+
+    for applied in 1..=3 {
+        let now = cluster.now.time;
+        let node = cluster.node(leader);
+        assert_eq!(node.state().jobs().count(), applied);
+        assert_eq!(node.next_deadline() == Some((now, Reason::Apply)), applied < 3);
+        cluster.feed(leader, Vec::new());
+    }
+}

@@ -296,7 +296,10 @@ impl Reference {
         if anew {
             self.etcd_keys(ledger, (&proposal.command, added), &applied);
         }
-        self.useful(ledger, entry, &proposal.command, &applied, has_touched);
+        // Clients ask for these, although their outline is a leader's own command.
+        if !matches!(added, Some(AddedCommand::NoteBackup | AddedCommand::EndLogin(_))) {
+            self.useful(ledger, entry, &proposal.command, &applied, has_touched);
+        }
 
         self.members.applied(ledger, &self.state, entry.index, &proposal.command, first);
         self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);

@@ -17,7 +17,7 @@ NEEDS = {
     "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases GetRegistry "
     "ListPolicies Examine LogOut",
     "read keys": "Get List Range Watch Leader LeaseTimeToLive",
-    "write keys": "Put Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
+    "write keys": "Put PutBatch Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
     "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",
     "read jobs": "GetJob ListJobs WatchJob JobLogs DescribeJob LocateAttempt ReadOutput ListEndpoints GetVersion",
     "write jobs": "SubmitJob DeleteJob ApplyJob ApplyExtended ControlJob RunJob",
@@ -54,6 +54,7 @@ LEADER = {"leader": {**KEY, "name": b64("k"), "rev": 1}}
 # Where plain values would be refused as invalid, before anybody looks at rights.
 VALID: dict[str, dict[str, Any]] = {
     "Txn": TXN,
+    "PutBatch": {"puts": [KEY]},
     "Keys": {"txn": TXN},
     "ChangeKeys": {"change": {"txn": TXN}},
     "Watch": {"create_request": KEY},

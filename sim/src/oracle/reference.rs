@@ -352,6 +352,15 @@ impl Reference {
             {
                 open.keep_from(id.lowest_open.min(id.sequence));
                 open.keep(id.sequence, applied.reply.encoded_len());
+
+                // Few clients ask again for an old answer, so its loss would hardly ever show.
+                if let Some(&sequence) = open.kept.keys().next()
+                    && self.state.session_lease(id.session).is_some()
+                {
+                    ledger.hold(Rule::SessionKept, self.state.has_answered(&RequestId { sequence, ..id }), || {
+                        format!("after entry {index}, the answer to the open request {session}/{sequence} is gone")
+                    });
+                }
             }
         }
         if let Some(Body::OpenSession(open)) = &applied.reply.body

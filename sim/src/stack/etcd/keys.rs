@@ -14,13 +14,19 @@ use quorate_proto::{
 };
 use tonic::{Response, Status};
 
-const PUTS_AT_ONCE: usize = 8;
+const PUTS_AT_ONCE: usize = 4;
 
 impl SimulatedClient {
     /// Makes a call over etcd's API, once.
     pub(in crate::stack) async fn call_etcd(&mut self, request: pb::KeysRequest) {
         if let Some(batch) = outline::put_batch(&request) {
-            return self.put_at_once(&batch).await;
+            // Round after round, so that faults often strike while a batch is under way.
+            for puts in batch.puts.chunks(PUTS_AT_ONCE) {
+                if !self.put_at_once(puts).await {
+                    break;
+                }
+            }
+            return;
         }
 
         let request = simplified(request);
@@ -44,10 +50,10 @@ impl SimulatedClient {
         call.end(&mut world, &answer);
     }
 
-    /// Sends some puts without waiting for their answers, so that the master may make a batch of them.
-    async fn put_at_once(&mut self, batch: &v2::PutBatch) {
+    /// Sends some puts without waiting for their answers, so that the master may make a batch of them. Returns whether all are made.
+    async fn put_at_once(&mut self, puts: &[v2::BatchedPut]) -> bool {
         let server = self.connections.server();
-        let requests = Vec::from_iter(batch.puts.chunks(1).take(PUTS_AT_ONCE).map(outline::of_puts));
+        let requests = Vec::from_iter(puts.chunks(1).map(outline::of_puts));
         let calls = Vec::from_iter(
             requests.iter().map(|it| Call::begin(&mut self.simulation.world(), it.clone(), server)),
         );
@@ -55,6 +61,7 @@ impl SimulatedClient {
         let connection = self.connections.connection();
         let all = join_all(requests.into_iter().map(|request| send(connection.clone(), request)));
         let answers = self.connections.answer(self.patience, async { Ok(Response::new(all.await)) }).await;
+        let are_made = answers.as_ref().is_ok_and(|all| all.iter().all(Result::is_ok));
 
         let mut world = self.simulation.world();
         for (call, answer) in calls.into_iter().zip(answers.into_iter().flatten()) {
@@ -62,6 +69,7 @@ impl SimulatedClient {
             world.event(&self.name, "put at once", || short(&answer.as_ref().map_err(Status::message)));
             call.end(&mut world, &answer);
         }
+        are_made
     }
 }
 

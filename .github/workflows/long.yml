@@ -22,7 +22,7 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - optimised leases package cgroups
+          - optimised leases package cgroups counts
           - bugs noticed timeline
           - seeds properties
           - kubernetes mariadb runbooks dashboard traces containers

@@ -26,9 +26,13 @@ def report_of(output: str) -> dict[str, Any]:
     return report
 
 
+def bench_at(urls: str, load: str) -> dict[str, Any]:
+    return report_of(run(*bench_words(urls, load), seconds=PATIENCE_SECONDS).stdout)
+
+
 def bench(cluster: EtcdCluster, load: str) -> dict[str, Any]:
     """Spreads the clients over all members, and returns the report."""
-    return report_of(run(*bench_words(cluster.urls(), load), seconds=PATIENCE_SECONDS).stdout)
+    return bench_at(cluster.urls(), load)
 
 
 def fill(cluster: EtcdCluster, keys: int, value_bytes: int) -> dict[str, Any]:

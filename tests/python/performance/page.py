@@ -63,9 +63,7 @@ class Effort:
     seeds: int
 
 
-FULL = Effort(
-    rounds=3, warm_up="300ms", duration="1500ms", failovers=5, stored_puts=500_000, executors=10_000, seeds=200
-)
+FULL = Effort(rounds=3, warm_up="300ms", duration="4s", failovers=5, stored_puts=500_000, executors=10_000, seeds=200)
 QUICK = Effort(rounds=1, warm_up="0s", duration="300ms", failovers=1, stored_puts=1000, executors=100, seeds=2)
 
 
@@ -230,8 +228,8 @@ def memory_and_restart(effort: Effort) -> str:
     return f"### Memory and restart\n\n{table(heads, [row])}"
 
 
-def fleet(effort: Effort) -> str:
-    command = f"fleet --executors {effort.executors}"
+def fleet(executors: int) -> str:
+    command = f"fleet --executors {executors}"
     progress(command)
     head, *lines = run(SIMULATOR, *command.split(), seconds=PATIENCE).stdout.splitlines()
 
@@ -247,7 +245,7 @@ def fleet(effort: Effort) -> str:
         for step, count, seconds, *rest in rows
     ]
     heads = ["step", "count", "seconds", "a second", "longest turn, ms", "memory, MiB"]
-    return f"### The leader of a fleet\n\nAll rows come from `quorate-sim {command}`.\n\n{table(heads, cells)}"
+    return f"With `quorate-sim {command}`:\n\n{table(heads, cells)}"
 
 
 def seeds(effort: Effort) -> str:
@@ -341,7 +339,9 @@ def main() -> None:
         tls_and_external_mode(rates),
         failover(effort),
         memory_and_restart(effort),
-        fleet(effort),
+        "### The leader of a fleet",
+        fleet(effort.executors),
+        fleet(10 * effort.executors),
         seeds(effort),
     ]
     figures = "\n\n".join(parts)

@@ -17,7 +17,7 @@ use crate::{
     suites,
     tools::{
         BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, LLVM_TOOLS, MARIADB, MINIO, MYSQL,
-        MYSQL_8, NODE, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN, TRAEFIK,
+        MYSQL_8, NODE, NOMAD, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN, TRAEFIK, VALGRIND,
     },
 };
 
@@ -60,7 +60,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 44] = [
+pub(crate) static STAGES: [Stage; 45] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -137,13 +137,15 @@ pub(crate) static STAGES: [Stage; 44] = [
         step: Step { name: "api", load: Builds, needs: &[needs::PYTHON, HISTORY], after: &[&SEMVER_CHECKS], action: Call(api::check) } },
     Stage { tier: LONG, about: "the core applies the logs of 2,000 fresh seeds of the last release as that did",
         step: Step { name: "replay", load: Simulates, needs: &[HISTORY], after: &[&SIMULATOR], action: Call(replay::fresh_logs) } },
+    Stage { tier: LONG, about: "counts instructions, allocations, copies and system calls of requests, and holds them to their ceilings",
+        step: Step { name: "counts", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &VALGRIND], action: Filtered(suites::counts) } },
 
     Stage { tier: None, about: "all end-to-end tests, those of `unit` and of `system`",
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },
     Stage { tier: None, about: "measures this machine, which should be idle, and writes the figures of docs/performance.md",
         step: Step { name: "performance", load: Crowds, needs: ALONE, after: &[&RELEASE, &SIMULATOR, &PYTHON, &ETCD], action: Filtered(suites::performance) } },
-    Stage { tier: None, about: "measures Quorate and etcd in turns, and a store that is larger than memory",
-        step: Step { name: "compare", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &ETCD], action: Filtered(suites::compare) } },
+    Stage { tier: None, about: "measures Quorate in turns with etcd and Nomad, and a store that is larger than memory",
+        step: Step { name: "compare", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &ETCD, &NOMAD], action: Filtered(suites::compare) } },
     Stage { tier: None, about: "measures a migration in turns with MariaDB's dump and replica",
         step: Step { name: "migration", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &MARIADB], action: Filtered(suites::migration) } },
     Stage { tier: None, about: "prints which share of the core's lines seeds run, and which the fuzz corpus",

@@ -83,8 +83,12 @@ pub(crate) fn performance(options: &[String]) -> Outcome {
     measurement("page.py", options).check("the figures of docs/performance.md")
 }
 
+pub(crate) fn counts(options: &[String]) -> Outcome {
+    measurement("counts.py", options).check("the counts of requests")
+}
+
 pub(crate) fn compare(options: &[String]) -> Outcome {
-    measurement("compare.py", options).check("the comparison with etcd")
+    measurement("compare.py", options).check("the comparison with etcd and Nomad")
 }
 
 pub(crate) fn migration(options: &[String]) -> Outcome {

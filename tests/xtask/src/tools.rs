@@ -40,7 +40,9 @@ tool!(LLVM_TOOLS, "llvm-tools", CONDA, Source::Conda("llvm-tools=22"));
 tool!(MINIO, "minio", CONDA, Source::Conda("minio-server=2025.01"));
 tool!(MYSQL, "mysql", CONDA, Source::Conda("mysql-server=9.6 mysql-client=9.6"));
 tool!(MYSQL_8, "mysql-8", CONDA, Source::Conda("mysql-server=8.4 mysql-client=8.4"));
+tool!(NOMAD, "nomad", CONDA, Source::Conda("nomad=1.11"));
 tool!(TRAEFIK, "traefik", CONDA, Source::Conda("traefik=3"));
+tool!(VALGRIND, "valgrind", CONDA, Source::Conda("valgrind=3.27"));
 tool!(SUPPLY_CHAIN, "supply-chain", CONDA, Source::Conda("cargo-deny=0.19.0 syft=1.44.0"));
 
 tool!(CARGO_DEB, "cargo-deb", &[], Source::Crate("cargo-deb@3.8.0"));

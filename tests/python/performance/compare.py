@@ -41,8 +41,10 @@ LOADS = {
 }
 # The load for which the processor time is told as well.
 COUNTED = "puts, 256 clients"
-SECONDS = 5
+SECONDS = 12
 PUTS_SECONDS = 8
+# Election timeouts are random, so one run of the part `failover` is the mean of so many.
+KILLS = 8
 
 
 def rates(program: pathlib.Path) -> Figures:
@@ -78,6 +80,11 @@ def floor(program: pathlib.Path) -> Figures:
 
 
 def failover(program: pathlib.Path) -> Figures:
+    pauses = [pause_ms(program) for _ in range(KILLS)]
+    return {"from the leader's kill to the next put, ms": statistics.mean(pauses)}
+
+
+def pause_ms(program: pathlib.Path) -> float:
     with EtcdCluster(program, 3) as cluster:
         leader = cluster.leader()
         follower = cluster.follower()
@@ -88,7 +95,7 @@ def failover(program: pathlib.Path) -> Figures:
         # A try that went to the dead leader is given up soon, so that neither system is judged by its timeouts.
         put = json.dumps({"key": b64("k")})
         wait_until("a put", lambda: follower.request("/v3/kv/put", put, seconds=0.05)[0] == 200, pause=0.01)
-        return {"from the leader's kill to the next put, ms": (time.monotonic() - begun) * 1000}
+        return (time.monotonic() - begun) * 1000
 
 
 def size(keys: int, value_bytes: int, program: pathlib.Path) -> Figures:

@@ -63,7 +63,7 @@ class Effort:
     seeds: int
 
 
-FULL = Effort(rounds=3, warm_up="300ms", duration="4s", failovers=5, stored_puts=500_000, executors=10_000, seeds=200)
+FULL = Effort(rounds=3, warm_up="300ms", duration="8s", failovers=5, stored_puts=500_000, executors=10_000, seeds=200)
 QUICK = Effort(rounds=1, warm_up="0s", duration="300ms", failovers=1, stored_puts=1000, executors=100, seeds=2)
 
 

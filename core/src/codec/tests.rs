@@ -294,6 +294,10 @@ fn all_added() -> Vec<FullProposal> {
     progress.position = "p".into();
     let report = pb::UnitReport { source: "s".into(), ..Default::default() };
 
+    let mut batch = v2::PutBatch::default();
+    batch.puts.push(v2::BatchedPut::default());
+    batch.puts[0].key = "k".into();
+
     let commands = [
         apply(None).into(),
         FullCommand::from(apply(Some(tail)))
@@ -306,13 +310,14 @@ fn all_added() -> Vec<FullProposal> {
         AddedCommand::publish_ticks(1, 2).into(),
         AddedCommand::TendCatalog.into(),
         AddedCommand::PlaceSegments.into(),
+        AddedCommand::PutBatch(batch).into(),
     ];
     let id = RequestId { session: SessionId(7), sequence: 8, lowest_open: 9 };
     commands.map(|it| FullProposal::new(ClusterTime(5), 6, it.needs_request().then_some(id), it)).into()
 }
 
 // No line of this may change either.
-const ADDED_GOLDEN: [&str; 9] = [
+const ADDED_GOLDEN: [&str; 10] = [
     "01000136000000050000000000000006000000000000000107000000000000000800000000000000090000000000000000030000000000000012016a00",
     "0100015200000005000000000000000600000000000000010700000000000000080000000000000009000000000000000103000000000000000a0175030000000000000012016a01090000000000000072070a050a016c1005",
     "01010126000000050000000000000006000000000000000000010000000000000002000000000000000a000000",
@@ -322,6 +327,7 @@ const ADDED_GOLDEN: [&str; 9] = [
     "0121012200000005000000000000000600000000000000000001000000000000000200000000000000",
     "01220112000000050000000000000006000000000000000000",
     "01230112000000050000000000000006000000000000000000",
+    "0140011f00000005000000000000000600000000000000000005000000000000000a030a016b",
 ];
 
 #[test]

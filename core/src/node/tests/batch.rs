@@ -191,3 +191,26 @@ fn a_turn_leaves_heavy_entries_to_the_next_ones() {
         cluster.feed(leader, Vec::new());
     }
 }
+
+#[test]
+fn a_long_backlog_refuses_puts_until_it_is_applied() {
+    let mut cluster = Cluster::new(1);
+    let (leader, session) = leads(&mut cluster);
+    let now = cluster.now;
+    let node = cluster.node(leader);
+
+    for _ in 0..=crate::limits::PENDING_REQUESTS {
+        node.raft.propose(bytes::Bytes::new()).unwrap();
+    }
+    while let Some(write) = node.raft.take_write() {
+        node.raft.write_done(write.io);
+    }
+    node.turn_effort = crate::limits::TURN_RECORDS;
+    node.feed(now, Input::Deadline);
+
+    node.feed(now, put(session, 1));
+    assert_eq!(node.refusal_reason(RequestKey(1_001)), pb::RefusalReason::Busy);
+
+    cluster.run(Duration::from_secs(1));
+    assert!(matches!(cluster.put(leader, session, 1, "v"), Some(Reply::Put(_))));
+}

@@ -8,7 +8,7 @@ use super::callers::Caller;
 use crate::{
     command::{FullCommand, RequestId},
     limits::{REPLY_KEYS, piece},
-    state::{KeyVersion, Reach, State, ValueError, missing_value},
+    state::{Needed, Reach, State, ValueError, missing_value},
     types::{ClusterTime, ExecutorId},
 };
 use bytes::Bytes;
@@ -32,9 +32,9 @@ pub(super) enum Task {
         reply: pb::HeartbeatReply,
     },
     /// Read the values that the next entry needs.
-    Fetch(Vec<KeyVersion>),
+    Fetch(Vec<Needed>),
     /// Find out whether the values that a change needs can be read, before it is proposed.
-    Probe(Vec<KeyVersion>, Box<Unproposed>),
+    Probe(Vec<Needed>, Box<Unproposed>),
 }
 
 /// A client's change that is not in the log yet.
@@ -124,13 +124,13 @@ impl ColdWork {
             Task::Fetch(versions) => {
                 let values: Result<_, _> = versions
                     .iter()
-                    .map(|version| Ok((version.serial(), state.values().get(version)?)))
+                    .map(|needed| Ok((needed.version.serial(), needed.read(state.values())?)))
                     .collect();
                 let is_complete = values.is_ok();
                 (Outcome::Fetched(values), is_complete)
             }
             Task::Probe(versions, change) => {
-                let read = versions.iter().try_for_each(|version| state.values().get(version).map(drop));
+                let read = versions.iter().try_for_each(|needed| needed.read(state.values()).map(drop));
                 let is_complete = read.is_ok();
                 (Outcome::Probed(read.map(|()| change.clone())), is_complete)
             }

@@ -49,7 +49,7 @@ pub use shared::{
     compat::{AlarmOrigin, PUTS_STOPPED, operator_alarm},
     members::Members,
 };
-pub(crate) use store::{Change, History, Space, Span, Values};
+pub(crate) use store::{Change, History, Needed, Space, Span, Values};
 pub use store::{
     Freed, KeyLoadError, KeyLoader, Pages, Reach, StoredValues, ValueError, ValueFiles, Version as KeyVersion,
 };

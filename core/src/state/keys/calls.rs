@@ -11,7 +11,7 @@ use crate::{
         feature::Outcome,
         shared::View,
         store::{
-            Numbers, Reach, Space, Store, Version,
+            Needed, Numbers, Reach, Space, Store,
             range::Budget,
             txn::{Plan, decisive_versions},
         },
@@ -103,12 +103,15 @@ pub(crate) fn cold_versions(
     view: &View<'_>,
     request: &TxnRequest,
     keeps_answer: bool,
-) -> Vec<Version> {
+) -> Vec<Needed> {
     let store = view.user_keys;
     let mut cold = Vec::new();
     if check_size(view, Space::User, request).is_ok() {
-        decisive_versions(store, request, &mut |it| {
-            cold.extend(store.values.is_cold(it).then(|| it.clone()));
+        decisive_versions(store, request, &mut |version, expected| {
+            let is_decided = expected.is_some_and(|value| store.values.rules_out(version, value));
+            if store.values.is_cold(version) && !is_decided {
+                cold.push(Needed { version: version.clone(), expected: expected.cloned() });
+            }
         });
     }
 
@@ -119,7 +122,7 @@ pub(crate) fn cold_versions(
     {
         let mut budget = Budget::entry(view.level);
         plan.run(&mut store.clone(), &mut budget);
-        return budget.missing;
+        return budget.missing.into_iter().map(|version| Needed { version, expected: None }).collect();
     }
     cold
 }
@@ -145,7 +148,7 @@ fn check_size(view: &View<'_>, space: Space, request: &TxnRequest) -> Result<(),
 
     let mut bytes = 0;
     if view.level >= VALUE_FILES_LEVEL {
-        decisive_versions(view.store(space), request, &mut |version| bytes += version.value_bytes());
+        decisive_versions(view.store(space), request, &mut |version, _| bytes += version.value_bytes());
     }
     if bytes > COMPARED_VALUE_BYTES {
         return Err(exhausted(format!(

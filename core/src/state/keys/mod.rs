@@ -14,11 +14,11 @@ use super::{
     feature::{Feature, Handled, Outcome, Restore, RestoreStep},
     rights::{Rights, Verdict},
     shared::View,
-    store::{Version, range::Budget},
+    store::{Needed, range::Budget},
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command},
+    command::{AddedCommand, Command, Expected},
     level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL},
     limits::{FREED_CHANGES, piece},
     refuse::precondition,
@@ -41,11 +41,13 @@ pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
 
 impl Tables {
     /// The versions whose values must come from the files before this command is applied.
-    pub(crate) fn cold_versions(&self, view: &View<'_>, command: &Command) -> Vec<Version> {
+    pub(crate) fn cold_versions(&self, view: &View<'_>, command: &Command) -> Vec<Needed> {
         let store = view.user_keys;
         match command.bare() {
-            Command::CompareAndSet { key, .. } => {
-                Vec::from_iter(store.get(key).filter(|version| store.values.is_cold(version)).cloned())
+            Command::CompareAndSet { key, expected, .. } => {
+                let expected = if let Expected::Value(value) = expected { Some(value.clone()) } else { None };
+                let cold = store.get(key).filter(|version| store.values.is_cold(version));
+                Vec::from_iter(cold.map(|version| Needed { version: version.clone(), expected }))
             }
             Command::Keys { request, once } if let Some(Call::Txn(txn)) = &request.call => {
                 calls::cold_versions(self, view, txn, *once)

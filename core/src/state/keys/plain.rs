@@ -43,7 +43,7 @@ pub(crate) fn compare_and_set(txn: &mut Txn<'_>, key: &Bytes, expected: &Expecte
     let succeeded = match expected {
         Expected::Absent => item.is_none(),
         Expected::Value(value) => {
-            item.map(|item| store.values.get(item)).transpose()?.as_ref() == Some(value)
+            item.map(|item| store.values.equals(item, value)).transpose()? == Some(true)
         }
         Expected::ModRevision(revision) => item.is_some_and(|item| item.revision().0 == *revision),
     };

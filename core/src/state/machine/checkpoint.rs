@@ -4,7 +4,9 @@ use super::{State, snapshot};
 use crate::{
     command::Command,
     level::VALUE_FILES_LEVEL,
-    state::store::{Freed, Reach, StoredValues, ValueError, ValueFiles, Values, Version, range::Budget},
+    state::store::{
+        Freed, Needed, Reach, StoredValues, ValueError, ValueFiles, Values, Version, range::Budget,
+    },
     types::Revision,
 };
 use bytes::{BufMut as _, Bytes};
@@ -42,6 +44,12 @@ impl<'state> Checkpoint<'state> {
         let mut bytes = Vec::new();
         snapshot::closing_parts(self.state).for_each(|part| bytes.put(part));
         bytes
+    }
+
+    /// About how many bytes it has beside its versions.
+    #[must_use]
+    pub fn own_bytes(self) -> u64 {
+        self.state.checkpoint_bytes()
     }
 
     /// The files of the last checkpoint.
@@ -146,7 +154,7 @@ impl State {
 
     /// The versions whose values must be [lent](Values::lend) before this command is applied without a disk. After that, there
     /// may be more.
-    pub(crate) fn cold_versions(&self, command: &Command) -> Vec<Version> {
+    pub(crate) fn cold_versions(&self, command: &Command) -> Vec<Needed> {
         if self.value_files().is_none() {
             return Vec::new();
         }

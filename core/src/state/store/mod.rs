@@ -25,8 +25,8 @@ pub(crate) use history::{Change, History};
 pub use load::{KeyLoadError, KeyLoader};
 pub use pages::Pages;
 pub(crate) use span::{End, Span};
-pub(crate) use values::Values;
 pub use values::{Freed, Reach, StoredValues, ValueError, ValueFiles};
+pub(crate) use values::{Needed, Values};
 pub(crate) use version::Numbers;
 pub use version::Version;
 

@@ -104,17 +104,33 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Calls `each` with the versions whose values a plan of this transaction may read, in either branch and at any depth.
-pub(crate) fn decisive_versions<'a>(store: &'a Store, txn: &TxnRequest, each: &mut dyn FnMut(&'a Version)) {
+/// The value that a comparison tests for equality or inequality, if it does.
+fn equal_to(compare: &Compare) -> Option<&Bytes> {
+    let Some(TargetUnion::Value(value)) = &compare.target_union else { return None };
+    let is_unordered = matches!(compare.result(), CompareResult::Equal | CompareResult::NotEqual);
+    (is_unordered && compare.target() == CompareTarget::Value).then_some(value)
+}
+
+/// Calls `each` with the versions whose values a plan of this transaction may read, in either branch and at any depth. If it only
+/// matters whether a version has a certain value, that comes with it.
+pub(crate) fn decisive_versions(
+    store: &Store,
+    txn: &TxnRequest,
+    each: &mut dyn FnMut(&Version, Option<&Bytes>),
+) {
     for compare in txn.compare.iter().filter(|compare| compare.target() == CompareTarget::Value) {
         let span = Span::of(&compare.key, &compare.range_end);
-        store.slots(&span).filter_map(|slot| slot.at(store.revision())).for_each(&mut *each);
+        for version in store.slots(&span).filter_map(|slot| slot.at(store.revision())) {
+            each(version, equal_to(compare));
+        }
     }
 
     for operation in txn.success.iter().chain(&txn.failure) {
         match &operation.request {
             Some(Request::RequestPut(put)) if put.ignore_value => {
-                store.get(&put.key).into_iter().for_each(&mut *each);
+                if let Some(version) = store.get(&put.key) {
+                    each(version, None);
+                }
             }
             Some(Request::RequestTxn(nested)) => decisive_versions(store, nested, each),
             Some(Request::RequestPut(_) | Request::RequestRange(_) | Request::RequestDeleteRange(_))
@@ -133,8 +149,12 @@ fn holds(store: &Store, compare: &Compare) -> Result<bool, ValueError> {
     }
 
     for version in versions {
-        let value = if is_of_values { store.values.get(version)? } else { Bytes::new() };
-        if !holds_for(compare, version.numbers(), &value) {
+        let is_true = match equal_to(compare) {
+            Some(value) => store.values.equals(version, value)? == (compare.result() == CompareResult::Equal),
+            None if is_of_values => holds_for(compare, version.numbers(), &store.values.get(version)?),
+            None => holds_for(compare, version.numbers(), &[]),
+        };
+        if !is_true {
             return Ok(false);
         }
     }

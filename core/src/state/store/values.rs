@@ -84,6 +84,26 @@ pub struct Freed {
     pub bytes: u64,
 }
 
+/// A version whose value an entry needs from the files.
+#[derive(Clone, Debug)]
+pub(crate) struct Needed {
+    pub(crate) version: Version,
+    /// What the entry expects the value to be.
+    pub(crate) expected: Option<Bytes>,
+}
+
+impl Needed {
+    /// Reads the value. An entry that expects it has a copy, which stands in for a damaged one.
+    pub(crate) fn read(&self, values: &Values) -> Result<Bytes, ValueError> {
+        match (values.get(&self.version), &self.expected) {
+            (Err(ValueError::Unreadable { .. }), Some(copy)) if self.version.has_value(copy) => {
+                Ok(copy.clone())
+            }
+            (read, _) => read,
+        }
+    }
+}
+
 /// What a checkpoint has stored, for the state that it was made of.
 #[derive(Clone, Debug)]
 pub struct StoredValues {
@@ -251,6 +271,24 @@ impl Values {
             return Err(unreadable(format!("it has {} bytes, not {}", value.len(), version.value_bytes())));
         }
         Ok(value)
+    }
+
+    /// Whether only the files have the value of a version, and its digest shows that it is not this one.
+    pub(crate) fn rules_out(&self, version: &Version, value: &[u8]) -> bool {
+        self.is_cold(version) && !version.has_value(value)
+    }
+
+    /// Whether a version has this value. If its file is damaged, its digest decides, as it does for a peer's copy.
+    pub(crate) fn equals(&self, version: &Version, value: &[u8]) -> Result<bool, ValueError> {
+        if self.rules_out(version, value) {
+            return Ok(false);
+        }
+
+        match self.get(version) {
+            Ok(own) => Ok(own == value),
+            Err(ValueError::Unreadable { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// Whether only the files have the value of this version.

@@ -36,7 +36,7 @@ impl Node {
         for _ in 0..if one { 1 } else { limits::APPLY_ENTRIES } {
             let index = self.state.index().next();
             let commit = self.raft.commit();
-            if index > commit || self.stopped || self.values.fetching.is_some() {
+            if index > commit || self.stopped || self.values.fetches.hold_up_log() {
                 break;
             }
             // Tapes of lower levels must replay as they were recorded.
@@ -102,7 +102,9 @@ impl Node {
 
         let FullApplied { released: mut applied, events, .. } =
             self.state.apply_full(&ApplyContext { index }, proposal);
-        self.state.values_mut().return_lent();
+        if self.state.values_mut().return_lent() {
+            self.plan_cover();
+        }
         if let Some(why) = missing_value(&applied.reply) {
             return self.stop_unread(why);
         }

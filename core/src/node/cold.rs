@@ -13,7 +13,8 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_proto::{
-    v1::{self as pb, client_reply::Body},
+    etcd::{TxnRequest, range_request::SortTarget, request_op::Request as Operation},
+    v1::{self as pb, client_reply::Body, client_request::Body as Request, keys_request::Call},
     v2,
 };
 
@@ -33,8 +34,37 @@ pub(super) enum Task {
     },
     /// Read the values that the next entry needs.
     Fetch(Vec<Needed>),
+    /// Read values that later entries may need, as far as they can be read.
+    Prefetch(Vec<Needed>),
     /// Find out whether the values that a change needs can be read, before it is proposed.
     Probe(Vec<Needed>, Box<Unproposed>),
+}
+
+impl Task {
+    /// Whether it reads so few values that it takes long only on a bad disk.
+    pub(super) fn is_small(&self) -> bool {
+        match self {
+            Self::Query { request, .. } => match &request.body {
+                Some(Request::Keys(pb::KeysRequest { call: Some(Call::Txn(txn)) })) => {
+                    !reads_whole_ranges(txn)
+                }
+                _ => true,
+            },
+            Self::Heartbeat { .. } | Self::Fetch(_) | Self::Prefetch(_) => true,
+            Self::Change { .. } | Self::Probe(..) => false,
+        }
+    }
+}
+
+/// Whether a transaction may need more values than its answer has room for.
+fn reads_whole_ranges(txn: &TxnRequest) -> bool {
+    let compares = |txn: &TxnRequest| txn.compare.iter().any(|compare| !compare.range_end.is_empty());
+    compares(txn)
+        || txn.has(&|operation| match operation {
+            Operation::RequestRange(range) => range.sort_target() == SortTarget::Value,
+            Operation::RequestTxn(nested) => compares(nested),
+            Operation::RequestPut(_) | Operation::RequestDeleteRange(_) => false,
+        })
 }
 
 /// A client's change that is not in the log yet.
@@ -66,6 +96,7 @@ pub(super) enum Outcome {
     Reply(Box<(pb::ClientReply, v2::ReplyTail)>),
     /// Values by their serials.
     Fetched(Result<Vec<(u64, Bytes)>, ValueError>),
+    Prefetched(Vec<(u64, Bytes)>),
     Probed(Result<Box<Unproposed>, ValueError>),
 }
 
@@ -73,13 +104,13 @@ impl ColdWork {
     /// Whether the node applies no entry until this is done. If it fails, the node stops.
     #[must_use]
     pub const fn holds_up_log(&self) -> bool {
-        matches!(self.task, Task::Fetch(_))
+        matches!(self.task, Task::Fetch(_) | Task::Prefetch(_))
     }
 
     /// Whether this must not wait behind the reads of clients: the log waits for it, or an executor's lease.
     #[must_use]
     pub const fn is_urgent(&self) -> bool {
-        matches!(self.task, Task::Fetch(_) | Task::Heartbeat { .. })
+        self.holds_up_log() || matches!(self.task, Task::Heartbeat { .. })
     }
 
     /// Whether an attempt takes so little time that the node's own thread may make it. The answer to a change is made by undoing
@@ -128,6 +159,13 @@ impl ColdWork {
                     .collect();
                 let is_complete = values.is_ok();
                 (Outcome::Fetched(values), is_complete)
+            }
+            Task::Prefetch(versions) => {
+                let read =
+                    |needed: &Needed| Some((needed.version.serial(), needed.read(state.values()).ok()?));
+                let values = Vec::from_iter(versions.iter().filter_map(read));
+                let is_complete = values.len() == versions.len() || reach == Reach::Disk;
+                (Outcome::Prefetched(values), is_complete)
             }
             Task::Probe(versions, change) => {
                 let read = versions.iter().try_for_each(|needed| needed.read(state.values()).map(drop));

@@ -4,7 +4,7 @@
 //! applies committed entries. [`snapshots`] decides when a snapshot is written and how much of the log is kept behind it.
 //! [`members`] follows changes of the membership. [`disk_space`] refuses requests for which the cluster lacks disk space.
 //! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
-//! [`values`] and [`cold`] keep the node from waiting for values that are in files. [`follower_reads`] lets a follower answer
+//! [`values`], [`cold`] and [`fetch`] keep the node from waiting for values that are in files. [`follower_reads`] lets a follower answer
 //! linearizable reads of keys. [`added`] takes the requests and messages of `quorate.v2`. [`forwarding`] sends requests on to
 //! the leader, and [`leading`] has what a leader does without being asked.
 
@@ -16,6 +16,7 @@ mod cold;
 mod compat;
 mod disk_space;
 mod diverged;
+mod fetch;
 mod follower_reads;
 mod forwarding;
 mod keys;
@@ -539,7 +540,7 @@ impl Node {
             Role::Follower | Role::PreCandidate | Role::Candidate => Reason::Election,
         };
 
-        let can_apply = self.raft.commit() > self.state.index() && self.values.fetching.is_none();
+        let can_apply = self.raft.commit() > self.state.index() && !self.values.fetches.hold_up_log();
         let apply = if can_apply { self.now.time } else { self.values.collect_at.unwrap_or(Time::FAR) };
         [
             (self.raft.next_deadline(), raft),

@@ -238,7 +238,7 @@ impl Node {
     pub(super) fn read_confirmed(&mut self, token: u64, index: Index) {
         let Some(read) = self.waiting.reads.remove(&token) else { return };
 
-        let is_held_up = (self.values.fetching.is_some() || self.has_backlog)
+        let is_held_up = (self.values.fetches.hold_up_log() || self.has_backlog)
             && self.lead.as_ref().is_some_and(LeaderState::is_active);
         let index = if is_held_up && read.question.renews_lease() { self.state.index() } else { index };
         self.waiting.confirmed.insert((index, token), read);

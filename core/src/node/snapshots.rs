@@ -1,6 +1,6 @@
 //! Decides when a snapshot is saved, and how far the log is compacted afterwards.
 
-use super::{Node, refuse::refusal};
+use super::{Node, fetch::Fetches, refuse::refusal};
 use crate::{
     contract::{LogPosition, Output, Snapshot},
     limits,
@@ -87,6 +87,7 @@ impl Node {
         self.unsaved_bytes = 0;
         self.saved_bytes = self.snapshot_bytes();
         self.values.collect_at = None;
+        self.values.replay_reads_files = false;
 
         let state =
             if self.saves_checkpoints() { self.state.seal() } else { self.state.reaching(Reach::Disk) };
@@ -191,7 +192,7 @@ impl Node {
             self.saved = at.index;
             self.unsaved_bytes = 0;
             self.saved_bytes = self.snapshot_bytes();
-            self.values.fetching = None;
+            self.values.fetches = Fetches::default();
             self.keep_off_disk();
             self.plan_collection();
 

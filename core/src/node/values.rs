@@ -4,6 +4,7 @@ use super::{
     Node, Refused,
     callers::Caller,
     cold::{ColdResult, ColdWork, Outcome, Task, Unproposed},
+    fetch::Fetches,
     refuse::{refusal, refused},
     waiting::{Requester, Waiting, WaitsFor},
 };
@@ -20,6 +21,9 @@ use core::time::Duration;
 use quorate_proto::v1::{self as pb, client_reply::Body};
 use std::collections::VecDeque;
 
+/// How soon a master without peers covers an entry with a checkpoint, if a start would have to read values for it.
+const COVER_PAUSE: Duration = Duration::from_secs(10);
+
 /// What a node knows of its values beyond the state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ValueBooks {
@@ -29,10 +33,11 @@ pub(super) struct ValueBooks {
     queued: VecDeque<ColdWork>,
     /// How many answers the driver has yet to bring, whether their clients still wait or not.
     answers: usize,
-    /// The token of the work that the next entry waits for.
-    pub(super) fetching: Option<u64>,
+    pub(super) fetches: Fetches,
     /// When a checkpoint is due that only frees space.
     pub(super) collect_at: Option<Time>,
+    /// A master without peers has applied an entry with values from files since it began its last checkpoint.
+    pub(super) replay_reads_files: bool,
 }
 
 fn disk_is_busy() -> Refused {
@@ -119,6 +124,21 @@ impl Node {
     pub(super) fn plan_collection(&mut self) {
         let is_wanted = self.state.value_files().is_some_and(|files| files.wants_checkpoint());
         self.values.collect_at = is_wanted.then(|| self.now.time + Duration::from_millis(COLLECT_PAUSE_MS));
+        if self.values.replay_reads_files {
+            self.plan_cover();
+        }
+    }
+
+    /// An entry has used values from files. Without peers, damage to one of them would stop each start until the next checkpoint.
+    pub(super) fn plan_cover(&mut self) {
+        if self.is_alone() {
+            self.values.replay_reads_files = true;
+            self.values.collect_at.get_or_insert(self.now.time + COVER_PAUSE);
+        }
+    }
+
+    fn is_alone(&self) -> bool {
+        self.raft.membership().members().nth(1).is_none()
     }
 
     /// Saves the planned checkpoint, or plans it again if a follower's snapshot is in the way.
@@ -169,9 +189,8 @@ impl Node {
         requester: Requester,
         change: Unproposed,
     ) -> Result<(), Refused> {
-        let is_alone = self.raft.membership().members().nth(1).is_none();
         let is_retry = || change.request.is_some_and(|request| self.state.has_answered(&request));
-        let probes = is_alone && self.values.checkpoint_bytes.is_some() && !is_retry();
+        let probes = self.is_alone() && self.values.checkpoint_bytes.is_some() && !is_retry();
 
         let probed = change.command.released().filter(|_| probes);
         let cold = probed.map(|command| self.state.cold_versions(command)).unwrap_or_default();
@@ -204,20 +223,7 @@ impl Node {
         true
     }
 
-    /// Whether this command must wait for values before it is applied. If so, they are asked for.
-    pub(super) fn fetches_for(&mut self, command: &Command) -> bool {
-        if self.values.checkpoint_bytes.is_none() {
-            return false;
-        }
-
-        let cold = self.state.cold_versions(command);
-        if !cold.is_empty() {
-            self.values.fetching = Some(self.hand_out(Task::Fetch(cold)));
-        }
-        self.values.fetching.is_some()
-    }
-
-    fn hand_out(&mut self, task: Task) -> u64 {
+    pub(super) fn hand_out(&mut self, task: Task) -> u64 {
         let token = self.waiting.token();
         self.values.queued.push_back(ColdWork { token, state: self.state.clone(), task });
         token
@@ -238,13 +244,8 @@ impl Node {
                     self.probed(requester, result);
                 }
             }
-            // A leader's snapshot has replaced the state that these values are of.
-            Outcome::Fetched(_) if self.values.fetching != Some(token) => {}
-            Outcome::Fetched(Ok(values)) => {
-                self.values.fetching = None;
-                self.state.values_mut().lend(values);
-            }
-            Outcome::Fetched(Err(error)) => self.stop_unread(&error.to_string()),
+            Outcome::Fetched(values) => self.fetched(token, values),
+            Outcome::Prefetched(values) => self.prefetched(token, values),
         }
     }
 

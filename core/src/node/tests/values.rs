@@ -77,7 +77,7 @@ fn puts_are_refused_while_a_checkpoint_is_far_behind_but_deletes_are_not() {
 fn a_session_is_renewed_while_the_log_waits_for_a_value() {
     let mut cluster = with_a_cold_key();
     let session = cluster.session(ALONE);
-    cluster.nodes.get_mut(&ALONE).unwrap().values.fetching = Some(0);
+    cluster.nodes.get_mut(&ALONE).unwrap().values.fetches.under_way.insert(0);
 
     assert_eq!(cluster.ask(ALONE, put("other")), None);
     assert_eq!(cluster.get(ALONE, false), None);

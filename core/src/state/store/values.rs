@@ -304,8 +304,9 @@ impl Values {
         Arc::make_mut(self.lent.get_or_insert_default()).extend(values);
     }
 
-    pub(crate) fn return_lent(&mut self) {
-        self.lent = None;
+    /// Returns whether any were lent.
+    pub(crate) fn return_lent(&mut self) -> bool {
+        self.lent.take().is_some()
     }
 
     pub(crate) const fn files(&self) -> Option<&Arc<dyn ValueFiles>> {

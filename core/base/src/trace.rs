@@ -185,6 +185,10 @@ impl TraceEvent {
 pub enum AddedEvent {
     /// An operator has ordered a subtask of a migration to leave something out.
     OrderGiven(Box<quorate_proto::v2::Order>),
+    /// The leader asks another master to lead, because a read of its value files does not return.
+    ReadsHang,
+    /// The same, because its checkpoint takes so long that it refuses puts.
+    CheckpointBehind,
 }
 
 /// Why a leader stopped leading.

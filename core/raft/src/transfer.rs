@@ -8,7 +8,7 @@
 use super::{Raft, Role, message::Message, progress::Progress};
 use crate::{
     mark::{self, CoverageMark},
-    trace::TraceEvent,
+    trace::{StepDown, TraceEvent},
     types::{NodeId, Time},
 };
 
@@ -93,6 +93,18 @@ impl Raft {
         self.trace(TraceEvent::TransferBegun { to });
         self.hand_over();
         Ok(to)
+    }
+
+    /// Lets another voter lead, because this leader cannot apply its log. Returns false if none answers.
+    #[doc(hidden)]
+    pub fn give_way(&mut self) -> bool {
+        // A transfer would wait until that entry is applied.
+        let is_stuck = self.leading.as_ref().is_some_and(|leading| leading.changes_until > self.applied);
+        if is_stuck && self.successor().is_some() {
+            self.become_follower(self.hard_state.term, None, StepDown::DiskStall);
+            return true;
+        }
+        self.transfer(None).is_ok()
     }
 
     /// The target of the current transfer.

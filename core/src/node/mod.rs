@@ -34,6 +34,7 @@ mod renewals;
 mod repeats;
 mod requests;
 mod sessions;
+mod slow_reads;
 mod snapshots;
 mod status;
 #[cfg(test)]
@@ -325,6 +326,7 @@ impl Node {
         {
             lead.extend_leases(late);
             lead.spare_keys(self.now.time, late);
+            self.values.open.excuse(late);
         }
     }
 
@@ -358,6 +360,7 @@ impl Node {
                 self.hello_due();
                 self.commit_news_due();
                 self.collection_due();
+                self.hand_over_for_reads();
             }
             Input::Peer(envelope) => self.peer(*envelope),
             Input::PeerConnected(peer) => {

@@ -30,7 +30,8 @@ impl Node {
         let known = self.state.alarms().filter(|alarm| alarm.kind() != pb::AlarmKind::Space);
         let diverged = diverged.chain(known.map(|alarm| alarm.message.clone()));
 
-        self.alarm.iter().cloned().chain(diverged).chain(identity).chain(refusals).chain(space).collect()
+        let disk = space.chain(self.alarm_for_reads());
+        self.alarm.iter().cloned().chain(diverged).chain(identity).chain(refusals).chain(disk).collect()
     }
 
     /// What the node knows of itself.

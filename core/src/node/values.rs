@@ -6,6 +6,7 @@ use super::{
     cold::{ColdResult, ColdWork, Outcome, Task, Unproposed},
     fetch::Fetches,
     refuse::{refusal, refused},
+    slow_reads::OpenReads,
     waiting::{Requester, Waiting, WaitsFor},
 };
 use crate::{
@@ -34,6 +35,7 @@ pub(super) struct ValueBooks {
     /// How many answers the driver has yet to bring, whether their clients still wait or not.
     answers: usize,
     pub(super) fetches: Fetches,
+    pub(super) open: OpenReads,
     /// When a checkpoint is due that only frees space.
     pub(super) collect_at: Option<Time>,
     /// A master without peers has applied an entry with values from files since it began its last checkpoint.
@@ -225,11 +227,14 @@ impl Node {
 
     pub(super) fn hand_out(&mut self, task: Task) -> u64 {
         let token = self.waiting.token();
+        self.values.open.begun(token, self.now.time);
         self.values.queued.push_back(ColdWork { token, state: self.state.clone(), task });
         token
     }
 
     fn cold_done(&mut self, ColdResult { token, outcome }: ColdResult) {
+        self.values.open.done(token, self.now.time);
+
         match outcome {
             Outcome::Reply(reply) => {
                 self.values.answers -= 1;

@@ -30,6 +30,8 @@ pub const VALUE_SCAN_BYTES: u32 = 256 * 1024;
 pub const COLD_READERS: usize = 16;
 /// How long a read of a damaged value waits for its repair: that of a client, and one that holds up the log.
 pub const REPAIR_WAIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// A master ends when its log has waited so long for one read, because the entries behind it fill its memory.
+pub(crate) const LOG_READ_HANG: Duration = Duration::from_secs(60);
 /// The shortest and the longest pause before a damaged value is asked for, or read, again.
 pub const REPAIR_RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// The keys and values of one call for lost values, in bytes. A larger value is asked for alone.

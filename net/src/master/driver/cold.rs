@@ -3,11 +3,12 @@
 use crate::{
     master::lanes::{Lanes, Work},
     shared::{
-        limits::{COLD_READERS, REPAIR_RETRY, REPAIR_WAIT},
+        limits::{COLD_READERS, LOG_READ_HANG, REPAIR_RETRY, REPAIR_WAIT},
         rt::{self, Instant, Semaphore},
     },
 };
 use quorate_core::{
+    Input,
     node::{ColdResult, ColdWork},
     state::Reach,
 };
@@ -37,9 +38,21 @@ impl ColdReaders {
         let lanes = self.lanes.clone();
         let threads = Arc::clone(&self.threads);
         rt::spawn(async move {
-            if let Some(result) = read(work, &threads, &lanes).await {
-                lanes.urgent(Work::Cold(result)).await;
-            }
+            let holds_up_log = work.holds_up_log();
+            let read = read(work, &threads, &lanes);
+            let read = if holds_up_log { rt::timeout(LOG_READ_HANG, read).await } else { Some(read.await) };
+
+            let news = match read {
+                Some(Some(result)) => Work::Cold(result),
+                Some(None) => return,
+                None => {
+                    let message = format!(
+                        "an entry cannot be applied: a read of a value file has not returned for {LOG_READ_HANG:?}"
+                    );
+                    Work::Input(Input::WriteFailed { message })
+                }
+            };
+            lanes.urgent(news).await;
         });
         None
     }

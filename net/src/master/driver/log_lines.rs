@@ -64,6 +64,10 @@ pub(super) fn write_added(node: NodeId, event: &AddedEvent) {
         // Its statements may hold the data of rows, so they are only counted.
         let statements = order.replace.len();
         info!(%node, source = order.source, task = order.task, at = order.at, to = order.to, statements, "a subtask has an order to skip");
+    } else if *event == AddedEvent::ReadsHang {
+        warn!(%node, "a read of a value file does not return, so another master is asked to lead: look at the disk");
+    } else if *event == AddedEvent::CheckpointBehind {
+        warn!(%node, "a checkpoint is far behind, so another master is asked to lead: look at the disk");
     } else {
         error!(%node, "an event has no line for the log: this is a bug");
     }

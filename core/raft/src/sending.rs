@@ -111,6 +111,20 @@ impl Raft {
             .min()
     }
 
+    /// The last entry that all silent followers hold, of those that could go on from this log if they came back now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held_by_absent(&self) -> Option<Index> {
+        let start = self.log.start().index;
+        let absent =
+            self.leading.as_ref()?.progress.values().filter(|progress| !self.answers(Some(progress)));
+
+        // Of a follower that left before this term, it is only known that it holds nothing from `next` on.
+        let near = absent
+            .filter(|progress| progress.next > start && !matches!(progress.mode, Mode::Snapshot { .. }));
+        near.map(|progress| progress.matched.max(start)).min()
+    }
+
     /// Whether a responsive follower is being sent a snapshot that is not the newest: one more new snapshot would delete it.
     #[must_use]
     pub fn sends_older_snapshot(&self) -> bool {

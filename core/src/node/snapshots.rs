@@ -126,14 +126,14 @@ impl Node {
         let first = self.raft.first_index();
         // Followers that have answered since the snapshot was saved count as well.
         if core::mem::take(&mut self.trims)
-            && let Some(held) = self.raft.held_by_all()
+            && let Some(held) = self.held_by_followers()
         {
             self.compact_through = self.compact_through.max(held.min(self.compactable_through));
         }
 
         let mut through = self.compact_through;
         if first <= self.compactable_through {
-            let lacked = self.raft.held_by_all().is_some_and(|held| held < self.compactable_through);
+            let lacked = self.held_by_followers().is_some_and(|held| held < self.compactable_through);
             let held = self.may_hold();
             mark::hit_if(lacked && !held, CoverageMark::LogOverBound);
             if lacked && held {
@@ -146,6 +146,16 @@ impl Node {
         if first <= through {
             self.compact_in_pieces(through);
         }
+    }
+
+    /// The last entry that all followers hold for which the log is kept. One that is away counts while the log is less to send
+    /// than the state, which it would need room for beside its own.
+    fn held_by_followers(&self) -> Option<Index> {
+        let is_short = self.raft.log_bytes() <= self.config.log_bytes.held.min(self.state.bytes());
+        let waits = is_short && self.saves_checkpoints() && self.state.alarms().next().is_none();
+
+        let absent = self.raft.held_by_absent().filter(|_| waits);
+        self.raft.held_by_all().into_iter().chain(absent).min()
     }
 
     /// Compacts in pieces, because dropping very many entries at once takes long.

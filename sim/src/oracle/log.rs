@@ -95,7 +95,9 @@ impl Logs {
             // Entries that are not durable on its own disk are kept until they are.
             let holds = raft.first_index() > released.min(raft.durable_index())
                 || raft.first_index().0 >= first_before.0 + piece
-                || (bytes <= held && lacked(raft, now, plan).is_some_and(|has| has < released));
+                || (bytes <= held && lacked(raft, now, plan).is_some_and(|has| has < released))
+                || (bytes <= plan.log.held_bytes.min(node.state().bytes())
+                    && spares_a_snapshot(node, released));
             ledger.hold(Rule::LogReleased, holds, || {
                 format!(
                     "node {} has a snapshot of {}, and keeps its log from {} on; {} is durable",
@@ -207,6 +209,14 @@ pub(crate) fn is_bounded_behind(
     ledger.hold(Rule::LogBounded, held || bytes <= most, || {
         format!("node {id} keeps {bytes} bytes of its log; its snapshots leave at most {most}")
     });
+}
+
+/// Whether a leader has a follower, even a silent one, that can go on from the log only if these entries stay.
+fn spares_a_snapshot(node: &Node, released: Index) -> bool {
+    let raft = node.raft();
+    let mut followers = raft.membership().members().filter_map(|member| raft.progress(member));
+    let has_level = node.state().feature_level() >= quorate_core::level::VALUE_FILES_LEVEL;
+    has_level && followers.any(|progress| progress.matched < released && progress.next >= raft.first_index())
 }
 
 /// The index that all followers have that may still answer. `None`: there are none.

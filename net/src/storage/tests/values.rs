@@ -401,9 +401,19 @@ fn damage_to_any_byte_of_a_value_file_is_found_and_never_read_as_a_value() {
             assert_eq!(scrub(&store), [name.as_str()]);
             assert!(matches!(store.check(at), Err(StorageError::Damaged { file, .. }) if file == name));
 
-            if let Ok(Some(state)) = store.load(at) {
-                assert!(state.key_versions().any(|version| version.is_err()), "bit {bit}");
+            // No single bit keeps a master from starting.
+            let state = store.load(at).unwrap().unwrap();
+            let index = master
+                .disk
+                .read(&name, 0, bytes as usize)
+                .unwrap()
+                .windows(8)
+                .position(|it| it == b"QRATVALS");
+            if state.key_versions().any(|version| version.is_err()) {
+                assert!(bit / 8 < index.unwrap() as u64, "bit {bit} is in no block");
                 assert!(state.try_encode_in(CHUNK_BYTES).last().unwrap().is_err());
+            } else {
+                assert_eq!(State::decode(state.encode()).unwrap().hash(), state.hash(), "bit {bit}");
             }
             master.disk.flip_bit(&name, bit);
         }

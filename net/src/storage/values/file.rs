@@ -4,6 +4,7 @@
 //! |---|---|
 //! | block | for each value: its serial less the block's first, its length, its bytes. Then a CRC-32C that also covers the directory, the file's number and the block's offset |
 //! | index | `QRATVALS`, the number of blocks, the first serial and the length of each; then each version's length and [bytes](KeyVersion::as_bytes) |
+//! | copy | the index once more, because no start is possible without it. Version 0.3.0 neither writes nor reads this |
 //!
 //! Versions are in the order of their serials. An empty value is in no block. The place and the checksum of the index are in
 //! each manifest that lists the file.
@@ -44,6 +45,8 @@ pub(super) struct Summary {
     pub(super) index_bytes: u32,
     #[prost(fixed32, tag = "7")]
     pub(super) index_checksum: u32,
+    #[prost(bool, tag = "8")]
+    pub(super) has_index_copy: bool,
 }
 
 /// The checksum of a block or an index at this place.
@@ -122,7 +125,8 @@ impl ValueFile {
 
     /// The size of the file.
     pub(super) fn bytes(&self) -> u64 {
-        u64::from(self.summary.index_offset) + u64::from(self.summary.index_bytes)
+        let copies = 1 + u64::from(self.summary.has_index_copy);
+        u64::from(self.summary.index_offset) + copies * u64::from(self.summary.index_bytes)
     }
 
     /// Notes damage, so that the file is repaired, and returns the error for it.
@@ -152,13 +156,29 @@ impl ValueFile {
         }
     }
 
+    /// The checked bytes of the index, or of its copy.
+    fn index_at(&self, offset: u32) -> Result<Bytes, StorageError> {
+        let Summary { number, index_offset, index_bytes, index_checksum, .. } = self.summary;
+        let bytes = self.read_exactly(&(offset..offset.saturating_add(index_bytes)))?;
+        if checksum(self.directory.storage, number, index_offset, &bytes) != index_checksum {
+            return Err(self.damaged(offset, "the checksum of its index is wrong"));
+        }
+        Ok(bytes)
+    }
+
+    fn copy_offset(&self) -> Option<u32> {
+        self.summary
+            .has_index_copy
+            .then(|| self.summary.index_offset.saturating_add(self.summary.index_bytes))
+    }
+
     /// Reads the index, and returns all versions, the freed ones too.
     pub(super) fn read_index(&self) -> Result<Vec<KeyVersion>, StorageError> {
-        let Summary { number, index_offset, index_bytes, index_checksum, .. } = self.summary;
-        let bytes = self.read_exactly(&(index_offset..index_offset.saturating_add(index_bytes)))?;
-        if checksum(self.directory.storage, number, index_offset, &bytes) != index_checksum {
-            return Err(self.damaged(index_offset, "the checksum of its index is wrong"));
-        }
+        let index_offset = self.summary.index_offset;
+        let bytes = match (self.index_at(index_offset), self.copy_offset()) {
+            (Err(StorageError::Damaged { .. }), Some(copy)) => self.index_at(copy)?,
+            (first, _) => first?,
+        };
 
         let (blocks, versions) =
             decode_index(&bytes).ok_or_else(|| self.damaged(index_offset, "its index does not decode"))?;
@@ -289,7 +309,11 @@ impl FileCheck {
         let file = &self.scanner.file;
         let Some(place) = self.next else {
             file.directory.disk.forget_read(&file.name());
+            for offset in [file.summary.index_offset].into_iter().chain(file.copy_offset()) {
+                file.index_at(offset)?;
+            }
             file.read_index()?;
+
             self.next = Some(0);
             return Ok(Some(file.summary.index_bytes.into()));
         };

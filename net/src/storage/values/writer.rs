@@ -160,8 +160,11 @@ impl Unfinished {
 
         let index = &self.unwritten[before..];
         let index_checksum = checksum(self.directory.storage, self.summary.number, index_offset, index);
+        let index_bytes = self.end() - index_offset;
         let summary =
-            Summary { index_offset, index_bytes: self.end() - index_offset, index_checksum, ..self.summary };
+            Summary { index_offset, index_bytes, index_checksum, has_index_copy: true, ..self.summary };
+        self.unwritten.extend_from_within(before..);
+
         self.flush()?;
         self.sync()?;
         self.directory.disk.close(&file_name(summary.number));

@@ -87,6 +87,8 @@ pub enum AddedCommand {
     EndLogin(v2::EndLoginRequest),
     /// Puts of etcd's API, each with a revision of its own.
     PutBatch(v2::PutBatch),
+    /// Frees some changes of keys up to the compacted revision, including its own.
+    FreeCompacted,
 }
 
 impl AddedCommand {
@@ -117,6 +119,7 @@ impl AddedCommand {
             Some(Body::ReplaceSegments(it)) => Self::catalog(places::replace(it)?),
             Some(Body::DeleteSegment(it)) => Self::catalog(*it),
             Some(Body::ForgetGarbage(it)) => Self::catalog(places::forget_garbage(it)?),
+            Some(Body::FreeCompacted(_)) => Self::FreeCompacted,
             Some(Body::NoteBackup(_)) => Self::NoteBackup,
             Some(Body::EndLogin(it)) => Self::EndLogin(it.clone()),
             Some(Body::PutBatch(it)) => keys::check_batch(it).map(|()| Self::PutBatch(it.clone()))?,
@@ -208,7 +211,7 @@ impl AddedCommand {
                 Profile { level: V2_LEVEL, sender, grows: matches!(request.body, Some(Body::Load(_))) }
             }
             Self::PutBatch(_) => Profile { level: V2_LEVEL, sender: Sender::Client, grows: true },
-            Self::NoteBackup | Self::EndLogin(_) => {
+            Self::NoteBackup | Self::EndLogin(_) | Self::FreeCompacted => {
                 Profile { level: V2_LEVEL, sender: Sender::Client, grows: false }
             }
             Self::KnowExecutor { .. }

@@ -70,6 +70,24 @@ impl Node {
         });
     }
 
+    /// Like [`feed`](Self::feed): the disk had no room for the checkpoint at this position. The node asks for one of its present
+    /// state instead, of which more may be deleted.
+    pub fn feed_unsaved(&mut self, now: Now, at: LogPosition) {
+        self.feed_with(now, |node| {
+            if node.saving.take_if(|saving| *saving == at).is_some() {
+                // These bytes still wait in memory.
+                let unsaved_bytes = node.unsaved_bytes;
+                node.save();
+                node.unsaved_bytes = unsaved_bytes;
+            }
+        });
+    }
+
+    /// Like [`feed`](Self::feed): the files have work for a checkpoint. The next step begins one, unless one is under way.
+    pub fn feed_checkpoint_wanted(&mut self, now: Now) {
+        self.feed_with(now, |node| node.values.collect_at = Some(node.now.time));
+    }
+
     /// Whether snapshots are checkpoints now.
     pub(super) const fn saves_checkpoints(&self) -> bool {
         self.values.checkpoint_bytes.is_some() && self.state.feature_level() >= VALUE_FILES_LEVEL
@@ -109,12 +127,15 @@ impl Node {
         if self.saves_checkpoints() { self.state.checkpoint_bytes() } else { self.state.bytes() }
     }
 
-    /// Refuses a change that takes room while the disk is far behind with a checkpoint, because its values would stay in memory.
-    /// The first checkpoint is exempt: it writes all values.
-    pub(super) fn check_unstored(&self, command: &FullCommand) -> Result<(), Refused> {
+    /// The first checkpoint is never behind: it writes all values.
+    pub(super) const fn is_checkpoint_behind(&self) -> bool {
         let is_behind = self.unsaved_bytes > UNSTORED_BYTES && self.saving.is_some();
-        if is_behind && self.saves_checkpoints() && self.state.value_files().is_some() && command.takes_room()
-        {
+        is_behind && self.saves_checkpoints() && self.state.value_files().is_some()
+    }
+
+    /// Refuses a change that takes room while the disk is far behind with a checkpoint, because its values would stay in memory.
+    pub(super) fn check_unstored(&self, command: &FullCommand) -> Result<(), Refused> {
+        if self.is_checkpoint_behind() && command.takes_room() {
             let message =
                 format!("more than {UNSTORED_BYTES} bytes wait for this master's disk; try again later");
             return Err(Refused::busy(message));
@@ -227,7 +248,9 @@ impl Node {
 
     pub(super) fn hand_out(&mut self, task: Task) -> u64 {
         let token = self.waiting.token();
-        self.values.open.begun(token, self.now.time);
+        if task.is_small() {
+            self.values.open.begun(token, self.now.time);
+        }
         self.values.queued.push_back(ColdWork { token, state: self.state.clone(), task });
         token
     }

@@ -22,4 +22,5 @@ pub(super) const KINDS: &[Kind] = &[
         });
         message!(v2::PutBatch { puts: puts.collect() }).into()
     }),
+    ("free-compacted", |_, _| v2::FreeCompactedRequest::default().into()),
 ];

@@ -53,6 +53,10 @@ pub(crate) enum Work {
     Cold(ColdResult),
     /// The checkpoint at this position has stored these values.
     Stored(LogPosition, StoredValues),
+    /// The disk had no room for the checkpoint at this position.
+    Unsaved(LogPosition),
+    /// The value files have work for a checkpoint.
+    CheckpointWanted,
     /// A request for a copy of the state.
     Snapshot(oneshot::Sender<Result<Snapshot, pb::Refusal>>),
 }

@@ -1,10 +1,13 @@
 //! What the driver publishes after each turn, for services that read beside its loop.
 
 use super::messages::Asked;
-use crate::shared::{
-    limits::{MIGRATION_GAUGES_PERIOD, TICK_GAUGES_PERIOD},
-    progress,
-    rt::{Instant, Notify, lock, watch},
+use crate::{
+    shared::{
+        limits::{MIGRATION_GAUGES_PERIOD, TICK_GAUGES_PERIOD},
+        progress,
+        rt::{Instant, Notify, lock, watch},
+    },
+    storage::values::Directory,
 };
 use quorate_core::{
     Node,
@@ -15,7 +18,7 @@ use quorate_core::{
 use quorate_proto::{v1 as pb, v2};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock, Weak},
 };
 
 /// The facts about the node that change rarely.
@@ -178,10 +181,16 @@ pub(crate) struct View {
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) watching: Mutex<Watching>,
     /// Set if this master runs in the place of an etcd, and so gives no right that etcd refuses.
-    pub(crate) is_as_etcd: std::sync::OnceLock<()>,
+    pub(crate) is_as_etcd: OnceLock<()>,
+    /// Set if the node saves checkpoints. Weak, so that no handle keeps the data directory open.
+    pub(crate) value_directory: OnceLock<Weak<Directory>>,
 }
 
 impl View {
+    pub(crate) fn values(&self) -> Option<Arc<Directory>> {
+        self.value_directory.get()?.upgrade()
+    }
+
     /// Refuses what the core allows and etcd does not: that users set their own passwords.
     pub(crate) fn permit_as_etcd(
         &self,

@@ -38,6 +38,10 @@ pub const REPAIR_RETRY: (Duration, Duration) = (Duration::from_millis(50), Durat
 pub const REPAIR_BATCH_BYTES: usize = 1024 * 1024;
 /// How long such a call may take.
 pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a defragmentation asks for its next checkpoint.
+pub(crate) const PURGE_POLL: Duration = Duration::from_millis(100);
+/// How long it waits for disk space, or for the repair of a file.
+pub(crate) const PURGE_STUCK: Duration = Duration::from_secs(4);
 /// How often value files that only a state in memory still reads from are checked for removal.
 pub const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 /// Writing the node's own state is stretched to this multiple of its time, to leave processor and disk to others.

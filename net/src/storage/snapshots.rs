@@ -149,6 +149,10 @@ impl SnapshotStore {
         self.keeps_values.then_some(self.values.memory)
     }
 
+    pub(crate) const fn value_directory(&self) -> &Arc<values::Directory> {
+        &self.values
+    }
+
     /// Resolves when a value file was found to be damaged since the last call.
     pub(crate) async fn value_file_damaged(&self) {
         self.values.damaged.notified().await;

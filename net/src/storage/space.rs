@@ -1,6 +1,6 @@
 //! Checks whether a data directory has enough disk space left.
 
-use super::{disk::Disk, error::DiskError, recycle::is_spare};
+use super::{disk::Disk, error::DiskError, recycle::is_spare, values::purge::BALLAST};
 use quorate_core::limits::WAL_SEGMENT_BYTES;
 
 /// The default for the space that must stay free on the file system, in bytes: it lets the log grow until an operator reacts.
@@ -45,8 +45,8 @@ impl SpaceLimits {
 /// The bytes that count against the quota.
 pub(crate) fn used_bytes(disk: &dyn Disk) -> Result<u64, DiskError> {
     let mut used = 0;
-    // Spare files do not count: the log will reuse them instead of new space.
-    for name in disk.list()?.iter().filter(|name| !is_spare(name)) {
+    // Spare files do not count: the log will reuse them instead of new space. Nor does the ballast, which is free space.
+    for name in disk.list()?.iter().filter(|name| !is_spare(name) && *name != BALLAST) {
         used += match disk.size(name) {
             Ok(size) => size,
             // It was removed after the directory was listed.

@@ -43,6 +43,7 @@ added! {
     EndLogin(EndLoginRequest),
     GetVersion(GetVersionRequest),
     PutBatch(PutBatch),
+    FreeCompacted(FreeCompactedRequest),
 }
 
 impl AddedRequest {
@@ -127,6 +128,7 @@ impl AddedRequest {
                 | Body::NoteBackup(_)
                 | Body::EndLogin(_)
                 | Body::PutBatch(_)
+                | Body::FreeCompacted(_)
                 | Body::GetVersion(_),
             ) => None,
             // Every master refuses the empty request.

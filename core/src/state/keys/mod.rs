@@ -112,8 +112,15 @@ impl Feature for Tables {
         txn: &mut ApplyTxn<'_>,
         command: Box<AddedCommand>,
     ) -> Handled<Box<AddedCommand>> {
-        let AddedCommand::PutBatch(puts) = &*command else { return Handled::Passed(command) };
-        Handled::Answered(batch::apply(&mut txn.with(self), puts))
+        match &*command {
+            AddedCommand::PutBatch(puts) => Handled::Answered(batch::apply(&mut txn.with(self), puts)),
+            AddedCommand::FreeCompacted => {
+                txn.user_keys_mut().free_compacted(piece(FREED_CHANGES));
+                let revision = txn.user_keys().revision().signed();
+                Handled::Answered(Ok(Reply::Keys(pb::KeysReply { revision, ..Default::default() })))
+            }
+            _ => Handled::Passed(command),
+        }
     }
 
     fn authorize_added_command(
@@ -122,8 +129,11 @@ impl Feature for Tables {
         rights: &Rights<'_>,
         command: &AddedCommand,
     ) -> Option<Verdict> {
-        let AddedCommand::PutBatch(puts) = command else { return None };
-        Some(batch::authorize(view.user_keys, rights, puts))
+        match command {
+            AddedCommand::PutBatch(puts) => Some(batch::authorize(view.user_keys, rights, puts)),
+            AddedCommand::FreeCompacted => Some(rights.root()),
+            _ => None,
+        }
     }
 
     fn audit_added(&self, command: &AddedCommand) -> Option<String> {

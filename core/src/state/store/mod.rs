@@ -316,6 +316,14 @@ impl Store {
         }
     }
 
+    /// Frees at most `most` changes up to the compacted revision, including its own. It can still be read, but no longer watched.
+    pub(crate) fn free_compacted(&mut self, most: usize) {
+        let later = self.history.since(self.history.compacted.next()).len();
+        for _ in 0..most.min(self.history.len() - later) {
+            self.free_oldest();
+        }
+    }
+
     /// Makes the oldest change a part of the base. Returns false if there is none.
     fn free_oldest(&mut self) -> bool {
         let Some(Change { version, previous, .. }) = self.history.pop_oldest() else { return false };

@@ -243,6 +243,9 @@ impl Driver {
             }
             Work::Cold(result) => self.feed_values(|node, now| node.feed_cold(now, result)),
             Work::Stored(at, stored) => self.feed_values(|node, now| node.feed_stored(now, at, stored)),
+            Work::Unsaved(at) => self.feed_values(|node, now| node.feed_unsaved(now, at)),
+            Work::CheckpointWanted if self.tape.is_some() => {}
+            Work::CheckpointWanted => self.feed_values(Node::feed_checkpoint_wanted),
             // Takes constant time: the copy shares its data with the state.
             Work::Snapshot(reply) => drop(reply.send(self.node.snapshot())),
         }

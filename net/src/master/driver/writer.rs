@@ -174,6 +174,10 @@ pub(crate) async fn save_states(
             Ok(false) => {
                 // The node saves one state at a time, so the queue can only yield the driver's end here.
                 next = timeout(retry, queue.recv()).await.unwrap_or(Some(snapshot));
+                if next.take_if(|it| it.state.checkpoint().is_some()).is_some() {
+                    lanes.urgent(lanes::Work::Unsaved(at)).await;
+                    next = queue.recv().await;
+                }
                 continue;
             }
             Err(message) => failed(message),

@@ -167,6 +167,7 @@ pub struct RunningNode {
     /// For single calls to peers.
     peer_channels: Arc<Channels>,
     takeover: TakeoverService,
+    saves_checkpoints: bool,
     metastore: Option<crate::master::metastore::Metastore>,
 }
 
@@ -319,6 +320,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         peer_routes,
         peer_channels,
         takeover,
+        saves_checkpoints: checkpoint_bytes.is_some(),
         metastore: None,
     })
 }
@@ -354,6 +356,9 @@ impl RunningNode {
         snapshots: SnapshotStore,
         scrub: ScrubOptions,
     ) -> Result<(), ServerError> {
+        if self.saves_checkpoints {
+            self.handle.view().value_directory.get_or_init(|| Arc::downgrade(snapshots.value_directory()));
+        }
         if let Some(found) = self.divergence.take() {
             self.spawn("noting a divergence", diverged::remember(Arc::clone(&disk), found));
         }

@@ -30,6 +30,13 @@ pub(super) async fn watch(disk: Arc<dyn Disk>, limits: SpaceLimits, node: NodeHa
                     quota: limits.quota.unwrap_or(0),
                 });
             }
+
+            let value_bytes = rt::lock(&view.gauges).state.bytes;
+            if let Some(Err(error)) =
+                view.values().map(|values| values.keep_ballast(value_bytes, limits.reserve))
+            {
+                tracing::debug!(%error, "no disk space is set aside for a defragmentation");
+            }
             limits.shortage(&*disk)
         };
 

@@ -41,9 +41,21 @@ impl SnapshotStore {
     ) -> Result<bool, StorageError> {
         let _one = lock(&self.saving);
 
+        let purges = self.values.begin_round(at.index)?;
+        if purges {
+            self.sweep()?;
+        }
+
         let aside = format!("{}{SAVED}", file_name(at));
         let saved = self.write_checkpoint(at, &aside, checkpoint, chunk_bytes, wanted);
+        let saved = saved.inspect_err(|error| self.values.fail_round(error.to_string()));
         let Some(stored) = self.give_room(saved, &aside)? else { return Ok(false) };
+
+        if purges {
+            self.remove_older(at)?;
+            self.values.end_round(&self.value_files(at)?)?;
+            self.sweep()?;
+        }
         self.inner().stored = Some(stored);
         Ok(true)
     }
@@ -125,7 +137,7 @@ impl SnapshotStore {
     pub fn sweep(&self) -> Result<bool, StorageError> {
         let _publishing = lock(&self.publishing);
         if !self.values.has_files()? {
-            return Ok(false);
+            return Ok(self.values.sweep(&BTreeSet::new())?);
         }
 
         let mut listed = BTreeSet::new();

@@ -6,7 +6,7 @@
 
 use super::{directory::Directory, set::Listed, writer::Writer};
 use crate::storage::error::StorageError;
-use quorate_core::state::State;
+use quorate_core::state::{Checkpoint, State};
 use std::{ops::Range, sync::Arc};
 
 /// A file that keeps less than 1/N of a full one is small. This is N.
@@ -17,7 +17,9 @@ const SMALL_RUN: usize = 4;
 /// Whether a file is worth a rewrite by itself.
 pub(super) fn is_due(listed: &Listed) -> bool {
     !listed.needs_repair()
-        && (listed.kept_bytes <= listed.file.summary.snapshot_bytes / 2 || listed.is_repaired())
+        && (listed.awaits_purge()
+            || listed.kept_bytes <= listed.file.summary.snapshot_bytes / 2
+            || listed.is_repaired())
 }
 
 /// The first files from `from` on that are to be merged into new ones. Together they keep about one full file at most.
@@ -44,31 +46,47 @@ fn next_run(files: &[Listed], from: usize, file_bytes: u64) -> Option<Range<usiz
     None
 }
 
+/// About how much room must be left for the snapshot file of a checkpoint.
+pub(super) fn manifest_bytes(checkpoint: Checkpoint<'_>, files: &[Listed]) -> u64 {
+    const LISTED_BYTES: u64 = 48;
+    checkpoint.own_bytes() * 9 / 8 + LISTED_BYTES * files.len() as u64
+}
+
 /// Rewrites files of this state until about `bytes` are copied. A file that is damaged, or for whose copy there is no room, stays.
 pub(super) fn collect(
     directory: &Arc<Directory>,
-    state: &State,
+    checkpoint: Checkpoint<'_>,
     files: &mut Vec<Listed>,
     mut bytes: u64,
 ) -> Result<(), StorageError> {
+    let manifest_bytes = manifest_bytes(checkpoint, files);
     let mut from = 0;
     while bytes > 0
-        && let Some(run) = next_run(files, from, directory.memory.file_bytes())
+        && let Some(mut run) = next_run(files, from, directory.memory.file_bytes())
     {
-        let copied: u64 = files[run.clone()].iter().map(|listed| listed.kept_bytes).sum();
-        bytes = bytes.saturating_sub(copied);
-        // The log and the checkpoint itself need room too.
-        if directory.disk.space()?.is_some_and(|space| space.free / 2 < copied) {
-            break;
+        let lacks_room = |files: &[Listed]| {
+            directory.lacks_room(manifest_bytes + files.iter().map(Listed::rewritten_bytes).sum::<u64>())
+        };
+        if lacks_room(&files[run.clone()])?.is_some() {
+            // A single file may fit, and make room for the others.
+            run.end = run.start + 1;
+            if !is_due(&files[run.start]) || lacks_room(&files[run.clone()])?.is_some() {
+                from = run.end;
+                continue;
+            }
         }
 
-        match rewrite(directory, state, &files[run.clone()]) {
+        bytes = bytes.saturating_sub(files[run.clone()].iter().map(|listed| listed.kept_bytes).sum());
+        match rewrite(directory, checkpoint.state(), &files[run.clone()]) {
             Ok(new) => {
                 from = run.start + new.len();
                 files.splice(run, new);
             }
             Err(StorageError::Damaged { .. }) => from = run.end,
-            Err(error) if error.may_pass() => break,
+            Err(error) if error.may_pass() => {
+                directory.fail_round(error.to_string());
+                break;
+            }
             Err(error) => return Err(error),
         }
     }

@@ -1,6 +1,6 @@
 //! What the value files of one data directory share: their numbers, a cache of their blocks, and who still reads each.
 
-use super::{ValueMemory, file_name, parse_file_name};
+use super::{ValueMemory, file_name, parse_file_name, purge::Purge};
 use crate::{
     shared::rt::{Notify, lock},
     storage::{
@@ -74,6 +74,7 @@ pub(crate) struct Directory {
     pub(crate) memory: ValueMemory,
     files: Mutex<Files>,
     cache: Mutex<Cache>,
+    pub(super) purge: Mutex<Purge>,
     /// Notified when a file is found to be damaged.
     pub(crate) damaged: Notify,
 }
@@ -87,7 +88,15 @@ impl fmt::Debug for Directory {
 impl Directory {
     pub(crate) fn new(disk: Arc<dyn Disk>, storage: StorageId, memory: ValueMemory) -> Arc<Self> {
         let cache = Mutex::new(Cache { blocks: LruCache::unbounded(), bytes: 0 });
-        Arc::new(Self { disk, storage, memory, files: Mutex::default(), cache, damaged: Notify::new() })
+        Arc::new(Self {
+            disk,
+            storage,
+            memory,
+            files: Mutex::default(),
+            cache,
+            purge: Mutex::default(),
+            damaged: Notify::new(),
+        })
     }
 
     /// The numbers of all value files on the disk.
@@ -97,6 +106,17 @@ impl Directory {
 
     pub(crate) fn has_files(&self) -> Result<bool, DiskError> {
         Ok(!self.list()?.is_empty())
+    }
+
+    pub(super) fn highest_number(&self) -> u64 {
+        lock(&self.files).highest
+    }
+
+    /// Says what is lacking, if the disk has no room for new files of so many bytes. The log and a manifest need some too.
+    pub(crate) fn lacks_room(&self, bytes: u64) -> Result<Option<String>, DiskError> {
+        let needed = bytes.saturating_add(bytes.min(self.memory.file_bytes() / 8));
+        let short = self.disk.space()?.filter(|space| space.free < needed);
+        Ok(short.map(|space| format!("needs {needed} bytes of disk space, and {} are free", space.free)))
     }
 
     /// Keeps a file from being removed. All who use a file share what is known of it.
@@ -130,6 +150,8 @@ impl Directory {
     /// Removes the files that are neither `listed` nor open. Returns whether an open one is not listed, and so is to be removed
     /// later. No checkpoint may appear meanwhile.
     pub(crate) fn sweep(&self, listed: &BTreeSet<u64>) -> Result<bool, DiskError> {
+        let stage = self.purge().stage;
+
         // A file is open before it is created, so one that is being written is never in this list without being open.
         let mut unlisted = self.list()?;
         unlisted.retain(|number| !listed.contains(number));
@@ -143,6 +165,7 @@ impl Directory {
         for number in unused {
             remove_if_there(&*self.disk, &file_name(number))?;
         }
+        self.swept(stage, &open);
         Ok(!open.is_empty())
     }
 

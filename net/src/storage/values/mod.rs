@@ -10,6 +10,7 @@
 //! | `file`, `writer` | the format of one value file |
 //! | `set` | the files of one state, from which its values are read |
 //! | `collect` | rewrites files that are mostly garbage, small, or repaired |
+//! | `purge` | has all files with garbage rewritten, for a defragmentation |
 //! | `save` | writes the value files of a checkpoint, or of a snapshot that is being read |
 //! | `manifest` | the snapshot file of a checkpoint, and the state that is read from it |
 //! | `stream` | a checkpoint as the bytes of a whole snapshot, for a peer |
@@ -23,12 +24,13 @@ mod directory;
 mod file;
 mod in_place;
 mod manifest;
+pub(crate) mod purge;
 mod save;
 mod set;
 mod stream;
 mod writer;
 
-pub(super) use directory::Directory;
+pub(crate) use directory::Directory;
 pub(super) use file::FileCheck;
 pub(super) use in_place::{ReadAt, decode_in_place};
 pub(super) use manifest::{CheckpointFile, is_checkpoint};

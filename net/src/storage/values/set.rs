@@ -35,6 +35,11 @@ impl Listed {
         self.file.bytes()
     }
 
+    /// About how large the file would be without its garbage.
+    pub(crate) fn rewritten_bytes(&self) -> u64 {
+        self.bytes().saturating_mul(self.kept_bytes) / self.file.summary.snapshot_bytes.max(1)
+    }
+
     pub(crate) const fn serials(&self) -> Range<u64> {
         self.file.summary.first..self.file.summary.last.saturating_add(1)
     }

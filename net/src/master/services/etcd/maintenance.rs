@@ -17,9 +17,9 @@ use quorate_core::{
 };
 use quorate_proto::{
     etcd::{
-        AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
-        HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
-        SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, alarm_request::AlarmAction,
+        AlarmMember, AlarmRequest, AlarmResponse, AlarmType, HashKvRequest, HashKvResponse, HashRequest,
+        HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse,
+        StatusRequest, StatusResponse, alarm_request::AlarmAction,
     },
     v1 as pb,
 };
@@ -130,12 +130,6 @@ impl Etcd {
             }
         }
         self.quota_alarm(true).await
-    }
-
-    /// Waits until compacted history is freed. The answer has no header, like etcd's to this call and to `MoveLeader`.
-    pub(super) async fn defragment(&self, _: DefragmentRequest) -> Answer<DefragmentResponse> {
-        self.permit(|rights| rights.root()).await?;
-        self.freed().await.map(|()| DefragmentResponse::default())
     }
 
     pub(super) async fn move_leader(&self, request: MoveLeaderRequest) -> Answer<MoveLeaderResponse> {

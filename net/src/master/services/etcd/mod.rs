@@ -6,6 +6,7 @@
 mod auth;
 mod batches;
 mod cluster;
+mod defragment;
 mod kv;
 mod lease;
 mod lock;

@@ -171,6 +171,22 @@ impl Gauges {
     }
 }
 
+/// What is wrong with the data directory. The node does not know of it.
+#[derive(Debug, Default)]
+pub(crate) struct DiskTroubles {
+    /// How many damaged values no peer has given back, and the key of the first.
+    pub(crate) lost_values: Option<(usize, String)>,
+}
+
+impl DiskTroubles {
+    pub(crate) fn alarms(&self) -> impl Iterator<Item = String> {
+        let lost = self.lost_values.as_ref().map(|(count, first)| {
+            format!("{count} values are lost, such as that of `{first}`: this master's log names all keys")
+        });
+        lost.into_iter()
+    }
+}
+
 /// The node as services see it, without asking the driver.
 #[derive(Debug, Default)]
 pub(crate) struct View {
@@ -180,6 +196,7 @@ pub(crate) struct View {
     /// The index up to which the node has applied its log, and the watches know of it.
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) watching: Mutex<Watching>,
+    pub(crate) troubles: Mutex<DiskTroubles>,
     /// Set if this master runs in the place of an etcd, and so gives no right that etcd refuses.
     pub(crate) is_as_etcd: OnceLock<()>,
     /// Set if the node saves checkpoints. Weak, so that no handle keeps the data directory open.
@@ -187,6 +204,10 @@ pub(crate) struct View {
 }
 
 impl View {
+    pub(crate) fn lost_values(&self) -> usize {
+        lock(&self.troubles).lost_values.as_ref().map_or(0, |(count, _)| *count)
+    }
+
     pub(crate) fn values(&self) -> Option<Arc<Directory>> {
         self.value_directory.get()?.upgrade()
     }

@@ -8,7 +8,7 @@ use crate::{
         view::View,
         work::WorkDone,
     },
-    shared::rt::{broadcast, oneshot},
+    shared::rt::{broadcast, lock, oneshot},
 };
 use quorate_core::{
     contract::{MemberAddress, Snapshot},
@@ -192,6 +192,7 @@ impl NodeHandle {
             env!("CARGO_PKG_VERSION").clone_into(&mut status.version);
         }
         status.work = Some(self.0.work.told());
+        status.alarms.extend(lock(&self.view().troubles).alarms());
     }
 
     /// The leader, as far as the node knows.

@@ -4,10 +4,13 @@
 use super::scrub::wait;
 use crate::{
     errors::describe,
-    master::driver::{Channels, NodeHandle},
+    master::{
+        driver::{Channels, NodeHandle},
+        lanes::Work,
+    },
     shared::{
         limits::{BATCH_BYTES, REPAIR_BATCH_BYTES, REPAIR_RETRY, REPAIR_TIMEOUT},
-        rt::{select, timeout},
+        rt::{lock, select, timeout},
     },
     storage::{
         SnapshotStore,
@@ -15,7 +18,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use quorate_core::{Input, state::KeyVersion};
+use quorate_core::{Input, limits::SHOWN_KEY_BYTES, state::KeyVersion};
 use quorate_proto::v1::{self as pb, values_client::ValuesClient};
 use std::{
     collections::BTreeSet,
@@ -27,8 +30,9 @@ use tonic::Status;
 pub(super) struct Repairs {
     node: NodeHandle,
     peers: Arc<Channels>,
-    /// The damaged files that the operator was told of, and those of which no master had all values.
+    /// The damaged files that the operator was told of.
     told: BTreeSet<u64>,
+    /// The same for the versions that no master had, by their serials.
     told_lost: BTreeSet<u64>,
 }
 
@@ -58,33 +62,59 @@ impl Repairs {
         let Ok(snapshot) = self.node.snapshot().await else { return false };
         let files = FileSet::of(&snapshot.state).map_or(&[][..], |set| &set.files);
 
-        let mut is_done = true;
+        let mut all_lost = Vec::new();
+        let mut waits_for_memory = false;
         for (listed, damage) in files.iter().filter_map(|listed| Some((listed, listed.damage()?))) {
             let file = listed.name();
-            if self.told.insert(listed.number()) {
+            let is_new = self.told.insert(listed.number());
+            if is_new {
                 self.node.work().damaged_files.fetch_add(1, Relaxed);
                 tracing::error!(%file, %damage, "a value file is damaged: the other masters are asked for what it has lost; look at the disk");
             }
 
+            // Copies stay in memory until a checkpoint has replaced their file. Meanwhile only small losses are made up for.
+            let is_full = self.node.view().values().is_some() && Listed::spares_fill_memory(files);
             let lost =
-                self.ask_peers(listed, listed.lost(snapshot.state.versions_in(listed.serials()))).await;
-            let Some(first) = lost.first() else {
-                listed.mark_repaired();
-                tracing::info!(%file, "a damaged value file is written anew");
-                self.node.lanes().control(Input::DiskDamaged).await;
+                (is_new || !is_full).then(|| listed.lost(snapshot.state.versions_in(listed.serials())));
+            let Some(lost) = lost.filter(|lost| !is_full || batches(lost).count() <= 1) else {
+                waits_for_memory = true;
                 continue;
             };
 
-            is_done = false;
-            if self.told_lost.insert(listed.number()) {
-                tracing::error!(
-                    %file, values = lost.len(), first = %first.key().escape_ascii(),
-                    "no other master has given these values back, so far: reads of them fail; if there is no other master, \
-                     restore a backup, or put these keys again and compact"
-                );
+            let lost = self.ask_peers(listed, lost).await;
+            if lost.is_empty() {
+                listed.mark_repaired();
+                tracing::info!(%file, "a damaged value file is written anew");
+                self.node.lanes().control(Input::DiskDamaged).await;
             }
+            all_lost.extend(lost);
         }
-        is_done
+
+        self.tell_lost(&all_lost);
+        if waits_for_memory {
+            self.node.lanes().urgent(Work::CheckpointWanted).await;
+        }
+        all_lost.is_empty() && !waits_for_memory
+    }
+
+    /// Logs each lost value once, and raises or ends the alarm.
+    fn tell_lost(&mut self, lost: &[KeyVersion]) {
+        let news = Vec::from_iter(lost.iter().filter(|version| !self.told_lost.contains(&version.serial())));
+        if !news.is_empty() {
+            tracing::error!(
+                values = news.len(),
+                "no other master has given these values back, so far: reads of them fail; if there is no other master, \
+                 restore a backup, or put these keys again, compact and defragment"
+            );
+        }
+        for version in news {
+            tracing::error!(key = %version.key().escape_ascii(), revision = %version.revision(), "a value is lost");
+        }
+        self.told_lost = lost.iter().map(KeyVersion::serial).collect();
+
+        let first = lost.first().map(|version| &version.key()[..version.key().len().min(SHOWN_KEY_BYTES)]);
+        lock(&self.node.view().troubles).lost_values =
+            first.map(|key| (lost.len(), key.escape_ascii().to_string()));
     }
 
     /// Asks one member after the other for lost values. Returns those that are still lost.

@@ -119,6 +119,15 @@ impl Listed {
         is_right
     }
 
+    /// Whether the copies in those of these files that wait to be replaced take all the memory that they may.
+    pub(crate) fn spares_fill_memory(files: &[Self]) -> bool {
+        let repaired = files.iter().filter(|listed| listed.is_repaired());
+        let bytes: usize = repaired
+            .map(|it| lock(&it.file.open.health).spares.values().map(Bytes::len).sum::<usize>())
+            .sum();
+        files.first().is_some_and(|any| bytes as u64 >= any.file.directory.memory.0)
+    }
+
     /// Notes that no value is lost any more, so that the next checkpoint replaces the file.
     pub(crate) fn mark_repaired(&self) {
         lock(&self.file.open.health).is_repaired = true;

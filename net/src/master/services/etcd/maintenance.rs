@@ -52,11 +52,18 @@ impl Etcd {
             .is_some_and(|it| it.part() == MemberPart::Learner)
     }
 
+    /// The alarm of this master's lost values. It is in no log, and ends with the loss.
+    fn loss_alarm(&self) -> Option<AlarmMember> {
+        let node = &self.api.node;
+        let alarm = AlarmMember { member_id: node.identity().node.0, alarm: AlarmType::Corrupt.into() };
+        (node.view().lost_values() > 0).then_some(alarm)
+    }
+
     pub(super) async fn status(&self, _: StatusRequest) -> Answer<StatusResponse> {
         let state = self.state().await?;
         let (_, node) = self.api.ask(pb::StatusRequest {}).await?;
 
-        let alarms = state.alarms().map(|it| shown(&state, it));
+        let alarms = state.alarms().map(|it| shown(&state, it)).chain(self.loss_alarm());
         let alarms =
             alarms.map(|it| format!("memberID:{} alarm:{} ", it.member_id, it.alarm().as_str_name()));
         let leaderless = (node.leader == 0).then(|| super::KeyError::NoLeader.text().to_owned());
@@ -109,6 +116,9 @@ impl Etcd {
                 _ => continue,
             }
             alarms.push(shown(&state, &alarm));
+        }
+        if request.action() == AlarmAction::Get && request.alarm() != AlarmType::Nospace {
+            alarms.extend(self.loss_alarm());
         }
 
         Ok(AlarmResponse { header: self.header(state.revision().signed()), alarms })

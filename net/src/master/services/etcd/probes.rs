@@ -78,6 +78,9 @@ impl Etcd {
         if let Some(alarm) = alarm.filter(|alarm| !excludes(uri, alarm)) {
             return Err(format!("ALARM {alarm}"));
         }
+        if self.api.node.view().lost_values() > 0 && !excludes(uri, "CORRUPT") {
+            return Err("ALARM CORRUPT".to_owned());
+        }
 
         if values(uri, "serializable").any(|it| it == "true") {
             Ok(())

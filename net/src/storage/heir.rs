@@ -3,6 +3,8 @@
 //! All files are written under temporary names and synced. Then the file `heir` is renamed into place, which is the decision:
 //! from then on the directory is the new one. Whoever opens it renames the new files, removes the old ones, and removes `heir`
 //! last. A crash before the decision leaves the old directory; after a later crash, the next start completes the work.
+//!
+//! A large state is written as a checkpoint. Its value files have their final names at once, and numbers above all old ones.
 
 use super::{
     batch::BatchWriter,
@@ -14,14 +16,18 @@ use super::{
     record::Cursor,
     recycle,
     segment::{self, Checkpoint, Point, SegmentHeader},
-    snapshots, values,
+    snapshots,
+    values::{self, CheckpointFile, Directory, Import, ValueMemory},
 };
+use bytes::Bytes;
 use quorate_core::{
     contract::{HardState, LogPosition, Voters},
+    level::VALUE_FILES_LEVEL,
     limits,
     state::State,
     types::{Index, Term},
 };
+use std::{io, sync::Arc};
 
 /// The file whose existence means that the directory is the new one.
 pub const FILE: &str = "heir";
@@ -34,6 +40,16 @@ pub(super) const MAGIC: &[u8; 8] = b"QRATHEIR";
 const BYTES: usize = 40;
 /// The sequence number of the new log's first segment.
 const FIRST: u64 = 1;
+/// A smaller state is written as one whole snapshot.
+const LARGE_BYTES: u64 = if cfg!(test) { 16 * 1024 } else { 4 * 1024 * 1024 };
+
+/// What the file `heir` says.
+#[derive(Clone, Copy, Debug)]
+struct Decision {
+    at: LogPosition,
+    /// The number of the first new value file; 0 = there is none. Older programs, which would remove them, refuse any other.
+    first_values: u32,
+}
 
 /// The content of a restored or recovered cluster's new directory.
 #[derive(Clone, Debug)]
@@ -68,27 +84,66 @@ pub fn is_pending(disk: &dyn Disk) -> Result<bool, DiskError> {
     }
 }
 
+/// Whether a file is one that an [`install`] into an empty directory has left before its decision. `all`: the files there.
+pub(super) fn is_left_over(name: &str, all: &[String]) -> bool {
+    let has = |file: &str| all.iter().any(|other| other == file);
+    is_aside(name) || (values::parse_file_name(name).is_some() && has(SNAPSHOT) && !has(identity::FILE))
+}
+
+fn has_checkpoint(state: &State) -> bool {
+    state.feature_level() >= VALUE_FILES_LEVEL && state.bytes() >= LARGE_BYTES
+}
+
+/// Refuses a large state for which the disk has no room beside what is there.
+pub(super) fn check_room(disk: &dyn Disk, state: &State) -> Result<(), DiskError> {
+    let Some(space) = disk.space()?.filter(|_| state.bytes() >= LARGE_BYTES) else { return Ok(()) };
+
+    let needed = values::bytes_in_files(state) + limits::WAL_SEGMENT_BYTES;
+    if space.free >= needed {
+        return Ok(());
+    }
+    let why = format!("the new files need {needed} bytes of disk space, and {} are free", space.free);
+    Err(DiskError::new("write", &disk.location(), &io::Error::new(io::ErrorKind::StorageFull, why)))
+}
+
+/// Removes what an interrupted [`install`] has left.
+fn clean(disk: &dyn Disk) -> Result<(), StorageError> {
+    let all = disk.list()?;
+    // The temporary snapshot goes last, because it shows whose the value files are.
+    for name in all.iter().filter(|name| *name != SNAPSHOT && is_left_over(name, &all)) {
+        disk.remove(name)?;
+    }
+    if all.iter().any(|name| name == SNAPSHOT) {
+        if let (Some(shared), Ok(Some(old))) = (disk.shared(), Identity::load(disk)) {
+            snapshots::SnapshotStore::new(shared, old).sweep()?;
+        }
+        disk.sync_dir()?;
+        disk.remove(SNAPSHOT)?;
+    }
+    Ok(())
+}
+
 /// Makes the directory the new one. All files of the old master are removed.
 ///
 /// # Errors
-/// An error of the disk. The directory is then still the old one, unless [`is_pending`] says that it is the new one.
+/// Too little disk space, or an error of the disk. The directory is then still the old one, unless [`is_pending`] says that it is
+/// the new one.
 pub fn install(disk: &dyn Disk, heir: &Heir) -> Result<(), StorageError> {
-    for name in disk.list()?.iter().filter(|name| is_aside(name)) {
-        disk.remove(name)?;
-    }
+    clean(disk)?;
+    check_room(disk, &heir.state)?;
 
-    write_snapshot(disk, heir)?;
+    let decision = write_state(disk, heir)?;
     write(disk, SEGMENT, &first_segment(heir))?;
     write(disk, LINEAGE, &heir.lineage.encode())?;
     write(disk, IDENTITY, &heir.identity.encode())?;
-    write(disk, FILE_ASIDE, &encode(heir.at))?;
+    write(disk, FILE_ASIDE, &encode(decision))?;
 
     // The temporary names must be durable before the decision.
     disk.sync_dir()?;
     disk.rename(FILE_ASIDE, FILE)?;
     disk.sync_dir()?;
 
-    give_names(disk, heir.at)?;
+    give_names(disk, decision)?;
     Ok(())
 }
 
@@ -108,9 +163,9 @@ pub fn finish(disk: &dyn Disk) -> Result<bool, OpenError> {
         return Err(OpenError::OtherFormat { directory, file, found, known: FORMAT });
     }
     let what = "magic, length or checksum are wrong".to_owned();
-    let at = decode(&bytes).ok_or(OpenError::Corrupt { directory, file, offset: 0, what })?;
+    let decision = decode(&bytes).ok_or(OpenError::Corrupt { directory, file, offset: 0, what })?;
 
-    give_names(disk, at)?;
+    give_names(disk, decision)?;
     Ok(true)
 }
 
@@ -127,7 +182,7 @@ pub fn adopt(disk: &dyn Disk, configured: Identity) -> Result<Identity, OpenErro
 }
 
 /// Renames the new files into place, and removes the old ones and the file `heir`. Can be interrupted and repeated at any point.
-fn give_names(disk: &dyn Disk, at: LogPosition) -> Result<(), DiskError> {
+fn give_names(disk: &dyn Disk, Decision { at, first_values }: Decision) -> Result<(), DiskError> {
     let snapshot = snapshots::file_name(at);
     let segment = segment::file_name(FIRST);
     let names =
@@ -143,7 +198,8 @@ fn give_names(disk: &dyn Disk, at: LogPosition) -> Result<(), DiskError> {
     for name in disk.list()? {
         let old = segment::parse_file_name(&name).is_some()
             || snapshots::SnapshotStore::is_snapshot(&name)
-            || values::parse_file_name(&name).is_some()
+            || values::parse_file_name(&name)
+                .is_some_and(|number| first_values == 0 || number < first_values.into())
             || recycle::is_spare(&name);
         if old && name != snapshot && name != segment {
             remove_if_there(disk, &name)?;
@@ -161,12 +217,51 @@ fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
     disk.sync(name)
 }
 
-fn write_snapshot(disk: &dyn Disk, heir: &Heir) -> Result<(), StorageError> {
-    let (mut writer, bytes) = FrameWriter::begin(&SnapshotHeader { identity: heir.identity, at: heir.at });
+fn write_state(disk: &dyn Disk, heir: &Heir) -> Result<Decision, StorageError> {
     disk.create(SNAPSHOT)?;
+
+    let Some(shared) = disk.shared().filter(|_| has_checkpoint(&heir.state)) else {
+        let chunks = heir.state.try_encode_in(limits::SNAPSHOT_CHUNK_BYTES);
+        write_snapshot(disk, heir, chunks.map(|chunk| Ok(chunk?)))?;
+        return Ok(Decision { at: heir.at, first_values: 0 });
+    };
+
+    disk.sync_dir()?;
+    let old = disk.list()?.iter().filter_map(|name| values::parse_file_name(name)).max().unwrap_or(0);
+    let first_values = u32::try_from(old + 1)
+        .map_err(|_| StorageError::Refused(format!("a value file has the number {old}")))?;
+
+    write_snapshot(disk, heir, write_values(shared, heir)?.encode().map(Ok))?;
+    Ok(Decision { at: heir.at, first_values })
+}
+
+/// Passes the state through a decoder into value files, which checks each value against the state's hash.
+fn write_values(disk: Arc<dyn Disk>, heir: &Heir) -> Result<CheckpointFile, StorageError> {
+    let changed =
+        |error| StorageError::Damaged { file: "the source".to_owned(), offset: 0, what: format!("{error}") };
+    let directory = Directory::new(disk, heir.identity.storage, ValueMemory::default());
+
+    let mut import = Import::new(&directory);
+    for chunk in heir.state.try_encode_in(limits::SNAPSHOT_CHUNK_BYTES) {
+        import.push(&chunk?).map_err(changed)?;
+        import.spill()?;
+    }
+    import.decoder.check_end().map_err(changed)?;
+
+    let checkpoint = import.decoder.checkpoint().expect("the state's level has checkpoints");
+    let files = values::write_values(&directory, checkpoint, || true)?.expect("they are wanted");
+    Ok(CheckpointFile::new(checkpoint, files, limits::SNAPSHOT_CHUNK_BYTES))
+}
+
+fn write_snapshot(
+    disk: &dyn Disk,
+    heir: &Heir,
+    chunks: impl Iterator<Item = Result<Bytes, StorageError>>,
+) -> Result<(), StorageError> {
+    let (mut writer, bytes) = FrameWriter::begin(&SnapshotHeader { identity: heir.identity, at: heir.at });
     disk.append(SNAPSHOT, &bytes)?;
 
-    for chunk in heir.state.try_encode_in(limits::SNAPSHOT_CHUNK_BYTES) {
+    for chunk in chunks {
         let chunk = chunk?;
         let size = chunk.len();
         let limit = limits::SNAPSHOT_CHUNK_BYTES;
@@ -203,26 +298,26 @@ fn first_segment(heir: &Heir) -> Vec<u8> {
     bytes
 }
 
-fn encode(at: LogPosition) -> Vec<u8> {
+fn encode(Decision { at, first_values }: Decision) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&FORMAT.to_le_bytes());
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&at.term.0.to_le_bytes());
     bytes.extend_from_slice(&at.index.0.to_le_bytes());
-    bytes.extend_from_slice(&[0; 4]);
+    bytes.extend_from_slice(&first_values.to_le_bytes());
     bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
     bytes
 }
 
-fn decode(bytes: &[u8]) -> Option<LogPosition> {
+fn decode(bytes: &[u8]) -> Option<Decision> {
     let body = bytes.get(..BYTES - 4).filter(|_| bytes.len() == BYTES)?;
     let mut cursor = Cursor::new(bytes);
     let magic = cursor.take(MAGIC.len())?;
     let format = cursor.u32()?;
     let zero = cursor.u32()?;
     let at = LogPosition { term: Term(cursor.u64()?), index: Index(cursor.u64()?) };
-    let zero = zero | cursor.u32()?;
+    let first_values = cursor.u32()?;
 
     let whole = magic == MAGIC && zero == 0 && format == FORMAT && cursor.u32()? == crc32c::crc32c(body);
-    whole.then_some(at)
+    whole.then_some(Decision { at, first_values })
 }

@@ -73,7 +73,7 @@ pub fn restore(disk: &dyn Disk, saved: Saved, options: RestoreOptions) -> Result
     }
 
     let names = disk.list().map_err(OpenError::from)?;
-    if let Some(file) = names.into_iter().find(|name| !heir::is_aside(name)) {
+    if let Some(file) = names.iter().find(|name| !heir::is_left_over(name, &names)).cloned() {
         return Err(RestoreError::NotEmpty { directory: disk.location(), file });
     }
 

@@ -206,6 +206,10 @@ fn unreadable(error: io::Error, offset: u64) -> io::Error {
 }
 
 impl Disk for FileDisk {
+    fn shared(&self) -> Option<Arc<dyn Disk>> {
+        Some(Arc::new(Self::unlocked(&self.directory)))
+    }
+
     fn location(&self) -> String {
         self.directory.display().to_string()
     }

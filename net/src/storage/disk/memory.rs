@@ -5,7 +5,7 @@ use quorate_core::random::Rng;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 /// The size of a sector, which a disk writes completely or not at all, in bytes.
@@ -79,12 +79,12 @@ struct Inner {
 /// A directory in memory. Deterministic. `Clone` copies all data.
 #[derive(Debug, Default)]
 pub struct MemoryDisk {
-    inner: Mutex<Inner>,
+    inner: Arc<Mutex<Inner>>,
 }
 
 impl Clone for MemoryDisk {
     fn clone(&self) -> Self {
-        Self { inner: Mutex::new(self.inner().clone()) }
+        Self { inner: Arc::new(Mutex::new(self.inner().clone())) }
     }
 }
 
@@ -331,6 +331,10 @@ impl Inner {
 }
 
 impl Disk for MemoryDisk {
+    fn shared(&self) -> Option<Arc<dyn Disk>> {
+        Some(Arc::new(Self { inner: Arc::clone(&self.inner) }))
+    }
+
     fn location(&self) -> String {
         "(memory)".to_owned()
     }

@@ -23,6 +23,11 @@ pub trait Disk: Send + Sync + 'static {
     /// The directory, for messages.
     fn location(&self) -> String;
 
+    /// Another handle of the same directory, for its owner. Without one, a restored state needs room twice at its first start.
+    fn shared(&self) -> Option<std::sync::Arc<dyn Disk>> {
+        None
+    }
+
     /// The names of all files, in order.
     ///
     /// # Errors

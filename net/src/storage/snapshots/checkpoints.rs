@@ -217,6 +217,11 @@ impl SnapshotStore {
         at: LogPosition,
         chunks: &mut dyn Iterator<Item = Bytes>,
     ) -> Result<State, StorageError> {
+        // An interrupted start may have left the files of such an import.
+        if self.keeps_values && self.list()? == [at] {
+            self.sweep()?;
+        }
+
         let mut import = Import::new(&self.values);
         let mut spills = self.keeps_values;
 

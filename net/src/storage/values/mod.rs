@@ -34,7 +34,7 @@ pub(crate) use directory::Directory;
 pub(super) use file::FileCheck;
 pub(super) use in_place::{ReadAt, decode_in_place};
 pub(super) use manifest::{CheckpointFile, is_checkpoint};
-pub(super) use save::{Import, write_values};
+pub(super) use save::{Import, bytes_in_files, write_values};
 pub(crate) use set::{FileSet, Listed};
 pub(super) use stream::Outgoing;
 

@@ -9,9 +9,17 @@ use super::{
 use crate::storage::error::StorageError;
 use quorate_core::{
     codec::CodecError,
-    state::{Checkpoint, Decoder},
+    state::{Checkpoint, Decoder, State},
 };
 use std::sync::Arc;
+
+/// About how much disk space a state takes as a checkpoint, and rather more. Looks at all versions.
+pub(crate) fn bytes_in_files(state: &State) -> u64 {
+    // The size of the state counts each key once, and more for its numbers than blocks need.
+    let indexes =
+        state.versions_in(0..u64::MAX).into_iter().map(|it| 2 * it.as_bytes().len() - it.key().len());
+    state.bytes() + indexes.sum::<usize>() as u64
+}
 
 /// The files that a checkpoint builds on. `None`: its state reads from files of another directory.
 fn files_before(directory: &Arc<Directory>, checkpoint: Checkpoint<'_>) -> Option<Vec<Listed>> {
@@ -52,7 +60,7 @@ pub(crate) fn write_values(
 
     // Copying twice what is added keeps up with any rate of changes.
     let added_bytes: u64 = added.iter().map(|listed| listed.kept_bytes).sum();
-    collect(directory, checkpoint.state(), &mut files, 2 * added_bytes.max(directory.memory.file_bytes()))?;
+    collect(directory, checkpoint, &mut files, 2 * added_bytes.max(directory.memory.file_bytes()))?;
 
     files.extend(added);
     directory.disk.sync_dir()?;

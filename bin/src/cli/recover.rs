@@ -3,7 +3,8 @@
 use crate::{
     cluster::storage::{
         Disk, FileDisk, Identity, OpenError, differs, heir,
-        survivor::{Survivor, SurvivorError, examine},
+        salvage::Salvage,
+        survivor::{Survivor, SurvivorError},
     },
     config::{
         self,
@@ -63,6 +64,9 @@ pub(super) struct RecoverArgs {
     /// Take it although it does not vote, was removed, or was given up: when no other directory is left
     #[arg(long)]
     not_a_voter: bool,
+    /// Go on without the keys whose values are damaged, which --dry-run lists
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 impl From<SurvivorError> for Failure {
@@ -112,8 +116,8 @@ impl RecoverArgs {
             return finished(&directory, &*disk, format);
         }
 
-        let survivor = examine(&disk)?;
-        let found = survivor.identity.node.0;
+        let salvage = Salvage::of(&disk)?;
+        let found = salvage.survivor.identity.node.0;
         if found != node {
             return Err(Failure::refused(format!(
                 "--node is {}, but {} is the directory of node {found}",
@@ -123,25 +127,31 @@ impl RecoverArgs {
             .with_next("correct one of both"));
         }
 
+        if salvage.has_loss() && !self.accept_loss {
+            report(&directory, &salvage, None, format)?;
+            return Err(Failure::refused(format!("{} has damaged values", directory.display()))
+                .with_next("take another survivor, or restore a backup; --accept-loss goes on without what is listed as lost"));
+        }
         if self.dry_run {
-            return report(&directory, &survivor, None, format);
+            report(&directory, &salvage, None, format)?;
+            return salvage.check_room(&*disk).map_err(|error| Failure::refused(error.to_string()));
         }
 
-        if let Err(unfit) = survivor.check()
+        if let Err(unfit) = salvage.check()
             && !(self.not_a_voter && unfit.may_insist())
         {
             return Err(SurvivorError::Unfit(unfit).into());
         }
         differs::check(&*disk).map_err(SurvivorError::from)?;
-        self.confirm(&directory, &survivor, format)?;
+        self.confirm(&directory, &salvage, format)?;
 
         let storage = StorageId(random_id()?);
-        let made = survivor.clone().recover(&*disk, storage, self.not_a_voter)?;
-        report(&directory, &survivor, Some(made), format)
+        let made = salvage.clone().recover(&*disk, storage, self.not_a_voter)?;
+        report(&directory, &salvage, Some(made), format)
     }
 
     /// Continues only if the user says yes.
-    fn confirm(&self, directory: &Path, survivor: &Survivor, format: Format) -> Result<(), Failure> {
+    fn confirm(&self, directory: &Path, salvage: &Salvage, format: Format) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
@@ -154,7 +164,7 @@ impl RecoverArgs {
             return refused("this cannot be undone, and nobody said yes");
         }
 
-        let text = describe(directory, survivor).join("\n");
+        let text = describe(directory, salvage).join("\n");
         // If stderr is closed, no answer will come.
         let _gone = write!(std::io::stderr().lock(), "{text}\n\nThis cannot be undone. Type yes to go on: ");
         let mut answer = String::new();
@@ -181,15 +191,15 @@ fn finished(directory: &Path, disk: &dyn Disk, format: Format) -> Result<(), Fai
 
 fn report(
     directory: &Path,
-    survivor: &Survivor,
+    salvage: &Salvage,
     made: Option<Identity>,
     format: Format,
 ) -> Result<(), Failure> {
     if format == Format::Json {
-        return output::json(&as_json(survivor, made));
+        return output::json(&as_json(salvage, made));
     }
 
-    let mut lines = describe(directory, survivor);
+    let mut lines = describe(directory, salvage);
     match made {
         Some(made) => {
             let node = made.node;
@@ -200,7 +210,7 @@ fn report(
                      from now on"
                         .to_owned(),
                 );
-            if !survivor.knows_own_address() {
+            if !salvage.survivor.knows_own_address() {
                 lines.push(format!(
                     "then say where it is: quorate member update {node} --peer HOST:PORT --client HOST:PORT"
                 ));
@@ -216,7 +226,8 @@ fn member(record: &pb::MemberRecord) -> String {
 }
 
 /// The content of a surviving directory, and what may be lost, as lines of text.
-fn describe(directory: &Path, survivor: &Survivor) -> Vec<String> {
+fn describe(directory: &Path, salvage: &Salvage) -> Vec<String> {
+    let survivor = &salvage.survivor;
     let Survivor { identity, held, snapshot, torn, .. } = survivor;
     let state::RecoverySource { hard_state, last, state, .. } = held;
     let (executors, jobs, keys) = state.sizes();
@@ -254,12 +265,28 @@ fn describe(directory: &Path, survivor: &Survivor) -> Vec<String> {
             format!("torn: {} from byte {} on, which a start passes over", torn.file, torn.offset)
         }),
     );
-    lines.extend(survivor.check().err().map(|unfit| format!("unfit: {unfit}")));
+    lines.extend(losses(salvage));
+    lines.extend(salvage.check().err().map(|unfit| format!("unfit: {unfit}")));
     lines.extend(survivor.differs.as_ref().map(|said| format!("unfit: its file `differs` says: {said}")));
     lines
 }
 
-fn as_json(survivor: &Survivor, made: Option<Identity>) -> Value {
+fn losses(salvage: &Salvage) -> Vec<String> {
+    let mut lines = Vec::new();
+    if salvage.lost_values > 0 {
+        lines.push(format!("damaged values: {}; the history of all keys is given up", salvage.lost_values));
+    }
+    if let Some(entries) = &salvage.lost_entries {
+        let (first, last) = entries.clone().into_inner();
+        lines.push(format!("lost entries: {first} to {last}, because the first depends on a damaged value"));
+    }
+
+    lines.extend(salvage.lost_keys.iter().map(|key| format!("lost key: {}", key.escape_ascii())));
+    lines
+}
+
+fn as_json(salvage: &Salvage, made: Option<Identity>) -> Value {
+    let survivor = &salvage.survivor;
     let Survivor { identity, held, snapshot, torn, .. } = survivor;
     let state::RecoverySource { hard_state, last, state, .. } = held;
     let (executors, jobs, keys) = state.sizes();
@@ -276,7 +303,10 @@ fn as_json(survivor: &Survivor, made: Option<Identity>) -> Value {
         "last_term": last.term.0, "last_index": last.index.0, "commit": hard_state.commit.0,
         "snapshot": snapshot.map(|at| json!({ "index": at.index.0, "term": at.term.0 })),
         "revision": state.revision().0, "keys": keys, "jobs": jobs, "executors": executors, "forgets": forgotten,
-        "torn": torn.len(), "unfit": survivor.check().err().map(|unfit| unfit.to_string()), "differs": survivor.differs,
+        "torn": torn.len(), "unfit": salvage.check().err().map(|unfit| unfit.to_string()), "differs": survivor.differs,
+        "lost_values": salvage.lost_values,
+        "lost_keys": Vec::from_iter(salvage.lost_keys.iter().map(|key| key.escape_ascii().to_string())),
+        "lost_entries": salvage.lost_entries.as_ref().map(|it| json!({ "first": it.start().0, "last": it.end().0 })),
         "recovered": made.map(|made| json!({
             "cluster": records::hex(made.cluster.0), "storage": records::hex(made.storage.0),
         })),

@@ -9,7 +9,7 @@
 //!   that checkpoints list.
 //! * [`inspect`]: looking into the directory of a stopped master.
 //! * [`saved`], [`restore`], [`survivor`]: directories for a new cluster, made from a snapshot file or from a surviving directory.
-//!   [`heir`]: creating them atomically. [`lineage`]: where a cluster comes from.
+//!   [`heir`]: creating them atomically. [`lineage`]: where a cluster comes from. [`salvage`]: a survivor with lost values.
 //! * [`own`]: which files belong to a master. [`differs`]: a directory whose state differs from the majority's.
 //! * [`scrub`]: checking files that are no longer written. [`space`]: limits of disk space.
 //!
@@ -41,6 +41,7 @@ pub mod record;
 pub mod recovery;
 pub mod recycle;
 pub mod restore;
+pub mod salvage;
 pub mod saved;
 pub mod scan;
 pub mod scrub;

@@ -13,12 +13,14 @@ use super::{
     snapshots::SnapshotStore,
 };
 use quorate_core::{
-    contract::{LogPosition, Recovered, Snapshot},
+    codec,
+    command::Command,
+    contract::{Entry, LogPosition, Recovered, Snapshot},
     state::{self, InheritError, RecoveryBlocker},
     types::{Index, StorageId},
 };
 use quorate_proto::v1 as pb;
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 /// The content of a directory after applying its whole log.
 #[derive(Clone, Debug)]
@@ -75,11 +77,30 @@ pub fn examine(disk: &Arc<dyn Disk>) -> Result<Survivor, SurvivorError> {
 
 /// Like [`examine`], for the directory of this snapshot store.
 pub(super) fn examine_beside(store: &SnapshotStore) -> Result<Survivor, SurvivorError> {
+    examine_before(store, None).map(|(survivor, _)| survivor)
+}
+
+/// Whether an entry changes keys, and so can fail only for lack of a value.
+fn changes_keys(entry: &Entry) -> bool {
+    codec::decode(&entry.data).is_ok_and(|proposal| {
+        matches!(proposal.command.bare(), Command::Keys { .. } | Command::CompareAndSet { .. })
+    })
+}
+
+/// The same, but the log ends before the entry `failed` if that has lacked a value. Also returns the entries that are left out.
+pub(super) fn examine_before(
+    store: &SnapshotStore,
+    failed: Option<Index>,
+) -> Result<(Survivor, Option<RangeInclusive<Index>>), SurvivorError> {
     let (disk, identity) = store.directory();
     let (recovery, choice) = begin(store, SnapshotStore::load)?;
-    let content = recovery.content;
+    let mut content = recovery.content;
     let snapshot = choice.snapshot;
     let at = snapshot.as_ref().map(|(at, _)| *at);
+
+    let cut = content.entries.iter().position(|entry| Some(entry.index) == failed && changes_keys(entry));
+    let left_out = cut.and(failed).map(|first| first..=content.shape.last().index);
+    content.entries.truncate(cut.unwrap_or(usize::MAX));
 
     let recovered = Recovered {
         hard_state: content.hard_state,
@@ -93,7 +114,7 @@ pub(super) fn examine_beside(store: &SnapshotStore) -> Result<Survivor, Survivor
 
     let lineage = ClusterOrigin::load(&*disk)?;
     let differs = differs::said(&*disk).map_err(OpenError::from)?;
-    Ok(Survivor { identity, held, snapshot: at, torn: recovery.torn, differs, lineage })
+    Ok((Survivor { identity, held, snapshot: at, torn: recovery.torn, differs, lineage }, left_out))
 }
 
 impl Survivor {
@@ -130,7 +151,18 @@ impl Survivor {
         storage: StorageId,
         insist: bool,
     ) -> Result<Identity, SurvivorError> {
-        if let Err(blocker) = self.check()
+        let checked = self.check();
+        self.recover_if(checked, disk, storage, insist)
+    }
+
+    pub(super) fn recover_if(
+        self,
+        checked: Result<(), RecoveryBlocker>,
+        disk: &dyn Disk,
+        storage: StorageId,
+        insist: bool,
+    ) -> Result<Identity, SurvivorError> {
+        if let Err(blocker) = checked
             && !(insist && blocker.may_insist())
         {
             return Err(blocker.into());

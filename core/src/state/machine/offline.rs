@@ -4,8 +4,10 @@ use super::State;
 use crate::{
     command::Command,
     level::KEYS_LEVEL,
-    state::store::{KeyLoadError, KeyLoader, Space, Store, ValueError},
+    state::store::{KeyLoadError, KeyLoader, Space, Store, ValueError, Version},
+    types::Revision,
 };
+use bytes::Bytes;
 use pb::client_reply::Body;
 use quorate_proto::{etcd::KeyValue, v1 as pb};
 use std::sync::Arc;
@@ -45,6 +47,22 @@ impl State {
         self.contents.user_keys = Store::new(Space::User);
         self.contents.user_keys.keep_history(self.contents.level >= KEYS_LEVEL);
         self
+    }
+
+    /// The same state without these versions, whose values are lost: a key is deleted if one is its newest. The whole history
+    /// goes, and so many revisions are skipped (one at least), so that watchers list again. Also returns the deleted keys.
+    #[must_use]
+    pub fn without_versions(mut self, lost: &[Version], skipped: u64) -> (Self, Vec<Bytes>) {
+        let store = &mut self.contents.user_keys;
+        let newest =
+            lost.iter().filter(|it| store.get(it.key()).is_some_and(|live| live.serial() == it.serial()));
+        let keys = Vec::from_iter(newest.map(|version| Bytes::copy_from_slice(version.key())));
+
+        for key in &keys {
+            store.delete(key);
+        }
+        store.raise(Revision(store.revision().0.saturating_add(skipped.max(1))));
+        (self, keys)
     }
 
     /// All versions of the users' keys in the order of their revisions, as a [`KeyLoader`] takes them.

@@ -6,6 +6,7 @@
 use crate::{
     bolt::Reader,
     error::{Checked, Problem},
+    in_place::InPlace,
     schema::{self, Lease, Position, bucket, key},
     users::Accounts,
 };
@@ -175,7 +176,9 @@ fn read_keys(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked<Ke
     }
 
     let mut keys = KeyLoader::new(compacted)?;
-    database.each(bucket::KEYS, |position, value| {
+    let mut in_place = InPlace::of(database.source())?;
+    database.each_with_offset(bucket::KEYS, |position, value, offset| {
+        let bytes = value.len();
         let Position { revision, is_deletion, .. } = Position::decode(&position)?;
         let stored: KeyValue = schema::decode("a version of a key", value)?;
 
@@ -196,6 +199,10 @@ fn read_keys(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked<Ke
             let what =
                 format!("the put at revision {revision} says revision {mod_revision}, version {version}");
             return Err(Problem::damaged(what));
+        }
+
+        if let Some((in_place, offset)) = in_place.as_mut().zip(offset) {
+            in_place.note_next(&mut keys, offset, bytes);
         }
         Ok(keys.add(&stored)?)
     })?;

@@ -17,9 +17,18 @@ pub trait Source {
     /// # Errors
     /// The system's error, also if there are too few bytes.
     fn fill(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    /// The file with these bytes, if there is one. A large state then reads its values from it, so it must not change.
+    fn file(&self) -> Option<&File> {
+        None
+    }
 }
 
 impl Source for File {
+    fn file(&self) -> Option<&File> {
+        Some(self)
+    }
+
     fn size(&self) -> io::Result<u64> {
         Ok(self.metadata()?.len())
     }
@@ -45,7 +54,7 @@ impl Source for Vec<u8> {
 /// A source whose size is known, so that no length in it makes a buffer larger than the source.
 #[derive(Clone, Copy)]
 pub(crate) struct Window<'source> {
-    source: &'source dyn Source,
+    pub(crate) source: &'source dyn Source,
     pub(crate) size: u64,
 }
 

@@ -89,8 +89,7 @@ pub fn check_saved(
 
 /// Like [`read_saved`], for a file that stays: the state reads its values from it, once more than `spill_bytes` are in memory.
 /// `beside`: the directory of the file, which has the values if it is a master's checkpoint.
-#[cfg_attr(all(madsim, not(test)), expect(dead_code, reason = "a simulation has no real files"))]
-pub(super) fn read_saved_in_place(
+pub(crate) fn read_saved_in_place(
     file: &str,
     read: impl Fn(u64, usize) -> Result<Vec<u8>, DiskError> + Clone + Send + Sync + 'static,
     beside: Arc<dyn Disk>,

@@ -1,11 +1,12 @@
 //! Fills a store with keys and their history, as another store has them.
 
-use super::{History, Numbers, Space, Store, Version, shown_key as shown};
+use super::{History, Numbers, Space, Store, ValueFiles, Version, shown_key as shown};
 use crate::{
     limits::{FRAME_PREFIX, LOADED_KEY_BYTES},
     types::Revision,
 };
 use quorate_proto::etcd::KeyValue;
+use std::sync::Arc;
 
 /// The highest revision that is loaded. It leaves room for all that follow.
 const HIGHEST: i64 = i64::MAX / 2;
@@ -77,6 +78,19 @@ impl KeyLoader {
             self.add_change(version)
         };
         fits.then_some(()).ok_or_else(impossible)
+    }
+
+    /// The serial that the next version gets, by which [`ValueFiles`] find its value.
+    #[must_use]
+    pub fn next_serial(&self) -> u64 {
+        self.store.values.next_serial()
+    }
+
+    /// Takes all values so far out of memory, because these files have them.
+    pub fn values_stored(&mut self, files: Arc<dyn ValueFiles>) {
+        let values = &mut self.store.values;
+        values.seal();
+        values.adopt(values.stored_in(files));
     }
 
     fn add_to_base(&mut self, version: Version) -> bool {

@@ -30,12 +30,16 @@ struct Node {
     bytes: Bytes,
 }
 
+/// Takes the flags, the key and the value of an element, and the value's offset in the file unless its bucket is stored in place.
+type Visit<'visit> = dyn FnMut(u32, Bytes, Bytes, Option<u64>) -> Checked<()> + 'visit;
+
 /// One pass over a tree.
 struct Walk<'visit> {
-    visit: &'visit mut dyn FnMut(u32, Bytes, Bytes) -> Checked<()>,
+    visit: &'visit mut Visit<'visit>,
     last_key: Option<Bytes>,
     /// No page is in a tree twice, so a pass reads at most as many as there are.
     pages_left: u64,
+    page_bytes: u64,
 }
 
 impl<'source> Reader<'source> {
@@ -54,7 +58,7 @@ impl<'source> Reader<'source> {
 
         let mut buckets = BTreeMap::new();
         let reader = Self { file, meta, buckets: BTreeMap::new() };
-        reader.walk(&reader.node(meta.root)?, &mut |flags, name, value| {
+        reader.walk(&reader.node(meta.root)?, &mut |flags, name, value, _| {
             if flags != IS_BUCKET {
                 return Err(Problem::damaged(format!("`{}` at its top is no bucket", name.escape_ascii())));
             }
@@ -84,6 +88,19 @@ impl<'source> Reader<'source> {
         bucket: &str,
         mut visit: impl FnMut(Bytes, Bytes) -> Result<(), Problem>,
     ) -> Result<(), Problem> {
+        self.each_with_offset(bucket, |key, value, _| visit(key, value))
+    }
+
+    pub(crate) fn source(&self) -> &dyn Source {
+        self.file.source
+    }
+
+    /// Like [`each`](Self::each), with the offset of each value in the source. A very small bucket has none.
+    pub(crate) fn each_with_offset(
+        &self,
+        bucket: &str,
+        mut visit: impl FnMut(Bytes, Bytes, Option<u64>) -> Checked<()>,
+    ) -> Checked<()> {
         let Some(value) = self.buckets.get(bucket.as_bytes()) else { return Ok(()) };
         if value.len() < BUCKET_HEADER_BYTES {
             return Err(Problem::damaged(format!("the bucket `{bucket}` has no header")));
@@ -93,8 +110,8 @@ impl<'source> Reader<'source> {
             0 => Node { page: 0, bytes: value.slice(BUCKET_HEADER_BYTES..) },
             page => self.node(page)?,
         };
-        self.walk(&root, &mut |flags, key, value| match flags {
-            0 => visit(key, value),
+        self.walk(&root, &mut |flags, key, value, offset| match flags {
+            0 => visit(key, value, offset),
             _ => Err(Problem::damaged(format!(
                 "the bucket `{bucket}` has an element with the flags {flags:#x}"
             ))),
@@ -114,8 +131,17 @@ impl<'source> Reader<'source> {
         Ok(all)
     }
 
-    fn walk(&self, root: &Node, visit: &mut dyn FnMut(u32, Bytes, Bytes) -> Checked<()>) -> Checked<()> {
-        self.descend(root, 0, &mut Walk { visit, last_key: None, pages_left: self.meta.pages })
+    fn walk(&self, root: &Node, visit: &mut Visit<'_>) -> Checked<()> {
+        self.descend(
+            root,
+            0,
+            &mut Walk {
+                visit,
+                last_key: None,
+                pages_left: self.meta.pages,
+                page_bytes: self.meta.page_bytes.into(),
+            },
+        )
     }
 
     fn descend(&self, node: &Node, depth: usize, walk: &mut Walk<'_>) -> Checked<()> {
@@ -197,7 +223,9 @@ impl Node {
         if walk.last_key.replace(key.clone()).is_some_and(|last| last >= key) {
             return Err(self.damaged("its keys are out of order"));
         }
-        (walk.visit)(flags, key, value)
+
+        let offset = (self.page > 0).then(|| self.page * walk.page_bytes + (key_offset + key.len()) as u64);
+        (walk.visit)(flags, key, value, offset)
     }
 }
 

@@ -3,7 +3,10 @@
 //! The newest log wins, as in Raft. But members of an etcd may have diverged, so a member gives up its data only for data that
 //! has all of it. A single member that refuses keeps the cluster from beginning.
 
-use quorate_core::{contract::LogPosition, state::State};
+use quorate_core::{
+    contract::LogPosition,
+    state::{Pages, State},
+};
 use quorate_etcd_files::directory::Content;
 use quorate_proto::{
     etcd::{KeyValue, RangeRequest},
@@ -111,9 +114,12 @@ pub enum Difference {
     /// Users or roles.
     #[error("their users or roles differ")]
     Users,
+    /// Why a value was not read.
+    #[error("they cannot be compared: {0}")]
+    Unreadable(String),
 }
 
-/// Checks that the keys of `newer` can have come from those of `older`. Both have their values in memory.
+/// Checks that the keys of `newer` can have come from those of `older`.
 ///
 /// # Errors
 /// The first difference.
@@ -124,11 +130,14 @@ pub fn continues(older: &State, newer: &State) -> Result<(), Difference> {
     }
 
     let compacted = newer.key_status().compacted.signed();
-    let differing = if compacted <= revision {
-        first_unequal(keys_at(older, revision), keys_at(newer, revision))
-    } else {
-        first_unexplained(keys_at(older, revision), keys_at(newer, compacted), revision)
-    };
+    let mut pages = [keys_at(older, revision), keys_at(newer, revision.max(compacted))];
+    let [old, new] = pages.each_mut().map(|pages| pages.flat_map(|page| page.kvs));
+    let differing =
+        if compacted <= revision { first_unequal(old, new) } else { first_unexplained(old, new, revision) };
+
+    if let Some(error) = pages.iter().find_map(Pages::failure) {
+        return Err(Difference::Unreadable(error.to_string()));
+    }
     if let Some(KeyValue { key, .. }) = differing {
         return Err(Difference::Key(key[..key.len().min(SHOWN_BYTES)].escape_ascii().to_string(), revision));
     }
@@ -153,9 +162,9 @@ pub fn same_users(one: &State, other: &State) -> Result<(), Difference> {
     if one == other { Ok(()) } else { Err(Difference::Users) }
 }
 
-fn keys_at(state: &State, revision: i64) -> impl Iterator<Item = KeyValue> {
+fn keys_at(state: &State, revision: i64) -> Pages {
     let pages = state.pages(RangeRequest { revision, ..RangeRequest::prefix("") });
-    pages.expect("the revision is neither compacted nor in the future").flat_map(|page| page.kvs)
+    pages.expect("the revision is neither compacted nor in the future")
 }
 
 fn first_unequal(

@@ -10,14 +10,14 @@ use crate::{
     client::ask_peer,
     master::{driver::NodeHandle, services::BoxStream},
     shared::{
-        limits::{BACKUP_STALL, CALL_TIMEOUT, STREAM_QUEUE, TAKEOVER_POLL},
+        limits::{BACKUP_STALL, CALL_TIMEOUT, STREAM_QUEUE, TAKEOVER_POLL, VALUE_FILE_BYTES},
         rt::{self, lock, mpsc},
     },
     storage::{
         Disk, Identity,
         disk::remove_if_there,
         frames::{FrameWriter, SnapshotHeader},
-        saved::read_saved,
+        saved::read_saved_in_place,
     },
 };
 use futures::{StreamExt as _, future::join_all};
@@ -27,8 +27,19 @@ use quorate_proto::v1 as pb;
 use std::sync::{Arc, Mutex};
 use tonic::{Code, Request, Response, Status};
 
-/// Where fetched data is kept until it is checked.
+/// Where fetched data is kept until it is installed.
 const FETCHED: &str = "taken-over-state.tmp";
+
+/// Removes that file when no state reads from it any more.
+struct Fetched(Arc<dyn Disk>);
+
+impl Drop for Fetched {
+    fn drop(&mut self) {
+        if let Err(error) = remove_if_there(&*self.0, FETCHED) {
+            tracing::warn!(%error, "the fetched data of another member stays on the disk");
+        }
+    }
+}
 
 /// The service on the peer port. It has nothing to offer unless the master waits to found a cluster of etcd's data.
 #[derive(Clone, Debug)]
@@ -234,14 +245,13 @@ pub async fn fetch(
     offer: pb::TakeoverOffer,
     disk: &Arc<dyn Disk>,
 ) -> Result<Candidate, String> {
-    let copied = copy(address, credentials, offer.cluster, disk).await;
-    let saved = on_disk(disk, move |disk| {
-        let saved = copied.and_then(|()| {
-            read_saved(FETCHED, |offset, length| disk.read(FETCHED, offset, length))
-                .map_err(|error| error.to_string())
-        });
-        remove_if_there(disk, FETCHED).map_err(|error| error.to_string())?;
-        saved
+    let fetched = Arc::new(Fetched(Arc::clone(disk)));
+    copy(address, credentials, offer.cluster, disk).await?;
+
+    let beside = Arc::clone(disk);
+    let read = move |offset, length| fetched.0.read(FETCHED, offset, length);
+    let saved = on_disk(disk, move |_| {
+        read_saved_in_place(FETCHED, read, beside, VALUE_FILE_BYTES).map_err(|error| error.to_string())
     });
 
     let saved = saved.await?;

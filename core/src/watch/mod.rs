@@ -11,11 +11,13 @@
 
 mod callers;
 mod index;
+mod pieces;
 #[cfg(test)]
 mod tests;
 mod unread;
 mod watcher;
 
+pub use pieces::EventPieces;
 pub use unread::UnreadValues;
 
 use crate::{

@@ -17,9 +17,9 @@ pub(super) enum Side {
 /// The values that are missing in one response. Reading them needs neither the watches nor the node.
 #[derive(Debug)]
 pub struct UnreadValues {
-    values: Values,
+    pub(super) values: Values,
     /// The place of each event in the response, with the version whose value it lacks.
-    missing: Vec<(usize, Side, KeyVersion)>,
+    pub(super) missing: Vec<(usize, Side, KeyVersion)>,
     bytes: usize,
 }
 

@@ -18,7 +18,7 @@ pub(crate) const PREFIX_BYTES: usize = 5;
 /// The messages of an answer, each behind its prefix.
 pub(crate) enum Reply {
     One(Bytes),
-    /// A message in each item; or, for a call with a single answer, its pieces.
+    /// Each item is a message, or a piece of one. The first piece has the whole prefix.
     Many(BoxStream<Bytes>),
 }
 
@@ -83,7 +83,8 @@ macro_rules! methods {
     (@pieces $etcd:ident.$handler:ident($requests:ident)) => { $etcd.$handler(decode(only($requests).await)?).await };
     (@unary $($call:tt)*) => { framed(&methods!(@pieces $($call)*)?).map(Reply::One) };
     (@server_stream $($call:tt)*) => { methods!(@pieces $($call)*).map(many) };
-    (@bidi_stream $etcd:ident.$handler:ident($requests:ident)) => { $etcd.$handler($requests.map(decode).boxed()).await.map(many) };
+    (@bidi_pieces $etcd:ident.$handler:ident($requests:ident)) => { $etcd.$handler($requests.map(decode).boxed()).await };
+    (@bidi_stream $($call:tt)*) => { methods!(@bidi_pieces $($call)*).map(many) };
 }
 
 methods! {
@@ -96,7 +97,7 @@ methods! {
         server_stream RangeStream => range_stream,
     }
     "etcdserverpb.Watch" {
-        bidi_stream Watch "watch" => watch,
+        bidi_pieces Watch "watch" => watch_for_client,
     }
     "etcdserverpb.Lease" {
         unary LeaseGrant "lease/grant" => grant,

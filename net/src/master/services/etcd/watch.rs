@@ -1,21 +1,27 @@
 //! The service `Watch`. A stream asks [`Watches`] for its next response only when its connection can take one.
 
-use super::{Answer, Etcd, status};
+use super::{
+    Answer, Etcd,
+    methods::{Reply, framed, prefix},
+    status,
+};
 use crate::{
     master::services::BoxStream,
     shared::{
-        limits::{ETCD_CATCH_UP, ETCD_PROGRESS, WATCH_WORK},
-        rt::{self, Duration, Instant, Notify, Sleep, lock, select, timeout},
+        limits::{ETCD_CATCH_UP, ETCD_PROGRESS, RANGE_STALL, WATCH_WORK},
+        rt::{self, Duration, Instant, Notify, Sleep, lock, mpsc, select, timeout},
     },
 };
+use bytes::Bytes;
 use futures::{
     StreamExt as _,
     stream::{self, Fuse},
 };
+use prost::Message as _;
 use quorate_core::{
     state::Reach,
     throttle::Traffic,
-    watch::{Polled, StreamId, UnreadValues, Watches},
+    watch::{EventPieces, Polled, StreamId, UnreadValues, Watches},
 };
 use quorate_proto::etcd::{WatchRequest, WatchResponse, watch_request::RequestUnion};
 use quorate_proto::v1 as pb;
@@ -65,13 +71,35 @@ struct WatchStream {
     login_counted: bool,
     woken: Arc<Notify>,
     progress: Pin<Box<Sleep>>,
+    /// How many pieces are left of the response that is being sent, and where they come from.
+    unsent: Option<(usize, mpsc::Receiver<Answer<Bytes>>)>,
 }
 
 impl Etcd {
+    /// Watches for this master itself.
     pub(super) async fn watch(
         self: Arc<Self>,
         requests: BoxStream<WatchRequest>,
     ) -> Answer<BoxStream<WatchResponse>> {
+        let responses = stream::try_unfold(self.open_stream(requests).await?, |mut open| async move {
+            let (response, unread) = open.next().await?;
+            Ok(Some((open.etcd.with_values(response, unread).await?, open)))
+        });
+        Ok(responses.boxed())
+    }
+
+    pub(super) async fn watch_for_client(
+        self: Arc<Self>,
+        requests: BoxStream<WatchRequest>,
+    ) -> Answer<Reply> {
+        let open = self.open_stream(requests).await?;
+        Ok(Reply::Many(
+            stream::try_unfold(open, |mut open| async move { Ok(Some((open.next_bytes().await?, open))) })
+                .boxed(),
+        ))
+    }
+
+    async fn open_stream(self: Arc<Self>, requests: BoxStream<WatchRequest>) -> Answer<WatchStream> {
         let login_counted = self.api.access().settings().enabled;
         self.has_level().await?;
 
@@ -87,29 +115,39 @@ impl Etcd {
         let id = watching.watches.open_as(self.api.caller.clone().unwrap_or_default());
         watching.wakers.insert(id, Arc::clone(&woken));
 
-        let open = WatchStream {
+        Ok(WatchStream {
             etcd: Arc::clone(&self),
             id,
             requests: requests.fuse(),
             login_counted,
             woken,
             progress,
-        };
-        Ok(stream::try_unfold(open, |mut open| async move { Ok(Some((open.next().await?, open))) }).boxed())
+            unsent: None,
+        })
     }
 
     /// Completes a response with the values that are in files. After an error the client opens another stream, and resumes.
     async fn with_values(
         &self,
         mut response: WatchResponse,
-        mut unread: UnreadValues,
+        unread: Option<UnreadValues>,
     ) -> Answer<WatchResponse> {
+        let Some(mut unread) = unread else { return Ok(response) };
         if unread.fill(&mut response, Reach::Cache).is_ok() {
             return Ok(response);
         }
 
         let read = move || unread.fill(&mut response, Reach::Disk).map(|()| response);
-        self.run_blocking(read).await?.map_err(|error| status(pb::Refusal::from(error)))
+        Box::pin(self.run_blocking(read)).await?.map_err(|error| status(pb::Refusal::from(error)))
+    }
+
+    /// Gives up on a client that does not read, because the pieces keep value files from being removed.
+    async fn send_pieces(self: Arc<Self>, events: EventPieces, sender: mpsc::Sender<Answer<Bytes>>) {
+        for (piece, unread) in events.pieces {
+            let Some(Ok(room)) = timeout(RANGE_STALL, sender.reserve()).await else { return };
+            let piece = self.with_values(piece, unread).await;
+            room.send(self.shared.watch_pace.run(|| piece.map(|piece| piece.encode_to_vec().into())).await);
+        }
     }
 
     fn next_progress(&self) -> Instant {
@@ -127,7 +165,30 @@ impl WatchStream {
         (access.settings().enabled && !self.login_counted) || access.rights(self.etcd.api.caller()).is_err()
     }
 
-    async fn next(&mut self) -> Answer<WatchResponse> {
+    /// The next response behind its prefix, or the next piece of a large one.
+    async fn next_bytes(&mut self) -> Answer<Bytes> {
+        if let Some((left @ 1.., pieces)) = &mut self.unsent {
+            *left -= 1;
+            let stalled =
+                || tonic::Status::unavailable(format!("a large response was not read for {RANGE_STALL:?}"));
+            return pieces.recv().await.ok_or_else(stalled)?;
+        }
+
+        let (mut response, mut unread) = self.next().await?;
+        let Some(events) = EventPieces::take_from(&mut response, &mut unread) else {
+            return framed(&self.etcd.with_values(response, unread).await?);
+        };
+
+        let mut head = prefix(response.encoded_len() + events.bytes, 0)?;
+        head.extend(response.encode_to_vec());
+
+        let (sender, pieces) = mpsc::channel(1);
+        self.unsent = Some((events.pieces.len(), pieces));
+        rt::spawn(Arc::clone(&self.etcd).send_pieces(events, sender));
+        Ok(head.into())
+    }
+
+    async fn next(&mut self) -> Answer<(WatchResponse, Option<UnreadValues>)> {
         let mut idle = false;
         loop {
             if self.with(|watches, id| watches.is_listening(id)) {
@@ -146,12 +207,8 @@ impl WatchStream {
                         "this stream has no valid login any more: open another",
                     ));
                 }
-                let response = match unread {
-                    Some(unread) => Box::pin(self.etcd.with_values(response, unread)).await?,
-                    None => response,
-                };
                 let header = self.etcd.header(response.header.unwrap_or_default().revision);
-                return Ok(WatchResponse { header, ..response });
+                return Ok((WatchResponse { header, ..response }, unread));
             }
         }
     }

@@ -139,14 +139,37 @@ async fn joined(mut pieces: BoxStream<Bytes>, quota: &Arc<CallerQuota>) -> Answe
     Ok(whole.freeze())
 }
 
+/// The next message of a stream, which may come in pieces.
+async fn next_whole(pieces: &mut BoxStream<Bytes>) -> Answer<Option<Bytes>> {
+    let Some(first) = pieces.try_next().await? else { return Ok(None) };
+    let length = PREFIX_BYTES + bytes::Buf::get_u32(&mut &first[1..]) as usize;
+    if first.len() == length {
+        return Ok(Some(first));
+    }
+    if length > COLD_ANSWER_BYTES {
+        return Err(Status::resource_exhausted(format!(
+            "a message has more than {COLD_ANSWER_BYTES} bytes: use gRPC"
+        )));
+    }
+
+    let mut whole = BytesMut::from(first);
+    while whole.len() < length {
+        whole.extend_from_slice(
+            &pieces.try_next().await?.ok_or_else(|| Status::internal("a message is cut short"))?,
+        );
+    }
+    Ok(Some(whole.freeze()))
+}
+
 /// A body with one line of JSON for each message. An error is the last line.
 fn lines(route: &'static Route, messages: BoxStream<Bytes>) -> Body {
     Body::new(StreamBody::new(stream::unfold(Some(messages), move |open| async move {
         let mut messages = open?;
-        let (line, open) = match messages.next().await?.and_then(|message| json_of(route, &message)) {
-            Ok(text) => ([&b"{\"result\":"[..], &text, b"}\n"].concat(), Some(messages)),
-            Err(status) => (format!("{}\n", json!({ "error": failure(&status) })).into_bytes(), None),
-        };
+        let (line, open) =
+            match next_whole(&mut messages).await.transpose()?.and_then(|message| json_of(route, &message)) {
+                Ok(text) => ([&b"{\"result\":"[..], &text, b"}\n"].concat(), Some(messages)),
+                Err(status) => (format!("{}\n", json!({ "error": failure(&status) })).into_bytes(), None),
+            };
         Some((Answer::Ok(Frame::data(Bytes::from(line))), open))
     })))
 }

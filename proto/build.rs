@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 51] = [
+const FILES: [&str; 52] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -54,6 +54,7 @@ const FILES: [&str; 51] = [
     "proto/quorate/v2/collections.proto",
     "proto/quorate/v2/calls.proto",
     "proto/quorate/v2/peer.proto",
+    "proto/quorate/v2/copies.proto",
 ];
 
 /// The package whose types may get further fields and variants, because no program can name all of them.

@@ -57,6 +57,8 @@ pub(crate) enum Work {
     Unsaved(LogPosition),
     /// The value files have work for a checkpoint.
     CheckpointWanted,
+    /// A request for what the node holds. One that serves nothing does not answer.
+    Describe(oneshot::Sender<v2::CopyDescription>),
     /// A request for a copy of the state.
     Snapshot(oneshot::Sender<Result<Snapshot, pb::Refusal>>),
 }

@@ -3,7 +3,7 @@
 use super::messages::Asked;
 use crate::{
     shared::{
-        limits::{MIGRATION_GAUGES_PERIOD, TICK_GAUGES_PERIOD},
+        limits::{MIGRATION_GAUGES_PERIOD, SNAPSHOT_REFUSAL_SHOWN, TICK_GAUGES_PERIOD},
         progress,
         rt::{Instant, Notify, lock, watch},
     },
@@ -176,14 +176,24 @@ impl Gauges {
 pub(crate) struct DiskTroubles {
     /// How many damaged values no peer has given back, and the key of the first.
     pub(crate) lost_values: Option<(usize, String)>,
+    /// When the leader's snapshot was last refused, and what it needs.
+    pub(crate) no_room_for_snapshot: Option<(Instant, String)>,
 }
 
 impl DiskTroubles {
+    pub(crate) fn refused_snapshot(&self) -> Option<String> {
+        let (_, lack) =
+            self.no_room_for_snapshot.as_ref().filter(|(at, _)| at.elapsed() < SNAPSHOT_REFUSAL_SHOWN)?;
+        Some(format!(
+            "this master cannot catch up: the leader's state {lack}; make room, or give it an empty directory with `quorate member replace`"
+        ))
+    }
+
     pub(crate) fn alarms(&self) -> impl Iterator<Item = String> {
         let lost = self.lost_values.as_ref().map(|(count, first)| {
             format!("{count} values are lost, such as that of `{first}`: this master's log names all keys")
         });
-        lost.into_iter()
+        lost.into_iter().chain(self.refused_snapshot())
     }
 }
 

@@ -38,6 +38,13 @@ pub const REPAIR_RETRY: (Duration, Duration) = (Duration::from_millis(50), Durat
 pub const REPAIR_BATCH_BYTES: usize = 1024 * 1024;
 /// How long such a call may take.
 pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a master may take to say what it holds.
+pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a master with damaged files looks for a peer that can give it the state, and its pause between two tries.
+pub(crate) const REBUILD_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const REBUILD_PAUSE: Duration = Duration::from_millis(200);
+/// How long a snapshot that was refused for lack of room is an alarm. A leader offers it again much sooner.
+pub(crate) const SNAPSHOT_REFUSAL_SHOWN: Duration = Duration::from_secs(30);
 /// How often a defragmentation asks for its next checkpoint.
 pub(crate) const PURGE_POLL: Duration = Duration::from_millis(100);
 /// How long it waits for disk space, or for the repair of a file.

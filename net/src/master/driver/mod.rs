@@ -2,6 +2,7 @@
 
 mod calls;
 mod cold;
+pub(crate) mod copies;
 mod handle;
 mod log_lines;
 mod writer;
@@ -246,6 +247,8 @@ impl Driver {
             Work::Unsaved(at) => self.feed_values(|node, now| node.feed_unsaved(now, at)),
             Work::CheckpointWanted if self.tape.is_some() => {}
             Work::CheckpointWanted => self.feed_values(Node::feed_checkpoint_wanted),
+            Work::Describe(reply) if self.node.is_serving() => drop(reply.send(copies::describe(&self.node))),
+            Work::Describe(_) => {}
             // Takes constant time: the copy shares its data with the state.
             Work::Snapshot(reply) => drop(reply.send(self.node.snapshot())),
         }

@@ -1,5 +1,6 @@
 //! Writes to the disk outside the driver's task. Writes that wait share one sync.
 
+use super::copies::RoomCheck;
 use crate::{
     master::{
         lanes::{self, Lanes},
@@ -232,6 +233,7 @@ pub(crate) async fn keep_snapshots(
     mut files: impl SnapshotFiles,
     mut queue: mpsc::UnboundedReceiver<SnapshotWork>,
     lanes: Lanes,
+    room: Option<RoomCheck>,
 ) {
     if files.are_damaged() && !lanes.control(Input::DiskDamaged).await {
         return;
@@ -240,7 +242,13 @@ pub(crate) async fn keep_snapshots(
     while let Some(work) = queue.recv().await {
         let input = match work {
             SnapshotWork::Store { at, number, data, last } => {
-                match files.store_chunk(at, number, data, last).await {
+                let mut stored = files.store_chunk(at, number, data, last).await;
+                // Only now, because the first chunk removes what an earlier transfer has left.
+                if let Some(room) = room.as_ref().filter(|_| number == 0 && !last && stored == Ok(true)) {
+                    stored = Ok(room.admits().await);
+                }
+
+                match stored {
                     Ok(true) => Input::SnapshotChunkStored { at, number, last },
                     Ok(false) => Input::SnapshotChunkRefused { at, number },
                     Err(LoadError::TooNew(level)) => Input::SnapshotTooNew { level },
@@ -416,7 +424,7 @@ mod tests {
         let at = LogPosition::default();
         queue.send(SnapshotWork::Store { at, number: 3, data: Bytes::new(), last: false }).unwrap();
         drop(queue);
-        keep_snapshots(Full(0), waiting, lanes).now_or_never().expect("all is done");
+        keep_snapshots(Full(0), waiting, lanes, None).now_or_never().expect("all is done");
         let mut inputs = std::iter::from_fn(|| reader.try_next()).filter_map(|work| match work {
             Work::Input(input) => Some(input),
             _ => None,

@@ -30,11 +30,13 @@ use crate::{
         clock::Clock,
         driver::{
             Channels, Driver, Identity, LogWriter, NodeHandle, Outlets, SnapshotFiles, Tenure,
-            keep_snapshots, save_states, write_all,
+            copies::RoomCheck, keep_snapshots, save_states, write_all,
         },
         lanes::lanes,
         peers::{Directory, Links},
-        services::{Api, HealthService, OverviewService, PeerService, ValuesService, port::Port},
+        services::{
+            Api, CopiesService, HealthService, OverviewService, PeerService, ValuesService, port::Port,
+        },
         takeover::TakeoverService,
         tape::TapeSource,
         work::WorkDone,
@@ -67,7 +69,7 @@ use quorate_proto::{
         takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
         users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
     },
-    v2::{self, doctor_server::DoctorServer},
+    v2::{self, doctor_server::DoctorServer, state_copies_server::StateCopiesServer},
 };
 
 use std::{
@@ -249,7 +251,12 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let saver = rt::dedicated("quorate-save", saver);
 
     let (snapshot_work, snapshot_queue) = mpsc::unbounded_channel();
-    let keeper = rt::dedicated("quorate-snapshot", keep_snapshots(snapshots, snapshot_queue, lanes.clone()));
+    let peer_channels = Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone()));
+    let room = RoomCheck { node: handle.clone(), peers: Arc::clone(&peer_channels) };
+    let keeper = rt::dedicated(
+        "quorate-snapshot",
+        keep_snapshots(snapshots, snapshot_queue, lanes.clone(), Some(room)),
+    );
 
     let mut disk_users = Vec::new();
     for (part, finished) in [("the log", writer), ("saving snapshots", saver), ("sending snapshots", keeper)]
@@ -265,7 +272,6 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
 
     let mut servers = Tasks::default();
     let api = Api::new(handle.clone(), Arc::clone(&channels));
-    let peer_channels = Arc::new(Channels::new(CALL_TIMEOUT, to_peers.clone()));
     let overview = OverviewService { api, peers: Arc::clone(&peer_channels), security: Arc::new(security) };
     let takeover = TakeoverService::new(handle.clone());
     let peer_routes = peer_services(&overview, &handle, takeover.clone());
@@ -435,6 +441,7 @@ fn peer_services(overview: &OverviewService, node: &NodeHandle, takeover: Takeov
         .add_service(PeerService::new(node.clone()))
         .add_service(DiscoveryServer::new(api.clone()))
         .add_service(TakeoverServer::new(takeover))
+        .add_service(StateCopiesServer::new(CopiesService::new(node.clone())))
         .add_service(ValuesServer::new(ValuesService(node.clone())).max_decoding_message_size(BATCH_BYTES))
         .add_service(DoctorServer::new(OverviewService { api: api.clone(), ..overview.clone() }))
         .add_service(OverviewServer::new(OverviewService { api, ..overview.clone() }))

@@ -4,6 +4,7 @@ mod backup;
 mod catalog;
 mod cluster;
 mod collections;
+mod copies;
 mod doctor;
 mod etcd;
 mod feeds;
@@ -31,6 +32,7 @@ mod users;
 mod values;
 mod watch;
 
+pub(crate) use copies::CopiesService;
 pub use etcd::{ETCD_VERSION, Etcd, address_of_url, unknown_address};
 pub(crate) use health::HealthService;
 pub use health::is_ready;

@@ -1,6 +1,6 @@
 //! What the value files of one data directory share: their numbers, a cache of their blocks, and who still reads each.
 
-use super::{ValueMemory, file_name, parse_file_name, purge::Purge};
+use super::{ValueMemory, file_name, parse_file_name};
 use crate::{
     shared::rt::{Notify, lock},
     storage::{
@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use lru::LruCache;
-use quorate_core::types::StorageId;
+use quorate_core::types::{Index, StorageId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -58,6 +58,30 @@ pub(super) struct OpenFile {
     pub(super) health: Mutex<Health>,
 }
 
+/// How far a purge has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    #[default]
+    Idle,
+    /// It begins with the first checkpoint that includes this entry.
+    Wanted(Index),
+    /// The files up to this number may have the garbage of that time.
+    Rewriting(u64),
+    /// No checkpoint lists such a file, but a state may still read from one.
+    Sweeping(u64),
+    GivenUp,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Purge {
+    pub(crate) stage: Stage,
+    pub(crate) files_left: usize,
+    /// Why the last checkpoint got no further.
+    pub(crate) obstacle: Option<String>,
+    /// The disk has refused a write in the present round, whatever it says about its free space.
+    pub(super) was_refused: bool,
+}
+
 #[derive(Default)]
 struct Files {
     open: BTreeMap<u64, Weak<OpenFile>>,
@@ -65,6 +89,7 @@ struct Files {
     highest: u64,
     /// Whether `highest` also covers the files that were there at the start.
     is_listed: bool,
+    pinned: Vec<Arc<OpenFile>>,
 }
 
 /// The value files of one data directory.
@@ -112,7 +137,12 @@ impl Directory {
         lock(&self.files).highest
     }
 
-    /// Says what is lacking, if the disk has no room for new files of so many bytes. The log and a manifest need some too.
+    /// Whether the disk has a known size.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.disk.space().is_ok_and(|space| space.is_some())
+    }
+
+    /// Says what is lacking, if the disk has no room for new files of so many bytes. The log needs some too.
     pub(crate) fn lacks_room(&self, bytes: u64) -> Result<Option<String>, DiskError> {
         let needed = bytes.saturating_add(bytes.min(self.memory.file_bytes() / 8));
         let short = self.disk.space()?.filter(|space| space.free < needed);
@@ -128,6 +158,17 @@ impl Directory {
             files.open.insert(number, Arc::downgrade(&file));
             file
         })
+    }
+
+    /// Keeps all present files from being removed, even those that no readable checkpoint lists.
+    pub(crate) fn pin_all(&self) -> Result<(), DiskError> {
+        let pinned = self.list()?.into_iter().map(|number| self.open(number)).collect();
+        lock(&self.files).pinned = pinned;
+        Ok(())
+    }
+
+    pub(crate) fn unpin_all(&self) {
+        lock(&self.files).pinned.clear();
     }
 
     /// Creates an empty file with the next number.

@@ -51,7 +51,7 @@ pub fn open_with_values(
 
     Storage::open_with_values(disk, identity, options, memory).inspect_err(|error| {
         if let OpenError::Lost { file, what, .. } = error {
-            tracing::error!(%file, "the newest file of the log {what}: this master does not start");
+            tracing::error!(%file, "the newest file of the log {what}: this master does not start with it");
         }
     })
 }

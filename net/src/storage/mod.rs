@@ -7,7 +7,7 @@
 //! * [`recycle`]: files for segments, prepared before they are needed. [`begun`]: which segment was begun last.
 //! * [`frames`], [`snapshots`]: snapshot files. [`choice`]: which of them a start uses. [`values`]: the files of values
 //!   that checkpoints list.
-//! * [`inspect`]: looking into the directory of a stopped master.
+//! * [`inspect`]: looking into the directory of a stopped master. `damaged`: one that needs a peer to open again.
 //! * [`saved`], [`restore`], [`survivor`]: directories for a new cluster, made from a snapshot file or from a surviving directory.
 //!   [`heir`]: creating them atomically. [`lineage`]: where a cluster comes from. [`salvage`]: a survivor with lost values.
 //! * [`own`]: which files belong to a master. [`differs`]: a directory whose state differs from the majority's.
@@ -26,6 +26,7 @@
 pub mod batch;
 pub mod begun;
 pub mod choice;
+pub(crate) mod damaged;
 pub mod differs;
 pub mod directory;
 pub mod disk;

@@ -310,16 +310,13 @@ impl SnapshotStore {
         }
 
         let aside = Self::received_name(at);
-        let mut receiving = self.inner().receiving.take();
-        if number == 0 {
-            if let Some(Receiving { at, sink, .. }) = receiving.take() {
-                drop(sink);
-                remove_if_there(&*self.disk, &Self::received_name(at))?;
-                self.sweep()?;
-            }
+        let mut receiving = if number == 0 {
+            self.drop_transfer()?;
             let sink = self.give_room(self.sink_for(at, data), &aside)?;
-            receiving = Some(Receiving { at, next: 0, sink });
-        }
+            Some(Receiving { at, next: 0, sink })
+        } else {
+            self.inner().receiving.take()
+        };
 
         let expected = receiving.as_ref().filter(|it| it.at == at).map_or(0, |it| it.next);
         let Some(current) = receiving.take_if(|it| it.at == at && number == expected) else {
@@ -330,6 +327,15 @@ impl SnapshotStore {
         let received = self.receive(current, data, last);
         self.inner().receiving = self.give_room(received, &aside)?;
         Ok(())
+    }
+
+    /// Removes what has arrived of an unfinished snapshot.
+    pub(crate) fn drop_transfer(&self) -> Result<(), StorageError> {
+        let Some(Receiving { at, sink, .. }) = self.inner().receiving.take() else { return Ok(()) };
+
+        drop(sink);
+        remove_if_there(&*self.disk, &Self::received_name(at))?;
+        self.sweep().map(drop)
     }
 
     /// Chooses where a snapshot goes that begins with this chunk.

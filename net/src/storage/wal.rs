@@ -193,7 +193,7 @@ impl Storage {
     }
 
     /// Continues the log in a new segment, which repeats everything that no completed sync has confirmed.
-    fn resume(
+    pub(super) fn resume(
         snapshots: &SnapshotStore,
         options: StorageOptions,
         recovery: Recovery,

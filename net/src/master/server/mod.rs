@@ -4,6 +4,7 @@ mod client_port;
 mod disk;
 mod diverged;
 mod failures;
+mod rebuild;
 mod repair;
 #[cfg(not(madsim))]
 mod run;
@@ -13,6 +14,9 @@ mod stop;
 mod troubles;
 
 pub use failures::Failures;
+#[cfg(madsim)]
+#[doc(hidden)]
+pub use rebuild::rebuild;
 #[cfg(not(madsim))]
 pub use run::{
     ServerConfig, ServerOptions, ServerOptions as Extras, run_server, start_master, start_server,

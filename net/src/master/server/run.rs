@@ -1,6 +1,6 @@
 //! A master in production: opens its data directory and its ports, and runs until it is told to stop.
 
-use super::{Failures, NodeParts, RunningNode, ServerError, assemble, scrub::ScrubOptions};
+use super::{Failures, NodeParts, RunningNode, ServerError, assemble, rebuild::rebuild, scrub::ScrubOptions};
 use crate::{
     master::{
         metastore::Metastore,
@@ -181,8 +181,26 @@ async fn start_parts(
         return Err(failures);
     };
 
-    let opened = rt::blocking(move || open(&data_dir, external, identity, value_memory)).await;
-    let Opened { disk, origin, mut log, recovered } = opened.ok_or(ServerError::Panicked)??;
+    let disk = match external {
+        Some(disk) => disk,
+        None => rt::blocking(move || lock(&data_dir)).await.ok_or(ServerError::Panicked)??,
+    };
+    let options = metastore
+        .map_or_else(StorageOptions::default, |_| StorageOptions { segment_bytes: METASTORE_SEGMENT_BYTES });
+    let open = || {
+        let disk = Arc::clone(&disk);
+        rt::blocking(move || open(&disk, identity, options, value_memory))
+    };
+
+    let mut opened = open().await;
+    if let Some(Err(error)) = &opened
+        && metastore.is_none()
+        && Box::pin(rebuild(Arc::clone(&disk), error, &core, &security, (options, value_memory))).await
+    {
+        opened = open().await;
+    }
+
+    let Opened { origin, mut log, recovered } = opened.ok_or(ServerError::Panicked)??;
     core.cluster = log.identity().cluster;
     core.storage = log.identity().storage;
     tracing::info!(
@@ -216,7 +234,6 @@ fn make_tape(options: TapeOptions) -> Result<Option<Box<dyn TapeSource>>, Server
 
 /// A data directory that was opened, and what was read from it.
 struct Opened {
-    disk: Arc<dyn Disk>,
     /// Set if the cluster was restored or recovered from another one.
     origin: Option<ClusterOrigin>,
     log: Storage,
@@ -238,28 +255,25 @@ fn check_directory(
     directory::check(&*disk, identity)
 }
 
-fn open(
-    data_dir: &Path,
-    external: Option<Arc<dyn Disk>>,
-    identity: Identity,
-    value_memory: Option<ValueMemory>,
-) -> Result<Opened, OpenError> {
-    let is_local = external.is_none();
-    let (disk, options): (Arc<dyn Disk>, _) = match external {
-        Some(disk) => (disk, StorageOptions { segment_bytes: METASTORE_SEGMENT_BYTES }),
-        None => (Arc::new(FileDisk::open(data_dir)?), StorageOptions::default()),
-    };
-
-    let (log, recovered) = directory::open_with_values(Arc::clone(&disk), identity, options, value_memory)?;
-    if is_local && others_may_read(data_dir) {
+fn lock(data_dir: &Path) -> Result<Arc<dyn Disk>, OpenError> {
+    let disk = FileDisk::open(data_dir)?;
+    if others_may_read(data_dir) {
         let directory = data_dir.display();
         tracing::warn!(
             "other users of this machine can look into the data directory, which holds what clients store: `chmod go= {directory}`"
         );
     }
+    Ok(Arc::new(disk))
+}
 
-    let origin = ClusterOrigin::load(&*disk)?;
-    Ok(Opened { disk, origin, log, recovered })
+fn open(
+    disk: &Arc<dyn Disk>,
+    identity: Identity,
+    options: StorageOptions,
+    value_memory: Option<ValueMemory>,
+) -> Result<Opened, OpenError> {
+    let (log, recovered) = directory::open_with_values(Arc::clone(disk), identity, options, value_memory)?;
+    Ok(Opened { origin: ClusterOrigin::load(&**disk)?, log, recovered })
 }
 
 async fn listen(

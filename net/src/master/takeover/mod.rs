@@ -233,7 +233,11 @@ impl Progress {
         let Some(record) = load(disk)? else { return Ok(Self::Unrelated) };
 
         // A founder stores the voters before it takes any part.
-        let log = recovery::recover(disk, identity)?;
+        let log = match recovery::recover(disk, identity) {
+            // It may have taken part. Its start rebuilds the log, or names the damage.
+            Err(OpenError::Corrupt { .. }) => None,
+            log => log?,
+        };
         if log.is_none_or(|log| !log.content.voters.is_empty()) {
             return Ok(Self::Begun(identity.node, record));
         }

@@ -11,7 +11,7 @@ use crate::{
 use bytes::Bytes;
 use quorate_core::{
     contract::LogPosition,
-    state::{Checkpoint, State, StoredValues},
+    state::{Checkpoint, Members, State, StoredValues},
 };
 use std::{
     collections::{BTreeSet, btree_map::Entry},
@@ -42,8 +42,9 @@ impl SnapshotStore {
         let _one = lock(&self.saving);
 
         let purges = self.values.begin_round(at.index)?;
-        if purges {
-            self.sweep()?;
+        if purges && let Some(newest) = self.newest()? {
+            // The older snapshot makes room for this one.
+            self.remove_older(newest)?;
         }
 
         let aside = format!("{}{SAVED}", file_name(at));
@@ -51,9 +52,10 @@ impl SnapshotStore {
         let saved = saved.inspect_err(|error| self.values.fail_round(error.to_string()));
         let Some(stored) = self.give_room(saved, &aside)? else { return Ok(false) };
 
-        if purges {
+        // A peer may be receiving an older snapshot. If it still does, the node waits with the next round.
+        if purges && core::mem::take(&mut *lock(&self.outgoing)).is_empty() {
             self.remove_older(at)?;
-            self.values.end_round(&self.value_files(at)?)?;
+            self.values.end_round(checkpoint, &self.value_files(at)?)?;
             self.sweep()?;
         }
         self.inner().stored = Some(stored);
@@ -164,6 +166,14 @@ impl SnapshotStore {
     pub fn newest_value_files(&self) -> Result<Vec<String>, StorageError> {
         let files = self.newest()?.map(|at| self.value_files(at)).transpose()?;
         Ok(files.iter().flatten().map(Listed::name).collect())
+    }
+
+    /// The members in the newest checkpoint that can be read.
+    pub(crate) fn last_members(&self) -> Option<Members> {
+        self.list().ok()?.into_iter().rev().find_map(|at| match self.find(at, true) {
+            Ok(Found::Checkpoint(checkpoint)) => checkpoint.members(),
+            Ok(Found::Removed | Found::Whole) | Err(_) => None,
+        })
     }
 
     /// Reads only the manifest. No start can use a damaged snapshot, so that counts as removed.

@@ -20,7 +20,7 @@ use quorate_core::{
     codec::CodecError,
     level::VALUE_FILES_LEVEL,
     limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES_MIN},
-    state::{Checkpoint, Decoder, State},
+    state::{Checkpoint, Decoder, Members, State},
 };
 use std::sync::Arc;
 
@@ -160,6 +160,17 @@ impl CheckpointFile {
     /// The first bytes of the whole snapshot.
     pub(crate) fn opening(&self) -> &[u8] {
         &self.opening
+    }
+
+    /// The members in its records, which need no value file.
+    pub(crate) fn members(&self) -> Option<Members> {
+        let mut decoder = Decoder::default();
+        let mut chunks =
+            [&self.opening, &self.closing].into_iter().flat_map(|it| it.chunks(SNAPSHOT_CHUNK_BYTES));
+
+        // Without the keys, the hash at the very end is wrong.
+        let _wrong_hash = chunks.try_for_each(|chunk| decoder.push(chunk));
+        decoder.checkpoint()?.state().members().cloned()
     }
 
     /// The files for a state. `has_surplus`: older snapshots take much space, which another checkpoint would free.

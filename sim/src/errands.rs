@@ -39,6 +39,9 @@ impl Errand {
             | ActionKind::Metastore { .. }
             | ActionKind::Store { .. }
             | ActionKind::Upgrade { .. }
+            | ActionKind::SlowReads { .. }
+            | ActionKind::HangReads
+            | ActionKind::Decay { .. }
             | ActionKind::Spoil { .. } => {
                 unreachable!("it is no request")
             }

@@ -98,7 +98,11 @@ fn of_catalog_request(request: Option<Added>) -> Ask {
         ) => pb::ConfigureRequest { request_id, ..Default::default() }.into(),
         // The same without a session.
         Some(
-            Added::ReportCopies(_) | Added::ForgetGarbage(_) | Added::NoteBackup(_) | Added::EndLogin(_),
+            Added::ReportCopies(_)
+            | Added::ForgetGarbage(_)
+            | Added::NoteBackup(_)
+            | Added::EndLogin(_)
+            | Added::FreeCompacted(_),
         ) => pb::ReportStatisticsRequest::default().into(),
         // A linearizable read, whose answer has no released body.
         Some(
@@ -202,6 +206,7 @@ fn of_command(command: &AddedCommand) -> Command {
             Command::Catalog { request: Box::new(of_request(request)), at: *at }
         }
         AddedCommand::NoteBackup | AddedCommand::EndLogin(_) => Command::ForgetJobs { jobs: Vec::new() },
+        AddedCommand::FreeCompacted => Command::ForgetJobs { jobs: Vec::new() },
         AddedCommand::PutBatch(batch) => {
             Command::Keys { request: Box::new(of_puts(&batch.puts)), once: false }
         }

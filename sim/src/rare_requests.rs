@@ -63,7 +63,7 @@ pub(crate) fn first(request: RareRequest, luck: u32) -> Request {
                 pb::Alarm { node: 99, kind, message: "old".into(), raised_wall_ms: 1, index: 1, storage: 7 };
             pb::RaiseAlarmRequest { alarm: Some(alarm) }.into()
         }
-        RareRequest::KeyCall => key_call(draws),
+        RareRequest::KeyCall | RareRequest::Defragment => key_call(draws),
         RareRequest::LimitKeys => keys(match draws.range(0, 2) {
             0 => Call::QuotaAlarm(true),
             1 => Call::Limits(pb::KeyLimits { quota_bytes: QUOTAS[0], ..Default::default() }),
@@ -89,6 +89,7 @@ pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<R
     let draws = &mut Rng::new(luck.into(), 4);
 
     Some(Request::Added(match request {
+        RareRequest::Defragment => v2::FreeCompactedRequest::default().into(),
         RareRequest::ReadMaster => v2::NoteBackupRequest::default().into(),
         RareRequest::Users => {
             let user = pick(draws, &GUESTS).to_owned();

@@ -36,6 +36,12 @@ pub struct ValueDisk {
     pub news: Vec<ValueNews>,
     /// The entry for which its node has last asked for values.
     pub fetched_for: Index,
+    /// Until when reads are slow, and how long they take at most.
+    pub(crate) slow: Option<(u64, u64)>,
+    /// No read returns before this time.
+    pub(crate) hangs_until: u64,
+    /// Since when its log waits for a read that hangs.
+    pub(crate) held_since: Option<u64>,
 }
 
 /// The files of one checkpoint.

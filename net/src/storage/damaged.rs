@@ -3,7 +3,7 @@
 use super::{
     Storage, StorageOptions, ValueMemory, begun,
     disk::Disk,
-    error::OpenError,
+    error::{OpenError, StorageError},
     own,
     recovery::{LogContent, Recovery, recover},
     segment::{self, Point},
@@ -37,6 +37,8 @@ pub(crate) struct Damaged {
 fn is_damage(error: &OpenError) -> bool {
     let file = match error {
         OpenError::Corrupt { file, .. } | OpenError::Lost { file, .. } => file,
+        // The identity names the format of all files.
+        OpenError::OtherFormat { file, .. } => file,
         OpenError::Disk(error) if error.is_unreadable() => &error.file,
         _ => return false,
     };
@@ -58,7 +60,22 @@ impl Damaged {
             Ok(None) => Lost::Log,
             Err(error) => is_damage(&error).then_some(Lost::Log)?,
         };
-        Some(Self { lost, identity, snapshots: SnapshotStore::with_values(disk, identity, memory) })
+
+        let snapshots = SnapshotStore::with_values(disk, identity, memory);
+        snapshots.value_directory().pin_all().ok()?;
+        Some(Self { lost, identity, snapshots })
+    }
+
+    /// Says what is lacking, if a state of this size cannot be stored. Only for that room are files removed before it has arrived:
+    /// those of a damaged checkpoint, and of a rebuild that was killed.
+    pub(crate) fn make_room(&self, bytes: u64) -> Result<Option<String>, StorageError> {
+        let values = self.snapshots.value_directory();
+        if values.lacks_room(bytes)?.is_some() {
+            values.unpin_all();
+            self.snapshots.clean()?;
+            self.snapshots.sweep()?;
+        }
+        Ok(values.lacks_room(bytes)?)
     }
 
     /// Replaces the log by an empty one that starts after a stored snapshot. The first batch of a segment without a predecessor

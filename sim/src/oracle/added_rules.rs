@@ -56,6 +56,9 @@ added_rules! {
     CertificateTaken = "U6 a good certificate is taken, also while the files change" within LoginTrue,
     NothingLost = "L9 no task, lock or reign is lost while the masters and their etcd have majorities" within LockedWork,
     HangPassed = "L10 a hung member of an etcd costs less than a second" within LockPasses,
+    ReadHangPassed = "L11 a leader whose read hangs is replaced within two election timeouts" within Liveness,
+    DirectoryHealed = "L12 a damaged directory heals at its start while the other masters are well" within DamageFound,
+    PromisesRebuilt = "G6 a rebuilt log keeps the votes and acknowledgements of the damaged one" within DamageFound,
 }
 
 /// Any rule.

@@ -297,7 +297,10 @@ impl Reference {
             self.etcd_keys(ledger, (&proposal.command, added), &applied);
         }
         // Clients ask for these, although their outline is a leader's own command.
-        if !matches!(added, Some(AddedCommand::NoteBackup | AddedCommand::EndLogin(_))) {
+        if !matches!(
+            added,
+            Some(AddedCommand::NoteBackup | AddedCommand::EndLogin(_) | AddedCommand::FreeCompacted)
+        ) {
             self.useful(ledger, entry, &proposal.command, &applied, has_touched);
         }
 

@@ -55,6 +55,12 @@ pub(crate) enum ActionKind {
     Spoil { executor: u8 },
     /// On the stack level, something happens to an etcd. The masters of a plan with this action keep their files there.
     Metastore { trouble: EtcdTrouble, luck: u32 },
+    /// On the core level, each read of a master's value files takes up to so long, and so they end in any order.
+    SlowReads { master: u8, most_ms: u16 },
+    /// On the core level, no read of the leader's value files returns before the action ends.
+    HangReads,
+    /// On the stack level, a master is down, and one of its files is damaged or lost.
+    Decay { master: u8, luck: u32 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
@@ -168,6 +174,8 @@ pub(crate) enum RareRequest {
     LimitKeys,
     /// End all such limits, and say how much history is kept.
     FreeKeys,
+    /// Free the changes of the compacted revision, as a defragmentation does.
+    Defragment,
 }
 
 /// What a user or an operator does with certificates.
@@ -203,6 +211,9 @@ impl ActionKind {
             Self::Upgrade { .. } => "upgrade",
             Self::Spoil { .. } => "spoil",
             Self::Metastore { .. } => "metastore",
+            Self::SlowReads { .. } => "slow_reads",
+            Self::HangReads => "hang_reads",
+            Self::Decay { .. } => "decay",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

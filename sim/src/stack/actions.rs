@@ -20,7 +20,10 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         | ActionKind::Deploy { .. }
         | ActionKind::Upgrade { .. }
         | ActionKind::Spoil { .. } => None,
-        ActionKind::Metastore { .. } => None,
+        ActionKind::Metastore { .. }
+        | ActionKind::SlowReads { .. }
+        | ActionKind::HangReads
+        | ActionKind::Decay { .. } => None,
         #[cfg(test)]
         ActionKind::Idle { .. } => None,
     }
@@ -41,6 +44,9 @@ impl Simulation {
         self.world().count(action.kind.name());
 
         let end_ms = action.end_ms(self.world().plan.duration_ms);
+        if let ActionKind::Decay { master, luck } = action.kind {
+            self.decay(number, usize::from(master), luck, end_ms).await;
+        }
         self.until(end_ms * MILLISECOND).await;
         self.world().event("", "fault", || format!("{number} ends"));
         Self::end_action(&action.kind);
@@ -49,6 +55,7 @@ impl Simulation {
     /// Returns whether the action had an effect.
     fn begin_action(&self, action: &Action) -> bool {
         match action.kind {
+            ActionKind::Decay { .. } => self.world().all_are_well(),
             ActionKind::Metastore { trouble, luck } => {
                 let mut world = self.world();
                 let during = world.time()..action.end_ms(world.plan.duration_ms) * MILLISECOND;
@@ -66,6 +73,8 @@ impl Simulation {
             | ActionKind::Upgrade { .. }
             | ActionKind::Spoil { .. }
             | ActionKind::Tls { .. }
+            | ActionKind::SlowReads { .. }
+            | ActionKind::HangReads
             | ActionKind::BreakStreams { .. } => client_of(&action.kind).is_some(),
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
@@ -87,6 +96,9 @@ impl Simulation {
             | ActionKind::Spoil { .. }
             | ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. }
+            | ActionKind::SlowReads { .. }
+            | ActionKind::HangReads
+            | ActionKind::Decay { .. }
             | ActionKind::Metastore { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}

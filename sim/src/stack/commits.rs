@@ -109,6 +109,8 @@ pub(super) struct Commits {
     images: Vec<Image>,
     /// The content of each disk once its present write is done.
     begun: Vec<Option<Image>>,
+    /// The masters that have begun to rebuild their directories.
+    pub(super) rebuilding: BTreeSet<usize>,
     /// The present directory of each master.
     directories: Vec<StorageId>,
     /// The members.
@@ -156,6 +158,7 @@ impl Commits {
         Self {
             images: vec![Image::default(); masters],
             begun: vec![None; masters],
+            rebuilding: BTreeSet::new(),
             configurations: Configurations::founded(&directories[..founding]),
             directories,
             written: BTreeMap::new(),
@@ -462,6 +465,9 @@ impl Commits {
         place: usize,
         recovered: &Recovered,
     ) -> Option<&'static str> {
+        if self.rebuilding.remove(&place) && recovered.entries.is_empty() {
+            self.rebuilt(ledger, place, Image::of(recovered));
+        }
         self.check_recovered(ledger, place, recovered);
 
         let image = Image::of(recovered);
@@ -475,6 +481,25 @@ impl Commits {
         self.advance(ledger);
         self.agrees(ledger, place);
         fate
+    }
+
+    /// A peer's state has replaced a master's log.
+    fn rebuilt(&mut self, ledger: &mut Ledger, place: usize, new: Image) {
+        let old = &self.images[place];
+        let last_held = self.committed.iter().rfind(|entry| old.term_at(entry.index) == Some(entry.term));
+        let keeps_entries = last_held.is_none_or(|entry| entry.index <= new.start.index);
+
+        // A vote for itself has ended with its process.
+        let voted_in = old.hard_state.vote.filter(|vote| *vote != id(place)).map(|_| old.hard_state.term);
+        let keeps_vote =
+            voted_in.is_none_or(|term| (new.hard_state.term, new.hard_state.vote.is_some()) >= (term, true));
+        ledger.hold_added(crate::oracle::AddedRule::PromisesRebuilt, keeps_entries && keeps_vote, || {
+            format!("node {} had {}, and is rebuilt with {}", id(place), old.brief(), new.brief())
+        });
+
+        self.given
+            .retain(|(storage, term), _| *storage != self.directories[place] || *term < new.hard_state.term);
+        self.images[place] = new;
     }
 
     /// The directory of a master was replaced by an empty one.

@@ -26,7 +26,7 @@ use quorate_net::{
     limits::BCRYPT_COST,
     metastore::Lease,
     rt::{Duration, Listener, oneshot, random},
-    server::start_node_under,
+    server::{Security, rebuild, start_node_under},
     storage::{
         Disk, Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory,
         directory,
@@ -313,8 +313,7 @@ impl Simulation {
         self.disk_moves(place).await;
         let Run { mut config, disk, seed, number, options } = self.begin_run(place);
         let disk = mirror.clone().map_or(disk as Arc<dyn Disk>, |mirror| mirror);
-        let identity = Identity::new(config.cluster, config.node, config.storage);
-        let (mut log, recovered) = self.open(place, Arc::clone(&disk), identity, options)?;
+        let (mut log, recovered) = self.open(place, &disk, &config, &security, options).await?;
         config.storage = log.identity().storage;
 
         {
@@ -431,26 +430,42 @@ impl Simulation {
         is_down
     }
 
-    /// Opens a data directory. If it is damaged, the master cannot be used any more.
-    fn open(
+    /// Opens a data directory. If it is damaged and no peer helps, the master cannot be used any more.
+    async fn open(
         &self,
         place: usize,
-        disk: Arc<dyn Disk>,
-        identity: Identity,
+        disk: &Arc<dyn Disk>,
+        config: &Config,
+        security: &Security,
         options: StorageOptions,
     ) -> Result<(Storage, Recovered), String> {
-        let mut world = self.world();
-        let memory = world.value_memory();
-        let master = &mut world.masters[place];
-        if !master.troubles.unreadable.is_empty() {
+        if !self.world().masters[place].troubles.unreadable.is_empty() {
             return Err(UNREADABLE.to_owned());
         }
-        let (log, recovered) =
-            directory::open_with_values(disk, identity, options, memory).map_err(|error| {
-                master.may_stop |= master.troubles.rotten;
-                master.gone |= master.troubles.rotten && !master.troubles.may_fail();
-                error.to_string()
-            })?;
+
+        let memory = self.world().value_memory();
+        let identity = Identity::new(config.cluster, config.node, config.storage);
+        let open = || directory::open_with_values(Arc::clone(disk), identity, options, memory);
+
+        // Without a fault, a rebuild would hide the bug that has damaged the directory.
+        let is_rotten = self.world().masters[place].troubles.rotten;
+        let mut opened = open();
+        if let Some(error) = opened.as_ref().err().filter(|_| is_rotten).cloned() {
+            self.world().commits.rebuilding.insert(place);
+            self.world().tell_master(place, "rebuilds", || error.to_string());
+            if rebuild(Arc::clone(disk), &error, config, security, (options, memory)).await {
+                self.world().count("a directory is rebuilt");
+                opened = open();
+            }
+        }
+
+        let mut world = self.world();
+        let master = &mut world.masters[place];
+        let (log, recovered) = opened.map_err(|error| {
+            master.may_stop |= master.troubles.rotten;
+            master.gone |= master.troubles.rotten && !master.troubles.may_fail();
+            error.to_string()
+        })?;
         let last = recovered.entries.last().map_or(recovered.start.index, |entry| entry.index);
         world.starts_from_older(place, &log.snapshots(), last);
         Ok((log, recovered))

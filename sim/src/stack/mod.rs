@@ -23,6 +23,7 @@ mod addresses;
 mod clients;
 mod commits;
 mod damage;
+mod decay;
 mod disk;
 mod errands;
 mod etcd;

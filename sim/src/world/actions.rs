@@ -24,7 +24,7 @@ impl World {
         self.mark(50, number as u8, 0, &[]);
         self.note("fault", || format!("{number} for {} ms: {:?}", action.for_ms, action.kind));
 
-        if self.begin_action(&action.kind) {
+        if self.begin_action(action) {
             self.count(action.kind.name());
             let ends = action.end_ms(self.plan.duration_ms) * MILLISECOND;
             self.queue.push(ends, Event::FaultEnd { fault: number });
@@ -37,7 +37,9 @@ impl World {
     }
 
     /// Returns whether the action had an effect.
-    fn begin_action(&mut self, kind: &ActionKind) -> bool {
+    fn begin_action(&mut self, action: &Action) -> bool {
+        let kind = &action.kind;
+        let until = action.end_ms(self.plan.duration_ms) * MILLISECOND;
         if let ActionKind::Deploy { site, .. } = kind {
             self.availability.choose(*site);
         }
@@ -65,8 +67,17 @@ impl World {
                 self.spoil(executor);
                 true
             }
-            // This level has no connections.
-            ActionKind::Tls { .. } | ActionKind::BreakStreams { .. } | ActionKind::Metastore { .. } => false,
+            ActionKind::SlowReads { master, most_ms } => {
+                self.masters[usize::from(master)].values.slow =
+                    Some((until, u64::from(most_ms) * MILLISECOND));
+                self.has_value_files
+            }
+            ActionKind::HangReads => self.hang_reads(until),
+            // This level has no connections and no files.
+            ActionKind::Decay { .. }
+            | ActionKind::Tls { .. }
+            | ActionKind::BreakStreams { .. }
+            | ActionKind::Metastore { .. } => false,
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
         }
@@ -92,6 +103,9 @@ impl World {
             | ActionKind::Rare { .. }
             | ActionKind::Tls { .. }
             | ActionKind::BreakStreams { .. }
+            | ActionKind::SlowReads { .. }
+            | ActionKind::HangReads
+            | ActionKind::Decay { .. }
             | ActionKind::Metastore { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}

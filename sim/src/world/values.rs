@@ -3,11 +3,11 @@
 use super::World;
 use crate::{
     disk::StoredSnapshot,
-    draw::{Purpose, again, draw},
+    draw::{Purpose, again, draw, within},
     endpoint::Endpoint,
-    event::DiskEvent,
+    event::{DiskEvent, Event},
     marks::SimMark,
-    oracle::Rule,
+    oracle::{AddedRule, Rule},
     value_files::ValueNews,
 };
 use bytes::Bytes;
@@ -61,8 +61,54 @@ impl World {
         master.values.news.push(ValueNews::Stored(snapshot.at, stored));
     }
 
+    pub(super) fn hang_reads(&mut self, until: u64) -> bool {
+        let Some(leader) = self.leader().filter(|_| self.has_value_files) else { return false };
+
+        let values = &mut self.masters[usize::from(leader)].values;
+        values.hangs_until = until;
+        values.held_since = None;
+        true
+    }
+
+    /// When a read ends that begins now, if a fault delays it.
+    fn late_end(&self, at: usize) -> Option<u64> {
+        let values = &self.masters[at].values;
+        if values.hangs_until > self.time {
+            return Some(values.hangs_until);
+        }
+
+        let (_, most) = values.slow.filter(|(until, _)| *until > self.time)?;
+        Some(self.time + within(again(self.value_luck(at), values.reads()), 1, most.max(1)))
+    }
+
+    /// If nothing else is wrong, another master must lead two election timeouts after this one's log began to wait.
+    fn check_hang_passed(&mut self, at: usize) {
+        let values = &self.masters[at].values;
+        let Some(since) = values.held_since.filter(|_| values.hangs_until > self.time) else { return };
+
+        let troubled =
+            self.masters.iter().filter(|it| it.values.hangs_until > since || it.values.slow.is_some());
+        let is_only_fault = self.plan.faults.is_empty() && self.masters.len() >= 3 && troubled.count() == 1;
+        if is_only_fault && u128::from(self.time - since) > 2 * self.timing.election_max.as_nanos() {
+            let leader = self.leader();
+            self.masters[at].values.held_since = None;
+            self.ledger.hold_added(
+                AddedRule::ReadHangPassed,
+                leader.is_some_and(|it| usize::from(it) != at),
+                || {
+                    format!(
+                        "a read of node {} hangs since {since} ns, and the leader has the place {leader:?}",
+                        at + 1
+                    )
+                },
+            );
+        }
+    }
+
     /// Does the work that a node has handed out. Its result arrives at once from the cache, and later from the disk.
     pub(super) fn read_values(&mut self, at: usize) {
+        self.check_hang_passed(at);
+
         while let Some(mut work) = self.masters[at].node.as_mut().and_then(Node::poll_cold_work) {
             self.marks.hit(if work.holds_up_log() {
                 SimMark::EntryNeedsValue
@@ -85,6 +131,20 @@ impl World {
                 Err(_) => (work.attempt(Reach::Disk), 10),
             };
             match result {
+                Ok(result) if let Some(end) = self.late_end(at).filter(|_| times > 0) => {
+                    let master = &mut self.masters[at];
+                    if entry.is_some() && end == master.values.hangs_until {
+                        master.values.held_since.get_or_insert(self.time);
+                    }
+                    self.queue.push(
+                        end,
+                        Event::Disk {
+                            master: at as u8,
+                            run: master.run,
+                            done: DiskEvent::ValuesRead(result),
+                        },
+                    );
+                }
                 Ok(result) => self.disk_later(at, times, DiskEvent::ValuesRead(result)),
                 Err(result) => {
                     self.ledger

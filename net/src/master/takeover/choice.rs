@@ -135,7 +135,7 @@ pub fn continues(older: &State, newer: &State) -> Result<(), Difference> {
     let differing =
         if compacted <= revision { first_unequal(old, new) } else { first_unexplained(old, new, revision) };
 
-    if let Some(error) = pages.iter().find_map(Pages::failure) {
+    if let Some(error) = pages.iter_mut().find_map(|pages| pages.next_encoded().err()) {
         return Err(Difference::Unreadable(error.to_string()));
     }
     if let Some(KeyValue { key, .. }) = differing {

@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 35;
+pub const GENERATOR: u32 = 36;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -134,7 +134,7 @@ impl FullPlan {
         let focus = if services {
             focus::on_stack(seed, limits)
         } else {
-            focus::of(seed).or_else(|| focus::of_store(seed)).or_else(|| focus::of_site(seed))
+            [focus::of, focus::of_store, focus::of_site, focus::of_reads].iter().find_map(|of| of(seed))
         };
         if let Some(focus) = focus
             && limits.faults

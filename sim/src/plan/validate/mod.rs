@@ -132,6 +132,9 @@ impl ActionKind {
             | Self::Deploy { .. }
             | Self::Upgrade { .. }
             | Self::Spoil { .. }
+            | Self::SlowReads { .. }
+            | Self::HangReads
+            | Self::Decay { .. }
             | Self::Store { .. } => Ok(()),
             #[cfg(test)]
             Self::Idle { .. } => Ok(()),

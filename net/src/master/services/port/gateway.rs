@@ -33,6 +33,7 @@ use hyper::{
 };
 use prost::Message as _;
 use prost_reflect::{DeserializeOptions, DynamicMessage, SerializeOptions};
+use quorate_core::limits::COLD_ANSWER_BYTES;
 use quorate_core::{key_error::KeyError, limits::REQUEST_BYTES};
 use serde_json::json;
 use std::sync::Arc;

@@ -15,6 +15,7 @@ mod neighbours;
 mod site;
 mod stage;
 mod store;
+mod values;
 
 use super::Limits;
 use crate::plan::FullPlan;
@@ -102,14 +103,28 @@ pub(super) fn of_site(seed: u64) -> Option<&'static Focus> {
     [34, 42, 44].iter().position(|own| *own == seed % 50).map(|place| &SITES[place])
 }
 
-/// The subject of a seed on the stack level: four seeds of fifty have one.
+/// Two seeds of a hundred have troubles with reads in the place of a mixed plan.
+pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
+    const HANGING: Focus = focus(THREE_OR_FIVE, &[values::comparisons, values::hanging_reads]);
+    const SLOW: Focus = focus(THREE, &[values::comparisons, values::slow_reads]);
+
+    match seed % 100 {
+        82 => Some(&HANGING),
+        90 => Some(&SLOW),
+        _ => None,
+    }
+}
+
+/// The subject of a seed on the stack level: twelve seeds of a hundred have one.
 pub(super) fn on_stack(seed: u64, limits: &Limits) -> Option<&'static Focus> {
     const ABSENCE: Focus = focus(THREE, &[absence::all_others_exchanged]);
     const TROUBLES: Focus = focus(THREE, &[metastore::workload, metastore::troubles]);
     const SOLE_MASTER: Focus = focus(&[1], &[metastore::workload, metastore::troubles]);
     const OUTAGES: Focus = focus(&[1, 3], &[metastore::workload, metastore::outages]);
+    const DECAY: Focus = focus(THREE_OR_FIVE, &[values::comparisons, values::decay]);
 
     match seed % 50 {
+        _ if (92..96).contains(&(seed % 100)) => Some(&DECAY),
         46 => Some(&TROUBLES),
         47 => Some(&SOLE_MASTER),
         48 => Some(&OUTAGES),

@@ -25,6 +25,8 @@ pub(super) struct Stage {
     pub(super) piece_items: Option<usize>,
     /// Whether all executors know `quorate.v2`, whatever the seed says.
     pub(super) has_new_executors: bool,
+    /// Whether the masters keep their values in files, whatever the seed says.
+    pub(super) has_value_files: bool,
     /// How many earlier seeds have had this subject.
     turn: u64,
 }
@@ -62,8 +64,15 @@ impl Stage {
             operations: Vec::new(),
         }];
 
-        let mut stage =
-            Self { draws, plan, actions: Vec::new(), piece_items: None, has_new_executors: false, turn };
+        let mut stage = Self {
+            draws,
+            plan,
+            actions: Vec::new(),
+            piece_items: None,
+            has_new_executors: false,
+            has_value_files: false,
+            turn,
+        };
         stage.executors(2, 4_000);
         stage
     }
@@ -212,7 +221,7 @@ impl Stage {
     }
 
     pub(super) fn finish(self) -> FullPlan {
-        let Self { mut plan, actions, piece_items, has_new_executors, .. } = self;
+        let Self { mut plan, actions, piece_items, has_new_executors, has_value_files, .. } = self;
 
         for client in &mut plan.clients {
             for planned in &mut client.operations {
@@ -229,8 +238,12 @@ impl Stage {
         let drawn = plan.settings();
         let new_executors =
             if has_new_executors { plan.base.executors.clocks.len() as u8 } else { drawn.new_executors };
-        let settings =
-            Settings { new_executors, piece_items: piece_items.unwrap_or(drawn.piece_items), ..drawn };
+        let settings = Settings {
+            new_executors,
+            value_files: has_value_files || drawn.value_files,
+            piece_items: piece_items.unwrap_or(drawn.piece_items),
+            ..drawn
+        };
         FullPlan { settings: Some(settings), ..plan }
     }
 }

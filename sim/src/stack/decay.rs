@@ -1,0 +1,72 @@
+//! Damage that a master finds at its start. While the others are well, it must heal without an operator.
+
+use super::{MILLISECOND, Simulation, World};
+use crate::oracle::AddedRule;
+use quorate_core::random::Rng;
+use quorate_net::storage::{Disk as _, SnapshotStore, segment, values};
+use quorate_proto::v1 as pb;
+
+/// The most time that a start may take, and how often it is looked at, in milliseconds.
+const START_MS: u64 = 5_000;
+const LOOK_MS: u64 = 10;
+
+impl World {
+    /// Whether there are three masters or more, and each follows a leader and has a vote.
+    pub(super) fn all_are_well(&self) -> bool {
+        let takes_part = |status: &pb::StatusReply| status.leader != 0 && status.role() != pb::Role::NoVote;
+        let mut masters = self.masters.iter();
+
+        masters.len() >= 3
+            && masters.all(|it| {
+                it.up && it.handle.is_some() && it.status.as_ref().is_some_and(|(_, it)| takes_part(it))
+            })
+    }
+
+    /// Removes one of the newest files of a kind.
+    fn lose_file(&mut self, place: usize, draws: &mut Rng) {
+        let kind = draws.range(0, 2);
+        let disk = &self.masters[place].disk;
+        let mut names = disk.list().unwrap_or_default();
+        names.retain(|name| match kind {
+            0 => segment::parse_file_name(name).is_some(),
+            1 => values::parse_file_name(name).is_some(),
+            _ => SnapshotStore::is_snapshot(name),
+        });
+
+        let Some(name) = names.iter().rev().cycle().nth(draws.range(0, 1) as usize) else { return };
+        if disk.remove(name).and_then(|()| disk.sync_dir()).is_ok() {
+            self.masters[place].troubles.rotten = true;
+            self.tell_master(place, "loses", || name.clone());
+        }
+    }
+}
+
+impl Simulation {
+    pub(super) async fn decay(&self, number: usize, place: usize, luck: u32, end_ms: u64) {
+        let mut draws = Rng::new(luck.into(), 0);
+        let flips = draws.range(0, 1) == 0 && self.world().rot(number, place, draws.range(0, 1) == 0);
+        self.take_down(place, false).await;
+        if !flips && !self.world().masters[place].up {
+            self.world().lose_file(place, &mut draws);
+        }
+
+        self.until(end_ms * MILLISECOND).await;
+        self.bring_up(place);
+        for _ in 0..START_MS / LOOK_MS {
+            if self.world().masters[place].handle.is_some() {
+                break;
+            }
+            self.wait_ms(LOOK_MS).await;
+        }
+
+        {
+            let mut world = self.world();
+            let is_excused = !world.plan.faults.is_empty() || !world.masters[place].up;
+            let runs = world.masters[place].handle.is_some();
+            world.ledger.hold_added(AddedRule::DirectoryHealed, runs || is_excused, || {
+                format!("node {} does not start", place + 1)
+            });
+        }
+        self.scrub(place).await;
+    }
+}

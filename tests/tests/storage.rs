@@ -1,4 +1,4 @@
-//! The newest file of a master's log is lost: the master refuses to start, and must be repaired or replaced.
+//! The newest file of a master's log is lost: the master refuses to start, unless its peers make up for it.
 
 use quorate_tests::{Cli, Cluster, Options, Output};
 use std::{fs, path::Path, time::Duration};
@@ -73,7 +73,7 @@ fn a_cluster_of_one_continues_without_its_newest_log_file_only_if_told_to() {
 }
 
 #[test]
-fn a_master_with_peers_is_replaced_when_the_newest_file_of_its_log_is_gone() {
+fn a_master_whose_newest_log_file_is_gone_starts_only_when_all_others_answer() {
     let mut cluster = Cluster::start(Options::default());
     cluster.cli().run(&["kv", "put", "a", "1"]).ok();
     let id = cluster.others(cluster.leader())[0];
@@ -85,8 +85,16 @@ fn a_master_with_peers_is_replaced_when_the_newest_file_of_its_log_is_gone() {
     let data = cluster.data(id);
     let name = newest(&data);
     fs::remove_file(data.join(&name)).expect("it can be removed");
-    refuses_to_start(&mut cluster, id, &[&name, "is gone", "replace the member"]);
     let replace = format!("quorate member replace {id}");
     wal(&data, &["repair", "--accept-loss"]).refused(1, &["is not the whole cluster", &replace]);
-    refuses_to_start(&mut cluster, id, &[&name]);
+
+    let other = cluster.others(id)[0];
+    cluster.master(other).kill();
+    refuses_to_start(&mut cluster, id, &[&name, "is gone", "have no leader", "replace the member"]);
+
+    cluster.master(other).start();
+    cluster.master(id).start();
+    cluster.wait_ready();
+    cluster.master(other).kill();
+    assert_eq!(cluster.cli().run(&["kv", "get", "a"]).ok(), "1");
 }

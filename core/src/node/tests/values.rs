@@ -107,3 +107,80 @@ fn a_checkpoint_that_a_snapshot_has_overtaken_takes_no_value_out_of_memory() {
     assert_eq!(node.state().index(), at.index);
     assert!(node.state().encode().eq(cluster.nodes[&leader].state().encode()));
 }
+
+/// Three masters, of which the leader has these keys in files, and never gets a read back.
+fn with_a_hanging_leader(keys: &[&'static str]) -> (Cluster, NodeId) {
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(1));
+    let leader = cluster.leader();
+    for key in keys {
+        cluster.ask(leader, put(key));
+    }
+
+    let node = cluster.nodes.get_mut(&leader).unwrap();
+    node.values.checkpoint_bytes = Some(1 << 20);
+    node.save();
+    let Some(Output::SaveSnapshot(snapshot)) = node.poll_output() else { panic!("no checkpoint is begun") };
+    let stored = snapshot.state.checkpoint().unwrap().stored_in(Arc::new(Unread));
+    node.feed_stored(cluster.now, snapshot.at, stored);
+    node.step(cluster.now, Input::SnapshotSaved { at: snapshot.at });
+    (cluster, leader)
+}
+
+#[test]
+fn the_values_of_several_entries_are_asked_for_at_once() {
+    let keys = ["a", "b", "c", "d"];
+    let (mut cluster, leader) = with_a_hanging_leader(&keys);
+
+    let node = cluster.nodes.get_mut(&leader).unwrap();
+    for (number, key) in (1_000..).zip(keys) {
+        let keep = TxnRequest::of(PutRequest { ignore_value: true, ..PutRequest::of(key, "") });
+        let request = Box::new(pb::ClientRequest { body: Some(Request::Keys(keep.into())) });
+        node.step(cluster.now, Input::Request { key: RequestKey(number), request });
+    }
+    cluster.settle();
+
+    let node = cluster.nodes.get_mut(&leader).unwrap();
+    assert_eq!(std::iter::from_fn(|| node.poll_cold_work()).count(), keys.len());
+}
+
+#[test]
+fn a_leader_hands_over_and_says_why_if_a_clients_read_hangs() {
+    let (mut cluster, leader) = with_a_hanging_leader(&["k"]);
+    assert_eq!(cluster.get(leader, false), None);
+
+    cluster.run(2 * Timing::default().election_max);
+    assert_ne!(cluster.leader(), leader);
+    assert!(cluster.nodes[&leader].alarms()[0].contains("does not return"));
+}
+
+#[test]
+fn the_log_is_kept_for_an_absent_follower_while_it_is_smaller_than_the_state() {
+    let (mut cluster, leader) = with_a_hanging_leader(&[]);
+    cluster.ask(leader, Request::Keys(TxnRequest::of(PutRequest::of("large", vec![0; 20_000])).into()));
+    let puts = |cluster: &mut Cluster, count| {
+        for _ in 0..count {
+            cluster.ask(leader, put("k"));
+        }
+        cluster.nodes[&leader].raft().first_index()
+    };
+
+    puts(&mut cluster, 100);
+    let absent = cluster.follower();
+    let lacks = cluster.nodes.remove(&absent).unwrap().raft().last_index().next();
+    cluster.run(Duration::from_secs(1));
+
+    assert!(puts(&mut cluster, 100) <= lacks);
+    assert!(puts(&mut cluster, 2_000) > lacks);
+}
+
+#[test]
+fn a_leader_whose_checkpoint_is_far_behind_hands_over() {
+    let (mut cluster, leader) = with_a_hanging_leader(&["k"]);
+    let node = cluster.nodes.get_mut(&leader).unwrap();
+    node.saving = Some(LogPosition::default());
+    node.unsaved_bytes = UNSTORED_BYTES + 1;
+
+    cluster.run(Timing::default().election_max);
+    assert!(matches!(cluster.ask(leader, put("other")), Some(Reply::Keys(_))));
+}

@@ -1,6 +1,7 @@
 //! Values in files: a real node on the real storage answers as one with all values in memory does.
 
 mod master;
+mod troubles;
 
 use crate::storage::{
     Disk as _, Identity, MemoryDisk, SnapshotStore, StorageError,
@@ -450,7 +451,7 @@ fn about_to_compare() -> (Master, Request) {
     put(&mut master, 1, vec![7; 2_000].into());
     master.save_now();
 
-    let compare = Compare::of(key(1), CompareResult::NotEqual, TargetUnion::Value(value(1)));
+    let compare = Compare::of(key(1), CompareResult::Less, TargetUnion::Value(value(1)));
     (master, keys(TxnRequest { compare: vec![compare], ..TxnRequest::of(PutRequest::of(key(9), "x")) }))
 }
 

@@ -174,7 +174,10 @@ impl Master {
                 }
                 self.step(Input::SnapshotSaved { at });
             }
-            Ok(false) => self.saving = Some(snapshot),
+            Ok(false) => {
+                self.node.feed_unsaved(self.now, at);
+                self.step(Input::Deadline);
+            }
             Err(message) => self.step(Input::WriteFailed { message }),
         }
     }
@@ -184,6 +187,20 @@ impl Master {
         self.save();
         self.step(Input::DiskDamaged);
         self.save();
+    }
+
+    /// Makes checkpoints for a purge, and returns whether it has ended.
+    pub(super) fn purge(&mut self) -> bool {
+        let values = Arc::clone(self.store.value_directory());
+        values.want_purge(self.node.state().index());
+
+        (0..100).any(|_| {
+            self.node.feed_checkpoint_wanted(self.now);
+            self.step(Input::Deadline);
+            self.save();
+            self.store.sweep().unwrap();
+            values.purge().stage == values::purge::Stage::Idle
+        })
     }
 
     pub(super) fn read_values(&mut self) {

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from functools import partial
 
 from cluster import Cluster, EtcdCluster
-from large import print_large
+from large import print_large, print_takeovers
 from loads import QUOTA, bench, bench_at, fill, memory_mib, processor_seconds, restart
 from members import Member, b64, run, wait_until
 from programs import PROGRAM, TARGET, TOOLS
@@ -121,7 +121,7 @@ MEASURES: dict[str, Measure] = {
     "keys": partial(size, 1_000_000, 256),
     "values": partial(size, 300_000, 4096),
 }
-PARTS = [*MEASURES, "floor", "tasks", "large"]
+PARTS = [*MEASURES, "floor", "tasks", "large", "takeover"]
 
 
 def version(etcd: pathlib.Path) -> str:
@@ -152,7 +152,7 @@ def main() -> None:
     parser.add_argument("parts", nargs="*", help=f"of {', '.join(PARTS)} [default: all]")
     parser.add_argument("--rounds", type=int, default=3, help="runs of each program, of which the median counts")
     parser.add_argument("--etcd", type=pathlib.Path, action="append", help="[default: etcd 3.4 and 3.5]")
-    parser.add_argument("--gigabytes", type=float, action="append", help="the sizes for `large` [default: 1 and 10]")
+    parser.add_argument("--gigabytes", type=float, action="append", help="for `large` [1, 10] and `takeover` [0.4, 4]")
     parser.add_argument("--directory", type=pathlib.Path, default=TARGET / "performance", help="for the members' data")
     options = parser.parse_args()
 
@@ -181,6 +181,9 @@ def main() -> None:
 
     if "large" in parts:
         print_large(options.gigabytes or [1, 10])
+
+    if "takeover" in parts:
+        print_takeovers(options.gigabytes or [0.4, 4])
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shutil
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -14,14 +15,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cluster import EtcdCluster, Master
 from loads import MIB, PATIENCE_SECONDS, QUOTA, bench, counter, fill, memory_mib, restart
-from members import Member, Running, b64, wait_until
-from programs import PROGRAM
+from members import READY, Member, Running, b64, run, wait_until
+from programs import PROGRAM, TOOLS
 
 VALUE_BYTES = 4096
 # The cap is this part of the data: 2 GB for 10 GB. A master under this load needs the least cap whatever its data.
 CAP_PARTS = 5
 LEAST_CAP_BYTES = 400 * 10**6
 HOT_KEYS = 1_000
+TAKEOVER_CAP_BYTES = 10**9
 SECONDS = 5
 PROBE_PAUSE_SECONDS = 0.002
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
@@ -57,9 +59,11 @@ class CappedCluster(EtcdCluster):
         self.group = group
 
     def start_master(self, master: Master, *flags: object) -> Running:
-        enter = 'echo $$ > "$0/cgroup.procs" && exec "$@"'
-        master.running = self.spawn("sh", "-c", enter, self.group, self.program, *self.server(master), *flags)
+        master.running = self.spawn_capped(self.program, *self.server(master), *flags)
         return master.running
+
+    def spawn_capped(self, *words: object) -> Running:
+        return self.spawn("sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', self.group, *words)
 
     start = start_master
 
@@ -148,3 +152,42 @@ def print_large(gigabytes: list[float]) -> None:
     print("|---" * (1 + len(columns)) + "|")
     for name in next(iter(columns.values())):
         print(f"| {name} | {' | '.join(figures[name] for figures in columns.values())} |", flush=True)
+
+
+def take_over(cluster: CappedCluster, keys: int) -> list[str]:
+    """The time and the most memory of a restore from etcd's format, and of a start on etcd's directory."""
+    (member,) = cluster.members
+    data = cluster.place / member.name
+    backup = cluster.place / "backup.db"
+    etcdctl = ("env", "ETCDCTL_API=3", TOOLS / "etcd/usr/bin/etcdctl")
+
+    fill(cluster, keys, VALUE_BYTES)
+    expected = member.call("maintenance/hashkv")["hash"]
+    run(*etcdctl, "--endpoints", member.url, "snapshot", "save", backup, seconds=PATIENCE_SECONDS)
+    member.running.kill()
+    shutil.rmtree(data)
+
+    begun = time.monotonic()
+    members = ("--node", 1, "--members", "1=127.0.0.1:7702/127.0.0.1:7701")
+    restore = cluster.spawn_capped(PROGRAM, "snapshot", "restore", backup, *members, "--data-dir", data)
+    _, status, usage = os.wait4(restore.process.pid, 0)
+    assert status == 0, restore.output()
+    restored = f"{time.monotonic() - begun:.1f} s, {usage.ru_maxrss / 1024:,.0f} MiB"
+    shutil.rmtree(data)
+
+    peers = ("--initial-cluster", f"{member.name}={member.peer}", "--initial-advertise-peer-urls", member.peer)
+    place = ("--name", member.name, "--data-dir", data)
+    run(*etcdctl, "snapshot", "restore", backup, *place, *peers, seconds=PATIENCE_SECONDS)
+    backup.unlink()
+
+    seconds = timed(lambda: cluster.start_master(member).says(READY, PATIENCE_SECONDS))
+    assert member.call("maintenance/hashkv")["hash"] == expected
+    return [restored, f"{seconds}, {memory_mib(member, 'VmHWM'):,.0f} MiB"]
+
+
+def print_takeovers(gigabytes: list[float]) -> None:
+    print("\n| etcd's data | `snapshot restore` | the first start of `quorate etcd` |\n|---|---|---|")
+    for size in gigabytes:
+        with memory_cap(TAKEOVER_CAP_BYTES) as group, CappedCluster(group) as cluster:
+            cells = take_over(cluster, int(size * 10**9) // VALUE_BYTES)
+        print(f"| {size:g} GB | {' | '.join(cells)} |", flush=True)

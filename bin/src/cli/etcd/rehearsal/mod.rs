@@ -30,6 +30,8 @@ const BASE_DISK: u64 = 256 * MIB;
 const COPIES_ON_DISK: u64 = 3;
 /// A member that fetches newer data compares it with its own, and each side takes about twice its size.
 const COPIES_IN_MEMORY: u64 = 4;
+/// Values beyond this stay in their files.
+const DATA_IN_MEMORY: u64 = 64 * MIB;
 /// What both sides together take for each version of a key, beside its bytes.
 const MEMORY_PER_VERSION: u64 = 512;
 
@@ -137,7 +139,7 @@ fn report_data(state: &State, member: &Member) -> Result<(), Failure> {
 fn check_room(files: &Files, state: &State, reserve: u64) -> Result<(), Failure> {
     let data = state.key_status().bytes_in_use;
     let memory =
-        BASE_MEMORY + COPIES_IN_MEMORY * data + MEMORY_PER_VERSION * state.key_versions().count() as u64;
+        BASE_MEMORY + COPIES_IN_MEMORY * data.min(DATA_IN_MEMORY) + MEMORY_PER_VERSION * state.key_versions().count() as u64;
     report("memory", &format!("about {} MiB for the first start", memory.div_ceil(MIB)))?;
 
     for folder in [files.directory.clone(), files.directory.join("member")] {

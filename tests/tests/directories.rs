@@ -134,7 +134,7 @@ fn wal_commands_name_what_is_wrong_with_their_arguments() {
 }
 
 #[test]
-fn a_damaged_byte_in_the_middle_of_the_log_is_refused_by_file_and_offset() {
+fn a_damaged_byte_in_the_middle_of_the_log_is_named_by_file_and_offset_and_healed() {
     let (mut cluster, writer, damaged) = with_a_killed_follower();
     let data = cluster.data(damaged);
     // The kill may have torn the last batch, which is no damage.
@@ -147,28 +147,23 @@ fn a_damaged_byte_in_the_middle_of_the_log_is_refused_by_file_and_offset() {
     let middle = usize::try_from(offset + size / 2).expect("a file fits into memory");
     bytes[middle] ^= 0x10;
     fs::write(&path, &bytes).expect("the log can be written");
-    let said = refuses_to_start(&mut cluster, damaged, &[&name, "damaged at byte"]);
-    let offset = said.split("damaged at byte ").nth(1).and_then(|rest| rest.split(' ').next()?.parse().ok());
+    for command in ["verify", "repair"] {
+        wal(&data, &[command]).refused(1, &[&name, "damaged at byte", "quorate member replace"]);
+    }
+    assert!(fs::read(&path).expect("the log can be read") == bytes, "a repair leaves what is damaged");
+
+    cluster.master(damaged).start();
+    cluster.wait_caught_up(damaged);
+    let said = cluster.master(damaged).log();
+    let offset =
+        said.split(&format!("{name} at byte ")).nth(1).and_then(|rest| rest.split(':').next()?.parse().ok());
     let offset: usize = offset.unwrap_or_else(|| panic!("no offset: {said}"));
     // The reported offset is that of the record with the changed byte.
     assert!(
         offset <= middle && middle - offset < 4096,
         "byte {middle} was changed, and byte {offset} is named"
     );
-    // Each start reports this, and changes nothing.
-    refuses_to_start(&mut cluster, damaged, &[&name, "damaged at byte"]);
-    assert!(fs::read(&path).expect("the log can be read") == bytes, "the damaged file is left as it is");
-    for command in ["verify", "repair"] {
-        wal(&data, &[command]).refused(1, &[&name, "damaged at byte", "quorate member replace"]);
-    }
-    assert!(fs::read(&path).expect("the log can be read") == bytes, "a repair leaves what is damaged");
     check(&cluster, writer);
-
-    bytes[middle] ^= 0x10;
-    fs::write(&path, &bytes).expect("the log can be written");
-    assert_eq!(wal(&data, &["verify"]).ok(), undamaged);
-    cluster.master(damaged).start();
-    cluster.wait_caught_up(damaged);
     wal(&data, &["verify"]).refused(1, &["in use by another process", "stop the master"]);
 }
 

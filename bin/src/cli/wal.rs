@@ -96,7 +96,7 @@ impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Self {
         let next = match &error {
             OpenError::Corrupt { .. } => {
-                "nothing here mends it: move the directory away, then `quorate member replace ID`, and start \
+                "a start rebuilds it while the other masters run; if that fails, move the directory away, then `quorate member replace ID`, and start \
                  the master with --join and an empty directory; it gets everything from the others"
             }
             OpenError::Locked { .. } => "stop the master that uses it, or look at a copy of it",

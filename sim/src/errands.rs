@@ -35,6 +35,7 @@ impl Errand {
             ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
             ActionKind::Deploy { site, step, luck, .. } => site::request(site, step, luck),
             ActionKind::Tls { .. }
+            | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. }
             | ActionKind::Metastore { .. }
             | ActionKind::Store { .. }

@@ -59,6 +59,7 @@ added_rules! {
     ReadHangPassed = "L11 a leader whose read hangs is replaced within two election timeouts" within Liveness,
     DirectoryHealed = "L12 a damaged directory heals at its start while the other masters are well" within DamageFound,
     PromisesRebuilt = "G6 a rebuilt log keeps the votes and acknowledgements of the damaged one" within DamageFound,
+    ValuesPurged = "G6 no value file keeps a compacted value after a defragmentation" within DamageFound,
 }
 
 /// Any rule.

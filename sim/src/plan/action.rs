@@ -61,6 +61,8 @@ pub(crate) enum ActionKind {
     HangReads,
     /// On the stack level, a master is down, and one of its files is damaged or lost.
     Decay { master: u8, luck: u32 },
+    /// On the stack level, a client compacts the keys, and defragments a master.
+    Defragment { client: u8, master: u8 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
@@ -214,6 +216,7 @@ impl ActionKind {
             Self::SlowReads { .. } => "slow_reads",
             Self::HangReads => "hang_reads",
             Self::Decay { .. } => "decay",
+            Self::Defragment { .. } => "defragment",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

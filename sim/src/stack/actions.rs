@@ -11,6 +11,7 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         | ActionKind::PlanJob { client, .. }
         | ActionKind::EditJob { client, .. }
         | ActionKind::Tls { client, .. }
+        | ActionKind::Defragment { client, .. }
         | ActionKind::BreakStreams { client, .. } => Some(client),
         // The workers of this level write to no database.
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
@@ -75,6 +76,7 @@ impl Simulation {
             | ActionKind::Tls { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads
+            | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. } => client_of(&action.kind).is_some(),
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
@@ -95,6 +97,7 @@ impl Simulation {
             | ActionKind::Upgrade { .. }
             | ActionKind::Spoil { .. }
             | ActionKind::Tls { .. }
+            | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads

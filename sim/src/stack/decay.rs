@@ -22,7 +22,7 @@ impl World {
             })
     }
 
-    /// Removes one of the newest files of a kind.
+    /// Removes one of the newest files of a kind, or makes each read of it fail.
     fn lose_file(&mut self, place: usize, draws: &mut Rng) {
         let kind = draws.range(0, 2);
         let disk = &self.masters[place].disk;
@@ -34,7 +34,8 @@ impl World {
         });
 
         let Some(name) = names.iter().rev().cycle().nth(draws.range(0, 1) as usize) else { return };
-        if disk.remove(name).and_then(|()| disk.sync_dir()).is_ok() {
+        let is_unreadable = draws.range(0, 2) == 0 && disk.fail_reads(name);
+        if is_unreadable || disk.remove(name).and_then(|()| disk.sync_dir()).is_ok() {
             self.masters[place].troubles.rotten = true;
             self.tell_master(place, "loses", || name.clone());
         }

@@ -51,6 +51,11 @@ impl SimulatedClient {
                 ActionKind::BreakStreams { luck, .. } => {
                     self.break_streams(&mut Rng::new(luck.into(), 0)).await;
                 }
+                ActionKind::Defragment { master, .. } => {
+                    let mut connections = self.connections.clone();
+                    connections.place = usize::from(master);
+                    self.simulation.defragment(&self.client, &connections).await;
+                }
                 kind => self.run_errand(Errand::of(&kind)).await,
             }
         }

@@ -76,6 +76,7 @@ impl World {
             // This level has no connections and no files.
             ActionKind::Decay { .. }
             | ActionKind::Tls { .. }
+            | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. }
             | ActionKind::Metastore { .. } => false,
             #[cfg(test)]
@@ -102,6 +103,7 @@ impl World {
             | ActionKind::Deploy { .. }
             | ActionKind::Rare { .. }
             | ActionKind::Tls { .. }
+            | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads

@@ -127,6 +127,7 @@ impl ActionKind {
             | Self::Skip { .. }
             | Self::Rare { .. }
             | Self::Tls { .. }
+            | Self::Defragment { .. }
             | Self::BreakStreams { .. }
             | Self::Metastore { .. }
             | Self::Deploy { .. }

@@ -1,7 +1,7 @@
 //! Values that are in files, and disks that are slow to give them back, or have lost them.
 
 use super::{Stage, neighbours};
-use crate::plan::{Action, ActionKind, Expectation, Operation, RareRequest};
+use crate::plan::{Action, ActionKind, Expectation, FaultKind, Operation, RareRequest};
 
 /// Clients compare the values of many keys at the same moments, so that several entries in a row need files.
 pub(super) fn comparisons(stage: &mut Stage) {
@@ -28,7 +28,7 @@ pub(super) fn comparisons(stage: &mut Stage) {
 }
 
 pub(super) fn hanging_reads(stage: &mut Stage) {
-    for at_ms in stage.times(2_500, 3_000) {
+    for at_ms in stage.times(2_200, 3_000) {
         stage.actions.push(Action { at_ms, for_ms: 2_000, kind: ActionKind::HangReads });
     }
 }
@@ -38,6 +38,7 @@ pub(super) fn slow_reads(stage: &mut Stage) {
     neighbours::keys(stage);
     stage.rare_requests(&[RareRequest::Defragment], 500);
     stage.some_failovers();
+    stage.throughout(FaultKind::Reorder { ppm: 50_000, most_ms: 30 });
 
     for at_ms in stage.times(300, 1_500) {
         let kind = ActionKind::SlowReads { master: stage.master(), most_ms: stage.pick(&[10, 100, 1_000]) };
@@ -46,6 +47,11 @@ pub(super) fn slow_reads(stage: &mut Stage) {
 }
 
 pub(super) fn decay(stage: &mut Stage) {
+    for at_ms in stage.times(1_000, 4_000) {
+        let kind = ActionKind::Defragment { client: 0, master: stage.master() };
+        stage.actions.push(Action { at_ms, for_ms: 0, kind });
+    }
+
     for at_ms in stage.times(500, 1_500) {
         let kind = ActionKind::Decay { master: stage.master(), luck: stage.luck() };
         let for_ms = stage.pick(&[15, 50, 600]);

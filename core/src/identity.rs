@@ -474,6 +474,11 @@ impl Identity {
         *seen = (*seen).max((term, index));
     }
 
+    /// The newest promise that each data directory of a peer has given this node: a term, and the highest index in it.
+    pub fn promises(&self) -> impl Iterator<Item = (StorageId, Term, Index)> {
+        self.seen.iter().filter_map(|(node, (term, index))| Some((*self.voters.get(node)?, *term, *index)))
+    }
+
     /// Handles the handshake of an admitted peer; returns the answer to it, if it asks for one, and the verdict. `held` is this
     /// node's term and the last index that it holds durably.
     pub fn hello_heard(

@@ -43,6 +43,8 @@ pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a master with damaged files looks for a peer that can give it the state, and its pause between two tries.
 pub(crate) const REBUILD_PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) const REBUILD_PAUSE: Duration = Duration::from_millis(200);
+/// How long a start waits to hear whether an interrupted write was acknowledged. After a power cut, no peer answers.
+pub(crate) const TORN_PATIENCE: Duration = Duration::from_millis(500);
 /// How long a snapshot that was refused for lack of room is an alarm. A leader offers it again much sooner.
 pub(crate) const SNAPSHOT_REFUSAL_SHOWN: Duration = Duration::from_secs(30);
 /// How often a defragmentation asks for its next checkpoint.

@@ -8,7 +8,7 @@ use super::{
     error::{DiskError, OpenError, StorageError},
     identity::{self, Identity},
     record::Place,
-    recovery::{KeptSegment, LogContent, Recovery},
+    recovery::{KeptSegment, LogContent, Recovery, Torn},
     recycle::{Chores, Helper, Ready, Recycler},
     scan,
     segment::{Checkpoint, Footer, Point, SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name},
@@ -61,6 +61,8 @@ pub struct Storage {
     buffer: Vec<u8>,
     /// The first error of a write, which every later write returns.
     failed: Option<StorageError>,
+    /// Where the log was found to end in an interrupted write, when it was opened.
+    pub(crate) torn: Option<Torn>,
 }
 
 impl fmt::Debug for Storage {
@@ -189,6 +191,7 @@ impl Storage {
             chores: Chores::Here(recycler),
             buffer: Vec::new(),
             failed: None,
+            torn: None,
         })
     }
 
@@ -198,7 +201,7 @@ impl Storage {
         options: StorageOptions,
         recovery: Recovery,
     ) -> Result<(Self, LogContent), OpenError> {
-        let Recovery { mut content, mut segments, mut dead, end, durable, unsure, highest, .. } = recovery;
+        let Recovery { mut content, mut segments, mut dead, end, durable, unsure, highest, torn } = recovery;
         let counts = |kept: &KeptSegment| kept.sequence <= durable.sequence;
         dead.extend(segments.iter().filter(|kept| !counts(kept)).map(|kept| kept.sequence));
         segments.retain(counts);
@@ -210,6 +213,7 @@ impl Storage {
         storage.hard_state = content.hard_state;
         storage.voters = content.voters.clone();
         storage.segments = segments;
+        storage.torn = torn.into_iter().next();
 
         let from = unsure.unwrap_or(Index(u64::MAX));
         let certain = content.entries.partition_point(|entry| entry.index < from);

@@ -26,7 +26,7 @@ use quorate_net::{
     limits::BCRYPT_COST,
     metastore::Lease,
     rt::{Duration, Listener, oneshot, random},
-    server::{Security, rebuild, start_node_under},
+    server::{Security, rebuild, rebuild_if_cut_short, start_node_under},
     storage::{
         Disk, Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory,
         directory,
@@ -455,6 +455,12 @@ impl Simulation {
             self.world().tell_master(place, "rebuilds", || error.to_string());
             if rebuild(Arc::clone(disk), &error, config, security, (options, memory)).await {
                 self.world().count("a directory is rebuilt");
+                opened = open();
+            }
+        } else if is_rotten && let Ok((log, recovered)) = &opened {
+            self.world().commits.rebuilding.insert(place);
+            if rebuild_if_cut_short(log, recovered, config, security, options).await {
+                drop(opened);
                 opened = open();
             }
         }

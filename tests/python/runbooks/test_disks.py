@@ -159,3 +159,21 @@ def test_a_loss_is_an_alarm_until_it_is_accepted():
         cluster.start_master(master)
         wait_until("health", lambda: master.request("/health")[0] == 200)
         assert len(contents(master)[1]) == 99
+
+
+def test_damage_to_the_last_acknowledged_write_heals():
+    with Cluster(3, *PATIENT) as cluster:
+        cluster.start_masters()
+        fill(cluster.masters[0], ["k/0"])
+        damaged, other = (it for it in cluster.masters if not it.metric("etcd_server_is_leader"))
+
+        # This put is committed by the acknowledgement of the master that then loses it.
+        other.running.kill()
+        fill(damaged, ["k/last"])
+        damaged.running.kill()
+        segment = newest_segment(cluster.place / damaged.name)
+        flip(segment, segment.read_bytes().index(b"<k/last>"))
+
+        cluster.start_master(other)
+        cluster.start_master(damaged).says("the data directory is rebuilt")
+        assert len(wait_until("both keys", lambda: contents(damaged))[1]) == 2

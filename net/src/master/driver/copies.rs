@@ -21,8 +21,12 @@ pub(super) fn describe(node: &Node) -> v2::CopyDescription {
     let status = node.status();
     let state = node.state();
     let in_files = FileSet::of(state).map_or(0, |set| set.files.iter().map(Listed::rewritten_bytes).sum());
+    let seen = node.identity().promises().map(|(storage, term, index)| {
+        message!(v2::SeenPromise { storage: storage.0, term: term.0, index: index.0 })
+    });
 
     message!(v2::CopyDescription {
+        seen: seen.collect(),
         node: status.node,
         storage: status.storage,
         has_vote: node.raft().has_vote(),

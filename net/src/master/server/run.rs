@@ -1,6 +1,10 @@
 //! A master in production: opens its data directory and its ports, and runs until it is told to stop.
 
-use super::{Failures, NodeParts, RunningNode, ServerError, assemble, rebuild::rebuild, scrub::ScrubOptions};
+use super::{
+    Failures, NodeParts, RunningNode, ServerError, assemble,
+    rebuild::{rebuild, rebuild_if_cut_short},
+    scrub::ScrubOptions,
+};
 use crate::{
     master::{
         metastore::Metastore,
@@ -193,10 +197,17 @@ async fn start_parts(
     };
 
     let mut opened = open().await;
-    if let Some(Err(error)) = &opened
-        && metastore.is_none()
-        && Box::pin(rebuild(Arc::clone(&disk), error, &core, &security, (options, value_memory))).await
-    {
+    let opens_again = match opened.as_ref().filter(|_| metastore.is_none()) {
+        Some(Err(error)) => {
+            Box::pin(rebuild(Arc::clone(&disk), error, &core, &security, (options, value_memory))).await
+        }
+        Some(Ok(it)) => {
+            Box::pin(rebuild_if_cut_short(&it.log, &it.recovered, &core, &security, options)).await
+        }
+        None => false,
+    };
+    if opens_again {
+        drop(opened);
         opened = open().await;
     }
 

@@ -10,18 +10,19 @@ use crate::{
         security::Security,
     },
     shared::{
-        limits::{BACKUP_STALL, BATCH_BYTES, CALL_TIMEOUT, REBUILD_PATIENCE, REBUILD_PAUSE},
-        rt::{self, Instant, timeout},
+        limits::{BACKUP_STALL, BATCH_BYTES, CALL_TIMEOUT, REBUILD_PATIENCE, REBUILD_PAUSE, TORN_PATIENCE},
+        rt::{self, Duration, Instant, timeout},
     },
     storage::{
-        Disk, OpenError, StorageOptions, ValueMemory,
+        Disk, OpenError, Storage, StorageOptions, ValueMemory,
         damaged::{Damaged, Lost},
     },
 };
 use futures::future::join_all;
 use quorate_core::{
     Config,
-    contract::{HardState, LogPosition},
+    contract::{HardState, LogPosition, Recovered},
+    state::Members,
     types::{Index, Term},
 };
 use quorate_proto::{
@@ -52,33 +53,37 @@ pub async fn rebuild(
     let examine = move || Damaged::of(disk, &cause, memory).map(|it| (it.snapshots.last_members(), it));
     let Some((members, directory)) = rt::blocking(examine).await.flatten() else { return false };
 
-    let others = config.members.iter().filter(|(node, _)| **node != config.node);
-    let mut rebuild = Rebuild {
-        directory,
-        options,
-        peers: Channels::new(CALL_TIMEOUT, Credentials::from(security.to_peers.clone())),
-        addresses: others.map(|(_, address)| address.peer.clone()).collect(),
-    };
-    rebuild.learn(members.map(|members| members.record()).as_ref());
-    if rebuild.addresses.is_empty() {
+    Rebuild::new(directory, members.as_ref(), config, security, options).run(&found(error)).await
+}
+
+/// Damage to the last write looks like a crash during it. If a log has ended so, the other masters are asked whether they were
+/// promised more than it holds. If so, a rebuild is tried, and `true` says that the directory must be opened again.
+#[cfg_attr(not(madsim), expect(unreachable_pub, reason = "the simulator calls it"))]
+pub async fn rebuild_if_cut_short(
+    log: &Storage,
+    recovered: &Recovered,
+    config: &Config,
+    security: &Security,
+    options: StorageOptions,
+) -> bool {
+    let Some(torn) = &log.torn else { return false };
+    let snapshot = recovered.snapshot.as_ref();
+    let last = recovered.entries.last().map_or(recovered.start.index, |entry| entry.index);
+    let held = (recovered.hard_state.term.0, snapshot.map_or(last, |it| it.at.index.max(last)).0);
+
+    let directory = Damaged { lost: Lost::Log, identity: log.identity(), snapshots: log.snapshots() };
+    let mut rebuild =
+        Rebuild::new(directory, snapshot.and_then(|it| it.state.members()), config, security, options);
+    let answers = rebuild.ask_all(false, TORN_PATIENCE).await;
+
+    let mut seen = answers.iter().flat_map(|(_, peer)| &peer.seen);
+    if !seen.any(|it| it.storage == log.identity().storage.0 && (it.term, it.index) > held) {
         return false;
     }
 
-    tracing::error!(
-        damage = found(error),
-        "the data directory is damaged: the other masters are asked for the state; look at the disk"
-    );
-    let until = Instant::now() + REBUILD_PATIENCE;
-    loop {
-        match rebuild.attempt().await {
-            Ok(()) => return true,
-            Err(why) if Instant::now() >= until => {
-                tracing::error!(why, "the data directory is not rebuilt: the next start tries again");
-                return false;
-            }
-            Err(_) => rt::sleep(REBUILD_PAUSE).await,
-        }
-    }
+    // Even a rebuild that fails may have begun a new log.
+    rebuild.run(&format!("{} from byte {} on, which was acknowledged", torn.file, torn.offset)).await;
+    true
 }
 
 /// The damage, without the advice for a directory that stays damaged.
@@ -91,25 +96,73 @@ fn found(error: &OpenError) -> String {
 }
 
 impl Rebuild {
+    fn new(
+        directory: Damaged,
+        members: Option<&Members>,
+        config: &Config,
+        security: &Security,
+        options: StorageOptions,
+    ) -> Self {
+        let others = config.members.iter().filter(|(node, _)| **node != config.node);
+        let mut rebuild = Self {
+            directory,
+            options,
+            peers: Channels::new(CALL_TIMEOUT, Credentials::from(security.to_peers.clone())),
+            addresses: others.map(|(_, address)| address.peer.clone()).collect(),
+        };
+
+        rebuild.learn(members.map(Members::record).as_ref());
+        rebuild
+    }
+
+    async fn run(mut self, damage: &str) -> bool {
+        if self.addresses.is_empty() {
+            return false;
+        }
+
+        tracing::error!(
+            damage,
+            "the data directory is damaged: the other masters are asked for the state; look at the disk"
+        );
+        let until = Instant::now() + REBUILD_PATIENCE;
+        loop {
+            match self.attempt().await {
+                Ok(()) => return true,
+                Err(why) if Instant::now() >= until => {
+                    tracing::error!(why, "the data directory is not rebuilt");
+                    return false;
+                }
+                Err(_) => rt::sleep(REBUILD_PAUSE).await,
+            }
+        }
+    }
+
     fn learn(&mut self, members: Option<&pb::Membership>) {
         let all = members.iter().flat_map(|members| &members.members);
         let others = all.filter(|member| member.id != self.directory.identity.node.0);
         self.addresses.extend(others.map(|member| member.peer_address.clone()));
     }
 
-    async fn attempt(&mut self) -> Result<(), String> {
-        let Damaged { lost, identity, .. } = self.directory;
+    /// The answers that come in time, each with its address.
+    async fn ask_all(&mut self, confirm: bool, patience: Duration) -> Vec<(String, v2::CopyDescription)> {
+        let cluster = self.directory.identity.cluster;
         let asked = self
             .addresses
             .iter()
-            .map(|address| copies::ask(&self.peers, address, identity.cluster, lost == Lost::Log));
+            .map(|address| timeout(patience, copies::ask(&self.peers, address, cluster, confirm)));
         let answers = self.addresses.iter().zip(join_all(asked).await);
         let answers =
-            Vec::from_iter(answers.filter_map(|(address, answer)| Some((address.clone(), answer.ok()?))));
+            Vec::from_iter(answers.filter_map(|(address, answer)| Some((address.clone(), answer?.ok()?))));
 
         for (_, peer) in &answers {
             self.learn(peer.members.as_ref());
         }
+        answers
+    }
+
+    async fn attempt(&mut self) -> Result<(), String> {
+        let Damaged { lost, identity, .. } = self.directory;
+        let answers = self.ask_all(lost == Lost::Log, REBUILD_PATIENCE).await;
 
         let mut failures = Vec::new();
         for source in source::choose(identity, lost, &answers)? {

@@ -187,7 +187,10 @@ pub(crate) async fn run_master(
 
     if handle.leader().is_some() {
         let known = settings.known();
-        let kept = tokio::task::spawn_blocking(move || known.keep(&*files)).await;
+        let kept = tokio::task::spawn_blocking(move || {
+            known.keep(&*files).and_then(|()| crate::config::small_files::keep_copy(&*files))
+        })
+        .await;
         if let Ok(Err(error)) = kept {
             tracing::warn!(%error, "the directory cannot keep who founded the cluster: start with the same `members` again");
         }

@@ -72,6 +72,10 @@ impl ServerArgs {
         let mut pod = Pod::resolve(&mut layer)?;
         let credentials = quorate_net::Credentials::from(security.to_peers.clone());
 
+        if let Some(directory) = layer.get("data_dir").filter(|_| starts && external.is_none()) {
+            config::small_files::mend(Path::new(&directory.text));
+        }
+
         // In Kubernetes, the pod finds out whether it founds a cluster or joins one.
         let mut joins = None;
         if let Some(pod) = pod.as_mut().filter(|_| starts) {

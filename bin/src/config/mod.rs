@@ -20,6 +20,7 @@ pub(crate) mod pod;
 pub(crate) mod reachable;
 pub(crate) mod reader;
 pub(crate) mod server;
+pub(crate) mod small_files;
 mod task_users;
 pub(crate) mod tls;
 pub(crate) mod values;

@@ -74,6 +74,11 @@ def in_checkpoints(part):
     return damage
 
 
+def in_small_file(name):
+    """Behind the number of the format: with another one, a file counts as that of another version."""
+    return lambda data, draws: flip(data / name, draws.randrange(12, (data / name).stat().st_size))
+
+
 DAMAGE = {
     **{f"the log's {kind}": in_log(kind) for kind in ("segment", "batch", "checkpoint", "entry", "hard-state")},
     "the newest segment": lambda data, _: newest_segment(data).unlink(),
@@ -85,6 +90,7 @@ DAMAGE = {
     "the headers of checkpoints": in_checkpoints(slice(32)),
     "their chunks": in_checkpoints(slice(80, -32)),
     "their ends": in_checkpoints(slice(-8, None)),
+    **{name: in_small_file(name) for name in ("identity", "founded", "identity.copy")},
     "the note of the newest segment": lambda data, draws: flip(data / "begun", draws.randrange(8, 40)),
 }
 

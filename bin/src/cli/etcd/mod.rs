@@ -322,6 +322,7 @@ fn settings(
 ) -> Result<(ServerSettings, Option<Takeover>), Failure> {
     let is_forced = given.parse("force-new-cluster", parse_bool)?;
     let directory = &files.directory.clone();
+    config::small_files::mend(directory);
     let takeover = Takeover::prepare(files, is_forced)?;
     if is_forced {
         members::force_new_cluster(directory)?;

@@ -87,7 +87,7 @@ pub enum AddedCommand {
     EndLogin(v2::EndLoginRequest),
     /// Puts of etcd's API, each with a revision of its own.
     PutBatch(v2::PutBatch),
-    /// Frees some changes of keys up to the compacted revision, including its own.
+    /// Frees some of the versions that the compacted revision has replaced or deleted.
     FreeCompacted,
 }
 

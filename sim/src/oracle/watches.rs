@@ -248,9 +248,12 @@ impl Watch {
         hold(Rule::WatchAtomic, got.len() == due.len());
         hold(Rule::WatchIsCreate, pairs().all(|(got, due)| (got.r#type, &got.kv) == (due.r#type, &due.kv)));
         let has_previous = |event: &Event| self.request.prev_kv && self.compacted < Some(revision_of(event));
+        let is_freed =
+            |event: &Event| event.prev_kv.is_none() && revision_of(event) <= keys.model.defragmented;
         hold(
             Rule::WatchPrevKv,
             pairs()
+                .filter(|(got, _)| !is_freed(got))
                 .all(|(got, due)| got.prev_kv.as_ref() == due.prev_kv.as_ref().filter(|_| has_previous(due))),
         );
     }

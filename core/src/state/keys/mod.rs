@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     command::{AddedCommand, Command, Expected},
-    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL},
+    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL, V2_LEVEL},
     limits::{FREED_CHANGES, piece},
     refuse::precondition,
     types::{ClusterTime, NodeId},
@@ -115,9 +115,9 @@ impl Feature for Tables {
         match &*command {
             AddedCommand::PutBatch(puts) => Handled::Answered(batch::apply(&mut txn.with(self), puts)),
             AddedCommand::FreeCompacted => {
-                txn.user_keys_mut().free_compacted(piece(FREED_CHANGES));
+                let changed = txn.user_keys_mut().free_compacted(piece(FREED_CHANGES));
                 let revision = txn.user_keys().revision().signed();
-                Handled::Answered(Ok(Reply::Keys(pb::KeysReply { revision, ..Default::default() })))
+                Handled::Answered(Ok(Reply::Keys(pb::KeysReply { revision, changed, ..Default::default() })))
             }
             _ => Handled::Passed(command),
         }
@@ -168,6 +168,9 @@ impl Feature for Tables {
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
+        if level == V2_LEVEL {
+            txn.user_keys_mut().free_stripped();
+        }
         if level == KEYS_LEVEL {
             txn.delete::<pb::KeyLimits>(&());
             txn.disarm_quota_alarm();

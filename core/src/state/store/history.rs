@@ -14,6 +14,19 @@ pub(crate) struct Change {
     obsolete: u64,
 }
 
+impl Change {
+    /// Whether a defragmentation has freed what the key held before.
+    pub(super) fn is_stripped(&self) -> bool {
+        self.previous.is_none() && self.version.numbers().puts != 1
+    }
+
+    /// The size of the versions that go with this change: the previous one, and a tombstone.
+    fn bytes(&self) -> u64 {
+        let tombstone = if self.version.is_live() { 0 } else { self.version.bytes() };
+        tombstone + self.previous.as_ref().map_or(0, Version::bytes)
+    }
+}
+
 /// The changes of one store that are not freed yet, the oldest first. Cloning it takes constant time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
@@ -28,6 +41,8 @@ pub(crate) struct History {
     freed: u64,
     /// The running total of obsolete bytes at the newest change.
     obsolete: u64,
+    /// The obsolete bytes between those two that were freed ahead of their changes.
+    stripped: u64,
 }
 
 impl History {
@@ -70,9 +85,9 @@ impl History {
 
     /// Appends a change. It makes the previous version obsolete; a tombstone is obsolete from the start.
     pub(super) fn push(&mut self, version: Version, previous: Option<Version>) {
-        let tombstone = if version.is_live() { 0 } else { version.bytes() };
-        self.obsolete += tombstone + previous.as_ref().map_or(0, Version::bytes);
-        self.changes.push_back(Change { version, previous, obsolete: self.obsolete });
+        let change = Change { version, previous, obsolete: 0 };
+        self.obsolete += change.bytes();
+        self.changes.push_back(Change { obsolete: self.obsolete, ..change });
     }
 
     /// The revisions of the oldest and of the newest change.
@@ -90,10 +105,24 @@ impl History {
         let change = self.changes.pop_front()?;
 
         debug_assert!(self.freed <= change.obsolete, "the running total of obsolete bytes never falls");
+        self.stripped -= change.obsolete - self.freed - change.bytes();
         self.freed = change.obsolete;
         self.compacted = self.compacted.max(change.version.revision());
         self.complete_from = change.version.revision().next();
         Some(change)
+    }
+
+    /// Takes at most `most` previous versions out of the changes of the compacted revision, which must be the oldest.
+    pub(super) fn strip(&mut self, most: usize) -> Vec<Version> {
+        let own =
+            self.changes.iter().enumerate().take_while(|(_, it)| it.version.revision() == self.compacted);
+        let places =
+            Vec::from_iter(own.filter(|(_, it)| it.previous.is_some()).map(|(place, _)| place).take(most));
+
+        let taken =
+            Vec::from_iter(places.into_iter().filter_map(|place| self.changes[place].previous.take()));
+        self.stripped += taken.iter().map(Version::bytes).sum::<u64>();
+        taken
     }
 
     /// Removes the newest change, to undo it.
@@ -105,18 +134,18 @@ impl History {
 
     /// The size of the versions that only the history keeps.
     pub(crate) const fn bytes(&self) -> u64 {
-        self.obsolete - self.freed
+        self.obsolete - self.freed - self.stripped
     }
 
     /// The part of [`bytes`](Self::bytes) that is not compacted.
     pub(super) fn bytes_in_use(&self) -> u64 {
         let last = self.place_of(|it| it.version.revision() <= self.compacted).checked_sub(1);
-        self.bytes() - last.map_or(0, |place| self.changes[place].obsolete - self.freed)
+        self.obsolete - last.map_or(self.freed, |place| self.changes[place].obsolete)
     }
 
     /// The revision at which to compact, so that at most `bytes` of history are left.
     pub(crate) fn leaving(&self, bytes: u64) -> Revision {
-        let enough = self.freed + self.bytes().saturating_sub(bytes);
+        let enough = self.freed + self.stripped + self.bytes().saturating_sub(bytes);
         let last = self.changes.get(self.place_of(|it| it.obsolete < enough));
         last.map_or(self.revision, |it| it.version.revision().next().min(self.revision))
     }

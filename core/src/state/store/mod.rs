@@ -316,28 +316,46 @@ impl Store {
         }
     }
 
-    /// Frees at most `most` changes up to the compacted revision, including its own. It can still be read, but no longer watched.
-    pub(crate) fn free_compacted(&mut self, most: usize) {
-        let later = self.history.since(self.history.compacted.next()).len();
-        for _ in 0..most.min(self.history.len() - later) {
+    /// Frees at most `most` versions that nobody can read, also those that the compacted revision itself has replaced. Its changes
+    /// stay for watches. Returns whether there were any.
+    pub(crate) fn free_compacted(&mut self, most: usize) -> bool {
+        if self.history.has_garbage() {
+            self.compact(self.history.compacted, most);
+            return true;
+        }
+
+        let stripped = self.history.strip(most);
+        stripped.iter().for_each(|previous| self.free_previous(previous));
+        !stripped.is_empty()
+    }
+
+    /// Frees the changes up to the last deletion that lacks its previous version: programs below feature level 10 read none.
+    pub(crate) fn free_stripped(&mut self) {
+        let compacted =
+            self.history.since(Revision(0)).take_while(|it| it.version.revision() <= self.history.compacted);
+        let last = compacted.enumerate().filter(|(_, it)| it.is_stripped() && !it.version.is_live()).last();
+        for _ in 0..last.map_or(0, |(place, _)| place + 1) {
             self.free_oldest();
         }
+    }
+
+    fn free_previous(&mut self, previous: &Version) {
+        self.replaced.take(previous.digest());
+        self.values.release(previous);
+        self.keys.edit(previous.key(), Slot::pop_oldest);
     }
 
     /// Makes the oldest change a part of the base. Returns false if there is none.
     fn free_oldest(&mut self) -> bool {
         let Some(Change { version, previous, .. }) = self.history.pop_oldest() else { return false };
         if let Some(previous) = previous {
-            self.replaced.take(previous.digest());
-            self.values.release(&previous);
-            self.keys.edit(version.key(), |slot| {
-                Slot::pop_oldest(slot);
-                // The base has no tombstones.
-                if !version.is_live() {
-                    Slot::pop_oldest(slot);
-                    self.values.release(&version);
-                }
-            });
+            self.free_previous(&previous);
+        }
+
+        // The base has no tombstones.
+        if !version.is_live() {
+            self.keys.edit(version.key(), Slot::pop_oldest);
+            self.values.release(&version);
         }
         true
     }
@@ -350,7 +368,7 @@ impl Store {
 
         let later = self.history.since(revision.next()).len();
         for _ in 0..later {
-            let undone = self.history.pop_newest()?;
+            let undone = self.history.pop_newest().filter(|change| !change.is_stripped())?;
             self.keys.edit(undone.version.key(), Slot::pop_newest);
             self.account(Some(&undone.version), undone.previous.as_ref());
             self.replaced.take(undone.previous.as_ref().map_or(0, Version::digest));
@@ -459,10 +477,12 @@ impl Store {
     /// Restores the next change. Returns false if it cannot follow the changes before it.
     pub(crate) fn restore_change(&mut self, version: Version) -> bool {
         let newest = self.keys.get(version.key()).map(|slot| &slot.newest);
+        let may_be_stripped = version.revision() <= self.history.compacted
+            && version.revision().next() >= self.history.complete_from;
         let fits = self.is_plausible(&version)
             && self.history.ends().is_none_or(|(_, last)| last <= version.revision())
             && newest.is_none_or(|newest| newest.revision() < version.revision())
-            && (version.is_live() || newest.is_some_and(Version::is_live));
+            && (version.is_live() || newest.map_or(may_be_stripped, Version::is_live));
 
         if fits {
             self.change(version.key(), |_, _| Some(version.clone()));

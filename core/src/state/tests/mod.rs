@@ -7,6 +7,7 @@ mod channels;
 mod configuration;
 mod declared;
 mod dedicated;
+mod defragment;
 mod extended;
 mod feeds;
 mod fleet;

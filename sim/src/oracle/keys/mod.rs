@@ -172,8 +172,9 @@ impl Keys {
             _ if let Some(AddedCommand::PutBatch(batch)) = added => {
                 self.put_batch(ledger, state, batch, reply);
             }
-            // No client can read anything else afterwards.
-            _ if let Some(AddedCommand::FreeCompacted) = added => {}
+            _ if let Some(AddedCommand::FreeCompacted) = added => {
+                self.model.defragmented = self.model.compacted
+            }
             (Command::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
             (Command::ExpireKeyLeases, _) => self.expire(ledger, state.time()),
             (Command::CompactKeys { revision }, _) => {

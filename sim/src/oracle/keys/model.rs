@@ -27,6 +27,8 @@ pub(in crate::oracle) struct Model {
     pub(in crate::oracle) events: Vec<Event>,
     pub(super) revision: i64,
     pub(super) compacted: i64,
+    /// The compacted revision at the last defragmentation. Up to it, events may have lost their previous values.
+    pub(in crate::oracle) defragmented: i64,
     /// For each lease its time to live in seconds, and its end in cluster time.
     pub(super) leases: BTreeMap<i64, (i64, u64)>,
 }

@@ -33,21 +33,15 @@ impl Etcd {
             self.free_compacted_revision().await?;
         }
 
-        let index = self.state().await?.index();
+        let index = self.fresh_state().await?.index();
         rt::spawn(async move { self.purge(index).await }).await.map_err(|_| error(KeyError::Stopped))??;
         Ok(DefragmentResponse::default())
     }
 
     /// An operator compacts at the revision of the last delete, whose changes keep all that was deleted.
     async fn free_compacted_revision(&self) -> Answer<()> {
-        let mut keys = self.newest_state().await?.key_status();
-        let compacted = keys.compacted;
-
-        while keys.unfreed.is_some_and(|oldest| oldest <= compacted) {
-            let request = || Asked::added(v2::FreeCompactedRequest::default());
-            self.ask_as::<pb::KeysRequest>(request, Repeat::Harmless).await.map_err(status)?;
-            keys = self.newest_state().await?.key_status();
-        }
+        let request = || Asked::added(v2::FreeCompactedRequest::default());
+        while self.ask_as::<pb::KeysRequest>(request, Repeat::Harmless).await.map_err(status)?.changed {}
         Ok(())
     }
 

@@ -325,6 +325,7 @@ impl Master {
         self.node = None;
         self.tape = None;
         self.values.news.clear();
+        self.values.open_reads = 0;
         (self.led, self.divergence) = (false, None);
         self.take_held();
         self.hung.clear();

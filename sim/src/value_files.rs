@@ -36,6 +36,8 @@ pub struct ValueDisk {
     pub news: Vec<ValueNews>,
     /// The entry for which its node has last asked for values.
     pub fetched_for: Index,
+    /// How much work its node has handed out, and not got back.
+    pub(crate) open_reads: usize,
     /// Until when reads are slow, and how long they take at most.
     pub(crate) slow: Option<(u64, u64)>,
     /// No read returns before this time.

@@ -107,6 +107,9 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         AddedRule::CertificateTaken,
         AddedRule::NothingLost,
         AddedRule::HangPassed,
+        AddedRule::DirectoryHealed,
+        AddedRule::PromisesRebuilt,
+        AddedRule::ValuesPurged,
     ]
     .map(AddedRule::name);
     for rule in shared.into_iter().chain(Rule::OF_THE_STACK).map(Rule::name).chain(added) {

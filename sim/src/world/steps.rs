@@ -139,7 +139,10 @@ impl World {
         for news in master.values.news.drain(..) {
             match news {
                 ValueNews::Stored(position, stored) => node.feed_stored(now, position, stored),
-                ValueNews::Cold(result) => node.feed_cold(now, result),
+                ValueNews::Cold(result) => {
+                    master.values.open_reads -= 1;
+                    node.feed_cold(now, result);
+                }
             }
         }
         let mut step = |input| if fed { node.feed_full(now, input) } else { node.step_full(now, input) };

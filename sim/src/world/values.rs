@@ -117,6 +117,7 @@ impl World {
             });
 
             let master = &mut self.masters[at];
+            master.values.open_reads += 1;
             if let Some(node) = master.node.as_ref().filter(|_| work.holds_up_log()) {
                 master.values.fetched_for = node.state().index().next();
             }

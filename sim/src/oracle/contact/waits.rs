@@ -227,7 +227,8 @@ impl NodeView {
         });
         waits.differing.clear();
         waits.differing.extend(raft.differing().map(|(node, _)| node));
-        if let Some(to) = to.filter(|_| waits.to != to && waits.on_time) {
+        // A leader that waits for its value files has another reason than a preference.
+        if let Some(to) = to.filter(|_| waits.to != to && waits.on_time && master.values.open_reads == 0) {
             waits.hands_over(ledger, step, to);
         }
         // Whoever requested the transfer, the next one that the leader begins by itself must wait.

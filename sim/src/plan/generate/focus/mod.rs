@@ -103,14 +103,14 @@ pub(super) fn of_site(seed: u64) -> Option<&'static Focus> {
     [34, 42, 44].iter().position(|own| *own == seed % 50).map(|place| &SITES[place])
 }
 
-/// Two seeds of a hundred have troubles with reads in the place of a mixed plan.
+/// Ten seeds of 300 have troubles with reads. They replace mixed plans that the rarest faults can do without.
 pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
     const HANGING: Focus = focus(THREE_OR_FIVE, &[values::comparisons, values::hanging_reads]);
     const SLOW: Focus = focus(THREE, &[values::comparisons, values::slow_reads]);
 
-    match seed % 100 {
-        82 => Some(&HANGING),
-        90 => Some(&SLOW),
+    match seed % 300 {
+        50 | 54 | 66 | 150 | 154 | 166 | 250 | 266 => Some(&HANGING),
+        82 | 182 => Some(&SLOW),
         _ => None,
     }
 }

@@ -138,8 +138,9 @@ fn report_data(state: &State, member: &Member) -> Result<(), Failure> {
 /// `reserve`: with less free disk than this, a master refuses writes.
 fn check_room(files: &Files, state: &State, reserve: u64) -> Result<(), Failure> {
     let data = state.key_status().bytes_in_use;
-    let memory =
-        BASE_MEMORY + COPIES_IN_MEMORY * data.min(DATA_IN_MEMORY) + MEMORY_PER_VERSION * state.key_versions().count() as u64;
+    let memory = BASE_MEMORY
+        + COPIES_IN_MEMORY * data.min(DATA_IN_MEMORY)
+        + MEMORY_PER_VERSION * state.key_versions().count() as u64;
     report("memory", &format!("about {} MiB for the first start", memory.div_ceil(MIB)))?;
 
     for folder in [files.directory.clone(), files.directory.join("member")] {

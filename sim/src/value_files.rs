@@ -42,6 +42,8 @@ pub struct ValueDisk {
     pub(crate) slow: Option<(u64, u64)>,
     /// No read returns before this time.
     pub(crate) hangs_until: u64,
+    /// When the last read returns that a fault has delayed.
+    pub(crate) delayed_until: u64,
     /// Since when its log waits for a read that hangs.
     pub(crate) held_since: Option<u64>,
 }

@@ -240,6 +240,7 @@ impl World {
         let unsure = self
             .states_differ()
             .or_else(|| self.short_of_room())
+            .or_else(|| self.delayed_read())
             .or_else(|| self.diverged_without_alarm())
             .or_else(|| self.waits_for_others());
         let unaware = self.unaware();

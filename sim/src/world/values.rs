@@ -81,6 +81,12 @@ impl World {
         Some(self.time + within(again(self.value_luck(at), values.reads()), 1, most.max(1)))
     }
 
+    /// A read that a fault still delays. Its master rightly raises an alarm, so the run is not over.
+    pub(super) fn delayed_read(&self) -> Option<String> {
+        let master = self.masters.iter().find(|master| master.values.delayed_until >= self.time)?;
+        Some(format!("a read of node {} is delayed", master.id))
+    }
+
     /// If nothing else is wrong, another master must lead two election timeouts after this one's log began to wait.
     fn check_hang_passed(&mut self, at: usize) {
         let values = &self.masters[at].values;
@@ -134,6 +140,7 @@ impl World {
             match result {
                 Ok(result) if let Some(end) = self.late_end(at).filter(|_| times > 0) => {
                     let master = &mut self.masters[at];
+                    master.values.delayed_until = master.values.delayed_until.max(end);
                     if entry.is_some() && end == master.values.hangs_until {
                         master.values.held_since.get_or_insert(self.time);
                     }

@@ -173,7 +173,7 @@ impl Keys {
                 self.put_batch(ledger, state, batch, reply);
             }
             _ if let Some(AddedCommand::FreeCompacted) = added => {
-                self.model.defragmented = self.model.compacted
+                self.model.defragmented = self.model.compacted;
             }
             (Command::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
             (Command::ExpireKeyLeases, _) => self.expire(ledger, state.time()),

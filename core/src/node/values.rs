@@ -261,9 +261,14 @@ impl Node {
         match outcome {
             Outcome::Reply(reply) => {
                 self.values.answers -= 1;
-                if let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) {
+                let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) else { return };
+
+                // While the disk was read, the node may have learned that its state is not to be trusted.
+                if self.is_serving() {
                     let (reply, tail) = *reply;
                     self.answer_with_tail(requester, reply, tail);
+                } else {
+                    self.answer(requester, refused(self.unavailable("the request may have been applied")));
                 }
             }
             Outcome::Probed(result) => {

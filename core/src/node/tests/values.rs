@@ -3,6 +3,7 @@
 use super::*;
 use crate::{
     limits::{COLD_ANSWERS, UNSTORED_BYTES},
+    node::cold::{ColdResult, Outcome},
     state::ValueFiles,
 };
 use bytes::Bytes;
@@ -61,6 +62,27 @@ fn reads_beyond_those_that_may_wait_for_the_disk_are_refused_and_the_others_time
 
     cluster.run(Timing::default().request_timeout);
     assert_eq!(cluster.replies.len(), COLD_ANSWERS);
+}
+
+#[test]
+fn a_read_that_returns_after_the_state_has_come_into_doubt_is_refused() {
+    let mut cluster = with_a_cold_key();
+    assert_eq!(cluster.get(ALONE, true), None);
+
+    let node = cluster.nodes.get_mut(&ALONE).unwrap();
+    let token = node.poll_cold_work().unwrap().token;
+    let found = pb::ClientReply { index: 1, body: Some(Reply::Get(pb::GetReply::default())) };
+    node.disagrees(Index(1), None);
+    node.feed_cold(
+        cluster.now,
+        ColdResult { token, outcome: Outcome::Reply(Box::new((found, Default::default()))) },
+    );
+
+    let reply = std::iter::from_fn(|| node.poll_output()).find_map(|output| match output {
+        Output::Reply { reply, .. } => reply.body,
+        _ => None,
+    });
+    assert_eq!(code(reply), pb::RefusalCode::Unavailable);
 }
 
 #[test]

@@ -71,6 +71,20 @@ impl Agent {
         Some(handover.encode_to_vec())
     }
 
+    /// Like [`full`](Self::full), under the registration of an executor, with a whole lease and no attempt. It stands for that
+    /// executor in a simulation. In the real cluster, both would run the tasks.
+    #[must_use]
+    pub fn in_place_of(executor: &pb::Executor, config: AgentConfig, seed: u64, now: Now) -> Self {
+        let handover = Handover {
+            executor: executor.id,
+            incarnation: executor.incarnation,
+            ttl_ms: config.lease.ttl.as_millis() as u64,
+            renewed: now.time.0,
+            ..Handover::default()
+        };
+        Self::resume(config, seed, now, &handover.encode_to_vec()).expect("a program reads its own handover")
+    }
+
     /// Like [`full`](Self::full), after [`hand_over`](Self::hand_over) on the same clock. The settings that were registered must be the same.
     ///
     /// # Errors

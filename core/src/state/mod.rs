@@ -35,7 +35,7 @@ mod txn;
 pub use access::{Access, NOBODY, ROOT};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
-pub use jobs::{JobFacts, StopCause, TaskFacts};
+pub use jobs::{JobFacts, StopCause, TaskFacts, label_filter};
 pub use keys::KeyStatus;
 pub(crate) use machine::missing_value;
 pub use machine::{

@@ -6,6 +6,7 @@ mod checkpoint;
 mod decoder;
 mod getters;
 mod level;
+mod likeness;
 mod offline;
 mod query;
 mod restore;

@@ -51,6 +51,25 @@ impl Condition {
     }
 }
 
+/// Returns a test of labels, which passes as the `required` conditions of a job do.
+///
+/// # Errors
+/// A regular expression is wrong.
+pub fn label_filter(selectors: &[v2::Selector]) -> Result<impl Fn(&[pb::Pair]) -> bool + use<>, String> {
+    for text in selectors.iter().filter(|it| it.comparison() == Comparison::Matches).flat_map(|it| &it.values)
+    {
+        pattern(text).map_err(|error| format!("`{text}` is no regular expression: {error}"))?;
+    }
+
+    let conditions = Vec::from_iter(selectors.iter().cloned().map(Condition::new));
+    Ok(move |labels: &[pb::Pair]| {
+        conditions.iter().all(|condition| {
+            let label = labels.iter().find(|label| label.name == condition.selector.label);
+            condition.takes(label.map(|label| label.value.as_str()))
+        })
+    })
+}
+
 /// Everything that decides whether a task fits somewhere. So if one task finds no room, neither does any with an equal demand;
 /// except for the port that follows from `first_port` and the executor of a system job, which are each task's own.
 #[derive(Debug)]

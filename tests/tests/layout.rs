@@ -90,10 +90,11 @@ fn crates_depend_only_on_lower_ones() {
         ("quorate-election", &["quorate-proto", "quorate-base", "quorate-election-core"]),
         ("quorate-etcd-files", &core),
         ("quorate-net", &net),
-        ("quorate-sim", &[&core[..], &["quorate-client", "quorate-net"]].concat()),
+        ("quorate-scenario", &core),
+        ("quorate-sim", &[&core[..], &["quorate-client", "quorate-net", "quorate-scenario"]].concat()),
         ("quorate-migration-sim", &["quorate-proto", "quorate-base", "quorate-migration"]),
         ("quorate-worker", &net),
-        ("quorate", &[&net[..], &["quorate-worker"]].concat()),
+        ("quorate", &[&net[..], &["quorate-worker", "quorate-scenario"]].concat()),
     ];
     for (package, allowed) in allowed {
         let ours = crates(package).into_iter().filter(|name| name.starts_with("quorate") && name != package);

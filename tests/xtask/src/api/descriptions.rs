@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The crates that programs of others are written against, each with its folder.
-pub(super) const LIBRARIES: [(&str, &str); 13] = [
+pub(super) const LIBRARIES: [(&str, &str); 14] = [
     ("quorate-proto", "proto"),
     ("quorate-base", "core/base"),
     ("quorate-raft", "core/raft"),
@@ -22,6 +22,7 @@ pub(super) const LIBRARIES: [(&str, &str); 13] = [
     ("quorate-etcd-files", "net/etcd-files"),
     ("quorate-net", "net"),
     ("quorate-worker", "net/worker"),
+    ("quorate-scenario", "sim/scenario"),
     ("quorate-sim", "sim"),
     ("quorate-migration-sim", "sim/migration"),
 ];

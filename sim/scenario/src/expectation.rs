@@ -1,0 +1,82 @@
+//! What a user expects of a story.
+
+use crate::{
+    outcome::{Gauge, Outcome, Point, seconds},
+    setup::family,
+};
+use std::time::Duration;
+
+/// What must hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Bound {
+    /// So many tasks are healthy at all times.
+    Keeps(u32),
+    /// All tasks are healthy at the end.
+    #[default]
+    Whole,
+    /// The same, and it never takes longer than this to get there.
+    WholeWithin(Duration),
+    /// No task is preempted.
+    NotPreempted,
+    /// No task waits at the end.
+    NotWaiting,
+}
+
+/// A bound for one job, or for all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Expectation {
+    /// The user's words.
+    pub text: String,
+    /// The name of a job or a gauge; `None` for all.
+    pub subject: Option<String>,
+    /// What must hold.
+    pub bound: Bound,
+}
+
+impl Expectation {
+    /// Whether its subject must be a [`Gauge`]. Otherwise it is any job.
+    #[must_use]
+    pub fn needs_gauge(&self) -> bool {
+        !matches!(self.bound, Bound::NotPreempted | Bound::NotWaiting)
+    }
+
+    /// How it was missed, if it was.
+    #[must_use]
+    pub fn miss(&self, outcome: &Outcome) -> Option<String> {
+        let subject = self.subject.as_deref();
+        let is_meant = |job: &str| subject.is_none_or(|subject| family(job).any(|id| id == subject));
+        let mut gauges = outcome.gauges.iter().filter(|gauge| subject.is_none_or(|name| name == gauge.name));
+
+        match self.bound {
+            Bound::Keeps(least) => gauges.find_map(|gauge| self.too_few(gauge, least)),
+            Bound::Whole => gauges.find_map(|gauge| too_slow(gauge, Duration::MAX)),
+            Bound::WholeWithin(limit) => gauges.find_map(|gauge| too_slow(gauge, limit)),
+            Bound::NotPreempted => {
+                let first = outcome.preempted.iter().find(|victim| is_meant(&victim.job))?;
+                Some(format!("{} is preempted by {} at {}", first.job, first.by, seconds(first.at)))
+            }
+            Bound::NotWaiting => {
+                let first = outcome.waiting.iter().find(|waiting| is_meant(&waiting.job))?;
+                Some(format!("{} waits: {}", first.job, first.reason))
+            }
+        }
+    }
+
+    fn too_few(&self, gauge: &Gauge, least: u32) -> Option<String> {
+        // A bound for all asks no service for more tasks than it has.
+        let is_short =
+            |point: &&Point| point.healthy < least && (self.subject.is_some() || !point.is_whole());
+
+        let worst = gauge.judged().iter().filter(is_short).min_by_key(|point| point.healthy)?;
+        Some(format!("{} has {} of {} at {}", gauge.name, worst.healthy, worst.wanted, seconds(worst.at)))
+    }
+}
+
+fn too_slow(gauge: &Gauge, limit: Duration) -> Option<String> {
+    let Some(taken) = gauge.whole_after() else {
+        return Some(format!("{} ends with {} of {}", gauge.name, gauge.last().healthy, gauge.last().wanted));
+    };
+    (taken > limit).then(|| format!("{} is whole after {}", gauge.name, seconds(taken)))
+}

@@ -1,0 +1,124 @@
+//! Puts a simulated process in the place of each one that a real cluster knows.
+
+use super::{Cluster, participants::Participant, workers::MigrationWorker};
+use crate::setup::Machine;
+use quorate_core::{
+    agent::{Agent, AgentConfig, AgentInput, worker::Worker},
+    types::{ExecutorId, LeaseId, ParticipantId},
+};
+use quorate_proto::{message, v1 as pb, v2};
+use std::{collections::BTreeMap, time::Duration};
+
+impl Cluster {
+    pub(super) fn adopt_origin(&mut self) {
+        self.adopt_executors();
+        self.adopt_participants();
+        self.adopt_workers();
+    }
+
+    fn adopt_executors(&mut self) {
+        let state = self.state().clone();
+        let mut namesakes = BTreeMap::<&str, u32>::new();
+        // An executor that has just started again is registered twice, and only its newest registration lives.
+        let newest = BTreeMap::from_iter(state.executors().map(|executor| (&executor.address, executor.id)));
+        let living =
+            Vec::from_iter(state.executors().filter(|executor| newest[&executor.address] == executor.id));
+        for executor in &living {
+            *namesakes.entry(&executor.name).or_default() += 1;
+        }
+
+        for executor in living {
+            let pb::Executor { id, name, address, slots, labels, directory, .. } = executor.clone();
+            let is_silent = executor.removing || state.is_cut_off(ExecutorId(id));
+            let machine = Machine {
+                name: if namesakes[name.as_str()] > 1 { format!("{name}#{id}") } else { name.clone() },
+                group: name.clone(),
+                labels,
+                slots,
+                is_spare: is_silent,
+                ..Machine::default()
+            };
+
+            let mut config = AgentConfig { name, address, directory, ..self.agent_config(&machine) };
+            config.lease.ttl = Duration::from_millis(self.ttl_ms(executor.lease));
+            let agent = (!is_silent)
+                .then(|| Agent::in_place_of(executor, config.clone(), self.next_number(), self.now));
+
+            let host = self.add_host(machine, Some(config));
+            self.hosts[host].executor.agent = agent;
+            self.hosts[host].executor.id = Some(ExecutorId(id));
+            self.tell_agent(host, AgentInput::Deadline);
+        }
+    }
+
+    fn adopt_participants(&mut self) {
+        let mut held = BTreeMap::<u64, Vec<u64>>::new();
+        for place in self.records::<v2::Place>("places/") {
+            for copy in place.copies.iter().filter(|copy| copy.state() != v2::CopyState::Loading) {
+                held.entry(copy.node).or_default().push(place.segment);
+            }
+        }
+
+        let writers =
+            self.records::<v2::Writer>("writers/").into_iter().map(|writer| (writer.participant, 0));
+        let nodes = self.records::<v2::QueryNode>("query-nodes/").into_iter();
+        for (id, memory_bytes) in writers.chain(nodes.map(|node| (node.participant, node.memory_bytes))) {
+            let Some(known) = self.state().participant(ParticipantId(id)).filter(|it| !it.removing).cloned()
+            else {
+                continue;
+            };
+
+            let host = self.host_of(&known.name, &known.address);
+            let join = message!(v2::JoinRequest {
+                role: known.role,
+                name: known.name,
+                ttl_ms: known.ttl_ms,
+                memory_bytes: memory_bytes
+            });
+            let segments = held.remove(&id).into_iter().flatten().collect();
+            self.add_participant(Participant {
+                host,
+                join,
+                id: Some(id),
+                segments,
+                ..Participant::default()
+            });
+        }
+    }
+
+    fn adopt_workers(&mut self) {
+        for known in self.records::<pb::Worker>("workers/").into_iter().filter(|worker| worker.lease != 0) {
+            let pb::Worker { name, address, incarnation, relay_ttl_ms, lease, .. } = known;
+            let host = self.host_of(&name, &address);
+
+            let registration = pb::RegisterWorkerRequest {
+                name,
+                address,
+                incarnation,
+                ttl_ms: self.ttl_ms(lease),
+                relay_ttl_ms,
+            };
+            let worker = Some(Worker::new(registration.clone(), self.now.time));
+            self.add_worker(MigrationWorker { host, registration, worker, source: None });
+        }
+    }
+
+    fn ttl_ms(&self, lease: u64) -> u64 {
+        self.state().lease(LeaseId(lease)).expect("a holder's record ends with its lease").ttl_ms
+    }
+
+    /// The machine of a process that is no executor: the one of its name, else the only one at its address, else one of its own.
+    fn host_of(&mut self, name: &str, address: &str) -> usize {
+        if let Some(named) = self.machines().iter().position(|machine| machine.name == name) {
+            return named;
+        }
+
+        let prefix = format!("{}:", address.rsplit_once(':').map_or(address, |(host, _)| host));
+        let there =
+            self.by_address.range(prefix.clone()..).take_while(|(other, _)| other.starts_with(&prefix));
+        if let [(_, &only)] = Vec::from_iter(there)[..] {
+            return only;
+        }
+        self.add_host(Machine { name: name.to_owned(), ..Machine::default() }, None)
+    }
+}

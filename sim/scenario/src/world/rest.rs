@@ -1,0 +1,95 @@
+//! Decides when a cluster is at rest, so that a story can begin or end.
+
+use super::Cluster;
+use quorate_core::types::{ClusterTime, ExecutorId, Time};
+use quorate_proto::v1::{AttemptPhase, TaskState};
+use std::time::Duration;
+
+/// How often that is looked at.
+pub(super) const LOOK: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Something is under way for so long. Its news then take a heartbeat to the masters, and their orders one back.
+    pub(super) fn busy_for(&mut self, time: Duration) {
+        self.busy_until = self.busy_until.max(self.now.time + time + 2 * self.setup.heartbeat + LOOK);
+    }
+
+    /// Returns false if the cluster is still changing at `limit`.
+    pub(super) fn run_to_rest(&mut self, limit: Time, progress: &impl Fn(Duration)) -> bool {
+        while self.is_changing(limit) {
+            if self.now.time >= limit {
+                return false;
+            }
+
+            self.pass(LOOK);
+            progress(self.elapsed());
+        }
+        true
+    }
+
+    fn is_changing(&self, limit: Time) -> bool {
+        if self.now.time < self.busy_until || self.absences > 0 || self.has_stopping_tasks() {
+            return true;
+        }
+        if self.begun.is_none() {
+            return self.has_timer_within(self.longest_trial() + LOOK);
+        }
+
+        // A timer that would change nothing for the better is not waited for.
+        self.has_unfinished_work()
+            && (self.has_timer_within(limit.since(self.now.time))
+                || self.has_ending_process(limit)
+                || self.has_absent_tasks())
+    }
+
+    fn has_stopping_tasks(&self) -> bool {
+        let agents = self.hosts.iter().filter_map(|host| host.executor.agent.as_ref());
+        agents.flat_map(|agent| agent.attempts()).any(|(_, phase)| phase == AttemptPhase::Stopping)
+    }
+
+    /// The longest time for which a task of a change must be healthy.
+    fn longest_trial(&self) -> Duration {
+        let changing = self.state().jobs().filter(|(_, job)| job.progress().rollout.is_some());
+        let times = changing.filter_map(|(_, job)| Some(job.options().update?.healthy_for_ms));
+        Duration::from_millis(times.max().unwrap_or(0))
+    }
+
+    fn time_until(&self, due: ClusterTime) -> Duration {
+        // The state's time is that of its last entry.
+        Duration::from_millis(due.0.saturating_sub(self.state().time().0))
+            .saturating_sub(self.now.time.since(self.last_entry))
+    }
+
+    fn has_timer_within(&self, time: Duration) -> bool {
+        self.state().next_backoff().is_some_and(|due| self.time_until(due) <= time)
+    }
+
+    /// How long it is until the first deadline of a drained executor that still has tasks.
+    pub(super) fn until_drain_deadline(&self) -> Option<Duration> {
+        let drained = self.state().executors().filter(|executor| executor.drain_deadline_ms != 0);
+        let unfinished =
+            drained.filter(|executor| self.state().held(ExecutorId(executor.id)).next().is_some());
+        unfinished.map(|executor| self.time_until(ClusterTime(executor.drain_deadline_ms))).min()
+    }
+
+    fn has_unfinished_work(&self) -> bool {
+        let state = self.state();
+        let mut tasks = state.jobs().flat_map(|(id, _)| state.tasks(id));
+
+        self.gauges.values().any(|gauge| !gauge.last().is_whole())
+            || state.jobs().any(|(_, job)| job.progress().rollout.is_some())
+            || tasks.any(|(_, task)| task.state() == TaskState::Pending)
+            || self.until_drain_deadline().is_some()
+            || self.has_absent_tasks()
+    }
+
+    fn has_ending_process(&self, limit: Time) -> bool {
+        let mut processes = self.hosts.iter().flat_map(|host| host.executor.processes.values());
+        processes.any(|process| process.end.is_some_and(|(at, _)| at <= limit))
+    }
+
+    /// Whether the masters wait for an executor whose tasks may run on without them.
+    fn has_absent_tasks(&self) -> bool {
+        self.state().executors().any(|executor| self.state().is_cut_off(ExecutorId(executor.id)))
+    }
+}

@@ -13,6 +13,7 @@ use quorate_core::{
     types::{AttemptId, Epoch, ExecutorId, JobId, Time},
 };
 use quorate_proto::v1 as pb;
+use quorate_scenario::HealthyProcesses;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How often in a row a task may start on the one machine where it fails. It finds other room within as many backoffs.
@@ -23,8 +24,7 @@ pub(crate) struct Availability {
     /// `None`: the plan has no website, or has chosen in two ways, or its faults are over.
     site: Option<Site>,
     has_chosen: bool,
-    /// The processes that have passed a check, and were not asked to end, with their machines.
-    healthy: BTreeMap<AttemptId, u8>,
+    healthy: HealthyProcesses<u8>,
     /// Those of which the masters have heard, until they are asked to end.
     counted: BTreeSet<AttemptId>,
     /// Those that a fault has given a reason to stop.
@@ -61,12 +61,12 @@ impl Availability {
 
     pub(crate) fn passed_check(&mut self, attempt: &AttemptId, machine: u8) {
         if is_of_site(attempt) {
-            self.healthy.insert(attempt.clone(), machine);
+            self.healthy.passed_check(attempt, machine);
         }
     }
 
     pub(crate) fn ended(&mut self, attempt: &AttemptId, failed_at: Option<Time>) {
-        self.healthy.remove(attempt);
+        self.healthy.stopped(attempt);
         self.failed.extend(failed_at.filter(|_| is_of_site(attempt)).map(|at| (attempt.clone(), at)));
     }
 
@@ -115,7 +115,7 @@ impl Availability {
             .job(&attempt.task.job)
             .filter(is_changing)
             .and_then(|job| job.options().extension().container);
-        let machine = self.healthy.get(attempt).filter(|_| self.counted.contains(attempt));
+        let machine = self.healthy.machine(attempt).filter(|_| self.counted.contains(attempt));
         let Some((pb::Container { image, .. }, machine)) = wanted.zip(machine) else { return };
 
         ledger.hold_added(AddedRule::StaysUp, self.fetched.contains(&(*machine, image.clone())), || {
@@ -127,15 +127,17 @@ impl Availability {
     /// An agent asks a process to end.
     pub(crate) fn terminated(&mut self, ledger: &mut Ledger, attempt: &AttemptId) {
         let Some(site) = self.site else { return };
-        let was_healthy = self.healthy.remove(attempt).is_some();
+        let was_healthy = self.healthy.stopped(attempt);
         if !was_healthy || self.doomed.contains(attempt) || !self.counted.remove(attempt) {
             return;
         }
 
         let tasks = u32::from(site.tasks.max(1));
         self.owed.insert(attempt.task.number);
-        let lacking =
-            self.owed.range(..tasks).filter(|task| !self.healthy.keys().any(|it| it.task.number == **task));
+        let lacking = self
+            .owed
+            .range(..tasks)
+            .filter(|task| !self.healthy.tasks(&attempt.task.job).any(|it| it == **task));
         let lacking = Vec::from_iter(lacking);
 
         // A stand-in that a fault has killed still counts.
@@ -151,7 +153,8 @@ impl Availability {
 
     /// An agent or a guard kills a process whose machine is well.
     pub(crate) fn killed(&self, ledger: &mut Ledger, state: &State, attempt: &AttemptId) {
-        if self.site.is_none_or(|site| site.replace_after_ms == 0) || !self.healthy.contains_key(attempt) {
+        if self.site.is_none_or(|site| site.replace_after_ms == 0) || self.healthy.machine(attempt).is_none()
+        {
             return;
         }
 
@@ -189,8 +192,10 @@ impl Availability {
         let Some(site) = self.site.filter(|_| is_of_site(attempt)) else { return };
         self.failed.remove(attempt);
 
-        for (other, machine) in
-            self.healthy.iter().filter(|(other, _)| other.task == attempt.task && *other < attempt)
+        for (other, machine) in self
+            .healthy
+            .of_job(&attempt.task.job)
+            .filter(|(other, _)| other.task == attempt.task && *other < attempt)
         {
             let Some(Some(lease)) = self.undisturbed.get(other) else { continue };
             let waited = clocks[usize::from(*machine)].since(*lease);

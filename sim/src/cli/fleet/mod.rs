@@ -6,14 +6,14 @@ use super::ExitStatus;
 use clap::Args;
 use pb::{client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    Config, FullInput, FullOutput, Input, Node, Output,
-    contract::{LeaseTimes, MemberAddress, Recovered},
-    level::SHIPPED_LEVEL,
+    FullInput, FullOutput, Input, Output,
+    contract::LeaseTimes,
     limits::{FLEET, PREEMPTION_DELAY_MS, SEGMENTS, SOURCES, TURN_INPUTS, WORKER_STOP_MS, WORKER_TTL_MS},
     offer,
-    types::{ClusterId, ExecutorId, NodeId, Now, RequestKey, StorageId},
+    types::{ExecutorId, Now, RequestKey},
 };
 use quorate_proto::{v1 as pb, v2};
+use quorate_scenario::LoneMaster;
 use std::time::{Duration, Instant};
 
 const JOB_TASKS: u64 = 1_000;
@@ -33,7 +33,7 @@ pub(super) struct FleetArgs {
 }
 
 struct Leader {
-    node: Node,
+    master: LoneMaster,
     now: Now,
     session: u64,
     asked: u64,
@@ -47,33 +47,16 @@ struct Leader {
 
 impl Leader {
     fn new() -> Self {
-        let (timing, executor_lease, log_bytes, flow) = Default::default();
-        let members = [(NodeId(1), MemberAddress { peer: "a:1".into(), client: "a:2".into() })].into();
-        let config = Config {
-            cluster: ClusterId(1),
-            node: NodeId(1),
-            storage: StorageId(1),
-            members,
-            timing,
-            executor_lease,
-            log_bytes,
-            flow,
-            snapshot_entries: u64::MAX / 2,
-            trailing_entries: 0,
-            snapshot_rate: 0,
-            joins: false,
-            level: SHIPPED_LEVEL,
-        };
-        let (now, none) = (Now { wall_ms: 1_800_000_000_000, ..Now::default() }, Duration::ZERO);
+        let now = Now { wall_ms: 1_800_000_000_000, ..Now::default() };
         let mut leader = Self {
-            node: Node::full(config, Recovered::default(), 1, now, None),
+            master: LoneMaster::new(LeaseTimes::default(), now),
             now,
             session: 0,
             asked: 0,
             replies: Vec::new(),
             keeps_replies: false,
-            busy: none,
-            longest: none,
+            busy: Duration::ZERO,
+            longest: Duration::ZERO,
         };
         leader.pass(Duration::from_secs(2));
         leader.ask([pb::OpenSessionRequest::default().into()]);
@@ -82,43 +65,26 @@ impl Leader {
 
     /// Takes inputs as a driver does, and goes on until nothing is left to do at this time.
     fn turn(&mut self, mut inputs: Vec<FullInput>) {
-        while let Some(last) = inputs.pop() {
-            let (start, fed) = (Instant::now(), std::mem::take(&mut inputs));
-            for input in fed {
-                self.node.feed_full(self.now, input);
-                self.drain(&mut inputs);
-            }
-            self.node.step_full(self.now, last);
-            self.drain(&mut inputs);
-            (self.busy, self.longest) = (self.busy + start.elapsed(), self.longest.max(start.elapsed()));
-            inputs.extend(
-                self.node
-                    .next_deadline()
-                    .filter(|(at, _)| *at <= self.now.time)
-                    .map(|_| Input::Deadline.into()),
-            );
-        }
-    }
+        while !inputs.is_empty() {
+            let start = Instant::now();
+            inputs = self.master.turn(self.now, inputs, |output| {
+                let (key, reply, tail) = match output {
+                    FullOutput::Released(Output::Reply { key, reply }) => (key, reply, Box::default()),
+                    FullOutput::Reply { key, reply, tail, .. } => (key, reply, tail),
+                    _ => return,
+                };
 
-    fn drain(&mut self, next: &mut Vec<FullInput>) {
-        while let Some(output) = self.node.poll_full() {
-            let (key, reply, tail) = match output {
-                FullOutput::Released(Output::Reply { key, reply }) => (key, reply, Box::default()),
-                FullOutput::Reply { key, reply, tail, .. } => (key, reply, tail),
-                FullOutput::Released(Output::Write(write)) => {
-                    next.push(Input::WriteDone { io: write.io }.into());
-                    continue;
+                match &reply.body {
+                    Some(Body::OpenSession(opened)) => self.session = opened.session,
+                    other => assert!(!matches!(other, Some(Body::Refusal(_))), "{other:?}"),
                 }
-                _ => continue,
-            };
+                if self.keeps_replies {
+                    self.replies.push((key, v2::FullReply::new(*reply, *tail)));
+                }
+            });
 
-            match &reply.body {
-                Some(Body::OpenSession(opened)) => self.session = opened.session,
-                other => assert!(!matches!(other, Some(Body::Refusal(_))), "{other:?}"),
-            }
-            if self.keeps_replies {
-                self.replies.push((key, v2::FullReply::new(*reply, *tail)));
-            }
+            self.busy += start.elapsed();
+            self.longest = self.longest.max(start.elapsed());
         }
     }
 
@@ -151,14 +117,15 @@ impl Leader {
     fn pass(&mut self, time: Duration) {
         let end = self.now.time + time;
         while self.now.time < end {
-            self.now.time = self.node.next_deadline().map_or(end, |(at, _)| at.clamp(self.now.time, end));
+            self.now.time =
+                self.master.node().next_deadline().map_or(end, |(at, _)| at.clamp(self.now.time, end));
             self.turn(vec![Input::Deadline.into()]);
         }
     }
 
     /// Each reports that all its tasks run.
     fn heartbeats(&mut self, executors: impl Iterator<Item = u64>) {
-        let state = self.node.state();
+        let state = self.master.node().state();
         let beats = executors.map(|executor| {
             let running = |it: pb::DesiredAttempt| pb::AttemptReport {
                 attempt: it.attempt,
@@ -279,7 +246,7 @@ fn system_job(leader: &mut Leader, executors: u64) {
 
     leader.phase("system tasks are placed", count, |it| it.ask(request));
     leader.phase("system tasks come online", count, |it| it.heartbeats(matching));
-    assert_eq!(leader.node.state().stats().slots_used, executors + count, "each has its task");
+    assert_eq!(leader.master.node().state().stats().slots_used, executors + count, "each has its task");
 }
 
 /// Lets tasks preempt that need all processors of an executor. Before them comes one for which the whole round searches in vain.
@@ -301,7 +268,7 @@ fn preemption(leader: &mut Leader, tasks: u64) {
     leader.ask(large("urgent", 1));
     leader.phase("tasks preempt others", tasks, |it| it.pass(4 * round));
 
-    let state = leader.node.state();
+    let state = leader.master.node().state();
     let mut all = state.jobs().flat_map(|(id, _)| state.tasks(id));
     assert!(all.any(|(_, task)| !task.stopping.is_empty()), "tasks are preempted");
 }
@@ -341,7 +308,7 @@ fn migration(mut leader: Leader, sources: u64) -> ExitStatus {
     leader.phase("heartbeats", sources, |it| it.ask(living.map(beat)));
     leader.pass(ttl / 2 + Duration::from_millis(WORKER_STOP_MS));
     leader.phase("workers die, sources move", sources.div_ceil(10), |it| it.pass(ttl / 4));
-    let figures = leader.node.state().stats();
+    let figures = leader.master.node().state().stats();
     assert_eq!(
         (figures.workers[1], figures.sources[0]),
         (sources.div_ceil(10), figures.workers[0]),
@@ -374,7 +341,7 @@ pub(super) fn fleet(&FleetArgs { executors, sources, segments }: &FleetArgs) -> 
     leader.heartbeats((1..=executors).filter(|id| id % 10 != 0));
     // Up to the moment at which their leases end, and no further.
     leader.phase("executors die, tasks move", executors / 10, |it| it.pass(lease.grace));
-    let figures = leader.node.state().stats();
+    let figures = leader.master.node().state().stats();
     assert_eq!(
         (figures.executors, figures.slots_used),
         (executors - executors / 10, executors),

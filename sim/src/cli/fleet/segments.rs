@@ -160,7 +160,7 @@ pub(super) fn run(mut leader: Leader, segments: u64) -> ExitStatus {
     leader.live(lease);
     leader.phase("heartbeats", living.len() as u64, |it| _ = it.beat(living, 0));
     leader.phase("nodes die, segments move", orphans, |it| it.live(lease / 2));
-    assert_eq!(leader.node.state().unsettled_segments(), (0, 0), "all have a place again");
+    assert_eq!(leader.master.node().state().unsettled_segments(), (0, 0), "all have a place again");
     leader.phase("those are loaded", orphans, |it| {
         assert_eq!(it.obey(living), orphans, "no other segment moves");
     });
@@ -182,7 +182,7 @@ fn idle(leader: &mut Leader, nodes: &[u64]) {
     const BEATS: u64 = SECONDS * 1_000 / PERIOD.as_millis() as u64;
 
     let proxies = leader.join(ParticipantRole::Proxy, nodes.len() as u64, 0);
-    let before = leader.node.state().index().0;
+    let before = leader.master.node().state().index().0;
     let mut tick = 0;
 
     leader.phase("idle proxies' heartbeats", BEATS * proxies.len() as u64, |it| {
@@ -191,6 +191,6 @@ fn idle(leader: &mut Leader, nodes: &[u64]) {
             it.live(PERIOD);
         }
     });
-    let entries = leader.node.state().index().0 - before;
+    let entries = leader.master.node().state().index().0 - before;
     println!("{} idle proxies have written {entries} entries in {SECONDS} s", proxies.len());
 }

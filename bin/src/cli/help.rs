@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 /// The headings and their commands. Each command is listed once, and the most used come first.
 const HEADINGS: [(&str, &[&str]); 8] = [
     ("Every day", &["status", "doctor", "job", "kv", "executor"]),
-    ("Try it, or run it", &["demo", "dev", "server", "agent", "etcd"]),
+    ("Try it, or run it", &["demo", "dev", "simulate", "server", "agent", "etcd"]),
     ("Share and coordinate", &["lock", "lease", "elect", "election", "config", "project", "job-type"]),
     ("Operate a cluster", &["member", "snapshot", "level", "alarm", "import", "recover", "wal", "bench"]),
     ("Control access", &["certs", "user", "role", "auth", "limit"]),

@@ -43,6 +43,7 @@ mod recover;
 mod role;
 mod segment;
 mod server;
+mod simulate;
 mod snapshot;
 mod snapshot_file;
 mod standby;
@@ -194,6 +195,8 @@ enum Command {
     Demo(demo::DemoArgs),
     /// Run a cluster of three masters and two executors on this machine until Ctrl-C
     Dev(dev::DevArgs),
+    /// Try failures on your own jobs and fleet, before they happen
+    Simulate(Box<simulate::SimulateArgs>),
     /// Run one master
     Server(Box<server::ServerArgs>),
     /// Run one master with etcd's flags, in the place of an etcd
@@ -383,6 +386,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         }
         Command::Demo(args) => block(demo::run(args, shared.output), true),
         Command::Dev(args) => block(dev::run(args, shared.output), true),
+        Command::Simulate(args) => block(simulate::run(*args, &shared), false),
         Command::Server(args) => args.run(shared.output),
         Command::Etcd { flags } => etcd::run(flags),
         Command::Agent(args) => args.run(&shared),

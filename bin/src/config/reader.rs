@@ -39,7 +39,10 @@ fn is_same(one: &str, other: &str) -> bool {
 impl<'a> Keys<'a> {
     /// Returns the field under `key`, and marks the key as known. A second spelling of the key is an error.
     pub(crate) fn get(&self, key: &'static str) -> Field<'a> {
-        self.asked.borrow_mut().push(key);
+        if !self.asked.borrow().contains(&key) {
+            self.asked.borrow_mut().push(key);
+        }
+
         let mut found = self.of.map().filter(|(name, _)| is_same(name, key)).map(|(_, node)| node);
         let field = self.of.below(key, found.next());
         found.for_each(|again| self.of.below(key, Some(again)).fail("it is there twice"));
@@ -71,10 +74,15 @@ impl<'a> Field<'a> {
         )
     }
 
+    /// The line of the value; the first one if it is absent.
+    pub(crate) fn line(&self) -> usize {
+        self.node.map_or(1, |node| node.line)
+    }
+
     /// Records an error at this field's line.
     pub(crate) fn fail(&self, why: &str) {
         let text = if self.path.is_empty() { why.to_owned() } else { format!("{}: {why}", self.path) };
-        self.findings.borrow_mut().errors.push((self.node.map_or(1, |node| node.line), text));
+        self.findings.borrow_mut().errors.push((self.line(), text));
     }
 
     /// The value. `None` if it is absent or empty, which includes YAML's and JSON's null.

@@ -60,7 +60,7 @@ pub(crate) struct JobFile {
 
 impl JobFile {
     /// Rewrites a message that begins with a field of the API: with the file's name for that field, and with its line.
-    pub(super) fn located(&self, message: &str) -> String {
+    pub(crate) fn located(&self, message: &str) -> String {
         let (field, rest) = message.split_at(message.find([' ', ':']).unwrap_or(0));
         let key = RENAMED.iter().fold(field.to_owned(), |key, (api, file)| key.replace(api, file));
 
@@ -78,7 +78,7 @@ impl JobFile {
 }
 
 /// Reads and checks the jobs of these files. Each job comes after the jobs that it waits for.
-pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
+pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
     of_documents(paths.iter().map(|path| (path.as_path(), document::all(path))))
 }
 

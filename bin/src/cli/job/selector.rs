@@ -42,7 +42,7 @@ pub(super) fn written(selector: &Selector) -> String {
 }
 
 /// A value in quotes, unless it is one plain word.
-fn quoted(value: &str) -> String {
+pub(crate) fn quoted(value: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_./".contains(letter);
     if !value.is_empty() && value.chars().all(is_plain) {
         value.to_owned()

@@ -50,7 +50,12 @@ def test_a_member_gets_back_from_its_peers_what_its_files_have_lost():
             file.write(b"something else")
 
         # An entry that needs a lost value waits for it. A test for equality would bring its own copy.
-        compare = {"key": b64("k000"), "target": "VALUE", "result": "GREATER", "value": base64.b64encode(value(0)[:-1]).decode()}
+        compare = {
+            "key": b64("k000"),
+            "target": "VALUE",
+            "result": "GREATER",
+            "value": base64.b64encode(value(0)[:-1]).decode(),
+        }
         assert leader.call("kv/txn", compare=[compare], success=[{"request_put": {"key": b64("x")}}])["succeeded"]
         leader.running.says("a damaged value file is written anew")
 

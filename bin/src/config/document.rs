@@ -67,7 +67,7 @@ pub(crate) fn all(path: &Path) -> Result<Vec<Node>, String> {
 
 /// Parses the text of a file. The file's extension decides the format; without a known extension, the first line does.
 pub(crate) fn parse(path: &Path, text: &str) -> Result<Vec<Node>, String> {
-    let text = text.replace("\r\n", "\n");
+    let text = text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n");
 
     let first = text
         .lines()

@@ -17,6 +17,8 @@ pub enum Bound {
     Whole,
     /// The same, and it never takes longer than this to get there.
     WholeWithin(Duration),
+    /// It ends in the version that was applied last.
+    RolledOut,
     /// No task is preempted.
     NotPreempted,
     /// No task waits at the end.
@@ -53,6 +55,10 @@ impl Expectation {
             Bound::Keeps(least) => gauges.find_map(|gauge| self.too_few(gauge, least)),
             Bound::Whole => gauges.find_map(|gauge| too_slow(gauge, Duration::MAX)),
             Bound::WholeWithin(limit) => gauges.find_map(|gauge| too_slow(gauge, limit)),
+            Bound::RolledOut => {
+                let behind = gauges.find(|gauge| outcome.not_rolled_out.contains(&gauge.name))?;
+                Some(format!("{} has not reached its new version", behind.name))
+            }
             Bound::NotPreempted => {
                 let first = outcome.preempted.iter().find(|victim| is_meant(&victim.job))?;
                 Some(format!("{} is preempted by {} at {}", first.job, first.by, seconds(first.at)))

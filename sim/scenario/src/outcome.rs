@@ -25,6 +25,8 @@ pub struct Outcome {
     pub gauges: Vec<Gauge>,
     /// In order.
     pub preempted: Vec<Preemption>,
+    /// The services whose last change has failed, or is not done at the end.
+    pub not_rolled_out: Vec<String>,
     /// The tasks that wait at the end.
     pub waiting: Vec<Waiting>,
     /// The tasks that run at the end, in order.

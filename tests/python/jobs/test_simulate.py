@@ -119,7 +119,24 @@ def test_the_story_waits_for_what_will_still_happen():
     )
 
     assert course(play(WEB, {"drain": "m", "deadline": "30s"})) == [2, 0, 0]
-    assert 3_599_000 < play(WEB, {"drain": "m"})["drain_deadline_ms"] < 3_601_000
+    assert course(play(WEB, {"drain": "m"}, fleet={**THREE, "executor": {"heartbeat": "2s"}})) == [2, 0, 0]
+    assert 3_599_000 < play(filler, {"drain": "m"})["drain_deadline_ms"] < 3_601_000
+    assert course(play({**WEB, "update": {"order": "start-first"}}, {"drain": "m-1"})) == [2, 2, 2]
+
+
+def test_a_change_that_finds_no_room_is_not_rolled_out_and_says_why():
+    cluster = (file("web.json", WEB), "--fleet", file("own.json", THREE), "--expect", "web is rolled out")
+    simulate(*cluster, "--apply", file("new.json", {**WEB, "command": "other"}))
+
+    greedy = {**WEB, "resources": {"gpu": 1}, "update": {"deadline": "20s"}}
+    report = simulate(*cluster, "--apply", file("new.json", greedy), code=1)
+    has(json.dumps(report["events"]), "a task waits: no executor fits", "gpu", "back at version 1")
+
+
+def test_a_system_job_lacks_no_task_on_a_machine_that_is_gone():
+    report = play({"id": "web", "type": "system", "command": "true"}, {"lose": "m-1"}, {"drain": "m-2"})
+
+    assert (course(report), service(report)["whole_after_ms"]) == ([3, 1, 1], 0)
 
 
 def test_an_operator_waits_for_the_masters():
@@ -243,6 +260,18 @@ def test_a_cluster_and_its_backup_are_only_read_and_keep_their_secrets(monkeypat
         fleet("auth enable")
         monkeypatch.setenv("QUORATE_PASSWORD", "a-password")
 
-        has(fleet("--user planner simulate --cluster", code=1), "role grant ROLE read keys /_frame/")
+        has(fleet("--user planner simulate --cluster", code=2), "role grant ROLE read keys /_frame/")
         fleet("--user root role grant planner read keys /_frame/")
         has(fleet("--user planner simulate --cluster --drain old"), "old is drained")
+
+
+def test_what_is_wrong_with_a_cluster_stays_so():
+    with started() as fleet:
+        fleet.agent("only")
+        fleet.apply(**WEB)
+        fleet.apply(id="broken", type="service", command="exit 1", health={"command": "false"}, code=1)
+        fleet("executor drain only --keep-running")
+
+        report = fleet.json("simulate --cluster --duration 1s")
+        assert (course(report), course(report, "broken"), report["drain_deadline_ms"]) == ([2, 2, 2], [0, 0, 0], None)
+        has(" ".join(report["assumed"]), "The tasks of broken fail in the cluster")

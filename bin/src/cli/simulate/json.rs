@@ -22,6 +22,7 @@ pub(super) fn of(report: &Report<'_>) -> Value {
         "preempted": each(&outcome.preempted, |victim| {
             json!({ "at_ms": milliseconds(victim.at), "job": victim.job, "task": victim.task, "by": victim.by })
         }),
+        "not_rolled_out": outcome.not_rolled_out,
         "waiting": each(&outcome.waiting, |it| json!({ "job": it.job, "tasks": it.tasks, "reason": it.reason })),
         "placed": each(&outcome.placed, |it| json!({ "job": it.job, "task": it.task, "machine": it.machine })),
         "assumed": report.assumptions(),

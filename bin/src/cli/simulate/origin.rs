@@ -4,7 +4,7 @@ use super::wrong;
 use crate::{
     cli::snapshot_file::{self, Purpose},
     cluster::Client,
-    failure::Failure,
+    failure::{Failure, Kind},
     output::time,
 };
 use futures::TryStreamExt as _;
@@ -26,9 +26,13 @@ pub(super) fn of_backup(path: &Path) -> Result<Setup, Failure> {
 
 pub(super) async fn of_cluster(cluster: &Client) -> Result<Setup, Failure> {
     let pages = records(cluster).await.map_err(|error| match error {
-        ClientError::Refused { code: pb::RefusalCode::Denied, .. } => Failure::from(error).with_next(
+        // The exit code 1 is kept for a missed expectation.
+        ClientError::Refused { code: pb::RefusalCode::Denied, message } => wrong(message).with_next(
             "a simulation reads all records: `quorate role grant ROLE read keys /_frame/` allows that",
         ),
+        ClientError::Refused { code: pb::RefusalCode::Unauthenticated, .. } => {
+            Failure { kind: Kind::Usage, ..error.into() }
+        }
         other => other.into(),
     })?;
     let status = cluster.call(pb::StatusRequest::default()).await?;

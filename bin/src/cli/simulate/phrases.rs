@@ -101,12 +101,13 @@ pub(super) fn expectation(text: &str) -> Result<Expectation, String> {
         [_, "keeps", least] => (named, Bound::Keeps(parse_number(least, 1, u32::MAX.into())? as u32)),
         [_, "is", "whole"] => (named, Bound::Whole),
         [_, "is", "whole", "within", time @ ..] => (named, Bound::WholeWithin(parse_time(&time.concat())?)),
+        [_, "is", "rolled", "out"] => (named, Bound::RolledOut),
         [_, "is", "not", "preempted"] => (named, Bound::NotPreempted),
         [_, "does", "not", "wait"] => (named, Bound::NotWaiting),
         _ => {
             return Err(format!(
                 "`{text}` is no expectation: write `web keeps 2`, `web is whole`, `web is whole within 30s`, \
-                 `web is not preempted`, `web does not wait`, `nothing is preempted` or `nothing waits`"
+                 `web is rolled out`, `web is not preempted`, `web does not wait`, `nothing is preempted` or `nothing waits`"
             ));
         }
     };

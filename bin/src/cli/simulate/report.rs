@@ -1,5 +1,6 @@
 //! What a simulation has found, in the parts that the text and the page share.
 
+use super::story;
 use crate::{config::values::format_duration, output::time};
 use quorate_scenario::{Cluster, Findings, Gauge, Outcome, Search, Story, Times, seconds};
 use std::collections::BTreeMap;
@@ -163,16 +164,29 @@ impl<'a> Report<'a> {
 
     pub(super) fn assumptions(&self) -> Vec<String> {
         let setup = self.cluster.setup();
-        let mut all = vec![format!("A task {}.", described(setup.times))];
+        let jobs = story::job_ids(self.cluster, &self.search.story.events);
+        let mut all = vec![format!(
+            "A task {}. Those that run at the beginning have started long ago.",
+            described(setup.times)
+        )];
 
         all.extend(
-            setup.job_times.iter().map(|(job, times)| format!("A task of {job} {}.", described(*times))),
+            setup
+                .job_times
+                .iter()
+                .filter(|(job, _)| jobs.contains(job.as_str()))
+                .map(|(job, times)| format!("A task of {job} {}.", described(*times))),
         );
         all.push(match setup.times.run {
             None => "A batch task without a stated time outlasts the story, unless another job waits for it."
                 .to_owned(),
             Some(_) => "Batch tasks have just begun when the story does.".to_owned(),
         });
+        all.extend(
+            self.cluster
+                .failing_services()
+                .map(|job| format!("The tasks of {job} fail in the cluster, and go on failing.")),
+        );
         if self.outcome.gauges.iter().any(|gauge| gauge.name == "@segments") {
             all.push(format!("A query node loads one segment in {}.", format_duration(setup.load)));
         }

@@ -129,6 +129,15 @@ impl Draft {
                 ));
             }
 
+            let additions =
+                self.events.iter().filter(|other| other.action == Action::Add && other.at <= event.at);
+            let stays_off = |at: &usize| {
+                cluster.machines()[*at].is_spare && !additions.clone().any(|it| it.machines.contains(at))
+            };
+            if matches!(event.action, Action::Lose | Action::Cut) && event.machines.iter().all(stays_off) {
+                return Err(format!("{}: {} is off: add it first", event.place, event.subject));
+            }
+
             let losses =
                 self.events.iter().filter(|other| other.action == Action::Lose && other.at < event.at);
             let is_off = |at: &usize| {
@@ -136,7 +145,7 @@ impl Draft {
             };
             if event.action == Action::Add && !event.machines.iter().any(is_off) {
                 return Err(format!(
-                    "{}: {} runs already: only spare and lost machines are added",
+                    "{}: {} runs already: only spare machines are added, and those lost at an earlier time",
                     event.place, event.subject
                 ));
             }
@@ -147,12 +156,7 @@ impl Draft {
     /// Refuses the name of a job that does not exist: an expectation of it would always be met.
     fn check_names(&self, cluster: &Cluster, timed: &[Timed]) -> Result<(), String> {
         let applied = self.events.iter().flat_map(|event| event.jobs.iter());
-        let jobs = cluster
-            .state()
-            .jobs()
-            .map(|(id, _)| id.as_str())
-            .chain(applied.clone().map(|job| job.id.as_str()));
-        let jobs = BTreeSet::from_iter(jobs);
+        let jobs = job_ids(cluster, &self.events);
 
         let beginning = cluster.play(&message!(Story { duration: Some(Duration::ZERO) }), |_| ())?;
         let services =
@@ -160,12 +164,21 @@ impl Draft {
         let gauges =
             BTreeSet::from_iter(beginning.gauges.iter().map(|gauge| gauge.name.as_str()).chain(services));
 
-        for (id, place) in timed.iter().filter(|(id, _)| !jobs.contains(id.as_str())) {
+        for (id, place) in timed {
+            let setup = cluster.setup();
+            if gauges.contains(id.as_str())
+                && setup.job_times.get(id).is_some_and(|times| times.run != setup.times.run)
+            {
+                return Err(format!("{place}: {id} is a service: only a batch job has a time to run"));
+            }
             // One fleet serves stories with different jobs, so this is no error.
-            output::note(&harmless(&format!(
-                "warning: {place}: there is no job {id}, so its times are not used"
-            )));
+            if !jobs.contains(id.as_str()) {
+                output::note(&harmless(&format!(
+                    "warning: {place}: there is no job {id}, so its times are not used"
+                )));
+            }
         }
+
         for (expectation, place) in &self.expectations {
             let (known, kind) = if expectation.needs_gauge() { (&gauges, "service") } else { (&jobs, "job") };
 
@@ -179,6 +192,12 @@ impl Draft {
         }
         Ok(())
     }
+}
+
+/// The jobs of a cluster, and those that events apply.
+pub(super) fn job_ids<'a>(cluster: &'a Cluster, events: &'a [Event]) -> BTreeSet<&'a str> {
+    let applied = events.iter().flat_map(|event| event.jobs.iter()).map(|job| job.id.as_str());
+    cluster.state().jobs().map(|(id, _)| id.as_str()).chain(applied).collect()
 }
 
 fn event_of_file(item: &Field<'_>, keys: &Keys<'_>, path: &Path, cluster: &Cluster) -> Event {
@@ -267,26 +286,27 @@ pub(super) fn as_json(story: &Story, expectations: &[Expectation], path: &Path) 
     })
 }
 
-/// The text of a file at `path`: TOML, unless its name asks for JSON or YAML. JSON is both.
+/// The text of a file at `path`: TOML, unless its name asks for JSON or YAML.
 pub(super) fn written(story: &Story, expectations: &[Expectation], path: &Path) -> String {
-    if path
-        .extension()
-        .is_some_and(|own| ["json", "yaml", "yml"].iter().any(|known| own.eq_ignore_ascii_case(known)))
-    {
-        return format!("{:#}\n", as_json(story, expectations, path));
-    }
+    let sign = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+        Some("json") => return format!("{:#}\n", as_json(story, expectations, path)),
+        Some("yaml" | "yml") => ":",
+        _ => " =",
+    };
 
-    let pair = |(key, value): (&str, String)| format!("{key} = {}", toml::Value::from(value));
-    let expected = Vec::from_iter(expectations.iter().map(|expectation| expectation.text.as_str()));
+    // Both have JSON's strings and lists.
+    let pair = |(key, value): (&str, String)| format!("{key}{sign} {}", Value::from(value));
+    let expected = Value::from_iter(expectations.iter().map(|expectation| expectation.text.as_str()));
 
-    let mut lines = vec![format!("expect = {}", toml::Value::from(expected))];
+    let mut lines = vec![format!("expect{sign} {expected}")];
     lines.extend(story.duration.map(|duration| pair(("duration", format_duration(duration)))));
-    lines.push("events = [".to_owned());
+    lines.push(format!("events{sign} ["));
     for event in &story.events {
         lines.push(format!(
             "  {{ {} }},",
             Vec::from_iter(fields(event, path).into_iter().map(pair)).join(", ")
         ));
     }
-    lines.join("\n") + "\n]\n"
+    // YAML wants the bracket indented.
+    lines.join("\n") + if sign == ":" { "\n ]\n" } else { "\n]\n" }
 }

@@ -37,10 +37,12 @@ impl Cluster {
         let end = story.duration.map(|duration| self.now.time + duration);
         cluster.play_events(story, end.unwrap_or(Time::FAR), &progress)?;
 
-        if let Some(end) = end {
+        let is_at_rest = if let Some(end) = end {
             cluster.run_until(end, &progress);
-        }
-        let is_at_rest = cluster.run_to_rest(end.unwrap_or(cluster.now.time + Story::PATIENCE), &progress);
+            cluster.run_to_rest(end, &progress)
+        } else {
+            cluster.run_out(&progress)
+        };
         Ok(cluster.into_outcome(is_at_rest))
     }
 
@@ -203,6 +205,16 @@ impl Cluster {
 
         let mut changes = Vec::new();
         for job in jobs {
+            let project = &job.definition.project;
+            if !project.is_empty()
+                && self.records::<pb::Project>("projects/").iter().all(|known| known.name != *project)
+            {
+                return Err(format!(
+                    "{}: its project is unknown: add [projects.{project}] to the file of the fleet",
+                    job.place
+                ));
+            }
+
             let request = message!(v2::ApplyJobRequest {
                 id: job.id.clone(),
                 definition: Some(job.definition.clone())
@@ -210,14 +222,15 @@ impl Cluster {
             let reply = self
                 .ask_added(request.into())
                 .map_err(|refusal| format!("{}: {}", job.place, refusal.message))?;
-            changes.push(
-                reply
-                    .into_parts()
-                    .0
-                    .body
-                    .and_then(pb::ApplyJobRequest::reply)
-                    .expect("a reply fits its request"),
-            );
+            let change = reply
+                .into_parts()
+                .0
+                .body
+                .and_then(pb::ApplyJobRequest::reply)
+                .expect("a reply fits its request");
+
+            self.applied.insert(job.id.clone(), change.version);
+            changes.push(change);
         }
         Ok(changes)
     }

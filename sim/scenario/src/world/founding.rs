@@ -75,6 +75,7 @@ impl Cluster {
             by_executor: BTreeMap::new(),
             participants: Vec::new(),
             workers: Vec::new(),
+            applied: BTreeMap::new(),
             failing: BTreeSet::new(),
             awaited: BTreeSet::new(),
             begun: None,

@@ -26,7 +26,7 @@ use quorate_core::{
     state::State,
     types::{AttemptId, CallKey, ExecutorId, JobId, Now, RequestKey, Time},
 };
-use quorate_proto::v2;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -62,6 +62,8 @@ pub struct Cluster {
     by_executor: BTreeMap<ExecutorId, usize>,
     participants: Vec<Participant>,
     workers: Vec<MigrationWorker>,
+    /// The version that was last applied of each job.
+    applied: BTreeMap<String, u32>,
     /// The versions of jobs whose processes fail.
     failing: BTreeSet<(String, u32)>,
     /// The jobs that others wait for.
@@ -200,4 +202,11 @@ impl Cluster {
             self.turn_master();
         }
     }
+}
+
+/// Whether a job is a service or a system job that is meant to run.
+fn is_running_service(job: &pb::Job) -> bool {
+    job.specification().r#type() == pb::JobType::Service
+        && !job.state().is_terminal()
+        && !job.progress().paused
 }

@@ -1,6 +1,6 @@
 //! Puts a simulated process in the place of each one that a real cluster knows.
 
-use super::{Cluster, participants::Participant, workers::MigrationWorker};
+use super::{Cluster, is_running_service, participants::Participant, workers::MigrationWorker};
 use crate::setup::Machine;
 use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, worker::Worker},
@@ -9,11 +9,38 @@ use quorate_core::{
 use quorate_proto::{message, v1 as pb, v2};
 use std::{collections::BTreeMap, time::Duration};
 
+/// A task that has failed is taken to be well again after so many milliseconds online.
+const RECOVERED_MS: u64 = 10_000;
+
 impl Cluster {
     pub(super) fn adopt_origin(&mut self) {
+        self.adopt_failures();
         self.adopt_executors();
         self.adopt_participants();
         self.adopt_workers();
+    }
+
+    /// The services of a real cluster that are taken to go on failing.
+    pub fn failing_services(&self) -> impl Iterator<Item = &str> {
+        self.failing.iter().map(|(id, _)| id.as_str())
+    }
+
+    /// A version of a service goes on failing if it has failed, and none of its tasks is well.
+    fn adopt_failures(&mut self) {
+        let state = self.master.node().state();
+        let is_well = |task: &pb::Task| {
+            task.state() == pb::TaskState::Online
+                && (task.failures == 0 || task.online_since_ms + RECOVERED_MS <= state.time().0)
+        };
+
+        for (id, job) in state.jobs().filter(|(_, job)| is_running_service(job)) {
+            let version = job.progress().version;
+            let tasks = || state.tasks(id).map(|(_, task)| task).filter(|task| task.version == version);
+
+            if tasks().any(|task| task.failures > 0) && !tasks().any(is_well) {
+                self.failing.insert((id.to_string(), version));
+            }
+        }
     }
 
     fn adopt_executors(&mut self) {

@@ -1,6 +1,6 @@
 //! Follows a story, and makes its outcome.
 
-use super::Cluster;
+use super::{Cluster, is_running_service};
 use crate::outcome::{Gauge, Note, Outcome, Placement, Point, Preemption, Waiting};
 use prost::Message;
 use quorate_core::types::{ExecutorId, JobId, TaskKey, Time};
@@ -50,6 +50,22 @@ impl Cluster {
         }
     }
 
+    /// A change that finds no room goes back at its deadline. Nothing waits after that, so the reason is kept now.
+    pub(super) fn note_held_up_changes(&mut self) {
+        let changing = self.state().jobs().filter(|(_, job)| job.progress().change().is_some());
+
+        for waiting in Vec::from_iter(changing.flat_map(|(id, _)| self.waiting(id))) {
+            let note = Note {
+                at: self.elapsed(),
+                job: Some(waiting.job),
+                text: format!("a task waits: {}", waiting.reason),
+            };
+            if !self.outcome.notes.iter().any(|known| known.job == note.job && known.text == note.text) {
+                self.outcome.notes.push(note);
+            }
+        }
+    }
+
     /// Brings the gauges up to date.
     pub(super) fn sample(&mut self) {
         let touched = mem::take(&mut self.touched);
@@ -83,18 +99,39 @@ impl Cluster {
             });
         }
 
-        let specification = job.specification();
-        let is_meant_to_run = !job.state().is_terminal() && !job.progress().paused;
-        if specification.r#type() == pb::JobType::Service
-            && (is_meant_to_run || self.gauges.contains_key(id.as_str()))
-        {
-            let wanted = if specification.is_system() {
-                state.tasks(id).count().max(1)
-            } else {
-                specification.tasks as usize
-            };
-            self.set_gauge(id.as_str(), self.healthy.tasks(id).count(), wanted);
+        if is_running_service(job) || self.gauges.contains_key(id.as_str()) {
+            self.set_gauge(id.as_str(), self.healthy.tasks(id).count(), self.wanted(id, job));
         }
+    }
+
+    /// A system job wants no task on a machine that is lost or drained, although the masters may still list one.
+    fn wanted(&self, id: &JobId, job: &pb::Job) -> usize {
+        if !job.specification().is_system() {
+            return job.specification().tasks as usize;
+        }
+
+        let is_in_service = |executor: &ExecutorId| {
+            let host = self.by_executor.get(executor).map(|at| &self.hosts[*at]);
+            host.is_some_and(|host| {
+                host.losses == 0 && host.drains == 0 && host.executor.id == Some(*executor)
+            })
+        };
+        self.state()
+            .tasks(id)
+            .map(|(key, _)| ExecutorId(key.number.into()))
+            .filter(is_in_service)
+            .count()
+            .max(1)
+    }
+
+    /// The services that do not run in the version that was applied last.
+    fn not_rolled_out(&self) -> Vec<String> {
+        let is_behind = |job: &&pb::Job| {
+            let progress = job.progress();
+            progress.rollout.is_some()
+                || self.applied.get(&job.id).is_some_and(|version| *version != progress.version)
+        };
+        self.state().jobs().map(|(_, job)| job).filter(is_behind).map(|job| job.id.clone()).collect()
     }
 
     /// Counts what processes hold that have a lease.
@@ -163,7 +200,8 @@ impl Cluster {
         Outcome {
             length: self.elapsed(),
             is_at_rest,
-            drain_deadline: self.until_drain_deadline().map(|left| self.elapsed() + left),
+            not_rolled_out: self.not_rolled_out(),
+            drain_deadline: self.drain_deadlines(|_| true).min().map(|left| self.elapsed() + left),
             gauges: self.gauges.into_values().collect(),
             waiting,
             placed,

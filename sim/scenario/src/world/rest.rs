@@ -1,12 +1,15 @@
 //! Decides when a cluster is at rest, so that a story can begin or end.
 
-use super::Cluster;
+use super::{Cluster, is_running_service};
+use crate::story::Story;
 use quorate_core::types::{ClusterTime, ExecutorId, Time};
-use quorate_proto::v1::{AttemptPhase, TaskState};
+use quorate_proto::v1::{self as pb, AttemptPhase, ExecutorDrain, TaskState};
 use std::time::Duration;
 
 /// How often that is looked at.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
+/// The longest wait for the deadline of a drain: the default one.
+const DRAIN_PATIENCE: Duration = Duration::from_hours(1);
 
 impl Cluster {
     /// Something is under way for so long. Its news then take a heartbeat to the masters, and their orders one back.
@@ -21,6 +24,9 @@ impl Cluster {
                 return false;
             }
 
+            if self.begun.is_some() && (self.busy_until..self.busy_until + LOOK).contains(&self.now.time) {
+                self.note_held_up_changes();
+            }
             self.pass(LOOK);
             progress(self.elapsed());
         }
@@ -64,22 +70,40 @@ impl Cluster {
         self.state().next_backoff().is_some_and(|due| self.time_until(due) <= time)
     }
 
-    /// How long it is until the first deadline of a drained executor that still has tasks.
-    pub(super) fn until_drain_deadline(&self) -> Option<Duration> {
-        let drained = self.state().executors().filter(|executor| executor.drain_deadline_ms != 0);
-        let unfinished =
-            drained.filter(|executor| self.state().held(ExecutorId(executor.id)).next().is_some());
-        unfinished.map(|executor| self.time_until(ClusterTime(executor.drain_deadline_ms))).min()
+    /// How long it is until the deadline of each drain that would then stop a task of such a job.
+    pub(super) fn drain_deadlines(&self, counts: fn(&pb::Job) -> bool) -> impl Iterator<Item = Duration> {
+        let state = self.state();
+        let drained = state
+            .executors()
+            .filter(|it| matches!(it.drain(), ExecutorDrain::Moving | ExecutorDrain::Leaving));
+
+        drained
+            .filter(move |it| {
+                state.held(ExecutorId(it.id)).any(|task| state.job(&task.job).is_some_and(counts))
+            })
+            .map(|executor| self.time_until(ClusterTime(executor.drain_deadline_ms)))
+    }
+
+    /// Plays a story to its end. A service that cannot leave a drained machine only seems safe, so that deadline is waited for.
+    pub(super) fn run_out(&mut self, progress: &impl Fn(Duration)) -> bool {
+        let is_at_rest = self.run_to_rest(self.now.time + Story::PATIENCE, progress);
+
+        let deadlines =
+            self.drain_deadlines(|job| is_running_service(job) && !job.specification().is_system());
+        match deadlines.filter(|left| *left <= DRAIN_PATIENCE).max() {
+            Some(left) => self.run_to_rest(self.now.time + left + Story::PATIENCE, progress),
+            None => is_at_rest,
+        }
     }
 
     fn has_unfinished_work(&self) -> bool {
         let state = self.state();
         let mut tasks = state.jobs().flat_map(|(id, _)| state.tasks(id));
 
-        self.gauges.values().any(|gauge| !gauge.last().is_whole())
+        self.gauges.values().any(|gauge| gauge.last().healthy != gauge.last().wanted)
             || state.jobs().any(|(_, job)| job.progress().rollout.is_some())
             || tasks.any(|(_, task)| task.state() == TaskState::Pending)
-            || self.until_drain_deadline().is_some()
+            || self.drain_deadlines(|_| true).next().is_some()
             || self.has_absent_tasks()
     }
 

@@ -70,7 +70,10 @@ impl Setup {
     /// A record is not understood.
     pub fn of_backup(state: &State, wall_ms: Option<u64>) -> Result<Self, String> {
         let origin = State::of_records(state.feature_level(), state.index(), state.time(), state.records(""));
-        Ok(Self::of_origin(origin.map_err(|error| error.to_string())?, wall_ms.unwrap_or(WALL_MS)))
+        Ok(Self::of_origin(
+            origin.map_err(|error| error.to_string())?,
+            wall_ms.or_else(|| last_change_ms(state)).unwrap_or(WALL_MS),
+        ))
     }
 
     /// Begins with the records of a running cluster, without the `/_frame/` of their keys. `index` is that of a master's log.
@@ -113,6 +116,12 @@ impl Setup {
 /// The id of a job, and then those of the jobs whose run or step it may be.
 pub(crate) fn family(job: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(job), |id| Some(id.rsplit_once('.')?.0))
+}
+
+/// The wall clock when a job or a task has last changed. With a later one, schedules would make up for runs.
+fn last_change_ms(state: &State) -> Option<u64> {
+    let tasks = state.jobs().flat_map(|(id, _)| state.tasks(id)).map(|(_, task)| task.since_wall_ms);
+    tasks.chain(state.jobs().map(|(_, job)| job.created_wall_ms)).max()
 }
 
 /// No call tells the cluster's time. But a task that is online knows since when by both clocks.

@@ -40,6 +40,8 @@ pub(super) struct Troubles {
     pub(super) unreadable: BTreeSet<usize>,
     /// Whether a bit was flipped, and the data was not found to be intact since.
     pub(super) rotten: bool,
+    /// Whether the master has stopped at a value that it could not get back.
+    pub(super) was_stuck: bool,
     /// For each damaged file its correct and its present content.
     damaged_files: BTreeMap<String, DamagedFile>,
     /// The damage that the master was told about.

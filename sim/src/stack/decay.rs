@@ -2,7 +2,7 @@
 
 use super::{MILLISECOND, Simulation, World};
 use crate::oracle::AddedRule;
-use quorate_core::random::Rng;
+use quorate_core::{random::Rng, types::Revision};
 use quorate_net::storage::{Disk as _, SnapshotStore, segment, values};
 use quorate_proto::v1 as pb;
 
@@ -20,6 +20,19 @@ impl World {
             && masters.all(|it| {
                 it.up && it.handle.is_some() && it.status.as_ref().is_some_and(|(_, it)| takes_part(it))
             })
+    }
+
+    /// A master whose log needs a damaged value may stop, if its peers can have compacted that away. But only once: its next start
+    /// must heal it.
+    pub(super) fn may_be_stuck(&mut self, place: usize) -> bool {
+        let has_compacted = self.commits.reference.state.key_status().compacted > Revision(1);
+        let master = &mut self.masters[place];
+        let has_left_note = master.disk.size("values.stuck").is_ok();
+
+        master.troubles.rotten
+            && has_compacted
+            && has_left_note
+            && !std::mem::replace(&mut master.troubles.was_stuck, true)
     }
 
     /// Removes one of the newest files of a kind, or makes each read of it fail.

@@ -26,7 +26,7 @@ use quorate_net::{
     limits::BCRYPT_COST,
     metastore::Lease,
     rt::{Duration, Listener, oneshot, random},
-    server::{Security, rebuild, rebuild_if_cut_short, start_node_under},
+    server::{Security, rebuild, rebuild_if_needed, start_node_under},
     storage::{
         Disk, Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory,
         directory,
@@ -459,7 +459,7 @@ impl Simulation {
             }
         } else if is_rotten && let Ok((log, recovered)) = &opened {
             self.world().commits.rebuilding.insert(place);
-            if rebuild_if_cut_short(log, recovered, config, security, options).await {
+            if rebuild_if_needed(log, recovered, config, security, options).await {
                 drop(opened);
                 opened = open();
             }
@@ -497,7 +497,8 @@ impl Simulation {
         world.count("stopped by itself");
         world.tell_master(place, "stopped", || reason.to_owned());
 
-        let expected = world.masters[place].may_stop || world.masters[place].halted;
+        let expected =
+            world.masters[place].may_stop || world.masters[place].halted || world.may_be_stuck(place);
         if world.ledger.hold(Rule::Stopped, expected, || format!("node {} stopped: {reason}", place + 1)) {
             return;
         }

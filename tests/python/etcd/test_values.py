@@ -71,6 +71,28 @@ def test_a_member_gets_back_from_its_peers_what_its_files_have_lost():
         assert has_all(leader, serializable=True)
 
 
+def test_a_member_whose_log_needs_a_lost_value_that_its_peers_have_compacted_takes_their_state():
+    with EtcdCluster(PROGRAM, 3, *PATIENT) as cluster:
+        leader, damaged = cluster.leader(), cluster.follower()
+        fill(leader)
+        wait_until("it has all values", lambda: has_all(damaged, serializable=True))
+        stop(damaged)
+        with value_files(cluster, damaged)[0].open("r+b") as file:
+            file.write(b"something else")
+
+        revision = leader.call("kv/put", key=b64("k000"), ignore_value=True)["header"]["revision"]
+        leader.call("kv/put", key=b64("x"))
+        leader.call("kv/compaction", revision=int(revision) + 1, physical=True)
+
+        stuck = cluster.start(damaged)
+        stuck.process.wait(120)
+        assert "an entry cannot be applied" in stuck.output()
+
+        assert "the data directory is rebuilt" in cluster.start(damaged).says(READY)
+        assert has_all(damaged, serializable=True)
+        assert damaged.call("maintenance/hashkv")["hash"] == leader.call("maintenance/hashkv")["hash"]
+
+
 def test_a_member_that_is_far_behind_gets_value_files_and_their_space_comes_back(monkeypatch):
     monkeypatch.setenv("QUORATE_SNAPSHOT_ENTRIES", "20")
     monkeypatch.setenv("QUORATE_HELD_LOG", "0")

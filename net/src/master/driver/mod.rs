@@ -122,7 +122,7 @@ impl Driver {
             gap,
             last_turn: clock.now().time,
             reader,
-            cold_readers: ColdReaders::new(outlets.lanes.clone()),
+            cold_readers: ColdReaders::new(outlets.lanes.clone(), Arc::clone(&outlets.view)),
             given_up: Vec::new(),
             outlets,
             pending: BTreeMap::new(),

@@ -16,7 +16,7 @@ mod troubles;
 pub use failures::Failures;
 #[cfg(madsim)]
 #[doc(hidden)]
-pub use rebuild::{rebuild, rebuild_if_cut_short};
+pub use rebuild::{rebuild, rebuild_if_needed};
 #[cfg(not(madsim))]
 pub use run::{
     ServerConfig, ServerOptions, ServerOptions as Extras, run_server, start_master, start_server,

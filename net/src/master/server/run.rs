@@ -2,7 +2,7 @@
 
 use super::{
     Failures, NodeParts, RunningNode, ServerError, assemble,
-    rebuild::{rebuild, rebuild_if_cut_short},
+    rebuild::{rebuild, rebuild_if_needed},
     scrub::ScrubOptions,
 };
 use crate::{
@@ -201,9 +201,7 @@ async fn start_parts(
         Some(Err(error)) => {
             Box::pin(rebuild(Arc::clone(&disk), error, &core, &security, (options, value_memory))).await
         }
-        Some(Ok(it)) => {
-            Box::pin(rebuild_if_cut_short(&it.log, &it.recovered, &core, &security, options)).await
-        }
+        Some(Ok(it)) => Box::pin(rebuild_if_needed(&it.log, &it.recovered, &core, &security, options)).await,
         None => false,
     };
     if opens_again {

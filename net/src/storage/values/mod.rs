@@ -28,6 +28,7 @@ pub(crate) mod purge;
 mod save;
 mod set;
 mod stream;
+mod stuck;
 mod writer;
 
 pub(crate) use directory::Directory;

@@ -56,10 +56,36 @@ pub async fn rebuild(
     Rebuild::new(directory, members.as_ref(), config, security, options).run(&found(error)).await
 }
 
-/// Damage to the last write looks like a crash during it. If a log has ended so, the other masters are asked whether they were
-/// promised more than it holds. If so, a rebuild is tried, and `true` says that the directory must be opened again.
+/// Tries to rebuild a directory that has opened, but may be of no use as it is. Returns whether it must be opened again.
 #[cfg_attr(not(madsim), expect(unreachable_pub, reason = "the simulator calls it"))]
-pub async fn rebuild_if_cut_short(
+pub async fn rebuild_if_needed(
+    log: &Storage,
+    recovered: &Recovered,
+    config: &Config,
+    security: &Security,
+    options: StorageOptions,
+) -> bool {
+    let was_stuck = log.snapshots().value_directory().take_stuck_note().unwrap_or_else(|error| {
+        tracing::warn!(%error, "it is not known whether the last run has ended at a lost value");
+        false
+    });
+    if rebuild_if_cut_short(log, recovered, config, security, options).await {
+        return true;
+    }
+    let Some(snapshot) = recovered.snapshot.as_ref().filter(|_| was_stuck) else { return false };
+
+    let lost = Lost::State(snapshot.at.index.next().max(recovered.hard_state.commit));
+    let directory = Damaged { lost, identity: log.identity(), snapshots: log.snapshots() };
+    let rebuild = Rebuild::new(directory, snapshot.state.members(), config, security, options);
+
+    // Even a rebuild that fails may have stored a snapshot.
+    rebuild.run("the log needs a value that no master has given back").await;
+    true
+}
+
+/// Damage to the last write looks like a crash during it. If a log has ended so, the other masters are asked whether they were
+/// promised more than it holds. If so, a rebuild is tried.
+async fn rebuild_if_cut_short(
     log: &Storage,
     recovered: &Recovered,
     config: &Config,

@@ -20,6 +20,7 @@ from loads import QUOTA, bench, bench_at, fill, memory_mib, processor_seconds, r
 from members import Member, b64, run, wait_until
 from programs import PROGRAM, TARGET, TOOLS
 from schedulers import NOMAD, nomad_version, tasks
+from simulations import print_simulations
 
 # The figures of one run of one program, by the names of their rows.
 Figures = dict[str, float]
@@ -121,7 +122,7 @@ MEASURES: dict[str, Measure] = {
     "keys": partial(size, 1_000_000, 256),
     "values": partial(size, 300_000, 4096),
 }
-PARTS = [*MEASURES, "floor", "tasks", "large", "takeover"]
+PARTS = [*MEASURES, "floor", "tasks", "large", "takeover", "simulate"]
 
 
 def version(etcd: pathlib.Path) -> str:
@@ -184,6 +185,9 @@ def main() -> None:
 
     if "takeover" in parts:
         print_takeovers(options.gigabytes or [0.4, 4])
+
+    if "simulate" in parts:
+        print_simulations(options.rounds)
 
 
 if __name__ == "__main__":

@@ -8,11 +8,12 @@ import re
 import subprocess
 import tempfile
 
+import pytest
 from members import wait_until
 from programs import DOCS, TARGET
 
 SOON = 40
-PACKAGE = TARGET / "package/quorate.deb"
+FILES = TARGET / "package/files"
 DROP_IN = "etc/systemd/system/quorate-agent.service.d/task-users.conf"
 
 
@@ -20,6 +21,11 @@ def run(*words, **options):
     done = subprocess.run(words, capture_output=True, text=True, timeout=120, check=False, **options)
     assert done.returncode == 0, f"{words} ended with {done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout
+
+
+def package():
+    (file,) = FILES.glob("*.deb")
+    return file
 
 
 def install(file, root):
@@ -86,7 +92,7 @@ def outlives_an_upgrade(root, quorate, executor, job):
     task, user = wait_until("its output", lambda: run(*quorate, "job", "logs", job)).split()
     assert (int(user) != account(root, "quorate-agent")["user"]) == (root / DROP_IN).exists()
 
-    install(PACKAGE, root)
+    install(package(), root)
     program = pathlib.Path(f"/proc/{executor.pid}/exe")
     assert not program.samefile(root / "usr/bin/quorate")
     command = lines_of(root, "quorate-agent")["ExecReload"].replace("$MAINPID", str(executor.pid))
@@ -126,7 +132,7 @@ def test_the_package_runs_as_its_units_say():
         place = pathlib.Path(place)
         place.chmod(0o755)
         root = place / "root"
-        file = PACKAGE
+        file = package()
         about = run("dpkg-deb", "--field", file)
         for line in ("Package: quorate", "Maintainer: Quorate maintainers", "Depends: ca-certificates, libc6"):
             assert line in about, about
@@ -159,7 +165,7 @@ def test_the_package_runs_as_its_units_say():
 
 
 def test_the_package_has_manual_pages_and_completions(tmp_path):
-    run("dpkg-deb", "--extract", PACKAGE, tmp_path)
+    run("dpkg-deb", "--extract", package(), tmp_path)
     share = tmp_path / "usr/share"
 
     page = run("man", "--manpath", share / "man", "quorate-job-submit")
@@ -169,3 +175,21 @@ def test_the_package_has_manual_pages_and_completions(tmp_path):
     assert run("bash", "-c", completes + '; _quorate quorate su job; echo "${COMPREPLY[@]}"') == "submit\n"
     assert (share / "zsh/vendor-completions/_quorate").read_text().startswith("#compdef quorate")
     assert "complete -c quorate" in (share / "fish/vendor_completions.d/quorate.fish").read_text()
+
+
+@pytest.mark.parametrize("demo", ["jobs", "segments", "sources"])
+def test_the_program_of_the_package_runs_its_demos_outside_the_checkout(demo, tmp_path):
+    run("dpkg-deb", "--extract", package(), tmp_path)
+
+    assert run(tmp_path / "usr/bin/quorate", "demo", demo, cwd=tmp_path)
+
+
+def test_the_archive_has_the_program_and_its_examples_and_both_files_have_checksums(tmp_path):
+    (archive,) = FILES.glob("*.tar.gz")
+    checked = run("sha256sum", "--check", "SHA256SUMS", cwd=FILES)
+    assert set(checked.splitlines()) == {f"{archive.name}: OK", f"{package().name}: OK"}
+
+    run("tar", "--extract", "--file", archive, cwd=tmp_path)
+    folder = tmp_path / archive.name.removesuffix(".tar.gz")
+    assert "stays whole" in run(folder / "quorate", "simulate", "jobs", "--fleet=fleet.toml", cwd=folder / "docs/examples/shop")
+    assert (folder / "share/man1/quorate-simulate.1").exists()

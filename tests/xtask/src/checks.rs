@@ -2,7 +2,7 @@
 
 use crate::{
     builds::{self, SIMULATED, SIMULATED_CRATES, planted_simulator, simulator},
-    shell::{Outcome, Run as _, cargo, counted, root, target, words},
+    shell::{Outcome, Run as _, cargo, counted, files_in, root, target, words},
     suites::{self, TAPE_UNDER_A_BUG},
     tools,
 };
@@ -54,6 +54,9 @@ pub(crate) fn lint() -> Outcome {
             .env("NODE_PATH", tools::path("node/node_modules"))
             .check("eslint"),
         node("tsc", "--project tests/javascript").check("tsc"),
+        words(tools::path("actionlint/bin/actionlint"), "-shellcheck= -pyflakes=")
+            .args(files_in(&root().join(".github/workflows"), |_| true)?)
+            .check("actionlint"),
         clippy("--locked --workspace --features quorate/next-format,quorate/otel,quorate/fuzzing,quorate-net/fuzzing").check("clippy"),
         clippy("--locked --manifest-path fuzz/Cargo.toml --features full")
             .env("CARGO_TARGET_DIR", target(""))

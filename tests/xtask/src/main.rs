@@ -25,7 +25,7 @@ Runs the tests of Quorate. Every test of a stage must run: a stage fails if it s
 
 Usage: cargo xtask [OPTION]... TIER|STAGE...
        cargo xtask STAGE -- ARGUMENT...     passes a filter to cargo test or to pytest
-       cargo xtask dist                     makes the Debian package, fully optimised
+       cargo xtask dist [TAG]               makes the Debian package and an archive, fully optimised
 
 Options:
   --install      installs missing system packages with apt-get; without it, they are only named
@@ -117,7 +117,8 @@ fn main() -> ExitCode {
             print_help();
             Ok(())
         }
-        ["dist"] => dist::make(),
+        ["dist"] => dist::make(None),
+        ["dist", tag] => dist::make(Some(tag)),
         [step::FLAG, name, ..] => step::run_here(name, &arguments[2..]),
         _ => match Request::parse(&arguments) {
             Ok(request) => summary::print(&request, &schedule::run(&request)),

@@ -16,8 +16,9 @@ use crate::{
     },
     suites,
     tools::{
-        BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, LLVM_TOOLS, MARIADB, MINIO, MYSQL,
-        MYSQL_8, NODE, NOMAD, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN, TRAEFIK, VALGRIND,
+        ACTIONLINT, BUF, CARGO_DEB, ETCD, ETCD_CLIENT, GO, HTTP_CLIENTS, KUBERNETES, LLVM_TOOLS, MARIADB,
+        MINIO, MYSQL, MYSQL_8, NODE, NOMAD, PROMETHEUS, PYTHON, SEMVER_CHECKS, SUPPLY_CHAIN, TRAEFIK,
+        VALGRIND,
     },
 };
 
@@ -68,8 +69,8 @@ pub(crate) static STAGES: [Stage; 45] = [
         step: Step { name: "system", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::system) } },
     Stage { tier: CI, about: "rustfmt and ruff format",
         step: Step { name: "format", load: Waits, needs: &[RUSTFMT], after: &[&PYTHON], action: Call(checks::format) } },
-    Stage { tier: CI, about: "clippy, ruff and eslint; the types of the examples and of the dashboard",
-        step: Step { name: "lint", load: Builds, needs: &[CLIPPY], after: &[&PYTHON, &NODE], action: Call(checks::lint) } },
+    Stage { tier: CI, about: "clippy, ruff, eslint and actionlint; the types of the examples and of the dashboard",
+        step: Step { name: "lint", load: Builds, needs: &[CLIPPY], after: &[&PYTHON, &NODE, &ACTIONLINT], action: Call(checks::lint) } },
     Stage { tier: CI, about: "the fuzz corpus, and inputs made from it",
         step: Step { name: "fuzz", load: Builds, needs: &[], after: &[], action: Filtered(checks::fuzz) } },
     Stage { tier: CI, about: "seeds of the real driver, storage and services on madsim",

@@ -70,7 +70,7 @@ pub(crate) fn dependencies(filter: &[String]) -> Outcome {
 }
 
 pub(crate) fn package(filter: &[String]) -> Outcome {
-    dist::pack(&target("release/quorate"), &target("package/quorate.deb"))?;
+    dist::pack(&target("release/quorate"), &target("package/files"))?;
     pytest("package", "package", filter)
 }
 

@@ -33,6 +33,7 @@ tool!(PROMETHEUS, "prometheus", DEBIAN, Source::Debian("prometheus promtool?"));
 tool!(GO, "go", DEBIAN, Source::Debian(GO_PACKAGES));
 tool!(MARIADB, "mariadb", DEBIAN, Source::Debian(MARIADB_PACKAGES));
 
+tool!(ACTIONLINT, "actionlint", CONDA, Source::Conda("actionlint=1.7"));
 tool!(BUF, "buf", CONDA, Source::Conda("buf=1.66"));
 tool!(HTTP_CLIENTS, "http-clients", CONDA, Source::Conda("grpcurl=1.9.3 jq=1.8 curl=8"));
 tool!(KUBERNETES, "kubernetes", CONDA, Source::Conda("kubernetes-server=1.34 kubernetes-client=1.34"));

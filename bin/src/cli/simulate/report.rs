@@ -93,10 +93,10 @@ impl<'a> Report<'a> {
             match &note.job {
                 None => rows.push([seconds(note.at), note.text.clone()]),
                 Some(job) if of_jobs <= JOB_NOTES => {
-                    rows.push([seconds(note.at), format!("{job}: {}", note.text)])
+                    rows.push([seconds(note.at), format!("{job}: {}", note.text)]);
                 }
                 Some(_) if of_jobs == JOB_NOTES + 1 => {
-                    rows.push(["...".to_owned(), "-o json has the further events of jobs".to_owned()])
+                    rows.push(["...".to_owned(), "-o json has the further events of jobs".to_owned()]);
                 }
                 Some(_) => {}
             }

@@ -240,7 +240,7 @@ fn event(action: Action, text: &str, beside: Option<&Path>, cluster: &Cluster) -
 
     match action {
         Action::Lose | Action::Cut | Action::Drain | Action::Add => {
-            event.machines = phrases::select(text, cluster.machines())?
+            event.machines = phrases::select(text, cluster.machines())?;
         }
         Action::MastersAway => event.lasts = Some(parse_span(text)?),
         Action::Apply | Action::ApplyFailing => {

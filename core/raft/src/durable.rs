@@ -248,6 +248,7 @@ impl Raft {
 
     /// Notes that a write and all before it are on the disk, and releases what has waited for them.
     pub fn write_done(&mut self, io: WriteId) {
+        let was_held_back = self.role == Role::Candidate && self.is_stalled();
         let state = &mut self.durability;
         while let Some(write) = state.pending.front()
             && write.io <= io
@@ -280,6 +281,9 @@ impl Raft {
                 self.votes.insert(self.id, true);
                 self.count_votes();
             }
+        } else if was_held_back {
+            // The deciding vote may have come while the disk stalled.
+            self.count_votes();
         }
 
         self.advance_commit();

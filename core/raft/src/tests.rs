@@ -419,6 +419,28 @@ fn a_leader_whose_disk_stalls_steps_down_and_does_not_campaign() {
 }
 
 #[test]
+fn a_candidate_whose_votes_came_during_a_stall_leads_when_its_disk_is_back() {
+    let mut bench = Bench::new(3, 1, &[(1, 1)]);
+    bench.raft.hear_commit(place(1, 1));
+    bench.settle();
+    bench.deadline();
+    bench.hear(2, 1, pre_vote_reply(Term(2), true));
+    bench.sync();
+
+    bench.raft.compact(Index(1));
+    bench.settle();
+    while !bench.raft.is_stalled() {
+        bench.now = bench.now + bench.raft.timing.heartbeat;
+        bench.raft.begin_step(bench.now);
+    }
+    bench.hear(2, 2, vote_reply(true));
+    assert_eq!(bench.raft.role(), Role::Candidate);
+
+    bench.sync();
+    assert_eq!(bench.raft.role(), Role::Leader);
+}
+
+#[test]
 fn a_sole_voter_is_elected_and_stays_leader_however_slow_its_disk_is() {
     let mut bench = Bench::new(1, 1, &[]);
     // Each election times out before its write counts as stalled.

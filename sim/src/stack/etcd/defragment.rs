@@ -57,11 +57,15 @@ impl Simulation {
             return;
         }
 
+        // A master without a leader cannot learn of the compaction, and rewrites its files as they are.
+        let is_cut_off =
+            self.world().masters[place].status.as_ref().is_some_and(|(_, status)| status.leader == 0);
+
         let mut master = MaintenanceClient::new(connections.connection());
         if let Some(Ok(_)) = timeout(PATIENCE, master.defragment(DefragmentRequest {})).await {
             let mut world = self.world();
             let left = world.file_with(place, &replaced);
-            world.ledger.hold_added(AddedRule::ValuesPurged, left.is_none(), || {
+            world.ledger.hold_added(AddedRule::ValuesPurged, left.is_none() || is_cut_off, || {
                 format!("node {} still has {left:?}", place + 1)
             });
         }

@@ -226,6 +226,11 @@ impl Keys {
     fn follow(&mut self, ledger: &mut Ledger, state: &State) {
         let mut unrecorded = self.bounds_at(state.index()).unrecorded;
         let has_history = state.feature_level() >= KEYS_LEVEL;
+        if self.has_history && !has_history {
+            // The setting is given up with the history.
+            self.retention.set(None);
+        }
+
         let model = &mut self.model;
         if !std::mem::replace(&mut self.has_history, has_history) || !has_history {
             model.compacted = model.revision;

@@ -28,6 +28,7 @@ pub(crate) enum Situation {
     FrozenWhileSaving,
     BehindAtTimeout,
     SavingAtEnd,
+    ReadStalledAtEnd,
 }
 
 impl Situation {
@@ -57,6 +58,7 @@ impl Situation {
             Self::FrozenWhileSaving => "a master stays frozen while its snapshot is saved",
             Self::BehindAtTimeout => "a master waits for a value through two election timeouts",
             Self::SavingAtEnd => "a run ends while a snapshot is saved",
+            Self::ReadStalledAtEnd => "a run ends with the alarm of a read on a disk that stays stalled",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }
     }

@@ -524,7 +524,15 @@ impl World {
                 log::is_bounded(&mut self.ledger, node, master.id, &self.plan.masters);
             }
             let alarms = node.alarms();
-            let tolerated = self.tolerated(master, node);
+            let mut tolerated = self.tolerated(master, node);
+            // The disk of a master outside of the core may stay stalled.
+            let is_read_stalled =
+                master.hung.iter().any(|(_, done)| matches!(done, DiskEvent::ValuesRead(_)));
+            if is_read_stalled && alarms.len() > tolerated {
+                self.ledger.reach(Situation::ReadStalledAtEnd);
+                tolerated += 1;
+            }
+
             // A joining master may still be waiting outside of the core.
             let waits = master.joins.is_some() && master.outside;
             let starves = self.let_off && self.starves(node);

@@ -199,6 +199,9 @@ impl Tables {
         let mut warnings = explain::warnings(self, &demand);
         warnings.extend(explain::port_warning(self, &demand, &id, &wanted));
         warnings.extend(discovery::warnings(self, &id, wanted.extension()));
+        if wanted.borrowed().starts_first() {
+            warnings.extend(explain::stand_in_warning(self, &demand, &id, wanted.tasks));
+        }
 
         for (at, step) in wanted.options().steps.iter().enumerate() {
             let own = family::derived(wanted.borrowed(), |options| {

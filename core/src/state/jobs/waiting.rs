@@ -110,6 +110,9 @@ fn why_delayed(task: &pb::Task) -> String {
     let times = task.failures;
     let message = end_description(task);
     match times {
+        0 if task.last_end() == pb::AttemptEnd::Lost => {
+            format!("it may still run on executor {}, which is lost", task.last_executor)
+        }
         0 => format!("executor {} gave it back: {message}", task.last_executor),
         1 => format!("it failed: {message}"),
         _ => format!("it failed {times} times, lately: {message}"),

@@ -124,3 +124,16 @@ fn it_blocks_a_downgrade_until_it_has_a_task() {
     assert_eq!(world.control("web", JobAction::RollBack), None);
     assert_eq!(world.job("web").specification().tasks, 1);
 }
+
+#[test]
+fn a_bad_version_that_wakes_it_goes_back() {
+    let (mut world, _) = serving();
+    world.apply_definition("web", defined("one", 0));
+    for number in 0..2 {
+        world.stopped("web", number);
+    }
+
+    assert_eq!(world.apply_definition("web", defined("bad", 1)), JobEffect::Rolling);
+    world.exits("web", 0, 1);
+    assert_eq!((world.web().0, world.task_states("web")), (1, vec![TaskState::Assigned]));
+}

@@ -158,3 +158,38 @@ fn a_mended_version_does_not_wait_for_the_backoff_of_a_stand_in() {
     world.client_full(starting_first("good"));
     assert_eq!(world.task_states("web"), [TaskState::Online, TaskState::Assigned]);
 }
+
+#[test]
+fn a_stand_in_that_keeps_failing_does_not_end_its_service() {
+    let mut world = World::at_level_10();
+    let drained = world.offering(2);
+    world.hear(drained);
+    let mut web = defined("one", 1);
+    web.update.get_or_insert_default().start_first = true;
+    web.retry.get_or_insert_default().max_failures = 1;
+    world.client_full(apply_command("web", web));
+    world.online("web", 0);
+    world.later(HEALTHY_FOR_MS);
+
+    let spare = world.offering(2);
+    world.hear(spare);
+    world.drain(drained, pb::ExecutorDrain::Moving);
+    world.exits("web", 1, 1);
+    assert_eq!(world.task_states("web"), [TaskState::Online, TaskState::Pending]);
+    assert_eq!(world.stops(drained), []);
+}
+
+#[test]
+fn a_plan_warns_if_no_stand_in_can_be_placed() {
+    let mut world = World::at_level_10();
+    let mut web = defined("one", 1);
+    web.update.get_or_insert_default().start_first = true;
+    web.placement.get_or_insert_default().apart = vec!["web".to_owned()];
+
+    for is_warned in [true, false] {
+        let executor = world.offering(2);
+        world.hear(executor);
+        let warnings = world.planned("web", web.clone()).warnings;
+        assert_eq!(warnings.concat().contains("placement.apart leaves no room"), is_warned, "{warnings:?}");
+    }
+}

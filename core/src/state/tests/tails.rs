@@ -118,7 +118,7 @@ impl World {
             .collect()
     }
 
-    fn planned(&self, id: &str, definition: JobDefinition) -> v2::PlanJobReply {
+    pub(super) fn planned(&self, id: &str, definition: JobDefinition) -> v2::PlanJobReply {
         let (reply, tail) = self.state.query_added(&plan_request(id, definition));
         let Some(Body::PlanJob(plan)) = reply.body else { panic!("{reply:?}") };
         v2::PlanJobReply::new(plan, &tail)

@@ -223,7 +223,13 @@ pub(crate) fn decide(
     let new = versions::number(tables, id, version, wanted);
     let has_begun =
         job.progress().change().is_some() || tables.jobs.tasks(id, 0).any(|(_, task)| task.epoch != 0);
-    Ok(change(id, if new != version && has_begun { JobEffect::Rolling } else { JobEffect::Updated }, new))
+    // A service that has rested has forgotten its tasks, and still has a version to go back to.
+    let wakes = job.state() == JobState::Running && current.is_scaled_to_zero() && wanted.tasks > 0;
+    Ok(change(
+        id,
+        if new != version && (has_begun || wakes) { JobEffect::Rolling } else { JobEffect::Updated },
+        new,
+    ))
 }
 
 /// The specification that a rollback returns to: the version asked for, else the fallback of a change that is under way, else

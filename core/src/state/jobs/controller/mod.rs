@@ -72,7 +72,8 @@ pub(crate) fn tail_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
 
     if let Some((id, _)) = specifications(tables).find(|(_, it)| it.tail().is_some()) {
         return Some(precondition(format!(
-            "job {id} has a selector `!label` or another option of feature level {V2_LEVEL}: it must be deleted first"
+            "job {id} has a selector `!label`, `disconnect`, `start-first` or `shared_memory`, now or in a version that it keeps; \
+             that needs feature level {V2_LEVEL}: it must be deleted first"
         )));
     }
 

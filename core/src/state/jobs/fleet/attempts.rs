@@ -59,9 +59,10 @@ pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
     let batch = specification.is_some_and(|it| it.r#type() == JobType::Batch);
     let mut retry = specification.and_then(|it| it.retry).unwrap_or_default();
     let is_asked = task.is_stopping();
-    if job.progress().change().is_some() || (is_asked && !batch) {
-        // Retry without a limit: a failure during a change fails the change, and one of a task that was asked to stop must
-        // not fail the service either.
+    let is_stand_in = job.specification().starts_first() && key.number >= job.specification().tasks;
+    if job.progress().change().is_some() || (is_asked && !batch) || is_stand_in {
+        // Retry without a limit: a failure during a change fails the change. One of a task that was asked to stop, or of a
+        // stand-in, must not fail the service either.
         retry.max_failures = 0;
     }
 

@@ -178,6 +178,34 @@ pub(crate) fn port_warning(
     })
 }
 
+/// Warns if a service that starts first can never have one task more, so that each change would wait for its deadline.
+pub(crate) fn stand_in_warning(tables: &Tables, demand: &Demand, id: &JobId, tasks: u32) -> Option<String> {
+    let executors =
+        Vec::from_iter(tables.scheduler.hosts.iter().filter(|host| mismatch(demand, host).is_none()));
+    let hosts = BTreeSet::from_iter(executors.iter().map(|host| host.record.host()));
+    let are_all_taken = |places: usize| (1..=tasks as usize).contains(&places);
+
+    let quotas = projects::quota(tables, demand);
+    let exceeds_quota = demand.amounts().any(|(name, amount)| {
+        quotas
+            .iter()
+            .any(|quota| quota.name == name && quota.amount < amount.saturating_mul(u64::from(tasks) + 1))
+    });
+
+    let obstacle = if exceeds_quota {
+        "the quota of its project"
+    } else if demand.rules.apart.iter().any(|other| other == id.as_str()) && are_all_taken(executors.len()) {
+        "placement.apart"
+    } else if demand.fixed_ports().next().is_some() && are_all_taken(hosts.len()) {
+        "its fixed port"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "update.order is \"start-first\": {obstacle} leaves no room for one more task, so changes fail and drains wait"
+    ))
+}
+
 /// Warns if no executor that a task may run on has so much of one resource, or if its project's whole quota is less.
 pub(crate) fn resource_warnings(tables: &Tables, demand: &Demand, name: &str, amount: u64) -> Vec<String> {
     let field = if name == SLOTS { "slots_per_task".to_owned() } else { format!("resources.{name}") };

@@ -237,6 +237,16 @@ groups:
             for. Restart that participant, or use `quorate participant remove`; the tick goes on when its lease has ended. If a
             channel has no owner, start a writer.
 
+      - alert: QuorateSegmentsUnserved
+        expr: max by (job) (quorate_segments_unserved{job=~"quorate.*"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Reads of {{ $labels.job }} wait for {{ $value }} segments that no query node holds."
+          description: >-
+            Run `quorate query-node list`. Add a node if none has room. If one keeps loading, its log may name a file that is
+            missing or damaged.
+
       - alert: QuorateSegmentsLackCopies
         expr: max by (job) (quorate_segments_lacking{job=~"quorate.*"}) > 0
         for: 15m
@@ -244,7 +254,7 @@ groups:
         annotations:
           summary: "{{ $value }} segments of {{ $labels.job }} have fewer copies on query nodes than they should."
           description: >-
-            Reads wait for a segment that has none. Look for full, drained and missing nodes in `quorate query-node list`. Add
+            Look for full, drained and missing nodes in `quorate query-node list`. Add
             query nodes, ask for fewer replicas with `quorate collection load`, or use `quorate collection release`.
 
   - name: quorate-migration

@@ -60,6 +60,7 @@ pub(crate) struct Gauges {
     pub(crate) failing_schedules: u64,
     /// How many segments lack copies, and how many are garbage.
     pub(crate) unsettled_segments: (usize, usize),
+    pub(crate) unserved_segments: u64,
     pub(crate) committed: u64,
     pub(crate) pending: u64,
     pub(crate) log_bytes: u64,
@@ -252,6 +253,7 @@ impl View {
             gauges.state = state.stats();
             gauges.failing_schedules = state.failing_schedules();
             gauges.unsettled_segments = state.unsettled_segments();
+            gauges.unserved_segments = state.unserved_segments();
             drop(gauges);
 
             let Watching { watches, wakers } = &mut *lock(&self.watching);

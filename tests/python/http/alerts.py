@@ -40,6 +40,7 @@ CASES = [
     ("ScheduleFailing", "quorate_schedules_failing ?", "0", "1"),
     ("TickStuck", "quorate_tick_lag_seconds of='proxies' ?", "29", "30"),
     ("TickStuck", "quorate_tick_lag_seconds of='proxies' 0; quorate_tick_lag_seconds of='writers' ?", "29", "30"),
+    ("SegmentsUnserved", "quorate_segments_unserved ?", "0", "1"),
     ("SegmentsLackCopies", "quorate_segments_lacking ?", "0", "1"),
     ("MigrationPaused", "quorate_migration_errors ?", "0", "1"),
     ("MigrationBehind", "quorate_migration_lag_seconds ?", "600", "601"),

@@ -177,7 +177,8 @@ def troubles_of_collections(cluster: Secured, prometheus: Prometheus) -> Iterato
     report(flushed=[room["segment"]])
     cluster.quorate("collection", "load", "photos")
     prometheus.gives("quorate_segments_lacking{job='quorate'}", 1, 1, 1)
-    becomes("alerts", prometheus.alerts, {"SegmentsLackCopies"})
+    becomes("alerts", prometheus.alerts, {"SegmentsLackCopies", "SegmentsUnserved"})
+    assert "segments-unserved" in [it["kind"] for it in cluster.call("/v2/doctor/examine")["findings"]]
 
     cluster.quorate("segment", "delete", room["segment"])
     prometheus.gives("quorate_segments_garbage{job='quorate'}", 1, 1, 1)

@@ -118,6 +118,22 @@ def test_an_address_that_names_no_machine_and_a_full_disk():
             finds(cluster, *kinds)
 
 
+def test_a_halted_change_behind_healthy_tasks():
+    with fleet.started() as cluster:
+        cluster.agent("a")
+        job = {
+            "id": "web",
+            "type": "service",
+            "update": {"order": "start-first", "on_failure": "halt", "healthy_for": "1s"},
+        }
+        cluster.apply("--watch", **job, command="exec sleep 600")
+
+        cluster.apply("", **job, command="exit 3")
+        finds(cluster, "change-stuck")
+        cluster("job rollback web")
+        finds(cluster)
+
+
 def test_services_and_their_executors():
     with fleet.started() as cluster:
         job = {"id": "web", "type": "service", "command": "exec sleep 600", "disconnect": {"replace_after": "1h"}}

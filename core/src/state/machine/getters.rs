@@ -465,6 +465,12 @@ impl State {
         (places.lacking(), places.counts()[2])
     }
 
+    /// How many segments of loaded collections neither a writer nor a query node serves. Reads wait for them.
+    #[must_use]
+    pub fn unserved_segments(&self) -> u64 {
+        self.tables.catalog.places.unserved()
+    }
+
     /// The tables of the catalog, for what a leader adds to them from its memory.
     pub(crate) const fn catalog(&self) -> &crate::state::catalog::Tables {
         &self.tables.catalog

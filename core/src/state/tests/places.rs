@@ -175,6 +175,7 @@ fn segments_without_room_wait_until_a_node_reports_less_or_another_joins() {
     let small = store.world.join(QueryNode, 2 * FULL);
     store.world.added(load(1, ""));
     assert_eq!(store.world.state.unsettled_segments(), (3, 0));
+    assert_eq!(store.world.state.unserved_segments(), 5);
 
     let mut report = store.report_of(small);
     report.loaded.iter_mut().for_each(|loaded| loaded.memory_bytes = FULL / 2);
@@ -183,6 +184,7 @@ fn segments_without_room_wait_until_a_node_reports_less_or_another_joins() {
 
     store.world.join(QueryNode, 100 * FULL);
     assert_eq!(store.world.state.unsettled_segments(), (0, 0));
+    assert_eq!(store.world.state.unserved_segments(), 3, "they have places, and are not loaded yet");
 }
 
 #[test]

@@ -38,6 +38,8 @@ pub(crate) struct Table {
     pub(super) located: OrdSet<(String, SegmentId)>,
     /// How many segments of each partition a query node serves.
     served: OrdMap<PartitionId, u64>,
+    /// How many segments are in the routes without a node, so that reads wait.
+    unserved: u64,
 
     pub(super) nodes: OrdMap<ParticipantId, v2::QueryNode>,
     usage: OrdMap<ParticipantId, Usage>,
@@ -99,6 +101,10 @@ impl Table {
     /// How many segments lack copies.
     pub(crate) fn lacking(&self) -> usize {
         self.lacking.len()
+    }
+
+    pub(crate) const fn unserved(&self) -> u64 {
+        self.unserved
     }
 
     /// How many segments have a record of their place.
@@ -173,6 +179,10 @@ impl Table {
         }
         if place.stage() == PlaceStage::Ended && place.copies.is_empty() {
             index(&mut self.garbage, id, delta);
+        }
+        let is_routed = !matches!(place.stage(), PlaceStage::Standby | PlaceStage::Ended);
+        if is_routed && place.replicas > 0 && !place.copies.iter().any(serves) {
+            self.unserved = delta.applied_to(self.unserved, 1);
         }
         if place.stage() == PlaceStage::Routed && place.copies.iter().any(serves) {
             let partition = PartitionId(place.partition);

@@ -46,11 +46,15 @@ pub(super) async fn examine(
     }
     if may_read(findings, "services", Area::Jobs) {
         services(findings, &state);
+        stuck_changes(findings, &state);
         failures(findings, &state);
     }
-    if may_read(findings, "ticks", Area::Collections) && state.participants().next().is_some() {
-        let outcome = timeout(CALL_TIMEOUT, ticks(findings, api)).await;
-        judge_silence(findings, "ticks", outcome);
+    if may_read(findings, "collections", Area::Collections) {
+        segments(findings, &state);
+        if state.participants().next().is_some() {
+            let outcome = timeout(CALL_TIMEOUT, ticks(findings, api)).await;
+            judge_silence(findings, "ticks", outcome);
+        }
     }
     if may_read(findings, "migrations", Area::Sources) {
         let outcome = timeout(CALL_TIMEOUT, migrations(findings, api)).await;
@@ -183,6 +187,27 @@ fn services(findings: &mut Findings, state: &State) {
     }
 }
 
+/// Services that look healthy only because their old tasks still run.
+fn stuck_changes(findings: &mut Findings, state: &State) {
+    for v2::ServiceHealth { job, wanted, .. } in state.services().filter(|it| it.healthy >= it.wanted) {
+        let Some(id) = JobId::parse(&job) else { continue };
+        let is_halted =
+            state.job(&id).and_then(|it| it.progress().change()).is_some_and(|it| !it.failure.is_empty());
+        let is_failing = state
+            .tasks(&id)
+            .skip(wanted as usize)
+            .any(|(_, task)| task.failures > 0 && task.state() != pb::TaskState::Online);
+
+        if is_halted || is_failing {
+            findings.warning(
+                "change-stuck",
+                format!("service {job} is healthy, but its new tasks have failed"),
+                &format!("run `quorate job show {job}`, and mend it or roll it back"),
+            );
+        }
+    }
+}
+
 /// Services that have given up, and schedules whose last run has failed.
 fn failures(findings: &mut Findings, state: &State) {
     for (id, job) in state.jobs().filter(|(_, job)| job.progress().parent.is_empty()) {
@@ -201,6 +226,17 @@ fn failures(findings: &mut Findings, state: &State) {
                 &format!("mend that, and run `quorate job run {id}`"),
             );
         }
+    }
+}
+
+fn segments(findings: &mut Findings, state: &State) {
+    let unserved = state.unserved_segments();
+    if unserved > 0 {
+        findings.critical(
+            "segments-unserved",
+            format!("reads wait, because no query node holds {unserved} of the segments"),
+            "run `quorate query-node list`: add a node if none has room, and read the log of one that keeps loading",
+        );
     }
 }
 

@@ -54,6 +54,7 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_migration_errors", "At the leader: subtasks and relays that an error has paused", gauges.migration.errors);
     page.gauges("quorate_tick_lag_seconds", "At the leader: how far each tick is behind", "of", TickGauges::OF.into_iter().zip(gauges.ticks.lag_seconds));
     page.gauge("quorate_segments_lacking", "Segments with fewer copies on query nodes than they should have", gauges.unsettled_segments.0 as u64);
+    page.gauge("quorate_segments_unserved", "Segments of loaded collections that nobody serves", gauges.unserved_segments);
     page.gauge("quorate_segments_garbage", "Ended segments whose files can be deleted", gauges.unsettled_segments.1 as u64);
     page.gauge("quorate_schedules_failing", "Schedules with a run that has failed or was left out, since the last one finished", gauges.failing_schedules);
     page.gauge("quorate_log_bytes", "The log that this master keeps", gauges.log_bytes);

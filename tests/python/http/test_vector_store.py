@@ -8,7 +8,7 @@ import sys
 import threading
 
 import numpy as np
-from members import Member, wait_until
+from members import SOON, Member, wait_until
 from programs import ROOT
 from serving import serving
 
@@ -146,7 +146,7 @@ def test_searches_are_exact_while_a_writer_a_query_node_and_the_leader_are_kille
 
         store = Store(cluster)
         store.start("proxy", "proxy", "--listen", f"127.0.0.1:{store.proxy.port}")
-        store.start("compactor", "compactor")
+        store.start("compactor", "compactor", "--keep-garbage", 0.5)
         for number in (1, 2):
             store.start("writer", f"writer-{number}")
             store.start("query-node", f"node-{number}")
@@ -165,6 +165,11 @@ def test_searches_are_exact_while_a_writer_a_query_node_and_the_leader_are_kille
         store.search([0] * DIMENSION, EVERYTHING)
         ended = [name for name, it in store.processes.items() if it.process.poll() is not None]
         assert not ended, "only those that were killed have ended"
+
+        writer = store.processes["writer-3"].process
+        writer.terminate()
+        assert writer.wait(SOON) == 0
+        assert "writer-3" not in [it["writer_name"] for it in store.owners()], "it has left before its lease has ended"
 
 
 def kill_one_of_each(store):

@@ -4,6 +4,7 @@ import argparse
 import logging
 import os
 import pathlib
+import signal
 import sys
 from collections.abc import Callable
 
@@ -30,6 +31,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--name", help="in the lists of the cluster, in place of the role and the process id")
     parser.add_argument("--lease", type=float, default=5, help="in seconds")
     parser.add_argument("--memory-bytes", type=int, default=1 << 30, help="of a query node")
+    parser.add_argument("--keep-garbage", type=float, default=86_400, help="in seconds: a backup is good for so long")
     return parser.parse_args()
 
 
@@ -65,11 +67,14 @@ def main(flags: argparse.Namespace, client: quorate.Client) -> None:
             node = QueryNode(process, flags.memory_bytes)
             take_part(node.run, flags.listen, {"/search": node.search})
         case "compactor":
-            Compactor(process).run()
+            Compactor(process, flags.keep_garbage).run()
 
 
 if __name__ == "__main__":
     given = arguments()
+    # A process that leaves the cluster spares the searches a wait for the end of its lease.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
     try:
         with quorate.Client(given.endpoints) as masters:
             main(given, masters)

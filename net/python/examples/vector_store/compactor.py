@@ -1,6 +1,7 @@
 """The compactor: merges small segments, and deletes the files that no reader needs. One runs for the store."""
 
 import collections
+import time
 import uuid
 from collections.abc import Iterator
 
@@ -12,9 +13,12 @@ from quorate import Message, Refused
 
 
 class Compactor:
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: Process, keep_seconds: float) -> None:
         self.client = process.client
         self.directory = process.directory
+        self.keep_seconds = keep_seconds
+        # When each segment was first listed as garbage. A backup from before that still names its file.
+        self.listed_at: dict[int, float] = {}
 
     def run(self) -> None:
         repeat(self.step, lambda: limits.COMPACTION_SECONDS)
@@ -22,7 +26,7 @@ class Compactor:
     def step(self) -> None:
         # Only segments of one partition and channel can be merged.
         groups = collections.defaultdict(list)
-        for segment in self.segments():
+        for segment in self.pages("v1/segments/list", "segments", "id"):
             if segment["state"] == "SEGMENT_STATE_FLUSHED":
                 groups[segment["partition"], segment["channel"]].append(segment)
 
@@ -35,12 +39,12 @@ class Compactor:
 
         self.collect_garbage()
 
-    def segments(self) -> Iterator[Message]:
+    def pages(self, route: str, items: str, key: str) -> Iterator[Message]:
         after, more = 0, True
         while more:
-            page = self.client.call("v1/segments/list", after=after, limit=limits.PAGE)
-            yield from page["segments"]
-            after, more = max((it["id"] for it in page["segments"]), default=after), page["more"]
+            page = self.client.call(route, after=after, limit=limits.PAGE)
+            yield from page[items]
+            after, more = max((it[key] for it in page[items]), default=after), page["more"]
 
     def compact(self, group: list[Message]) -> None:
         """Merges as many of the smallest segments as fit into one."""
@@ -74,7 +78,11 @@ class Compactor:
         log.info("has merged the segments %s into %d", segments, merged["id"])
 
     def collect_garbage(self) -> None:
-        garbage = self.client.call("v2/segments/list-garbage", limit=limits.PAGE)["garbage"]
+        listed = list(self.pages("v2/segments/list-garbage", "garbage", "segment"))
+        now = time.monotonic()
+        self.listed_at = {it["segment"]: self.listed_at.get(it["segment"], now) for it in listed}
+
+        garbage = [it for it in listed if now - self.listed_at[it["segment"]] >= self.keep_seconds][: limits.PAGE]
         if not garbage:
             return
 

@@ -41,9 +41,9 @@ class QueryNode:
             copy = assignment["copy"]
             try:
                 rows = storage.load(self.process.directory / assignment["location"])
-            except FileNotFoundError as error:
-                # It has become garbage while this node stood still. If not, it is named again.
-                log.warning("cannot load segment %d: %s", copy["segment"], error)
+            except (OSError, ValueError, EOFError) as error:
+                # It is damaged, or has become garbage while this node stood still. The other segments must still be served.
+                log.warning("cannot load segment %d from %s: %s", copy["segment"], assignment["location"], error)
                 continue
 
             with self.lock:

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `proxy` | the fence: etcd 3.4 to 3.7 do not start in a directory that has both this name and `member` |
 //! | `member/taken-over` | the tag: it is lost when `member` is replaced, even by the same backup again |
-//! | `taken-over-database` | the seal: the checksum of etcd's database, and when that and the tag were last changed |
+//! | `taken-over-database` | the seal: the checksum of etcd's database, when that and the tag were last changed, and a checksum of these three |
 
 use crate::{cluster::storage::private_file, failure::Failure};
 use siphasher::sip::SipHasher13;
@@ -49,7 +49,8 @@ impl Safeguards {
     pub(super) fn seal(&self) -> Result<(), Failure> {
         self.write(TAG, TAG_TEXT)?;
         let tagged_at = changed_at(&self.directory.join(TAG))?;
-        self.write(SEAL, &format!("{} {} {tagged_at}\n", self.checksum()?, changed_at(&self.database)?))
+        let facts = format!("{} {} {tagged_at}", self.checksum()?, changed_at(&self.database)?);
+        self.write(SEAL, &with_checksum(&facts))
     }
 
     /// Version 0.3.0 has made no seal.
@@ -66,8 +67,7 @@ impl Safeguards {
             return Ok(true);
         }
 
-        let path = self.directory.join(SEAL);
-        let text = fs::read_to_string(&path).map_err(failed("read", &path))?;
+        let text = self.read_seal()?;
         let mut words = text.split_whitespace();
         let checksum = words.next();
         if words.next() == Some(&changed_at(&self.database)?) {
@@ -77,6 +77,19 @@ impl Safeguards {
         // A copy of the whole directory changes both times. Only then is the database read, which may have gigabytes.
         Ok(words.next() == Some(&changed_at(&self.directory.join(TAG))?)
             || checksum != Some(&self.checksum()?))
+    }
+
+    /// Damage to the seal must not pass for a restore of etcd: the operator would be asked to choose between two histories.
+    fn read_seal(&self) -> Result<String, Failure> {
+        let path = self.directory.join(SEAL);
+        let bytes = fs::read(&path).map_err(failed("read", &path))?;
+        let text = String::from_utf8_lossy(&bytes);
+
+        match text.rsplit_once(' ') {
+            Some((facts, _)) if with_checksum(facts) == text => Ok(facts.to_owned()),
+            _ => Err(Failure::refused(format!("{} is damaged", path.display()))
+                .with_next("it holds no data, and only shows whether etcd's files were replaced: if nobody has done that, remove it")),
+        }
     }
 
     fn checksum(&self) -> Result<String, Failure> {
@@ -109,6 +122,10 @@ impl Safeguards {
     }
 }
 
+fn with_checksum(facts: &str) -> String {
+    format!("{facts} {:016x}\n", SipHasher13::new().hash(facts.as_bytes()))
+}
+
 fn changed_at(path: &Path) -> Result<String, Failure> {
     let metadata = fs::metadata(path).map_err(failed("read", path))?;
     Ok(format!("{}.{:09}", metadata.mtime(), metadata.mtime_nsec()))
@@ -116,4 +133,30 @@ fn changed_at(path: &Path) -> Result<String, Failure> {
 
 fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
     move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_seal_is_not_taken_for_replaced_files() {
+        let place = std::env::temp_dir().join(format!("quorate-seal-{}", std::process::id()));
+        let safeguards = Safeguards { directory: place.clone(), database: place.join("member/db") };
+        fs::create_dir_all(place.join("member")).unwrap();
+        fs::write(&safeguards.database, "keys").unwrap();
+        safeguards.seal().unwrap();
+        assert!(!safeguards.is_seal_broken().unwrap());
+
+        let seal = fs::read(place.join(SEAL)).unwrap();
+        for at in 0..seal.len() {
+            let mut damaged = seal.clone();
+            damaged[at] ^= 1 << (at % 8);
+            fs::write(place.join(SEAL), damaged).unwrap();
+
+            let failure = safeguards.is_seal_broken().unwrap_err();
+            assert!(format!("{failure:?}").contains("is damaged"), "byte {at}: {failure:?}");
+        }
+        fs::remove_dir_all(place).unwrap();
+    }
 }

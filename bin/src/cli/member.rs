@@ -211,7 +211,8 @@ fn next(change: &Change, endpoints: &str, has_tls: bool) -> Option<String> {
     let begin = |id: u64| {
         format!(
             "start it with an empty directory: quorate server --node {id} --join {endpoints} --data-dir DIRECTORY{tls} \
-             (or with join = \"{endpoints}\" in its settings); then: quorate member promote {id}"
+             (or with join = \"{endpoints}\" in its settings; a member of `quorate etcd` keeps its flags, with \
+             --initial-cluster-state existing); then: quorate member promote {id}"
         )
     };
 

@@ -172,6 +172,7 @@ fn describe(
     let (executors, jobs, keys) = state.sizes();
     let (sessions, tasks) = state.sessions_and_tasks();
     let leases = state.leases().count();
+    let key_leases = state.key_leases().count();
     let alarms = state.alarms().count();
     let identity = header.identity;
     let at = header.at;
@@ -193,6 +194,7 @@ fn describe(
             "term": at.term.0, "revision": revision, "hash": hash, "bytes": size, "members": members,
             "keys": keys, "jobs": jobs, "tasks": tasks, "executors": executors, "leases": leases,
             "sessions": sessions, "alarms": alarms, "saved_wall_ms": label.map(|it| it.wall_ms), "stale": is_stale,
+            "key_leases": key_leases,
         });
         return format!("{value:#}");
     }
@@ -207,7 +209,7 @@ fn describe(
         format!("cluster {}, written by node {}{date}", records::hex(identity.cluster.0), identity.node),
         format!("index {}, term {}, revision {revision}", at.index, at.term),
         format!("{keys} keys, {jobs} jobs with {tasks} tasks, {executors} executors"),
-        format!("{sessions} sessions, {leases} leases, {alarms} alarms"),
+        format!("{sessions} sessions, {leases} leases, {alarms} alarms, {key_leases} leases of keys"),
         format!("members: {}", if members.is_empty() { "none".to_owned() } else { members.join(", ") }),
         if is_stale { format!("whole, but {STALE}") } else { "whole".to_owned() },
     ];

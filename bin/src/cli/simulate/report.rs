@@ -189,6 +189,10 @@ impl<'a> Report<'a> {
         );
         if self.outcome.gauges.iter().any(|gauge| gauge.name == "@segments") {
             all.push(format!("A query node loads one segment in {}.", format_duration(setup.load)));
+            all.push(
+                "Every segment's file can be read. Writers and query nodes stay on their machines."
+                    .to_owned(),
+            );
         }
         if self.cluster.state().jobs().any(|(_, job)| job.options().schedule.is_some()) {
             all.push(format!("For schedules, the story begins at {}.", time::utc(self.cluster.wall_ms())));

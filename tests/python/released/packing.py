@@ -8,7 +8,8 @@ from members import run
 from programs import ROOT
 
 ARCHIVES = ROOT / "tests/released"
-# The archives that make_takeover.py and make_load.py wrote.
+# The archives that make_level.py, make_takeover.py and make_load.py wrote.
+LEVELS = ["level-10"]
 TAKEOVERS = ["takeover-0.3.0"]
 LOADS = ["load-0.3.0"]
 

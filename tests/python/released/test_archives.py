@@ -5,7 +5,7 @@ import time
 
 import pytest
 from archive import ENDPOINT, MEMBERS, Archive, eventually, missing
-from packing import ARCHIVES, LOADS, TAKEOVERS
+from packing import ARCHIVES, LEVELS, LOADS, TAKEOVERS
 
 # The archives that tests/released/make wrote.
 MADE = range(1, 7)
@@ -41,7 +41,7 @@ only_level_9 = pytest.mark.parametrize("archive", ["level-9"], indirect=True)
 
 
 def test_each_archive_has_its_tests():
-    tested = {*(f"level-{level}" for level in MADE), *COMMANDS, *TAKEOVERS, *LOADS}
+    tested = {*(f"level-{level}" for level in MADE), *COMMANDS, *LEVELS, *TAKEOVERS, *LOADS}
     assert {file.name for file in ARCHIVES.glob("*.tar.xz")} == {f"{name}.tar.xz" for name in tested}
 
 

@@ -42,7 +42,7 @@ class QueryNode:
             try:
                 rows = storage.load(self.process.directory / assignment["location"])
             except (OSError, ValueError, EOFError) as error:
-                # It is damaged, or has become garbage while this node stood still. The other segments must still be served.
+                # It is damaged, or has become garbage while this node stood still. Other segments are still served.
                 log.warning("cannot load segment %d from %s: %s", copy["segment"], assignment["location"], error)
                 continue
 

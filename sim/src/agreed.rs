@@ -40,3 +40,5 @@ pub(crate) const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
 
 /// The batch job that fills the cluster of a website.
 pub(crate) const BACKLOG: &str = "backlog";
+/// The key with the secret of that website.
+pub(crate) const SITE_SECRET: &str = "site-secret";

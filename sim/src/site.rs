@@ -1,12 +1,13 @@
 //! A website in a full cluster: one service that must stay up, and a backlog of batch tasks that takes all other room.
 
 use crate::{
-    agreed::BACKLOG,
+    agreed::{BACKLOG, SITE_SECRET},
     draw::again,
     plan::{Site, SiteStep},
     wire::Request,
 };
-use quorate_proto::{v1 as pb, v2};
+use pb::change_registry_request::Change;
+use quorate_proto::{message, v1 as pb, v2};
 
 pub(crate) const SERVICE: &str = "site";
 /// The variable that says how long a process takes to start, in milliseconds.
@@ -14,8 +15,12 @@ const START: &str = "START_MS";
 /// The name of images that no registry has.
 pub(crate) const MISSING_IMAGE: &str = "missing";
 pub(crate) const BACKOFF_MAX_MS: u64 = 800;
+/// How the ids of the jobs begin that may preempt the backlog, but not the service.
+pub(crate) const URGENT: &str = "urgent";
+const PROJECT: &str = "batch";
 
 pub(crate) fn request(site: Site, step: SiteStep, luck: u32) -> Request {
+    let urgent = format!("{URGENT}-{luck}");
     let (id, definition) = match step {
         SiteStep::Restart => {
             let action = pb::JobAction::Restart.into();
@@ -23,6 +28,20 @@ pub(crate) fn request(site: Site, step: SiteStep, luck: u32) -> Request {
                 pb::ControlJobRequest { id: SERVICE.to_owned(), action, ..Default::default() }.into(),
             );
         }
+        SiteStep::Project => {
+            return registry(Change::SetProject(pb::Project {
+                name: PROJECT.to_owned(),
+                ..Default::default()
+            }));
+        }
+        SiteStep::Policy => {
+            return registry(Change::SetPolicy(pb::ProjectPolicy {
+                project: PROJECT.to_owned(),
+                preemptible: true,
+            }));
+        }
+        SiteStep::Urgent => (urgent.as_str(), preemptible(job(v2::JobType::Batch, 1, [10, 20, 0]), 1)),
+        SiteStep::Backlog if site.is_contested => (BACKLOG, preemptible(backlog(luck), 0)),
         SiteStep::Backlog => (BACKLOG, backlog(luck)),
         SiteStep::Good | SiteStep::Bad => (SERVICE, service(site, step == SiteStep::Good, luck)),
     };
@@ -31,6 +50,16 @@ pub(crate) fn request(site: Site, step: SiteStep, luck: u32) -> Request {
     id.clone_into(&mut request.id);
     request.definition = Some(definition);
     Request::Added(request.into())
+}
+
+fn registry(change: Change) -> Request {
+    Request::Released(pb::ChangeRegistryRequest { request_id: None, change: Some(change) }.into())
+}
+
+fn preemptible(mut job: v2::JobDefinition, priority: i32) -> v2::JobDefinition {
+    PROJECT.clone_into(&mut job.project);
+    job.priority = priority;
+    job
 }
 
 fn job(kind: v2::JobType, tasks: u32, [least_ms, most_ms, fail_ppm]: [u64; 3]) -> v2::JobDefinition {
@@ -74,6 +103,9 @@ fn service(site: Site, is_good: bool, luck: u32) -> v2::JobDefinition {
 
     if site.replace_after_ms != 0 {
         job.disconnect.get_or_insert_default().replace_after_ms = site.replace_after_ms.into();
+    }
+    if site.is_contested {
+        job.secrets.push(message!(v2::Secret { variable: "TOKEN".to_owned(), key: SITE_SECRET.to_owned() }));
     }
     if site.has_image {
         let container = job.container.get_or_insert_default();

@@ -18,6 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How often in a row a task may start on the one machine where it fails. It finds other room within as many backoffs.
 const SPOILED_STARTS: u32 = 6;
+/// How much later than `replace_after` a task may be given up, in cluster time: its timer waits for slow commits and new leaders.
+const REPLACED_WITHIN_MS: u64 = 2_000;
 
 #[derive(Default)]
 pub(crate) struct Availability {
@@ -42,6 +44,8 @@ pub(crate) struct Availability {
     pinned: BTreeMap<String, (Epoch, Option<String>)>,
     /// The attempts that the log has asked to stop.
     stopping: BTreeSet<AttemptId>,
+    /// Since which cluster time the log has an attempt on an executor that is cut off, in milliseconds.
+    unheard: BTreeMap<AttemptId, u64>,
 }
 
 fn is_of_site(attempt: &AttemptId) -> bool {
@@ -82,6 +86,7 @@ impl Availability {
     /// Follows the committed state.
     pub(crate) fn follow(&mut self, ledger: &mut Ledger, state: &State) {
         let Some(id) = self.site.and_then(|_| JobId::parse(SERVICE)) else { return };
+        self.check_unheard(ledger, state, &id);
 
         for (key, task) in state.tasks(&id).filter(|(_, task)| task.state() == pb::TaskState::Online) {
             let attempt = AttemptId { task: key.clone(), epoch: Epoch(task.epoch) };
@@ -90,6 +95,7 @@ impl Availability {
 
             if state.is_cut_off(executor) {
                 self.doom(&attempt);
+                self.unheard.entry(attempt.clone()).or_insert(state.time().0);
             }
             if stop.is_none() && self.counted.insert(attempt.clone()) {
                 self.owed.remove(&key.number);
@@ -102,6 +108,34 @@ impl Availability {
                 && self.stopping.insert(attempt.clone())
             {
                 self.check_image(ledger, state, &attempt, version);
+            }
+        }
+    }
+
+    /// A task that is cut off is given up in time. Until then it may be dead, so no drain takes another.
+    fn check_unheard(&mut self, ledger: &mut Ledger, state: &State, id: &JobId) {
+        let is_cut_off = |task: &pb::Task| state.is_cut_off(ExecutorId(task.executor));
+        self.unheard.retain(|attempt, _| {
+            state.task(&attempt.task).is_some_and(|task| task.epoch == attempt.epoch.0 && is_cut_off(task))
+        });
+
+        let most_ms = self.site.map_or(0, |site| u64::from(site.replace_after_ms)) + REPLACED_WITHIN_MS;
+        for (attempt, since_ms) in &self.unheard {
+            let waited_ms = state.time().0.saturating_sub(*since_ms);
+            ledger.hold_added(AddedRule::RunsOn, waited_ms <= most_ms, || {
+                format!("{attempt} is cut off since {waited_ms} ms, and is not given up")
+            });
+        }
+
+        for (key, task) in
+            state.tasks(id).filter(|(key, _)| state.task_facts(key).stop == Some(StopCause::Drained))
+        {
+            if self.stopping.insert(AttemptId { task: key.clone(), epoch: Epoch(task.epoch) })
+                && !is_cut_off(task)
+            {
+                ledger.hold_added(AddedRule::StaysUp, self.unheard.is_empty(), || {
+                    format!("a drain stops {key}, while {:?} is cut off", self.unheard)
+                });
             }
         }
     }

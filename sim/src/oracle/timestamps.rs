@@ -3,7 +3,11 @@
 pub use super::stamps::Stamps;
 
 use super::{Ledger, Reference, Rule, stamps::newest_before};
-use quorate_core::{state::State, types::Index};
+use quorate_core::{
+    limits::TIMESTAMP_WINDOW_MS,
+    state::State,
+    types::{Index, Timestamp},
+};
 use quorate_proto::v1::{self as pb, client_reply::Body};
 use std::collections::BTreeMap;
 
@@ -47,6 +51,13 @@ impl Timestamps {
                 "{reply:?} is at {own}; before it was asked for, {given} was given, and {committed} committed"
             )
         });
+    }
+
+    /// Whether a state's bound was raised after this time, in nanoseconds: no earlier one reaches so far.
+    pub(crate) fn was_raised_since(&self, time: u64, state: &State) -> bool {
+        self.above.range(time..).next().is_some_and(|(_, given)| {
+            state.timestamp_bound().unix_ms() > Timestamp(*given).unix_ms() + TIMESTAMP_WINDOW_MS * 11 / 10
+        })
     }
 
     /// Checks an answer to a request that was first sent at `call`, in nanoseconds. `state`: as of the newest committed entry.

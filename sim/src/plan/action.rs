@@ -76,6 +76,9 @@ pub(crate) struct Site {
     pub(crate) parallel: u8,
     pub(crate) starts_first: bool,
     pub(crate) has_image: bool,
+    /// It has a secret, and urgent jobs preempt the backlog.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) is_contested: bool,
     /// 0: its tasks need their leases.
     pub(crate) replace_after_ms: u16,
 }
@@ -90,6 +93,11 @@ pub(crate) enum SiteStep {
     Restart,
     /// Apply more batch tasks than the cluster has room for.
     Backlog,
+    /// Create the project of the backlog, and make it preemptible.
+    Project,
+    Policy,
+    /// Apply a job that outranks the backlog.
+    Urgent,
 }
 
 /// What happens to the etcd of external mode.
@@ -118,6 +126,11 @@ pub(crate) enum StorePart {
     Writer,
     QueryNode,
     Reader,
+    /// A proxy that sends no heartbeat during a write.
+    BlockingProxy,
+    /// A writer that takes a while from its join to its first heartbeat.
+    DrowsyWriter,
+    Auditor,
 }
 
 /// What a user does with a service.

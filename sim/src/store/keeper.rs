@@ -28,7 +28,7 @@ pub(super) struct Keeper {
     is_served: bool,
 }
 
-fn load(world: &World, replicas: u32) -> Next {
+pub(super) fn load(world: &World, replicas: u32) -> Next {
     let tenant = if world.temper.has_tenant { TENANT } else { "" };
     Next::added(message!(v2::LoadRequest {
         collection: COLLECTION.to_owned(),
@@ -37,9 +37,14 @@ fn load(world: &World, replicas: u32) -> Next {
     }))
 }
 
-fn release(world: &mut World) -> Next {
+pub(super) fn release(world: &mut World) -> Next {
     world.was_released = true;
     Next::added(message!(v2::ReleaseRequest { collection: COLLECTION.to_owned() }))
+}
+
+pub(super) fn remove(world: &mut World, id: u64) -> Next {
+    world.removed.insert(id);
+    Next::released(pb::RemoveParticipantRequest { request_id: None, id, stopped: false })
 }
 
 fn seal() -> Next {
@@ -134,8 +139,7 @@ impl Keeper {
             36 if context.one_in(3) => {
                 let participants = context.world.participants.clone();
                 let id = *context.any_of(&participants)?;
-                context.world.removed.insert(id);
-                Next::released(pb::RemoveParticipantRequest { request_id: None, id, stopped: false })
+                remove(context.world, id)
             }
             37 => describe("_default"),
             38 => Next::added(message!(v2::ListChannelsRequest { after: 1 })),

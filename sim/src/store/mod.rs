@@ -4,6 +4,7 @@
 //! started again has lost its memory, and one whose client stands still is frozen. The rules in [`world`] look at nothing but the row
 //! logs, the storage, and what readers get.
 
+mod auditor;
 mod compactor;
 mod keeper;
 mod process;
@@ -18,6 +19,7 @@ use crate::{
     plan::StorePart,
     wire::{Answer, Request},
 };
+use auditor::Auditor;
 use keeper::Keeper;
 use process::{Context, Next, Reply};
 use proxy::Proxy;
@@ -40,6 +42,7 @@ enum Process {
     Writer(Writer),
     QueryNode(QueryNode),
     Reader(Reader),
+    Auditor(Auditor),
 }
 
 /// One run of a process.
@@ -95,6 +98,12 @@ impl Store {
                 Process::QueryNode(QueryNode::new(self.world.temper.is_tight && !is_first))
             }
             StorePart::Reader => Process::Reader(Reader::default()),
+            StorePart::DrowsyWriter => Process::Writer(Writer::drowsy(&mut draws)),
+            StorePart::BlockingProxy => Process::Proxy(Proxy::blocking()),
+            StorePart::Auditor => {
+                self.world.temper.releases = true;
+                Process::Auditor(Auditor::default())
+            }
         };
         self.runs.insert(client, Run { number: self.started, process, draws, asked: None, asked_at: 0 });
     }
@@ -112,12 +121,12 @@ impl Store {
             return self.runs.clear();
         }
 
-        self.world.writers = count(StorePart::Writer);
+        self.world.writers = count(StorePart::Writer) + count(StorePart::DrowsyWriter);
         self.world.is_closing = true;
         self.world.mend();
 
         for (client, part) in self.parts.clone() {
-            if part == StorePart::Proxy {
+            if matches!(part, StorePart::Proxy | StorePart::BlockingProxy | StorePart::Auditor) {
                 self.kill(client);
             } else if !self.runs.contains_key(&client) {
                 self.start(client, part, client.into());
@@ -153,6 +162,7 @@ impl Store {
             Process::Writer(it) => it.next(context),
             Process::QueryNode(it) => it.next(context),
             Process::Reader(it) => it.next(context, servers),
+            Process::Auditor(it) => it.next(context, servers),
         })?;
 
         let run = self.runs.get_mut(&client)?;
@@ -182,6 +192,7 @@ impl Store {
             Process::Writer(it) => it.answered(context, &asked, reply),
             Process::QueryNode(it) => it.answered(context, &asked, reply),
             Process::Reader(it) => it.answered(context, &asked, reply),
+            Process::Auditor(it) => it.answered(context, reply),
         });
     }
 
@@ -198,7 +209,7 @@ impl Store {
             match &other.process {
                 Process::Writer(writer) => servers.writers.push(writer),
                 Process::QueryNode(node) => servers.nodes.push(node),
-                Process::Keeper(_) | Process::Proxy(_) | Process::Reader(_) => {}
+                Process::Keeper(_) | Process::Proxy(_) | Process::Reader(_) | Process::Auditor(_) => {}
             }
         }
 

@@ -29,11 +29,22 @@ pub(super) struct Proxy {
     write: Option<Write>,
     /// When it begins its next write, in nanoseconds.
     write_at: u64,
+    /// It sends no heartbeat during a write, and so hears nothing of its removal.
+    blocks: bool,
 }
 
 impl Proxy {
+    pub(super) fn blocking() -> Self {
+        Self { blocks: true, ..Self::default() }
+    }
+
     pub(super) fn next(&mut self, context: &mut Context<'_>) -> Next {
         self.append_if_due(context);
+        if let Some(Write { stamped: Some((_, due)), .. }) = self.write
+            && self.blocks
+        {
+            return Next::Wait(due);
+        }
 
         let Some((participant, ticker)) = &mut self.member.joined else {
             self.write = None;
@@ -100,8 +111,12 @@ impl Proxy {
                     Some(Write { channel, rooms, expires: assigned.expires, hold: None, stamped: None });
             }
             Request::Released(Ask::AllocateTimestamps(_)) => {
-                let slowest_ms = if context.one_in(6) { 700 } else { 20 };
-                let due = context.later(0, slowest_ms);
+                let is_slow = context.one_in(6);
+                let due = context.later(0, if is_slow { 700 } else { 20 });
+                if is_slow && self.blocks {
+                    context.world.exposed = self.member.id();
+                }
+
                 if let Some((write, given)) =
                     self.write.as_mut().zip(reply.to_released::<pb::AllocateTimestampsRequest>())
                 {

@@ -59,6 +59,8 @@ pub(super) struct World {
     pub(super) locations: BTreeMap<u64, String>,
     /// The ids that processes have joined with.
     pub(super) participants: Vec<u64>,
+    /// Whose removal would now be the worst: a proxy that has begun a slow write, or a writer that has stored a segment.
+    pub(super) exposed: Option<u64>,
 
     /// When each batch was acknowledged, in nanoseconds. Those that the keeper has tried to delete are taken out.
     acknowledged: BTreeMap<u64, u64>,
@@ -97,6 +99,7 @@ impl World {
             is_deleting_faulty: false,
             locations: BTreeMap::new(),
             participants: Vec::new(),
+            exposed: None,
             acknowledged: BTreeMap::new(),
             holders: BTreeMap::new(),
             served: BTreeSet::new(),
@@ -122,6 +125,10 @@ impl World {
         self.batches += 1;
         self.logs[channel as usize].push(Batch { number: self.batches, segment, rows, timestamp });
         self.acknowledged.extend(acknowledged.map(|time| (self.batches, time)));
+    }
+
+    pub(super) fn acknowledged_in(&self, channel: usize) -> impl Iterator<Item = &Batch> {
+        self.logs[channel].iter().filter(|batch| self.acknowledged.contains_key(&batch.number))
     }
 
     /// The segment of a file may be gone from now on, with its rows.

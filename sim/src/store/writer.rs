@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Owned {
     ownership: v2::Ownership,
-    position: usize,
+    pub(super) position: usize,
     pub(super) tick: u64,
     pub(super) segments: BTreeMap<u64, Vec<Batch>>,
     /// The segments that it was told to store, each with the time at which its file is written.
@@ -32,6 +32,8 @@ pub(super) struct Writer {
     member: Member,
     /// How many batches of a channel it reads after each heartbeat.
     pace: usize,
+    /// It hears late of the channels that it gets when it joins.
+    is_drowsy: bool,
     proxies_tick: u64,
     channels: BTreeMap<u32, Owned>,
 }
@@ -39,7 +41,11 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(draws: &mut Rng) -> Self {
         let pace = [2, 4, usize::MAX][draws.range(0, 2) as usize];
-        Self { member: Member::default(), pace, proxies_tick: 0, channels: BTreeMap::new() }
+        Self { member: Member::default(), pace, is_drowsy: false, proxies_tick: 0, channels: BTreeMap::new() }
+    }
+
+    pub(super) fn drowsy(draws: &mut Rng) -> Self {
+        Self { is_drowsy: true, ..Self::new(draws) }
     }
 
     /// What it has of a channel, if it believes that it owns that in this epoch.
@@ -52,6 +58,9 @@ impl Writer {
     pub(super) fn next(&mut self, context: &mut Context<'_>) -> Next {
         let Some(participant) = self.member.id() else {
             self.channels.clear();
+            if self.is_drowsy {
+                self.member.beat_at = context.later(500, 800);
+            }
             return Member::join(context, ParticipantRole::Writer, 0);
         };
 
@@ -156,6 +165,7 @@ impl Owned {
                 .storage
                 .insert(location.clone(), self.segments.get(&segment).cloned().unwrap_or_default());
             stored.push(message!(v2::StoredSegment { segment: segment, location: location }));
+            context.world.exposed = Some(participant);
         }
 
         let count = |(&segment, batches): (&u64, &Vec<Batch>)| pb::SegmentRows {

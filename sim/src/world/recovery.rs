@@ -9,12 +9,14 @@ use crate::{
     marks::SimMark,
     master::WIPED_STORAGE,
     oracle::{Duties, Logs, Promises, Reference, RetainedLog, Rule, Timestamps, quorum::is_quorum},
-    plan::{CorePlan, RecoveryPlan},
+    plan::{CorePlan, FaultKind, Plan, RecoveryPlan},
+    time::MILLISECOND,
 };
 use bytes::Bytes;
 use quorate_core::state::State;
 use quorate_core::{
     contract::{Entry, LogPosition},
+    level::V2_LEVEL,
     state::{RecoverySource, RestoreParams, RestoredCluster},
     types::{Index, StorageId, Term},
 };
@@ -33,6 +35,21 @@ struct Start {
     /// Whether sessions are kept.
     sessions: bool,
     heir: RestoredCluster,
+}
+
+/// From when on the wall clocks of all masters are certain to be right, in nanoseconds.
+fn clocks_agree_since(plan: &Plan) -> Option<u64> {
+    let mut since_ms = 0;
+    for fault in &plan.faults {
+        match fault.kind {
+            FaultKind::WallStep { .. } => since_ms = since_ms.max(fault.at_ms + fault.for_ms),
+            FaultKind::Crash { .. } => {}
+            _ => return None,
+        }
+    }
+
+    let are_right = plan.masters.clocks.iter().all(|clock| clock.drift_ppb == 0 && clock.wall_error_ms == 0);
+    are_right.then_some(since_ms * MILLISECOND)
 }
 
 impl World {
@@ -184,8 +201,13 @@ impl World {
             (oracles.contact, oracles.logs, oracles.retained_log) =
                 (oracles.contact.anew(), Logs::default(), RetainedLog::default());
             (oracles.promises, oracles.duties) = (Promises::default(), Duties::default());
-            // A recovered cluster does not know which timestamps the lost masters gave: they follow the clock.
-            oracles.timestamps = Timestamps::default();
+            // Timestamps may repeat only if the clocks differ, or have jumped since the state's last one.
+            let heir = &start.heir.state;
+            let is_promised = clocks_agree_since(&self.plan)
+                .is_some_and(|time| oracles.timestamps.was_raised_since(time, heir));
+            if !is_promised || heir.feature_level() < V2_LEVEL {
+                oracles.timestamps = Timestamps::default();
+            }
             oracles.watchers = Default::default();
             self.marks.hit_if(oracles.process_rules.running() > 0, SimMark::RecoveryOrphans);
             oracles.process_rules.orphan_all(index);

@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     agreed::BACKLOG,
-    oracle::{AddedRule, Ledger},
-    site::SERVICE,
+    oracle::{AddedRule, Ledger, pages::reservations},
+    site::{SERVICE, URGENT},
 };
 use quorate_core::{
     offer::SLOTS,
@@ -29,7 +29,11 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     );
     let is_short = pending.iter().any(|task| task.not_before_ms <= state.time().0);
 
-    for placed in held.iter().filter(|it| it.job.id == BACKLOG && step.is_placed(it.key, it.task)) {
+    // An urgent task may keep what it has won by preempting the backlog.
+    let has_preempted = |job: &str| reservations(step.before).iter().any(|it| it.job == job);
+    let must_yield = |job: &str| job == BACKLOG || (job.starts_with(URGENT) && !has_preempted(job));
+
+    for placed in held.iter().filter(|it| step.is_placed(it.key, it.task) && must_yield(&it.job.id)) {
         let executor = state.executor(ExecutorId(placed.task.executor)).expect("a task is on an executor");
         let left = |counts: fn(&Contender<'_>) -> bool| {
             let there = held.iter().filter(|it| it.task.executor == executor.id && counts(it));

@@ -1,6 +1,6 @@
 //! Generates a plan from a seed. Each part has its own random draws, so that changing one part does not affect the others.
 //!
-//! Four seeds of ten give a *mixed* plan, in which anything may meet anything else. The others have a [`focus`]: they press one subject hard.
+//! About a quarter of the seeds give a *mixed* plan, in which anything may meet anything else. The others have a [`focus`]: they press one subject hard.
 
 mod client_scenes;
 mod clients;
@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 36;
+pub const GENERATOR: u32 = 37;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -134,7 +134,9 @@ impl FullPlan {
         let focus = if services {
             focus::on_stack(seed, limits)
         } else {
-            [focus::of, focus::of_store, focus::of_site, focus::of_reads].iter().find_map(|of| of(seed))
+            [focus::of, focus::of_store, focus::of_site, focus::of_reads, focus::of_meetings]
+                .iter()
+                .find_map(|of| of(seed))
         };
         if let Some(focus) = focus
             && limits.faults

@@ -12,6 +12,7 @@ mod levels;
 mod marathons;
 mod metastore;
 mod neighbours;
+mod repeats;
 mod site;
 mod stage;
 mod store;
@@ -111,6 +112,24 @@ pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
     match seed % 300 {
         50 | 54 | 66 | 150 | 154 | 166 | 250 | 266 => Some(&HANGING),
         82 | 182 => Some(&SLOW),
+        _ => None,
+    }
+}
+
+/// Eleven seeds of 300 have a subject in which two features meet.
+pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
+    const AUDITED: Focus = focus(THREE, &[store::audited]);
+    const ABSENCES: Focus = focus(THREE, &[site::long_absences]);
+    const CONTESTED: Focus = focus(THREE, &[site::contested]);
+    const BATCHES: Focus = focus(THREE, &[repeats::batches]);
+    const TIMESTAMPS: Focus = focus(THREE, &[repeats::timestamps]);
+
+    match seed % 300 {
+        264 | 270 | 272 | 274 => Some(&AUDITED),
+        240 | 276 => Some(&ABSENCES),
+        280 | 282 => Some(&CONTESTED),
+        290 => Some(&BATCHES),
+        260 | 262 => Some(&TIMESTAMPS),
         _ => None,
     }
 }

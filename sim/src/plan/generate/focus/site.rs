@@ -2,7 +2,7 @@
 
 use super::stage::{READY_MS, Stage};
 use crate::{
-    agreed::BACKLOG,
+    agreed::{BACKLOG, SITE_SECRET},
     plan::{
         FaultKind, Look, Operation,
         action::{Action, ActionKind, Site, SiteStep},
@@ -171,4 +171,36 @@ pub(super) fn runs_on(stage: &mut Stage) {
             stage.throughout(FaultKind::WallResync { master, by_ms: 2_000, period_ms: 700 });
         }
     }
+}
+
+/// Executors are cut off for many leases. In turn their tasks are replaced, or other executors are drained meanwhile.
+pub(super) fn long_absences(stage: &mut Stage) {
+    let (replace_after_ms, is_drained) = stage.in_turn(&[(1_500, false), (20_000, true)]);
+    begin(stage, Site { tasks: 3, parallel: 1, replace_after_ms, ..Site::default() });
+
+    for at_ms in (SERVING_MS..stage.plan.duration_ms).step_by(7_000).take(10) {
+        let kind = FaultKind::CutExecutor { executor: stage.executor() };
+        stage.fault(at_ms, 6_000, kind);
+    }
+    if is_drained {
+        drains(stage, 2_000);
+    }
+}
+
+/// Features meet: the website has options of `quorate.v2` and a secret in a value file, and urgent jobs look for room.
+pub(super) fn contested(stage: &mut Stage) {
+    let site = Site { tasks: 3, parallel: 1, has_image: true, is_contested: true, ..Site::default() };
+    stage.has_value_files = true;
+    stage.plan.masters.snapshot_entries = 20;
+    stage.ask(0, READY_MS - 200, Operation::Put { key: SITE_SECRET.into() });
+
+    begin(stage, site);
+    deploy(stage, READY_MS + 30, site, SiteStep::Project);
+    deploy(stage, READY_MS + 60, site, SiteStep::Policy);
+    for at_ms in times(stage, 200, 600) {
+        deploy(stage, at_ms, site, SiteStep::Urgent);
+    }
+
+    changes(stage, site, 3_000);
+    crashes(stage, 1_000);
 }

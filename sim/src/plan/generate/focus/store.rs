@@ -40,6 +40,27 @@ pub(super) fn vector_store(stage: &mut Stage) {
     }
 }
 
+/// The masters do their work in small, slow steps, and an auditor looks in between.
+pub(super) fn audited(stage: &mut Stage) {
+    stage.piece_items = Some(1);
+    stage.plan.disk.sync_max_us = 20_000;
+
+    for (part, count) in [
+        (StorePart::Keeper, 1),
+        (StorePart::Reader, 1),
+        (StorePart::Auditor, 1),
+        (StorePart::Proxy, 1),
+        (StorePart::BlockingProxy, 1),
+        (StorePart::Writer, 1),
+        (StorePart::DrowsyWriter, 2),
+        (StorePart::QueryNode, 3),
+    ] {
+        for client in stage.clients(count) {
+            lives(stage, client as u8, part, None);
+        }
+    }
+}
+
 /// Runs a process on a client again and again, each time for about so long. Without a time, it runs throughout.
 fn lives(stage: &mut Stage, client: u8, part: StorePart, life_ms: Option<u64>) {
     let end_ms = stage.plan.duration_ms;

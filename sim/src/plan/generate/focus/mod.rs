@@ -116,7 +116,7 @@ pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
     }
 }
 
-/// Eleven seeds of 300 have a subject in which two features meet.
+/// Ten seeds of 300 have a subject in which two features meet.
 pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     const AUDITED: Focus = focus(THREE, &[store::audited]);
     const ABSENCES: Focus = focus(THREE, &[site::long_absences]);
@@ -125,7 +125,7 @@ pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     const TIMESTAMPS: Focus = focus(THREE, &[repeats::timestamps]);
 
     match seed % 300 {
-        264 | 270 | 272 | 274 => Some(&AUDITED),
+        264 | 270 | 272 => Some(&AUDITED),
         240 | 276 => Some(&ABSENCES),
         280 | 282 => Some(&CONTESTED),
         290 => Some(&BATCHES),

@@ -197,7 +197,8 @@ pub(super) fn contested(stage: &mut Stage) {
     begin(stage, site);
     deploy(stage, READY_MS + 30, site, SiteStep::Project);
     deploy(stage, READY_MS + 60, site, SiteStep::Policy);
-    for at_ms in times(stage, 200, 600) {
+    // For about as long as the backlog lasts.
+    for at_ms in times(stage, 50, 150).into_iter().take(100) {
         deploy(stage, at_ms, site, SiteStep::Urgent);
     }
 

@@ -74,9 +74,10 @@ impl Availability {
         self.failed.extend(failed_at.filter(|_| is_of_site(attempt)).map(|at| (attempt.clone(), at)));
     }
 
-    /// A fault is going to end a process.
+    /// Its executor shuts down, and so ends a process and does not start it again.
     pub(crate) fn doom(&mut self, attempt: &AttemptId) {
         self.doomed.insert(attempt.clone());
+        self.undisturbed.remove(attempt);
     }
 
     pub(crate) fn has_fetched(&mut self, machine: u8, tag: &str) {
@@ -94,7 +95,7 @@ impl Availability {
             let stop = state.task_facts(key).stop;
 
             if state.is_cut_off(executor) {
-                self.doom(&attempt);
+                self.doomed.insert(attempt.clone());
                 self.unheard.entry(attempt.clone()).or_insert(state.time().0);
             }
             if stop.is_none() && self.counted.insert(attempt.clone()) {

@@ -116,7 +116,7 @@ pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
     }
 }
 
-/// Ten seeds of 300 have a subject in which two features meet.
+/// Eleven seeds of 300 have a subject in which two features meet.
 pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     const AUDITED: Focus = focus(THREE, &[store::audited]);
     const ABSENCES: Focus = focus(THREE, &[site::long_absences]);
@@ -125,11 +125,11 @@ pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     const TIMESTAMPS: Focus = focus(THREE, &[repeats::timestamps]);
 
     match seed % 300 {
-        264 | 270 | 272 => Some(&AUDITED),
-        240 | 276 => Some(&ABSENCES),
-        280 | 282 => Some(&CONTESTED),
-        290 => Some(&BATCHES),
-        260 | 262 => Some(&TIMESTAMPS),
+        202 | 264 | 272 => Some(&AUDITED),
+        206 | 276 => Some(&ABSENCES),
+        214 | 232 | 282 => Some(&CONTESTED),
+        216 => Some(&BATCHES),
+        222 | 262 => Some(&TIMESTAMPS),
         _ => None,
     }
 }

@@ -239,7 +239,7 @@ pub enum OpenError {
     /// Data that was durable is damaged.
     #[error(
         "data directory {directory}: {file} is damaged at byte {offset} ({what}); this node must not vote with it: \
-         check the disk, move the directory away and replace the member, the others hold everything"
+         check the disk; unless a start rebuilds it from the others, move the directory away and replace the member"
     )]
     Corrupt {
         /// The data directory.

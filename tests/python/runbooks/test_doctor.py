@@ -213,6 +213,7 @@ def test_the_age_of_the_last_backup():
         line = "doctor --backup-within 5s"
         advice = cluster.until(line, "no backup is known")
         cluster("snapshot save unconfirmed --stale")
+        assert cluster.masters[0].request("/v1/cluster/save-snapshot", "{}")[0] == 200, "as an older caller"
         cluster(line, code=1)
 
         follow(cluster, {"next": advice})

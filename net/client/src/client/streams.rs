@@ -19,6 +19,9 @@ use quorate_proto::{
 use std::{pin::Pin, sync::Arc};
 use tonic::{Status, Streaming};
 
+/// Tells a master up to which feature level the caller can check a backup.
+const READS_LEVEL: &str = "quorate-reads-level";
+
 /// The parts of a reply, in order (`futures::StreamExt::next`). The stream ends after its first error.
 pub type ClientStream<T> = Pin<Box<dyn Stream<Item = Result<T, ClientError>> + Send + 'static>>;
 
@@ -86,7 +89,9 @@ impl Client {
     pub async fn save_snapshot(&self) -> Result<ClientStream<pb::SnapshotPart>, ClientError> {
         let open = |channel| async move {
             let mut client = ClusterClient::new(channel).max_decoding_message_size(REPLY_BYTES);
-            client.save_snapshot(pb::SaveSnapshotRequest {}).await
+            let mut request = tonic::Request::new(pb::SaveSnapshotRequest {});
+            request.metadata_mut().insert(READS_LEVEL, quorate_base::level::SHIPPED_LEVEL.into());
+            client.save_snapshot(request).await
         };
         let stream = self.inner.with_retries(self.inner.deadline(), open).await?.into_inner();
         Ok(parts(stream, self.inner.pick()).boxed())

@@ -33,6 +33,8 @@ use tonic::{Request, Response, Status};
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Format {
     Own,
+    /// The same for a caller that may be too old to check it, and would then keep no file. It has no label, and is not recorded.
+    Unconfirmed,
     /// Without a label, because the padding for etcd's tools is to follow.
     Bare,
     /// Of this master's state as it is.
@@ -80,11 +82,12 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
         audit(api.caller(), "save a snapshot", None, None);
     }
 
-    // Programs of lower levels refuse a label, and must be able to restore the backups of their level.
+    // Programs of lower levels refuse a label, and must be able to restore the current backups of their level.
     let is_recent = snapshot.state.feature_level() >= V2_LEVEL;
     let has_label = is_stale || (is_recent && matches!(format, Format::Own));
     let label = has_label.then(|| BackupLabel { wall_ms: rt::wall_ms(), is_stale });
-    let recorder = (is_recent && !is_stale).then(|| api.as_master());
+    let recorder =
+        (is_recent && !matches!(format, Format::Stale | Format::Unconfirmed)).then(|| api.as_master());
 
     let me = api.node.identity();
     let identity = Identity::new(me.cluster, me.node, me.storage);
@@ -94,7 +97,7 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     let send = async move {
         let header = SnapshotHeader { identity, at: snapshot.at };
         let is_whole = match format {
-            Format::Own | Format::Bare | Format::Stale => {
+            Format::Own | Format::Unconfirmed | Format::Bare | Format::Stale => {
                 upload.send_own(header, &snapshot.state, label).await
             }
             Format::Etcd => upload.send_as_etcd(header, &snapshot.state).await,

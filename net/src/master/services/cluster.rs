@@ -1,6 +1,7 @@
 //! The service for the masters themselves.
 
 use super::{Api, BoxStream, backup, unary};
+use quorate_core::level::V2_LEVEL;
 use quorate_proto::v1::{self as pb, cluster_server::Cluster};
 use tonic::{Request, Response, Status};
 
@@ -19,7 +20,10 @@ impl Cluster for Api {
         &self,
         request: Request<pb::SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
-        Ok(Response::new(backup::start(&self.of(&request), backup::Format::Own).await?))
+        let level =
+            request.metadata().get("quorate-reads-level").and_then(|it| it.to_str().ok()?.parse().ok());
+        let format = if level >= Some(V2_LEVEL) { backup::Format::Own } else { backup::Format::Unconfirmed };
+        Ok(Response::new(backup::start(&self.of(&request), format).await?))
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusReply>, Status> {

@@ -128,7 +128,7 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
         ));
     }
     if demand.tail.is_some() && allowed().next().is_some() && !allowed().any(|host| host.reads_tails()) {
-        all.push("placement holds only for executors before version 0.4.0, which do not know all options of this job".to_owned());
+        all.push("placement holds only for executors before version 0.4.0, which do not know all options of this job: upgrade one first".to_owned());
     }
     if demand.has_image && allowed().all(|host| !host.offer.runs_containers) {
         all.push("image is set: no executor that would fit runs containers (`--containers`)".to_owned());

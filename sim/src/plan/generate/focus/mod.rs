@@ -116,7 +116,7 @@ pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
     }
 }
 
-/// Eleven seeds of 300 have a subject in which two features meet.
+/// Nine seeds of 300 have a subject in which two features meet.
 pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     const AUDITED: Focus = focus(THREE, &[store::audited]);
     const ABSENCES: Focus = focus(THREE, &[site::long_absences]);
@@ -126,10 +126,10 @@ pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
 
     match seed % 300 {
         202 | 264 | 272 => Some(&AUDITED),
-        206 | 276 => Some(&ABSENCES),
-        214 | 232 | 282 => Some(&CONTESTED),
+        232 | 276 => Some(&ABSENCES),
+        214 | 282 => Some(&CONTESTED),
         216 => Some(&BATCHES),
-        222 | 262 => Some(&TIMESTAMPS),
+        222 => Some(&TIMESTAMPS),
         _ => None,
     }
 }

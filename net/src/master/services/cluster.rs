@@ -3,7 +3,10 @@
 use super::{Api, BoxStream, backup, unary};
 use quorate_core::level::V2_LEVEL;
 use quorate_proto::v1::{self as pb, cluster_server::Cluster};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, metadata::MetadataMap};
+
+/// The header in which a caller says up to which feature level it can check a backup.
+const READS_LEVEL: &str = "quorate-reads-level";
 
 #[tonic::async_trait]
 impl Cluster for Api {
@@ -20,9 +23,7 @@ impl Cluster for Api {
         &self,
         request: Request<pb::SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
-        let level =
-            request.metadata().get("quorate-reads-level").and_then(|it| it.to_str().ok()?.parse().ok());
-        let format = if level >= Some(V2_LEVEL) { backup::Format::Own } else { backup::Format::Unconfirmed };
+        let format = backup_format(request.metadata())?;
         Ok(Response::new(backup::start(&self.of(&request), format).await?))
     }
 
@@ -35,4 +36,36 @@ impl Cluster for Api {
 
 impl pb::discovery_server::Discovery for Api {
     unary!(members, pb::ListMembersRequest);
+}
+
+/// A backup counts as made only if its caller can check it, and so will keep it.
+fn backup_format(headers: &MetadataMap) -> Result<backup::Format, Status> {
+    let Some(value) = headers.get(READS_LEVEL) else { return Ok(backup::Format::Unconfirmed) };
+
+    match value.to_str().ok().and_then(|text| text.parse::<u32>().ok()) {
+        Some(V2_LEVEL..) => Ok(backup::Format::Own),
+        Some(_) => Ok(backup::Format::Unconfirmed),
+        None => Err(Status::invalid_argument(format!(
+            "the header {READS_LEVEL} is {value:?}: it must be a feature level, such as {V2_LEVEL}"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_counts_by_the_level_that_its_caller_names() {
+        let with_level = |text: &str| {
+            let mut headers = MetadataMap::new();
+            headers.insert(READS_LEVEL, text.parse().unwrap());
+            backup_format(&headers)
+        };
+
+        assert!(matches!(backup_format(&MetadataMap::new()), Ok(backup::Format::Unconfirmed)));
+        assert!(matches!(with_level("9"), Ok(backup::Format::Unconfirmed)));
+        assert!(matches!(with_level("10"), Ok(backup::Format::Own)));
+        assert!(with_level("ten").is_err_and(|refusal| refusal.message().contains(r#"is "ten""#)));
+    }
 }

@@ -58,11 +58,8 @@ fn restart(step: Option<&str>) -> Result<Restart, Failure> {
     let program = called.map_or_else(std::env::current_exe, Ok)?;
 
     let arguments = words.take_while(|word| word != FLAG).chain([FLAG.into()]).collect();
-    Ok(Restart::new(
-        program,
-        arguments,
-        step.map(|step| if step == "check" { RestartStep::Check } else { RestartStep::Resume }),
-    ))
+    let step = step.map(|step| if step == "check" { RestartStep::Check } else { RestartStep::Resume });
+    Ok(Restart::new(program, arguments, step).flushing_log(crate::output::stderr::finish))
 }
 
 impl AgentArgs {

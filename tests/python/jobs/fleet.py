@@ -57,6 +57,7 @@ def reload(executor: Running) -> None:
     known = len(executor.output())
     executor.process.send_signal(signal.SIGURG)
     wait_until("the restart", lambda: re.search("has restarted.*registered", executor.output()[known:], re.DOTALL))
+    has(executor.output()[known:], " restarts ")
 
 
 def has(text: str, *parts: str) -> None:

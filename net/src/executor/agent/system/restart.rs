@@ -44,6 +44,7 @@ pub struct Restart {
     program: PathBuf,
     arguments: Vec<OsString>,
     pub(super) step: Option<RestartStep>,
+    flush_log: fn(),
 }
 
 /// What a program is started for by the executor that it is to follow.
@@ -60,7 +61,13 @@ impl Restart {
     /// The program gets these arguments, and then the word of a [`RestartStep`]. `step` is the one that this process has got.
     #[must_use]
     pub fn new(program: PathBuf, arguments: Vec<OsString>, step: Option<RestartStep>) -> Self {
-        Self { program, arguments, step }
+        Self { program, arguments, step, flush_log: || () }
+    }
+
+    /// For a program that queues its log: the lines that still wait would be lost when the next program replaces it.
+    #[must_use]
+    pub fn flushing_log(self, flush_log: fn()) -> Self {
+        Self { flush_log, ..self }
     }
 
     fn command(&self, step: &str) -> Command {
@@ -163,6 +170,7 @@ impl Restarter {
         };
 
         tracing::info!(program = %self.how.program.display(), tasks = guards.len(), "restarts");
+        (self.how.flush_log)();
         let error = self.how.command("resume").stdin(OwnedFd::from(socket)).exec();
 
         // By now the socket is this process's stdin, and SIGPIPE would end it.

@@ -52,7 +52,7 @@ pub(crate) enum TaskCommand {
         #[arg(long)]
         remove_meta: bool,
     },
-    /// Change the sources, `config` or `password` of a task that is paused
+    /// Change the sources, filters, tuning or password of a task that is paused
     #[command(after_help = EXAMPLES)]
     Update {
         /// Its file

@@ -281,13 +281,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let peer_routes = peer_services(&overview, &handle, takeover.clone());
     servers.spawn(serve_peers(peer_routes.clone(), peer_listener, handle.clone()));
     let port = open_port(&mut servers, overview, &handle, timing.request_timeout);
-    servers.spawn(client_port::serve(
-        Arc::clone(&port),
-        client_listener,
-        client_limits,
-        false,
-        handle.clone(),
-    ));
+    serve_first_port(&mut servers, &port, client_listener, client_limits, &handle);
 
     let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work), to_peers);
 
@@ -472,6 +466,17 @@ fn open_port(
     let port = Arc::new(Port::new(overview, services, request_timeout));
     servers.spawn(Arc::clone(&port.metrics).measure_round_trips());
     port
+}
+
+/// Apart from [`assemble`], which is generic: its caller's crate would compile a second copy of the port, and optimise that less.
+fn serve_first_port(
+    servers: &mut Tasks,
+    port: &Arc<Port>,
+    listener: Listener,
+    limits: PortLimits,
+    node: &NodeHandle,
+) {
+    servers.spawn(client_port::serve(Arc::clone(port), listener, limits, false, node.clone()));
 }
 
 /// Quorate's own services for clients.

@@ -87,7 +87,7 @@ pub(crate) fn advisories() -> Outcome {
 pub(crate) fn seeds(variable: &str, default: u64) -> Outcome<u64> {
     let Some(text) = env::var_os(variable) else { return Ok(default) };
     let number = text.to_str().and_then(|text| text.parse().ok()).filter(|number| *number > 0);
-    number.ok_or(format!("{variable} is {text:?}: it must be a number of seeds, such as {default}"))
+    number.ok_or(format!("{variable} is {text:?}: it must be a number above 0, such as {}", default.max(1)))
 }
 
 /// Runs a program of the simulator as one check.
@@ -95,13 +95,23 @@ fn simulate(program: &Path, arguments: &str) -> Outcome {
     words(program, arguments).check(arguments)
 }
 
+/// So many seeds, from the usual first one unless the user asks for fresh ones.
+fn seed_range(usual_first: u64, count: u64) -> Outcome<String> {
+    let first = seeds("SIM_FIRST", usual_first)?;
+    Ok(format!("{first}..{}", first.saturating_add(count)))
+}
+
 fn core_seeds(count: u64) -> Outcome {
     let marks = if count >= SEEDS_FOR_ALL_MARKS { " --all-marks --all-rules" } else { "" };
-    simulate(&simulator("quorate-sim"), &format!("run --seeds 0..{count} --duration 5..15{marks}"))
+    let range = seed_range(0, count)?;
+    simulate(&simulator("quorate-sim"), &format!("run --seeds {range} --duration 5..15{marks}"))
 }
 
 fn stack_seeds(count: u64) -> Outcome {
-    simulate(&simulator("quorate-sim-stack"), &format!("run --seeds 100..{} --check-tapes", 100 + count))
+    simulate(
+        &simulator("quorate-sim-stack"),
+        &format!("run --seeds {} --check-tapes", seed_range(100, count)?),
+    )
 }
 
 /// Runs these integration tests of the simulated build.
@@ -136,7 +146,7 @@ pub(crate) fn long_seeds() -> Outcome {
             .args(["--test", "plans", "--", "--ignored", "no_real_bug_is_open"])
             .run(),
         core_seeds(SEEDS_FOR_ALL_MARKS),
-        stack_seeds(200),
+        stack_seeds(300),
         migration.env("MIGRATION_SEEDS", "0..5000").run(),
     ])
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     api,
-    builds::{HISTORY, NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, TESTS, TRACES},
+    builds::{HISTORY, NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, SYMBOLS, TESTS, TRACES},
     checks, coverage,
     needs::{
         self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, FAKETIME, IP, Need, OPENSSL, QEMU,
@@ -108,7 +108,7 @@ pub(crate) static STAGES: [Stage; 45] = [
         step: Step { name: "bugs", load: Simulates, needs: &[], after: &[&SIMULATOR, &PLANTED], action: Call(checks::gate) } },
     Stage { tier: LONG, about: "tests notice the planted bugs that seeds hardly find",
         step: Step { name: "noticed", load: Crowds, needs: &[], after: &[&TESTS, &SHIPPED, &PLANTED], action: Call(checks::noticed) } },
-    Stage { tier: LONG, about: "20,000 seeds of the core, which reach every mark, 200 on madsim, and 5,000 of a migration",
+    Stage { tier: LONG, about: "20,000 seeds of the core, which reach every mark, 300 on madsim, and 5,000 of a migration",
         step: Step { name: "seeds", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::long_seeds) } },
     Stage { tier: LONG, about: "the property tests of the core, with 2,000 new cases each",
         step: Step { name: "properties", load: Builds, needs: &[], after: &[], action: Filtered(checks::properties) } },
@@ -139,7 +139,7 @@ pub(crate) static STAGES: [Stage; 45] = [
     Stage { tier: LONG, about: "the core applies the logs of 2,000 fresh seeds of the last release as that did",
         step: Step { name: "replay", load: Simulates, needs: &[HISTORY], after: &[&SIMULATOR], action: Call(replay::fresh_logs) } },
     Stage { tier: LONG, about: "counts instructions, allocations, copies and system calls of requests, and holds them to their ceilings",
-        step: Step { name: "counts", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &VALGRIND], action: Filtered(suites::counts) } },
+        step: Step { name: "counts", load: Crowds, needs: ALONE, after: &[&SYMBOLS, &PYTHON, &VALGRIND], action: Filtered(suites::counts) } },
 
     Stage { tier: None, about: "all end-to-end tests, those of `unit` and of `system`",
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },

@@ -84,7 +84,9 @@ pub(crate) fn performance(options: &[String]) -> Outcome {
 }
 
 pub(crate) fn counts(options: &[String]) -> Outcome {
-    measurement("counts.py", options).check("the counts of requests")
+    measurement("counts.py", options)
+        .env("QUORATE_BIN", target("symbols/release/quorate"))
+        .check("the counts of requests")
 }
 
 pub(crate) fn compare(options: &[String]) -> Outcome {

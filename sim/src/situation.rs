@@ -29,6 +29,7 @@ pub(crate) enum Situation {
     BehindAtTimeout,
     SavingAtEnd,
     ReadStalledAtEnd,
+    HandsOverAgain,
 }
 
 impl Situation {
@@ -58,6 +59,7 @@ impl Situation {
             Self::FrozenWhileSaving => "a master stays frozen while its snapshot is saved",
             Self::BehindAtTimeout => "a master waits for a value through two election timeouts",
             Self::SavingAtEnd => "a run ends while a snapshot is saved",
+            Self::HandsOverAgain => "a leader whose read hangs gives up a hand-over and begins the next",
             Self::ReadStalledAtEnd => "a run ends with the alarm of a read on a disk that stays stalled",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }

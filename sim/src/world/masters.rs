@@ -296,6 +296,16 @@ impl World {
                     oracles.retained_log.cuts(&mut self.ledger, master, (now, patience), *index, log);
                 }
             }
+            TraceEvent::TransferGivenUp { .. } => {
+                let master = &self.masters[usize::from(place)];
+                if let Some(oracles) = &mut self.oracles {
+                    oracles.contact.transfer_given_up(
+                        &mut self.ledger,
+                        master,
+                        master.clock.local(self.time),
+                    );
+                }
+            }
             TraceEvent::LeaseMissed { lease } => self.deliver_held_heartbeats(place, *lease),
             TraceEvent::TaskMoved { .. } => self.count("task moved"),
             TraceEvent::NoVote { message } => {

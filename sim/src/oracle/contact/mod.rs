@@ -278,6 +278,15 @@ impl Contact {
         }
     }
 
+    /// A leader gives up a hand-over. While its disk owes it a read, it may begin the next one at once, which has its own time.
+    pub(crate) fn transfer_given_up(&mut self, ledger: &mut Ledger, master: &Master, now: Time) {
+        let begins_again = master.node.as_ref().is_some_and(|node| node.raft().transferring().is_some());
+        if begins_again && master.values.open_reads > 0 {
+            ledger.reach(Situation::HandsOverAgain);
+            self.view(usize::from(master.place), master.run, now).hands = None;
+        }
+    }
+
     /// Checks a node after each step.
     pub fn stepped(&mut self, ledger: &mut Ledger, master: &Master, now: Time, timing: &Timing) {
         let due = master.node.as_ref().and_then(Node::next_deadline).map(|(at, _)| at);

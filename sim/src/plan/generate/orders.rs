@@ -30,12 +30,16 @@ pub(super) fn add_to(plan: &mut Plan) -> Vec<Action> {
         add(plan, first, at_ms, Operation::TransferLeader { to: None });
     }
 
-    let client = first as u8;
+    rounds(draws, first as u8, plan.duration_ms)
+}
+
+/// What two operators do: this client, and the next one.
+pub(super) fn rounds(draws: &mut Rng, client: u8, duration_ms: u64) -> Vec<Action> {
     let mut actions = Vec::new();
     let mut at_ms = draws.range(700, 1_500);
     for round in 0..ROUNDS {
         at_ms += draws.range(100, 500);
-        if at_ms >= plan.duration_ms {
+        if at_ms >= duration_ms {
             break;
         }
 

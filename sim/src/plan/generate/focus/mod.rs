@@ -59,7 +59,7 @@ const SUBJECTS: [Focus; 30] = [
         THREE,
         &[jobs::resubmitted, neighbours::contested_election, consensus::deaf_favourite, jobs::overtaken_sets],
     ),
-    focus(THREE, &[jobs::placement, neighbours::migration]),
+    focus(THREE, &[jobs::placement, neighbours::migration, neighbours::skips]),
     focus(THREE, &[jobs::ports, neighbours::rows]),
     focus(THREE, &[contention::deposed_leaders]),
     focus(THREE, &[jobs::system, neighbours::users]),

@@ -1,7 +1,7 @@
 //! Workloads that have nothing to do with executors, and so can run beside any subject of jobs.
 
 use super::{
-    super::{client_scenes, election, etcd, participants, sources, users},
+    super::{client_scenes, election, etcd, orders, participants, sources, users},
     Stage,
     stage::READY_MS,
 };
@@ -137,6 +137,13 @@ pub(super) fn limited_keys(stage: &mut Stage) {
 pub(super) fn migration(stage: &mut Stage) {
     stage.put(sources::migration);
     stage.rare_requests(&[Rare::Source, Rare::ReadSources, Rare::ReadSources], 300);
+}
+
+/// Two operators skip the lines that a database rejects. It needs the workers of [`migration`].
+pub(super) fn skips(stage: &mut Stage) {
+    let client = stage.clients(2).start as u8;
+    let rounds = orders::rounds(&mut stage.draws, client, stage.plan.duration_ms);
+    stage.actions.extend(rounds);
 }
 
 /// An operator stops and starts tasks faster than their workers hear of it. Or the tasks stay, and the workers stand still in turn, and may be removed meanwhile.

@@ -30,6 +30,7 @@ pub(crate) enum Situation {
     SavingAtEnd,
     ReadStalledAtEnd,
     HandsOverAgain,
+    HandedUnderEndedPoint,
 }
 
 impl Situation {
@@ -60,6 +61,9 @@ impl Situation {
             Self::BehindAtTimeout => "a master waits for a value through two election timeouts",
             Self::SavingAtEnd => "a run ends while a snapshot is saved",
             Self::HandsOverAgain => "a leader whose read hangs gives up a hand-over and begins the next",
+            Self::HandedUnderEndedPoint => {
+                "a node is told to lead before it hears that its fault point is off"
+            }
             Self::ReadStalledAtEnd => "a run ends with the alarm of a read on a disk that stays stalled",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }

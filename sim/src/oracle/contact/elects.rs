@@ -1,7 +1,7 @@
 //! Checks that a node leads when it may: after votes of a majority, or when a leader transfers its leadership.
 
 use super::{Ledger, NodeView, Rule, Stepped};
-use crate::oracle::quorum::is_quorum;
+use crate::{oracle::quorum::is_quorum, situation::Situation};
 use quorate_core::{
     Node,
     identity::DirectoryStatus,
@@ -72,12 +72,16 @@ impl NodeView {
         // Committed entries are applied first, but each input applies only a limited number.
         let owed = commit.0.saturating_sub(applied.0);
         let waits_for_values = master.values.fetched_for == applied.next();
-        let slowly =
-            master.fires(Failpoint::ApplyOne) > 0 || waits_for_values || owed >= APPLY_ENTRIES as u64;
+        let applies_one = self.armed.contains(&Failpoint::ApplyOne);
+        let slowly = applies_one || waits_for_values || owed >= APPLY_ENTRIES as u64;
         // The order to lead came before this step applied the last of them.
         let carried_slowly = self.carries_slowly;
         self.carries_slowly = slowly || (self.carries_slowly && owed > 0);
         if let Some(from) = handed {
+            if applies_one && master.fires(Failpoint::ApplyOne) == 0 {
+                ledger.reach(Situation::HandedUnderEndedPoint);
+            }
+
             let stands = raft.role() != Role::Follower;
             let busy = carried_slowly || self.carries_slowly;
             ledger.hold(Rule::HandedStands, stands || !able || busy, || {

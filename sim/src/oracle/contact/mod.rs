@@ -95,6 +95,8 @@ struct NodeView {
     before: (Option<Role>, Term, Option<Index>),
     /// Whether there are more committed entries than it can apply with one input.
     carries_slowly: bool,
+    /// The fault points that it was told to fire. They outlast their faults while inputs wait for a slow processor.
+    armed: BTreeSet<Failpoint>,
     /// The leader that tells it to lead in this step.
     handed: Option<NodeId>,
     /// The candidate that requests its vote in this step, and the term.
@@ -186,6 +188,8 @@ impl Contact {
                     }
                 }
             }
+            Input::FaultPoint { point, one_in: 0 } => _ = view.armed.remove(point),
+            Input::FaultPoint { point, .. } => _ = view.armed.insert(*point),
             Input::Request { key, .. } | Input::RequestAs { key, .. } => _ = view.asked.insert(*key, now),
             _ => {}
         }
@@ -244,7 +248,7 @@ impl Contact {
         let Some(body) = &envelope.body else { return };
         let said = Said { master, now, timing, to: NodeId(envelope.to) };
         view.greets_first(ledger, said, body, past);
-        if master.fires(Failpoint::ProgressForgotten) > 0 {
+        if view.armed.contains(&Failpoint::ProgressForgotten) {
             view.flow.forget();
         }
         view.flow.sends(ledger, master.id, now, envelope, (timing, &limits));

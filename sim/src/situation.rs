@@ -31,6 +31,7 @@ pub(crate) enum Situation {
     ReadStalledAtEnd,
     HandsOverAgain,
     HandedUnderEndedPoint,
+    TwoSuccessors,
 }
 
 impl Situation {
@@ -64,6 +65,7 @@ impl Situation {
             Self::HandedUnderEndedPoint => {
                 "a node is told to lead before it hears that its fault point is off"
             }
+            Self::TwoSuccessors => "a voter under a promise is asked by two successors in one term",
             Self::ReadStalledAtEnd => "a run ends with the alarm of a read on a disk that stays stalled",
             Self::SnapshotSkipped => "a late acknowledgement spares a follower its snapshot",
         }

@@ -12,6 +12,7 @@ use quorate_core::{
     types::{NodeId, Term, Time},
 };
 use quorate_proto::v1::{self as pb, envelope::Body};
+use std::collections::BTreeSet;
 
 /// What one master has said, and was told.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,8 +21,6 @@ struct Promise {
     until: Time,
     /// The term of the leader that has the promise.
     term: Term,
-    /// A candidate to which the leader hands over, and its term: it may have the vote all the same.
-    handed: Option<(NodeId, Term)>,
     /// The run and the term in which it told another one to take over: that message may arrive at any time.
     told: Option<(u64, Term)>,
     /// Answers to heartbeats that it has taken, and those of leaders to what it has asked them.
@@ -34,6 +33,9 @@ struct Promise {
 #[derive(Default)]
 pub struct Promises {
     promises: Vec<Promise>,
+    /// A voter, a term, and a candidate to which the leader hands over: it may have the vote in spite of a promise. A term has
+    /// several if a successor hears late of a hand-over that was given up.
+    handed: BTreeSet<(NodeId, Term, NodeId)>,
 }
 
 impl Promises {
@@ -58,12 +60,7 @@ impl Promises {
             // It may be elected before it has answered a read that its leader has confirmed.
             Some(Body::ForwardReply(_)) if raft.role() != Role::Leader => promise.answers += 1,
             Some(Body::ForwardReply(_)) => promise.relayed = Some(raft.term()),
-            // A late request of an earlier term takes nothing back.
-            Some(Body::Vote(vote))
-                if vote.handed && promise.handed.is_none_or(|(_, newest)| newest <= term) =>
-            {
-                promise.handed = Some((from, term));
-            }
+            Some(Body::Vote(vote)) if vote.handed => _ = self.handed.insert((master.id, term, from)),
             // The leader that has the promise gives it back.
             Some(Body::TimeoutNow(_)) if follows => promise.until = Time(0),
             _ => {}
@@ -94,7 +91,12 @@ impl Promises {
             }
             Some(Body::TimeoutNow(_)) => promise.told = Some((master.run, term)),
             Some(Body::VoteReply(reply)) if reply.granted => {
-                let holds = free || promise.handed == Some((to, term));
+                let successors = self.handed.iter().filter(|it| (it.0, it.1) == (master.id, term));
+                if !free && successors.count() > 1 {
+                    ledger.reach(Situation::TwoSuccessors);
+                }
+
+                let holds = free || self.handed.contains(&(master.id, term, to));
                 ledger.hold(Rule::PromiseKept, holds, || {
                     format!(
                         "node {} votes for {to} in term {term} at {now:?}; it has promised the leader of term {promised} to vote \
@@ -176,7 +178,7 @@ mod tests {
     }
 
     /// What comes of a vote in term 6, so many seconds after a promise to the leader of term 5 that lasts for two.
-    fn votes(after: u64, handed: Option<(u64, u64)>) -> bool {
+    fn votes(after: u64, handed: &[(u64, u64)]) -> bool {
         let master = Master::new(0, &generate(1, &Limits::default()).masters);
         let mut promises = Promises::default();
         let mut ledger = Ledger::default();
@@ -184,7 +186,7 @@ mod tests {
         let promise = pb::HeartbeatAnswer { lease: 7, ..pb::HeartbeatAnswer::default() };
         let promise = envelope(2, 5, Body::HeartbeatAnswer(promise));
         promises.sends(&mut ledger, &master, Time(SECOND), &promise, &timing);
-        promises.promise(&master).handed = handed.map(|(node, term)| (NodeId(node), Term(term)));
+        promises.handed.extend(handed.iter().map(|&(node, term)| (master.id, Term(term), NodeId(node))));
         let vote = pb::VoteReply { granted: true, ..pb::VoteReply::default() };
         let now = Time((1 + after) * SECOND);
         promises.sends(&mut ledger, &master, now, &envelope(3, 6, Body::VoteReply(vote)), &timing);
@@ -193,7 +195,8 @@ mod tests {
 
     #[test]
     fn a_promise_to_a_leader_allows_a_vote_only_later_or_for_its_successor() {
-        assert!(!votes(1, None) && votes(2, None));
-        assert!(votes(1, Some((3, 6))) && !votes(1, Some((4, 6))) && !votes(1, Some((3, 5))));
+        assert!(!votes(1, &[]) && votes(2, &[]));
+        assert!(votes(1, &[(3, 6)]) && !votes(1, &[(4, 6)]) && !votes(1, &[(3, 5)]));
+        assert!(votes(1, &[(3, 6), (4, 6)]));
     }
 }

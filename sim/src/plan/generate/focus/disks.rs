@@ -48,6 +48,22 @@ pub(super) fn overtaken_loads(stage: &mut Stage) {
     }
 }
 
+/// A follower misses an election. It saves the new leader's snapshot, and loses power before the new term is in its log.
+pub(super) fn snapshot_before_term(stage: &mut Stage) {
+    stage.plan.masters.snapshot_entries = 5;
+    stage.plan.masters.trailing_entries = 0;
+    stage.plan.masters.log.held_bytes = 0;
+    stage.steady_writes(2, 80);
+
+    for at_ms in stage.times(2_400, 2_800) {
+        let master = stage.master();
+        stage.fault(at_ms, 1_500, FaultKind::Isolate { master, way: Way::Both });
+        stage.ask(0, at_ms + 600, Operation::TransferLeader { to: None });
+        stage.fault(at_ms + 1_400, 500, FaultKind::SlowDisk { master, sync_ms: 2_000 });
+        stage.fault(at_ms + 1_900, 100, FaultKind::PowerLoss { master });
+    }
+}
+
 /// A follower falls behind, and its disk fills before the snapshot arrives.
 pub(super) fn no_room_for_snapshots(stage: &mut Stage) {
     stage.plan.masters.snapshot_entries = stage.plan.masters.snapshot_entries.min(5);

@@ -116,13 +116,14 @@ pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
     }
 }
 
-/// Nine seeds of 300 have a subject in which two features meet.
+/// Ten seeds of 300 have a subject in which two features meet.
 pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     const AUDITED: Focus = focus(THREE, &[store::audited]);
     const ABSENCES: Focus = focus(THREE, &[site::long_absences]);
     const CONTESTED: Focus = focus(THREE, &[site::contested]);
     const BATCHES: Focus = focus(THREE, &[repeats::batches]);
     const TIMESTAMPS: Focus = focus(THREE, &[repeats::timestamps]);
+    const EARLY_SNAPSHOT: Focus = focus(THREE, &[disks::snapshot_before_term]);
 
     match seed % 300 {
         202 | 264 | 272 => Some(&AUDITED),
@@ -130,6 +131,7 @@ pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
         214 | 282 => Some(&CONTESTED),
         216 => Some(&BATCHES),
         222 => Some(&TIMESTAMPS),
+        256 => Some(&EARLY_SNAPSHOT),
         _ => None,
     }
 }

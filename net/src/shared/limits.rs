@@ -191,8 +191,12 @@ pub const WATCH_WORK: Duration = Duration::from_millis(4);
 pub const LARGE_ANSWERS: usize = 8;
 /// A large range is given up if its client accepts nothing for this long.
 pub const RANGE_STALL: Duration = Duration::from_secs(30);
-/// Keep-alives of one stream that wait for their answers.
+/// Keep-alives of one stream that may wait for their answers, whatever other streams do.
 pub const KEEP_ALIVES_PER_STREAM: usize = 256;
+/// Further keep-alives that may wait, of all streams together.
+pub(crate) const SPARE_KEEP_ALIVES: usize = 64 * 1024;
+/// The most that wait of one stream, with the spare ones. 100,000 leases of 30 s are renewed 10,000 times a second.
+pub(crate) const MOST_KEEP_ALIVES_PER_STREAM: usize = 16 * 1024;
 /// The lease of a lock whose request names none, in seconds.
 pub const LOCK_LEASE_SECONDS: i64 = 60;
 /// The pause before a master tries again to tell the cluster its name.

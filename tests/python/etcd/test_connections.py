@@ -6,6 +6,7 @@ import time
 
 import pytest
 from cluster import EtcdCluster
+from distance import DistantCluster
 from frames import (
     DATA,
     END_STREAM,
@@ -126,10 +127,11 @@ def peak_mib(process):
 
 
 @pytest.mark.stage("leases")
-def test_the_go_client_keeps_100000_leases_through_a_stall_and_a_change_of_leader():
+@pytest.mark.parametrize("kind", [EtcdCluster, DistantCluster])
+def test_the_go_client_keeps_100000_leases_through_a_stall_and_a_change_of_leader(kind):
     leases = build_go(pathlib.Path(__file__).with_name("leases.go"))
 
-    with EtcdCluster(TARGET / "release/quorate", 3, *PATIENT) as cluster:
+    with kind(TARGET / "release/quorate", 3, *PATIENT) as cluster:
         leader, follower = cluster.leader(), cluster.follower()
         client = cluster.spawn(leases, follower.url, 100_000, 30)
         client.says("round 1", 180)

@@ -1,9 +1,7 @@
 //! The service `Lease`.
 
 use super::{Answer, Etcd, Repeat, status};
-use crate::{master::services::BoxStream, shared::limits::KEEP_ALIVES_PER_STREAM};
-use futures::StreamExt as _;
-use quorate_core::throttle::Traffic;
+use crate::master::services::BoxStream;
 use quorate_proto::etcd::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest,
@@ -31,18 +29,7 @@ impl Etcd {
         requests: BoxStream<LeaseKeepAliveRequest>,
     ) -> Answer<BoxStream<LeaseKeepAliveResponse>> {
         self.has_level().await?;
-        Ok(requests
-            .map(move |request| Arc::clone(&self).renew(request))
-            .buffered(KEEP_ALIVES_PER_STREAM)
-            .boxed())
-    }
-
-    async fn renew(
-        self: Arc<Self>,
-        request: Answer<LeaseKeepAliveRequest>,
-    ) -> Answer<LeaseKeepAliveResponse> {
-        self.api.pace(Traffic::KeepAlive).await.map_err(status)?;
-        self.renew_lease(request?.id).await
+        Ok(self.renew_all(requests))
     }
 
     pub(super) async fn time_to_live(

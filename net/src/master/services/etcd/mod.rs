@@ -27,7 +27,7 @@ use crate::{
     shared::{
         limits::{
             ETCD_CATCH_UP, ETCD_LEADERLESS, ETCD_OVERHEAD_BYTES, ETCD_PROGRESS, ETCD_RETRY, ETCD_TIMEOUT,
-            LARGE_ANSWERS,
+            LARGE_ANSWERS, SPARE_KEEP_ALIVES,
         },
         rt::{self, Duration, Instant, Semaphore, select, timeout},
     },
@@ -76,6 +76,7 @@ struct Shared {
     operations: Operations,
     watch_pace: watch::Pace,
     renewals: Batches<i64, LeaseKeepAliveResponse>,
+    spare_keep_alives: Arc<Semaphore>,
     puts: Batches<v2::BatchedPut, i64>,
     logins: Arc<Logins>,
     has_tls: PortsWithTls,
@@ -141,6 +142,7 @@ impl Etcd {
             shared: Arc::new(Shared {
                 answered,
                 large_answers,
+                spare_keep_alives: Arc::new(Semaphore::new(SPARE_KEEP_ALIVES)),
                 progress_period,
                 request_bytes,
                 operations,

@@ -422,7 +422,13 @@ impl Identity {
         storage: StorageId,
         is_handshake: bool,
     ) -> Result<(), Option<Box<Body>>> {
+        // A node that restarts before it has applied its own addition contacts only the members that it was given. They may all
+        // be gone, so it asks a stored voter who the members are, as it asks a stranger.
+        let waits = self.standing == DirectoryStatus::Greeting && self.caught_up;
+        let must_ask = waits && !self.members.contains(&from);
+
         match self.voters.get(&from) {
+            Some(&kept) if kept == storage && must_ask => self.admit_unknown(from, is_handshake),
             Some(&kept) if kept == storage => Ok(()),
             // Peers may have named newer members. Until this node has applied that change, it still needs the old ones.
             _ if self.standing == DirectoryStatus::Member && self.carried.get(&from) == Some(&storage) => {

@@ -181,6 +181,24 @@ fn a_returning_node_learns_the_members_from_an_unknown_peer() {
 }
 
 #[test]
+fn a_restarted_joiner_whose_contacts_are_gone_asks_the_leader_that_calls_it() {
+    let now = [(2, 22), (3, 33)];
+    let mut leader = identity(3, 33, &now);
+    assert!(leader.follow(&members(3, 35, &now)).is_some());
+
+    let stored = leader.known().clone();
+    let mut joiner = Identity::new((NodeId(2), StorageId(22)), [1, 2].map(NodeId).into(), true, stored, 1);
+    assert_eq!(joiner.caught_up(), Verdict::Nothing);
+
+    let asked = joiner.admit(NodeId(3), StorageId(33), false).unwrap_err().unwrap();
+    assert!(matches!(*asked, Body::Hello(ref hello) if hello.ask));
+
+    joiner.learn(&leader.handshake(NodeId(2), false));
+    assert_eq!(tell(&leader, &mut joiner, (0, 0)), Verdict::Join);
+    assert!(joiner.admit(NodeId(3), StorageId(33), false).is_ok());
+}
+
+#[test]
 fn a_founder_with_an_empty_directory_does_not_take_the_founders_for_the_members() {
     let founders = [(1, 11), (2, 22), (3, 33)];
     for (changes, verdict) in [(0, true), (2, false)] {

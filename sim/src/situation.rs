@@ -22,6 +22,7 @@ pub(crate) enum Situation {
     NamelessUnderLimit,
     CompactedAfterRecovery,
     HashOfReplaced,
+    ReplacedAfterItsHash,
     SpareRoomBesideClaim,
     RelayedAsLeader,
     VoteRightBehindMessage,
@@ -55,6 +56,9 @@ impl Situation {
             Self::NamelessUnderLimit => "a caller without a name opens a session under a limit",
             Self::CompactedAfterRecovery => "the leader of a recovered cluster compacts its history",
             Self::HashOfReplaced => "a leader gets the hash of a directory that was replaced since",
+            Self::ReplacedAfterItsHash => {
+                "a leader compares hashes after a directory that told one was replaced"
+            }
             Self::SpareRoomBesideClaim => "a task takes room that a reservation has left beside a claim",
             Self::RelayedAsLeader => "a leader passes on the answer of the leader before it",
             Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",

@@ -25,8 +25,9 @@ use quorate_core::{
 use quorate_proto::v1::{self as pb, client_reply::Body, envelope::Body as Peer};
 use std::collections::BTreeMap;
 
-/// The hashes that a leader was told: its run, its term and the index that it asks about, and the hash of each member.
-pub(super) type ReportedHashes = ((u64, u64, u64), BTreeMap<u64, Vec<u8>>);
+/// The hashes that a leader was told: its run, its term and the index that it asks about, and the hash of each member, by
+/// its node and its data directory.
+pub(super) type ReportedHashes = ((u64, u64, u64), BTreeMap<(u64, u64), Vec<u8>>);
 
 /// Since when a leader has known that a member differs without raising an alarm, with its term and the member.
 pub(super) type MissingAlarm = (u64, (Term, NodeId));
@@ -112,7 +113,8 @@ impl World {
         }
         // A repeated hash does not trigger a comparison. If the members have changed since, the leader's next period does.
         let hash = answer.hash.to_vec();
-        if told.1.insert(envelope.from, hash.clone()).is_none_or(|before| before != hash) {
+        if told.1.insert((envelope.from, envelope.storage), hash.clone()).is_none_or(|before| before != hash)
+        {
             self.takes_answer = Some(raft.membership().clone());
         }
     }
@@ -127,7 +129,14 @@ impl World {
         let judged = raft.judged().is_some_and(|judged| judged.index.0 >= *index);
         let Some((_, own)) = raft.checkpoint_at(Index(*index)).filter(|_| same && !judged) else { return };
         let own = own.0.to_le_bytes().to_vec();
-        let has = |hash: &[u8], place: usize| match hashes.get(&(place as u64 + 1)) {
+
+        // What a directory has said does not speak for the one that replaces it.
+        let directories = Vec::from_iter(self.masters.iter().map(|it| (it.id.0, it.storage.0)));
+        if hashes.keys().any(|told| !directories.contains(told)) {
+            self.ledger.reach(Situation::ReplacedAfterItsHash);
+        }
+
+        let has = |hash: &[u8], place: usize| match directories.get(place).and_then(|it| hashes.get(it)) {
             Some(told) => told == hash,
             None => place == at && own == hash,
         };

@@ -12,6 +12,7 @@ pub(crate) enum Situation {
     LoneVoterMisjudges,
     RemovedCannotBeTold,
     PreferredRoomFreedLater,
+    ClaimEndsWithQuota,
     CopyGoesBesideNamesake,
     RemovedTellsRemoved,
     SnapshotSkipped,
@@ -59,6 +60,7 @@ impl Situation {
             Self::ReplacedAfterItsHash => {
                 "a leader compares hashes after a directory that told one was replaced"
             }
+            Self::ClaimEndsWithQuota => "a task passes claimed room, and ends that claim by taking its quota",
             Self::SpareRoomBesideClaim => "a task takes room that a reservation has left beside a claim",
             Self::RelayedAsLeader => "a leader passes on the answer of the leader before it",
             Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",

@@ -355,7 +355,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     }
 }
 
-/// Whether a task that the entry has placed is one that its service has lacked, and so goes before others.
+/// Whether a task is one that its service has lacked, and so goes before others.
 fn is_missed(step: &Step<'_>, placed: &Contender<'_>) -> bool {
     let has_run = step.before.task(placed.key).is_some_and(|old| old.epoch != 0)
         && !step.before.task_facts(placed.key).was_preempted;
@@ -380,6 +380,10 @@ fn is_best(
     if better.is_empty() {
         return true;
     }
+    if better.iter().all(|it| was_claimed_briefly(step, placed, it, others)) {
+        ledger.reach(Situation::ClaimEndsWithQuota);
+        return true;
+    }
 
     // Tasks whose backoffs end in one entry are placed in turn. Each keeps its room until its own turn, even if it then finds none.
     let has_lost_its_turn = |it: &pb::Reservation| {
@@ -400,6 +404,28 @@ fn is_best(
         ledger.reach(Situation::PreferredRoomFreedLater);
     }
     was_taken
+}
+
+/// Whether another service had claimed an executor's room at a task's turn, although neither state shows that. A service claims room
+/// only while its quota allows one more task, so a task that takes the last of that quota ends the claim in the same entry.
+fn was_claimed_briefly(
+    step: &Step<'_>,
+    placed: &Contender<'_>,
+    executor: &pb::Executor,
+    others: &[&Contender<'_>],
+) -> bool {
+    let state = step.after;
+    let all = [others, &[placed]].concat();
+
+    is_missed(step, placed)
+        && waiting(state, placed.reserved, state.time().0).any(|rival| {
+            rival.key.job != placed.key.job
+                && is_missed(step, &rival)
+                && rival.rank(state) >= placed.rank(state)
+                && rival.may_join(executor, others)
+                && rival.is_within_quota(state, others)
+                && !rival.is_within_quota(state, &all)
+        })
 }
 
 /// The preferences that an executor misses, and how many tasks of the job its value of the spread label has.

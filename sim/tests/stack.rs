@@ -130,6 +130,15 @@ fn a_replaced_directory_is_kept_until_the_change_is_confirmed() {
     assert!((0..50).any(gets_there), "change the plan until one of its seeds gets there");
 }
 
+/// Pieces have one item, syncs take up to 200 ms, and more writes come than the leader could sync one by one.
+#[test]
+fn a_slow_disk_catches_up_although_pieces_are_small() {
+    let plan = FullPlan::read(include_str!("plans/stack-writes-pile-up.json")).unwrap();
+
+    let outcome = Level::Stack.run_full(&plan, true, None);
+    assert_eq!((outcome.violation, outcome.released.excused), (None, None));
+}
+
 #[test]
 fn a_run_whose_time_stands_still_is_a_storm_and_ends() {
     let limits = Limits { duration_min_ms: 4_000, duration_max_ms: 4_000, faults: false };

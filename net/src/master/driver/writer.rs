@@ -152,7 +152,10 @@ fn batch_length(waiting: &[Write]) -> usize {
         room = left.unwrap_or(0);
         left.is_some()
     };
-    waiting.iter().take(piece(WRITE_BATCH)).take_while(fits).count().max(1)
+
+    // A simulation shrinks batches, but a backlog must still share its syncs, or a slow disk would never catch up.
+    let most = (waiting.len() / 2).clamp(piece(WRITE_BATCH), WRITE_BATCH);
+    waiting.iter().take(most).take_while(fits).count().max(1)
 }
 
 /// Saves the node's snapshots, until the driver ends or one cannot be written. A save that lacked disk space is tried again

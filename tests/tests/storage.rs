@@ -95,6 +95,9 @@ fn a_master_whose_newest_log_file_is_gone_starts_only_when_all_others_answer() {
     cluster.master(other).start();
     cluster.master(id).start();
     cluster.wait_ready();
+    // The other two serve by themselves, so a ready cluster does not show that the directory is rebuilt.
+    cluster.wait_caught_up(id);
+
     cluster.master(other).kill();
     assert_eq!(cluster.cli().run(&["kv", "get", "a"]).ok(), "1");
 }

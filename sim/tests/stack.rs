@@ -139,6 +139,15 @@ fn a_slow_disk_catches_up_although_pieces_are_small() {
     assert_eq!((outcome.violation, outcome.released.excused), (None, None));
 }
 
+/// A member is added over etcd's API. It runs on while the cluster is held at level 1, which has no names, and is released.
+#[test]
+fn a_member_announces_itself_again_after_a_downgrade() {
+    let plan = FullPlan::read(include_str!("plans/stack-names-forgotten.json")).unwrap();
+
+    let outcome = Level::Stack.run_full(&plan, true, None);
+    assert_eq!((outcome.violation, outcome.released.excused), (None, None));
+}
+
 #[test]
 fn a_run_whose_time_stands_still_is_a_storm_and_ends() {
     let limits = Limits { duration_min_ms: 4_000, duration_max_ms: 4_000, faults: false };

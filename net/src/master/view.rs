@@ -31,6 +31,8 @@ pub(crate) struct Standing {
     pub(crate) leaders: u64,
     /// The cluster's feature level.
     pub(crate) level: u32,
+    /// The cluster has a name for the node, by which etcd's tools know it.
+    pub(crate) is_named: bool,
     /// The node was removed, or its state is wrong.
     pub(crate) serves_nothing: bool,
     /// It serves nothing because of its data directory, which was removed from the cluster or has lost data.
@@ -273,6 +275,7 @@ impl View {
             leaderless: (!is_led).then(|| old.leaderless.unwrap_or_else(Instant::now)),
             leaders: old.leaders + u64::from(is_led && (old.leaderless.is_some() || old.term != term)),
             level: state.feature_level(),
+            is_named: state.member_name(me).is_some(),
             serves_nothing: !node.is_serving(),
             is_excluded: node.is_excluded(),
         };

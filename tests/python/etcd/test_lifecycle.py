@@ -51,6 +51,16 @@ def test_a_member_that_was_wiped_or_removed_exits_and_says_why():
         exits(removed, "removed")
 
 
+def test_a_member_has_its_name_and_its_limits_again_when_a_hold_is_released():
+    with EtcdCluster(PROGRAM, 1, "--max-txn-ops=200") as cluster:
+        (member,) = cluster.members
+        for words in (("hold", 4), ("release",)):
+            run(PROGRAM, "--endpoints", cluster.endpoints, "level", *words)
+
+        wait_until("its name", lambda: f'"{member.name}"' in member.request("/v3/cluster/member/list", "{}")[1])
+        assert member.call("kv/txn", success=[{"request_range": {"key": "YQ=="}}] * 200)["succeeded"]
+
+
 def test_systemd_hears_that_each_service_is_ready_and_that_a_master_lives():
     with Cluster(1) as cluster, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(cluster.place / "notify"))

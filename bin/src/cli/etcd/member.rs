@@ -117,6 +117,8 @@ impl Member {
             tracing::info!(name = self.name, "published local member to cluster through raft");
             tracing::info!("ready to serve client requests");
             service_manager::ready();
+
+            etcd.stay_announced(&self.name, &self.client_urls, self.limits).await;
         }
     }
 }

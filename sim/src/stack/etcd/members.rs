@@ -32,7 +32,10 @@ fn name(place: usize) -> String {
 pub(in crate::stack) fn announce(node: &RunningNode, place: usize) {
     let etcd = node.etcd();
     let urls = [format!("http://{}", address(place, false).client)];
-    spawn(async move { etcd.announce(&name(place), &urls, pb::KeyLimits::default()).await });
+    spawn(async move {
+        etcd.announce(&name(place), &urls, pb::KeyLimits::default()).await;
+        etcd.stay_announced(&name(place), &urls, pb::KeyLimits::default()).await;
+    });
 }
 
 impl World {

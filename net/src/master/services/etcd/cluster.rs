@@ -4,10 +4,13 @@
 //! client address here is a placeholder that does not resolve.
 
 use super::{Answer, Etcd, PortsWithTls, Repeat, status};
-use crate::shared::{limits::ANNOUNCE_RETRY, rt};
+use crate::{
+    master::view::Standing,
+    shared::{limits::ANNOUNCE_RETRY, rt},
+};
 use pb::{MemberPart, RefusalCode, member_change::Change};
 use quorate_core::{
-    level::SAFEGUARDS_LEVEL,
+    level::{KEYS_LEVEL, SAFEGUARDS_LEVEL},
     state::{Area, Mode, State},
     types::NodeId,
 };
@@ -225,6 +228,21 @@ impl Etcd {
                 tracing::info!(why = last_reason, "not ready yet");
             }
             rt::sleep(ANNOUNCE_RETRY).await;
+        }
+    }
+
+    /// Repeats [`Self::announce`] whenever the cluster has forgotten it, as one does that is held below the level of etcd's API.
+    /// Runs until it is dropped.
+    pub async fn stay_announced(&self, name: &str, client_urls: &[String], limits: pb::KeyLimits) {
+        let mut standing = self.api.node.view().standing.subscribe();
+        let is_due = |it: &Standing| !it.is_named && it.level >= KEYS_LEVEL && !it.serves_nothing;
+
+        while standing.wait_for(is_due).await.is_ok() {
+            // This master may not have applied its last announcement yet.
+            rt::sleep(ANNOUNCE_RETRY).await;
+            if is_due(&self.standing()) {
+                self.announce(name, client_urls, limits).await;
+            }
         }
     }
 

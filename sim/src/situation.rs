@@ -13,6 +13,7 @@ pub(crate) enum Situation {
     RemovedCannotBeTold,
     PreferredRoomFreedLater,
     ClaimEndsWithQuota,
+    SystemTaskStopsAsOrdinary,
     CopyGoesBesideNamesake,
     RemovedTellsRemoved,
     SnapshotSkipped,
@@ -61,6 +62,9 @@ impl Situation {
                 "a leader compares hashes after a directory that told one was replaced"
             }
             Self::ClaimEndsWithQuota => "a task passes claimed room, and ends that claim by taking its quota",
+            Self::SystemTaskStopsAsOrdinary => {
+                "a shutdown stops a system task that was given as an ordinary one"
+            }
             Self::SpareRoomBesideClaim => "a task takes room that a reservation has left beside a claim",
             Self::RelayedAsLeader => "a leader passes on the answer of the leader before it",
             Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",

@@ -1,14 +1,14 @@
 //! Checks how an agent follows calls and desired sets, in whatever order they arrive.
 
 use super::{Ledger, Rule};
-use crate::declared::SYSTEM_JOBS;
+use crate::{declared::SYSTEM_JOBS, situation::Situation};
 use pb::{AttemptPhase, executor_call::Body as Call, executor_call_reply::Body as Answer};
 use quorate_core::{
     agent::{Agent, AgentInput},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, RequestKey, TaskKey},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What an agent is told in one step, from which the required reaction follows.
 #[derive(Clone, Debug)]
@@ -41,6 +41,8 @@ struct AgentView {
     named: BTreeMap<AttemptId, bool>,
     /// The highest index of an accepted call for each attempt.
     called: BTreeMap<AttemptId, Index>,
+    /// The attempts of system jobs that it was given as ordinary ones, as it is until the log has its program's level.
+    unmarked: BTreeSet<AttemptId>,
     instruction: Option<Instruction>,
     /// Whether a call is for another registration.
     other: bool,
@@ -106,6 +108,7 @@ impl AgentRules {
             }),
             _ => false,
         };
+        view.unmarked.extend(unmarked_in(input));
         view.instruction = match input {
             AgentInput::Reply { key, reply } => {
                 let own = view.asked.remove(key).filter(|asked| serving == Some(*asked));
@@ -161,14 +164,7 @@ impl AgentRules {
             Instruction::Set { index, wanted } => view.newer(ledger, who, index, wanted, &held),
             Instruction::Stop(id, _) => stops(ledger, who, &id, &held),
             Instruction::Begin(..) => {}
-            Instruction::Shutdown => {
-                // The tasks of system jobs may wait for the others.
-                let has_others =
-                    held.iter().any(|(id, phase)| !is_system(id) && *phase == AttemptPhase::Stopping);
-                for id in held.keys().filter(|id| !(has_others && is_system(id))) {
-                    stops(ledger, who, id, &held);
-                }
-            }
+            Instruction::Shutdown => view.shuts_down(ledger, who, &held),
         }
     }
 }
@@ -177,6 +173,27 @@ fn set_in(reply: Option<&pb::ClientReply>) -> Option<Instruction> {
     let Some(Body::Heartbeat(beat)) = &reply?.body else { return None };
     let named = beat.desired.iter().filter_map(|one| Some((attempt_id(one.attempt.as_ref())?, one.stop)));
     Some(Instruction::Set { index: Index(beat.index), wanted: named.collect() })
+}
+
+/// The attempts of system jobs whose specifications in an input do not say that they are such.
+#[allow(clippy::disallowed_methods, reason = "an attempt arrives in the released encoding")]
+fn unmarked_in(input: &AgentInput) -> Vec<AttemptId> {
+    let unmarked = |key: &Option<pb::AttemptKey>, specification: &Option<pb::JobSpecification>| {
+        let options = specification.as_ref()?.options();
+        attempt_id(key.as_ref()).filter(|id| is_system(id) && !options.extension().system)
+    };
+
+    if let AgentInput::Call { call, .. } = input
+        && let Some(Call::PreDispatch(call)) = &call.body
+    {
+        Vec::from_iter(unmarked(&call.attempt, &call.specification))
+    } else if let AgentInput::Reply { reply: Some(reply), .. } = input
+        && let Some(Body::Heartbeat(beat)) = &reply.body
+    {
+        beat.desired.iter().filter_map(|it| unmarked(&it.attempt, &it.specification)).collect()
+    } else {
+        Vec::new()
+    }
 }
 
 fn header_of(call: &pb::ExecutorCall) -> Option<pb::CallHeader> {
@@ -207,6 +224,20 @@ fn stops(ledger: &mut Ledger, machine: u8, id: &AttemptId, held: &BTreeMap<Attem
 }
 
 impl AgentView {
+    /// Checks that a shutdown stops all attempts. Those of system jobs may wait for the others.
+    fn shuts_down(&self, ledger: &mut Ledger, machine: u8, held: &BTreeMap<AttemptId, AttemptPhase>) {
+        let ending = || held.iter().filter(|(_, phase)| **phase == AttemptPhase::Stopping).map(|(id, _)| id);
+        let has_unmarked = ending().any(|id| self.unmarked.contains(id));
+        if has_unmarked {
+            ledger.reach(Situation::SystemTaskStopsAsOrdinary);
+        }
+
+        let has_others = has_unmarked || ending().any(|id| !is_system(id));
+        for id in held.keys().filter(|id| !(has_others && is_system(id))) {
+            stops(ledger, machine, id, held);
+        }
+    }
+
     /// Checks that a desired set that is older than a former one changes nothing.
     fn older(
         &self,

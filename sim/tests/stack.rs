@@ -130,22 +130,28 @@ fn a_replaced_directory_is_kept_until_the_change_is_confirmed() {
     assert!((0..50).any(gets_there), "change the plan until one of its seeds gets there");
 }
 
+#[track_caller]
+fn assert_plan_is_clean(json: &str) {
+    let outcome = Level::Stack.run_full(&FullPlan::read(json).unwrap(), true, None);
+    assert_eq!((outcome.violation, outcome.released.excused), (None, None));
+}
+
 /// Pieces have one item, syncs take up to 200 ms, and more writes come than the leader could sync one by one.
 #[test]
 fn a_slow_disk_catches_up_although_pieces_are_small() {
-    let plan = FullPlan::read(include_str!("plans/stack-writes-pile-up.json")).unwrap();
-
-    let outcome = Level::Stack.run_full(&plan, true, None);
-    assert_eq!((outcome.violation, outcome.released.excused), (None, None));
+    assert_plan_is_clean(include_str!("plans/stack-writes-pile-up.json"));
 }
 
 /// A member is added over etcd's API. It runs on while the cluster is held at level 1, which has no names, and is released.
 #[test]
 fn a_member_announces_itself_again_after_a_downgrade() {
-    let plan = FullPlan::read(include_str!("plans/stack-names-forgotten.json")).unwrap();
+    assert_plan_is_clean(include_str!("plans/stack-names-forgotten.json"));
+}
 
-    let outcome = Level::Stack.run_full(&plan, true, None);
-    assert_eq!((outcome.violation, outcome.released.excused), (None, None));
+/// An executor with local resources is removed, and never registers again.
+#[test]
+fn a_removed_executor_deletes_its_resources() {
+    assert_plan_is_clean(include_str!("plans/stack-removed-with-files.json"));
 }
 
 #[test]

@@ -49,7 +49,7 @@ type Answer<T> = Result<Response<T>, Status>;
 pub(super) struct Broker {
     masters: Box<dyn Fn(pb::ClientRequest) -> BoxFuture<'static, Option<pb::ClientReply>> + Send + Sync>,
     storage: Arc<Storage>,
-    /// The executor's current id.
+    /// The executor's current id; 0 while it has none.
     executor: AtomicU64,
     /// The admitted attempts, by their tokens.
     hosted: Mutex<HashMap<String, Arc<Hosted>>>,
@@ -104,6 +104,11 @@ impl Broker {
         self.executor.store(executor.0, Relaxed);
         let broker = Arc::clone(self);
         rt::spawn(rt::blocking(move || broker.storage.clear(|| broker.executor.load(Relaxed))));
+    }
+
+    /// Deletes all local resources of an executor that may not register: a removed one would otherwise keep them for ever.
+    pub(super) fn kept_out(self: &Arc<Self>) {
+        self.registered(ExecutorId(0));
     }
 
     /// Issues a token to an attempt, and opens the broker's port if this is the first attempt.

@@ -477,7 +477,12 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             {
                 self.refused = Some(message);
             }
-            AgentTrace::Refused { code, message } => tracing::warn!(?code, message, "the cluster refused"),
+            AgentTrace::Refused { code, message } => {
+                if code == pb::RefusalCode::Precondition && self.agent.executor().is_none() {
+                    self.shared.broker.kept_out();
+                }
+                tracing::warn!(?code, message, "the cluster refused");
+            }
             AgentTrace::BadSet { message } => tracing::warn!(message, "a desired set was ignored"),
         }
     }

@@ -132,7 +132,9 @@ fn a_replaced_directory_is_kept_until_the_change_is_confirmed() {
 
 #[track_caller]
 fn assert_plan_is_clean(json: &str) {
-    let outcome = Level::Stack.run_full(&FullPlan::read(json).unwrap(), true, None);
+    let plan = FullPlan::read(json).expect("a saved plan is valid");
+
+    let outcome = Level::Stack.run_full(&plan, true, None);
     assert_eq!((outcome.violation, outcome.released.excused), (None, None));
 }
 

@@ -25,7 +25,6 @@ def callgrind(directory: pathlib.Path) -> list[str]:
         *(
             f"{PROGRAMS}/valgrind",
             "--tool=callgrind",
-            "--instr-atstart=no",
             "--collect-systime=yes",
             "--compress-strings=no",
         ),
@@ -55,16 +54,26 @@ def tell(running: Running, directory: pathlib.Path, *words: str) -> None:
     )
 
 
+def dump(running: Running, directory: pathlib.Path) -> pathlib.Path:
+    """Has the counts since the last dump written, and returns their file."""
+    tell(running, directory, "dump")
+    [dumped] = directory.glob(f"{running.process.pid}.*")
+    return dumped
+
+
 def begin(running: Running, directory: pathlib.Path) -> None:
-    tell(running, directory, "instrumentation", "on")
-    tell(running, directory, "zero")
+    """Forgets the counts so far.
+
+    Callgrind counts from the start of the process. Switched on here, it would translate all code anew: a master
+    then stalls until its peers connect again, and that would be counted.
+    """
+    # Callgrind's `zero` would keep the system calls.
+    dump(running, directory).unlink()
 
 
 def counted(running: Running, directory: pathlib.Path, profile: pathlib.Path) -> Counter[str]:
     """The counts since `begin`. Keeps the whole profile under this name."""
-    tell(running, directory, "dump")
-    [dumped] = directory.glob(f"{running.process.pid}.*")
-    shutil.copy(dumped, profile)
+    shutil.copy(dump(running, directory), profile)
 
     counts: Counter[str] = Counter()
     callee = ""
